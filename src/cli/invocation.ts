@@ -1,41 +1,41 @@
-// The input and the result of a command module. main.ts builds the input from argv and imports the module.
+// What a command module declares and gets. Each module below commands/ exports `spec` (its flags and help) and `run` (its action).
 import type { Command } from 'commander'
 import type { ExitName } from '../errors.ts'
+import type { CommonOptions, Flag, FlagTable, OptionsOf } from './flags.ts'
 import type { Interruption } from './signals.ts'
-import type { GlobalOptions, Terminal } from './terminal.ts'
+import type { GlobalOptions, OutputFormat, Terminal } from './terminal.ts'
 
-export interface Invocation {
+export interface Invocation<Options = CommonOptions> {
   /** Positional arguments, in order; a missing optional one is undefined. */
   readonly args: readonly (string | undefined)[]
-  /** Options by their camel-cased long name, as commander has them. */
-  readonly options: Readonly<Record<string, unknown>>
+  readonly options: Options
   readonly globals: GlobalOptions
   readonly terminal: Terminal
   readonly env: Readonly<Record<string, string | undefined>>
   readonly interruption: Interruption
-  /** The whole command tree, for help and completion. */
+  /** The root of the command tree, for help and completion. */
   readonly program: Command
 }
 
-/** The module of one command, below src/cli/commands. main.ts prints its errors, each once. */
+export interface CommandSpec {
+  /** Help for the arguments that the table in tree.ts names. */
+  readonly arguments?: Readonly<Record<string, string | Pick<Flag, 'help' | 'choices'>>>
+  readonly flags?: FlagTable
+  /** Help between the flags and the examples. */
+  readonly moreHelp?: () => string
+  readonly examples: readonly string[]
+  /** The default first. Without it: text and json. */
+  readonly formats?: readonly OutputFormat[]
+}
+
+/** Keeps the exact type of the flags, for `InvocationOf`. */
+export const defineCommand = <const Spec extends CommandSpec>(spec: Spec): Spec => spec
+
+/** The invocation of a command, with options that are typed by its flags. */
+export type InvocationOf<Spec extends CommandSpec> = Invocation<CommonOptions & OptionsOf<Spec['flags']>>
+
 export interface CommandModule {
+  readonly spec: CommandSpec
+  /** main.ts prints its errors, each once. */
   run(invocation: Invocation): Promise<ExitName>
-}
-
-export const getTextOption = (invocation: Invocation, name: string): string | undefined => {
-  const value = invocation.options[name]
-  return typeof value === 'string' ? value : undefined
-}
-
-export const isFlagSet = (invocation: Invocation, name: string): boolean => invocation.options[name] === true
-
-export const getListOption = (invocation: Invocation, name: string): readonly string[] => {
-  const value = invocation.options[name]
-  return Array.isArray(value) ? value.map(String) : []
-}
-
-/** null if the option was not given. */
-export const getNumberOption = (invocation: Invocation, name: string): number | null => {
-  const value = invocation.options[name]
-  return typeof value === 'number' ? value : null
 }

@@ -73,9 +73,8 @@ export const listenForSignals = (host: NodeJS.Process, printError: (text: string
     }
     cause = signal
     onFirst()
-    controller.abort(
-      new KdrError(signal === 'SIGINT' ? 'interrupted' : 'terminated', { code: 'interrupted', exit: signal === 'SIGINT' ? 'interrupted' : 'terminated' }),
-    )
+    const exit = signal === 'SIGINT' ? 'interrupted' : 'terminated'
+    controller.abort(new KdrError(exit, { code: 'interrupted', exit }))
   }
   host.on('SIGINT', () => raise('SIGINT'))
   host.on('SIGTERM', () => raise('SIGTERM'))

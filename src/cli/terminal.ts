@@ -8,7 +8,7 @@ import { SourceMap } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { mapStrings } from '../engine/journal-values.ts'
 import { createRedactor, findEnvSecrets } from '../engine/redact.ts'
-import { EXIT_CODES, type ExitName, errorLines, errorMessage, KdrError } from '../errors.ts'
+import { EXIT_CODES, type ExitName, errorLines, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { escapeControlChars } from '../model/escaping.ts'
 
 /** One set for the whole process, because functions that cut or wrap text also need the secrets. */
@@ -89,7 +89,8 @@ export const mapStackToSource = (stack: string): string =>
     return file.startsWith('src/') ? `${file}:${found.lineNumber}:${found.columnNumber}` : file
   })
 
-export type OutputFormat = 'text' | 'json' | 'ndjson' | 'csv'
+export const OUTPUT_FORMATS = ['text', 'json', 'ndjson', 'csv'] as const
+export type OutputFormat = (typeof OUTPUT_FORMATS)[number]
 
 export interface GlobalOptions {
   readonly cluster?: string
@@ -185,21 +186,17 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
 }
 
 const BUG_HINT = 'this is a bug in kdr: run again with -v for the stack'
-const DISK_ERROR_CODES: ReadonlySet<unknown> = new Set(['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO'])
 
 /** The hint for an error. An error of the operating system or a timeout is not a bug in kdr. */
 const getErrorHint = (error: unknown): string | null => {
   if (error instanceof KdrError) return error.hint ?? null
   if (!(error instanceof Error)) return BUG_HINT
   if (error.name === 'TimeoutError') return 'run the command again; if it fails again, kdr diagnose shows what does not answer'
-  if ('code' in error && DISK_ERROR_CODES.has(error.code)) return 'free space there, or check who may write there'
+  if (hasCode(error, 'ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO')) return 'free space there, or check who may write there'
   return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT
 }
 
-/**
- * Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns the exit
- * code.
- */
+/** Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns the exit code. */
 export const printError = (terminal: Terminal, error: unknown): number => {
   const exit: ExitName = error instanceof KdrError ? error.exit : 'failed'
   const exitCode = EXIT_CODES[exit].code
@@ -220,12 +217,8 @@ const formatErrorCauses = (error: unknown): readonly string[] => {
   const lines: string[] = []
   for (let at: unknown = error; at instanceof Error; at = at.cause) {
     lines.push(at === error ? `code: ${at instanceof KdrError ? at.code : at.name}` : `because: ${at.message}`)
-    if (!(at instanceof KdrError))
-      lines.push(
-        ...mapStackToSource(at.stack ?? '')
-          .split('\n')
-          .slice(1),
-      )
+    const [, ...frames] = at instanceof KdrError ? [] : mapStackToSource(at.stack ?? '').split('\n')
+    lines.push(...frames)
   }
   return lines
 }

@@ -42,7 +42,7 @@ export const formatPartitionRanges = (partitions: readonly string[]): readonly s
   return [...topics].map(([topic, ids]) => `${topic}:${formatIdRanges([...new Set(ids)].sort((a, b) => a - b)).join(',')}`)
 }
 
-const formatIdRanges = (ids: readonly number[]): readonly string[] => {
+export const formatIdRanges = (ids: readonly number[]): readonly string[] => {
   const ranges: { from: number; to: number }[] = []
   for (const id of ids) {
     const last = ranges.at(-1)

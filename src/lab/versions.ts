@@ -1,6 +1,5 @@
 // What a lab can run: the Kafka versions, the classes of their tools, and the profiles of its cluster.
-import { usageError } from '../errors.ts'
-import { LAB_VERSIONS, type LabProfile, type LabVersion } from '../model/lab.ts'
+import type { LabProfile, LabVersion } from '../model/lab.ts'
 
 export interface KafkaRelease {
   /** As on Maven Central. */
@@ -15,13 +14,6 @@ export const KAFKA_RELEASES: Readonly<Record<LabVersion, KafkaRelease>> = {
   '3.5': { version: '3.5.2', mode: 'zookeeper', logging: 'org.slf4j:slf4j-reload4j:1.7.36' },
   '3.9': { version: '3.9.2', mode: 'kraft', logging: 'org.slf4j:slf4j-reload4j:1.7.36' },
   '4': { version: '4.3.1', mode: 'kraft', logging: 'org.apache.logging.log4j:log4j-slf4j-impl:2.25.4' },
-}
-
-/** Parses the value of `--kafka`. Throws `unknown-kafka-version`, exit usage. */
-export const parseLabVersion = (text: string): LabVersion => {
-  const found = LAB_VERSIONS.find((version) => version === text)
-  if (found !== undefined) return found
-  throw usageError(`a lab cannot run Kafka ${text}`, `Choose one of ${LAB_VERSIONS.join(', ')}`, 'unknown-kafka-version')
 }
 
 /** Main class of each tool for which a lab has a script; ZooKeeper's shell only in ZooKeeper mode. */

@@ -1,5 +1,5 @@
 // Preloaded into bin/kdr.js (`--import`). It appends a file of dist to $KDR_TEST_TRACE once kdr has used what `import()` gave it from that
-// file: called a function, or read another value. Loading alone does not count.
+// file: called a function, or read another value. Loading alone does not count, nor does reading the flags of a command.
 import { appendFileSync } from 'node:fs'
 import { register } from 'node:module'
 import { isMainThread } from 'node:worker_threads'
@@ -26,7 +26,8 @@ const traced = (value, file) => {
 
 // Node runs the hook below in a thread, which loads this file again.
 if (isMainThread) {
-  globalThis.kdrTrace = async (loading, file) => new Proxy({ ...(await loading) }, { get: (module, name) => traced(module[name], file) })
+  globalThis.kdrTrace = async (loading, file) =>
+    new Proxy({ ...(await loading) }, { get: (module, name) => (name === 'spec' ? module.spec : traced(module[name], file)) })
   register(import.meta.url)
 }
 

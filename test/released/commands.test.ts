@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { expect, it } from 'vitest'
-import { buildCommandTree } from '../../src/cli/tree.ts'
+import { buildCommandTree, loadCommandTree } from '../../src/cli/tree.ts'
 import { EXIT_CODES } from '../../src/errors.ts'
 import { unpackReleasedSamples } from './release-samples.ts'
 
@@ -39,13 +39,9 @@ const ARGUMENTS: Readonly<Record<string, string>> = { '<what>': 'all', '<fault>'
 /** What `kdr` was understood to be told; null: nothing was run. */
 const told = async (args: readonly string[]): Promise<{ readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null> => {
   let seen: { readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null = null
-  const program = buildCommandTree(
-    '1',
-    async (_, command) => {
-      seen = { command: command.name(), options: command.optsWithGlobals() }
-    },
-    args,
-  )
+  const program = buildCommandTree('1', async (_, command) => {
+    seen = { command: command.name(), options: command.optsWithGlobals() }
+  })
   const quiet = (at: typeof program): void => {
     at.exitOverride().configureOutput({ writeOut: () => {}, writeErr: () => {} })
     for (const each of at.commands) quiet(each)
@@ -88,9 +84,11 @@ const SHORT: Readonly<Record<string, string>> = {
 /** These print and end, so no command runs. */
 const PRINTS: Readonly<Record<string, string>> = { '--help': 'commander.helpDisplayed', '--version': 'commander.version' }
 
+const wholeTree = await loadCommandTree(buildCommandTree('1', async () => {}))
+
 /** The command itself, then those above it. */
 const lineageOf = (words: readonly string[]): readonly Command[] => {
-  const lineage = [buildCommandTree('1', async () => {})]
+  const lineage = [wholeTree]
   for (const word of words) lineage.unshift(...(lineage[0]?.commands.filter((each) => each.name() === word) ?? []))
   return lineage
 }

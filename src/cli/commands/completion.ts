@@ -3,17 +3,22 @@
 // faults. The shells only show them, so that all shells complete alike.
 import type { Argument, Command, Option } from 'commander'
 import { compact, omitUndefined } from '../../collections.ts'
-import { loadConfig } from '../../config/load.ts'
 import { EFFECTS } from '../../engine/step.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
 import { ALL_FAULTS } from '../../ports/faults.ts'
 import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
 import { type Millis, seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { chooseBackupStore, openBackupStore } from '../wiring/backup-store.ts'
-import { buildConfigRequest } from '../wiring/cluster-names.ts'
+import { defineCommand, type Invocation } from '../invocation.ts'
+import { loadCommand } from '../tree.ts'
+import { chooseBackupStore, withStore } from '../wiring/backup-store.ts'
+import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { openLabLookup, openLocalState } from '../wiring/world.ts'
+
+export const spec = defineCommand({
+  examples: ['source <(kdr completion bash)', 'kdr completion fish > ~/.config/fish/completions/kdr.fish'],
+  formats: ['text'],
+})
 
 /** The operator has pressed Tab and waits: after this time, kdr offers no names. */
 const LOOKUP_TIMEOUT_MS: Millis = seconds(2)
@@ -33,24 +38,20 @@ const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invo
   return { ...invocation, globals, options: store === undefined ? {} : { store: store.replace(/^~(?=\/|$)/, invocation.env['HOME'] ?? '~') } }
 }
 
-const listClusterNames = async (invocation: Invocation): Promise<readonly string[]> => {
-  const config = loadConfig(buildConfigRequest(invocation))
-  return [...Object.keys(config.settings.clusters ?? {}), ...(await openLabLookup(invocation.env)).list()]
-}
+const listClusterNames = async (invocation: Invocation): Promise<readonly string[]> => [
+  ...Object.keys(loadCommandConfig(invocation).settings.clusters ?? {}),
+  ...(await openLabLookup(invocation.env)).list(),
+]
 
 /** The names of backups, newest first, from one listing of the store that the line or the configuration names. */
-const listBackupNames = async (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> => {
-  const opened = await openBackupStore(chooseBackupStore(applyTypedFlags(invocation, words)), { create: false })
-  try {
+const listBackupNames = async (invocation: Invocation, words: readonly string[]): Promise<readonly string[]> =>
+  withStore(chooseBackupStore(applyTypedFlags(invocation, words)), async (store) => {
     const names: string[] = []
-    for await (const { name } of opened.list({}, AbortSignal.timeout(LOOKUP_TIMEOUT_MS)))
+    for await (const { name } of store.list({}, AbortSignal.timeout(LOOKUP_TIMEOUT_MS)))
       if (name.endsWith(MANIFEST_SUFFIX)) names.push(name.slice(0, -MANIFEST_SUFFIX.length))
     // Sorted by time, which is the end of each name.
     return names.sort((one, other) => (one.replace(/^\D+/, '') < other.replace(/^\D+/, '') ? 1 : -1))
-  } finally {
-    await opened.close()
-  }
-}
+  })
 
 /** The faults of the scenario that the line names, else all. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
@@ -111,7 +112,6 @@ const LOOKUP_BY_PLACEHOLDER: Readonly<Record<string, CompletionLookup>> = {
 }
 const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = { '--cluster': 'clusters', '--name': 'clusters', '--backup': 'backups', '--fault': 'faults' }
 const LOOKUP_BY_ARGUMENT: Readonly<Record<string, CompletionLookup>> = { scenario: 'scenarios', fault: 'faults', backup: 'backups', run: 'runs' }
-const SHELLS: readonly CompletionWord[] = ['bash', 'zsh', 'fish'].map((word) => ({ word }))
 
 const completeOptionValue = async (option: Option, names: CompletionNameSource, line: readonly string[]): Promise<CompletionOffer> => {
   const lookup = LOOKUP_BY_FLAG[option.long ?? ''] ?? LOOKUP_BY_PLACEHOLDER[getPlaceholder(option)]
@@ -125,7 +125,7 @@ const completeArgument = async (argument: Argument, names: CompletionNameSource,
   const lookup = LOOKUP_BY_ARGUMENT[name]
   if (lookup !== undefined) return { words: await names(lookup, line), files: false }
   if (argument.argChoices !== undefined) return { words: toCompletionWords(argument.argChoices), files: false }
-  if (name === 'shell') return { words: SHELLS, files: false }
+  if (name === 'shell') return { words: toCompletionWords(SCRIPT_BY_SHELL.keys()), files: false }
   if (name === 'topic') return { words: [...toCompletionWords(['exit-codes', 'guards', 'words']), ...listSubcommands(program)], files: false }
   return FILE_PLACEHOLDERS.has(name) ? FILE_OFFER : NO_OFFER
 }
@@ -144,7 +144,8 @@ interface CursorPosition {
 const findOption = (command: Command, program: Command, flag: string): Option | undefined =>
   [...command.options, ...program.options].find(({ long, short }) => flag === long || flag === short)
 
-const locateCursor = (program: Command, words: readonly string[]): CursorPosition => {
+/** Loads only the commands that the line names. */
+const locateCursor = async (program: Command, words: readonly string[]): Promise<CursorPosition> => {
   let command = program
   let given = 0
   let open: Option | null = null
@@ -161,7 +162,7 @@ const locateCursor = (program: Command, words: readonly string[]): CursorPositio
     }
     const child = given === 0 ? command.commands.find((each) => each.name() === word) : undefined
     if (child === undefined) given += 1
-    else command = child
+    else command = await loadCommand(child)
   }
   return { command, given, open }
 }
@@ -182,7 +183,7 @@ const completeListItem = ({ words, files }: CompletionOffer, current: string): C
 export const completeCommandLine = async (program: Command, line: readonly string[], names: CompletionNameSource): Promise<CompletionOffer> => {
   const words = line.slice(0, -1)
   const current = line.at(-1) ?? ''
-  const { command, given, open } = locateCursor(program, words)
+  const { command, given, open } = await locateCursor(program, words)
   const fitting = ({ words: all, files }: CompletionOffer): CompletionOffer => ({ files, words: all.filter(({ word }) => word.startsWith(current)) })
   const [flag = '', joined] = current.startsWith('--') ? current.split(/=(.*)/s) : []
   if (joined !== undefined) {
@@ -254,10 +255,7 @@ end
 complete -c kdr -f -a '(__kdr_offer)'
 `
 
-const SCRIPT_BY_SHELL: Readonly<Record<string, string>> = { bash: BASH_SCRIPT, zsh: ZSH_SCRIPT, fish: FISH_SCRIPT }
-
-/** null for another shell. */
-const getCompletionScript = (shell: string): string | null => (Object.hasOwn(SCRIPT_BY_SHELL, shell) ? (SCRIPT_BY_SHELL[shell] ?? null) : null)
+const SCRIPT_BY_SHELL = new Map(Object.entries({ bash: BASH_SCRIPT, zsh: ZSH_SCRIPT, fish: FISH_SCRIPT }))
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, program, terminal } = invocation
@@ -275,8 +273,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     for (const name of shell === 'clusters' ? await listClusterNames(invocation) : await listBackupNames(invocation, words)) terminal.out(name)
     return 'ok'
   }
-  const script = getCompletionScript(shell)
-  if (script === null) throw usageError(`there is no completion for ${shell}`, 'name bash, zsh or fish')
+  const script = SCRIPT_BY_SHELL.get(shell)
+  if (script === undefined) throw usageError(`there is no completion for ${shell}`, 'name bash, zsh or fish')
   terminal.out(...script.trimEnd().split('\n'))
   return 'ok'
 }

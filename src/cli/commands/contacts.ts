@@ -1,23 +1,17 @@
 // kdr contacts: prints the escalation levels of the configuration.
-import { loadConfig } from '../../config/load.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { formatDuration } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
+import { defineCommand, type Invocation } from '../invocation.ts'
 import { loadTextStyle, wrapText } from '../output/text.ts'
-import { buildConfigRequest } from '../wiring/cluster-names.ts'
+import { findConfiguredClusterName, loadCommandConfig } from '../wiring/cluster-names.ts'
 import { loadNotifier, readEscalationSettings } from '../wiring/world.ts'
 
-/** The cluster that the flags, the environment or the configuration name; null: only the general escalation applies. */
-const findEscalationCluster = (invocation: Invocation): string | null => {
-  const { settings } = loadConfig(buildConfigRequest(invocation))
-  const clusters = Object.keys(settings.clusters ?? {})
-  return invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || settings.default || (clusters.length === 1 ? clusters[0] : undefined)) ?? null
-}
+export const spec = defineCommand({ examples: ['kdr contacts', 'kdr contacts --cluster prod --output json'] })
 
-/** Throws `no-contacts` (exit 2). */
+/** `cluster` is null if only the general escalation applies. Throws `no-contacts` (exit 2). */
 export const requireNotifier = async (invocation: Invocation): Promise<{ readonly cluster: string | null; readonly notifier: Notifier }> => {
-  const cluster = findEscalationCluster(invocation)
+  const cluster = findConfiguredClusterName(invocation, loadCommandConfig(invocation))
   const escalation = readEscalationSettings(invocation, cluster)
   if (escalation === null || escalation.levels.length === 0)
     throw usageError('the configuration names nobody to call', 'add escalation: { levels: [...] }; kdr config init --example shows all keys', 'no-contacts')

@@ -2,16 +2,32 @@
 // as JSON (docs/json.md). Repeats with --watch.
 import type { ExitName } from '../../errors.ts'
 import { type ClientImpact, computeClientImpact } from '../../judgement/diagnosis/diagnose.ts'
-import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../../model/survey.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { formatInstant, type Millis, seconds } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
-import { loadTextStyle, type TextStyle, wrapText } from '../output/text.ts'
+import { CLUSTER_FLAGS, parseIntervalFlag, STREAMING_FORMATS } from '../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
+import { loadTextStyle, printLines, type TextStyle, wrapText } from '../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../output/watch.ts'
-import { substituteClusterFlags } from '../wiring/cluster-names.ts'
-import { openWorld, type World } from '../wiring/world.ts'
+import { addClusterArgs, formatKdrCommand } from '../wiring/cluster-names.ts'
+import { type World, withWorld } from '../wiring/world.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--watch [seconds]': { help: 'repeat (default: every 5 s); without a terminal, print a line per change', parse: parseIntervalFlag },
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr diagnose',
+    'kdr diagnose --cluster prod --output json',
+    'kdr diagnose --namespace kafka',
+    'kdr diagnose --bootstrap kafka-1:9092',
+    'kdr diagnose --watch',
+    'kdr diagnose --watch 30 --output ndjson >> incident.ndjson',
+  ],
+  formats: STREAMING_FORMATS,
+})
 
 interface DiagnosisView {
   readonly cluster: string
@@ -24,14 +40,7 @@ interface DiagnosisView {
   readonly impact: ClientImpact
 }
 
-/** The command with everything that names the cluster on this machine. */
-const addClusterArgs = (next: readonly string[], { config, flags }: Pick<DiagnosisView, 'config' | 'flags'>): readonly string[] => {
-  if (next.length === 0) return next
-  const named = substituteClusterFlags(flags, next)
-  return config === undefined ? named : [...named, '--config', config]
-}
-
-const formatNextCommand = (next: readonly string[], view: DiagnosisView): string => `kdr ${addClusterArgs(next, view).map(shellQuote).join(' ')}`
+const formatNextCommand = (next: readonly string[], view: DiagnosisView): string => formatKdrCommand(addClusterArgs(next, view))
 
 const formatClusterLabel = ({ cluster, survey: { target, clusterId } }: DiagnosisView): string =>
   `${cluster} (${target.platform}${clusterId.known ? `, cluster id ${clusterId.value}` : `, cluster id unknown: ${clusterId.why}`})`
@@ -40,13 +49,13 @@ const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'broker
   `${verdict}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
 
 const formatEvidenceList = ({ diagnosis }: DiagnosisView, side: 'for' | 'against', columns: number): readonly string[] => {
-  const items = diagnosis.evidence.flatMap((item) => (side in item ? [{ word: Object.values(item)[0] as string, what: item.what, source: item.source }] : []))
-  if (items.length === 0) return []
-  const head = side === 'for' ? 'For:' : 'Against:'
-  return [
-    head,
-    ...items.flatMap(({ word, what, source }) => wrapText(`${word === diagnosis.verdict ? '' : `${word}: `}${what} [${source}]`, columns, '  - ', '    ')),
-  ]
+  const items = diagnosis.evidence
+    .filter((item) => side in item)
+    .map((item) => {
+      const verdict = Object.values(item)[0] as string
+      return `${verdict === diagnosis.verdict ? '' : `${verdict}: `}${item.what} [${item.source}]`
+    })
+  return formatBulletList(side === 'for' ? 'For:' : 'Against:', items, columns)
 }
 
 /** Several incidents, ordered by what depends on what: a repair in another order would not last. */
@@ -87,10 +96,7 @@ const formatNextStep = (view: DiagnosisView, style: TextStyle, columns: number):
   return instead === null ? [] : wrapText(`Next:    ${instead}`, columns, '', '         ')
 }
 
-/**
- * The next command comes first: a terminal may be too short for all the evidence. `verbose` adds the evidence against every other
- * verdict.
- */
+/** The next command comes first: a terminal may be too short for all the evidence. `verbose` adds the evidence against every other verdict. */
 const formatDiagnosis = (view: DiagnosisView, style: TextStyle, columns: number, verbose: boolean): readonly string[] => {
   const { verdict, notSeen, doNot } = view.diagnosis
   const warnings = doNot.map((text) => text.replace(/^do not /, ''))
@@ -137,10 +143,7 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
   }
 }
 
-/**
- * kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is slow on a
- * busy machine.
- */
+/** kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is slow on a busy machine. */
 const RESPONSE_BUDGET_MS: Millis = seconds(9)
 const MAX_SURVEY_TIMEOUT_MS: Millis = seconds(8)
 const MIN_SURVEY_TIMEOUT_MS: Millis = seconds(5)
@@ -156,27 +159,26 @@ const diagnoseOnce = async (world: World, { globals }: Invocation, signal: Abort
 
 const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName => (verdict === 'unknown' ? 'unknown' : 'ok')
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+const diagnose = async (invocation: Invocation, world: World, interval: Millis | null): Promise<ExitName> => {
   const { terminal, interruption } = invocation
+  const screen = (view: DiagnosisView, style: TextStyle) => formatDiagnosis(view, style, terminal.columns, terminal.verbose)
+  if (interval !== null)
+    return watchUntilQuit(invocation, world.ports.clock, interval, {
+      poll: (signal) => diagnoseOnce(world, invocation, signal),
+      at: ({ survey }) => survey.takenAt,
+      screen,
+      line: formatDiagnosisLogLine,
+      json: toDiagnosisJson,
+      key: computeDiagnosisKey,
+      exit: getDiagnosisExit,
+    })
+  const view = await diagnoseOnce(world, invocation, interruption.signal)
+  if (terminal.format === 'text') printLines(terminal, screen(view, await loadTextStyle(terminal)))
+  else terminal.json(toDiagnosisJson(view))
+  return getDiagnosisExit(view)
+}
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const interval = getWatchInterval(invocation, WATCH_INTERVAL_MS)
-  const world = await openWorld(invocation, 'read', computeSurveyTimeout)
-  try {
-    if (interval !== null)
-      return await watchUntilQuit(invocation, world.ports.clock, interval, {
-        poll: (signal) => diagnoseOnce(world, invocation, signal),
-        at: ({ survey }) => survey.takenAt,
-        screen: (view, style) => formatDiagnosis(view, style, terminal.columns, terminal.verbose),
-        line: formatDiagnosisLogLine,
-        json: toDiagnosisJson,
-        key: computeDiagnosisKey,
-        exit: getDiagnosisExit,
-      })
-    const view = await diagnoseOnce(world, invocation, interruption.signal)
-    if (terminal.format === 'text')
-      for (const line of formatDiagnosis(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
-    else terminal.json(toDiagnosisJson(view))
-    return getDiagnosisExit(view)
-  } finally {
-    await world.close()
-  }
+  return withWorld(invocation, 'read', (world) => diagnose(invocation, world, interval), computeSurveyTimeout)
 }

@@ -1,16 +1,29 @@
 // kdr escalate: calls people now. It works without a cluster, because the cluster may be what is broken. Each call is journalled before it is sent.
-import { Journal } from '../../engine/journal.ts'
 import { RetryingPageSender } from '../../engine/paging.ts'
-import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
+import { type ExitName, usageError } from '../../errors.ts'
 import { formatAlertKey, type PageMessage } from '../../model/escalation.ts'
 import { claimGoodNews, toEvidence } from '../../model/evidence.ts'
 import type { Notifier } from '../../ports/services.ts'
 import { ESCALATE_RUNBOOK_ID } from '../../report/journal-summary.ts'
 import { formatInstant, plural, seconds } from '../../units.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../invocation.ts'
-import { loadTextStyle, type TextStyle, wrapText } from '../output/text.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
+import { loadTextStyle, printWrapped, type TextStyle } from '../output/text.ts'
+import { type CommandJournal, createCommandRunId, openCommandJournal } from '../run/command-journal.ts'
 import { type LocalState, openLocalState } from '../wiring/world.ts'
 import { requireNotifier } from './contacts.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--role <role>': 'call this role; all calls every role',
+    '--test': 'send a message that is marked as a test',
+    '--dry-run': 'show what would be sent, and to whom',
+  },
+  examples: [
+    'kdr escalate --test',
+    "kdr escalate 'Two brokers are down, I need a second pair of eyes'",
+    "kdr escalate --role 'Platform engineer' 'Please join'",
+  ],
+})
 
 /** For all attempts of a message. The operator waits, and can use the telephone instead. */
 const DELIVERY_TIMEOUT_MS = seconds(30)
@@ -37,30 +50,16 @@ const listCalls = ({ levels }: Notifier, role: string | undefined): readonly Esc
   return selected.flatMap((level) => level.channels.map((by, channel) => ({ level: levels.indexOf(level), channel, role: level.role, by })))
 }
 
-const openEscalationJournal = (invocation: Invocation, { store, clock, actor }: LocalState, id: string, { cluster, cause }: PageMessage): Journal => {
-  const journal = new Journal(store.create(id), { clock, redact: invocation.terminal.redact, events: () => {}, check: () => {} })
-  const none = { options: null, rtoTargetSeconds: 0, rpoTargetRecords: 0, pastRunsSeconds: [], fence: 0, planDigest: '' }
-  const title = cause === 'test' ? 'Test the calls to people' : 'Call people'
-  const about = { scenario: ESCALATE_RUNBOOK_ID, title, cluster, platform: 'store', identity: cluster } as const
-  journal.record({ type: 'run.started', schema: 'kdr/events/1', run: id, ...about, mode: 'interactive', actor, ...none })
-  return journal
-}
-
 interface EscalationSender {
   readonly invocation: Invocation
   readonly clock: LocalState['clock']
   readonly notifier: Notifier
-  readonly journal: Journal
+  readonly journal: CommandJournal
 }
 
 /** null: the service has accepted the message; otherwise why it was not delivered. */
-const sendPage = async (
-  { invocation, clock, notifier, journal }: EscalationSender,
-  call: EscalationCall,
-  page: PageMessage,
-  interrupt?: AbortSignal,
-): Promise<string | null> => {
-  const { terminal } = invocation
+const sendPage = async (sender: EscalationSender, call: EscalationCall, page: PageMessage, interrupt?: AbortSignal): Promise<string | null> => {
+  const { invocation, clock, notifier, journal } = sender
   const { role, by } = call
   const { cause, alert, resolves, text } = page
   const about = { role, by, cause, ...(alert === null ? { resolves } : { alert }) }
@@ -69,7 +68,7 @@ const sendPage = async (
   deliveries.endWithin(DELIVERY_TIMEOUT_MS, interrupt)
   const why = await deliveries.deliver(
     (signal) => notifier.send(call.level, call.channel, page, signal),
-    (error) => terminal.err(...wrapText(`${role}, ${by}: kdr tries again: ${error}`, terminal.columns, '', '  ')),
+    (error) => printWrapped(invocation.terminal, `${role}, ${by}: kdr tries again: ${error}`),
   )
   deliveries.stop()
   journal.record({ type: 'page.ended', ...about, delivered: why === null, why })
@@ -95,17 +94,14 @@ const placeCall = async (sender: EscalationSender, call: EscalationCall, page: P
   return { ...result, resolved: unresolved === null, why: unresolved }
 }
 
-/** Writes the end of the run. */
-const closeEscalationJournal = (journal: Journal, id: string, results: readonly EscalationCallResult[]): ExitName => {
+const finishEscalation = (journal: CommandJournal, results: readonly EscalationCallResult[]): ExitName => {
   const delivered = results.filter((result) => result.delivered).length
   const open = results.filter(({ resolved }) => resolved === false).length
   const accepted = results.every(({ why }) => why === null) ? toEvidence(delivered, 'message') : null
   const exit = accepted === null ? 'failed' : 'ok'
   const why = `${delivered} of ${plural(results.length, 'message')} delivered${open === 0 ? '' : `; ${plural(open, 'test alert')} not resolved`}`
   const outcome = accepted === null ? 'failed' : claimGoodNews('delivered', accepted)
-  const figures = { rtoSeconds: null, rpoRecords: null }
-  journal.record({ type: 'run.finished', run: id, outcome, examined: accepted, exitCode: EXIT_CODES[exit].code, ...figures, why, hint: null })
-  journal.close()
+  journal.finish({ outcome, examined: accepted }, exit, why)
   return exit
 }
 
@@ -115,8 +111,8 @@ const formatCallResult = ({ alert, delivered, resolved, why }: EscalationCallRes
   return style.green(resolved === true ? 'delivered, and its alert is resolved' : 'delivered')
 }
 
-const buildPage = (invocation: Invocation, { actor, clock }: LocalState, cluster: string, alert: string): PageMessage => {
-  const isTest = isFlagSet(invocation, 'test')
+const buildPage = (invocation: InvocationOf<typeof spec>, { actor, clock }: LocalState, cluster: string, alert: string): PageMessage => {
+  const isTest = invocation.options.test
   return {
     schema: 'kdr/page/1',
     cause: isTest ? 'test' : 'asked',
@@ -133,37 +129,33 @@ const buildPage = (invocation: Invocation, { actor, clock }: LocalState, cluster
   }
 }
 
-/** A level without a channel must not look as if it had been called. */
-const reportUncalledRoles = ({ terminal }: Invocation, { levels }: Notifier): void => {
-  for (const { role } of levels.filter(({ channels }) => channels.length === 0))
-    terminal.err(...wrapText(`${role}: not called, the configuration has no notify for this role`, terminal.columns, '', '  '))
-}
-
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { terminal } = invocation
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { terminal, options } = invocation
   const { cluster, notifier } = await requireNotifier(invocation)
-  const roleFlag = getTextOption(invocation, 'role')
-  const calls = listCalls(notifier, roleFlag)
+  const calls = listCalls(notifier, options.role)
   const localState = await openLocalState(invocation.env)
-  const { clock } = localState
-  const id = `${formatInstant(clock.now()).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')}-${ESCALATE_RUNBOOK_ID}-${clock.randomHex(3)}`
+  const { clock, actor } = localState
+  const id = createCommandRunId(clock, ESCALATE_RUNBOOK_ID)
   const levels = [...new Set(calls.map(({ level }) => level))]
   const page = buildPage(invocation, localState, cluster ?? 'Kafka', formatAlertKey(id, 1))
   const style = await loadTextStyle(terminal)
-  const show = ({ role, by }: Pick<EscalationCall, 'role' | 'by'>, words: string) =>
-    terminal.out(...wrapText(`${role}, ${by}: ${words}`, terminal.columns, '', '  '))
-  if (roleFlag === 'all') reportUncalledRoles(invocation, notifier)
-  if (isFlagSet(invocation, 'dryRun')) {
+  const show = ({ role, by }: Pick<EscalationCall, 'role' | 'by'>, text: string) => printWrapped(terminal, `${role}, ${by}: ${text}`, 'out')
+  // A level without a channel must not look as if it had been called.
+  for (const { role, channels } of options.role === 'all' ? notifier.levels : [])
+    if (channels.length === 0) printWrapped(terminal, `${role}: not called, the configuration has no notify for this role`)
+  if (options.dryRun) {
     const unsent = { alert: null, delivered: null, resolved: null, why: null }
     if (terminal.format === 'json')
       terminal.json({ schema: 'kdr/escalation/1', run: null, page, calls: calls.map(({ role, by }) => ({ role, by, ...unsent })) })
     else for (const call of calls) show(call, `would get "${page.text}"`)
     return 'ok'
   }
-  const journal = openEscalationJournal(invocation, localState, id, page)
+  const title = options.test ? 'Test the calls to people' : 'Call people'
+  const start = { run: id, scenario: ESCALATE_RUNBOOK_ID, title, cluster: page.cluster, mode: 'interactive', actor, options: null } as const
+  const journal = openCommandJournal(localState, terminal.redact, () => {}, start)
   const sender = { invocation, clock, notifier, journal }
   const results = await Promise.all(calls.map((call) => placeCall(sender, call, page, formatAlertKey(id, levels.indexOf(call.level) + 1))))
-  const exit = closeEscalationJournal(journal, id, results)
+  const exit = finishEscalation(journal, results)
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/escalation/1', run: id, page, calls: results })
   else for (const result of results) show(result, formatCallResult(result, style))
   if (results.some(({ delivered }) => !delivered)) terminal.err('kdr contacts shows their addresses and numbers.')

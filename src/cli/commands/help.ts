@@ -4,8 +4,11 @@ import type { Command } from 'commander'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
-import type { Invocation } from '../invocation.ts'
-import { wrapText } from '../output/text.ts'
+import { defineCommand, type Invocation } from '../invocation.ts'
+import { splitLines, wrapText } from '../output/text.ts'
+import { loadCommand } from '../tree.ts'
+
+export const spec = defineCommand({ examples: ['kdr help recover', 'kdr help guards', 'kdr help isr'] })
 
 /** Each line has a word, its other spellings, and its meaning. */
 const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
@@ -81,7 +84,7 @@ const explainTerm = (text: string, columns: number): readonly string[] | null =>
   return guard === undefined ? null : wrapText(`${guard.name}: a guard that refuses ${guard.refuses}`, columns)
 }
 
-const findCommand = (program: Command, words: readonly string[]): Command => {
+const findCommand = async (program: Command, words: readonly string[]): Promise<Command> => {
   let at = program
   for (const word of words) {
     const next = at.commands.find((command) => command.name() === word)
@@ -91,7 +94,7 @@ const findCommand = (program: Command, words: readonly string[]): Command => {
       const known = [...at.commands.map((command) => command.name()), ...(at === program ? Object.keys(HELP_TOPICS) : [])]
       throw usageError(`no help on ${words.join(' ')}${formatDidYouMean(word, known)}`, 'kdr help lists the commands; kdr help words lists the words')
     }
-    at = next
+    at = await loadCommand(next)
   }
   return at
 }
@@ -107,6 +110,6 @@ export const run = async ({ args, terminal, program }: Invocation): Promise<Exit
   }
   const isCommand = program.commands.some((command) => command.name() === words[0])
   const meaning = isCommand || query === '' ? null : explainTerm(query, terminal.columns)
-  terminal.out(...(meaning ?? findCommand(program, words).helpInformation().trimEnd().split('\n')))
+  terminal.out(...(meaning ?? splitLines((await findCommand(program, words)).helpInformation())))
   return 'ok'
 }

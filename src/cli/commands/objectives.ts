@@ -5,11 +5,13 @@ import type { ExitName } from '../../errors.ts'
 import { type AchievedObjectives, computeAchievedObjectives, type RunStatistic } from '../../judgement/run-statistics.ts'
 import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
-import type { Invocation } from '../invocation.ts'
+import { defineCommand, type Invocation } from '../invocation.ts'
 import { formatDurationSeconds } from '../output/run-messages.ts'
-import { formatTable, formatThousands } from '../output/text.ts'
+import { formatTable, formatThousands, printLines } from '../output/text.ts'
 import { listRunSummaries, toPastRuns } from '../run/history.ts'
 import { openLocalState } from '../wiring/world.ts'
+
+export const spec = defineCommand({ examples: ['kdr objectives', 'kdr objectives --cluster prod --output json'] })
 
 interface ObjectiveRow {
   readonly scenario: string
@@ -82,6 +84,6 @@ export const run = async ({ env, globals, terminal }: Invocation): Promise<ExitN
     }),
   )
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/objectives/1', scenarios: rows })
-  else for (const line of formatObjectives(rows)) terminal.out(line)
+  else printLines(terminal, formatObjectives(rows))
   return 'ok'
 }

@@ -2,20 +2,34 @@
 // rehearses the steps on a survey in which the failure has happened, so that every command on the page fits that
 // cluster. With --offline, the page is a checklist for paper.
 import type { Gate, RunEvent } from '../../engine/events.ts'
+import { rehearse } from '../../engine/rehearsal.ts'
 import { type Effect, type ForEachPart, type Runbook, type RunbookPart, type Step, type StepPreview, UndecidedError } from '../../engine/step.ts'
-import { type ExitName, errorMessage, KdrError } from '../../errors.ts'
+import { type ExitName, errorMessage, KdrError, onCode } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
-import { loadRunbook, type Scenario } from '../../scenarios/scenario.ts'
+import { diagnoseCluster } from '../../scenarios/diagnose.ts'
+import { loadRunbook, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
 import { formatDuration } from '../../units.ts'
-import { type Invocation, isFlagSet } from '../invocation.ts'
+import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
-import { buildScenarioOptions, resolveScenario, validateScenarioFlags } from '../run/scenario.ts'
+import { buildScenarioOptions, resolveScenario, type ScenarioFlagValues, validateScenarioFlags } from '../run/scenario.ts'
+import { formatKdrCommand } from '../wiring/cluster-names.ts'
 import { openSimulatedWorld } from '../wiring/labs.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
-import { openLocalState, openWorld, surveyAllAspects, type World } from '../wiring/world.ts'
+import { openLocalState, surveyAllAspects, type World, withWorld } from '../wiring/world.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--offline': 'print a checklist to do by hand; needs no cluster',
+    '--broker <id>': { help: 'the broker to fill in', parse: parseBrokerIdFlag },
+    ...CLUSTER_FLAGS,
+  },
+  examples: ['kdr show single-broker', 'kdr show single-broker --offline > single-broker.md'],
+  formats: ['text'],
+})
 
 interface RunbookPageView<O> {
   readonly scenario: Runbook<O>
@@ -75,10 +89,7 @@ const renderStep = <O>(view: RunbookPageView<O>, step: Step, number: number): re
   ]
 }
 
-/**
- * The steps of the first item; they are the same for each. Empty if this survey has no item, or if the rehearsal has not decided
- * which items there are.
- */
+/** The steps of the first item; they are the same for each. Empty if this survey has no item, or if the rehearsal has not decided which items there are. */
 const getExampleSteps = <O>({ survey }: RunbookPageView<O>, part: ForEachPart): readonly RunbookPart[] => {
   if (survey === null) return []
   try {
@@ -117,17 +128,9 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
 
 const renderKdrCommands = <O>({ scenario, cluster, byHand }: RunbookPageView<O>): readonly string[] => {
   const on = cluster === null ? '' : ` ${cluster.flags.map(shellQuote).join(' ')}`
-  if (byHand === true) return ['## With kdr', '', '```sh', `kdr diagnose${on} --watch`, '```']
-  return [
-    '## With kdr',
-    '',
-    '```sh',
-    `kdr diagnose${on}`,
-    `kdr recover ${scenario.id}${on} --dry-run`,
-    `kdr recover ${scenario.id}${on}`,
-    'kdr runs resume',
-    '```',
-  ]
+  const recover = `kdr recover ${scenario.id}${on}`
+  const commands = byHand ? [`kdr diagnose${on} --watch`] : [`kdr diagnose${on}`, `${recover} --dry-run`, recover, 'kdr runs resume']
+  return ['## With kdr', ...formatCommandBlock(commands)]
 }
 
 /** The page as Markdown, without a final line end. Pure. */
@@ -139,6 +142,7 @@ const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
     cluster === null
       ? []
       : ['', `Filled in for cluster **${cluster.name}** (${cluster.platform}${cluster.id === null ? '' : `, cluster id ${cluster.id}`}), ${cluster.example}.`]
+  const count = { steps: 0 }
   return [
     `# ${scenario.title}`,
     '',
@@ -150,12 +154,7 @@ const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
     '',
     ...scenario.symptoms.map((symptom) => `- ${view.checklist ? '[ ] ' : ''}${symptom}`),
     ...(view.checklist ? ['', 'Incident began: ________  Recovery started: ________  Incident lead: ________'] : []),
-    ...view.parts.flatMap(
-      (
-        (count) => (part: RunbookPart) =>
-          renderPart(view, part, count)
-      )({ steps: 0 }),
-    ),
+    ...view.parts.flatMap((part) => renderPart(view, part, count)),
     '',
     ...renderKdrCommands(view),
   ]
@@ -163,33 +162,25 @@ const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
     .join('\n')
 }
 
-interface RehearsalPreviews {
-  readonly previews: Map<string, StepPreview>
-  readonly gates: Map<string, Gate>
-}
-
-const collectPreviews = (collected: RehearsalPreviews) => (event: RunEvent) => {
-  if (event.type === 'step.preview') collected.previews.set(event.step, event.preview)
-  if (event.type === 'step.withheld' && event.gate !== null) collected.gates.set(event.step, event.gate)
-}
-
-/** The broker for the page: the one that the operator names, else the first unhealthy one. */
-const chooseExampleBroker = async (survey: Survey, requested: unknown): Promise<number | null> => {
-  if (typeof requested === 'number') return requested
-  const { diagnoseCluster } = await import('../../scenarios/diagnose.ts')
-  return diagnoseCluster(survey).brokers[0] ?? null
-}
-
 /** Builds the steps once, so that the page shows the decisions of the rehearsal. */
-const freezeSteps = <O>(scenario: Runbook<O>, options: O): { readonly parts: readonly RunbookPart[]; readonly scenario: Runbook<O> } => {
-  const parts = scenario.steps(options)
-  return { parts, scenario: { ...scenario, steps: () => parts } }
+const prepareRehearsal = async ({ interruption, terminal }: Invocation, entry: Scenario, options: RecoveryOptions) => {
+  const runbook = await loadRunbook(entry)
+  const parts = runbook.steps(options)
+  const scenario = { ...runbook, steps: () => parts }
+  const [previews, gates] = [new Map<string, StepPreview>(), new Map<string, Gate>()]
+  const events = (event: RunEvent): void => {
+    if (event.type === 'step.preview') previews.set(event.step, event.preview)
+    if (event.type === 'step.withheld' && event.gate !== null) gates.set(event.step, event.gate)
+  }
+  const deps = { scenario, options, events, diagnose: diagnoseCluster, interrupt: interruption, redact: terminal.redact, force: [] }
+  return { deps, view: { scenario, parts, previews, gates } }
 }
 
-const renderClusterPage = async (invocation: Invocation, world: World, entry: Scenario): Promise<string> => {
+const renderClusterPage = async (invocation: Invocation<CommonOptions & ScenarioFlagValues>, world: World, entry: Scenario): Promise<string> => {
   const { interruption, terminal } = invocation
   const survey = await surveyAllAspects(world, interruption.signal)
-  const broker = 'broker' in entry.flags ? await chooseExampleBroker(survey, invocation.options['broker']) : null
+  // The broker that the operator names, else the first unhealthy one.
+  const broker = 'broker' in entry.flags ? (invocation.options.broker ?? diagnoseCluster(survey).brokers[0] ?? null) : null
   const example = entry.example(survey, broker)
   if (example === null)
     throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${entry.id}`, {
@@ -197,15 +188,11 @@ const renderClusterPage = async (invocation: Invocation, world: World, entry: Sc
       exit: 'unknown',
       hint: 'kdr show <scenario> --offline prints the page without a cluster',
     })
-  const options = await buildScenarioOptions(world.settings, { ...invocation.options, ...(broker === null ? {} : { broker }) })
-  const { parts, scenario } = freezeSteps(await loadRunbook(entry), options)
-  const collected: RehearsalPreviews = { previews: new Map(), gates: new Map() }
-  const { rehearse } = await import('../../engine/rehearsal.ts')
+  const options = buildScenarioOptions(world.settings, { ...invocation.options, ...(broker === null ? {} : { broker }) })
+  const { deps, view } = await prepareRehearsal(invocation, entry, options)
   const { actor } = await openLocalState(invocation.env)
-  const { diagnoseCluster } = await import('../../scenarios/diagnose.ts')
-  const quiet = { diagnose: diagnoseCluster, interrupt: interruption, redact: terminal.redact, actor, force: [] }
   try {
-    await rehearse({ scenario, options, ports: world.ports, observe: async () => example.survey, events: collectPreviews(collected), ...quiet })
+    await rehearse({ ...deps, ports: world.ports, observe: async () => example.survey, actor })
   } catch (error) {
     interruption.signal.throwIfAborted()
     terminal.err(`note: kdr could not fill in every command: ${errorMessage(error)}`)
@@ -218,7 +205,7 @@ const renderClusterPage = async (invocation: Invocation, world: World, entry: Sc
     id: valueOr(survey.clusterId, null),
     example: example.words,
   }
-  return renderRunbookPage({ scenario, parts, survey: example.survey, cluster, byHand, ...collected, checklist: false, notes: world.settings.notes })
+  return renderRunbookPage({ ...view, survey: example.survey, cluster, byHand, checklist: false, notes: world.settings.notes })
 }
 
 /** The systemd unit of a node of the simulated cluster behind the printed checklist. */
@@ -244,84 +231,38 @@ const OFFLINE_COMMANDS: PlatformCommands = {
   },
 }
 
-/**
- * The checklist for paper: kdr rehearses the steps on a simulated failure and leaves blanks for names that only a cluster has.
- */
+/** The checklist for paper: kdr rehearses the steps on a simulated failure and leaves blanks for names that only a cluster has. */
 const renderOfflinePage = async (invocation: Invocation, entry: Scenario, byHand = false): Promise<string> => {
-  const options = await buildScenarioOptions(null, {})
-  const { parts, scenario } = freezeSteps(await loadRunbook(entry), options)
-  const { world, faults } = await openSimulatedWorld({
-    seed: 1,
-    mode: 'zookeeper',
-    cluster: 'paper',
-    registries: entry.drill.services?.includes('schema-registry') === true ? 2 : 0,
-  })
-  const { interruption, terminal } = invocation
-  await faults.inject(entry.drill.paper ?? entry.drill.usual, {}, interruption.signal)
-  const collected: RehearsalPreviews = { previews: new Map(), gates: new Map() }
-  const { rehearse } = await import('../../engine/rehearsal.ts')
+  const { deps, view } = await prepareRehearsal(invocation, entry, buildScenarioOptions(null, {}))
+  const registries = entry.drill.services?.includes('schema-registry') === true ? 2 : 0
+  const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'zookeeper', cluster: 'paper', registries })
+  await faults.inject(entry.drill.paper ?? entry.drill.usual, {}, invocation.interruption.signal)
   const ports = { ...world.ports, platform: { ...world.ports.platform, commands: OFFLINE_COMMANDS } }
-  const actor = { user: 'paper', host: 'paper', pid: 0 }
-  const { survey } = await rehearse({
-    scenario,
-    options,
-    ports,
-    observe: world.observe,
-    diagnose: (await import('../../scenarios/diagnose.ts')).diagnoseCluster,
-    events: collectPreviews(collected),
-    interrupt: interruption,
-    redact: terminal.redact,
-    actor,
-    force: [],
-  })
-  const text = renderRunbookPage({
-    scenario,
-    parts,
-    survey,
-    cluster: null,
-    byHand,
-    previews: collected.previews,
-    gates: new Map(),
-    checklist: true,
-    notes: null,
-  })
+  const { survey } = await rehearse({ ...deps, ports, observe: world.observe, actor: { user: 'paper', host: 'paper', pid: 0 } })
+  const text = renderRunbookPage({ ...view, gates: new Map(), survey, cluster: null, byHand, checklist: true, notes: null })
   // Titles name the registries of the simulated cluster.
   return text.replaceAll(/\bregistry\d+\b/g, '______')
 }
 
-/** The page for a cluster of which kdr reaches only Kafka. It has blanks if kdr sees too little. */
-const renderManualPage = async (invocation: Invocation, world: World, entry: Scenario): Promise<string> => {
-  try {
-    return await renderClusterPage(invocation, world, entry)
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'nothing-seen') return renderOfflinePage(invocation, entry, true)
-    throw error
-  }
-}
-
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const entry = await resolveScenario(invocation.args[0])
-  await validateScenarioFlags(entry, invocation.options)
-  if (isFlagSet(invocation, 'offline')) {
-    invocation.terminal.out(...wrapMarkdownPage(await renderOfflinePage(invocation, entry), invocation.terminal))
-    return 'ok'
-  }
-  const world = await openWorld(invocation, 'read')
-  try {
-    invocation.terminal.out(...wrapMarkdownPage(await renderClusterPage(invocation, world, entry), invocation.terminal))
-    return 'ok'
-  } finally {
-    await world.close()
-  }
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { args, options, terminal } = invocation
+  const entry = resolveScenario(args[0])
+  validateScenarioFlags(entry, options)
+  const print = (page: string): void => terminal.out(...wrapMarkdownPage(page, terminal))
+  if (options.offline) print(await renderOfflinePage(invocation, entry))
+  else await withWorld(invocation, 'read', async (world) => print(await renderClusterPage(invocation, world, entry)))
+  return 'ok'
 }
 
 /**
- * For kdr recover on a cluster of which kdr reaches only Kafka. kdr cannot start, stop or repair its nodes, so it prints the steps for a person. Always throws
- * `no-platform` (exit refused): nothing was recovered.
+ * For kdr recover on a cluster of which kdr reaches only Kafka. kdr cannot start, stop or repair its nodes, so it prints the steps for a person, with blanks
+ * if it sees too little. Always throws `no-platform` (exit refused): nothing was recovered.
  */
 export const printManualRecovery = async (invocation: Invocation, world: World, entry: Scenario): Promise<never> => {
   const { terminal } = invocation
-  if (terminal.format === 'text') terminal.out(...wrapMarkdownPage(await renderManualPage(invocation, world, entry), terminal), '')
-  const flags = (world.flags ?? ['--cluster', world.name]).map(shellQuote).join(' ')
-  throw noPlatformError(world.name, `do the steps by hand, then run kdr diagnose ${flags}`)
+  if (terminal.format === 'text') {
+    const page = await renderClusterPage(invocation, world, entry).catch(onCode(null, 'nothing-seen'))
+    terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, entry, true)), terminal), '')
+  }
+  throw noPlatformError(world.name, `do the steps by hand, then run ${formatKdrCommand(['diagnose', ...(world.flags ?? ['--cluster', world.name])])}`)
 }

@@ -3,25 +3,21 @@
 // without kdr.
 import process from 'node:process'
 import type { Gate } from '../../engine/events.ts'
-import { EXIT_CODES, type ExitName, errorMessage, KdrError } from '../../errors.ts'
+import { EXIT_CODES, type ExitName, errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { HeldLock, LockHolder, RunLock } from '../../ports/run-store.ts'
 import type { JobRunner, WorkerEvent } from '../../ports/workers.ts'
 import { type Millis, minutes } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
-import { loadTextStyle, wrapText } from '../output/text.ts'
+import { loadTextStyle, printWrapped } from '../output/text.ts'
 import { createPrompter } from '../run/approval.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
+import type { WorkerCommand } from './job-spec.ts'
 
-export interface JobTask<T> {
+export interface JobTask<T> extends WorkerCommand {
   /** The command without kdr and its flags, as `backup`, `create`. */
   readonly words: readonly string[]
-  /** The arguments of each worker. They need `--output ndjson`: kdr follows the workers by those lines. */
-  readonly args: readonly string[]
-  readonly workers: number
   readonly store: ChosenStore
-  /** Whether the workers connect to the cluster, not only to the store. */
-  readonly needsCluster: boolean
   /** Takes each JSON line of a worker, and returns the result of the whole once a line has it. */
   onMessage(message: WorkerMessage, worker: number): T | null
   /** Shows a line that stays. */
@@ -57,8 +53,9 @@ const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessa
 
 /** The last lines of the workers' logs, for an error that nothing else explains. */
 const LOG_TAIL_LINES = 5
-/** The Job is gone, or its state is unknown: then kdr removes nothing. */
-export const KEEP_JOB_ERROR_CODES: ReadonlySet<string> = new Set(['outcome-unknown', 'job-gone'])
+
+/** After such an error, kdr removes nothing. */
+export const isJobGoneOrUnknown = (error: unknown): boolean => hasCode(error, 'outcome-unknown', 'job-gone')
 
 /** For any error that does not give the state of the Job: its workers may have run for hours. */
 const jobStateUnknownError = (job: string, followCommand: string, error: unknown): KdrError =>
@@ -69,10 +66,7 @@ const jobStateUnknownError = (job: string, followCommand: string, error: unknown
     cause: error,
   })
 
-/**
- * Resolves with the result; else throws the error of a worker, or what Kubernetes says of the Job. Throws `outcome-unknown` if kdr cannot see the Job any
- * longer.
- */
+/** Resolves with the result; else throws the error of a worker, or what Kubernetes says of the Job. Throws `outcome-unknown` if kdr cannot see the Job. */
 export const followJobToResult = async <T>(
   jobs: Pick<JobRunner, 'follow'>,
   job: string,
@@ -83,36 +77,32 @@ export const followJobToResult = async <T>(
   const hasResult = new AbortController()
   const logLines: string[] = []
   let result: T | null = null
-  let workerError: { readonly worker: number; readonly thrown: KdrError } | null = null
-  const onNews = (news: WorkerEvent): void => {
-    if (news.type === 'note') {
+  let workerError = null as { readonly worker: number; readonly error: KdrError } | null
+  const onEvent = (event: WorkerEvent): void => {
+    if (event.type === 'note') {
       // The Job continues, so the earlier error was not final.
-      if (workerError !== null) task.note(`worker ${workerError.worker}: ${workerError.thrown.message}`)
+      if (workerError !== null) task.note(`worker ${workerError.worker}: ${workerError.error.message}`)
       workerError = null
-      task.note(news.text)
+      task.note(event.text)
       return
     }
-    const message = parseWorkerMessage(news.text)
-    if (message === null) logLines.push(news.text)
-    const failure = message === null ? null : parseWorkerError(message)
-    if (failure !== null) workerError = { worker: news.worker, thrown: failure }
-    else if (message !== null) result ??= task.onMessage(message, news.worker)
+    const message = parseWorkerMessage(event.text)
+    if (message === null) logLines.push(event.text)
+    const error = message === null ? null : parseWorkerError(message)
+    if (error !== null) workerError = { worker: event.worker, error }
+    else if (message !== null) result ??= task.onMessage(message, event.worker)
     if (result !== null) hasResult.abort()
   }
-  const end = await jobs.follow(job, onNews, AbortSignal.any([signal, hasResult.signal])).catch((failure: unknown) => {
+  const end = await jobs.follow(job, onEvent, AbortSignal.any([signal, hasResult.signal])).catch((error: unknown) => {
     if (result !== null) return null
     // `refused`: the Job cannot begin.
-    if (signal.aborted || (failure instanceof KdrError && (failure.exit === 'refused' || KEEP_JOB_ERROR_CODES.has(failure.code)))) throw failure
-    throw jobStateUnknownError(job, followCommand, failure)
+    if (signal.aborted || isJobGoneOrUnknown(error) || (error instanceof KdrError && error.exit === 'refused')) throw error
+    throw jobStateUnknownError(job, followCommand, error)
   })
   if (result !== null) return result
-  const last = workerError as { readonly thrown: KdrError } | null
-  if (last !== null) throw last.thrown
-  throw new KdrError(`Job ${job} has ended without a result${end?.why ? `: ${end.why}` : ''}`, {
-    code: 'no-result',
-    exit: end?.complete === true ? 'unknown' : 'failed',
-    lines: [`Job ${job} has ended without a result${end?.why ? `: ${end.why}` : ''}`, ...logLines.slice(-LOG_TAIL_LINES)],
-  })
+  if (workerError !== null) throw workerError.error
+  const why = `Job ${job} has ended without a result${end?.why ? `: ${end.why}` : ''}`
+  throw new KdrError(why, { code: 'no-result', exit: end?.complete === true ? 'unknown' : 'failed', lines: [why, ...logLines.slice(-LOG_TAIL_LINES)] })
 }
 
 // With --take-over, another kdr may continue a run and its Jobs. The lock of the cluster says which kdr is the coordinator, and every kdr sees it. Only the
@@ -120,7 +110,7 @@ export const followJobToResult = async <T>(
 
 const RUN_TAKEN_CODE = 'run-taken'
 
-export const isRunTakenOver = (error: unknown): boolean => error instanceof KdrError && error.code === RUN_TAKEN_CODE
+export const isRunTakenOver = (error: unknown): boolean => hasCode(error, RUN_TAKEN_CODE)
 
 interface AcquiredRunLock {
   readonly target: TargetIdentity
@@ -152,7 +142,7 @@ export class CoordinatorLock implements RunLock {
     this.#held = held
     this.#atEnd = null
     const release = async (): Promise<void> => {
-      this.#atEnd = this.#now(held)
+      this.#atEnd = this.#readHolder(held)
       // `assertCoordinator` throws this error later.
       await this.#atEnd.catch(() => {})
       await lock.release()
@@ -160,7 +150,7 @@ export class CoordinatorLock implements RunLock {
     return { holder: lock.holder, check: () => lock.check(), release }
   }
 
-  async #now({ target }: AcquiredRunLock): Promise<LockHolder | null> {
+  async #readHolder({ target }: AcquiredRunLock): Promise<LockHolder | null> {
     return (await this.#lock.inspect(target))?.holder ?? null
   }
 
@@ -168,14 +158,12 @@ export class CoordinatorLock implements RunLock {
   async assertCoordinator(): Promise<void> {
     if (this.#held === null) return
     const { fence, run } = this.#held.holder
-    const now = await this.#now(this.#held)
+    const now = await this.#readHolder(this.#held)
     const isNext = now !== null && now.run === run && now.fence !== fence
     const last = this.#atEnd === null ? now : await this.#atEnd
     if (last?.fence === fence && !isNext) return
-    throw new KdrError(isNext ? `${now.user}@${now.host} leads run ${run} now` : `this kdr no longer leads run ${run}`, {
-      code: RUN_TAKEN_CODE,
-      exit: 'locked',
-    })
+    const why = isNext ? `${now.user}@${now.host} leads run ${run} now` : `this kdr no longer leads run ${run}`
+    throw new KdrError(why, { code: RUN_TAKEN_CODE, exit: 'locked' })
   }
 
   /** Wraps `jobs`, so that this kdr starts and removes Jobs only while it is the coordinator. */
@@ -197,13 +185,13 @@ export class CoordinatorLock implements RunLock {
 const JOB_REMOVAL_TIMEOUT_MS: Millis = minutes(2)
 
 /** False: the Job is still there, and kdr has printed why. */
-export const tryRemoveJob = async (jobs: JobRunner, job: string, task: Pick<JobTask<unknown>, 'note'>): Promise<boolean> => {
+export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: string) => void): Promise<boolean> => {
   try {
     await jobs.remove(job, AbortSignal.timeout(JOB_REMOVAL_TIMEOUT_MS))
     return true
   } catch (error) {
     const reason = errorMessage(error)
-    task.note(isRunTakenOver(error) ? `Job ${job} stays: ${reason}` : `kdr could not remove Job ${job}: ${reason}; remove it: ${jobs.commands.remove(job)}`)
+    note(isRunTakenOver(error) ? `Job ${job} stays: ${reason}` : `kdr could not remove Job ${job}: ${reason}; remove it: ${jobs.commands.remove(job)}`)
     return false
   }
 }
@@ -228,7 +216,7 @@ export const detachOrDeleteJob = async (
 ): Promise<boolean> => {
   const { terminal, interruption } = invocation
   task.clearProgress()
-  const print = (text: string): void => terminal.err(...wrapText(text, terminal.columns, '', '  '))
+  const print = (text: string): void => printWrapped(terminal, text)
   print(`Job ${job} goes on in the cluster.`)
   terminal.err(`  follow it: ${followCommand}`, `  delete it: ${jobs.commands.remove(job)}`)
   if (!terminal.interactive || interruption.cause() !== 'SIGINT') return false
@@ -238,7 +226,7 @@ export const detachOrDeleteJob = async (
     print(`Job ${job} goes on.`)
     return false
   }
-  if (!(await tryRemoveJob(jobs, job, { note: print }))) return false
+  if (!(await tryRemoveJob(jobs, job, print))) return false
   interruption.setBackgroundWork(null)
   print(`Job ${job} is deleted. ${await task.cleanUp()}`.trim())
   return true

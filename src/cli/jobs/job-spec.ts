@@ -11,16 +11,28 @@ import { getConfigBaseDir, loadConfig, type PlatformSettings } from '../../confi
 import { resolveConfigPath } from '../../config/references.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { getNumberOption, getTextOption, type Invocation, isFlagSet } from '../invocation.ts'
+import { type CommonOptions, createIntegerParser, type OptionsOf } from '../flags.ts'
+import type { Invocation } from '../invocation.ts'
 import type { ChosenStore } from '../wiring/backup-store.ts'
 import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
 
-const IN_CLUSTER_ONLY_FLAGS = ['image', 'secret', 'claim', 'follow', 'workers']
+export const IN_CLUSTER_FLAGS = {
+  '--in-cluster': 'run it on Kubernetes beside the brokers, as a Job that kdr follows; the store is a bucket or a shared volume claim',
+  '--image <image>': 'with --in-cluster: image of kdr (default: kdr)',
+  '--secret <name>': 'with --in-cluster: Secret with the credentials (default: kdr)',
+  '--claim <name>': 'with --in-cluster: ReadWriteMany volume claim that has the store, where that is a folder',
+} as const
 
-/** Throws `usageError` for flags that mean nothing without --in-cluster, except those in `allowedAlone`. */
-export const isInClusterRequested = (invocation: Invocation, allowedAlone: readonly string[] = []): boolean => {
-  if (isFlagSet(invocation, 'inCluster')) return true
-  const stray = IN_CLUSTER_ONLY_FLAGS.find((name) => invocation.options[name] !== undefined && !allowedAlone.includes(name))
+export const FOLLOW_JOB_FLAG = { '--follow <job>': 'with --in-cluster: follow this Job, which an earlier command has started' } as const
+
+export const parseWorkersFlag = createIntegerParser(1, 1000)
+
+export type PodInvocation = Invocation<CommonOptions & OptionsOf<typeof IN_CLUSTER_FLAGS & typeof FOLLOW_JOB_FLAG> & { readonly workers?: number }>
+
+/** Throws `usageError` for flags that mean nothing without --in-cluster. `--workers` is not among them: a pod gets it alone. */
+export const isInClusterRequested = ({ options }: PodInvocation): boolean => {
+  if (options.inCluster) return true
+  const stray = (['image', 'secret', 'claim', 'follow'] as const).find((name) => options[name] !== undefined)
   if (stray !== undefined) throw usageError(`--${stray} needs --in-cluster`, `add --in-cluster, or leave out --${stray}`)
   return false
 }
@@ -123,6 +135,11 @@ export interface KdrPodCommand {
   readonly workers: number | null
 }
 
+/** Its arguments need `--output ndjson`: kdr follows the workers by those lines. */
+export interface WorkerCommand extends KdrPodCommand {
+  readonly workers: number
+}
+
 const KDR_CONTAINER_NAME = 'kdr'
 export const KDR_POD_RESOURCES = { requests: { cpu: '100m', memory: '384Mi' }, limits: { memory: '1Gi' } }
 
@@ -210,7 +227,7 @@ export const getKubernetesLocation = ({ kind, ...platform }: PlatformSettings): 
 /** The cluster's own name may have characters that Kubernetes does not allow. */
 export const toPodClusterName = (name: string): string => (/^[A-Za-z0-9][\w.-]*$/.test(name) ? name : 'kafka')
 
-export const buildKdrPodSettings = (invocation: Invocation, chosen: ChosenCluster, store: ChosenStore, account: string): KdrPodSettings => {
+export const buildKdrPodSettings = (invocation: PodInvocation, chosen: ChosenCluster, store: ChosenStore, account: string): KdrPodSettings => {
   const location = getKubernetesLocation(chosen.settings.platform)
   if (location === null) throw usageError(`${chosen.name} does not run on Kubernetes`, 'add --for cron or --for systemd')
   const { cluster, general, base, home } = readClusterSections(invocation, chosen)
@@ -220,12 +237,12 @@ export const buildKdrPodSettings = (invocation: Invocation, chosen: ChosenCluste
   const reached = bucket || account !== DRILL_SERVICE_ACCOUNT ? store.where : undefined
   const backup = { ...general, ...('backup' in cluster ? cluster.backup : {}), store: reached }
   const config = buildPodConfig(name, cluster, { platform: { kubernetes: location }, backup, base, home })
-  const claim = getTextOption(invocation, 'claim')
+  const { image = 'kdr', secret = 'kdr', claim } = invocation.options
   return {
     namespace: location.namespace,
     account,
-    image: getTextOption(invocation, 'image') ?? 'kdr',
-    secret: getTextOption(invocation, 'secret') ?? 'kdr',
+    image,
+    secret,
     config,
     configText: formatYamlDocuments([config.settings]),
     cluster: name,
@@ -239,9 +256,6 @@ export const formatCreateSecretCommand = ({ namespace, secret, config: { options
 
 const NON_RETRYABLE_EXITS: readonly ExitName[] = ['usage', 'approvalMissing', 'refused', 'locked', 'backupIncomplete', 'corrupt', 'wrongKey', 'noSuchStore']
 
-/** Counts failures of the workers themselves, not pods that Kubernetes evicts. */
-const computeBackoffLimit = (workers: number): number => Math.max(6, 2 * workers)
-
 /**
  * Kubernetes gives each worker its number, and restarts one that dies. One number never has two pods at once: Kubernetes waits until the former one has ended
  * (from 1.29 on).
@@ -250,7 +264,8 @@ export const buildIndexedJobSpec = (workers: number, template: KubernetesManifes
   completionMode: 'Indexed',
   completions: workers,
   parallelism: workers,
-  backoffLimit: computeBackoffLimit(workers),
+  // Counts failures of the workers themselves, not pods that Kubernetes evicts.
+  backoffLimit: Math.max(6, 2 * workers),
   podReplacementPolicy: 'Failed',
   podFailurePolicy: {
     rules: [
@@ -273,12 +288,7 @@ const JOB_TTL_SECONDS = 24 * 60 * 60
  * The Job that kdr itself starts. Its configuration is an annotation of its pods, so only the Job has to be removed. `name` is also a label of the pods: that
  * is how kdr finds them.
  */
-export const buildJobManifest = (
-  name: string,
-  command: KdrPodCommand & { readonly workers: number },
-  setting: KdrPodSettings,
-  by: { readonly user: string; readonly host: string },
-): KubernetesManifest => {
+export const buildJobManifest = (name: string, command: WorkerCommand, setting: KdrPodSettings, by: { user: string; host: string }): KubernetesManifest => {
   const labels = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/job': name }
   const template = {
     metadata: { labels, annotations: { [CONFIG_ANNOTATION]: setting.configText } },
@@ -296,10 +306,10 @@ export const buildJobManifest = (
  * Reads from the environment which worker of an Indexed Job this kdr is. Elsewhere throws `usageError`, with a hint: how to do the same on `machines`, or
  * `alone` in one pod.
  */
-export const readJobWorker = (invocation: Invocation, hints: { readonly machines: string; readonly alone: string }): BackupWorker => {
+export const readJobWorker = (invocation: PodInvocation, hints: { readonly machines: string; readonly alone: string }): BackupWorker => {
   const { env } = invocation
   const [jobToken, index] = [env['KDR_JOB'], Number(env['JOB_COMPLETION_INDEX'] || Number.NaN)]
-  const of = getNumberOption(invocation, 'workers') ?? 1
+  const of = invocation.options.workers ?? 1
   if (jobToken === undefined || !(index < of)) throw usageError('--workers needs --in-cluster', hints.machines)
   // Without its label, all Jobs would have the same token.
   if (jobToken === '') throw usageError('--workers needs Kubernetes 1.27 or later', hints.alone)

@@ -1,7 +1,9 @@
 // Writes files outside the run folders: complete or not at all, and readable only by their owner.
 import fs from 'node:fs'
 import { dirname } from 'node:path'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
+
+export const toSafeFileName = (name: string): string => name.replaceAll(/[^\w.-]/g, '_')
 
 /** The error for an existing file: kdr never overwrites one without --overwrite. */
 export const fileExistsError = (path: string, cause: unknown): KdrError =>
@@ -27,9 +29,19 @@ export const writeOutputFile = (path: string, text: string | Uint8Array, overwri
     fs.fsyncSync(folder)
     fs.closeSync(folder)
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'EEXIST') throw fileExistsError(path, error)
+    if (hasCode(error, 'EEXIST')) throw fileExistsError(path, error)
     throw new KdrError(`cannot write ${path}: ${errorMessage(error)}`, { code: 'file-unwritable', exit: 'usage', cause: error })
   } finally {
     fs.rmSync(temporary, { force: true })
+  }
+}
+
+/** Writes in place, so that the file may also be a pipe or a device. Throws `code`, exit usage. */
+export const writeReportFile = (file: string, text: string, { what, code, mode }: { what: string; code: string; mode: number }): void => {
+  try {
+    fs.writeFileSync(file, text, { mode })
+  } catch (cause) {
+    const hint = 'name a file in a folder that exists and may be written'
+    throw new KdrError(`${what} cannot be written to ${file}: ${errorMessage(cause)}`, { code, exit: 'usage', hint, cause })
   }
 }

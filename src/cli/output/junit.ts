@@ -1,7 +1,7 @@
 // A JUnit report of a run: one case for each step, each guard that refused and each verification. CI systems can show it.
-import { writeFileSync } from 'node:fs'
 import type { RunEvent } from '../../engine/events.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { writeReportFile } from './atomic-file.ts'
+import type { RunEventOfType } from './run-messages.ts'
 
 interface JunitCase {
   readonly name: string
@@ -51,8 +51,8 @@ export const createJunitReport = (): JunitReport => {
     cases.set(key, found)
     return found
   }
-  const settle = (key: string, result: JunitCase['result'], says: string, seconds = 0): void => {
-    Object.assign(at(key), { result, says, seconds })
+  const settle = (key: string, result: JunitCase['result'], message: string, seconds = 0): void => {
+    cases.set(key, { ...at(key), result, message, seconds })
   }
   const sink = (event: RunEvent): void => {
     if (event.type === 'run.started') suite = event.scenario
@@ -66,7 +66,7 @@ export const createJunitReport = (): JunitReport => {
     else if (event.type === 'guard.refused') guard(event)
     else if (event.type === 'run.finished') settle('run', event.exitCode === 0 ? 'passed' : 'failure', event.why, event.rtoSeconds ?? 0)
   }
-  const guard = (event: Extract<RunEvent, { type: 'guard.refused' }>): void => {
+  const guard = (event: RunEventOfType<'guard.refused'>): void => {
     const key = `${event.key} ${event.guard}`
     settle(key, event.forced ? 'skipped' : 'failure', `${event.forced ? 'forced: ' : ''}${event.because}`)
     cases.set(key, { ...at(key), name: `${event.guard} before ${event.key}`, group: `${suite}.guards` })
@@ -74,16 +74,4 @@ export const createJunitReport = (): JunitReport => {
   return { sink, text: () => formatJunitXml(suite, [...cases.values()]) }
 }
 
-/** Throws `junit-unwritable`, exit usage. */
-export const writeJunit = (file: string, text: string): void => {
-  try {
-    writeFileSync(file, text)
-  } catch (error) {
-    throw new KdrError(`the JUnit report cannot be written to ${file}: ${errorMessage(error)}`, {
-      code: 'junit-unwritable',
-      exit: 'usage',
-      hint: 'name a file in a folder that exists and may be written',
-      cause: error,
-    })
-  }
-}
+export const writeJunit = (file: string, text: string): void => writeReportFile(file, text, { what: 'the JUnit report', code: 'junit-unwritable', mode: 0o666 })

@@ -1,9 +1,10 @@
 // Progress of long work. At a terminal it is one line that is rewritten in place, elsewhere a line every 15 s, and
 // nothing with --quiet. Scripts, and the kdr that follows a worker's log, get throttled lines of JSON.
+import { compact } from '../../collections.ts'
 import { formatBytes, formatDuration, type Millis, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import type { Terminal } from '../terminal.ts'
-import { clipText, formatThousands, type TextStyle, wrapText } from './text.ts'
+import { clipText, formatThousands, printWrapped, type TextStyle } from './text.ts'
 
 // A busy line shows what kdr is doing when a command that usually answers at once takes longer than 1 s.
 
@@ -21,27 +22,24 @@ export class LiveLine {
   readonly #terminal: Terminal
   readonly #text: () => string
   readonly #timer: NodeJS.Timeout
-  #shown = false
-  #wanted = false
+  #isShown = false
 
   constructor(terminal: Terminal, text: () => string) {
     this.#terminal = terminal
     this.#text = text
-    this.#timer = setInterval(() => this.#wanted && this.draw(), REDRAW_INTERVAL_MS)
+    this.#timer = setInterval(() => this.#isShown && this.draw(), REDRAW_INTERVAL_MS)
     this.#timer.unref()
   }
 
   draw(): void {
-    this.#wanted = true
-    this.#shown = true
+    this.#isShown = true
     // One column shorter than the terminal: a wrapped line could not be erased completely.
     this.#terminal.inPlace(clipText(this.#text(), this.#terminal.columns - 1, this.#terminal.unicode ? '…' : '...'))
   }
 
   erase(): void {
-    if (this.#shown) this.#terminal.inPlace('')
-    this.#shown = false
-    this.#wanted = false
+    if (this.#isShown) this.#terminal.inPlace('')
+    this.#isShown = false
   }
 
   end(): void {
@@ -104,14 +102,14 @@ const estimateRemaining = (share: number | null, elapsed: Millis): Millis | null
 export const formatTransferProgress = ({ doing, bytes, records, share, rate, remaining }: TransferProgress, elapsed: Millis): string => {
   const left = remaining ?? estimateRemaining(share, elapsed)
   // Most important parts first: a narrow terminal cuts off the end.
-  const parts: string[] = []
-  if (share !== null) parts.push(`${Math.floor(Math.min(1, share) * 100)} %`)
-  parts.push(formatBytes(bytes))
-  if (elapsed >= 1000) parts.push(`${formatBytes(rate ?? (bytes * 1000) / elapsed)}/s`)
-  if (left !== null) parts.push(`about ${formatDuration(left)} left`)
-  parts.push(doing)
-  if (records !== null) parts.push(`${formatThousands(records)} records`)
-  return parts.join(', ')
+  return compact([
+    share !== null && `${Math.floor(Math.min(1, share) * 100)} %`,
+    formatBytes(bytes),
+    elapsed >= 1000 && `${formatBytes(rate ?? (bytes * 1000) / elapsed)}/s`,
+    left !== null && `about ${formatDuration(left)} left`,
+    doing,
+    records !== null && `${formatThousands(records)} records`,
+  ]).join(', ')
 }
 
 interface StatusLine {
@@ -125,7 +123,7 @@ interface StatusLine {
 /** One rewritten line at a terminal, a line every 15 s elsewhere. `text` is null as long as there is nothing to say. */
 export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () => string | null): StatusLine => {
   if (terminal.quiet) return { changed: () => {}, note: () => {}, close: () => {} }
-  const print = (line: string): void => terminal.err(...wrapText(line, terminal.columns, '', '  '))
+  const print = (line: string): void => printWrapped(terminal, line)
   if (!terminal.live) {
     const timer = setInterval(() => {
       const now = text()

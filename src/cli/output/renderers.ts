@@ -17,8 +17,9 @@ import {
   formatRunObjectives,
   formatShortRtoClock,
   formatStepProgress,
+  type RunEventOfType,
 } from './run-messages.ts'
-import { joinWithLimit, type TextStyle, wrapText } from './text.ts'
+import { joinWithLimit, printLines, type TextStyle, wrapText } from './text.ts'
 
 export interface RunRenderer {
   readonly sink: EventSink
@@ -60,35 +61,29 @@ export const SILENT_RENDERER: RunRenderer = { sink: () => {}, yield: () => {}, n
 export const createNdjsonRenderer = (terminal: Terminal): RunRenderer => {
   let first = true
   return {
+    ...SILENT_RENDERER,
     sink: (event) => {
       // The first line always names the schema, also in a resumed run, which begins with another event.
       terminal.json(first && !('schema' in event) ? { schema: 'kdr/events/1', ...event } : event)
       first = false
     },
-    yield: () => {},
-    note: () => {},
-    close: () => {},
   }
 }
 
-interface StepTitles {
-  readonly of: (key: string) => string
-  readonly note: (event: RunEvent) => void
-}
+type StepTitles = ReturnType<typeof createStepTitles>
 
 /** Step titles by key: most events carry only the key. */
-const createStepTitles = (): StepTitles => {
+const createStepTitles = () => {
   const titles = new Map<string, string>()
   return {
-    of: (key) => titles.get(key) ?? key.replaceAll('-', ' '),
-    note: (event) => {
-      if (event.type === 'step.started') titles.set(event.key, appendItemKey(event.title, event.key, event.step))
+    of: (key: string): string => titles.get(key) ?? key.replaceAll('-', ' '),
+    note: (event: RunEvent): void => {
+      if (event.type !== 'step.started') return
+      // With the key of a forEach item, so that its steps can be told apart.
+      titles.set(event.key, event.key === event.step ? event.title : `${event.title} ${event.key.slice(event.step.length)}`)
     },
   }
 }
-
-/** Adds the key of a forEach item, so that its steps can be told apart. */
-const appendItemKey = (title: string, key: string, step: string): string => (key === step ? title : `${title} ${key.slice(step.length)}`)
 
 interface ChecklistLayout {
   readonly columns: () => number
@@ -101,10 +96,12 @@ interface ChecklistLayout {
 
 const formatIndented = (layout: ChecklistLayout, text: string, indent = '      '): readonly string[] => wrapText(text, layout.columns(), indent)
 
-const formatEntry = (layout: ChecklistLayout, mark: string, title: string, rest: string): readonly string[] =>
-  wrapText(`${mark} ${title}${rest === '' ? '' : `  ${rest}`}`, layout.columns(), '  ', '      ')
+const formatItem = (layout: ChecklistLayout, text: string): readonly string[] => wrapText(text, layout.columns(), '  ', '      ')
 
-const formatPreview = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'step.preview' }>): readonly string[] => {
+const formatEntry = (layout: ChecklistLayout, mark: string, title: string, rest: string): readonly string[] =>
+  formatItem(layout, `${mark} ${title}${rest === '' ? '' : `  ${rest}`}`)
+
+const formatPreview = (layout: ChecklistLayout, event: RunEventOfType<'step.preview'>): readonly string[] => {
   const { sentence, changes, commands } = event.preview
   const shell = commands.map((command) => layout.style.dim(`        $ ${command}`))
   if (layout.asks && !isHarmlessEffect(event.effect)) return layout.verbose ? shell : []
@@ -116,7 +113,7 @@ const formatPreview = (layout: ChecklistLayout, event: Extract<RunEvent, { type:
   ]
 }
 
-const formatGuardRefusal = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'guard.refused' }>): readonly string[] => [
+const formatGuardRefusal = (layout: ChecklistLayout, event: RunEventOfType<'guard.refused'>): readonly string[] => [
   ...formatIndented(layout, `${layout.style.red(`${getGuardName(event.guard)} ${event.forced ? 'is forced' : 'refuses'}`)}: ${event.because}`),
   ...(event.protects.length === 0 ? [] : formatIndented(layout, `protects ${joinWithLimit(event.protects)}`)),
 ]
@@ -127,7 +124,7 @@ const formatStepHeading = (layout: ChecklistLayout, key: string): readonly strin
 
 const UNLABELLED_FAILURE_KINDS = new Set(['failed', 'deadline'])
 
-const formatStepFailure = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'step.failed' }>): readonly string[] => {
+const formatStepFailure = (layout: ChecklistLayout, event: RunEventOfType<'step.failed'>): readonly string[] => {
   const { red, bad } = layout.style
   const word = UNLABELLED_FAILURE_KINDS.has(event.kind) ? '' : `${event.kind}: `
   return [
@@ -136,7 +133,7 @@ const formatStepFailure = (layout: ChecklistLayout, event: Extract<RunEvent, { t
   ]
 }
 
-const formatRunHeader = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'run.started' }>): readonly string[] =>
+const formatRunHeader = (layout: ChecklistLayout, event: RunEventOfType<'run.started'>): readonly string[] =>
   compact([
     ...wrapText(layout.style.bold(`${event.title}${event.mode === 'dry-run' ? ' (dry run: nothing is changed)' : ''}`), layout.columns(), '', '  '),
     ...wrapText(`Cluster ${event.cluster} (${event.platform})`, layout.columns(), '', '  '),
@@ -157,17 +154,14 @@ const formatChecklistEvent = (layout: ChecklistLayout, event: RunEvent): readonl
     case 'choice.made':
       return formatEntry(layout, style.none, event.title ?? event.choose, event.because)
     case 'choice.previewed':
-      return wrapText(`${event.title}: if ${event.when}`, layout.columns(), '  ', '      ')
+      return formatItem(layout, `${event.title}: if ${event.when}`)
     case 'step.preview':
       return event.effect === 'read' && !layout.verbose ? [] : formatPreview(layout, event)
     case 'guard.refused':
       return formatGuardRefusal(layout, event)
     case 'gate.answered':
-      return event.by === 'grant'
-        ? formatIndented(layout, `granted by ${event.answer}`)
-        : event.approved
-          ? []
-          : formatIndented(layout, `declined: ${titles.of(event.key)}`)
+      if (event.by === 'grant') return formatIndented(layout, `granted by ${event.answer}`)
+      return event.approved ? [] : formatIndented(layout, `declined: ${titles.of(event.key)}`)
     case 'step.settled':
       return formatEntry(layout, style.green(style.ok), titles.of(event.key), `${style.dim(formatDurationSeconds(event.seconds))}  ${event.detail}`)
     case 'step.nothing':
@@ -181,19 +175,19 @@ const formatChecklistEvent = (layout: ChecklistLayout, event: RunEvent): readonl
     case 'evidence.kept':
       return layout.verbose ? formatIndented(layout, `kept ${event.file}`) : []
     case 'note':
-      return wrapText(`${style.yellow('note:')} ${event.text}`, layout.columns(), '  ', '      ')
+      return formatItem(layout, `${style.yellow('note:')} ${event.text}`)
     case 'page.begun':
       return layout.verbose ? formatIndented(layout, formatPagingEvent(event)) : []
     case 'page.ended':
-      return wrapText(`${event.delivered ? style.none : style.red(style.bad)} ${formatPagingEvent(event)}`, layout.columns(), '  ', '      ')
+      return formatItem(layout, `${event.delivered ? style.none : style.red(style.bad)} ${formatPagingEvent(event)}`)
     case 'rto.used':
-      return wrapText(event.percent < 100 ? style.yellow(formatRtoUsage(event)) : style.red(formatRtoUsage(event)), layout.columns(), '  ', '      ')
+      return formatItem(layout, (event.percent < 100 ? style.yellow : style.red)(formatRtoUsage(event)))
     default:
       return []
   }
 }
 
-const formatWithheldStep = (layout: ChecklistLayout, event: Extract<RunEvent, { type: 'step.withheld' }>): readonly string[] => [
+const formatWithheldStep = (layout: ChecklistLayout, event: RunEventOfType<'step.withheld'>): readonly string[] => [
   ...(event.gate === null ? [] : formatIndented(layout, `kdr ${formatGateSummary(event.gate)}`)),
   ...formatIndented(layout, event.evaluated ? event.why : `NOT EVALUATED: ${event.why.replace(/^not evaluated: /, '')}`),
 ]
@@ -205,6 +199,8 @@ interface ActiveStep {
   readonly key: string
   detail: string
 }
+
+const STEP_END_EVENTS: ReadonlySet<RunEvent['type']> = new Set(['step.settled', 'step.nothing', 'step.skipped', 'step.failed', 'run.finished'])
 
 interface LiveRendererOptions {
   readonly style: TextStyle
@@ -241,14 +237,7 @@ export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: Liv
     else if (event.type === 'gate.answered' && event.approved && waiting !== null) waiting.detail = 'checking once more that it is safe'
     else if (event.type === 'step.intent' && waiting !== null) waiting.detail = 'acting'
     else if (event.type === 'step.acted' && waiting !== null) waiting.detail = 'done, waiting for the effect'
-    else if (
-      event.type === 'step.settled' ||
-      event.type === 'step.nothing' ||
-      event.type === 'step.skipped' ||
-      event.type === 'step.failed' ||
-      event.type === 'run.finished'
-    )
-      waiting = null
+    else if (STEP_END_EVENTS.has(event.type)) waiting = null
   }
   const sink = (event: RunEvent): void => {
     layout.titles.note(event)
@@ -275,22 +264,17 @@ const LOG_LINE_COLUMNS = 10_000
 
 const LOG_PROGRESS_INTERVAL_MS: Millis = 10_000
 
-/**
- * Output without a terminal: one line with its time for each change of a step, and the engine's heartbeat during long waits. With `--quiet`, only refusals and
- * failures.
- */
+/** Output without a terminal: a line with its time for each change of a step, and the heartbeat of long waits. With `--quiet`, only refusals and failures. */
 export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = false): RunRenderer => {
   const layout: ChecklistLayout = { columns: () => LOG_LINE_COLUMNS, style, titles: createStepTitles(), verbose: terminal.verbose, asks }
   let started: { readonly at: number; readonly target: number } | null = null
   let lastProgress: { readonly key: string; readonly at: number } | null = null
   /** Counted progress changes with every poll. The log gets a line every 10 s. */
-  const tooSoon = ({ key, at, done }: Extract<RunEvent, { readonly type: 'step.progress' }>): boolean => {
+  const tooSoon = ({ key, at, done }: RunEventOfType<'step.progress'>): boolean => {
     const now = Date.parse(at)
-    if (done === null || (lastProgress?.key === key && now - lastProgress.at >= LOG_PROGRESS_INTERVAL_MS) || lastProgress?.key !== key) {
-      lastProgress = { key, at: now }
-      return false
-    }
-    return true
+    if (done !== null && lastProgress?.key === key && now - lastProgress.at < LOG_PROGRESS_INTERVAL_MS) return true
+    lastProgress = { key, at: now }
+    return false
   }
   const formatProgress = (event: RunEvent): readonly string[] => {
     if (event.type === 'step.progress') {
@@ -357,7 +341,7 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunR
   }
   const sink = (event: RunEvent): void => {
     layout.titles.note(event)
-    for (const line of lines(event)) terminal.out(line)
+    printLines(terminal, lines(event))
   }
   return { sink, yield: () => {}, note: (text) => terminal.out(`      ${text}`), close: () => {} }
 }

@@ -96,13 +96,7 @@ export const getFollowJobCommand = (options: unknown): string | null =>
   typeof options === 'object' && options !== null && 'follow' in options && typeof options.follow === 'string' ? options.follow : null
 
 /** The command that continues where a run has ended. Only the recovery of a cluster that still exists can be resumed. */
-export const formatResumeCommand = ({
-  platform,
-  cluster,
-  scenario,
-  run,
-  options,
-}: Pick<RunEventOfType<'run.started'>, 'platform' | 'cluster' | 'scenario' | 'run' | 'options'>): string => {
+export const formatResumeCommand = ({ platform, cluster, scenario, run, options }: RunEventOfType<'run.started'>): string => {
   if (platform === 'store') return getFollowJobCommand(options) ?? formatPruneAgainHint(cluster)
   if (platform === 'simulated') return `kdr drill ${shellQuote(scenario)} --simulated`
   return scenario === VERIFY_RUNBOOK_ID ? 'kdr verify' : `kdr runs resume ${shellQuote(run)}`

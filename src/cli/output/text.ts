@@ -1,6 +1,7 @@
 // Text layout for a terminal: wrapping, tables, Markdown pages, symbols with an ASCII fallback. Every status is a word
 // or a symbol; colour only repeats it.
 import { escapeControlChars } from '../../model/escaping.ts'
+import { formatInstant, type Instant } from '../../units.ts'
 import { createPainter, sanitiseText, stripColours, type Terminal } from '../terminal.ts'
 
 type Paint = (text: string) => string
@@ -51,10 +52,7 @@ export const measureColumns = (text: string): number => {
   return /^[ -~]*$/.test(plain) ? plain.length : [...plain].length + countMatches(plain, WIDE_CHARACTER_PATTERN) - countMatches(plain, ZERO_WIDTH_PATTERN)
 }
 
-/**
- * Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line after the
- * first.
- */
+/** Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line after the first. */
 export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
   const lines: string[] = []
   let line = indent
@@ -74,6 +72,17 @@ export const wrapText = (text: string, width: number, indent = '', hang = indent
   }
   return [...lines, line]
 }
+
+/** Prints a text as wide as the terminal, with its later lines indented. */
+export const printWrapped = (terminal: Terminal, text: string, stream: 'out' | 'err' = 'err'): void =>
+  terminal[stream](...wrapText(text, terminal.columns, '', '  '))
+
+/** Prints a result line by line: it may have more lines than a call can take arguments. */
+export const printLines = (terminal: Terminal, lines: readonly string[]): void => {
+  for (const line of lines) terminal.out(line)
+}
+
+export const splitLines = (text: string): readonly string[] => text.trimEnd().split('\n')
 
 /** Cuts a text to one line of at most `width` columns. */
 export const clipText = (text: string, width: number, ellipsis = '…'): string => {
@@ -129,3 +138,6 @@ export const formatLabelledValues = (facts: readonly (readonly [name: string, va
 }
 
 export const formatThousands = (count: number): string => count.toLocaleString('en-US')
+
+/** `2026-11-23 03:15:00Z`, of an instant or of its RFC 3339 text. */
+export const formatUtcTime = (at: Instant | string): string => (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/\.\d+/, '')

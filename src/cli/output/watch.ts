@@ -11,41 +11,34 @@ import { loadTextStyle, measureColumns, type TextStyle } from './text.ts'
 /** The number of rows that a line takes on this terminal, which wraps long lines. */
 const countScreenRows = (line: string, columns: number): number => Math.max(1, Math.ceil(measureColumns(line) / columns))
 
-interface WatchScreen {
-  /** Replaces the lines of the last call. The lines of the final call stay. */
-  draw(lines: readonly string[]): void
-}
-
-/** `host.stdout` has the real size of the terminal; `terminal.columns` is only the width at which kdr wraps. */
-const openScreen = (terminal: Terminal, host: Pick<NodeJS.Process, 'stdout'>): WatchScreen => {
+/** Returns a function that replaces the lines of its last call. `stdout` has the real size of the terminal; `terminal.columns` is only where kdr wraps. */
+const openScreen = (terminal: Terminal, { stdout }: Pick<NodeJS.Process, 'stdout'>): ((lines: readonly string[]) => void) => {
   let rows = 0
-  return {
-    draw: (lines) => {
-      // A terminal without a known size reports 0 columns.
-      const columns = host.stdout.columns || terminal.columns
-      const maxRows = (host.stdout.rows || 24) - 1
-      const shown: string[] = []
-      let used = 0
-      for (const line of lines) {
-        const more = countScreenRows(line, columns)
-        if (used + more > maxRows) break
-        shown.push(line)
-        used += more
-      }
-      terminal.redraw(rows, shown)
-      rows = used
-    },
+  return (lines) => {
+    // A terminal without a known size reports 0 columns.
+    const columns = stdout.columns || terminal.columns
+    const maxRows = (stdout.rows || 24) - 1
+    const shown: string[] = []
+    let used = 0
+    for (const line of lines) {
+      const more = countScreenRows(line, columns)
+      if (used + more > maxRows) break
+      shown.push(line)
+      used += more
+    }
+    terminal.redraw(rows, shown)
+    rows = used
   }
 }
 
 /** q, Ctrl-C and Ctrl-D arrive as keys: in raw mode, the terminal sends no signals for them. */
 const QUIT_KEYS = ['q', 'Q', '\u0003', '\u0004']
 
-/** Calls `end` when q, Ctrl-C or Ctrl-D is pressed. Returns a function that ends raw mode. Does nothing without a terminal. */
-const listenForQuitKey = ({ stdin }: Pick<NodeJS.Process, 'stdin'>, end: () => void): (() => void) => {
+/** Drops all keys, and calls `onKey` for these. Returns a function that ends raw mode. Does nothing without a terminal. */
+export const listenForKeys = ({ stdin }: Pick<NodeJS.Process, 'stdin'>, keys: readonly string[], onKey: () => void): (() => void) => {
   if (stdin.isTTY !== true) return () => {}
-  const onData = (keys: Buffer | string): void => {
-    if (QUIT_KEYS.some((key) => keys.includes(key))) end()
+  const onData = (typed: Buffer | string): void => {
+    if (keys.some((key) => typed.includes(key))) onKey()
   }
   stdin.setRawMode(true)
   stdin.on('data', onData)
@@ -58,15 +51,11 @@ const listenForQuitKey = ({ stdin }: Pick<NodeJS.Process, 'stdin'>, end: () => v
 }
 
 /** The time between two polls; null without --watch. */
-export const getWatchInterval = ({ options, terminal }: Invocation, defaultInterval: Millis): Millis | null => {
-  const given = options['watch']
-  if (given === undefined) return null
-  if (terminal.format === 'json')
-    throw usageError(
-      '--watch cannot be used with --output json: it has no end, and JSON is one document',
-      'use --output ndjson: it prints a line for each change',
-    )
-  return typeof given === 'number' ? seconds(given) : defaultInterval
+export const getWatchInterval = ({ options: { watch }, terminal }: Invocation<{ readonly watch?: number | true }>, defaultInterval: Millis): Millis | null => {
+  if (watch === undefined) return null
+  const hint = 'use --output ndjson: it prints a line for each change'
+  if (terminal.format === 'json') throw usageError('--watch cannot be used with --output json: it has no end, and JSON is one document', hint)
+  return watch === true ? defaultInterval : seconds(watch)
 }
 
 export interface WatchSource<View> {
@@ -82,16 +71,13 @@ export interface WatchSource<View> {
 }
 
 /** Shows each view on a terminal; in a log, only those that changed. */
-const createViewPrinter = async <View>(
-  { terminal }: Invocation,
-  interval: Millis,
-  { at, screen: linesOf, line, json, key }: WatchSource<View>,
-): Promise<(view: View) => void> => {
+const createViewPrinter = async <View>(terminal: Terminal, interval: Millis, source: WatchSource<View>): Promise<(view: View) => void> => {
+  const { at, screen, line, json, key } = source
   if (terminal.format === 'text' && terminal.interactive && terminal.live) {
-    const [style, screen] = [await loadTextStyle(terminal), openScreen(terminal, process)]
+    const [style, draw] = [await loadTextStyle(terminal), openScreen(terminal, process)]
     return (view) => {
       const head = style.dim(`${new Date(at(view)).toLocaleTimeString('en-GB')}, every ${interval / 1000} s; press q to end`)
-      screen.draw([head, ...linesOf(view, style)])
+      draw([head, ...screen(view, style)])
     }
   }
   let before: string | null = null
@@ -104,14 +90,12 @@ const createViewPrinter = async <View>(
   }
 }
 
-/**
- * Repeats until q, Ctrl-C or SIGTERM. The last view gives the exit code. Throws the interruption if there is no view yet.
- */
+/** Repeats until q, Ctrl-C or SIGTERM. The last view gives the exit code. Throws the interruption if there is no view yet. */
 export const watchUntilQuit = async <View>(invocation: Invocation, clock: Clock, interval: Millis, source: WatchSource<View>): Promise<ExitName> => {
-  const { interruption } = invocation
+  const { interruption, terminal } = invocation
   const ended = new AbortController()
-  const show = await createViewPrinter(invocation, interval, source)
-  const restoreTerminal = invocation.terminal.interactive ? listenForQuitKey(process, () => ended.abort()) : () => {}
+  const show = await createViewPrinter(terminal, interval, source)
+  const restoreTerminal = terminal.interactive ? listenForKeys(process, QUIT_KEYS, () => ended.abort()) : () => {}
   const signal = AbortSignal.any([ended.signal, interruption.signal])
   // Each connection of a survey listens to this signal. Node would warn of a leak.
   setMaxListeners(0, signal)

@@ -1,16 +1,19 @@
 // Who approves the effects of a run: the flags (--allow, --confirm, --accept-loss, --force), or the operator, whom kdr
 // asks before an effect and after a failure. At a terminal, flags answer only y/N questions. Enter, n, Ctrl-D and a
 // closed terminal mean No; Ctrl-C interrupts. Questions go to standard error, and the first one loads inquirer.
+import { setTimeout } from 'node:timers/promises'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { ALL_PARTITIONS, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import type { Gate } from '../../engine/events.ts'
 import type { ApprovalGrants, Approver, FailureChoice, FailureHandler, FailurePrompt, GateAnswer } from '../../engine/interaction.ts'
-import { EFFECTS, type Effect } from '../../engine/step.ts'
+import type { Effect } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { findGuardId, GUARDS } from '../../model/guards.ts'
 import { plural } from '../../units.ts'
-import { getListOption, getTextOption, type Invocation, isFlagSet } from '../invocation.ts'
+import type { ApprovalOptions } from '../flags.ts'
+import type { Invocation } from '../invocation.ts'
 import { type TextStyle, wrapText } from '../output/text.ts'
+import { listenForKeys } from '../output/watch.ts'
 import type { Interruption } from '../signals.ts'
 import { applyColours, sanitiseText, type Terminal } from '../terminal.ts'
 
@@ -24,18 +27,20 @@ export const parseAcceptedLoss = (text: string): readonly string[] => {
   throw usageError(`--accept-loss ${text} does not name partitions`, 'name a topic and its partitions, as orders:0-2,5, or all if the question offers it')
 }
 
-export const parseGrants = (invocation: Invocation): ApprovalGrants => ({
-  allow: getListOption(invocation, 'allow').filter((word): word is Effect => EFFECTS.some((effect) => effect === word)),
-  confirm: getTextOption(invocation, 'confirm') ?? null,
-  acceptLoss: getListOption(invocation, 'acceptLoss').flatMap(parseAcceptedLoss),
+export type ApprovalInvocation = Invocation<ApprovalOptions>
+
+/** Without `--allow`, which has another meaning in a drill. */
+export type SessionInvocation = Invocation<Omit<ApprovalOptions, 'allow'>>
+
+export const parseGrants = ({ options: { allow = [], confirm, acceptLoss = [] } }: ApprovalInvocation): ApprovalGrants => ({
+  allow,
+  confirm: confirm ?? null,
+  acceptLoss: acceptLoss.flatMap(parseAcceptedLoss),
 })
 
-/**
- * The guards that --force names. Throws `usageError` for an unknown guard. The engine rejects the flag for a guard that cannot be
- * forced.
- */
-export const parseForcedGuards = (invocation: Invocation): readonly string[] =>
-  getListOption(invocation, 'force').map((name) => {
+/** The guards that --force names. Throws `usageError` for an unknown guard. The engine rejects the flag for a guard that cannot be forced. */
+export const parseForcedGuards = ({ options: { force = [] } }: SessionInvocation): readonly string[] =>
+  force.map((name) => {
     const known = findGuardId(name) ?? REMOVED_GUARDS.find((former) => former === name)
     if (known !== undefined) return known
     const names = Object.values(GUARDS).flatMap((guard) => (guard.force === null ? [] : [guard.name]))
@@ -43,11 +48,11 @@ export const parseForcedGuards = (invocation: Invocation): readonly string[] =>
   })
 
 /** kdr asks the operator: it runs at a terminal, without --non-interactive. */
-export const canAskOperator = (invocation: Invocation): boolean => invocation.terminal.interactive && !isFlagSet(invocation, 'nonInteractive')
+export const canAskOperator = ({ terminal, options }: SessionInvocation): boolean => terminal.interactive && !options.nonInteractive
 
 const YES_NO_EFFECTS: readonly Effect[] = ['restart', 'change']
 
-export const describeIgnoredGrants = (invocation: Invocation): readonly string[] => {
+export const describeIgnoredGrants = (invocation: ApprovalInvocation): readonly string[] => {
   const { allow, confirm, acceptLoss } = parseGrants(invocation)
   const typed = confirm !== null || acceptLoss.length > 0 || allow.some((effect) => !YES_NO_EFFECTS.includes(effect))
   return canAskOperator(invocation) && typed
@@ -57,12 +62,7 @@ export const describeIgnoredGrants = (invocation: Invocation): readonly string[]
 
 type PromptQuestion =
   | { readonly type: 'input'; readonly message: string }
-  | {
-      readonly type: 'select'
-      readonly message: string
-      readonly choices: readonly { readonly value: string; readonly name: string }[]
-      readonly default: string
-    }
+  | { readonly type: 'select'; readonly message: string; readonly choices: readonly { value: string; name: string }[]; readonly default: string }
 
 interface PromptDeps {
   readonly terminal: Terminal
@@ -93,18 +93,10 @@ const TYPE_AHEAD_MS = 150
 
 /** Drops keys that were typed before the question appeared: they cannot answer it. Ctrl-C still interrupts. */
 const dropTypeAhead = async (host: NodeJS.Process, interrupt: () => void): Promise<void> => {
-  const { stdin } = host
-  if (stdin.isTTY !== true) return
-  const drop = (keys: Buffer | string) => {
-    if (keys.includes('\u0003')) interrupt()
-  }
-  stdin.setRawMode(true)
-  stdin.on('data', drop)
-  stdin.resume()
-  await new Promise((resolve) => setTimeout(resolve, TYPE_AHEAD_MS))
-  stdin.off('data', drop)
-  stdin.pause()
-  stdin.setRawMode(false)
+  if (host.stdin.isTTY !== true) return
+  const stopListening = listenForKeys(host, ['\u0003'], interrupt)
+  await setTimeout(TYPE_AHEAD_MS)
+  stopListening()
 }
 
 /** kdr's colours and symbols: those of inquirer ignore NO_COLOR on Node 20. */
@@ -218,11 +210,8 @@ const askChallenge = async (prompt: TerminalPrompt, gate: Gate, signal: AbortSig
     if (typed === null) return decline('end of input')
     if (answer === gate.challenge) return { approved: true, by: 'operator', answer }
     if (answer === '' || /^no?$/i.test(answer)) return decline(answer)
-    prompt.printWrapped(
-      left === 0
-        ? 'The text does not match. kdr takes this as No. Ask a colleague to check with you.'
-        : `The text does not match; ${plural(left, 'attempt')} left.`,
-    )
+    const advice = left === 0 ? '. kdr takes this as No. Ask a colleague to check with you.' : `; ${plural(left, 'attempt')} left.`
+    prompt.printWrapped(`The text does not match${advice}`)
   }
   return decline('mistyped')
 }
@@ -237,10 +226,8 @@ const FAILURE_CHOICE_LABELS = {
 const askFailureChoice = async (prompt: TerminalPrompt, failure: FailurePrompt, signal: AbortSignal): Promise<FailureChoice> => {
   for (;;) {
     const choices = failure.choices.map((value) => ({ value, name: FAILURE_CHOICE_LABELS[value] }))
-    const choice = await prompt.ask<FailurePrompt['choices'][number]>(
-      { type: 'select', message: `${failure.title}: what now?`, choices, default: 'stop' },
-      signal,
-    )
+    const question = { type: 'select', message: `${failure.title}: what now?`, choices, default: 'stop' } as const
+    const choice = await prompt.ask<FailurePrompt['choices'][number]>(question, signal)
     if (choice === null) return { choice: 'stop' }
     if (choice !== 'skip') return { choice }
     const typed = await prompt.ask<string>({ type: 'input', message: 'Reason, for the record (Enter goes back):' }, signal)

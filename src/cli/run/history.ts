@@ -4,17 +4,15 @@ import { isRunFinal, type RunState, replayJournal } from '../../engine/run-state
 import { errorMessage, usageError } from '../../errors.ts'
 import type { RunMeasurements } from '../../judgement/run-statistics.ts'
 import type { RunFolder, RunStore } from '../../ports/run-store.ts'
-import { findDrillFailure, getRunKind, hasObjectives } from '../../report/journal-summary.ts'
+import { findDrillFailure, getRunKind, hasObjectives, type JournalLineOf } from '../../report/journal-summary.ts'
 import { VERIFY_RUNBOOK_ID } from '../../scenarios/verify/id.ts'
 import { formatResumeCommand } from '../output/run-messages.ts'
-
-type JournalLineOfType<T extends JournalLine['type']> = Extract<JournalLine, { readonly type: T }>
 
 export interface RunSummary {
   readonly run: string
   readonly path: string
-  readonly started: JournalLineOfType<'run.started'> | null
-  readonly finished: JournalLineOfType<'run.finished'> | null
+  readonly started: JournalLineOf<'run.started'> | null
+  readonly finished: JournalLineOf<'run.finished'> | null
   /** `unfinished` covers running and crashed runs: only the lock knows which. */
   readonly state: 'finished' | 'unfinished' | 'unreadable'
   readonly lines: readonly JournalLine[]
@@ -26,12 +24,12 @@ export interface RunSummary {
   readonly folded: RunState | null
 }
 
-const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOfType<'run.started'> => line?.type === 'run.started'
+const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> => line?.type === 'run.started'
 
 /** The end of the run since it was last resumed: an earlier end does not count. */
-const findRunEnd = (lines: readonly JournalLine[], started: JournalLineOfType<'run.started'> | null): JournalLineOfType<'run.finished'> | null => {
+const findRunEnd = (lines: readonly JournalLine[], started: JournalLineOf<'run.started'> | null): JournalLineOf<'run.finished'> | null => {
   const last = lines.findLast(
-    (line): line is JournalLineOfType<'run.finished'> | JournalLineOfType<'run.resumed'> => line.type === 'run.finished' || line.type === 'run.resumed',
+    (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> => line.type === 'run.finished' || line.type === 'run.resumed',
   )
   if (last?.type !== 'run.finished') return null
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
@@ -62,23 +60,21 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
 export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): string | null =>
   state !== 'unreadable' ? null : (broken ?? (copyOf === null ? 'its journal does not begin with a run' : `it holds the journal of run ${copyOf}`))
 
-/**
- * The run with this id, or the only one whose id begins or ends with the text: kdr runs list prints the ends. Throws `run-not-found`,
- * `run-ambiguous`.
- */
+/** The run with this id, or the only one whose id begins or ends with the text: kdr runs list prints the ends. Throws `run-not-found`, `run-ambiguous`. */
 export const resolveRunId = (store: RunStore, text: string): string => {
   const all = store.list()
   const found = text === '' || all.includes(text) ? [] : all.filter((run) => run.startsWith(text) || run.endsWith(text))
   if (found.length < 2) return found[0] ?? text
-  throw usageError(
-    `${found.length} runs match ${text}: ${found.slice(0, 5).join(', ')}${found.length > 5 ? ' …' : ''}`,
-    'write more of the id',
-    'run-ambiguous',
-  )
+  const some = `${found.slice(0, 5).join(', ')}${found.length > 5 ? ' …' : ''}`
+  throw usageError(`${found.length} runs match ${text}: ${some}`, 'write more of the id', 'run-ambiguous')
 }
 
 /** Newest first. */
 export const listRunSummaries = (store: RunStore): readonly RunSummary[] => store.list().map((run) => readRunSummary(store, run))
+
+/** The same for the runs whose id names one of these scenarios. Reads no other journal. */
+export const listRunsOf = (store: RunStore, ...scenarios: readonly string[]): readonly RunSummary[] =>
+  store.list().flatMap((run) => (scenarios.some((id) => run.includes(`-${id}-`)) ? [readRunSummary(store, run)] : []))
 
 /** The run ended with a verified recovery, and no drill has found otherwise. */
 export const hasRunRecovered = ({ state, finished, lines }: RunSummary): boolean =>
@@ -111,19 +107,12 @@ export const findLatestResumableRun = (store: RunStore): RunSummary => {
 const ATTEMPTED_OUTCOMES: ReadonlySet<string> = new Set(['recovered', 'unverified', 'stopped', 'failed', 'unknown'])
 
 /** The figures of a run, to compare it with others; none if it does not count. A simulated run proves nothing about real clusters. */
-export const toPastRuns = ({ started, finished, state, lines }: RunSummary): readonly RunMeasurements[] =>
-  state !== 'finished' || started === null || started.platform === 'simulated' || finished === null || !ATTEMPTED_OUTCOMES.has(finished.outcome)
-    ? []
-    : [
-        {
-          scenario: started.scenario,
-          drill: started.mode === 'drill',
-          recovered: finished.outcome === 'recovered' && findDrillFailure(lines) === null,
-          rtoSeconds: finished.rtoSeconds,
-          rpoRecords: finished.rpoRecords,
-          rpoSeconds: finished.rpoSeconds ?? null,
-        },
-      ]
+export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
+  const { started, finished, state } = summary
+  if (state !== 'finished' || started === null || started.platform === 'simulated' || finished === null || !ATTEMPTED_OUTCOMES.has(finished.outcome)) return []
+  const { rtoSeconds, rpoRecords, rpoSeconds = null } = finished
+  return [{ scenario: started.scenario, drill: started.mode === 'drill', recovered: hasRunRecovered(summary), rtoSeconds, rpoRecords, rpoSeconds }]
+}
 
 /** The run that was named; otherwise the latest recovery or restore, not the verification or the call after it; otherwise the latest run. No copy. Throws `run-not-found`. */
 export const chooseRunToReport = (store: RunStore, named: string | undefined): RunSummary => {

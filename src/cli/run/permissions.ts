@@ -1,17 +1,17 @@
 // Asks the platform for kdr's permissions before a recovery begins, so that it does not stop half done for a missing one.
-import { compact } from '../../collections.ts'
+import { compact, groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
 import { isKnownFalse } from '../../model/known.ts'
 import type { PermissionScope, PlatformPermission } from '../../ports/platform.ts'
 import type { JobRunner } from '../../ports/workers.ts'
+import { splitLines } from '../output/text.ts'
 import type { World } from '../wiring/world.ts'
 
 /** `delete pods, patch statefulsets.apps/scale`, with all verbs of a resource together. */
 const formatPermissions = (permissions: readonly PlatformPermission[]): string => {
-  const verbs = new Map<string, string[]>()
-  for (const { verb, resource } of permissions) verbs.set(resource, [...(verbs.get(resource) ?? []), verb])
-  return [...verbs].map(([resource, all]) => `${all.join('+')} ${resource}`).join(', ')
+  const byResource = groupBy(permissions, ({ resource }) => resource)
+  return Array.from(byResource, ([resource, all]) => `${all.map(({ verb }) => verb).join('+')} ${resource}`).join(', ')
 }
 
 /** The refused permissions, then those that the platform gave no answer for. */
@@ -24,10 +24,7 @@ export const formatMissingPermissions = (permissions: readonly PlatformPermissio
   ]).join('; ')
 }
 
-/**
- * The permissions inside the namespace. Those outside (Kubernetes nodes, volumes) only let kdr see more; without them it reports
- * what it could not see.
- */
+/** The permissions inside the namespace. Those outside (Kubernetes nodes, volumes) only let kdr see more; without them it reports what it could not see. */
 export const filterNamespaced = (permissions: readonly PlatformPermission[]): readonly PlatformPermission[] =>
   permissions.filter(({ namespace }) => namespace !== null)
 
@@ -67,12 +64,8 @@ export const requireJobPermissions = async (cluster: string, jobs: Pick<JobRunne
   const lines = [
     `kdr may not run Jobs beside ${cluster}: ${formatMissingPermissions(missing)}`,
     'This Role grants it:',
-    ...renderMissingRoles(missing).trimEnd().split('\n'),
+    ...splitLines(renderMissingRoles(missing)),
   ]
-  throw new KdrError(lines.join('\n'), {
-    code: 'permission-missing',
-    exit: 'refused',
-    hint: 'ask an administrator to apply it and to bind it: kubectl create rolebinding kdr-missing --role=kdr-missing --user=NAME',
-    lines,
-  })
+  const hint = 'ask an administrator to apply it and to bind it: kubectl create rolebinding kdr-missing --role=kdr-missing --user=NAME'
+  throw new KdrError(lines.join('\n'), { code: 'permission-missing', exit: 'refused', hint, lines })
 }

@@ -1,7 +1,7 @@
 // Surveys a cluster in the form that kdr saves and compares.
 import { errorMessage, KdrError } from '../../errors.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../model/saved-survey.ts'
-import { type Millis, minutes, seconds } from '../../units.ts'
+import { minutes, seconds } from '../../units.ts'
 import type { World } from '../wiring/world.ts'
 
 /** Enough for tens of thousands of partitions through a tunnel. */
@@ -12,11 +12,7 @@ const BASELINE_SURVEY_TIMEOUT_MS = seconds(8)
 type SurveyableWorld = Pick<World, 'name' | 'ports' | 'timeout'>
 
 /** Throws `cluster-not-seen` (exit 7): without an answer from the cluster, its losses are unknown. */
-export const captureSavedSurvey = async (
-  world: SurveyableWorld,
-  signal: AbortSignal,
-  defaultTimeout: Millis = SAVED_SURVEY_TIMEOUT_MS,
-): Promise<SavedSurvey> => {
+export const captureSavedSurvey = async (world: SurveyableWorld, signal: AbortSignal, defaultTimeout = SAVED_SURVEY_TIMEOUT_MS): Promise<SavedSurvey> => {
   const { takeSavedSurvey } = await import('../../survey/saved-survey.ts')
   try {
     return await takeSavedSurvey(world.ports, { cluster: world.name, timeout: world.timeout ?? defaultTimeout, fixed: world.timeout !== undefined }, signal)

@@ -6,13 +6,15 @@ import { formatDidYouMean } from '../../config/suggest.ts'
 import { decodeJournalValue, fillMissingOptions, findRedactedText, restoreRedactedOptions } from '../../engine/journal-values.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
+import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
+import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
 import { loadRunbook, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../scenarios/scenario.ts'
 import type { Invocation } from '../invocation.ts'
+import { createLazyArchiveSource } from '../wiring/backup-store.ts'
 import type { World } from '../wiring/world.ts'
 
 /** Throws `scenario-not-found` (exit 2) with a suggestion. */
-export const resolveScenario = async (id: string | undefined): Promise<Scenario> => {
-  const { SCENARIOS_BY_RTO } = await import('../../scenarios/index.ts')
+export const resolveScenario = (id: string | undefined): Scenario => {
   const ids = SCENARIOS_BY_RTO.map((scenario) => scenario.id)
   const scenario = SCENARIOS_BY_RTO.find((scenario) => scenario.id === id)
   if (scenario !== undefined) return scenario
@@ -21,40 +23,35 @@ export const resolveScenario = async (id: string | undefined): Promise<Scenario>
 
 const toFlagName = (name: string): string => `--${name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
 
+/** The options that every scenario gets from the command line; the others name files, which kdr recover reads. */
+export interface ScenarioFlagValues {
+  readonly broker?: number
+  readonly gone?: readonly (number | string)[]
+}
+
 /** Rejects flags of other scenarios before the survey, because they would have no effect. Throws `usageError`. */
-export const validateScenarioFlags = async (scenario: Scenario, given: Readonly<Record<string, unknown>>): Promise<void> => {
-  const { id, flags } = scenario
-  const { SCENARIOS_BY_RTO } = await import('../../scenarios/index.ts')
-  const foreignFlag = SCENARIOS_BY_RTO.flatMap((other) => Object.keys(other.flags)).find((name) => given[name] !== undefined && !(name in flags))
-  if (foreignFlag === undefined) return validateGoneFlag(scenario, given)
-  const owners = SCENARIOS_BY_RTO.filter((other) => foreignFlag in other.flags).map((other) => other.id)
-  throw usageError(
-    `${toFlagName(foreignFlag)} applies to ${owners.join(', ')} only`,
-    `flags of ${id}: ${Object.keys(flags).map(toFlagName).join(', ') || 'none'}`,
-  )
+export const validateScenarioFlags = ({ id, flags, rebuilds }: Scenario, given: ScenarioFlagValues): void => {
+  const foreignFlag = SCENARIOS_BY_RTO.flatMap((other) => Object.keys(other.flags)).find((name) => name in given && !(name in flags))
+  if (foreignFlag !== undefined) {
+    const owners = SCENARIOS_BY_RTO.filter((other) => foreignFlag in other.flags).map((other) => other.id)
+    const hint = `flags of ${id}: ${Object.keys(flags).map(toFlagName).join(', ') || 'none'}`
+    throw usageError(`${toFlagName(foreignFlag)} applies to ${owners.join(', ')} only`, hint)
+  }
+  // Only scenarios that rebuild a cluster take names of nodes.
+  const name = given.gone?.find((each) => typeof each === 'string')
+  if (name !== undefined && rebuilds !== true) throw usageError(`--gone ${name} is not a broker id`, `${id} takes broker ids as in meta.properties: --gone 3,4`)
 }
 
-/** Rejects node names in `--gone`, except for scenarios that rebuild a cluster: the others take broker ids. Throws `usageError`. */
-const validateGoneFlag = ({ id, rebuilds }: Scenario, { gone }: Readonly<Record<string, unknown>>): void => {
-  const name: unknown = Array.isArray(gone) ? gone.find((each) => typeof each === 'string') : undefined
-  if (name === undefined || rebuilds === true) return
-  throw usageError(`--gone ${name} is not a broker id`, `${id} takes broker ids as in meta.properties: --gone 3,4`)
-}
-
-/**
- * `settings` is null without a cluster, as on a printed page. `given` has the command line's options by their camel-cased names.
- */
-export const buildScenarioOptions = async (
+/** `settings` is null without a cluster, as on a printed page. */
+export const buildScenarioOptions = (
   settings: ClusterSettings | null,
-  given: Readonly<Record<string, unknown>>,
+  { broker, gone = [] }: ScenarioFlagValues,
   { schemas = null, snapshot = null, rebuild }: Partial<Pick<RecoveryOptions, 'schemas' | 'snapshot' | 'rebuild'>> = {},
-): Promise<RecoveryOptions> => {
-  const { broker, gone } = given
-  const { DEFAULT_HEALTH_THRESHOLDS } = await import('../../judgement/findings.ts')
+): RecoveryOptions => {
   const configured = Object.entries(settings?.thresholds ?? {}).filter(([, value]) => value !== undefined)
   return {
-    broker: typeof broker === 'number' ? broker : null,
-    gone: Array.isArray(gone) ? gone.filter((each): each is number => typeof each === 'number') : [],
+    broker: broker ?? null,
+    gone: gone.filter((each) => typeof each === 'number'),
     schemas,
     snapshot,
     ...omitUndefined({ rebuild }),
@@ -74,15 +71,12 @@ export const buildResumedOptions = async (
 ): Promise<RecoveryOptions> => {
   const { deployment = [], applications = [], event = null } = settings.rebuild ?? {}
   const configured = rebuilds === true ? { rebuild: { backup: null, deployment, applications, event, goneNodes: [] } } : {}
-  const today = await buildScenarioOptions(settings, {}, configured)
+  const today = buildScenarioOptions(settings, {}, configured)
   const options = restoreRedactedOptions(fillMissingOptions(decodeJournalValue(journalled), today), today) as RecoveryOptions
   const missingUrl = findRedactedText([options.rebuild?.applications, options.rebuild?.event])
   if (missingUrl === null) return options
-  throw usageError(
-    `the run needs the URL ${missingUrl}, but the configuration no longer has it`,
-    'set the URL again under applications or event of the cluster, then run kdr runs resume',
-    'url-lacking',
-  )
+  const hint = 'set the URL again under applications or event of the cluster, then run kdr runs resume'
+  throw usageError(`the run needs the URL ${missingUrl}, but the configuration no longer has it`, hint, 'url-lacking')
 }
 
 /** Calls `use` with the scenario's runbook, and closes its archives afterwards. */
@@ -94,10 +88,7 @@ export const withScenarioRunbook = async <T>(
 ): Promise<T> => {
   const backup = options.rebuild?.backup ?? null
   if (backup === null) return use(await loadRunbook(entry))
-  const [{ createLazyArchiveSource }, { withNextBestBackupHint }] = await Promise.all([
-    import('../wiring/backup-store.ts'),
-    import('../commands/recover/choose-backup.ts'),
-  ])
+  const { withNextBestBackupHint } = await import('../commands/recover/choose-backup.ts')
   const archives = createLazyArchiveSource(invocation, backup.store)
   try {
     const { passwordOf } = NO_SCENARIO_SOURCES

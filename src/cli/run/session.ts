@@ -1,6 +1,5 @@
 // What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and the result.
-import { compact } from '../../collections.ts'
-import { loadConfig } from '../../config/load.ts'
+import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink } from '../../engine/events.ts'
 import type { RehearsalDeps, RunDeps, RunResult } from '../../engine/interaction.ts'
@@ -9,7 +8,6 @@ import { EXIT_CODES, type ExitName } from '../../errors.ts'
 import type { PermissionScope } from '../../ports/platform.ts'
 import { diagnoseCluster } from '../../scenarios/diagnose.ts'
 import { seconds } from '../../units.ts'
-import { getTextOption, type Invocation } from '../invocation.ts'
 import { createJunitReport, writeJunit } from '../output/junit.ts'
 import {
   combineSinks,
@@ -21,18 +19,27 @@ import {
   SILENT_RENDERER,
 } from '../output/renderers.ts'
 import { formatPlannedCalls, formatRunEnding, type RunEventOfType } from '../output/run-messages.ts'
-import { loadTextStyle, type TextStyle, wrapText } from '../output/text.ts'
-import { buildConfigRequest } from '../wiring/cluster-names.ts'
+import { loadTextStyle, printLines, printWrapped, type TextStyle, wrapText } from '../output/text.ts'
+import { loadCommandConfig } from '../wiring/cluster-names.ts'
 import { preloadAllModules } from '../wiring/preload.ts'
 import { inspectStateFolder, type LocalState, openLocalState, openRunNotifier, type World } from '../wiring/world.ts'
-import { canAskOperator, createPrompter, describeIgnoredGrants, parseForcedGuards, parseGrants, STOP_ON_FAILURE } from './approval.ts'
+import {
+  type ApprovalInvocation,
+  canAskOperator,
+  createPrompter,
+  describeIgnoredGrants,
+  parseForcedGuards,
+  parseGrants,
+  type SessionInvocation,
+  STOP_ON_FAILURE,
+} from './approval.ts'
 import { listPastRtoSeconds } from './history.ts'
 import { requireRecoveryPermissions } from './permissions.ts'
 import { createBaselineCapture } from './saved-survey.ts'
 
 /** An API server that never answers must not keep the operator waiting. */
 const PREFLIGHT_TIMEOUT_MS = seconds(20)
-const RUN_PACE = { poll: seconds(0.5), heartbeat: seconds(15) }
+export const RUN_PACE = { poll: seconds(0.5), heartbeat: seconds(15) }
 
 export interface RunSession {
   readonly localState: LocalState
@@ -60,7 +67,7 @@ export interface RunResultReport {
 const NO_REPORT: RunResultReport = { sink: () => {}, json: (run) => run, lines: () => [] }
 
 /** ndjson goes to stdout by its own renderer. People read stderr. A dry run's plan is a result and goes to stdout. */
-const selectRenderer = (invocation: Invocation, style: TextStyle, { clock }: World['ports'], dryRun: boolean): RunRenderer => {
+const selectRenderer = (invocation: SessionInvocation, style: TextStyle, { clock }: World['ports'], dryRun: boolean): RunRenderer => {
   const { terminal } = invocation
   if (terminal.format === 'ndjson') return SILENT_RENDERER
   if (dryRun) return terminal.format === 'text' ? createDryRunRenderer(terminal, style) : SILENT_RENDERER
@@ -69,8 +76,14 @@ const selectRenderer = (invocation: Invocation, style: TextStyle, { clock }: Wor
 }
 
 /** With ndjson on stdout, a person at the terminal still sees the steps on stderr, because kdr asks that person. */
-const selectPromptRenderer = (invocation: Invocation, style: TextStyle): RunRenderer =>
+const selectPromptRenderer = (invocation: SessionInvocation, style: TextStyle): RunRenderer =>
   canAskOperator(invocation) && invocation.terminal.format === 'ndjson' ? createLogRenderer(invocation.terminal, style, true) : SILENT_RENDERER
+
+const toRunOutcome = (result: RunResult) => ({
+  outcome: result.outcome,
+  exitCode: EXIT_CODES[result.exit].code,
+  ...pick(result, ['rtoSeconds', 'rpoRecords', 'rpoSeconds', 'lossAccepted', 'why', 'hint']),
+})
 
 /** The result of a run for scripts; docs/json.md describes it. */
 const toRunResultJson = (result: RunResult, started: RunEventOfType<'run.started'> | null): Readonly<Record<string, unknown>> => ({
@@ -79,18 +92,11 @@ const toRunResultJson = (result: RunResult, started: RunEventOfType<'run.started
   scenario: started?.scenario ?? null,
   cluster: started?.cluster ?? null,
   mode: started?.mode ?? null,
-  outcome: result.outcome,
-  exitCode: EXIT_CODES[result.exit].code,
-  rtoSeconds: result.rtoSeconds,
-  rpoRecords: result.rpoRecords,
-  rpoSeconds: result.rpoSeconds,
-  lossAccepted: result.lossAccepted,
-  why: result.why,
-  hint: result.hint,
+  ...toRunOutcome(result),
   gates: result.gates,
 })
 
-export const openRunSession = async (invocation: Invocation, world: World, dryRun: boolean, report = NO_REPORT): Promise<RunSession> => {
+export const openRunSession = async (invocation: SessionInvocation, world: World, dryRun: boolean, report = NO_REPORT): Promise<RunSession> => {
   const { terminal, interruption } = invocation
   if (!dryRun) await preloadAllModules()
   const localState = await openLocalState(invocation.env)
@@ -102,7 +108,7 @@ export const openRunSession = async (invocation: Invocation, world: World, dryRu
   const renderer = selectRenderer(invocation, style, world.ports, dryRun)
   const promptRenderer = dryRun ? SILENT_RENDERER : selectPromptRenderer(invocation, style)
   const jsonRenderer = terminal.format === 'ndjson' ? createNdjsonRenderer(terminal) : SILENT_RENDERER
-  const file = getTextOption(invocation, 'junit')
+  const file = invocation.options.junit
   // Written first, so that a wrong path is a usage error and does not end a recovery later.
   if (file !== undefined) writeJunit(file, createJunitReport().text())
   const junit = file === undefined ? null : createJunitReport()
@@ -115,18 +121,17 @@ export const openRunSession = async (invocation: Invocation, world: World, dryRu
     if (junit !== null && file !== undefined) writeJunit(file, terminal.redact(junit.text()))
     if (terminal.format === 'json') terminal.json(report.json(toRunResultJson(result, started)))
     else if (terminal.format === 'text') {
-      for (const line of report.lines()) terminal.out(line)
-      if (notifier !== null && started !== null)
-        for (const line of formatPlannedCalls(notifier, started.rtoTargetSeconds)) terminal.out(...wrapText(line, terminal.columns, '', '  '))
-      for (const line of ['', ...formatRunEnding(finished ?? toFinishedEvent(result), started)]) terminal.out(...wrapText(line, terminal.columns, '', '  '))
+      printLines(terminal, report.lines())
+      const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
+      const ending = formatRunEnding(finished ?? { type: 'run.finished', at: '', run: result.run, ...toRunOutcome(result) }, started)
+      for (const line of [...calls, '', ...ending]) printWrapped(terminal, line, 'out')
     }
     return result.exit
   }
   interruption.onFirstSignal(() => {
     renderer.yield()
-    terminal.err(
-      ...wrapText('Stopping: kdr finishes the change under way, stops waiting and undoes nothing. Press Ctrl-C again to exit at once.', terminal.columns),
-    )
+    const stopping = 'Stopping: kdr finishes the change under way, stops waiting and undoes nothing. Press Ctrl-C again to exit at once.'
+    terminal.err(...wrapText(stopping, terminal.columns))
   })
   const observe: World['observe'] = async (...asked) => {
     const survey = await world.observe(...asked)
@@ -136,36 +141,15 @@ export const openRunSession = async (invocation: Invocation, world: World, dryRu
     }
     return survey
   }
-  const events = combineSinks(
-    remember,
-    report.sink,
-    interruption.watch,
-    renderer.sink,
-    promptRenderer.sink,
-    jsonRenderer.sink,
-    junit?.sink ?? SILENT_RENDERER.sink,
-  )
-  const recall = combineSinks(remember, report.sink, interruption.watch, renderer.sink, promptRenderer.sink, junit?.sink ?? SILENT_RENDERER.sink)
+  const sinks = [remember, report.sink, interruption.watch, renderer.sink, promptRenderer.sink, junit?.sink ?? SILENT_RENDERER.sink]
+  // A recalled event is not printed as JSON again.
+  const [events, recall] = [combineSinks(...sinks, jsonRenderer.sink), combineSinks(...sinks)]
   return { localState, renderer, style, events, observe, finish, recall, close: () => renderer.close() }
 }
 
-const toFinishedEvent = (result: RunResult): RunEventOfType<'run.finished'> => ({
-  type: 'run.finished',
-  at: '',
-  run: result.run,
-  outcome: result.outcome,
-  exitCode: EXIT_CODES[result.exit].code,
-  rtoSeconds: result.rtoSeconds,
-  rpoRecords: result.rpoRecords,
-  rpoSeconds: result.rpoSeconds,
-  lossAccepted: result.lossAccepted,
-  why: result.why,
-  hint: result.hint,
-})
-
 /** The read-only dependencies of a run. A dry run gets nothing else. */
 export const buildRehearsalDeps = <Options>(
-  invocation: Invocation,
+  invocation: SessionInvocation,
   world: World,
   session: RunSession,
   scenario: Runbook<Options>,
@@ -185,29 +169,24 @@ export const buildRehearsalDeps = <Options>(
 
 /** Everything a run needs: the write half, the journal, the lock, and the operator or the flags that approve. */
 export const buildRunDeps = async <Options>(
-  invocation: Invocation,
+  invocation: ApprovalInvocation,
   world: World,
   session: RunSession,
   { scenario, options, need }: { readonly scenario: Runbook<Options>; readonly options: Options; readonly need: PermissionScope },
 ): Promise<RunDeps<Options>> => {
-  const { localState } = session
+  const { terminal, interruption } = invocation
+  const { localState, style, renderer } = session
   if (world.write === null) throw new Error('a run needs a world with a write half')
   const asks = canAskOperator(invocation)
-  const prompter = createPrompter({
-    terminal: invocation.terminal,
-    style: session.style,
-    interruption: invocation.interruption,
-    clearProgress: () => session.renderer.yield(),
-    host: process,
-    allow: parseGrants(invocation).allow,
-  })
+  const grants = parseGrants(invocation)
+  const prompter = createPrompter({ terminal, style, interruption, clearProgress: () => renderer.yield(), host: process, allow: grants.allow })
   const { root, inMemory } = await inspectStateFolder(invocation.env)
   const notes = compact([
     ...describeIgnoredGrants(invocation),
     inMemory && `the journal is in memory (${root}): a reboot deletes it, and then this run cannot be resumed`,
   ])
-  for (const note of notes) invocation.terminal.err(`note: ${note}`)
-  const signal = world.ports.clock.deadline(PREFLIGHT_TIMEOUT_MS, invocation.interruption.signal)
+  for (const note of notes) terminal.err(`note: ${note}`)
+  const signal = world.ports.clock.deadline(PREFLIGHT_TIMEOUT_MS, interruption.signal)
   await requireRecoveryPermissions(world, need, signal)
   const { identity } = await world.ports.platform.identity(signal)
   return {
@@ -217,13 +196,13 @@ export const buildRunDeps = async <Options>(
     store: localState.store,
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world),
-    approver: asks ? prompter.approver : createGrantApprover(parseGrants(invocation), world.name),
+    approver: asks ? prompter.approver : createGrantApprover(grants, world.name),
     failureHandler: asks ? prompter.desk : STOP_ON_FAILURE,
     mode: asks ? 'interactive' : 'scripted',
-    takeOver: getTextOption(invocation, 'takeOver') ?? null,
-    config: world.kind === 'lab' ? null : loadConfig(buildConfigRequest(invocation)).path,
+    takeOver: invocation.options.takeOver ?? null,
+    config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
-    reason: getTextOption(invocation, 'reason') ?? null,
+    reason: invocation.options.reason ?? null,
     pastRunsSeconds: listPastRtoSeconds(localState.store, scenario.id, identity),
     pace: RUN_PACE,
     timeout: world.timeout,

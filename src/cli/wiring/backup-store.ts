@@ -16,10 +16,10 @@ import {
   resolveStoreLocation,
 } from '../../config/backup.ts'
 import { type LoadedConfig, loadConfig } from '../../config/load.ts'
-import { type KdrError, usageError } from '../../errors.ts'
+import { type KdrError, onCode, usageError } from '../../errors.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
-import { getTextOption, type Invocation } from '../invocation.ts'
-import { buildConfigRequest, hasClusterFlags } from './cluster-names.ts'
+import type { Invocation } from '../invocation.ts'
+import { buildConfigRequest, findConfiguredClusterName, hasClusterFlags } from './cluster-names.ts'
 
 export interface ChosenStore {
   /** A folder's absolute path, or `s3://bucket/prefix`. */
@@ -30,12 +30,9 @@ export interface ChosenStore {
 }
 
 /** A listing needs no cluster, but a cluster may have its own store. A cluster that flags name has none in the configuration. */
-const findStoreCluster = (invocation: Invocation, { settings }: LoadedConfig): string | null => {
-  if (hasClusterFlags(invocation)) return null
-  const { globals, env } = invocation
-  const [only, ...others] = Object.keys(settings.clusters ?? {})
-  const name = globals.cluster ?? (env['KDR_CLUSTER'] || undefined) ?? settings.default ?? (others.length === 0 ? only : undefined)
-  return name !== undefined && settings.clusters?.[name] !== undefined ? name : null
+const findStoreCluster = (invocation: Invocation, config: LoadedConfig): string | null => {
+  const name = hasClusterFlags(invocation) ? null : findConfiguredClusterName(invocation, config)
+  return name !== null && config.settings.clusters?.[name] !== undefined ? name : null
 }
 
 /** The text contains a folder, or names a file in the current folder, as `aws s3 cp … ./` leaves one. */
@@ -59,12 +56,21 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)
   const settings = resolveBackupSettings(config, cluster)
-  const flag = getTextOption(invocation, 'store')
+  const flag = invocation.options.store
   const named = flag === undefined ? null : resolveStoreLocation(flag, request.cwd)
   const byPath = named === null && backup !== undefined && isBackupPath(backup, request.cwd) ? getStoreFolder(backup, request.cwd) : null
   const where = named ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
   if (where === null) throw noStoreError(config.path)
   return { where, settings, secrets: () => readBackupSecrets(config, cluster, request) }
+}
+
+/** The same; null instead of `no-store`. */
+export const findBackupStore = (invocation: Invocation): ChosenStore | null => {
+  try {
+    return chooseBackupStore(invocation)
+  } catch (error) {
+    return onCode(null, 'no-store')(error)
+  }
 }
 
 /** The store of an earlier run, with today's configuration of stores. */
@@ -75,10 +81,7 @@ export const chooseStoreAt = (invocation: Invocation, where: string): ChosenStor
   return { where, settings: resolveBackupSettings(config, cluster), secrets: () => readBackupSecrets(config, cluster, request) }
 }
 
-/**
- * The name of the backup, even if that backup is damaged; `latest` becomes the name of the latest. Throws `no-such-backup` (exit
- * 23).
- */
+/** The name of the backup, even if that backup is damaged; `latest` becomes the name of the latest. Throws `no-such-backup` (exit 23). */
 export const resolveBackupName = async (store: BackupStoreReader, given: string, signal: AbortSignal): Promise<string> => {
   const name = toBackupName(given)
   if (name !== 'latest') return name
@@ -102,6 +105,12 @@ export const openBackupStore = async ({ where, settings }: ChosenStore, { create
   if (address === null) return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({ path: where, create })
   const { bucket, prefix } = address
   return (await import('../../adapters/s3/open-s3.ts')).openS3Store({ bucket, ...(prefix === '' ? {} : { prefix }), ...toS3Options(settings.s3) })
+}
+
+/** Opens a store that exists, and closes it after `use`. */
+export const withStore = async <T>(chosen: ChosenStore, use: (store: BackupStore) => Promise<T>): Promise<T> => {
+  const store = await openBackupStore(chosen, { create: false })
+  return use(store).finally(() => store.close())
 }
 
 /** null if the configuration asks for no encryption. */
@@ -139,12 +148,8 @@ export const createArchiveSource = async (chosen: ChosenStore, store: BackupStor
   }
 }
 
-interface ClosableArchiveSource extends ArchiveSource {
-  close(): Promise<void>
-}
-
 /** Opens the store at the first read. `where` is the store as the run's options name it, so that a resumed run finds it again. */
-export const createLazyArchiveSource = (invocation: Invocation, where: string): ClosableArchiveSource => {
+export const createLazyArchiveSource = (invocation: Invocation, where: string): ArchiveSource & { close(): Promise<void> } => {
   let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
   const opened = async () => {
     const chosen = chooseStoreAt(invocation, where)

@@ -22,9 +22,11 @@ export interface DiscoveredCluster {
   readonly platform: PlatformSettings
 }
 
+type SearchPlace = 'kubernetes' | 'docker'
+
 /** The result of searching one platform. */
 interface ClusterSearchResult {
-  readonly place: 'kubernetes' | 'docker'
+  readonly place: SearchPlace
   /** `context production`, `engine unix:///var/run/docker.sock`; null if this machine has none. */
   readonly at: string | null
   readonly found: readonly DiscoveredCluster[]
@@ -45,12 +47,7 @@ const SEARCH_TIMEOUT_MS: Millis = seconds(1)
 /** For a slow login, if kdr has found nothing else. */
 const SLOW_LOGIN_TIMEOUT_MS: Millis = seconds(10)
 
-const failedSearch = (place: ClusterSearchResult['place'], problem: string, at: string | null = null): ClusterSearchResult => ({
-  place,
-  at,
-  found: [],
-  problem,
-})
+const failedSearch = (place: SearchPlace, problem: string, at: string | null = null): ClusterSearchResult => ({ place, at, found: [], problem })
 
 export const describeNamespaceCluster = (context: string, namespace: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
   name: `${context}/${namespace}`,
@@ -130,10 +127,7 @@ interface ClusterSearchScope {
 }
 
 /** Throws only the interruption's reason: a place that cannot be searched says why. */
-export const discoverClusters = async (
-  { env, context, places, hasOther }: ClusterSearchScope,
-  interruption: AbortSignal,
-): Promise<readonly ClusterSearchResult[]> => {
+export const discoverClusters = async ({ env, context, places, hasOther }: ClusterSearchScope, interruption: AbortSignal): Promise<ClusterSearchResult[]> => {
   const { deadline } = (await import('../../adapters/system/clock.ts')).systemClock
   const choice = { kubeconfig: null, context, env }
   const open = { kubernetes: () => openKubernetesSearcher(choice, deadline(SEARCH_TIMEOUT_MS, interruption)), docker: () => openDockerSearcher(env) }
@@ -207,16 +201,11 @@ export const discoverUnnamedClusters = async ({ env, interruption }: Invocation,
 
 const PLATFORM_LABELS: Readonly<Record<string, string>> = { docker: 'Docker', kubernetes: 'Kubernetes', hosts: 'hosts with systemd', process: 'processes' }
 
-export const listAllClusters = async (
-  invocation: Invocation,
-  labs: LabLookup,
-): Promise<{ readonly known: NamedClusters; readonly clusters: readonly ListedCluster[]; readonly looks: readonly ClusterSearchResult[] }> => {
+export const listAllClusters = async (invocation: Invocation, labs: LabLookup) => {
   const known = readNamedClusters(invocation, labs)
   const places = listConfiguredLocations(known)
-  const looks = await discoverClusters(
-    { env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther: known.configured.length + known.labs.length > 0 },
-    invocation.interruption.signal,
-  )
+  const hasOther = known.configured.length + known.labs.length > 0
+  const searches = await discoverClusters({ env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther }, invocation.interruption.signal)
   const { config } = invocation.globals
   const named = (name: string, source: ListedCluster['source'], kind: string | undefined): ListedCluster => ({
     name,
@@ -228,14 +217,12 @@ export const listAllClusters = async (
   const clusters = [
     ...known.configured.map((name, at) => named(name, 'configuration', places[at]?.kind)),
     ...known.labs.map((name) => named(name, 'lab', findLabPlatform(labs, name)?.kind)),
-    ...filterUnnamedClusters(looks, labs, places).map(
+    ...filterUnnamedClusters(searches, labs, places).map(
       ({ name, platform, what, flags }): ListedCluster => ({ name, source: 'found', platform: platform.kind, what, flags }),
     ),
   ]
-  return { known, clusters, looks }
+  return { known, clusters, searches }
 }
-
-type ClusterReference = Pick<DiscoveredCluster, 'name' | 'flags'>
 
 const noClusterError = (message: string, lines: readonly string[], hint: string): KdrError =>
   new KdrError(`${message}: ${lines.map((line) => line.trim().replaceAll(/ {2,}/g, ' ')).join('; ')}`, {
@@ -247,11 +234,9 @@ const noClusterError = (message: string, lines: readonly string[], hint: string)
 
 export const formatClusterFlags = ({ flags }: Pick<DiscoveredCluster, 'flags'>): string => flags.map(shellQuote).join(' ')
 
-const SEARCH_PLACE_LABELS: Readonly<Record<ClusterSearchResult['place'], string>> = { kubernetes: 'Kubernetes', docker: 'Docker' }
-
 /** Why the search of one place found nothing. */
 export const formatClusterSearch = ({ place, at, problem }: ClusterSearchResult): string => {
-  const where = `${SEARCH_PLACE_LABELS[place]}${at === null ? '' : `, ${at}`}`
+  const where = `${PLATFORM_LABELS[place]}${at === null ? '' : `, ${at}`}`
   return `${where}: ${problem ?? (place === 'docker' ? 'no compose project with Kafka' : 'no pod with the labels of Kafka')}`
 }
 
@@ -265,21 +250,14 @@ export const formatFailedSearches = (searches: readonly ClusterSearchResult[]): 
   return words.length === 0 ? '' : `. It could not search everything: ${words.join('; ')}`
 }
 
-export const ambiguousClusterError = (
-  found: readonly (ClusterReference & Pick<DiscoveredCluster, 'what'>)[],
-  searches: readonly ClusterSearchResult[],
-): KdrError => {
-  const rows = formatTable(found.map((each) => [each.name, each.what, formatClusterFlags(each)]))
+export const ambiguousClusterError = (found: readonly Omit<DiscoveredCluster, 'platform'>[], searches: readonly ClusterSearchResult[]): KdrError => {
+  const rows = formatTable(found.map((each) => [each.name, each.what, formatClusterFlags(each)])).map((row) => `  ${row}`)
   const [first] = found
   const hint = `add the flags of one of them, as in kdr diagnose ${first === undefined ? '' : formatClusterFlags(first)}`
-  return noClusterError(
-    'no cluster was named, and kdr found several',
-    [...rows.map((row) => `  ${row}`), ...filterFailedSearches(searches).map(formatClusterSearch)],
-    hint,
-  )
+  return noClusterError('no cluster was named, and kdr found several', [...rows, ...filterFailedSearches(searches).map(formatClusterSearch)], hint)
 }
 
-export const unnamedClusterError = (found: ClusterReference): KdrError =>
+export const unnamedClusterError = (found: DiscoveredCluster): KdrError =>
   usageError(
     `no cluster was named; kdr found ${found.name}, but changes only a cluster that you name`,
     `if you mean that one, add ${formatClusterFlags(found)}`,

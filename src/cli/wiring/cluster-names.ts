@@ -2,6 +2,7 @@
 // that over the configuration's default. --bootstrap, --namespace, --context and --project name any other cluster, and
 // win over KDR_CLUSTER and the default. kdr never guesses among several clusters.
 import { readdirSync } from 'node:fs'
+import { omitUndefined } from '../../collections.ts'
 import {
   type ClusterSettings,
   type ConfigRequest,
@@ -13,10 +14,11 @@ import {
 } from '../../config/load.ts'
 import { resolveClusterSettings } from '../../config/resolve-cluster.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
-import { usageError } from '../../errors.ts'
+import { hasCode, usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { seconds } from '../../units.ts'
-import { getTextOption, type Invocation } from '../invocation.ts'
+import type { CommonOptions } from '../flags.ts'
+import type { Invocation } from '../invocation.ts'
 
 export interface ChosenCluster {
   readonly name: string
@@ -42,6 +44,14 @@ export const buildConfigRequest = ({ globals, env, terminal }: Invocation): Conf
   registerSecrets: (secrets) => terminal.learn(secrets),
 })
 
+export const loadCommandConfig = (invocation: Invocation): LoadedConfig => loadConfig(buildConfigRequest(invocation))
+
+/** The cluster that --cluster, KDR_CLUSTER or the configuration's default names, else the only configured one. Labs do not count. */
+export const findConfiguredClusterName = ({ globals, env }: Invocation, { settings }: LoadedConfig): string | null => {
+  const [only, ...others] = Object.keys(settings.clusters ?? {})
+  return globals.cluster ?? (env['KDR_CLUSTER'] || settings.default || (others.length === 0 ? only : undefined)) ?? null
+}
+
 /** KDR_LABS keeps the labs in place when a full disk makes the operator move the state folder. */
 export const getLabsFolder = (env: Invocation['env']): string => env['KDR_LABS'] || `${resolveStateDir(env)}/labs`
 
@@ -51,7 +61,7 @@ const findUnreadableLabsFolder = (home: string): string | null => {
     readdirSync(home)
     return null
   } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'EACCES' ? home : null
+    return hasCode(error, 'EACCES') ? home : null
   }
 }
 
@@ -89,17 +99,8 @@ export const DEFAULT_CLUSTER_SETTINGS = {
   notes: null,
 } as const
 
-const buildLabSettings = (name: string, labs: LabLookup): ClusterSettings | null => {
-  const lab = labs.find(name)
-  if (lab === null) return null
-  return {
-    ...DEFAULT_CLUSTER_SETTINGS,
-    name,
-    platform: lab.settings,
-    bootstrap: lab.bootstrap,
-    zookeeper: lab.zookeeper,
-    stabilityInterval: LAB_STABILITY_INTERVAL_MS,
-  }
+export const buildLabSettings = (name: string, { settings: platform, bootstrap, zookeeper }: NonNullable<ReturnType<LabLookup['find']>>): ClusterSettings => {
+  return { ...DEFAULT_CLUSTER_SETTINGS, name, platform, bootstrap, zookeeper, stabilityInterval: LAB_STABILITY_INTERVAL_MS }
 }
 
 /** The clusters that have a name of their own, and the one that the operator asked for. */
@@ -129,39 +130,22 @@ export const chooseFromNamedClusters = (clusters: NamedClusters, labs: LabLookup
   const { config, configured, request } = clusters
   const name = resolveClusterName(clusters)
   if (configured.includes(name) && clusters.labs.includes(name)) {
-    throw usageError(
-      `${name} is both a cluster in ${config.path} and a lab`,
-      `rename one of them, or remove the lab: kdr lab down --name ${shellQuote(name)}`,
-      'cluster-ambiguous',
-    )
+    const hint = `rename one of them, or remove the lab: kdr lab down --name ${shellQuote(name)}`
+    throw usageError(`${name} is both a cluster in ${config.path} and a lab`, hint, 'cluster-ambiguous')
   }
   if (configured.includes(name)) return { name, kind: 'config', settings: resolveClusterSettings(config, name, request) }
-  const settings = clusters.labs.includes(name) ? buildLabSettings(name, labs) : null
-  if (settings !== null) return { name, kind: 'lab', settings }
-  const suggestion = formatDidYouMean(name, [...configured, ...clusters.labs])
-  throw usageError(
-    `there is no cluster ${name}${suggestion}; ${describeNamedClusters(clusters)}`,
-    formatNoClusterHint(clusters, 'kdr clusters lists all'),
-    'cluster-not-found',
-  )
+  const lab = clusters.labs.includes(name) ? labs.find(name) : null
+  if (lab !== null) return { name, kind: 'lab', settings: buildLabSettings(name, lab) }
+  const why = `there is no cluster ${name}${formatDidYouMean(name, [...configured, ...clusters.labs])}; ${describeNamedClusters(clusters)}`
+  throw usageError(why, formatNoClusterHint(clusters, 'kdr clusters lists all'), 'cluster-not-found')
 }
 
 /** A cluster of the configuration, or a lab. */
 export const chooseNamedCluster = (invocation: Invocation, labs: LabLookup): ChosenCluster => chooseFromNamedClusters(readNamedClusters(invocation, labs), labs)
 
-const CLUSTER_FLAGS = { bootstrap: '--bootstrap', namespace: '--namespace', context: '--context', project: '--project' } as const
-/** Says how to log in; it names a cluster only if nothing else does. */
-const LOGIN_FLAGS = { commandConfig: '--command-config' } as const
-type ClusterFlagName = keyof typeof CLUSTER_FLAGS
-const CLUSTER_FLAG_NAMES = Object.keys(CLUSTER_FLAGS) as ClusterFlagName[]
+const CLUSTER_FLAG_NAMES = ['bootstrap', 'namespace', 'context', 'project'] as const
 
-export type ClusterFlags = Readonly<Partial<Record<ClusterFlagName, string>>>
-
-/** Flags that name different clusters. */
-const CONFLICTING_FLAGS: readonly (readonly [ClusterFlagName, ClusterFlagName])[] = [
-  ['project', 'namespace'],
-  ['project', 'context'],
-]
+export type ClusterFlags = Pick<CommonOptions, (typeof CLUSTER_FLAG_NAMES)[number]>
 
 const NAMESPACE_PATTERN = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/
 
@@ -169,23 +153,18 @@ const NAMESPACE_PATTERN = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/
  * The flags of this command; null if it has none. Throws `usageError` if they contradict each other or --cluster, and for an empty
  * value, which an unset variable of a script leaves.
  */
-export const parseClusterFlags = (invocation: Invocation): ClusterFlags | null => {
-  const given = CLUSTER_FLAG_NAMES.filter((name) => getTextOption(invocation, name) !== undefined)
+export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlags | null => {
+  const given = CLUSTER_FLAG_NAMES.filter((name) => options[name] !== undefined)
   const [first] = given
   if (first === undefined) return null
-  const flags: ClusterFlags = Object.fromEntries(given.map((name) => [name, getTextOption(invocation, name)?.trim()]))
+  const flags: ClusterFlags = Object.fromEntries(given.map((name) => [name, options[name]?.trim()]))
   const empty = given.find((name) => flags[name] === '')
-  if (empty !== undefined) throw usageError(`${CLUSTER_FLAGS[empty]} is empty`, 'kdr clusters lists the clusters, with the flags that name them')
-  if (invocation.globals.cluster !== undefined)
-    throw usageError(`${CLUSTER_FLAGS[first]} and --cluster cannot be used together`, `remove one of them: --cluster takes the settings from the configuration`)
-  const conflict = CONFLICTING_FLAGS.find((pair) => pair.every((name) => flags[name] !== undefined))
-  if (conflict !== undefined) {
-    const [one, other] = conflict
-    throw usageError(
-      `${CLUSTER_FLAGS[one]} and ${CLUSTER_FLAGS[other]} cannot be used together`,
-      '--project is for Docker, --namespace and --context are for Kubernetes',
-    )
-  }
+  if (empty !== undefined) throw usageError(`--${empty} is empty`, 'kdr clusters lists the clusters, with the flags that name them')
+  if (globals.cluster !== undefined)
+    throw usageError(`--${first} and --cluster cannot be used together`, 'remove one of them: --cluster takes the settings from the configuration')
+  const ofKubernetes = given.find((name) => name === 'namespace' || name === 'context')
+  if (flags.project !== undefined && ofKubernetes !== undefined)
+    throw usageError(`--project and --${ofKubernetes} cannot be used together`, '--project is for Docker, --namespace and --context are for Kubernetes')
   if (flags.namespace !== undefined && !NAMESPACE_PATTERN.test(flags.namespace))
     throw usageError(`--namespace ${flags.namespace} is not the name of a namespace`, 'kubectl get namespaces lists them')
   return flags
@@ -200,34 +179,48 @@ export const substituteClusterFlags = (flags: readonly string[] | undefined, wor
   return flags === undefined || at < 0 ? words : [...words.slice(0, at), ...flags, ...words.slice(at + 2)]
 }
 
+/** Arguments of a suggested command with everything that names the cluster on this machine. `config` is the value of --config. No arguments stay none. */
+export const addClusterArgs = (
+  words: readonly string[],
+  { flags, config }: { flags?: readonly string[] | undefined; config: string | undefined },
+): readonly string[] => (words.length === 0 ? words : [...substituteClusterFlags(flags, words), ...(config === undefined ? [] : ['--config', config])])
+
+export const formatKdrCommand = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
+
+/** A command for this cluster, as the operator can type it here. */
+export const formatClusterCommand = ({ globals: { config } }: Invocation, { name, flags }: ChosenCluster, ...words: readonly string[]): string =>
+  formatKdrCommand(addClusterArgs([...words, '--cluster', name], { flags, config }))
+
 /** The same command for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {
-  const options = Object.fromEntries(Object.entries(invocation.options).filter(([name]) => !(name in CLUSTER_FLAGS || name in LOGIN_FLAGS)))
+  const { bootstrap, namespace, context, project, commandConfig, ...options } = invocation.options
   return { ...invocation, options, globals: { ...invocation.globals, cluster } }
 }
 
 /** These names cannot change during a run; addresses can. */
-const STABLE_CLUSTER_FLAGS: readonly ClusterFlagName[] = ['namespace', 'context', 'project']
+const STABLE_CLUSTER_FLAGS = ['namespace', 'context', 'project'] as const
 
-/**
- * The command for the cluster of an earlier run. `words` are the flags that named it then; undefined: its name is enough. Throws
- * `other-cluster` if the command names another one.
- */
-export const withClusterOfRun = (invocation: Invocation, run: { readonly cluster: string; readonly words: readonly string[] | undefined }): Invocation => {
+interface ClusterOfRun {
+  readonly cluster: string
+  /** The flags that named it then; undefined: its name is enough. */
+  readonly words: readonly string[] | undefined
+  /** The configuration that the run began with. It counts even if the operator is in another folder now, but not against --config. */
+  readonly config?: string | undefined
+}
+
+/** The command for the cluster of an earlier run. Throws `other-cluster` if the command names another one. */
+export const withClusterOfRun = <Options extends CommonOptions>(invocation: Invocation<Options>, run: ClusterOfRun): Invocation<Options> => {
   const { cluster, words = [] } = run
+  const { options } = invocation
   const after = (flag: string): string | undefined => (words.includes(flag) ? words[words.indexOf(flag) + 1] : undefined)
-  const other = STABLE_CLUSTER_FLAGS.find((name) => invocation.options[name] !== undefined && invocation.options[name] !== after(CLUSTER_FLAGS[name]))
+  const other = STABLE_CLUSTER_FLAGS.find((name) => options[name] !== undefined && options[name] !== after(`--${name}`))
   if (other !== undefined)
-    throw usageError(
-      `the run works on ${cluster}, not on ${CLUSTER_FLAGS[other]} ${invocation.options[other]}`,
-      `remove ${CLUSTER_FLAGS[other]}: the journal knows the cluster`,
-      'other-cluster',
-    )
-  const flags = Object.entries({ ...CLUSTER_FLAGS, ...LOGIN_FLAGS }).flatMap(([name, flag]) =>
-    after(flag) === undefined ? [] : [[name, after(flag)] as const],
-  )
-  const options = { ...Object.fromEntries(flags), ...invocation.options }
-  const { cluster: _, ...globals } = invocation.globals
+    throw usageError(`the run works on ${cluster}, not on --${other} ${options[other]}`, `remove --${other}: the journal knows the cluster`, 'other-cluster')
+  const earlier = omitUndefined({
+    ...Object.fromEntries(CLUSTER_FLAG_NAMES.map((name) => [name, after(`--${name}`)])),
+    commandConfig: after('--command-config'),
+  })
+  const { cluster: _, config = run.config, ...globals } = invocation.globals
   const named = run.words === undefined ? cluster : after('--cluster')
-  return { ...invocation, options, globals: named === undefined ? globals : { ...globals, cluster: named } }
+  return { ...invocation, options: { ...earlier, ...options }, globals: { ...globals, ...omitUndefined({ config, cluster: named }) } }
 }

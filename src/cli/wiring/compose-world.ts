@@ -21,7 +21,6 @@ import { shellQuote } from '../../model/escaping.ts'
 import { buildPrintCommand, formatToolInput } from '../../model/kafka-tools.ts'
 import { known } from '../../model/known.ts'
 import type { NodeRole } from '../../model/node.ts'
-import type { Clock } from '../../ports/clock.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ReadPorts } from '../../ports/world.ts'
@@ -44,14 +43,8 @@ import {
 import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout, type World } from './world.ts'
 
 /** The configured addresses, else those that the platform's nodes advertise. */
-const resolveClusterAddresses = async (
-  { name, kind, settings }: ChosenCluster,
-  platform: PlatformReader,
-  clock: Clock,
-  timeout: Millis,
-  abort: AbortSignal,
-) => {
-  const signal = clock.deadline(timeout, abort)
+const resolveClusterAddresses = async ({ name, kind, settings }: ChosenCluster, platform: PlatformReader, timeout: Millis, abort: AbortSignal) => {
+  const signal = systemClock.deadline(timeout, abort)
   const { bootstrap, zookeeper } = settings
   // The file of a lab names every server: without ZooKeeper servers, the lab has none.
   if (bootstrap.length > 0 && (zookeeper.length > 0 || kind === 'lab')) return { endpoints: bootstrap, zookeeper }
@@ -64,16 +57,11 @@ const resolveClusterAddresses = async (
   const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
   const endpoints = bootstrap.length > 0 ? bootstrap : of('broker')
   if (endpoints.length > 0) return { endpoints, zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')) }
-  throw usageError(
-    `no broker address is known for ${name}`,
-    kind === 'found' ? 'add --bootstrap kafka-1:9092, with the address of a broker' : `set clusters.${name}.kafka.bootstrap`,
-    'no-bootstrap',
-  )
+  const hint = kind === 'found' ? 'add --bootstrap kafka-1:9092, with the address of a broker' : `set clusters.${name}.kafka.bootstrap`
+  throw usageError(`no broker address is known for ${name}`, hint, 'no-bootstrap')
 }
 
-/**
- * The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the survey's time.
- */
+/** The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the survey's time. */
 const cacheFirstNodeList = (reader: PlatformReader): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
   let listed: Awaited<ReturnType<PlatformReader['members']>> | null = null
   const first: PlatformReader['members'] = async (signal) => {
@@ -108,10 +96,8 @@ type ClusterLoginSettings = Pick<ClusterSettings, 'tls' | 'sasl' | 'bootstrap' |
  * Adds the login file to printed commands of Kafka's own tools: without it they hang or are refused on a secured cluster. A platform's commands may use another
  * listener than `kafka.bootstrap` names, such as the broker's own; those stay as they are.
  */
-export const withCommandConfig = (
-  commands: PlatformCommands,
-  { tls, sasl, bootstrap, commandConfig = DEFAULT_CLIENT_PROPERTIES }: ClusterLoginSettings,
-): PlatformCommands => {
+export const withCommandConfig = (commands: PlatformCommands, settings: ClusterLoginSettings): PlatformCommands => {
+  const { tls, sasl, bootstrap, commandConfig = DEFAULT_CLIENT_PROPERTIES } = settings
   if (tls === null && sasl === null) return commands
   const own = new Set(bootstrap.flatMap(findPorts))
   const kafka: PlatformCommands['kafka'] = (tool, args, input) => {
@@ -193,7 +179,7 @@ export const composeWorld = async (
   })
   const clock = systemClock
   const [began, surveyTimeout] = [clock.monotonic(), timeoutFlag ?? getSurveyTimeout()]
-  const { endpoints, zookeeper } = await resolveClusterAddresses(chosen, first, clock, surveyTimeout * ADDRESS_LOOKUP_TIME.most, interruption.signal)
+  const { endpoints, zookeeper } = await resolveClusterAddresses(chosen, first, surveyTimeout * ADDRESS_LOOKUP_TIME.most, interruption.signal)
   const tls = settings.tls === null ? null : { ...settings.tls, rejectUnauthorized: true as const }
   const dial = platform.dial
   const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)

@@ -2,12 +2,13 @@
 // their code on demand.
 import { join } from 'node:path'
 import type { KubernetesSettings } from '../../adapters/kubernetes/open-kubernetes.ts'
-import { type ClusterSettings, DEFAULT_REGISTRY_SETTINGS } from '../../config/load.ts'
+import type { ClusterSettings } from '../../config/load.ts'
 import { errorMessage } from '../../errors.ts'
 import type { NamespaceLab, NamespaceLabOptions } from '../../lab/kubernetes/up.ts'
 import type { FaultInjector } from '../../ports/faults.ts'
-import { type Instant, seconds } from '../../units.ts'
+import type { Instant } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
+import { buildLabSettings, getLabsFolder } from './cluster-names.ts'
 import { getDefaultSurveyTimeout, type World } from './world.ts'
 
 /** The image of the pod's first container: the Kafka image that the existing cluster runs. */
@@ -24,32 +25,18 @@ export const readPodImage = async (settings: KubernetesSettings, pod: string, si
 export const createNamespaceLab = async (options: NamespaceLabOptions): Promise<{ readonly lab: NamespaceLab; readonly settings: ClusterSettings }> => {
   const lab = await (await import('../../lab/kubernetes/up.ts')).startNamespaceLab(options)
   const { namespace, context } = lab
-  const settings: ClusterSettings = {
-    name: namespace,
-    platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
-    bootstrap: [],
-    tls: null,
-    sasl: null,
-    zookeeper: [],
-    connect: null,
-    schemaRegistry: DEFAULT_REGISTRY_SETTINGS,
-    thresholds: {},
-    stabilityInterval: seconds(5),
-    notes: null,
-  }
-  return { lab, settings }
+  const platform = { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} } as const
+  return { lab, settings: buildLabSettings(namespace, { settings: platform, bootstrap: [], zookeeper: [] }) }
 }
 
 /** The functions behind `kdr lab`. */
 export const loadLabApi = async () => {
-  const [{ startLab }, { takeLabDown }, { readLabStatus, findLab }, { openLabFaults }, { parseLabVersion }] = await Promise.all([
-    import('../../lab/lifecycle.ts'),
+  const [{ startLab, takeLabDown }, { readLabStatus, findLab }, { openLabFaults }] = await Promise.all([
     import('../../lab/lifecycle.ts'),
     import('../../lab/labs.ts'),
     import('../../lab/faults.ts'),
-    import('../../lab/versions.ts'),
   ])
-  return { labUp: startLab, labDown: takeLabDown, labStatus: readLabStatus, findLab, openFaults: openLabFaults, parseLabVersion }
+  return { startLab, takeLabDown, readLabStatus, findLab, openLabFaults }
 }
 
 /** Faults for a Kubernetes cluster that is marked disposable; throws `not-disposable` for any other cluster. */
@@ -72,10 +59,7 @@ export const findLabTools = async () => {
 /** Why this machine cannot run a lab of processes, or null if it can. */
 export const describeProcessLabBlocker = async (env: Invocation['env']): Promise<string | null> => {
   const { findMaven, requireJava } = await import('../../lab/kafka-runtime.ts')
-  const java = await requireJava().then(
-    () => null,
-    (error: unknown) => errorMessage(error),
-  )
+  const java = await requireJava().then(() => null, errorMessage)
   return java ?? (env['KAFKA_HOME'] || findMaven() !== null ? null : 'Maven is not installed and KAFKA_HOME is not set')
 }
 
@@ -91,28 +75,21 @@ export const openSimulatedWorld = async (options: {
   const [simulator, { createSurveyTaker }] = await Promise.all([import('../../adapters/simulated/open.ts'), import('../../survey/observe.ts')])
   const simulation = simulator.startProcessLife(simulator.createSimWorld(options))
   const { ports, write, faults, store, lock, endpoints, zookeeperServers: zookeeper } = simulation
-  const settings = {
-    name: options.cluster,
-    platform: { kind: 'process' as const, state: '' },
-    bootstrap: endpoints,
-    tls: null,
-    sasl: null,
-    zookeeper,
-    connect: null,
-    schemaRegistry: DEFAULT_REGISTRY_SETTINGS,
-    thresholds: {},
-    stabilityInterval: seconds(5),
-    notes: null,
-  }
+  const settings = buildLabSettings(options.cluster, { settings: { kind: 'process', state: '' }, bootstrap: endpoints, zookeeper })
   const surveyTimeout = getDefaultSurveyTimeout(settings.platform.kind)
   const observe = createSurveyTaker(ports, { endpoints, zookeeper, deadline: surveyTimeout })
   const world: World = { name: options.cluster, kind: 'lab', settings, ports, observe, write, endpoints, surveyTimeout, lock, close: async () => {} }
-  const keep = (file: string, text: string): string => {
+  const saveFile = (file: string, text: string): string => {
     const path = `/simulated/${file}`
     simulation.files.set(path, text)
     return path
   }
-  return { world, faults, write, store, keep }
+  return { world, faults, write, store, saveFile }
 }
 
-export const getCacheFolder = (env: Invocation['env']): string => join(env['XDG_CACHE_HOME'] || join(env['HOME'] || '/', '.cache'), 'kdr')
+/** Where labs are, where kdr keeps downloads, and an installed Kafka to use instead of one. */
+export const getLabPaths = (env: Invocation['env']) => ({
+  home: getLabsFolder(env),
+  cache: join(env['XDG_CACHE_HOME'] || join(env['HOME'] || '/', '.cache'), 'kdr'),
+  kafkaHome: env['KAFKA_HOME'] || null,
+})

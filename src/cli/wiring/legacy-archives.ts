@@ -1,29 +1,17 @@
 // Archives of the runbook's old script, beside those of kdr. kdr lists, shows, verifies and restores them as LOSSY.
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
 import { mapStoreRequests } from '../../backup/read/catalog.ts'
-import type { BackupArchive } from '../../backup/read/read-archive.ts'
 import { classifyUnlistedArchives, type UnlistedArchive } from '../../backup/read/unlisted-archives.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import type { BackupListRow } from '../commands/backup/output.ts'
+import { type BackupListRow, toBareListRow } from '../commands/backup/output.ts'
 
 const LEGACY_ARCHIVE_PATTERN = /^((?:full|incremental)_backup_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d))\.tar\.gz$/
 
 /** The old script wrote its host's local time into the name, without the zone. kdr reads that time as UTC. */
 const toLegacyListRow = ({ name, bytes }: StoredObject): BackupListRow => {
   const [, backup = name, year, month, day, hour, minute, second] = LEGACY_ARCHIVE_PATTERN.exec(name) ?? []
-  return {
-    name: backup,
-    type: name.startsWith('full') ? 'full' : 'incremental',
-    status: 'lossy',
-    date: `${year}-${month}-${day}T${hour}:${minute}:${second}Z`,
-    chain: null,
-    sequence: null,
-    parent: null,
-    bytes,
-    topics: null,
-    records: null,
-    encrypted: false,
-  }
+  const date = `${year}-${month}-${day}T${hour}:${minute}:${second}Z`
+  return { ...toBareListRow(backup, 'lossy'), type: name.startsWith('full') ? 'full' : 'incremental', date, bytes, encrypted: false }
 }
 
 export interface ClassifiedArchives {
@@ -49,11 +37,7 @@ export const classifyLooseArchives = async (store: BackupStoreReader, loose: rea
 }
 
 /** Opens an archive of the old script and reads all of it; null for an archive of kdr. Errors: `archive-corrupt` (exit 21). */
-export const openIfLegacyArchive = async (
-  store: BackupStoreReader,
-  name: string,
-  signal: AbortSignal,
-): Promise<{ readonly archive: BackupArchive; readonly lossy: string } | null> => {
+export const openIfLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
   if (!(await isLegacyArchive(store, name, signal))) return null
   const { openLegacyArchive } = await import('../../backup/legacy/legacy-archive.ts')
   return openLegacyArchive(store, name, signal)

@@ -9,7 +9,7 @@ import type { ClusterNode } from '../../model/node.ts'
 import type { Diagnosis, DiagnosisAdvice } from '../../model/survey.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../ports/platform.ts'
-import { substituteClusterFlags } from './cluster-names.ts'
+import { formatKdrCommand, substituteClusterFlags } from './cluster-names.ts'
 
 /** `hint` says what to do meanwhile. */
 export const noPlatformError = (cluster: string, hint = 'kdr show prints the steps of a recovery, to do by hand'): KdrError =>
@@ -36,9 +36,7 @@ const buildManualCommands = (bootstrap: readonly string[]): PlatformCommands => 
 
 const NOT_CONFIGURED = unknown('the platform is not configured', 'configuration', 'set platform in the configuration, next to kafka.bootstrap')
 
-/**
- * A broker from Kafka's metadata, named by its address. The address is null if topics name the broker but it is not registered.
- */
+/** A broker from Kafka's metadata, named by its address. The address is null if topics name the broker but it is not registered. */
 const buildBrokerNode = (id: number, endpoint: string | null): ClusterNode => ({
   name: endpoint ?? `broker ${id}`,
   roles: ['broker'],
@@ -81,10 +79,7 @@ export const withKafkaNodeList = (platform: PlatformReader, kafka: Pick<KafkaRea
   members: createBrokerLister(kafka),
   identity: async (signal) => {
     const target = await platform.identity(signal)
-    const id = await kafka.partialMetadata([], signal).then(
-      ({ clusterId }) => clusterId,
-      () => null,
-    )
+    const id = (await kafka.partialMetadata([], signal).catch(() => null))?.clusterId ?? null
     signal.throwIfAborted()
     return id === null ? target : { ...target, identity: `kafka cluster ${id}` }
   },
@@ -95,7 +90,7 @@ const toManualAdvice =
   (flags: readonly string[] | undefined) =>
   <T extends DiagnosisAdvice>(advice: T): T => {
     if (advice.next.length === 0) return advice
-    const show = ['kdr', 'show', ...substituteClusterFlags(flags, advice.next).slice(1)].map(shellQuote).join(' ')
+    const show = formatKdrCommand(['show', ...substituteClusterFlags(flags, advice.next).slice(1)])
     return { ...advice, next: [], instead: `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}` }
   }
 

@@ -8,7 +8,7 @@ import { findProtocolConflict, listenersNeedTls, parseBootstrap } from '../../co
 import { isHostPort } from '../../config/value-schemas.ts'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { getTextOption, type Invocation } from '../invocation.ts'
+import type { Invocation } from '../invocation.ts'
 import {
   ambiguousClusterError,
   type DiscoveredCluster,
@@ -38,7 +38,7 @@ const SYSTEM_CA_TLS = { ca: null, cert: null, key: null }
 
 /** null without `--command-config`. Throws `bad-client-config` (exit 2). */
 const readCommandConfig = (invocation: Invocation): ClientProperties | null => {
-  const file = getTextOption(invocation, 'commandConfig')
+  const file = invocation.options.commandConfig
   if (file === undefined) return null
   if (file.trim() === '') throw usageError('--command-config is empty', "name a client.properties, as for Kafka's own tools")
   return readClientProperties(file, { cwd: process.cwd(), registerSecrets: invocation.terminal.learn })
@@ -91,14 +91,8 @@ type ClusterLocation = Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'>
 
 /** A cluster that no file describes. */
 const buildAdHocCluster = ({ name, flags, platform }: ClusterLocation, client: ClientProperties | null, bootstrap?: string): ChosenCluster => {
-  const settings = {
-    ...DEFAULT_CLUSTER_SETTINGS,
-    name,
-    platform,
-    zookeeper: [],
-    stabilityInterval: DEFAULT_STABILITY_WAIT_MS,
-    ...resolveKafkaAccess(bootstrap, client),
-  }
+  const access = resolveKafkaAccess(bootstrap, client)
+  const settings = { ...DEFAULT_CLUSTER_SETTINGS, name, platform, zookeeper: [], stabilityInterval: DEFAULT_STABILITY_WAIT_MS, ...access }
   const address = bootstrap === undefined ? [] : ['--bootstrap', bootstrap]
   return { name, kind: 'found', settings, flags: [...flags, ...address, ...(client === null ? [] : ['--command-config', client.path])] }
 }
@@ -131,13 +125,12 @@ const findOnlyClusterInContext = async (invocation: Invocation, context: string,
   return only
 }
 
-interface ClusterFlagsRequest {
-  readonly flags: ClusterFlags
+interface ClusterRequest {
   readonly client: ClientProperties | null
   readonly access: WorldAccess
 }
 
-const selectClusterByFlags = async (invocation: Invocation, { flags, client, access }: ClusterFlagsRequest): Promise<ChosenCluster> => {
+const selectClusterByFlags = async (invocation: Invocation, flags: ClusterFlags, { client, access }: ClusterRequest): Promise<ChosenCluster> => {
   const { bootstrap, namespace, context, project } = flags
   // Checked before kdr asks anything of a platform.
   resolveKafkaAccess(bootstrap, client)
@@ -165,18 +158,9 @@ const findAdHocCluster = async ({ env, interruption }: Invocation, name: string,
   return found === undefined ? null : buildAdHocCluster(found, client)
 }
 
-interface DiscoveryRequest {
-  readonly client: ClientProperties | null
-  readonly access: WorldAccess
-}
-
 /** The only cluster that kdr finds without a configuration. */
-const selectDiscoveredCluster = async (
-  invocation: Invocation,
-  named: NamedClusters,
-  labs: LabLookup,
-  { client, access }: DiscoveryRequest,
-): Promise<ChosenCluster> => {
+const selectDiscoveredCluster = async (invocation: Invocation, named: NamedClusters, labs: LabLookup, request: ClusterRequest): Promise<ChosenCluster> => {
+  const { client, access } = request
   const { env, interruption } = invocation
   const searches = await discoverClusters({ env, context: null, places: ['kubernetes', 'docker'], hasOther: named.labs.length > 0 }, interruption.signal)
   const found = filterUnnamedClusters(searches, labs)
@@ -195,14 +179,11 @@ const selectDiscoveredCluster = async (
 
 const describeLabChoice = (name: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'what'> => ({ name, what: 'lab', flags: ['--cluster', name] })
 
-/**
- * Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of `chooseFromNamedClusters`
- * (all exit 2).
- */
+/** Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of `chooseFromNamedClusters` (all exit 2). */
 export const selectCluster = async (invocation: Invocation, labs: LabLookup, access: WorldAccess): Promise<ChosenCluster> => {
   const flags = parseClusterFlags(invocation)
   const client = readCommandConfig(invocation)
-  if (flags !== null) return selectClusterByFlags(invocation, { flags, client, access })
+  if (flags !== null) return selectClusterByFlags(invocation, flags, { client, access })
   const named = readNamedClusters(invocation, labs)
   if (named.requestedName === undefined && named.configured.length === 0)
     return client === null || client.bootstrap === null ? selectDiscoveredCluster(invocation, named, labs, { client, access }) : buildBootstrapCluster(client)

@@ -54,6 +54,9 @@ export interface LocalState {
   readonly actor: { readonly user: string; readonly host: string; readonly pid: number }
 }
 
+/** How the lock of a backup store names this kdr. */
+export const formatStoreLockHolder = ({ user, host, pid }: LocalState['actor']): string => `${user}@${host}, process ${pid}`
+
 export const openLocalState = async (env: Invocation['env']): Promise<LocalState> => {
   const [{ systemClock }, { createFileRunStore }, { getLocalActor }] = await Promise.all([
     import('../../adapters/system/clock.ts'),
@@ -81,6 +84,17 @@ export const openLocalFileReader = async () => (await import('../../adapters/sys
 export const openWorld = async (invocation: Invocation, access: 'read' | 'write', getSurveyTimeout?: () => Millis): Promise<World> => {
   const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
   return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, getSurveyTimeout)
+}
+
+/** Opens the world as `openWorld` does, and closes it after `use`. */
+export const withWorld = async <T>(
+  invocation: Invocation,
+  access: 'read' | 'write',
+  use: (world: World) => Promise<T>,
+  getSurveyTimeout?: () => Millis,
+): Promise<T> => {
+  const world = await openWorld(invocation, access, getSurveyTimeout)
+  return use(world).finally(() => world.close())
 }
 
 /** The settings of the cluster that a command is about, without opening anything. */
@@ -129,11 +143,7 @@ export const loadNotifier = async ({ env }: Pick<Invocation, 'env'>, escalation:
   (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env)
 
 /** A run on a lab calls no one. With `drill`, it shows what would be sent. */
-export const openRunNotifier = async (
-  invocation: Invocation,
-  { name, kind }: Pick<ChosenCluster, 'name' | 'kind'>,
-  drill = false,
-): Promise<Notifier | null> => {
+export const openRunNotifier = async (invocation: Invocation, { name, kind }: ChosenCluster, drill = false): Promise<Notifier | null> => {
   const escalation = kind === 'lab' && !drill ? null : readEscalationSettings(invocation, name)
   return escalation === null ? null : loadNotifier(invocation, escalation)
 }

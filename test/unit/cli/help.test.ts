@@ -1,6 +1,6 @@
 // kdr help: commands, tables and single words.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { buildCommandTree } from '../../../src/cli/tree.ts'
+import { buildCommandTree, loadCommand, loadCommandTree } from '../../../src/cli/tree.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 
@@ -46,16 +46,19 @@ it('the help of recover lists the scenarios and says which scenario takes each f
   expect(out).toMatch(/--snapshot <paths> +zookeeper: a copy of one ZooKeeper server's/)
 })
 
-it('the help of a command is the same whether or not the other commands have their options', () => {
-  const whole = buildCommandTree('0', async () => {})
-  expect(buildCommandTree('0', async () => {}, ['kdr', '--help']).helpInformation()).toBe(whole.helpInformation())
-  for (const command of whole.commands) {
-    const alone = buildCommandTree('0', async () => {}, ['kdr', command.name()]).commands.find((each) => each.name() === command.name())
-    expect(alone?.helpInformation()).toBe(command.helpInformation())
-  }
+it('the help of a command is the same whether or not the other commands are loaded', async () => {
+  const whole = await loadCommandTree(buildCommandTree('0', async () => {}))
+  const unloaded = buildCommandTree('0', async () => {})
+  expect(unloaded.helpInformation()).toBe(whole.helpInformation())
+  for (const [at, command] of unloaded.commands.entries()) expect((await loadCommand(command)).helpInformation()).toBe(whole.commands[at]?.helpInformation())
 })
 
-it('the help of verify says what its parts are', () => {
-  const verify = buildCommandTree('0', async () => {}, ['kdr', 'verify']).commands.find((command) => command.name() === 'verify')
-  expect(verify?.helpInformation()).toMatch(/^ {2}part +what to check \(default: everything\)/m)
+it('the help command of a group shows the flags of a subcommand', async () => {
+  const [byCommand, byFlag] = [await kdr(['backup', 'help', 'restore']), await kdr(['backup', 'restore', '--help'])]
+  expect(byCommand.out).toContain('--topic-prefix')
+  expect(byCommand.out).toBe(byFlag.out)
+})
+
+it('the help of verify says what its parts are', async () => {
+  expect((await kdr(['verify', '--help'])).out).toMatch(/^ {2}part +what to check \(default: everything\)/m)
 })

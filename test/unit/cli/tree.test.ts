@@ -1,4 +1,5 @@
 // What the command tree makes of arguments before a command runs.
+import type { Command } from 'commander'
 import { expect, it } from 'vitest'
 import { buildCommandTree } from '../../../src/cli/tree.ts'
 
@@ -7,4 +8,22 @@ it('takes the longest time that kdr itself waits for shard 1', async () => {
   const program = buildCommandTree('0', async (_, command) => void given.push(command.opts()['shardTimeout']))
   await program.parseAsync(['backup', 'restore', 'latest', 'all', '--shard', '2/4', '--shard-timeout', '24h'], { from: 'user' })
   expect(given).toEqual([24 * 60 * 60 * 1000])
+})
+
+it.each(['lab up', 'drill single-broker'])('kdr %s accepts only the Kafka versions of the lab', async (words) => {
+  const parse = (version: string) => {
+    const program = buildCommandTree('0', async () => {})
+    for (const command of program.commands) command.exitOverride().configureOutput({ outputError: () => {} })
+    return program.parseAsync([...words.split(' '), '--kafka', version], { from: 'user' })
+  }
+  await parse('3.9')
+  await expect(parse('2.8')).rejects.toMatchObject({ code: 'commander.invalidArgument' })
+})
+
+it('loads only the command that is typed, though others have the same name or are values of flags', async () => {
+  const program = buildCommandTree('0', async () => {})
+  await program.parseAsync(['--cluster', 'lab', 'backup', 'verify', 'latest'], { from: 'user' })
+  const listLoaded = (command: Command): readonly string[] =>
+    command.commands.flatMap((each) => (each.options.length + each.commands.length === 0 ? [] : [each.name(), ...listLoaded(each)]))
+  expect(listLoaded(program)).toEqual(['backup', 'verify'])
 })

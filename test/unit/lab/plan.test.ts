@@ -5,7 +5,7 @@ import { resolveLabFolder } from '../../../src/lab/labs.ts'
 import { isLabProcess } from '../../../src/lab/lifecycle.ts'
 import { type ProcessLabPlan, planProcessLab } from '../../../src/lab/plan.ts'
 import { type LabControllerMode, type LabServiceFlags, listLabPortOffsets } from '../../../src/lab/properties.ts'
-import { getKafkaRelease, getToolClasses, KAFKA_RELEASES, LAB_PROFILE_SPECS, parseLabVersion } from '../../../src/lab/versions.ts'
+import { getKafkaRelease, getToolClasses, KAFKA_RELEASES, LAB_PROFILE_SPECS } from '../../../src/lab/versions.ts'
 import type { LabProfile, LabVersion } from '../../../src/model/lab.ts'
 
 const ALL = { registries: true, application: true }
@@ -168,11 +168,6 @@ describe('versions and names', () => {
     ['The operation couldn’t be completed. Unable to locate a Java Runtime.', null],
   ])('Java: %s', (text, major) => {
     expect(parseJavaVersion(text)).toBe(major)
-  })
-
-  it('accepts only the Kafka versions of the lab', () => {
-    expect(parseLabVersion('3.9')).toBe('3.9')
-    expect(() => parseLabVersion('2.8')).toThrow(expect.objectContaining({ code: 'unknown-kafka-version', exit: 'usage' }))
   })
 
   it.each(['', '.', '..', '../x', 'a/b', '.hidden', '-x', 'a b', 'x'.repeat(64)])('refuses the lab name %j', (name) => {

@@ -3,7 +3,7 @@
 // for a later kdr assess, to a file or beside the backups.
 import { resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { type ExitName, KdrError } from '../../../errors.ts'
+import { type ExitName, KdrError, onCode } from '../../../errors.ts'
 import { hasLostNothing, type LossAssessment, listBaselineDoubts, listStaleBaselineDoubts, mergeAssessments } from '../../../judgement/loss/assess.ts'
 import type { RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
@@ -11,10 +11,11 @@ import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-sur
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { KafkaReader } from '../../../ports/kafka.ts'
 import { formatBytes, formatInstant, plural } from '../../../units.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { CLUSTER_FLAGS, STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
 import { openBusyLine } from '../../output/progress.ts'
-import { loadTextStyle, wrapText } from '../../output/text.ts'
+import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { listRunSummaries } from '../../run/history.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
 import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
@@ -30,8 +31,29 @@ import {
 } from './baseline.ts'
 import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './output.ts'
 
+export const spec = defineCommand({
+  flags: {
+    '--against <baseline>':
+      'a time, the name of a saved survey or backup, a file, or cluster:NAME (default: latest, the newest from before each run of the latest recovery)',
+    '--save [file]': 'save a survey for a later comparison: to this file, or beside the backups',
+    ...STORE_FLAG,
+    '--overwrite': 'with --save: replace an existing file',
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr assess --save --cluster prod            # every minute, by cron',
+    'kdr assess --cluster prod',
+    'kdr assess --against 2026-11-23T02:59:00Z   # the newest from before then',
+    'kdr assess --against full_backup_20261123_031500',
+    'kdr assess --output csv > lost.csv',
+  ],
+  formats: ['text', 'json', 'csv'],
+})
+
+type AssessInvocation = InvocationOf<typeof spec>
+
 interface AssessRequest {
-  readonly invocation: Invocation
+  readonly invocation: AssessInvocation
   readonly kafka: KafkaReader
   readonly now: SavedSurvey
   readonly restored: readonly RestoredPartitionReport[]
@@ -73,10 +95,7 @@ const compareWithEachRun = async (request: AssessRequest, latest: readonly Recor
     // Topics that were restored after the next verified run belong to a later failure.
     const until = latest.find(({ began, verified }) => verified && began >= recovery.began)?.began ?? Number.POSITIVE_INFINITY
     const restored = request.restored.filter(({ restoredAt }) => restoredAt <= until)
-    const against = await findAssessBaseline(invocation, { now, restored, recovery }).catch((error: unknown) => {
-      if (error instanceof KdrError && error.code === 'nothing-to-compare') return null
-      throw error
-    })
+    const against = await findAssessBaseline(invocation, { now, restored, recovery }).catch(onCode(null, 'nothing-to-compare'))
     // A backup cannot tell more than a run that has measured its own loss.
     if (against?.kind !== 'survey' && hasLostNothing(recovery)) continue
     if (against === null) {
@@ -121,7 +140,7 @@ const saveSurveyToStore = async (store: BackupStore, survey: SavedSurvey, { term
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     // Object Lock ends by itself: a later call deletes these surveys.
-    if (error.code !== 'object-locked') terminal.err(...wrapText(`note: kdr could not delete old surveys: ${error.message}`, terminal.columns, '', '  '))
+    if (error.code !== 'object-locked') printWrapped(terminal, `note: kdr could not delete old surveys: ${error.message}`)
   }
   return { ...saved, where: store.location }
 }
@@ -142,15 +161,14 @@ const printSavedSurvey = ({ terminal }: Invocation, survey: SavedSurvey, { name,
       missing: survey.missing,
     })
   else terminal.out(name)
-  if (!terminal.quiet)
-    terminal.err(
-      `${plural(partitions, 'partition')} of ${plural(survey.topics.length, 'topic')}, ${formatBytes(bytes)}${where === name ? '' : `, in ${where}`}`,
-    )
-  for (const what of survey.missing) terminal.err(...wrapText(`incomplete: ${what}`, terminal.columns, '', '  '))
+  const size = `${plural(partitions, 'partition')} of ${plural(survey.topics.length, 'topic')}, ${formatBytes(bytes)}`
+  if (!terminal.quiet) terminal.err(where === name ? size : `${size}, in ${where}`)
+  for (const what of survey.missing) printWrapped(terminal, `incomplete: ${what}`)
 }
 
-const runSaveSurvey = async (invocation: Invocation): Promise<ExitName> => {
-  const named = getTextOption(invocation, 'save')
+const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> => {
+  const { save, overwrite = false } = invocation.options
+  const named = typeof save === 'string' ? save : undefined
   const chosen = named === undefined ? chooseBackupStore(invocation) : null
   const world = await openWorld(invocation, 'read')
   const busy = openBusyLine(invocation.terminal, await loadTextStyle(invocation.terminal))
@@ -158,8 +176,7 @@ const runSaveSurvey = async (invocation: Invocation): Promise<ExitName> => {
   try {
     busy.update('reading the offsets of every partition')
     const survey = await captureSavedSurvey(world, invocation.interruption.signal)
-    const saved =
-      store === null ? saveSurveyToFile(resolve(named ?? ''), survey, isFlagSet(invocation, 'overwrite')) : await saveSurveyToStore(store, survey, invocation)
+    const saved = store === null ? saveSurveyToFile(resolve(named ?? ''), survey, overwrite) : await saveSurveyToStore(store, survey, invocation)
     busy.close()
     printSavedSurvey(invocation, survey, saved)
     return survey.missing.length === 0 ? 'ok' : 'backupIncomplete'
@@ -171,8 +188,8 @@ const runSaveSurvey = async (invocation: Invocation): Promise<ExitName> => {
 
 const EXIT_BY_VERDICT: Readonly<Record<PlainWord<LossAssessment['verdict']>, ExitName>> = { 'nothing lost': 'ok', lost: 'lost', unknown: 'unknown' }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  if (invocation.options['save'] !== undefined) return runSaveSurvey(invocation)
+export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
+  if (invocation.options.save !== undefined) return runSaveSurvey(invocation)
   const { terminal, interruption, env } = invocation
   const style = await loadTextStyle(terminal)
   const world = await openWorld(invocation, 'read')
@@ -186,10 +203,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const { assessment, because } = await compareWithBaselines({ invocation, kafka: world.ports.kafka, now, ...past, onProgress: (text) => busy.update(text) })
     busy.close()
     if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment))
-    else if (terminal.format === 'csv') for (const line of formatAssessmentCsv(assessment)) terminal.out(line)
-    else
-      for (const line of formatAssessment(assessment, { because, commands: world.ports.platform.commands, style, columns: terminal.columns }))
-        terminal.out(line)
+    else if (terminal.format === 'csv') printLines(terminal, formatAssessmentCsv(assessment))
+    else printLines(terminal, formatAssessment(assessment, { because, commands: world.ports.platform.commands, style, columns: terminal.columns }))
     return EXIT_BY_VERDICT[toPlainWord(assessment.verdict)]
   } finally {
     busy.close()

@@ -4,7 +4,20 @@
 import { existsSync, statSync } from 'node:fs'
 import { basename, join, resolve } from 'node:path'
 import type { BackupManifest } from '../../../backup/format/manifest.ts'
-import type { LostTopicIdentity } from '../../../backup/saved-surveys.ts'
+import { isLegacyArchive } from '../../../backup/legacy/read-legacy.ts'
+import { scanBackupStore } from '../../../backup/read/catalog.ts'
+import { loadBackupManifests } from '../../../backup/read/read-archive.ts'
+import {
+  canBelongToCluster,
+  decodeSavedSurvey,
+  fillInLostTopics,
+  findLastSurveyBeforeLoss,
+  type LostTopicIdentity,
+  listSavedSurveys,
+  manifestToSavedSurvey,
+  parseSurveyName,
+  readSavedSurvey,
+} from '../../../backup/saved-surveys.ts'
 import { EXIT_CODES, KdrError } from '../../../errors.ts'
 import type { PastRecovery } from '../../../judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
@@ -14,25 +27,23 @@ import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { hasVerifiedRecovery } from '../../../report/journal-summary.ts'
 import { findRestoresInEvents } from '../../../steps/checks/assess-loss.ts'
 import { hours, type Instant, parseInstant } from '../../../units.ts'
-import { getTextOption, type Invocation } from '../../invocation.ts'
+import type { CommonOptions } from '../../flags.ts'
+import type { Invocation } from '../../invocation.ts'
 import type { RunSummary } from '../../run/history.ts'
 import { captureSavedSurvey } from '../../run/saved-survey.ts'
-import { chooseBackupStore, openBackupStore, resolveBackupName } from '../../wiring/backup-store.ts'
+import { chooseBackupStore, findBackupStore, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
 import { withClusterName } from '../../wiring/cluster-names.ts'
-import { openLocalFileReader, openWorld } from '../../wiring/world.ts'
+import { openLocalFileReader, withWorld } from '../../wiring/world.ts'
 
 /** Runs that begin within this time belong to one recovery. */
 const RECOVERY_WINDOW_MS = hours(6)
 /** Older recoveries do not count: the operator asks about a recent loss. */
 const MAX_RECOVERY_AGE_MS = hours(48)
 
-/**
- * The restored topics, oldest first. `runs` has the newest first. Topic ids are unique, so restores of other clusters do not
- * disturb the result.
- */
+/** The restored topics, oldest first. `runs` has the newest first. Topic ids are unique, so restores of other clusters do not disturb the result. */
 export const listRestoredTopics = (runs: readonly RunSummary[]): readonly RestoredPartitionReport[] =>
-  [...runs]
-    .reverse()
+  runs
+    .toReversed()
     .flatMap(({ started, state, lines }) => (started === null || state === 'unreadable' ? [] : findRestoresInEvents(lines, Date.parse(started.at))))
 
 export interface RecordedRecovery extends PastRecovery {
@@ -79,29 +90,17 @@ interface BaselineQuery {
 }
 
 const noBaselineError = (why: string, hint = 'name a survey or backup with --against; from now on, run kdr assess --save every minute'): KdrError =>
-  new KdrError(`kdr has no earlier state to compare the cluster with: ${why}`, {
-    code: 'nothing-to-compare',
-    exit: 'unknown',
-    hint,
-  })
+  new KdrError(`kdr has no earlier state to compare the cluster with: ${why}`, { code: 'nothing-to-compare', exit: 'unknown', hint })
 
 /** Throws `not-comparable` (exit 7) for an archive of the old script. */
 const readBackupBaseline = async (store: BackupStoreReader, name: string, cluster: string, signal: AbortSignal): Promise<AssessBaseline> => {
-  const [{ isLegacyArchive }, { loadBackupManifests }, { manifestToSavedSurvey }] = await Promise.all([
-    import('../../../backup/legacy/read-legacy.ts'),
-    import('../../../backup/read/read-archive.ts'),
-    import('../../../backup/saved-surveys.ts'),
-  ])
   if (await isLegacyArchive(store, name, signal))
     throw new KdrError(`${name} cannot show losses: an archive of the old script has no offsets`, { code: 'not-comparable', exit: 'unknown' })
   const { manifest } = await loadBackupManifests(store, name, signal)
   return { kind: 'backup', name, survey: manifestToSavedSurvey(manifest, cluster) }
 }
 
-/**
- * The cluster's own backups. If there are none and the store has backups of one cluster only, those: a cluster gets a new id
- * after a complete loss.
- */
+/** The cluster's own backups. If there are none and the store has backups of one cluster only, those: a cluster gets a new id after a complete loss. */
 const filterComparableBackups = (backups: readonly BackupManifest[], clusterId: string | null): readonly BackupManifest[] => {
   const own = backups.filter((backup) => backup.cluster_id === clusterId)
   return own.length > 0 || new Set(backups.map((backup) => backup.cluster_id)).size > 1 ? own : backups
@@ -133,16 +132,8 @@ interface BaselineCandidate {
   read(): Promise<AssessBaseline | null>
 }
 
-const listSurveyCandidates = async (
-  store: BackupStoreReader,
-  cluster: string,
-  { before, lost }: BaselineCutoff,
-  signal: AbortSignal,
-): Promise<readonly BaselineCandidate[]> => {
-  const [{ listSavedSurveys, canBelongToCluster, readSavedSurvey }, { findLastSurveyBeforeLoss }] = await Promise.all([
-    import('../../../backup/saved-surveys.ts'),
-    import('../../../backup/saved-surveys.ts'),
-  ])
+const listSurveyCandidates = async (store: BackupStoreReader, cluster: string, cutoff: BaselineCutoff, signal: AbortSignal): Promise<BaselineCandidate[]> => {
+  const { before, lost } = cutoff
   const all = (await listSavedSurveys(store, signal)).filter((survey) => canBelongToCluster(survey, cluster) && survey.takenAt < before)
   const read = async ({ name }: { readonly name: string }): Promise<SavedSurvey | null> => {
     const survey = await readSavedSurvey(store, name, signal)
@@ -158,13 +149,8 @@ const listSurveyCandidates = async (
 /** The most manifests that kdr reads to find a backup with every topic. */
 const MAX_MANIFEST_READS = 20
 
-const listBackupCandidates = async (
-  store: BackupStoreReader,
-  now: SavedSurvey,
-  { before, lost }: BaselineCutoff,
-  signal: AbortSignal,
-): Promise<readonly BaselineCandidate[]> => {
-  const [{ scanBackupStore }, { fillInLostTopics }] = await Promise.all([import('../../../backup/read/catalog.ts'), import('../../../backup/saved-surveys.ts')])
+const listBackupCandidates = async (store: BackupStoreReader, now: SavedSurvey, cutoff: BaselineCutoff, signal: AbortSignal): Promise<BaselineCandidate[]> => {
+  const { before, lost } = cutoff
   const { backups, damaged } = await scanBackupStore(store, signal)
   const broken = new Set(damaged.map(({ name }) => name))
   const undamaged = backups.filter(({ name, date }) => !broken.has(name) && parseInstant(date) < before)
@@ -196,37 +182,25 @@ const findBaselineBefore = async (invocation: Invocation, { now, recovery }: Bas
   // choose it itself.
   const evidencePath = recovery === null ? '' : join(recovery.path, 'evidence', SAVED_SURVEY_FILE)
   const hint = existsSync(evidencePath) ? `losses since the recovery began: --against ${shellQuote(evidencePath)}` : undefined
-  const store = await (async () => openBackupStore(chooseBackupStore(invocation), { create: false }))().catch((error: unknown) => {
-    throw error instanceof KdrError && error.code === 'no-store' ? noBaselineError('no backup store is configured', hint) : error
-  })
-  try {
+  const chosen = findBackupStore(invocation)
+  if (chosen === null) throw noBaselineError('no backup store is configured', hint)
+  return withStore(chosen, async (store) => {
     const against = await readLatestCandidate([
       ...(await listSurveyCandidates(store, now.cluster, cutoff, signal)),
       ...(await listBackupCandidates(store, now, cutoff, signal)),
     ])
     if (against === null) throw noBaselineError(`${store.location} has no survey and no backup of this cluster from before the loss`, hint)
     return { ...against, because: cutoff.because }
-  } finally {
-    await store.close()
-  }
+  })
 }
 
 const OTHER_CLUSTER_PREFIX = 'cluster:'
 const MAX_GAPS_SHOWN = 3
 
-const surveyOtherCluster = async (invocation: Invocation, name: string): Promise<ChosenBaseline> => {
-  const world = await openWorld(withClusterName(invocation, name), 'read')
-  try {
-    return { kind: 'cluster', name, survey: await captureSavedSurvey(world, invocation.interruption.signal), because: null }
-  } finally {
-    await world.close()
-  }
-}
+const surveyOtherCluster = (invocation: Invocation, name: string): Promise<SavedSurvey> =>
+  withWorld(withClusterName(invocation, name), 'read', (world) => captureSavedSurvey(world, invocation.interruption.signal))
 
-const readSurveyFile = async (path: string): Promise<SavedSurvey> => {
-  const { decodeSavedSurvey } = await import('../../../backup/saved-surveys.ts')
-  return decodeSavedSurvey(await (await openLocalFileReader()).bytes(path), path)
-}
+const readSurveyFile = async (path: string): Promise<SavedSurvey> => decodeSavedSurvey(await (await openLocalFileReader()).bytes(path), path)
 
 const isArchiveFileName = (name: string): boolean => /\.tar\.gz$|\.manifest\.json$/.test(name)
 
@@ -234,31 +208,30 @@ const readNamedBaseline = async (invocation: Invocation, given: string, { now }:
   const { signal } = invocation.interruption
   const path = resolve(given)
   if (!isArchiveFileName(given) && existsSync(path) && statSync(path).isFile()) return { kind: 'survey', name: given, survey: await readSurveyFile(path) }
-  const store = await openBackupStore(chooseBackupStore(invocation, isArchiveFileName(given) ? given : undefined), { create: false })
-  try {
-    const { readSavedSurvey, parseSurveyName } = await import('../../../backup/saved-surveys.ts')
+  return withStore(chooseBackupStore(invocation, isArchiveFileName(given) ? given : undefined), async (store): Promise<AssessBaseline> => {
     const name = basename(given).replace(/\.json\.gz$/, '')
     if (parseSurveyName(name) !== null) return { kind: 'survey', name, survey: await readSavedSurvey(store, name, signal) }
-    return await readBackupBaseline(store, await resolveBackupName(store, given, signal), now.cluster, signal)
-  } finally {
-    await store.close()
-  }
+    return readBackupBaseline(store, await resolveBackupName(store, given, signal), now.cluster, signal)
+  })
 }
 
 const TIMESTAMP_PATTERN = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
 
+type BaselineInvocation = Invocation<CommonOptions & { readonly against?: string }>
+
 /** `--against` is `latest` (both fields null), a time, or the name of a baseline. */
-export const parseAgainstFlag = (invocation: Invocation): { readonly name: string | null; readonly time: Instant | null } => {
-  const given = getTextOption(invocation, 'against') ?? 'latest'
+export const parseAgainstFlag = ({ options }: BaselineInvocation): { readonly name: string | null; readonly time: Instant | null } => {
+  const given = options.against ?? 'latest'
   return { name: given === 'latest' ? null : given, time: TIMESTAMP_PATTERN.test(given) ? parseInstant(given) : null }
 }
 
-const chooseBaseline = async (invocation: Invocation, query: BaselineQuery): Promise<ChosenBaseline> => {
+const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQuery): Promise<ChosenBaseline> => {
   const { name: given, time } = parseAgainstFlag(invocation)
   if (given === null) return findBaselineBefore(invocation, query, computeBaselineCutoff(query))
   if (time !== null) return findBaselineBefore(invocation, query, { before: time, because: `the last one before ${given}`, lost: [] })
-  if (given.startsWith(OTHER_CLUSTER_PREFIX)) return surveyOtherCluster(invocation, given.slice(OTHER_CLUSTER_PREFIX.length))
-  return { ...(await readNamedBaseline(invocation, given, query)), because: null }
+  if (!given.startsWith(OTHER_CLUSTER_PREFIX)) return { ...(await readNamedBaseline(invocation, given, query)), because: null }
+  const name = given.slice(OTHER_CLUSTER_PREFIX.length)
+  return { kind: 'cluster', name, survey: await surveyOtherCluster(invocation, name), because: null }
 }
 
 /** Adds the missing topics to the explanation: without them, the comparison cannot prove that nothing was lost. */
@@ -270,5 +243,5 @@ const explainMissingTopics = (chosen: ChosenBaseline): ChosenBaseline => {
 }
 
 /** Throws `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup. */
-export const findAssessBaseline = async (invocation: Invocation, query: BaselineQuery): Promise<ChosenBaseline> =>
+export const findAssessBaseline = async (invocation: BaselineInvocation, query: BaselineQuery): Promise<ChosenBaseline> =>
   explainMissingTopics(await chooseBaseline(invocation, query))

@@ -1,13 +1,14 @@
 // Prints the losses as text, JSON and CSV.
-import { compact } from '../../../collections.ts'
+import { compact, groupBy, sumBy } from '../../../collections.ts'
+import { formatIdRanges } from '../../../engine/accepted-loss.ts'
 import type { BaselineLabel, GroupAssessment, LossAssessment } from '../../../judgement/loss/assess.ts'
 import type { PartitionAssessment, PartitionLossState } from '../../../judgement/loss/partition.ts'
 import { describeEvidence } from '../../../model/evidence.ts'
 import { formatPartition } from '../../../model/partitions.ts'
 import type { PlatformCommands } from '../../../ports/platform.ts'
-import { formatInstant, type Instant, plural } from '../../../units.ts'
+import { formatInstant, plural } from '../../../units.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatLabelledValues, formatThousands, type TextStyle, wrapText } from '../../output/text.ts'
+import { formatLabelledValues, formatThousands, formatUtcTime, type TextStyle, wrapText } from '../../output/text.ts'
 
 const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name, takenAt: formatInstant(takenAt) })
 
@@ -48,23 +49,6 @@ export const formatAssessmentCsv = ({ partitions }: LossAssessment): readonly st
   ...partitions.map(({ topic, partition, state, lost, because }) => [topic, partition, state, lost, because].map(escapeCsvCell).join(',')),
 ]
 
-const formatUtcTime = (at: Instant): string => formatInstant(at).replace('T', ' ').replace(/\.\d+/, '')
-
-/** `0-2,5` */
-const formatRanges = (numbers: readonly number[]): string => {
-  const parts: string[] = []
-  for (let at = 0; at < numbers.length; at += 1) {
-    const first = numbers[at] ?? 0
-    let last = first
-    while (numbers[at + 1] === last + 1) {
-      at += 1
-      last += 1
-    }
-    parts.push(first === last ? String(first) : `${first}-${last}`)
-  }
-  return parts.join(',')
-}
-
 const isSurelyIntact = ({ lost, sure }: PartitionAssessment): boolean => lost === 0 && sure
 
 interface LossRow {
@@ -75,14 +59,8 @@ interface LossRow {
 
 /** Groups the partitions of a topic with the same state; the greatest loss comes first. */
 const groupLossRows = (partitions: readonly PartitionAssessment[]): readonly LossRow[] => {
-  const rows = new Map<string, PartitionAssessment[]>()
-  for (const partition of partitions) {
-    const key = `${partition.topic} ${partition.state} ${partition.lost === null ? '?' : partition.lost > 0}`
-    const row = rows.get(key)
-    if (row === undefined) rows.set(key, [partition])
-    else row.push(partition)
-  }
-  const lostIn = (row: readonly PartitionAssessment[]): number => row.reduce((sum, { lost }) => sum + (lost ?? 0.5), 0)
+  const rows = groupBy(partitions, ({ topic, state, lost }) => `${topic} ${state} ${lost === null ? '?' : lost > 0}`)
+  const lostIn = (row: readonly PartitionAssessment[]): number => sumBy(row, ({ lost }) => lost ?? 0.5)
   return [...rows.values()]
     .sort((a, b) => lostIn(b) - lostIn(a))
     .map((all) => ({ topic: all[0]?.topic ?? '', state: all[0]?.state ?? 'not-comparable', partitions: all }))
@@ -92,15 +70,16 @@ const MAX_ROWS = 20
 
 const formatLostCount = (partitions: readonly PartitionAssessment[]): string => {
   if (partitions.every(({ lost }) => lost === null)) return 'loss unknown'
-  const lost = partitions.reduce((sum, row) => sum + (row.lost ?? 0), 0)
+  const lost = sumBy(partitions, (row) => row.lost ?? 0)
   return lost === 0 ? 'nothing lost' : `${formatThousands(lost)} lost`
 }
 
 const formatLossRow = ({ topic, state, partitions }: LossRow, columns: number): readonly string[] => {
   const [worst] = [...partitions].sort((a, b) => (b.lost ?? 0) - (a.lost ?? 0))
   const which = partitions.length === 1 || worst === undefined ? '' : `${formatPartition(worst)}: `
+  const ranges = formatIdRanges(partitions.map(({ partition }) => partition)).join(',')
   return [
-    ...wrapText(`${topic} ${formatRanges(partitions.map(({ partition }) => partition))}: ${state}, ${formatLostCount(partitions)}`, columns, '  ', '    '),
+    ...wrapText(`${topic} ${ranges}: ${state}, ${formatLostCount(partitions)}`, columns, '  ', '    '),
     ...wrapText(`${which}${worst?.because ?? ''}`, columns, '    ', '    '),
   ]
 }
@@ -123,16 +102,8 @@ const formatGroupProblems = (groups: LossAssessment['groups'], commands: Platfor
   if (groups === null || groups.length === 0) return []
   const left = groups.length - MAX_ROWS
   const repaired = groups.find(({ next }) => next !== null)
-  const args = [
-    '--reset-offsets',
-    '--group',
-    repaired?.group ?? '',
-    '--topic',
-    `${repaired?.topic}:${repaired?.partition}`,
-    '--to-offset',
-    `${repaired?.next}`,
-    '--execute',
-  ]
+  const formatRepair = ({ group, topic, partition, next }: GroupAssessment): string =>
+    commands.kafka('kafka-consumer-groups', ['--reset-offsets', '--group', group, '--topic', `${topic}:${partition}`, '--to-offset', `${next}`, '--execute'])
   return compact([
     '',
     'Consumer groups:',
@@ -140,7 +111,7 @@ const formatGroupProblems = (groups: LossAssessment['groups'], commands: Platfor
       .slice(0, MAX_ROWS)
       .flatMap((row) => wrapText(`${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`, columns, '  ', '    ')),
     left > 0 && `  and ${left} more: --output json`,
-    ...(repaired === undefined ? [] : ['Stop the consumers of the group, then set its offset:', `  ${commands.kafka('kafka-consumer-groups', args)}`]),
+    ...(repaired === undefined ? [] : ['Stop the consumers of the group, then set its offset:', `  ${formatRepair(repaired)}`]),
   ])
 }
 
@@ -154,15 +125,9 @@ const formatHeadline = ({ verdict, examined, groups, against, records: { lost, s
 }
 
 const formatStateCounts = (partitions: readonly PartitionAssessment[]): string => {
-  const counts = new Map<string, number>()
-  for (const { state, offsets, lost } of partitions) {
-    const word = offsets === 0 && lost === 0 ? 'without records' : state
-    counts.set(word, (counts.get(word) ?? 0) + 1)
-  }
-  return [...counts]
-    .sort(([, a], [, b]) => b - a)
-    .map(([state, count]) => `${formatThousands(count)} ${state}`)
-    .join(', ')
+  const byState = groupBy(partitions, ({ state, offsets, lost }) => (offsets === 0 && lost === 0 ? 'without records' : state))
+  const largestFirst = [...byState].sort(([, a], [, b]) => b.length - a.length)
+  return largestFirst.map(([state, { length }]) => `${formatThousands(length)} ${state}`).join(', ')
 }
 
 export interface AssessmentLayout {
@@ -176,16 +141,14 @@ export interface AssessmentLayout {
 export const formatAssessment = (assessment: LossAssessment, { because, commands, style, columns }: AssessmentLayout): readonly string[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
   const since = changed > 0 && records.lost === 0 ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`] : []
+  const written =
+    window && `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} (${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`
   const facts: (readonly [string, string])[] = compact([
     ['cluster', cluster],
     ['against', `${against.kind} ${against.name}${because === null ? '' : ` (${because})`}`],
     ...alsoAgainst.map(({ kind, name }) => ['and against', `${kind} ${name}`] as const),
     ['as of', `${formatUtcTime(against.takenAt)}; later records are not counted`],
-    window !== null &&
-      ([
-        'written',
-        `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} (${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`,
-      ] as const),
+    written !== null && (['written', written] as const),
     ['partitions', partitions.length === 0 ? 'none' : formatStateCounts(partitions)],
     ...[...listUnchecked(assessment), ...since].map((text) => ['not checked', text] as const),
   ])

@@ -2,17 +2,15 @@
 import { type BackupManifest, type BackupStatus, type BlockingTransaction, getBackupStatus, type PartitionBackup } from '../../../backup/format/manifest.ts'
 import type { RestoreReport } from '../../../backup/restore/options.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
-import { formatBytes, formatInstant, type Instant, parseInstant, plural } from '../../../units.ts'
-import { formatLabelledValues, formatTable, formatThousands, wrapText } from '../../output/text.ts'
+import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
+import { formatLabelledValues, formatTable, formatThousands, formatUtcTime, wrapText } from '../../output/text.ts'
 
 /** A row of a listing: kdr's own backups and those of the old script. */
 export interface BackupListRow {
   readonly name: string
   /** null if unknown. */
   readonly type: 'full' | 'incremental' | null
-  /**
-   * `corrupt`: the listing already shows the damage. `lossy`: text of the old script, which cannot restore the original records.
-   */
+  /** `corrupt`: the listing already shows the damage. `lossy`: text of the old script, which cannot restore the original records. */
   readonly status: BackupStatus | 'lossy' | 'corrupt'
   readonly date: string | null
   /** null if the backup belongs to no chain. */
@@ -26,25 +24,25 @@ export interface BackupListRow {
 }
 
 /** `chained`: the store has every earlier backup that a restore of this one needs. */
-export const toBackupListRow = (sidecar: BackupManifest, chained = true): BackupListRow => ({
-  name: sidecar.name,
-  type: sidecar.type,
-  status: chained ? getBackupStatus(sidecar) : 'incomplete',
-  date: sidecar.date,
-  chain: sidecar.chain.id,
-  sequence: sidecar.chain.sequence,
-  parent: sidecar.chain.parent?.name ?? null,
-  bytes: sidecar.bytes,
-  topics: sidecar.topics,
-  records: sidecar.records,
-  encrypted: sidecar.encrypted,
+export const toBackupListRow = (backupManifest: BackupManifest, chained = true): BackupListRow => ({
+  name: backupManifest.name,
+  type: backupManifest.type,
+  status: chained ? getBackupStatus(backupManifest) : 'incomplete',
+  date: backupManifest.date,
+  chain: backupManifest.chain.id,
+  sequence: backupManifest.chain.sequence,
+  parent: backupManifest.chain.parent?.name ?? null,
+  bytes: backupManifest.bytes,
+  topics: backupManifest.topics,
+  records: backupManifest.records,
+  encrypted: backupManifest.encrypted,
 })
 
-/** The row of a damaged backup, without any of its own data: kdr cannot trust it. */
-export const toDamagedListRow = ({ name }: { readonly name: string }): BackupListRow => ({
+/** The row of a backup without a manifest that kdr could trust. */
+export const toBareListRow = (name: string, status: 'corrupt' | 'lossy'): BackupListRow => ({
   name,
   type: null,
-  status: 'corrupt',
+  status,
   date: null,
   chain: null,
   sequence: null,
@@ -65,21 +63,15 @@ const BACKUP_STATUS_LABELS: Readonly<Record<PlainWord<BackupListRow['status']>, 
 
 export const formatBackupStatus = (status: BackupListRow['status']): string => BACKUP_STATUS_LABELS[toPlainWord(status)]
 
-const MINUTE_MS = 60_000
-const HOUR_MS = 60 * MINUTE_MS
-const DAY_MS = 24 * HOUR_MS
-
 /** `12 min`, `7 h`, `33 d`. */
 export const formatBackupAge = (date: string | null, now: Instant): string => {
   const age = date === null ? Number.NaN : now - parseInstant(date)
   if (Number.isNaN(age)) return '?'
-  if (age < HOUR_MS) return `${Math.max(0, Math.floor(age / MINUTE_MS))} min`
-  return age < 2 * DAY_MS ? `${Math.floor(age / HOUR_MS)} h` : `${Math.floor(age / DAY_MS)} d`
+  if (age < hours(1)) return `${Math.max(0, Math.floor(age / minutes(1)))} min`
+  return age < days(2) ? `${Math.floor(age / hours(1))} h` : `${Math.floor(age / days(1))} d`
 }
 
-/** `2026-11-23 03:15:00Z` */
-export const formatBackupDate = (date: string | null): string => (date === null ? '?' : date.replace('T', ' ').replace(/\.\d+/, ''))
-export const formatRecordTimestamp = (at: number): string => (at < 0 ? '-' : formatBackupDate(formatInstant(at)))
+export const formatRecordTimestamp = (at: number): string => (at < 0 ? '-' : formatUtcTime(at))
 
 /** Shortens chain ids as far as they stay different in this listing. */
 const createChainIdShortener = (backups: readonly BackupListRow[]): ((id: string | null) => string) => {
@@ -95,25 +87,13 @@ export const formatBackupList = (backups: readonly BackupListRow[], now: Instant
   const wide = columns >= 110
   const rows = backups.map(({ name, type, status, date, chain, sequence, bytes }) => {
     const link = sequence === null ? '-' : `${short(chain)}.${sequence}`
-    return [
-      name,
-      ...(wide ? [type ?? '?', formatBackupDate(date)] : []),
-      formatBackupStatus(status),
-      formatBackupAge(date, now),
-      link,
-      bytes === null ? '?' : formatBytes(bytes),
-    ]
+    const typeAndDate = wide ? [type ?? '?', formatUtcTime(date ?? '?')] : []
+    return [name, ...typeAndDate, formatBackupStatus(status), formatBackupAge(date, now), link, bytes === null ? '?' : formatBytes(bytes)]
   })
   return formatTable([['NAME', ...(wide ? ['TYPE', 'DATE'] : []), 'STATUS', 'AGE', 'CHAIN', 'SIZE'], ...rows])
 }
 
-export interface BackupGapRow {
-  readonly topic: string
-  readonly partition: number
-  readonly from: string
-  readonly to: string
-  readonly why: string
-}
+type BackupGapRow = Pick<PartitionBackup, 'topic' | 'partition'> & PartitionBackup['gaps'][number]
 
 export const listBackupGaps = (partitions: readonly PartitionBackup[]): readonly BackupGapRow[] =>
   partitions.flatMap(({ topic, partition, gaps }) => gaps.map((gap) => ({ topic, partition, ...gap })))

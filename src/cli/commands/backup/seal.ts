@@ -1,10 +1,18 @@
 // kdr backup seal: makes one backup of the shards that several kdr processes have stored. Needs no cluster.
+import { sealBackup } from '../../../backup/shards/seal.ts'
 import type { ExitName } from '../../../errors.ts'
-import type { Invocation } from '../../invocation.ts'
-import { wrapText } from '../../output/text.ts'
-import { chooseBackupStore, loadEncryptionKeys, openBackupStore } from '../../wiring/backup-store.ts'
-import { openLocalState } from '../../wiring/world.ts'
-import { formatBackupResult, toBackupResultJson } from './create/create.ts'
+import { STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
+import { printLines, printWrapped } from '../../output/text.ts'
+import { chooseBackupStore, loadEncryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import { formatStoreLockHolder, openLocalState } from '../../wiring/world.ts'
+import { formatBackupResult, getBackupExit, toBackupResultJson } from './create/create.ts'
+
+export const spec = defineCommand({
+  arguments: { backup: 'its name, as the first shard printed it' },
+  flags: STORE_FLAG,
+  examples: ['kdr backup seal full_backup_20261123_031500 --store s3://kafka-backups/prod'],
+})
 
 const NO_CHECKSUMS_NOTE =
   'note: an older kdr stored these shards without checksums. kdr has compared topics and offsets with the parts, but could not check settings, ACLs or schemas.'
@@ -12,19 +20,15 @@ const NO_CHECKSUMS_NOTE =
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, terminal, interruption } = invocation
   const chosen = chooseBackupStore(invocation)
-  const store = await openBackupStore(chosen, { create: false })
-  try {
+  return withStore(chosen, async (store) => {
     const { clock, actor } = await openLocalState(invocation.env)
-    const { sealBackup } = await import('../../../backup/shards/seal.ts')
     const began = clock.monotonic()
-    const options = { encryption: await loadEncryptionKeys(chosen), holder: `${actor.user}@${actor.host}, process ${actor.pid}` }
+    const options = { encryption: await loadEncryptionKeys(chosen), holder: formatStoreLockHolder(actor) }
     const result = await sealBackup(options, { store, clock }, args[0] ?? '', interruption.signal)
     const took = clock.monotonic() - began
-    if (terminal.format === 'text') for (const text of formatBackupResult(result, store.location, null, terminal.columns)) terminal.out(text)
+    if (terminal.format === 'text') printLines(terminal, formatBackupResult(result, store.location, null, terminal.columns))
     else terminal.json(toBackupResultJson(result, store.location, took))
-    if (result.unchecked) terminal.err(...wrapText(NO_CHECKSUMS_NOTE, terminal.columns, '', '  '))
-    return result.status === 'incomplete' ? 'backupIncomplete' : 'ok'
-  } finally {
-    await store.close()
-  }
+    if (result.unchecked) printWrapped(terminal, NO_CHECKSUMS_NOTE)
+    return getBackupExit(result)
+  })
 }

@@ -1,44 +1,44 @@
 // kdr backup show NAME: prints the contents of a backup, and which records Kafka would delete right after a restore.
 import { type ArchiveManifest, type BackupManifest, type BackupStatus, getBackupStatus, type PartitionBackup } from '../../../backup/format/manifest.ts'
-import type { BackupArchive } from '../../../backup/read/read-archive.ts'
-import { compact } from '../../../collections.ts'
+import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
+import { compact, groupBy, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError } from '../../../errors.ts'
-import { formatBytes, type Instant, plural } from '../../../units.ts'
-import type { Invocation } from '../../invocation.ts'
-import { formatLabelledValues, formatTable, formatThousands, joinWithLimit, wrapText } from '../../output/text.ts'
-import { chooseBackupStore, loadDecryptionKeys, openBackupStore, resolveBackupName } from '../../wiring/backup-store.ts'
-import { formatBackupDate, formatBackupGap, formatBackupStatus, formatRecordTimestamp, listBackupGaps } from './output.ts'
+import { days, formatBytes, type Instant, plural } from '../../../units.ts'
+import { STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
+import { formatLabelledValues, formatTable, formatThousands, formatUtcTime, joinWithLimit, printLines, wrapText } from '../../output/text.ts'
+import { chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
+import { openIfLegacyArchive } from '../../wiring/legacy-archives.ts'
+import { BACKUP_ARGUMENT } from './flags.ts'
+import { formatBackupGap, formatBackupStatus, formatRecordTimestamp, listBackupGaps } from './output.ts'
+import { readChainLinks } from './verify/chain.ts'
 
-interface TopicTotals {
-  readonly topic: string
-  readonly partitions: number
-  readonly records: number
-  readonly bytes: number
-  readonly minTimestamp: number
-  readonly maxTimestamp: number
-}
+export const spec = defineCommand({
+  arguments: BACKUP_ARGUMENT,
+  flags: STORE_FLAG,
+  examples: ['kdr backup show latest', 'kdr backup show /var/kafka-backups/full_backup_20261123_031500.tar.gz'],
+})
 
-const minKnownTimestamp = (a: number, b: number): number => (a < 0 ? b : b < 0 ? a : Math.min(a, b))
+/** -1 if no row has a timestamp. */
+const findEarliestTimestamp = (rows: readonly Pick<PartitionBackup, 'minTimestamp'>[]): number =>
+  rows.reduce((least, { minTimestamp: at }) => (least < 0 || (at >= 0 && at < least) ? at : least), -1)
 
-const sumByTopic = (partitions: readonly PartitionBackup[]): readonly TopicTotals[] => {
-  const sums = new Map<string, TopicTotals>()
-  for (const { topic, records, bytes, minTimestamp, maxTimestamp } of partitions) {
-    const sum = sums.get(topic)
-    sums.set(topic, {
+const sumByTopic = (partitions: readonly PartitionBackup[]) =>
+  Array.from(
+    groupBy(partitions, ({ topic }) => topic),
+    ([topic, rows]) => ({
       topic,
-      partitions: (sum?.partitions ?? 0) + 1,
-      records: (sum?.records ?? 0) + records,
-      bytes: (sum?.bytes ?? 0) + bytes,
-      minTimestamp: minKnownTimestamp(sum?.minTimestamp ?? -1, minTimestamp),
-      maxTimestamp: Math.max(sum?.maxTimestamp ?? -1, maxTimestamp),
-    })
-  }
-  return [...sums.values()]
-}
+      partitions: rows.length,
+      records: sumBy(rows, ({ records }) => records),
+      bytes: sumBy(rows, ({ bytes }) => bytes),
+      minTimestamp: findEarliestTimestamp(rows),
+      maxTimestamp: rows.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
+    }),
+  )
 
 interface BackupDetailsView {
   readonly manifest: ArchiveManifest
-  readonly sidecar: BackupManifest
+  readonly backupManifest: BackupManifest
   readonly where: string
   /** The names of the chain's backups up to this one, the full backup first. */
   readonly links: readonly string[]
@@ -47,52 +47,38 @@ interface BackupDetailsView {
   readonly incomplete: readonly string[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
   readonly lossy: string | null
-  /**
-   * For each topic, which records Kafka would delete right after a restore; null if the topic settings are encrypted and kdr has
-   * no key.
-   */
+  /** For each topic, which records Kafka would delete right after a restore; null if the topic settings are encrypted and kdr has no key. */
   readonly expires: ReadonlyMap<string, 'all' | 'part'> | null
 }
 
 const EXPIRY_LABELS = { all: 'all at once', part: 'its older part', none: '-' } as const
 
-const sumPartitions = (rows: readonly PartitionBackup[], getValue: (row: PartitionBackup) => number): number =>
-  rows.reduce((total, row) => total + getValue(row), 0)
-
-const formatBackupDetails = (
-  { manifest, sidecar, where, links, status, incomplete, lossy, expires }: BackupDetailsView,
-  columns: number,
-): readonly string[] => {
+const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly string[] => {
+  const { manifest, backupManifest, where, links, status, incomplete, lossy, expires } = view
   const { partitions } = manifest
   const totals = sumByTopic(partitions)
-  const from = totals.reduce((least, row) => minKnownTimestamp(least, row.minTimestamp), -1)
+  const records = `${formatThousands(sumBy(partitions, (row) => row.records))} records`
   const encryption =
     manifest.encryption === null
       ? 'no'
       : `${manifest.encryption.scheme}, for ${manifest.encryption.recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}`
   const facts: (readonly [string, string])[] = [
-    ['store', `${where}, ${plural(sidecar.parts.length, 'part')}, ${formatBytes(sidecar.bytes)}`],
-    ['taken', `${formatBackupDate(manifest.backup_date)} from cluster ${manifest.cluster_id ?? 'without an id'}, by kdr ${manifest.kdr_version}`],
+    ['store', `${where}, ${plural(backupManifest.parts.length, 'part')}, ${formatBytes(backupManifest.bytes)}`],
+    ['taken', `${formatUtcTime(manifest.backup_date)} from cluster ${manifest.cluster_id ?? 'without an id'}, by kdr ${manifest.kdr_version}`],
     ['chain', links.join(' + ')],
     [
       'holds',
-      `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${formatThousands(sumPartitions(partitions, (row) => row.records))} records, ${formatBytes(manifest.backup_size_bytes)} of batches`,
+      `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${records}, ${formatBytes(manifest.backup_size_bytes)} of batches`,
     ],
-    ['records of', `${formatRecordTimestamp(from)} to ${formatRecordTimestamp(sidecar.max_timestamp)}`],
+    ['records of', `${formatRecordTimestamp(findEarliestTimestamp(totals))} to ${formatRecordTimestamp(backupManifest.max_timestamp)}`],
     ['groups', manifest.consumer_groups_count === 0 ? 'none in this backup' : joinWithLimit(manifest.consumer_groups)],
     ['encrypted', encryption],
   ]
   if (manifest.left_out.length > 0) facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
-  const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) =>
-    compact([
-      topic,
-      String(count),
-      formatThousands(records),
-      formatBytes(bytes),
-      formatRecordTimestamp(maxTimestamp).slice(0, 16),
-      expires !== null && EXPIRY_LABELS[expires.get(topic) ?? 'none'],
-    ]),
-  )
+  const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) => {
+    const expiry = expires !== null && EXPIRY_LABELS[expires.get(topic) ?? 'none']
+    return compact([topic, String(count), formatThousands(records), formatBytes(bytes), formatRecordTimestamp(maxTimestamp).slice(0, 16), expiry])
+  })
   const gaps = listBackupGaps(partitions)
   return [
     `${manifest.name}: ${manifest.backup_type}, ${formatBackupStatus(lossy === null ? status : 'lossy')}`,
@@ -105,7 +91,7 @@ const formatBackupDetails = (
 }
 
 /** Kafka's default of `log.retention.hours`, for topics without their own retention. */
-const DEFAULT_RETENTION_MS = 7 * 24 * 3_600_000
+const DEFAULT_RETENTION_MS = days(7)
 
 /** Uses only the topics' own settings: a backup does not have the defaults of the brokers. */
 const findExpiringTopics = async (archive: BackupArchive, now: Instant, signal: AbortSignal): Promise<BackupDetailsView['expires']> => {
@@ -128,7 +114,7 @@ const findExpiringTopics = async (archive: BackupArchive, now: Instant, signal: 
   return expires
 }
 
-const toBackupDetailsJson = ({ manifest, sidecar, where, links, status, incomplete, lossy, expires }: BackupDetailsView): unknown => ({
+const toBackupDetailsJson = ({ manifest, backupManifest, where, links, status, incomplete, lossy, expires }: BackupDetailsView): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
   type: manifest.backup_type,
@@ -143,9 +129,9 @@ const toBackupDetailsJson = ({ manifest, sidecar, where, links, status, incomple
   chain: manifest.chain.id,
   sequence: manifest.chain.sequence,
   links,
-  bytes: sidecar.bytes,
-  records: sidecar.records,
-  parts: sidecar.parts,
+  bytes: backupManifest.bytes,
+  records: backupManifest.records,
+  parts: backupManifest.parts,
   encryption: manifest.encryption,
   topics: sumByTopic(manifest.partitions).map((row) => ({ ...row, expires: expires === null ? null : (expires.get(row.topic) ?? 'none') })),
   partitions: manifest.partitions.map(({ segments, ...partition }) => ({ ...partition, segments: segments.length })),
@@ -159,13 +145,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const [given = ''] = args
   const { signal } = interruption
   const chosen = chooseBackupStore(invocation, given)
-  const store = await openBackupStore(chosen, { create: false })
-  try {
-    const [{ openArchive }, { readChainLinks }, { openIfLegacyArchive }] = await Promise.all([
-      import('../../../backup/read/read-archive.ts'),
-      import('./verify/chain.ts'),
-      import('../../wiring/legacy-archives.ts'),
-    ])
+  return withStore(chosen, async (store): Promise<ExitName> => {
     const name = await resolveBackupName(store, given, signal)
     const legacy = await openIfLegacyArchive(store, name, signal)
     const archive = legacy?.archive ?? (await openArchive(store, name, await loadDecryptionKeys(chosen), signal))
@@ -175,7 +155,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const { backupManifest } = archive
     const view: BackupDetailsView = {
       manifest: archive.manifest,
-      sidecar: backupManifest,
+      backupManifest: backupManifest,
       where: store.location,
       links,
       status: broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete',
@@ -184,9 +164,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
       expires: await findExpiringTopics(archive, Date.now(), signal),
     }
     if (terminal.format === 'json') terminal.json(toBackupDetailsJson(view))
-    else for (const line of formatBackupDetails(view, terminal.columns)) terminal.out(line)
+    else printLines(terminal, formatBackupDetails(view, terminal.columns))
     return 'ok'
-  } finally {
-    await store.close()
-  }
+  })
 }

@@ -8,10 +8,12 @@ import { resolveClusterSettings, resolveEscalation } from '../../../config/resol
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { READINESS_CHECK_IDS } from '../../../judgement/readiness/readiness.ts'
-import type { Invocation } from '../../invocation.ts'
-import { wrapText } from '../../output/text.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
+import { printWrapped } from '../../output/text.ts'
 import { buildConfigRequest } from '../../wiring/cluster-names.ts'
 import { validatePlatformFiles } from '../../wiring/world.ts'
+
+export const spec = defineCommand({ examples: ['kdr config check'] })
 
 interface ConfigCheck {
   /** The path of the checked setting in the file; empty if the message has it. */
@@ -35,17 +37,18 @@ const requireScramPassword = (config: LoadedConfig, name: string, username: stri
   if (password?.known === false) throw new KdrError(password.why, { code: 'bad-reference', exit: 'usage' })
 }
 
+/** A mistyped id would accept nothing, and only the next disaster would show it. Throws `bad-config`. */
+export const requireKnownCheckIds = (cluster: string, ids: readonly string[], hint: string): void => {
+  const invalid = ids.find((id) => !READINESS_CHECK_IDS.includes(id))
+  if (invalid === undefined) return
+  throw usageError(`clusters.${cluster}.readiness.accept: there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`, hint, 'bad-config')
+}
+
 /** Settings that are well-formed, but that no command can use. Throws `bad-config`. */
 const validateClusterSettings = ({ name, tls, zookeeperAccess, schemaRegistry, connect, prometheus, readiness }: ClusterSettings): void => {
   const pems = { 'kafka.tls': tls, 'zookeeper.tls': zookeeperAccess?.tls, schemaRegistry, connect, prometheus }
   for (const [path, pem] of Object.entries(pems)) if (pem !== null && pem !== undefined) validateTlsPem(`clusters.${name}.${path}`, pem)
-  const invalid = readiness?.accept?.find((id) => !READINESS_CHECK_IDS.includes(id))
-  if (invalid !== undefined)
-    throw usageError(
-      `clusters.${name}.readiness.accept: there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`,
-      'kdr readiness -o json has the ids',
-      'bad-config',
-    )
+  requireKnownCheckIds(name, readiness?.accept ?? [], 'kdr readiness -o json has the ids')
 }
 
 /** Checks each secret of the escalation: during an incident, a missing one would only show when kdr calls. */
@@ -63,16 +66,8 @@ const listStoreChecks = (config: LoadedConfig, name: string | null, { cwd }: Con
   return [{ path: `${name === null ? '' : `clusters.${name}.`}backup.store`, check: () => resolveConfiguredStore(config, name, cwd) }]
 }
 
-interface ConfigCheckResult {
-  readonly path: string | null
-  readonly clusters: readonly string[]
-  readonly complaints: readonly ConfigProblem[]
-  /** What the file names and this machine lacks: another machine may have it. */
-  readonly warnings: readonly ConfigProblem[]
-}
-
-/** Resolves every cluster, so that one broken reference does not hide the next. */
-const checkConfiguration = async (invocation: Invocation): Promise<ConfigCheckResult> => {
+/** Resolves every cluster, so that one broken reference does not hide the next. `warnings`: what the file names and this machine lacks; another may have it. */
+const checkConfiguration = async (invocation: Invocation) => {
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const clusters = Object.keys(config.settings.clusters ?? {})
@@ -92,13 +87,10 @@ const checkConfiguration = async (invocation: Invocation): Promise<ConfigCheckRe
   ]
   const complaints = (await Promise.all(checks.map(runConfigCheck))).flat()
   // Platforms are checked only if all clusters resolve: a cluster that does not resolve is reported already.
-  const platforms = clusters.map((name): ConfigCheck => {
-    const check = async () => {
-      const { platform } = resolveClusterSettings(config, name, request)
-      await validatePlatformFiles(platform, invocation.env)
-    }
-    return { path: `clusters.${name}.platform`, check }
-  })
+  const platforms = clusters.map((name) => ({
+    path: `clusters.${name}.platform`,
+    check: () => validatePlatformFiles(resolveClusterSettings(config, name, request).platform, invocation.env),
+  }))
   const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
   const warnings = complaints.length > 0 ? [] : (await Promise.all([...platforms, ...calls].map(runConfigCheck))).flat()
   return { path: config.path, clusters, complaints, warnings }
@@ -110,7 +102,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   if (path === null) throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
   if (complaints.length > 0) throw new ConfigError(path, complaints)
   const warningTexts = warnings.map((warning) => `${warning.path === '' ? '' : `${warning.path} `}${warning.says}`)
-  for (const warning of warningTexts) terminal.err(...wrapText(`warning: ${warning}`, terminal.columns, '', '  '))
+  for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
   else terminal.out(`${path} is valid${clusters.length === 0 ? ', but has no cluster yet: remove the # from its example' : `: ${clusters.join(', ')}`}`)
   return 'ok'

@@ -1,20 +1,21 @@
 // Checks the backups: the store must answer and accept writes, and a recovery from complete loss needs a complete,
 // recent backup and the deployment. Writes nothing.
 import fs, { existsSync } from 'node:fs'
-import { errorMessage, KdrError } from '../../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { toEvidence } from '../../../model/evidence.ts'
 import type { Known } from '../../../model/known.ts'
+import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatDuration, type Millis } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, openBackupStore } from '../../wiring/backup-store.ts'
+import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world.ts'
 import { type BackupCriteria, listOwnBrokerAddresses } from '../recover/backup-candidates.ts'
 import { chooseRebuildBackup, computeBackupLossWindow } from '../recover/choose-backup.ts'
-import { buildFinding, type DoctorFinding, passIfExamined, passOrFail } from './machine.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
-const STORE_TITLE = 'Backup store'
+const STORE = defineDoctorCheck('backup-store', 'Backup store', 'optional')
 
 /** Why kdr may not write to the folder; null if it may, or if only a real write could tell, as with S3. */
 const findWriteProblem = ({ where }: ChosenStore): string | null => {
@@ -30,92 +31,62 @@ const findWriteProblem = ({ where }: ChosenStore): string | null => {
 const getStoreHint = (error: unknown): string =>
   error instanceof Error && 'hint' in error && typeof error.hint === 'string' ? error.hint : 'kdr backup list -v'
 
-const checkStoreAccess = async (invocation: Invocation, chosen: ChosenStore): Promise<DoctorFinding> => {
-  const { signal } = invocation.interruption
+const isStoreEmpty = async (store: BackupStoreReader, signal: AbortSignal): Promise<boolean> => {
+  for await (const _ of store.list({}, signal)) return false
+  return true
+}
+
+const checkStoreAccess = async (chosen: ChosenStore, signal: AbortSignal): Promise<DoctorFinding> => {
   try {
-    const store = await openBackupStore(chosen, { create: false })
-    try {
-      let hasObjects = false
-      for await (const _ of store.list({}, signal)) {
-        hasObjects = true
-        break
-      }
-      const refused = findWriteProblem(chosen)
-      if (refused !== null) return buildFinding('backup-store', STORE_TITLE, false, 'FAIL', refused, `let this user write to ${chosen.where}`)
-      const found = `${chosen.where} answers${hasObjects ? '' : ' and is empty'}`
-      const written = chosen.where.startsWith('s3://') ? '; only a backup shows whether kdr may write there' : ''
-      return buildFinding('backup-store', STORE_TITLE, false, passIfExamined(toEvidence(1, 'store')), `${found}${written}`)
-    } finally {
-      await store.close()
-    }
+    const isEmpty = await withStore(chosen, (store) => isStoreEmpty(store, signal))
+    const refused = findWriteProblem(chosen)
+    if (refused !== null) return STORE.fail(refused, `let this user write to ${chosen.where}`)
+    const written = chosen.where.startsWith('s3://') ? '; only a backup shows whether kdr may write there' : ''
+    return STORE.pass(toEvidence(1, 'store'), `${chosen.where} answers${isEmpty ? ' and is empty' : ''}${written}`)
   } catch (error) {
     signal.throwIfAborted()
-    return buildFinding('backup-store', STORE_TITLE, false, 'FAIL', errorMessage(error), getStoreHint(error))
+    return STORE.fail(errorMessage(error), getStoreHint(error))
   }
 }
 
 /** A store is not required for a recovery: the operator may make backups with other tools. */
-export const checkBackupStore = async (invocation: Invocation): Promise<readonly DoctorFinding[]> => {
+export const checkBackupStore = async (invocation: Invocation): Promise<DoctorFinding> => {
   let chosen: ChosenStore
   try {
     chosen = chooseBackupStore(invocation)
   } catch (error) {
     // A store that is named wrongly is a mistake, not a choice: every scheduled backup fails.
-    if (error instanceof KdrError && (error.code === 'bad-store' || error.code === 'usage'))
-      return [buildFinding('backup-store', STORE_TITLE, true, 'FAIL', error.message, getStoreHint(error))]
-    return [
-      buildFinding(
-        'backup-store',
-        STORE_TITLE,
-        false,
-        'UNKNOWN',
-        errorMessage(error),
-        'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix',
-      ),
-    ]
+    if (hasCode(error, 'bad-store', 'usage')) return { ...STORE.fail(errorMessage(error), getStoreHint(error)), required: true }
+    return STORE.unknown(errorMessage(error), 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix')
   }
-  return [await checkStoreAccess(invocation, chosen)]
+  return checkStoreAccess(chosen, invocation.interruption.signal)
 }
 
-const BACKUP_TITLE = 'Backup for a complete loss'
-const DEPLOYMENT_TITLE = 'Deployment for a complete loss'
+const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'optional')
+const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')
 
 /** The records of at most this time may be lost. */
 const RPO_TARGET_MS: Millis = SCENARIOS.find(({ rebuilds }) => rebuilds === true)?.objectives.rpoWindow ?? Number.POSITIVE_INFINITY
 
 const checkNewestBackup = async (chosen: ChosenStore, world: World, clusterId: Known<string>, signal: AbortSignal): Promise<DoctorFinding> => {
-  const { ports } = world
   const criteria: BackupCriteria = {
     name: null,
     toTime: null,
     endpoints: await listOwnBrokerAddresses(world, signal),
     // The cluster is not lost: its own backups count, so no other cluster has to be told apart.
     answering: null,
-    now: ports.clock.now(),
+    now: world.ports.clock.now(),
     command: (name) => `kdr backup verify ${shellQuote(name)}`,
   }
-  const store = await openBackupStore(chosen, { create: false })
-  try {
-    const { taken } = await chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal)
-    if (taken === null) return buildFinding('loss-backup', BACKUP_TITLE, false, 'FAIL', `${chosen.where} has no backup`, 'kdr backup create')
-    if (clusterId.known && taken.clusterId !== clusterId.value) {
-      const other = `the newest backup, ${taken.name}, has cluster id ${taken.clusterId ?? 'unknown'}, but this cluster has ${clusterId.value}`
-      return buildFinding(
-        'loss-backup',
-        BACKUP_TITLE,
-        false,
-        'FAIL',
-        `${other}: a rebuilt cluster has a new id, and needs a backup of its own`,
-        'kdr backup create',
-      )
-    }
-    const loss = computeBackupLossWindow(taken, criteria)
-    const summary = `a restore of ${taken.name} would lose the records of at most ${formatDuration(loss)}`
-    const fix = `back up more often: kdr backup create --incremental, at least every ${formatDuration(RPO_TARGET_MS)}`
-    return buildFinding('loss-backup', BACKUP_TITLE, false, passOrFail(loss <= RPO_TARGET_MS, 'backup'), summary, fix)
-  } finally {
-    await store.close()
+  const { taken } = await withStore(chosen, async (store) => chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal))
+  if (taken === null) return BACKUP.fail(`${chosen.where} has no backup`, 'kdr backup create')
+  if (clusterId.known && taken.clusterId !== clusterId.value) {
+    const other = `the newest backup, ${taken.name}, has cluster id ${taken.clusterId ?? 'unknown'}, but this cluster has ${clusterId.value}`
+    return BACKUP.fail(`${other}: a rebuilt cluster has a new id, and needs a backup of its own`, 'kdr backup create')
   }
+  const loss = computeBackupLossWindow(taken, criteria)
+  const fix = `back up more often: kdr backup create --incremental, at least every ${formatDuration(RPO_TARGET_MS)}`
+  return BACKUP.passIf(loss <= RPO_TARGET_MS, 'backup', `a restore of ${taken.name} would lose the records of at most ${formatDuration(loss)}`, fix)
 }
 
 /** Empty if no store is configured or the store does not answer: `checkBackupStore` reports that. */
@@ -123,24 +94,12 @@ export const checkRebuildInputs = async (invocation: Invocation, world: World, c
   const { signal } = invocation.interruption
   const missing = (world.settings.rebuild?.deployment ?? []).filter((path) => !existsSync(path))
   const deployment =
-    missing.length === 0
-      ? []
-      : [
-          buildFinding(
-            'loss-deployment',
-            DEPLOYMENT_TITLE,
-            false,
-            'FAIL',
-            `${missing.join(', ')} does not exist`,
-            'restore it, or change deployment in the configuration',
-          ),
-        ]
+    missing.length === 0 ? [] : [DEPLOYMENT.fail(`${missing.join(', ')} does not exist`, 'restore it, or change deployment in the configuration')]
   try {
     return [await checkNewestBackup(chooseBackupStore(invocation), world, clusterId, signal), ...deployment]
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    if (error.code !== 'backup-not-usable' && error.code !== 'several-clusters') return deployment
-    return [buildFinding('loss-backup', BACKUP_TITLE, false, 'FAIL', errorMessage(error), error.hint ?? null), ...deployment]
+    return hasCode(error, 'backup-not-usable', 'several-clusters') ? [BACKUP.fail(errorMessage(error), error.hint), ...deployment] : deployment
   }
 }

@@ -13,7 +13,7 @@ import type { Survey } from '../../../model/survey.ts'
 import { formatInstant, plural } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import type { World } from '../../wiring/world.ts'
-import { buildFinding, type DoctorFinding, type DoctorResult, passIfExamined } from './machine.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkPlatformPermissions, checkRecoveryAcls } from './permissions.ts'
 
 const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
@@ -27,75 +27,58 @@ const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
 /** The Kubernetes operator that restarts this node itself; null if kdr sees none. */
 const findRestartingOperator = ({ owner }: ClusterNode): string | null => (owner.known && owner.value?.minds === 'restart' ? owner.value.name : null)
 
+const PLATFORM = defineDoctorCheck('platform', 'Platform', 'required')
+
 /** Checks whether kdr knows what recreates each node. Nodes that an operator restarts are left out. */
 const checkNodeWorkloads = (nodes: readonly ClusterNode[]): DoctorFinding => {
   const running = nodes.filter(({ state }) => state.known && state.value === 'running').length
-  if (nodes.length === 0)
-    return buildFinding('platform', 'Platform', true, 'UNKNOWN', 'kdr found no node', 'check platform of the cluster in the configuration')
+  if (nodes.length === 0) return PLATFORM.unknown('kdr found no node', 'check platform of the cluster in the configuration')
   const summary = `kdr sees ${plural(nodes.length, 'node')}; ${running} of them run`
   const unknownWorkload = nodes.filter((node) => findRestartingOperator(node) === null).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
-  return unknownWorkload === undefined
-    ? buildFinding('platform', 'Platform', true, passIfExamined(toEvidence(nodes.length, 'node')), summary)
-    : buildFinding(
-        'platform',
-        'Platform',
-        true,
-        'UNKNOWN',
-        `${summary}; ${unknownWorkload.why}`,
-        unknownWorkload.hint ?? 'check that kdr may read their StatefulSets or Deployments',
-      )
+  if (unknownWorkload === undefined) return PLATFORM.pass(toEvidence(nodes.length, 'node'), summary)
+  return PLATFORM.unknown(`${summary}; ${unknownWorkload.why}`, unknownWorkload.hint ?? 'check that kdr may read their StatefulSets or Deployments')
 }
 
 const checkOperators = (nodes: readonly ClusterNode[]): readonly DoctorFinding[] =>
   [...new Set(nodes.flatMap((node) => findRestartingOperator(node) ?? []))].map((name) => {
     const own = nodes.filter((node) => findRestartingOperator(node) === name).map((node) => node.name)
     const detail = `${name} restarts ${joinTruncated(own)} itself: kdr diagnoses these nodes and prints the commands that make ${name} restart them`
-    return buildFinding('operator', 'Operator', false, 'FAIL', detail)
+    return defineDoctorCheck('operator', 'Operator', 'optional').fail(detail)
   })
 
 export const checkPlatformVisible = ({ members, target }: Survey): readonly DoctorFinding[] =>
   members.known
     ? [checkNodeWorkloads(members.value), ...checkOperators(members.value)]
-    : [buildFinding('platform', 'Platform', true, 'UNKNOWN', members.why, PLATFORM_ACCESS_HINTS[target.platform])]
+    : [PLATFORM.unknown(members.why, PLATFORM_ACCESS_HINTS[target.platform])]
 
 const NETWORK_HINT = 'and the network between kdr and it'
 
 /** Empty if the cluster has no Schema Registry. */
 const checkRegistryVisible = ({ registry: seen }: Survey): readonly DoctorFinding[] => {
-  const [id, title] = ['schema-registry', 'Schema Registry']
+  const check = defineDoctorCheck('schema-registry', 'Schema Registry', 'required')
   const fix = `check schemaRegistry of the cluster: its URLs, login and certificates, ${NETWORK_HINT}`
-  if (!seen.known) return [buildFinding(id, title, true, 'UNKNOWN', seen.why, seen.hint ?? fix)]
+  if (!seen.known) return [check.unknown(seen.why, seen.hint ?? fix)]
   if (seen.value === null) return []
   const { instances, leader } = seen.value
   for (const { url, reads } of instances)
-    if (!reads.known) return [buildFinding(id, title, true, 'UNKNOWN', `kdr could not check whether ${url} answers: ${reads.why}`, reads.hint ?? fix)]
-  if (!leader.known)
-    return [
-      buildFinding(
-        id,
-        title,
-        true,
-        'UNKNOWN',
-        `kdr could not see which instance is the leader: ${leader.why}`,
-        leader.hint ?? 'let kdr describe the consumer group of the Schema Registry: see below',
-      ),
-    ]
+    if (!reads.known) return [check.unknown(`kdr could not check whether ${url} answers: ${reads.why}`, reads.hint ?? fix)]
+  const groupFix = 'let kdr describe the consumer group of the Schema Registry: see below'
+  if (!leader.known) return [check.unknown(`kdr could not see which instance is the leader: ${leader.why}`, leader.hint ?? groupFix)]
   const answering = instances.filter(({ reads }) => reads.known && reads.value).length
   const summary = `${answering} of ${instances.length} answer`
   // A recovery repairs instances that are down.
-  if (answering < instances.length) return [buildFinding(id, title, false, 'FAIL', summary, 'kdr diagnose')]
-  return [buildFinding(id, title, true, passIfExamined(toEvidence(answering, 'instance')), summary, fix)]
+  if (answering < instances.length) return [{ ...check.fail(summary, 'kdr diagnose'), required: false }]
+  return [check.pass(toEvidence(answering, 'instance'), summary, fix)]
 }
 
 const checkConnectVisible = ({ connect: seen }: Survey): readonly DoctorFinding[] => {
-  const [id, title] = ['connect', 'Kafka Connect']
+  const check = defineDoctorCheck('connect', 'Kafka Connect', 'required')
   const fix = `check connect of the cluster, ${NETWORK_HINT}`
-  if (!seen.known) return [buildFinding(id, title, true, 'UNKNOWN', seen.why, seen.hint ?? fix)]
+  if (!seen.known) return [check.unknown(seen.why, seen.hint ?? fix)]
   const workers = seen.value ?? []
   for (const { member, connectors } of workers)
-    if (!connectors.known)
-      return [buildFinding(id, title, true, 'UNKNOWN', `kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
-  return workers.length === 0 ? [] : [buildFinding(id, title, true, passIfExamined(toEvidence(workers.length, 'worker')), `${workers.length} workers answer`)]
+    if (!connectors.known) return [check.unknown(`kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
+  return workers.length === 0 ? [] : [check.pass(toEvidence(workers.length, 'worker'), `${workers.length} workers answer`)]
 }
 
 export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] => [...checkRegistryVisible(survey), ...checkConnectVisible(survey)]
@@ -103,99 +86,69 @@ export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] =
 /** A recovery repairs brokers that are down. It cannot work with a broker that runs and that kdr does not reach. */
 export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] => {
   const { brokers: seen } = survey
-  const title = 'Brokers'
+  const check = defineDoctorCheck('brokers', 'Brokers', 'required')
   const fix = 'check kafka.bootstrap, TLS and SASL of the cluster, and the network between kdr and the brokers'
-  if (!seen.known) return [buildFinding('brokers', title, true, 'UNKNOWN', seen.why, fix)]
+  if (!seen.known) return [check.unknown(seen.why, fix)]
   const silent = seen.value.filter(({ reachable }) => !isKnownTrue(reachable)).map(({ id }) => getBrokerStatus(survey, id))
   const answering = seen.value.length - silent.length
   const summary = `${answering} of ${seen.value.length} answer`
   const unreached = silent.filter(({ status }) => status === 'unknown').map(({ because }) => because)
   const why = unreached.length === 0 ? '' : `; ${joinTruncated(unreached, 3)}`
-  if (why.includes('certificate has expired'))
-    return [buildFinding('brokers', title, true, 'FAIL', `${summary}${why}`, 'renew the certificate, then restart that broker')]
-  if (answering === 0 || unreached.length > 0) return [buildFinding('brokers', title, true, answering === 0 ? 'FAIL' : 'UNKNOWN', `${summary}${why}`, fix)]
-  const reached = passIfExamined(toEvidence(answering, 'broker'))
-  if (silent.length === 0) return [buildFinding('brokers', title, true, reached, summary)]
+  if (why.includes('certificate has expired')) return [check.fail(`${summary}${why}`, 'renew the certificate, then restart that broker')]
+  if (answering === 0) return [check.fail(`${summary}${why}`, fix)]
+  if (unreached.length > 0) return [check.unknown(`${summary}${why}`, fix)]
+  const reached = toEvidence(answering, 'broker')
+  if (silent.length === 0) return [check.pass(reached, summary)]
   const down = silent.map(({ because }) => because)
   return [
-    buildFinding('brokers', title, true, reached, `kdr reaches every broker that is up: ${summary}`),
-    buildFinding('brokers-up', 'Every broker up', false, 'FAIL', joinTruncated(down, 3), 'kdr diagnose'),
+    check.pass(reached, `kdr reaches every broker that is up: ${summary}`),
+    defineDoctorCheck('brokers-up', 'Every broker up', 'optional').fail(joinTruncated(down, 3), 'kdr diagnose'),
   ]
 }
 
 export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   const { coordination } = survey
-  if (!coordination.known)
-    return buildFinding(
-      'quorum',
-      'Metadata quorum',
-      true,
-      'UNKNOWN',
-      coordination.why,
-      'if the cluster has ZooKeeper, set zookeeper.servers; else check that a broker answers',
-    )
+  const serversFix = 'if the cluster has ZooKeeper, set zookeeper.servers; else check that a broker answers'
+  if (!coordination.known) return defineDoctorCheck('quorum', 'Metadata quorum', 'required').unknown(coordination.why, serversFix)
   const view = coordination.value
-  const title = view.kind === 'zookeeper' ? 'ZooKeeper' : 'Controller quorum'
+  const check = defineDoctorCheck('quorum', view.kind === 'zookeeper' ? 'ZooKeeper' : 'Controller quorum', 'required')
   const fix = 'kdr diagnose says which node is missing'
-  if (!view.quorum.known) return buildFinding('quorum', title, true, 'UNKNOWN', view.quorum.why, fix)
-  if (!view.quorum.value) return buildFinding('quorum', title, true, 'FAIL', 'lost its quorum', fix)
+  if (!view.quorum.known) return check.unknown(view.quorum.why, fix)
+  if (!view.quorum.value) return check.fail('lost its quorum', fix)
   const [other, unproven] = [findClusterMismatch(survey, null), findUnfollowedQuorum(survey)]
-  if (other !== null) return buildFinding('quorum', title, true, 'FAIL', other, 'restart no broker: kdr diagnose says what to do')
-  if (unproven !== null) return buildFinding('quorum', title, true, 'UNKNOWN', unproven, 'kdr diagnose')
+  if (other !== null) return check.fail(other, 'restart no broker: kdr diagnose says what to do')
+  if (unproven !== null) return check.unknown(unproven, 'kdr diagnose')
   const nodes = view.kind === 'zookeeper' ? view.servers : valueOr(view.voters, [])
-  return buildFinding('quorum', title, true, passIfExamined(toEvidence(nodes.length, 'node')), 'has quorum', fix)
+  return check.pass(toEvidence(nodes.length, 'node'), 'has quorum', fix)
 }
 
 const checkTopicsVisible = ({ partitions }: Survey): DoctorFinding => {
-  const title = 'Permission to see every topic'
+  const check = defineDoctorCheck('permission', 'Permission to see every topic', 'required')
   const fix = 'grant DESCRIBE on all topics and on the cluster to the principal: kdr could not protect the last replica of a hidden topic'
-  return partitions.known
-    ? buildFinding(
-        'permission',
-        title,
-        true,
-        passIfExamined(toEvidence(1, 'list of topics')),
-        `${partitions.value.topics.length} topics, ${partitions.value.size} partitions; the list is complete, by ${partitions.by}`,
-      )
-    : buildFinding('permission', title, true, 'UNKNOWN', partitions.why, fix)
+  if (!partitions.known) return check.unknown(partitions.why, fix)
+  const { topics, size } = partitions.value
+  return check.pass(toEvidence(1, 'list of topics'), `${topics.length} topics, ${size} partitions; the list is complete, by ${partitions.by}`)
 }
 
-const checkClusterIdVisible = (clusterId: Known<string>): DoctorFinding =>
-  clusterId.known
-    ? buildFinding('cluster-id', 'Cluster id', true, passIfExamined(toEvidence(1, 'cluster id')), clusterId.value)
-    : buildFinding('cluster-id', 'Cluster id', true, 'UNKNOWN', clusterId.why, 'kdr diagnose')
+const checkClusterIdVisible = (clusterId: Known<string>): DoctorFinding => {
+  const check = defineDoctorCheck('cluster-id', 'Cluster id', 'required')
+  return clusterId.known ? check.pass(toEvidence(1, 'cluster id'), clusterId.value) : check.unknown(clusterId.why, 'kdr diagnose')
+}
 
-const checkLockIsFree = async (world: World, survey: Survey): Promise<DoctorFinding> => {
-  if (survey.target.identity === '')
-    return buildFinding(
-      'lock',
-      'Lock',
-      true,
-      'UNKNOWN',
-      'kdr could not identify the cluster, so it could not look for its lock',
-      PLATFORM_ACCESS_HINTS[survey.target.platform],
-    )
-  const title = 'Lock'
+const checkLockIsFree = async (world: World, { target }: Survey): Promise<DoctorFinding> => {
+  const check = defineDoctorCheck('lock', 'Lock', 'required')
+  if (target.identity === '')
+    return check.unknown('kdr could not identify the cluster, so it could not look for its lock', PLATFORM_ACCESS_HINTS[target.platform])
   // kdr's role may not allow it to read the Lease.
-  const held = await world.lock.inspect(survey.target).catch((error: unknown) => errorMessage(error))
-  if (typeof held === 'string') return buildFinding('lock', title, true, 'UNKNOWN', held, 'let kdr read its Lease: the missing Role above has the permission')
-  if (held === null) return buildFinding('lock', title, true, passIfExamined(toEvidence(1, 'lock')), `free; it covers ${world.lock.covers}`)
-  const { holder, alive } = held
-  const state =
-    alive === 'unknown' ? 'kdr cannot see from here whether that run still works' : alive ? 'that run is still working' : 'the process of that run is gone'
-  const result: DoctorResult = alive === 'unknown' ? 'UNKNOWN' : 'FAIL'
-  const fix =
-    alive === true
-      ? `wait for that run, or ask ${holder.user}`
-      : `kdr runs resume ${shellQuote(holder.run)}, or start a new run with --take-over ${shellQuote(holder.run)}`
-  return buildFinding(
-    'lock',
-    title,
-    true,
-    result,
-    `held by run ${holder.run} (${holder.user}@${holder.host}, pid ${holder.pid}, since ${formatInstant(holder.since)}); ${state}`,
-    fix,
-  )
+  const held = await world.lock.inspect(target).catch(errorMessage)
+  if (typeof held === 'string') return check.unknown(held, 'let kdr read its Lease: the missing Role above has the permission')
+  if (held === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${world.lock.covers}`)
+  const { run, user, host, pid, since } = held.holder
+  const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`
+  const takeOver = `kdr runs resume ${shellQuote(run)}, or start a new run with --take-over ${shellQuote(run)}`
+  if (held.alive === 'unknown') return check.unknown(`${holder}; kdr cannot see from here whether that run still works`, takeOver)
+  if (held.alive) return check.fail(`${holder}; that run is still working`, `wait for that run, or ask ${user}`)
+  return check.fail(`${holder}; the process of that run is gone`, takeOver)
 }
 
 export const checkClusterAccess = async (invocation: Invocation, world: World, survey: Survey): Promise<readonly DoctorFinding[]> => {

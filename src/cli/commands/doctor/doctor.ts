@@ -1,13 +1,16 @@
 // kdr doctor: checks everything that a recovery needs, before there is an incident.
 import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
-import type { Invocation } from '../../invocation.ts'
-import { loadTextStyle, type TextStyle, wrapText } from '../../output/text.ts'
+import { CLUSTER_FLAGS } from '../../flags.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
+import { loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import type { Terminal } from '../../terminal.ts'
-import { openWorld, surveyAllAspects } from '../../wiring/world.ts'
+import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
 import { checkBackupStore, checkRebuildInputs } from './backups.ts'
 import { checkClusterAccess } from './cluster.ts'
-import { buildFinding, checkLocalMachine, type DoctorFinding } from './machine.ts'
+import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
+
+export const spec = defineCommand({ flags: CLUSTER_FLAGS, examples: ['kdr doctor', 'kdr doctor --cluster prod --output json'] })
 
 interface DoctorReport {
   readonly cluster: string | null
@@ -16,35 +19,27 @@ interface DoctorReport {
 
 /** Checks this machine, then the cluster. Without --cluster, a missing cluster is no failure. */
 const runDoctorChecks = async (invocation: Invocation): Promise<DoctorReport> => {
-  const found = await checkLocalMachine(invocation)
-  const valid = found.every(({ id, result }) => id !== 'config' || result === 'PASS')
-  const machine = valid ? [...found, ...(await checkBackupStore(invocation))] : found
-  if (!valid) return { cluster: null, findings: machine }
+  const { signal } = invocation.interruption
+  const local = await checkLocalMachine(invocation)
+  if (local.some(({ id, result }) => id === 'config' && result !== 'PASS')) return { cluster: null, findings: local }
+  const findings = [...local, await checkBackupStore(invocation)]
   try {
-    const world = await openWorld(invocation, 'read')
-    try {
-      const survey = await surveyAllAspects(world, invocation.interruption.signal)
-      return {
-        cluster: world.name,
-        findings: [
-          ...machine,
-          ...(await checkClusterAccess(invocation, world, survey)),
-          ...(await checkBackupAcls(world, invocation.interruption.signal)),
-          ...(await checkJobPermissions(invocation, world)),
-          ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
-        ],
-      }
-    } finally {
-      await world.close()
-    }
+    return await withWorld(invocation, 'read', async (world) => {
+      const survey = await surveyAllAspects(world, signal)
+      const ofCluster = [
+        ...(await checkClusterAccess(invocation, world, survey)),
+        await checkBackupAcls(world, signal),
+        ...(await checkJobPermissions(invocation, world)),
+        ...(await checkRebuildInputs(invocation, world, survey.clusterId)),
+      ]
+      return { cluster: world.name, findings: [...findings, ...ofCluster] }
+    })
   } catch (error) {
-    invocation.interruption.signal.throwIfAborted()
+    signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    const named = invocation.globals.cluster ?? null
-    return {
-      cluster: named,
-      findings: [...machine, buildFinding('cluster', 'Cluster', named !== null, named === null ? 'UNKNOWN' : 'FAIL', errorMessage(error), error.hint ?? null)],
-    }
+    const cluster = invocation.globals.cluster ?? null
+    const { fail, unknown } = defineDoctorCheck('cluster', 'Cluster', cluster === null ? 'optional' : 'required')
+    return { cluster, findings: [...findings, (cluster === null ? unknown : fail)(errorMessage(error), error.hint)] }
   }
 }
 
@@ -60,7 +55,7 @@ const printDoctorReport = (terminal: Terminal, style: TextStyle, { cluster, find
     const [words = '', ...manifest] = each.fix.split('\n')
     terminal.out(...wrapText(`fix: ${words}`, terminal.columns, '        '))
     // Printed as it is, so that it can be copied.
-    for (const line of manifest) terminal.out(line)
+    printLines(terminal, manifest)
   }
   terminal.out('')
   const what = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`

@@ -1,6 +1,6 @@
 // Checks kdr's permissions: the Kafka ACLs for a recovery and for a backup, and the roles on the platform for a
 // recovery and for Jobs of kdr.
-import { compact } from '../../../collections.ts'
+import { compact, groupBy } from '../../../collections.ts'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../../judgement/kubernetes.ts'
 import { OFFSETS_TOPIC } from '../../../model/contents.ts'
@@ -16,19 +16,17 @@ import { BACKUP_SERVICE_ACCOUNT, KDR_POD_RESOURCES } from '../../jobs/job-spec.t
 import { canRunJobsWithout, filterNamespaced, formatMissingPermissions } from '../../run/permissions.ts'
 import { withCommandConfig } from '../../wiring/compose-world.ts'
 import { openClusterJobRunner, type World } from '../../wiring/world.ts'
-import { buildFinding, type DoctorFinding, passIfExamined } from './machine.ts'
+import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 /**
- * `own`: topics that kdr creates and deletes itself, to check that records can be written and read. `schemas` and `group`: the
- * Schema Registry's topic and consumer group.
+ * `own`: topics that kdr creates and deletes itself, to check that records can be written and read. `schemas` and `group`: the Schema Registry's topic and
+ * consumer group.
  */
 type AclScope = 'cluster' | 'topics' | 'own' | 'schemas' | 'group'
 type RequiredAcl = readonly [operation: string, on: AclScope]
 type KafkaPortMethod = Exclude<keyof (KafkaReader & KafkaWriter & KafkaProbe), 'ping' | 'metadataOffset' | 'close'>
 
-/**
- * The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). A method of the Kafka ports that is missing here is a compile error.
- */
+/** The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). A method of the Kafka ports that is missing is a compile error. */
 const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> = {
   metadata: [['DESCRIBE', 'topics']],
   partialMetadata: [['DESCRIBE', 'topics']],
@@ -101,27 +99,20 @@ const hasAcl = (permits: AuthorizedOperations, [operation, on]: RequiredAcl, { t
   return answers.includes(false) ? false : answers.includes(null) ? null : true
 }
 
-const groupByScope = (acls: readonly RequiredAcl[]): readonly (readonly [AclScope, readonly string[]])[] => {
-  const scopes = [...new Set(acls.map(([, on]) => on))]
-  return scopes.map((scope) => [scope, acls.filter(([, on]) => on === scope).map(([operation]) => operation)])
-}
+const groupByScope = (acls: readonly RequiredAcl[]) =>
+  [...groupBy(acls, ([, scope]) => scope)].map(([scope, group]) => ({ scope, operations: group.map(([operation]) => operation) }))
 
 const formatAcls = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclTargets): string => {
   const names = { cluster: 'the cluster', topics: 'all topics', own: `topics ${CANARY_TOPIC_PREFIX}*`, schemas: `topic ${topic}`, group: `group ${group}` }
   return groupByScope(acls)
-    .map(([scope, operations]) => `${operations.join(', ')} on ${names[scope]}`)
+    .map(({ scope, operations }) => `${operations.join(', ')} on ${names[scope]}`)
     .join('; ')
 }
 
 /** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
 const toAclOperationArg = (operation: string): string => operation.toLowerCase().replaceAll(/(?:^|_)(\w)/g, (_, letter: string) => letter.toUpperCase())
 
-const formatGrantCommands = (
-  acls: readonly RequiredAcl[],
-  { topic, group }: RegistryAclTargets,
-  principal: string,
-  commands: PlatformCommands,
-): readonly string[] => {
+const formatGrantCommands = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclTargets, principal: string, commands: PlatformCommands): string[] => {
   const scopes = {
     cluster: ['--cluster'],
     topics: ['--topic', '*'],
@@ -129,15 +120,10 @@ const formatGrantCommands = (
     schemas: ['--topic', topic],
     group: ['--group', group],
   }
-  return groupByScope(acls).map(([scope, operations]) =>
-    commands.kafka('kafka-acls', [
-      '--add',
-      '--allow-principal',
-      principal,
-      ...operations.flatMap((operation) => ['--operation', toAclOperationArg(operation)]),
-      ...scopes[scope],
-    ]),
-  )
+  return groupByScope(acls).map(({ scope, operations }) => {
+    const allowed = operations.flatMap((operation) => ['--operation', toAclOperationArg(operation)])
+    return commands.kafka('kafka-acls', ['--add', '--allow-principal', principal, ...allowed, ...scopes[scope]])
+  })
 }
 
 /**
@@ -158,7 +144,7 @@ const findCanaryPolicyRefusal = async ({ ports }: World, survey: Survey, signal:
 
 /** Asks the brokers which permissions kdr has. A cluster without an authorizer allows everything. */
 export const checkRecoveryAcls = async (world: World, survey: Survey, signal: AbortSignal): Promise<DoctorFinding> => {
-  const [id, title] = ['kafka-permission', 'Permissions on Kafka']
+  const check = defineDoctorCheck('kafka-permission', 'Permissions on Kafka', 'required')
   const view = valueOr(survey.registry, null)
   const registry = view ?? world.settings.schemaRegistry
   const hasRegistry = view === null ? world.settings.schemaRegistry.urls.length > 0 : view.standalone !== true
@@ -169,7 +155,7 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return buildFinding(id, title, true, 'UNKNOWN', `could not ask: ${error.message}`, 'check that a broker answers, then run kdr doctor again')
+    return check.unknown(`could not ask: ${error.message}`, 'check that a broker answers, then run kdr doctor again')
   }
   const acls = listRequiredAcls(survey, hasRegistry)
   const missing = acls.filter((acl) => hasAcl(permits, acl, registry) === false)
@@ -177,35 +163,15 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   if (missing.length > 0) {
     const secured = world.settings.tls !== null || world.settings.sasl !== null
     const commands = formatGrantCommands(missing, registry, permits.principal ?? 'User:<kdr>', withCommandConfig(world.ports.platform.commands, world.settings))
-    return buildFinding(
-      id,
-      title,
-      true,
-      'FAIL',
-      `missing: ${formatAcls(missing, registry)}`,
-      `ask an administrator to run this${secured ? ', with a client.properties that logs in' : ''}:\n${commands.join('\n')}`,
-    )
+    const fix = `ask an administrator to run this${secured ? ', with a client.properties that logs in' : ''}:\n${commands.join('\n')}`
+    return check.fail(`missing: ${formatAcls(missing, registry)}`, fix)
   }
   if (unanswered.length > 0)
-    return buildFinding(
-      id,
-      title,
-      true,
-      'UNKNOWN',
-      `the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`,
-      'ask the administrator of the ACLs',
-    )
+    return check.unknown(`the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`, 'ask the administrator of the ACLs')
   const refused = await findCanaryPolicyRefusal(world, survey, signal)
-  if (refused !== null)
-    return buildFinding(
-      id,
-      title,
-      true,
-      'FAIL',
-      `the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refused}`,
-      'change the cluster policy for new topics (create.topic.policy.class.name) to accept them',
-    )
-  return buildFinding(id, title, true, passIfExamined(toEvidence(acls.length, 'permission')), `kdr has all ${acls.length} permissions that recoveries need`)
+  if (refused === null) return check.pass(toEvidence(acls.length, 'permission'), `kdr has all ${acls.length} permissions that recoveries need`)
+  const fix = 'change the cluster policy for new topics (create.topic.policy.class.name) to accept them'
+  return check.fail(`the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refused}`, fix)
 }
 
 const { requests, limits } = KDR_POD_RESOURCES
@@ -216,27 +182,19 @@ const INSTALL_WORKERS_HINT = 'kdr readiness install workers prints the account, 
 export const checkJobPermissions = async ({ env, interruption }: Invocation, { settings, ports, surveyTimeout }: World): Promise<readonly DoctorFinding[]> => {
   const jobs = await openClusterJobRunner(settings, env)
   if (jobs === null) return []
-  const [id, title] = ['in-cluster', 'Backups and restores in the cluster (--in-cluster)']
+  const check = defineDoctorCheck('in-cluster', 'Backups and restores in the cluster (--in-cluster)', 'optional')
   try {
     const all = await jobs.permissions(ports.clock.deadline(surveyTimeout, interruption.signal))
     const missing = listMissingPermissions(all)
     const lack = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
     if (canRunJobsWithout(missing))
-      return [
-        buildFinding(
-          id,
-          title,
-          false,
-          passIfExamined(toEvidence(all.length - missing.length, 'permission')),
-          `kdr may run Jobs there${lack}; ${POD_NEEDS_TEXT}; ${INSTALL_WORKERS_HINT}`,
-        ),
-      ]
+      return [check.pass(toEvidence(all.length - missing.length, 'permission'), `kdr may run Jobs there${lack}; ${POD_NEEDS_TEXT}; ${INSTALL_WORKERS_HINT}`)]
     const fix = `for --in-cluster, ask an administrator to apply this Role and to bind it; ${INSTALL_WORKERS_HINT}:\n${renderMissingRoles(missing).trimEnd()}`
-    return [buildFinding(id, title, false, 'FAIL', `${formatMissingPermissions(missing)}; ${POD_NEEDS_TEXT}`, fix)]
+    return [check.fail(`${formatMissingPermissions(missing)}; ${POD_NEEDS_TEXT}`, fix)]
   } catch (error) {
     interruption.signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return [buildFinding(id, title, false, 'UNKNOWN', `could not ask: ${error.message}`, error.hint ?? 'run kdr doctor again')]
+    return [check.unknown(`could not ask: ${error.message}`, error.hint ?? 'run kdr doctor again')]
   } finally {
     jobs.close()
   }
@@ -246,40 +204,20 @@ export const checkJobPermissions = async ({ env, interruption }: Invocation, { s
 export const checkPlatformPermissions = async ({ ports }: World, signal: AbortSignal): Promise<readonly DoctorFinding[]> => {
   const all = await ports.platform.permissions('everything', signal)
   if (all.length === 0) return []
-  const title = 'Permissions on the platform'
+  const check = defineDoctorCheck('platform-permission', 'Permissions on the platform', 'required')
   const [first] = all
   if (first?.allowed.known === false && all.every(({ allowed }) => !allowed.known))
-    return [
-      buildFinding(
-        'platform-permission',
-        title,
-        true,
-        'UNKNOWN',
-        `could not ask: ${first.allowed.why}`,
-        'check that the API server answers, then run kdr doctor again',
-      ),
-    ]
+    return [check.unknown(`could not ask: ${first.allowed.why}`, 'check that the API server answers, then run kdr doctor again')]
   const missing = listMissingPermissions(all)
   const required = filterNamespaced(missing)
-  if (missing.length === 0)
-    return [
-      buildFinding(
-        'platform-permission',
-        title,
-        true,
-        passIfExamined(toEvidence(all.length, 'permission')),
-        `kdr has all ${all.length} permissions that a recovery needs`,
-      ),
-    ]
-  const result = required.some(({ allowed }) => isKnownFalse(allowed)) ? 'FAIL' : 'UNKNOWN'
+  if (missing.length === 0) return [check.pass(toEvidence(all.length, 'permission'), `kdr has all ${all.length} permissions that a recovery needs`)]
+  const toFinding = required.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
   const fix = `ask an administrator to apply this Role and to bind it to kdr's account (kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n${renderMissingRoles(missing)}`
-  return [buildFinding('platform-permission', title, required.length > 0, result, formatMissingPermissions(missing), fix)]
+  return [{ ...toFinding(formatMissingPermissions(missing), fix), required: required.length > 0 }]
 }
 
-const BACKUP_ACLS_TITLE = 'Permissions for a backup'
-
 /** Sends the same requests as a backup: a refused request would make the backup incomplete. */
-export const checkBackupAcls = async ({ ports, surveyTimeout }: World, interrupt: AbortSignal): Promise<readonly DoctorFinding[]> => {
+export const checkBackupAcls = async ({ ports, surveyTimeout }: World, interrupt: AbortSignal): Promise<DoctorFinding> => {
   const { backup, clock } = ports
   const signal = clock.deadline(surveyTimeout, interrupt)
   const tryRead = async <T>(what: string, ask: () => Promise<Known<T>>): Promise<string | null> => {
@@ -299,15 +237,7 @@ export const checkBackupAcls = async ({ ports, surveyTimeout }: World, interrupt
   ])
   const lacking = missing.filter((why) => why !== null)
   const fix = 'grant the principal READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, DESCRIBE and DESCRIBE_CONFIGS on the cluster'
-  return lacking.length === 0
-    ? [
-        buildFinding(
-          'backup-rights',
-          BACKUP_ACLS_TITLE,
-          false,
-          passIfExamined(toEvidence(missing.length, 'list')),
-          'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records',
-        ),
-      ]
-    : [buildFinding('backup-rights', BACKUP_ACLS_TITLE, false, 'FAIL', `kdr cannot see ${lacking.join('; ')}`, fix)]
+  const check = defineDoctorCheck('backup-rights', 'Permissions for a backup', 'optional')
+  if (lacking.length > 0) return check.fail(`kdr cannot see ${lacking.join('; ')}`, fix)
+  return check.pass(toEvidence(missing.length, 'list'), 'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records')
 }

@@ -11,18 +11,20 @@ import type { DrillApplication, DrillBackups } from '../../../drill/prepare.ts'
 import type { DrillReport } from '../../../drill/report.ts'
 import { errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { LAB_APPLICATION_TOPIC, LAB_PROFILES, type LabService } from '../../../model/lab.ts'
+import { LAB_APPLICATION_TOPIC, type LabProfile, type LabService, type LabVersion } from '../../../model/lab.ts'
 import type { BackupStore } from '../../../ports/backup-store.ts'
 import type { FaultInjector } from '../../../ports/faults.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
 import type { WritePorts } from '../../../ports/world.ts'
 import { VERSION } from '../../../version.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import type { CommonOptions } from '../../flags.ts'
+import type { Invocation } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
+import type { Terminal } from '../../terminal.ts'
 import { chooseBackupStore, chooseStoreAt, openBackupStore } from '../../wiring/backup-store.ts'
 import { chooseNamedCluster, getLabsFolder } from '../../wiring/cluster-names.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
-import { describeProcessLabBlocker, getCacheFolder, loadLabApi, openSimulatedWorld } from '../../wiring/labs.ts'
+import { describeProcessLabBlocker, getLabPaths, loadLabApi, openSimulatedWorld } from '../../wiring/labs.ts'
 import { inspectStateFolder, openLabLookup, openLocalState, type World } from '../../wiring/world.ts'
 
 export interface DrillCluster {
@@ -44,45 +46,49 @@ export interface DrillCluster {
 
 export const DEFAULT_DRILL_KAFKA_VERSION = '4'
 type DrillServices = readonly LabService[]
+type DrillPlatform = 'process' | 'docker' | 'kubernetes' | 'simulated'
+
+/** The options of kdr drill that choose its cluster. */
+interface DrillClusterOptions extends CommonOptions {
+  readonly simulated?: boolean
+  readonly platform?: DrillPlatform
+  readonly kafka?: LabVersion
+  readonly profile?: LabProfile
+  readonly image?: string
+  readonly seed?: string
+  readonly keep?: boolean
+}
+
+export type DrillClusterInvocation = Invocation<DrillClusterOptions>
 
 /** The platform that the flags name; else local processes if Java and Maven (or KAFKA_HOME) exist; else simulated. */
-const chooseDrillPlatform = async (invocation: Invocation): Promise<'process' | 'docker' | 'kubernetes' | 'simulated'> => {
-  const requested = getTextOption(invocation, 'platform')
-  if (isFlagSet(invocation, 'simulated')) {
-    if (requested !== undefined && requested !== 'simulated')
-      throw usageError(`--simulated and --platform ${requested} contradict each other`, 'use one of them')
-    return 'simulated'
-  }
-  if (requested === 'simulated' || requested === 'process' || requested === 'docker' || requested === 'kubernetes') return requested
-  const missing = await describeProcessLabBlocker(invocation.env)
-  const print = (line: string) => invocation.terminal.err(line)
-  if (missing === null) {
-    print('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
-    return 'process'
-  }
-  print(`The drill is simulated: ${missing}. With Java 17 and Maven it runs on real Kafka.`)
-  return 'simulated'
+const chooseDrillPlatform = async ({ options: { platform, simulated }, env, terminal }: DrillClusterInvocation): Promise<DrillPlatform> => {
+  if (simulated && platform !== undefined && platform !== 'simulated')
+    throw usageError(`--simulated and --platform ${platform} contradict each other`, 'use one of them')
+  if (simulated) return 'simulated'
+  if (platform !== undefined) return platform
+  const missing = await describeProcessLabBlocker(env)
+  if (missing === null) terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
+  else terminal.err(`The drill is simulated: ${missing}. With Java 17 and Maven it runs on real Kafka.`)
+  return missing === null ? 'process' : 'simulated'
 }
 
 /** Throws the errors of starting a lab, and `usageError`. */
-export const openDrillCluster = async (invocation: Invocation, services: DrillServices): Promise<DrillCluster> => {
+export const openDrillCluster = async (invocation: DrillClusterInvocation, services: DrillServices): Promise<DrillCluster> => {
   const existing = await findNamedLab(invocation)
-  if (existing !== null) return openExistingLab(invocation, existing)
+  // The lab stays afterwards, so that several drills can use it.
+  if (existing !== null) return openLabCluster(invocation, existing)
   const platform = await chooseDrillPlatform(invocation)
-  if (platform !== 'process' && getTextOption(invocation, 'profile') === 'messy' && platform !== 'kubernetes')
+  if (platform !== 'process' && invocation.options.profile === 'messy' && platform !== 'kubernetes')
     throw usageError(`--profile messy needs a lab of processes, not ${platform}`, 'remove --profile or --platform')
   if (platform === 'kubernetes') return (await import('./kubernetes.ts')).openKubernetesDrillCluster(invocation, services)
   return platform === 'simulated' ? openSimulatedCluster(invocation, services) : openDrillLab(invocation, platform, services)
 }
 
-/**
- * The lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a cluster can be
- * marked disposable.
- */
-const findNamedLab = async (invocation: Invocation): Promise<string | null> => {
-  const { cluster } = invocation.globals
-  const elsewhere = isFlagSet(invocation, 'simulated') || ['simulated', 'kubernetes'].includes(getTextOption(invocation, 'platform') ?? '')
-  return cluster !== undefined && !elsewhere && (await openLabLookup(invocation.env)).list().includes(cluster) ? cluster : null
+/** The lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a cluster can be marked disposable. */
+const findNamedLab = async ({ globals: { cluster }, options: { simulated, platform }, env }: DrillClusterInvocation): Promise<string | null> => {
+  const elsewhere = simulated || platform === 'simulated' || platform === 'kubernetes'
+  return cluster !== undefined && !elsewhere && (await openLabLookup(env)).list().includes(cluster) ? cluster : null
 }
 
 /** Returns a function that saves a file for a drill of this cluster. A newer file of the same name replaces it. */
@@ -96,44 +102,46 @@ export const createDrillFileSaver =
     return path
   }
 
-const openLabWorld = async (invocation: Invocation, name: string): Promise<Pick<DrillCluster, 'world' | 'write' | 'faults' | 'saveFile' | 'application'>> => {
+const openLabCluster = async (invocation: Invocation, name: string): Promise<DrillCluster> => {
   const { env } = invocation
-  const { findLab, openFaults } = await loadLabApi()
+  const { findLab, openLabFaults } = await loadLabApi()
   const chosen = chooseNamedCluster({ ...invocation, globals: { ...invocation.globals, cluster: name } }, await openLabLookup(env))
   const world = await composeWorld(chosen, 'write', invocation)
   const lab = findLab(name, getLabsFolder(env))
   if (world.write === null || lab === null) throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })
   const application = lab.application === null ? null : { name: lab.application.name, url: `http://${lab.application.address}`, topic: LAB_APPLICATION_TOPIC }
-  return { world, write: world.write, faults: openFaults(lab.stateFile), saveFile: createDrillFileSaver(env, name), application }
+  const [faults, saveFile] = [openLabFaults(lab.stateFile), createDrillFileSaver(env, name)]
+  return { world, write: world.write, faults, saveFile, application, kafka: lab.kafka, store: null, phases: [], close: () => world.close() }
 }
 
-/** Uses an existing lab and keeps it afterwards, so that several drills can use one lab. */
-const openExistingLab = async (invocation: Invocation, name: string): Promise<DrillCluster> => {
-  const { findLab } = await loadLabApi()
-  const drillCluster = await openLabWorld(invocation, name)
-  return {
-    ...drillCluster,
-    kafka: findLab(name, getLabsFolder(invocation.env))?.kafka ?? 'unknown',
-    store: null,
-    phases: [],
-    close: () => drillCluster.world.close(),
+export const createLabProgressPrinter =
+  (terminal: Terminal) =>
+  (line: string): void => {
+    if (!terminal.quiet) terminal.err(`lab: ${line}`)
+  }
+
+/** Opens a cluster that the drill has made. `cleanUp` runs after the drill, or at once if the cluster cannot be opened. */
+export const openWithCleanUp = async (
+  open: () => Promise<DrillCluster>,
+  cleanUp: () => Promise<void>,
+  onCleanUpError: (error: unknown) => void,
+): Promise<DrillCluster> => {
+  try {
+    const cluster = await open()
+    return { ...cluster, close: () => cluster.close().then(cleanUp) }
+  } catch (error) {
+    await cleanUp().catch(onCleanUpError)
+    throw error
   }
 }
 
-const openSimulatedCluster = async (invocation: Invocation, services: DrillServices): Promise<DrillCluster> => {
-  const kafka = getTextOption(invocation, 'kafka') ?? DEFAULT_DRILL_KAFKA_VERSION
-  const text = getTextOption(invocation, 'seed') ?? '1'
+const openSimulatedCluster = async (invocation: DrillClusterInvocation, services: DrillServices): Promise<DrillCluster> => {
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION, seed: text = '1' } = invocation.options
   const seed = Number(text)
   if (!Number.isSafeInteger(seed) || seed < 0) throw usageError(`--seed ${text} is not a whole number`, 'give a seed such as 7')
   const problem = (await inspectStateFolder(invocation.env)).problem()
   if (problem !== null) invocation.terminal.err(`note: this drill will have no record: ${problem.message}`)
-  const {
-    world,
-    faults,
-    write,
-    store,
-    keep: saveFile,
-  } = await openSimulatedWorld({
+  const { world, faults, write, store, saveFile } = await openSimulatedWorld({
     seed,
     // The record of the drill is among those of real runs.
     begins: (await openLocalState(invocation.env)).clock.now(),
@@ -147,55 +155,32 @@ const openSimulatedCluster = async (invocation: Invocation, services: DrillServi
 }
 
 /** The drill's own lab, named after platform and version. Reuses a complete lab that runs; recreates any other. */
-const openDrillLab = async (invocation: Invocation, platform: 'process' | 'docker', services: DrillServices): Promise<DrillCluster> => {
+const openDrillLab = async (invocation: DrillClusterInvocation, platform: 'process' | 'docker', services: DrillServices): Promise<DrillCluster> => {
   const { env, terminal, interruption } = invocation
-  const { labUp, labDown, labStatus, parseLabVersion } = await loadLabApi()
+  const { startLab, takeLabDown, readLabStatus } = await loadLabApi()
   const home = getLabsFolder(env)
-  const kafka = getTextOption(invocation, 'kafka') ?? DEFAULT_DRILL_KAFKA_VERSION
-  const profile = LAB_PROFILES.find((each) => each === getTextOption(invocation, 'profile')) ?? 'tidy'
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION, profile = 'tidy' } = invocation.options
   const name = compact(['drill', platform, kafka, profile !== 'tidy' && profile, ...services]).join('-')
-  const progress = (line: string) => {
-    if (!terminal.quiet) terminal.err(`lab: ${line}`)
-  }
-  const existing = await labStatus(name, home).catch(() => null)
+  const progress = createLabProgressPrinter(terminal)
+  const existing = await readLabStatus(name, home).catch(() => null)
   const isReusable = existing?.complete === true && existing.members.every(({ state }) => state === 'running')
   if (existing !== null && !isReusable) {
     progress(`an earlier drill left ${name} broken; recreating it`)
-    await labDown(name, home)
+    await takeLabDown(name, home)
   }
   const start = performance.now()
-  await labUp({
-    name,
-    platform,
-    with: services,
-    kafka: parseLabVersion(kafka),
-    profile,
-    // The sample topics make a messy cluster complete.
-    sample: profile !== 'tidy',
-    home,
-    cache: getCacheFolder(env),
-    kafkaHome: env['KAFKA_HOME'] || null,
-    progress,
-    signal: interruption.signal,
-  })
+  // The sample topics make a messy cluster complete.
+  const sample = profile !== 'tidy'
+  await startLab({ name, platform, with: services, kafka, profile, sample, ...getLabPaths(env), progress, signal: interruption.signal })
   const phases = [{ name: isReusable ? 'lab (it was up)' : 'lab up', seconds: (performance.now() - start) / 1000 }]
-  const keep = isReusable || isFlagSet(invocation, 'keep')
+  const keep = isReusable || invocation.options.keep
   const cleanUp = async (): Promise<void> => {
     if (keep) return progress(`${name} keeps running; to remove it: kdr lab down --name ${shellQuote(name)}`)
     progress(`removing ${name}`)
-    await labDown(name, home)
+    await takeLabDown(name, home)
   }
-  try {
-    const drillCluster = await openLabWorld(invocation, name)
-    const close = async (): Promise<void> => {
-      await drillCluster.world.close()
-      await cleanUp()
-    }
-    return { ...drillCluster, kafka, store: null, phases, close }
-  } catch (error) {
-    await cleanUp().catch((second: unknown) => progress(errorMessage(second)))
-    throw error
-  }
+  const open = async () => ({ ...(await openLabCluster(invocation, name)), kafka, phases })
+  return openWithCleanUp(open, cleanUp, (error) => progress(errorMessage(error)))
 }
 
 /** Deletes everything in a store that has only a drill's backups. */
@@ -205,12 +190,9 @@ const clearStore = async (store: BackupStore, signal: AbortSignal): Promise<void
   await store.remove([...new Set(names)], signal)
 }
 
-/**
- * Opens a folder of the drill's own in the store that `--store` names, so that the drill touches no other backups; null without
- * `--store`.
- */
+/** Opens a folder of the drill's own in the store that `--store` names, so that the drill touches no other backups; null without `--store`. */
 const openStoreFromFlag = async (invocation: Invocation, cluster: string): Promise<BackupStore | null> => {
-  if (getTextOption(invocation, 'store') === undefined) return null
+  if (invocation.options.store === undefined) return null
   const chosen = chooseBackupStore(invocation)
   const store = await openBackupStore({ ...chosen, where: `${chosen.where}/kdr-drill-${cluster}` }, { create: true })
   await clearStore(store, invocation.interruption.signal)

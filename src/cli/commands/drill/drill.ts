@@ -1,134 +1,139 @@
 // kdr drill <scenario>: breaks a disposable cluster, recovers it with the same steps as in an incident, and checks a
 // ledger of acknowledged records for losses.
 import { compact } from '../../../collections.ts'
-import type { DrillRequest } from '../../../drill/drill.ts'
-import type { DrillReport } from '../../../drill/report.ts'
+import { type DrillRequest, runDrill } from '../../../drill/drill.ts'
+import { createDrillBackups, prepareDrillSchemas } from '../../../drill/prepare.ts'
+import { type DrillReport, storeDrillReport } from '../../../drill/report.ts'
 import { ALL_PARTITIONS } from '../../../engine/accepted-loss.ts'
 import { createDrillApprover } from '../../../engine/approval.ts'
 import type { RunDeps } from '../../../engine/interaction.ts'
-import { type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
+import { type ExitName, errorMessage, hasCode, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
+import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
 import { loadRunbook, NO_ARCHIVES, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../../scenarios/scenario.ts'
 import { type Instant, plural } from '../../../units.ts'
-import { formatFaultList } from '../../flags.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { STREAMING_FORMATS } from '../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatTable, type TextStyle, wrapText } from '../../output/text.ts'
+import { formatTable, printLines, printWrapped, type TextStyle, wrapText } from '../../output/text.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
 import { listPastRtoSeconds } from '../../run/history.ts'
 import { createBaselineCapture } from '../../run/saved-survey.ts'
 import { buildScenarioOptions, resolveScenario } from '../../run/scenario.ts'
-import { buildRehearsalDeps, openRunSession } from '../../run/session.ts'
-import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
+import { buildRehearsalDeps, openRunSession, RUN_PACE, type RunSession } from '../../run/session.ts'
+import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
-import { type DrillCluster, openDrillCluster } from './cluster.ts'
+import { formatFaultList, LAB_PROFILE_HELP } from '../lab/lab.ts'
+import { type DrillCluster, openDrillBackups, openDrillCluster } from './cluster.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--simulated': 'use a simulated cluster: takes seconds, needs no Java',
+    '--platform <platform>': {
+      help: 'where to run it; kubernetes: in a new namespace of the current context, which must be labelled disposable, or on the cluster that --cluster names',
+      choices: ['process', 'docker', 'kubernetes', 'simulated'],
+    },
+    '--kafka <version>': { help: 'Kafka version', choices: LAB_VERSIONS },
+    '--fault [name]': { help: 'what to break (default: the usual cause); without a name, list the faults of this scenario', choices: ALL_FAULTS },
+    '--profile <profile>': { help: LAB_PROFILE_HELP, choices: LAB_PROFILES },
+    '--image <images>': 'images for a drill on Kubernetes, separated by commas (default: those in deploy/)',
+    '--allow <effect>': { help: 'required for lose-isr, whose recovery loses records', choices: ['lose-data'] },
+    '--store <where>': 'complete-loss: also write the backups to this folder or s3://bucket/prefix, and restore the cluster from there',
+    '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
+    '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
+  },
+  examples: [
+    'kdr drill single-broker',
+    'kdr drill multi-broker --simulated',
+    'kdr drill single-broker --kafka 3.9 --fault hang-broker --keep',
+    'kdr drill zookeeper --profile messy',
+    'kdr drill multi-broker --cluster lab',
+    'kdr drill complete-loss --store s3://rehearsals/kafka',
+    'kdr drill single-broker --platform docker --kafka 3.5 --fault remove-broker',
+    'kdr drill single-broker --platform kubernetes --kafka 4',
+    'kdr drill single-broker --platform kubernetes --cluster staging',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+type DrillInvocation = InvocationOf<typeof spec>
 
 const formatAcceptedLoss = (names: readonly string[]): string =>
   names.includes(ALL_PARTITIONS) ? 'records that no backup has, approved at the gate' : `records of ${names.length} partitions, each approved at the gate`
 
-interface DrillReportLayout {
-  /** The run folder outlives the drill. */
-  readonly kept: boolean
-  readonly style: TextStyle
-  readonly columns: number
-}
-
-const formatDrillReport = (report: DrillReport, { kept, style, columns }: DrillReportLayout): readonly string[] => {
-  const { ledger, diagnosis, problems } = report
+/** `kept`: the run folder outlives the drill. */
+const formatDrillReport = (report: DrillReport, kept: boolean, style: TextStyle, columns: number): readonly string[] => {
+  const { ledger, diagnosis, problems, outcome, assessment } = report
   const unread = Object.keys(ledger.unread).length
   const head = report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
+  const atFirst = diagnosis.first === diagnosis.got ? '' : ` (at first ${diagnosis.first})`
+  const expected = outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
+  const rto = report.rtoSeconds === null || outcome !== 'recovered' ? '' : `, RTO ${formatDurationSeconds(report.rtoSeconds)}`
+  const notRead = unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`
+  const assessed =
+    assessment.lost === null ? 'unknown: kdr assess cannot tell what was lost' : `${assessment.lost} records lost since before the fault, by kdr assess`
   const rows = compact([
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
-    [
-      'Diagnosis',
-      diagnosis.right
-        ? `right: ${diagnosis.got}${diagnosis.first === diagnosis.got ? '' : ` (at first ${diagnosis.first})`}`
-        : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
-    ],
-    [
-      'Recovery',
-      `${report.outcome}${report.outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''}${report.rtoSeconds === null || report.outcome !== 'recovered' ? '' : `, RTO ${formatDurationSeconds(report.rtoSeconds)}`}`,
-    ],
-    [
-      'Ledger',
-      `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`}`,
-    ],
-    [
-      'Assessed',
-      report.assessment.lost === null
-        ? 'unknown: kdr assess cannot tell what was lost'
-        : `${report.assessment.lost} records lost since before the fault, by kdr assess`,
-    ],
+    ['Diagnosis', diagnosis.right ? `right: ${diagnosis.got}${atFirst}` : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`],
+    ['Recovery', `${outcome}${expected}${rto}`],
+    ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${notRead}`],
+    ['Assessed', assessed],
     report.lossAccepted.length > 0 && ['Given up', formatAcceptedLoss(report.lossAccepted)],
-    ...(kept
-      ? [
-          ['Record', `kdr runs show ${shellQuote(report.run)}`],
-          ['Report', `kdr runs report ${shellQuote(report.run)}`],
-        ]
-      : []),
+    kept && ['Record', `kdr runs show ${shellQuote(report.run)}`],
+    kept && ['Report', `kdr runs report ${shellQuote(report.run)}`],
   ])
   const phases = formatTable(report.phases.map(({ name, seconds }) => [`  ${name}`, formatDurationSeconds(seconds)]))
-  return [
-    '',
-    `${head}: ${report.scenario}`,
-    ...formatTable(rows),
-    'Phases',
-    ...phases,
-    ...problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, columns, '', '  ')),
-  ]
+  const problemLines = problems.flatMap((problem) => wrapText(`${style.bad} ${problem}`, columns, '', '  '))
+  return ['', `${head}: ${report.scenario}`, ...formatTable(rows), 'Phases', ...phases, ...problemLines]
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+const runDrillOn = async (invocation: DrillInvocation, drillCluster: DrillCluster, session: RunSession, entry: Scenario, fault: Fault): Promise<ExitName> => {
   const { terminal } = invocation
-  const entry = await resolveScenario(invocation.args[0])
-  if (isFlagSet(invocation, 'fault')) {
-    for (const line of [`Faults that lead to ${entry.id}:`, ...formatFaultList(listScenarioFaults(entry))]) terminal.out(line)
+  const prepares = entry.drill.faults[fault]?.prepares
+  const backups = prepares === 'backups' ? await openDrillBackups(invocation, drillCluster) : null
+  const scenario = await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, archives: backups?.source ?? NO_ARCHIVES })
+  const deps = await buildDrillDeps(invocation, drillCluster, session, scenario, backups !== null)
+  const report = await runDrill({
+    deps,
+    ...(prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, drillCluster.saveFile) } : {}),
+    ...(backups === null ? {} : { save: createDrillBackups(deps, backups) }),
+    faults: drillCluster.faults,
+    fault,
+    expects: getExpectedResult(entry, fault, drillCluster),
+    kafka: drillCluster.kafka,
+    before: drillCluster.phases,
+    onPhase: (line) => printDrillProgress(invocation, session, line),
+  })
+  session.close()
+  if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, drillCluster.store === null, session.style, terminal.columns))
+  else terminal.json(report)
+  await recordDrillResult(invocation, drillCluster, report, session.localState.clock.now())
+  if (report.result === 'PASS') return 'ok'
+  return report.outcome === 'unknown' ? 'unknown' : 'failed'
+}
+
+export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
+  const { terminal, args } = invocation
+  const { fault: named, store } = invocation.options
+  const entry = resolveScenario(args[0])
+  const fitting = listScenarioFaults(entry)
+  if (named === true) {
+    terminal.out(`Faults that lead to ${entry.id}:`, ...formatFaultList(fitting))
     return 'ok'
   }
-  const named = parseFaultFlag(getTextOption(invocation, 'fault'), entry)
+  // Checked before the cluster starts: a fault of another scenario would only test that one.
+  if (named !== undefined && !fitting.includes(named))
+    throw usageError(`${named} does not lead to ${entry.id}`, `faults that fit ${entry.id}: ${fitting.join(', ')}`)
   if (named !== undefined) requireLossGrant(invocation, entry, named)
-  if (entry.rebuilds !== true && getTextOption(invocation, 'store') !== undefined)
-    throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
+  if (entry.rebuilds !== true && store !== undefined) throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
   const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
   try {
     const fault = named ?? chooseDefaultFault(entry, drillCluster)
     requirePossibleFault(fault, entry, drillCluster)
     requireLossGrant(invocation, entry, fault)
     const session = await openRunSession(invocation, drillCluster.world, false)
-    try {
-      const prepares = entry.drill.faults[fault]?.prepares
-      const backups = prepares === 'backups' ? await (await import('./cluster.ts')).openDrillBackups(invocation, drillCluster) : null
-      const deps = await buildDrillDeps(
-        invocation,
-        drillCluster,
-        session,
-        await loadRunbook(entry, { ...NO_SCENARIO_SOURCES, archives: backups?.source ?? NO_ARCHIVES }),
-        backups !== null,
-      )
-      const { runDrill } = await import('../../../drill/drill.ts')
-      const { prepareDrillSchemas } = await import('../../../drill/prepare.ts')
-      const { createDrillBackups } = await import('../../../drill/prepare.ts')
-      const report = await runDrill({
-        deps,
-        ...(prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, drillCluster.saveFile) } : {}),
-        ...(backups === null ? {} : { save: createDrillBackups(deps, backups) }),
-        faults: drillCluster.faults,
-        fault,
-        expects: getExpectedResult(entry, fault, drillCluster),
-        kafka: drillCluster.kafka,
-        before: drillCluster.phases,
-        onPhase: (line) => printDrillProgress(invocation, session, line),
-      })
-      session.close()
-      if (terminal.format === 'text')
-        for (const line of formatDrillReport(report, { kept: drillCluster.store === null, style: session.style, columns: terminal.columns })) terminal.out(line)
-      else terminal.json(report)
-      await recordDrillResult(invocation, drillCluster, report, session.localState.clock.now())
-      return getDrillExit(report)
-    } finally {
-      session.close()
-    }
+    return await runDrillOn(invocation, drillCluster, session, entry, fault).finally(() => session.close())
   } finally {
     await drillCluster.close()
   }
@@ -142,32 +147,21 @@ const recordDrillResult = async (invocation: Invocation, { world }: DrillCluster
   const { terminal, interruption } = invocation
   if (world.kind !== 'config' || report.result === 'FAIL' || report.outcome !== 'recovered') return
   try {
-    const chosen = chooseBackupStore(invocation)
-    const [{ storeDrillReport }, store] = await Promise.all([import('../../../drill/report.ts'), openBackupStore(chosen, { create: false })])
-    await storeDrillReport(store, report, at, interruption.signal).finally(() => store.close())
+    await withStore(chooseBackupStore(invocation), (store) => storeDrillReport(store, report, at, interruption.signal))
   } catch (error) {
     interruption.signal.throwIfAborted()
-    if (error instanceof KdrError && error.code === 'no-store') return
-    terminal.err(...wrapText(`note: kdr readiness will know of this drill only on this machine: ${errorMessage(error)}`, terminal.columns, '', '  '))
+    if (hasCode(error, 'no-store')) return
+    printWrapped(terminal, `note: kdr readiness will know of this drill only on this machine: ${errorMessage(error)}`)
   }
 }
 
-const printDrillProgress = ({ terminal }: Invocation, session: Awaited<ReturnType<typeof openRunSession>>, line: string): void => {
+const printDrillProgress = ({ terminal }: Invocation, session: RunSession, line: string): void => {
   if (terminal.quiet) return
   session.renderer.yield()
   terminal.err(`drill: ${line}`)
 }
 
 const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] => ALL_FAULTS.filter((fault) => fault in faults)
-
-/** Checks `--fault` before the cluster starts: a fault of another scenario would only test that one. Throws `usageError`. */
-const parseFaultFlag = (given: string | undefined, entry: Scenario): Fault | undefined => {
-  const fault = ALL_FAULTS.find((name) => name === given)
-  const hint = `faults that fit ${entry.id}: ${listScenarioFaults(entry).join(', ')}`
-  if (given !== undefined && fault === undefined) throw usageError(`there is no fault ${given}`, hint)
-  if (fault !== undefined && !(fault in entry.drill.faults)) throw usageError(`${fault} does not lead to ${entry.id}`, hint)
-  return fault
-}
 
 /** The default fault. Kubernetes restarts killed pods itself, before kdr could recover them, so that it needs another one. */
 const chooseDefaultFault = ({ drill }: Scenario, { world: { ports } }: DrillCluster): Fault => {
@@ -197,19 +191,17 @@ const requirePossibleFault = (fault: Fault, entry: Scenario, drillCluster: Drill
   )
 }
 
-const isLossAllowed = (invocation: Invocation): boolean => getTextOption(invocation, 'allow') === 'lose-data'
-
 /** If the recovery gives up records, the operator must allow that first, even on a drill's own cluster. Throws `usageError`. */
-const requireLossGrant = (invocation: Invocation, { drill: { faults } }: Scenario, fault: Fault): void => {
-  if (faults[fault]?.loses === true && !isLossAllowed(invocation))
+const requireLossGrant = ({ options }: DrillInvocation, { drill: { faults } }: Scenario, fault: Fault): void => {
+  if (faults[fault]?.loses === true && options.allow !== 'lose-data')
     throw usageError(`the recovery from ${fault} loses acknowledged records; even a drill needs your permission for that`, 'add --allow lose-data')
 }
 
 /** The same dependencies as in an incident, but without questions: the drill approves every change of its own cluster. */
 const buildDrillDeps = async (
-  invocation: Invocation,
+  invocation: DrillInvocation,
   drillCluster: DrillCluster,
-  session: Awaited<ReturnType<typeof openRunSession>>,
+  session: RunSession,
   scenario: RunDeps<RecoveryOptions>['scenario'],
   /** Only records are lost that the drill itself wrote after its last backup. */
   losesItsOwn: boolean,
@@ -218,23 +210,18 @@ const buildDrillDeps = async (
   const store = drillCluster.store ?? session.localState.store
   const { identity } = await world.ports.platform.identity(invocation.interruption.signal)
   return {
-    ...buildRehearsalDeps(invocation, world, session, scenario, await buildScenarioOptions(world.settings, {})),
+    ...buildRehearsalDeps(invocation, world, session, scenario, buildScenarioOptions(world.settings, {})),
     write,
     baseline: createBaselineCapture(world),
     store,
     lock: world.lock,
     notifier: await openRunNotifier(invocation, world, true),
-    approver: createDrillApprover(losesItsOwn || isLossAllowed(invocation)),
+    approver: createDrillApprover(losesItsOwn || invocation.options.allow === 'lose-data'),
     failureHandler: STOP_ON_FAILURE,
     mode: 'drill',
     takeOver: null,
     pastRunsSeconds: listPastRtoSeconds(store, scenario.id, identity),
-    pace: { poll: 500, heartbeat: 15_000 },
+    pace: RUN_PACE,
     timeout: world.timeout,
   }
-}
-
-const getDrillExit = ({ result, outcome }: DrillReport): ExitName => {
-  if (result === 'PASS') return 'ok'
-  return outcome === 'unknown' ? 'unknown' : 'failed'
 }

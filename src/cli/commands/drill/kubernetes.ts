@@ -2,12 +2,19 @@
 // that is marked so. kdr checks the mark before it writes a single record.
 import { usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { LAB_APPLICATION_TOPIC, LAB_VERSIONS, type LabService } from '../../../model/lab.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
+import type { Invocation } from '../../invocation.ts'
 import { composeWorld } from '../../wiring/compose-world.ts'
 import { createNamespaceLab, openDisposableFaults, readPodImage } from '../../wiring/labs.ts'
 import { openWorld, type World } from '../../wiring/world.ts'
-import { createDrillFileSaver, DEFAULT_DRILL_KAFKA_VERSION, type DrillCluster } from './cluster.ts'
+import {
+  createDrillFileSaver,
+  createLabProgressPrinter,
+  DEFAULT_DRILL_KAFKA_VERSION,
+  type DrillCluster,
+  type DrillClusterInvocation,
+  openWithCleanUp,
+} from './cluster.ts'
 
 /** The application of `deploy/small/application.yaml`; null if it does not run. */
 const findSampleApplication = async ({ ports }: World, signal: AbortSignal): Promise<DrillCluster['application']> => {
@@ -35,13 +42,11 @@ const readKafkaImage = async ({ name, settings: { platform }, ports }: World, { 
   return broker === undefined || platform.kind !== 'kubernetes' ? 'unknown' : readPodImage({ ...platform, cluster: name, env }, broker.name, signal)
 }
 
-/**
- * Throws `not-disposable` (exit refused) before any change, and `usageError` if --cluster names a cluster that is not on Kubernetes.
- */
-const openConfiguredCluster = async (invocation: Invocation): Promise<DrillCluster> => {
+/** Throws `not-disposable` (exit refused) before any change, and `usageError` if --cluster names a cluster that is not on Kubernetes. */
+const openConfiguredCluster = async (invocation: DrillClusterInvocation): Promise<DrillCluster> => {
   const world = await openWorld(invocation, 'write')
   try {
-    const unused = ['kafka', 'image', 'profile'].filter((name) => getTextOption(invocation, name) !== undefined).map((name) => `--${name}`)
+    const unused = (['kafka', 'image', 'profile'] as const).filter((name) => invocation.options[name] !== undefined).map((name) => `--${name}`)
     if (unused.length > 0) invocation.terminal.err(`note: ${unused.join(' and ')} has no effect: ${world.name} already exists`)
     const drillCluster = await toDrillCluster(world, '', invocation)
     return { ...drillCluster, kafka: await readKafkaImage(world, invocation) }
@@ -52,39 +57,28 @@ const openConfiguredCluster = async (invocation: Invocation): Promise<DrillClust
 }
 
 /** Throws `not-disposable` (exit refused) before kdr creates anything, and the errors of `startNamespaceLab`. */
-const openNewNamespace = async (invocation: Invocation, services: readonly LabService[]): Promise<DrillCluster> => {
+const openNewNamespace = async (invocation: DrillClusterInvocation, services: readonly LabService[]): Promise<DrillCluster> => {
   const { env, terminal, interruption } = invocation
-  const progress = (line: string) => {
-    if (!terminal.quiet) terminal.err(`lab: ${line}`)
-  }
-  const text = getTextOption(invocation, 'kafka') ?? DEFAULT_DRILL_KAFKA_VERSION
-  const kafka = LAB_VERSIONS.find((version) => version === text) ?? DEFAULT_DRILL_KAFKA_VERSION
-  const images = (getTextOption(invocation, 'image') ?? '').split(',').filter((image) => image !== '')
+  const progress = createLabProgressPrinter(terminal)
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION, image = '', keep } = invocation.options
+  const images = image.split(',').filter((each) => each !== '')
   const start = performance.now()
   const { lab, settings } = await createNamespaceLab({ env, kafka, images, services, progress, signal: interruption.signal })
   const phases = [{ name: 'lab up', seconds: (performance.now() - start) / 1000 }]
   const cleanUp = async (): Promise<void> => {
-    if (isFlagSet(invocation, 'keep'))
-      return progress(
-        `kept namespace ${lab.namespace}; to delete it: kubectl --context ${shellQuote(lab.context)} delete namespace ${shellQuote(lab.namespace)}`,
-      )
+    const remove = `kubectl --context ${shellQuote(lab.context)} delete namespace ${shellQuote(lab.namespace)}`
+    if (keep) return progress(`kept namespace ${lab.namespace}; to delete it: ${remove}`)
     progress(`removing namespace ${lab.namespace}`)
     await lab.down()
   }
-  try {
+  const open = async (): Promise<DrillCluster> => {
     const world = await composeWorld({ name: lab.namespace, kind: 'lab', settings }, 'write', invocation)
-    const close = async (): Promise<void> => {
-      await world.close()
-      await cleanUp()
-    }
     const drillCluster = await toDrillCluster(world, kafka, invocation)
     const deployment = drillCluster.saveFile('deployment.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: lab.objects }))
-    return { ...drillCluster, deployment: [deployment], phases, close }
-  } catch (error) {
-    await cleanUp().catch((second: unknown) => progress(String(second)))
-    throw error
+    return { ...drillCluster, deployment: [deployment], phases }
   }
+  return openWithCleanUp(open, cleanUp, (error) => progress(String(error)))
 }
 
-export const openKubernetesDrillCluster = (invocation: Invocation, services: readonly LabService[]): Promise<DrillCluster> =>
+export const openKubernetesDrillCluster = (invocation: DrillClusterInvocation, services: readonly LabService[]): Promise<DrillCluster> =>
   invocation.globals.cluster === undefined ? openNewNamespace(invocation, services) : openConfiguredCluster(invocation)

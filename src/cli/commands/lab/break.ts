@@ -1,24 +1,30 @@
 // kdr lab break <fault>: breaks a lab on purpose. It cannot break any other cluster.
+import { pick } from '../../../collections.ts'
 import { formatDidYouMean } from '../../../config/suggest.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { ALL_FAULTS } from '../../../ports/faults.ts'
-import type { Invocation } from '../../invocation.ts'
+import { parseBrokerIdFlag } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'
 import { loadLabApi } from '../../wiring/labs.ts'
-import { resolveLabName } from './status.ts'
+import { formatFaultList, LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { terminal, interruption, args, env } = invocation
-  const name = await resolveLabName(invocation)
+export const spec = defineCommand({
+  flags: { ...LAB_NAME_FLAG, '--broker <id>': { help: 'the broker to break', parse: parseBrokerIdFlag } },
+  moreHelp: () => ['', 'Faults:', ...formatFaultList(ALL_FAULTS)].join('\n'),
+  examples: ['kdr lab break kill-broker --broker 2', 'kdr lab break hang-broker', 'kdr lab break disconnect-broker --name boxes'],
+})
+
+export const run = async ({ terminal, interruption, args, options, env }: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const name = await resolveLabName(options.name, env)
   const fault = ALL_FAULTS.find((known) => known === args[0])
   if (fault === undefined)
     throw usageError(`there is no fault ${args[0]}${formatDidYouMean(args[0] ?? '', ALL_FAULTS)}`, `faults: ${ALL_FAULTS.join(', ')}`, 'fault-not-found')
-  const { findLab, openFaults } = await loadLabApi()
+  const { findLab, openLabFaults } = await loadLabApi()
   const lab = findLab(name, getLabsFolder(env))
   if (lab === null) throw usageError(`there is no lab named ${name}`, `kdr lab up --name ${shellQuote(name)}`, 'lab-not-found')
-  const { broker } = invocation.options
-  const members = await openFaults(lab.stateFile).inject(fault, typeof broker === 'number' ? { broker } : {}, interruption.signal)
+  const members = await openLabFaults(lab.stateFile).inject(fault, pick(options, ['broker']), interruption.signal)
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-break/1', name, fault, members })
   else terminal.out(`${fault}: ${members.join(', ')}`)
   return 'ok'

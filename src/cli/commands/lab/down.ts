@@ -1,15 +1,15 @@
 // kdr lab down: stops the processes of a lab and deletes its folder.
 import type { ExitName } from '../../../errors.ts'
-import type { Invocation } from '../../invocation.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'
 import { loadLabApi } from '../../wiring/labs.ts'
-import { resolveLabName } from './status.ts'
+import { LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { terminal, env } = invocation
-  const name = await resolveLabName(invocation)
-  const { labDown } = await loadLabApi()
-  await labDown(name, getLabsFolder(env))
+export const spec = defineCommand({ flags: LAB_NAME_FLAG, examples: ['kdr lab down --name old'] })
+
+export const run = async ({ terminal, options, env }: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const name = await resolveLabName(options.name, env)
+  await (await loadLabApi()).takeLabDown(name, getLabsFolder(env))
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-down/1', name })
   else terminal.out(`${name} is removed`)
   return 'ok'

@@ -3,40 +3,43 @@ import { join } from 'node:path'
 import { compact } from '../../../collections.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { LAB_PROFILES, LAB_SAMPLE_TOPIC, LAB_SERVICES } from '../../../model/lab.ts'
-import { getListOption, getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { LAB_PROFILES, LAB_SAMPLE_TOPIC, LAB_SERVICES, LAB_VERSIONS } from '../../../model/lab.ts'
+import { createListParser } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { getLabsFolder } from '../../wiring/cluster-names.ts'
-import { getCacheFolder, loadLabApi } from '../../wiring/labs.ts'
-import { printLabStatus } from './status.ts'
+import { getLabPaths, loadLabApi } from '../../wiring/labs.ts'
+import { DEFAULT_LAB_NAME, LAB_PROFILE_HELP, printLabStatus } from './lab.ts'
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { env, terminal, interruption } = invocation
-  const platform = getTextOption(invocation, 'platform') === 'docker' ? 'docker' : 'process'
-  const extra = getListOption(invocation, 'with')
-  if (extra.includes('kafka-connect') && platform !== 'docker') {
+const parseServicesFlag = createListParser(LAB_SERVICES, (word) => `A lab has no service ${word}; the services are ${LAB_SERVICES.join(', ')}.`)
+
+export const spec = defineCommand({
+  flags: {
+    '--name <lab>': { help: 'name of the lab, also its cluster name', default: DEFAULT_LAB_NAME },
+    '--platform <platform>': { help: 'where to run it', choices: ['process', 'docker'], default: 'process' },
+    '--kafka <version>': { help: 'Kafka version: 3.5 has ZooKeeper, 3.9 and 4 have KRaft; a messy 3.9 also has ZooKeeper', choices: LAB_VERSIONS },
+    '--with <services>': { help: `also start, separated by commas: ${LAB_SERVICES.join(', ')} (Connect in Docker only)`, parse: parseServicesFlag },
+    '--profile <profile>': { help: LAB_PROFILE_HELP, choices: LAB_PROFILES, default: 'tidy' },
+    '--empty': 'without the sample topic',
+  },
+  examples: [
+    'kdr lab up',
+    'kdr lab up --name old --kafka 3.5',
+    'kdr lab up --profile messy',
+    'kdr lab up --with schema-registry',
+    'kdr lab up --platform docker --name boxes --with schema-registry,kafka-connect',
+    'kdr diagnose --cluster lab',
+  ],
+})
+
+export const run = async ({ env, terminal, interruption: { signal }, options }: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { name, platform, kafka = '4', profile, empty } = options
+  const services = LAB_SERVICES.filter((service) => options.with?.includes(service))
+  if (services.includes('kafka-connect') && platform !== 'docker')
     throw usageError('only a lab in Docker has Kafka Connect', 'add --platform docker, or remove --with kafka-connect')
-  }
-  const profile = LAB_PROFILES.find((each) => each === getTextOption(invocation, 'profile')) ?? 'tidy'
-  if (profile !== 'tidy' && platform === 'docker') {
-    throw usageError(`--profile ${profile} needs a lab of processes`, 'remove --platform docker or --profile')
-  }
-  const { labUp, parseLabVersion } = await loadLabApi()
-  const name = getTextOption(invocation, 'name') ?? 'lab'
-  const status = await labUp({
-    name,
-    platform,
-    kafka: parseLabVersion(getTextOption(invocation, 'kafka') ?? '4'),
-    profile,
-    home: getLabsFolder(env),
-    cache: getCacheFolder(env),
-    kafkaHome: env['KAFKA_HOME'] || null,
-    progress: (line) => {
-      if (!terminal.quiet) terminal.err(line)
-    },
-    signal: interruption.signal,
-    with: LAB_SERVICES.filter((service) => extra.includes(service)),
-    sample: !isFlagSet(invocation, 'empty'),
-  })
+  if (profile !== 'tidy' && platform === 'docker') throw usageError(`--profile ${profile} needs a lab of processes`, 'remove --platform docker or --profile')
+  const progress = terminal.quiet ? () => {} : (line: string) => terminal.err(line)
+  const { startLab } = await loadLabApi()
+  const status = await startLab({ name, platform, kafka, profile, ...getLabPaths(env), progress, signal, with: services, sample: !empty })
   printLabStatus(terminal, status)
   if (terminal.format === 'text') for (const line of formatNextSteps(join(getLabsFolder(env), name), status)) terminal.err(line)
   return 'ok'

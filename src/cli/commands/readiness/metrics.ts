@@ -146,12 +146,9 @@ const REFRESH_INTERVAL_MS = minutes(1)
  * Serves the metrics to Prometheus until a signal comes, for clusters without a node exporter. Each response has the last result of `measure`. If that keeps
  * failing, the metrics grow old, and an alert rule watches their age. Throws `port-taken`.
  */
-export const serveMetrics = async (
-  { terminal, interruption: { signal } }: Invocation,
-  clock: Clock,
-  port: number,
-  measure: () => Promise<string>,
-): Promise<ExitName> => {
+export const serveMetrics = async (invocation: Invocation, clock: Clock, port: number, measure: () => Promise<string>): Promise<ExitName> => {
+  const { terminal } = invocation
+  const { signal } = invocation.interruption
   let last: string | null = null
   const server = createServer((request, response) => {
     if (request.url !== '/metrics') response.writeHead(404).end('see /metrics\n')

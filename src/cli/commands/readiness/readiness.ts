@@ -2,28 +2,47 @@
 // JSON, or metrics for Prometheus. The checks judge one survey, the platform's precautions, settings, certificates,
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
-import { compact } from '../../../collections.ts'
-import { formatDidYouMean } from '../../../config/suggest.ts'
+import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
-import { type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
+import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
 import { type BackupFacts, DEFAULT_READINESS_LIMITS, type DrillFacts, type ReadinessFacts, type ReadinessLimits } from '../../../judgement/readiness/check.ts'
 import { READINESS_BROKER_CONFIGS } from '../../../judgement/readiness/cluster.ts'
 import { checkReadiness, READINESS_CHECK_IDS, type ReadinessResult, summarizeReadiness } from '../../../judgement/readiness/readiness.ts'
-import { shellQuote } from '../../../model/escaping.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
 import { readGroupProgress } from '../../../survey/contents.ts'
 import { formatInstant, type Instant, parseInstant, plural, toInstantOrNull } from '../../../units.ts'
-import { getNumberOption, getTextOption, type Invocation } from '../../invocation.ts'
+import { CLUSTER_FLAGS, createIntegerParser, STORE_FLAG } from '../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import { writeOutputFile } from '../../output/atomic-file.ts'
-import { joinWithLimit, loadTextStyle, type TextStyle, wrapText } from '../../output/text.ts'
+import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { hasRunRecovered, readRunSummary } from '../../run/history.ts'
-import { chooseBackupStore, openBackupStore } from '../../wiring/backup-store.ts'
-import { substituteClusterFlags } from '../../wiring/cluster-names.ts'
-import { openLocalState, openWorld, surveyAllAspects, type World } from '../../wiring/world.ts'
-import { buildReadinessMetrics, formatPrometheusText } from './metrics.ts'
+import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
+import { formatClusterCommand } from '../../wiring/cluster-names.ts'
+import { openLocalState, surveyAllAspects, type World, withWorld } from '../../wiring/world.ts'
+import { requireKnownCheckIds } from '../config/check.ts'
+import { buildReadinessMetrics, formatPrometheusText, serveMetrics } from './metrics.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--format <format>': { help: 'prometheus: print metrics for the alert rules', choices: ['prometheus'] },
+    '--file <path>': "with --format prometheus: write them to this file, for the node exporter's textfile collector",
+    '--serve <port>': {
+      help: 'with --format prometheus: serve them on this port, with a new look every minute',
+      parse: createIntegerParser(1, 65_535, 'A port is a whole number from 1 to 65535.'),
+    },
+    ...STORE_FLAG,
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr readiness',
+    'kdr readiness --cluster prod --output json',
+    'kdr readiness --format prometheus --file /var/lib/prometheus/node-exporter/kdr.prom',
+    'kdr readiness install | kubectl apply -f -',
+  ],
+})
 
 /** What cannot be read is unknown, with the reason. Rejects only with the interruption's reason. */
 const readOrUnknown = async <T>(interruption: AbortSignal, by: string, work: () => Promise<T>): Promise<Known<T>> => {
@@ -37,20 +56,14 @@ const readOrUnknown = async <T>(interruption: AbortSignal, by: string, work: () 
 
 const readFromStore = <T>(invocation: Invocation, work: (store: BackupStoreReader, signal: AbortSignal) => Promise<T>): Promise<Known<T>> => {
   const { signal } = invocation.interruption
-  return readOrUnknown(signal, 'backup store', async () => {
-    const store = await openBackupStore(chooseBackupStore(invocation), { create: false })
-    return work(store, signal).finally(() => store.close())
-  })
+  return readOrUnknown(signal, 'backup store', () => withStore(chooseBackupStore(invocation), (store) => work(store, signal)))
 }
 
 const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Promise<Known<BackupFacts>> =>
   readFromStore(invocation, async (store, signal) => {
     if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
-    const [{ scanBackupStore }, { listRestorableBackups }, { listVerifications }] = await Promise.all([
-      import('../../../backup/read/catalog.ts'),
-      import('../../../backup/read/catalog.ts'),
-      import('../../../backup/verify/results.ts'),
-    ])
+    const { scanBackupStore, listRestorableBackups } = await import('../../../backup/read/catalog.ts')
+    const { listVerifications } = await import('../../../backup/verify/results.ts')
     const [listing, traces] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
     const last = listRestorableBackups(listing, clusterId.value).at(-1)
     const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))
@@ -68,7 +81,7 @@ const readStoredDrills = async (invocation: Invocation): Promise<Known<readonly 
   try {
     chooseBackupStore(invocation)
   } catch (error) {
-    if (error instanceof KdrError && error.code === 'no-store') return known([], 'configuration')
+    if (hasCode(error, 'no-store')) return known([], 'configuration')
   }
   return readFromStore(invocation, listStoredDrills)
 }
@@ -109,12 +122,6 @@ export const buildReadinessLimits = ({ settings }: Pick<World, 'settings'>): Rea
   return { ...DEFAULT_READINESS_LIMITS, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) }
 }
 
-/** With the flags that name this cluster here, and the configuration that the operator gave. */
-const createCommandFormatter =
-  ({ globals: { config } }: Invocation, { name, flags }: World): ReadinessFacts['kdr'] =>
-  (...words) =>
-    ['kdr', ...substituteClusterFlags(flags, [...words, '--cluster', name]), ...(config === undefined ? [] : ['--config', config])].map(shellQuote).join(' ')
-
 const gatherReadinessFacts = async (invocation: Invocation, world: World): Promise<ReadinessFacts> => {
   const { signal } = invocation.interruption
   const { ports, settings } = world
@@ -135,7 +142,7 @@ const gatherReadinessFacts = async (invocation: Invocation, world: World): Promi
     survey,
     diagnosis: diagnoseCluster(survey),
     commands: ports.platform.commands,
-    kdr: createCommandFormatter(invocation, world),
+    kdr: (...words) => formatClusterCommand(invocation, world, ...words),
     precautions: taken,
     settings: configs.known ? configs.value : new Map(ids.map((id) => [id, configs])),
     servers: facts,
@@ -156,14 +163,7 @@ const getSeverityColour = (style: TextStyle, { result, severity }: ReadinessResu
   severity === 'low' ? style.dim : result === 'UNKNOWN' || severity === 'medium' ? style.yellow : style.red
 
 /** One cause, such as brokers that do not answer, makes many checks unknown. kdr prints it once, at the worst of them. */
-const groupByCause = (open: readonly ReadinessResult[]): readonly (readonly ReadinessResult[])[] => {
-  const groups = new Map<string, ReadinessResult[]>()
-  for (const each of open) {
-    const key = each.result === 'UNKNOWN' ? each.evidence : each.id
-    groups.set(key, [...(groups.get(key) ?? []), each])
-  }
-  return [...groups.values()]
-}
+const groupByCause = (open: readonly ReadinessResult[]) => [...groupBy(open, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values()]
 
 const formatFindingGroup = (group: readonly ReadinessResult[], style: TextStyle, columns: number): readonly string[] => {
   const [finding, ...others] = group
@@ -204,73 +204,45 @@ export const formatReadiness = (
 
 const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, ExitName>> = { ready: 'ok', findings: 'failed', unknown: 'unknown' }
 
-const tryReadGroupProgress = async ({ ports, surveyTimeout }: World, interruption: AbortSignal) => {
-  const by = 'OffsetFetch'
-  try {
-    return known(await readGroupProgress(ports, ports.clock.deadline(surveyTimeout, interruption)), by)
-  } catch (error) {
-    interruption.throwIfAborted()
-    return unknown<never>(errorMessage(error), by)
-  }
-}
-
-/** A mistyped id would accept nothing, and only the next disaster would show it. */
-const getAcceptedCheckIds = ({ settings: { name, readiness } }: World): readonly string[] => {
-  const { accept = [] } = readiness ?? {}
-  const invalid = accept.find((id) => !READINESS_CHECK_IDS.includes(id))
-  if (invalid === undefined) return accept
-  throw usageError(
-    `clusters.${name}.readiness.accept: there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`,
-    `the ids are ${READINESS_CHECK_IDS.join(', ')}`,
-    'bad-config',
-  )
-}
-
 /** Opens a world, judges the cluster once, calls `work`, and closes the world again. */
-const withReadiness = async <T>(
-  invocation: Invocation,
-  work: (world: World, facts: ReadinessFacts, judged: readonly ReadinessResult[]) => Promise<T>,
-): Promise<T> => {
-  const world = await openWorld(invocation, 'read')
-  try {
-    const accepted = getAcceptedCheckIds(world)
+const withReadiness = <T>(invocation: Invocation, work: (world: World, facts: ReadinessFacts, judged: readonly ReadinessResult[]) => Promise<T>): Promise<T> =>
+  withWorld(invocation, 'read', async (world) => {
+    const { name, readiness: { accept = [] } = {} } = world.settings
+    requireKnownCheckIds(name, accept, `the ids are ${READINESS_CHECK_IDS.join(', ')}`)
     const facts = await gatherReadinessFacts(invocation, world)
-    return await work(world, facts, checkReadiness(facts, accepted))
-  } finally {
-    await world.close()
-  }
-}
+    return work(world, facts, checkReadiness(facts, accept))
+  })
 
 /** Exits 0 even with findings, which are in the metrics: a timer that fails every minute would only hide real failures. */
-const publishMetrics = async (invocation: Invocation): Promise<ExitName> => {
+const publishMetrics = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { terminal, interruption, env } = invocation
-  const [file, port] = [getTextOption(invocation, 'file'), getNumberOption(invocation, 'serve')]
+  const { file, serve: port } = invocation.options
   const text = () =>
-    withReadiness(invocation, async (world, facts, judged) => {
-      const groups = await tryReadGroupProgress(world, interruption.signal)
-      return `${formatPrometheusText(buildReadinessMetrics({ cluster: world.name, facts, judged, groups }))
-        .map(terminal.redact)
-        .join('\n')}\n`
+    withReadiness(invocation, async ({ name: cluster, ports, surveyTimeout }, facts, judged) => {
+      const { signal } = interruption
+      const groups = await readOrUnknown(signal, 'OffsetFetch', () => readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)))
+      const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged, groups }))
+      return `${lines.map(terminal.redact).join('\n')}\n`
     })
-  if (port !== null) return (await import('./metrics.ts')).serveMetrics(invocation, (await openLocalState(env)).clock, port, text)
+  if (port !== undefined) return serveMetrics(invocation, (await openLocalState(env)).clock, port, text)
   if (file === undefined) terminal.out((await text()).trimEnd())
   // The node exporter runs as another user.
   else writeOutputFile(file, await text(), true, 0o644)
   return 'ok'
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { terminal } = invocation
-  const [file, port] = [getTextOption(invocation, 'file'), getNumberOption(invocation, 'serve')]
-  if (file !== undefined && port !== null) throw usageError('--file and --serve contradict each other', 'use one of them')
-  if (getTextOption(invocation, 'format') === 'prometheus') return publishMetrics(invocation)
+  const { file, serve, format } = invocation.options
+  if (file !== undefined && serve !== undefined) throw usageError('--file and --serve contradict each other', 'use one of them')
+  if (format === 'prometheus') return publishMetrics(invocation)
   if (file !== undefined) throw usageError('--file is for metrics', 'add --format prometheus, or redirect the output: kdr readiness > FILE')
-  if (port !== null) throw usageError('--serve is for metrics', 'add --format prometheus')
+  if (serve !== undefined) throw usageError('--serve is for metrics', 'add --format prometheus')
   return withReadiness(invocation, async (world, facts, judged) => {
     const outcome = summarizeReadiness(judged)
     if (terminal.format === 'json')
       terminal.json({ schema: 'kdr/readiness/1', cluster: world.name, takenAt: formatInstant(facts.survey.takenAt), outcome, checks: judged })
-    else for (const line of formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
+    else printLines(terminal, formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
     return EXIT_BY_OUTCOME[outcome]
   })
 }

@@ -3,8 +3,11 @@
 // backups of other clusters, too: cluster ids and broker addresses tell them apart.
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../../../backup/format/manifest.ts'
+import { findBrokenChainLink, scanBackupStore } from '../../../backup/read/catalog.ts'
+import { openBackupChain } from '../../../backup/read/chain.ts'
+import { loadBackupManifests } from '../../../backup/read/read-archive.ts'
 import { listTopicsLeftOutOfBackup } from '../../../backup/topic-selection.ts'
-import { KdrError, usageError } from '../../../errors.ts'
+import { KdrError, onCode, usageError } from '../../../errors.ts'
 import { joinTruncated } from '../../../judgement/findings.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
@@ -57,32 +60,19 @@ const findChainDefect = (links: readonly BackupManifest[], broken: ReadonlyMap<s
     if (why !== undefined) return damagedDefect(own ? why : `it continues ${link.name}, which is damaged: ${why}`)
     const status = getBackupStatus(link)
     if (own && status === 'empty') return { kind: 'incomplete', why: 'it has no topic' }
-    if (status === 'incomplete')
-      return {
-        kind: 'incomplete',
-        why: `${own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`}: kdr backup show ${shellQuote(link.name)}`,
-      }
+    const lack = own ? 'it lacks records' : `it continues ${link.name}, which is incomplete`
+    if (status === 'incomplete') return { kind: 'incomplete', why: `${lack}: kdr backup show ${shellQuote(link.name)}` }
   }
   return null
 }
 
 /** Newest first, without unfinished archives. Throws the store's errors. */
 export const listRebuildCandidates = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupCandidate[]> => {
-  const [{ scanBackupStore }, { findBrokenChainLink }] = await Promise.all([
-    import('../../../backup/read/catalog.ts'),
-    import('../../../backup/read/catalog.ts'),
-  ])
   const { backups, damaged: broken, loose } = await scanBackupStore(store, signal)
   const { legacy, own } = loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
   const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
   const reasons = new Map(broken.map(({ name, why }) => [name, why]))
-  const withoutManifest = (name: string, defect: BackupDefect): BackupCandidate => ({
-    name,
-    at: parseBackupNameTime(name),
-    clusterId: null,
-    links: [name],
-    defect,
-  })
+  const withoutManifest = (name: string, defect: BackupDefect) => ({ name, at: parseBackupNameTime(name), clusterId: null, links: [name], defect })
   const found: BackupCandidate[] = [
     ...backups.map((manifest) => {
       const links = listChainManifests(manifest, byName)
@@ -117,31 +107,16 @@ const findLeftOutTopics = (manifest: ArchiveManifest | undefined): BackupDefect 
   return topics.length === 0 ? null : { kind: 'partial', why: `it leaves out ${plural(topics.length, 'topic')}: ${joinTruncated(topics)}` }
 }
 
-/**
- * Reads only the backup's own manifest, which is quick: a store may have a small backup for every few minutes. null if the backup
- * has every topic or cannot be read.
- */
-export const checkForPartialBackup = async (store: BackupStoreReader, { name }: BackupCandidate, signal: AbortSignal): Promise<BackupDefect | null> => {
-  const { loadBackupManifests } = await import('../../../backup/read/read-archive.ts')
-  try {
-    return findLeftOutTopics((await loadBackupManifests(store, name, signal)).manifest)
-  } catch (error) {
-    if (error instanceof KdrError && DEFECT_BY_ERROR_CODE[error.code] !== undefined) return null
-    throw error
-  }
-}
+/** The backup's own manifest; undefined if it is damaged or the key does not fit. */
+const readOwnManifest = (store: BackupStoreReader, { name }: BackupCandidate, signal: AbortSignal): Promise<ArchiveManifest | undefined> =>
+  loadBackupManifests(store, name, signal).then(({ manifest }) => manifest, onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)))
 
-/**
- * Reads the manifests of the chain and one encrypted entry of each backup, because the key may have changed between two of them.
- * Throws the store's errors.
- */
-export const inspectCandidate = async (
-  store: BackupStoreReader,
-  candidate: BackupCandidate,
-  opener: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<BackupCandidate> => {
-  const { openBackupChain } = await import('../../../backup/read/chain.ts')
+/** Reads only one manifest, which is quick: a store may have a small backup for every few minutes. null if the backup has every topic or cannot be read. */
+export const checkForPartialBackup = async (store: BackupStoreReader, candidate: BackupCandidate, signal: AbortSignal): Promise<BackupDefect | null> =>
+  findLeftOutTopics(await readOwnManifest(store, candidate, signal))
+
+/** Reads the manifests of the chain and one encrypted entry of each backup, because the key may have changed between two of them. Throws the store's errors. */
+export const inspectCandidate = async ({ store, opener, signal }: BackupSearch, candidate: BackupCandidate): Promise<BackupCandidate> => {
   let link: string | null = null
   try {
     const chain = await openBackupChain(store, candidate.name, opener, signal)
@@ -159,19 +134,11 @@ export const inspectCandidate = async (
   }
 }
 
-/**
- * The advertised addresses of the cluster's brokers at the time of the backup; null if the manifest cannot be read or does not
- * have them.
- */
-const readBackupBrokers = async (store: BackupStoreReader, { name }: BackupCandidate, signal: AbortSignal): Promise<readonly string[] | null> => {
-  const { loadBackupManifests } = await import('../../../backup/read/read-archive.ts')
-  try {
-    const { kafka_brokers: brokers } = (await loadBackupManifests(store, name, signal)).manifest
-    return brokers === '' ? null : brokers.split(',')
-  } catch (error) {
-    if (error instanceof KdrError && DEFECT_BY_ERROR_CODE[error.code] !== undefined) return null
-    throw error
-  }
+export interface BackupSearch {
+  readonly store: BackupStoreReader
+  readonly criteria: BackupCriteria
+  readonly opener: ArchiveKeyring | null
+  readonly signal: AbortSignal
 }
 
 export interface BackupCriteria {
@@ -180,10 +147,7 @@ export interface BackupCriteria {
   readonly toTime: Instant | null
   /** The advertised addresses of this cluster's brokers. */
   readonly endpoints: readonly string[]
-  /**
-   * The cluster that answers now, if there is one, and when its first node started. If that cluster was built after the loss, its
-   * backups have no more records than it has itself.
-   */
+  /** The cluster that answers now, and when its first node started. If it was built after the loss, its backups have no more records than it has itself. */
   readonly answering: { readonly id: string; readonly since: Instant } | null
   readonly now: Instant
   /** The command that restores a named backup. */
@@ -204,13 +168,13 @@ const groupByCluster = (listed: readonly BackupCandidate[]): readonly BackedUpCl
 /** The most manifests that kdr tries before a cluster's addresses count as unknown. */
 const MAX_MANIFEST_ATTEMPTS = 5
 
-/** null if kdr can read none of these manifests. */
+/** The advertised addresses of the cluster's brokers at the time of a backup; null if kdr can read no manifest that has them. */
 const readClusterAddresses = async (store: BackupStoreReader, { backups }: BackedUpCluster, signal: AbortSignal): Promise<readonly string[] | null> => {
   const damaged = (candidate: BackupCandidate): boolean => candidate.defect?.kind === 'damaged'
   const inOrder = [...backups.filter((each) => !damaged(each)), ...backups.filter(damaged)]
   for (const candidate of inOrder.slice(0, MAX_MANIFEST_ATTEMPTS)) {
-    const addresses = await readBackupBrokers(store, candidate, signal)
-    if (addresses !== null) return addresses
+    const brokers = (await readOwnManifest(store, candidate, signal))?.kafka_brokers
+    if (brokers) return brokers.split(',')
   }
   return null
 }
@@ -228,9 +192,8 @@ const haveOverlappingBackups = (clusters: readonly BackedUpCluster[]): boolean =
 const findLostClusters = (ours: readonly BackedUpCluster[], { answering }: BackupCriteria): readonly BackedUpCluster[] | null => {
   const built = ours.find(({ id }) => id === answering?.id)
   const others = ours.filter((each) => each !== built)
-  if (built === undefined || answering === null) return others.length === 0 || haveOverlappingBackups(others) ? null : others
-  const isOlder = built.backups.some(({ at }) => at < answering.since)
-  if (isOlder) return others.length === 0 ? [built] : null
+  const isOlder = answering !== null && built?.backups.some(({ at }) => at < answering.since)
+  if (isOlder && built !== undefined) return others.length === 0 ? [built] : null
   return others.length === 0 || haveOverlappingBackups(others) ? null : others
 }
 
@@ -240,20 +203,12 @@ const severalClustersError = (clusters: readonly BackedUpCluster[], where: strin
     clusters.length === 1
       ? `the backups in ${where} come from a cluster with other broker addresses than ${joinTruncated([...new Set(endpoints)])}`
       : `${where} has backups of ${clusters.length} clusters, and kdr cannot tell by the broker addresses which of them is this one`
-  return usageError(
-    what,
-    `kdr backup show NAME prints the brokers of a backup; then name a backup: ${newest.map(({ name }) => command(name)).join(', or ')}`,
-    'several-clusters',
-  )
+  const hint = `kdr backup show NAME prints the brokers of a backup; then name a backup: ${newest.map(({ name }) => command(name)).join(', or ')}`
+  return usageError(what, hint, 'several-clusters')
 }
 
 /** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
-export const filterOwnBackups = async (
-  store: BackupStoreReader,
-  listed: readonly BackupCandidate[],
-  criteria: BackupCriteria,
-  signal: AbortSignal,
-): Promise<readonly BackupCandidate[]> => {
+export const filterOwnBackups = async ({ store, criteria, signal }: BackupSearch, listed: readonly BackupCandidate[]): Promise<readonly BackupCandidate[]> => {
   const clusters = groupByCluster(listed)
   // All backups are of the cluster that answers: it was not rebuilt. This is a rehearsal on a healthy cluster.
   if (clusters.every(({ id }) => id === criteria.answering?.id)) return listed

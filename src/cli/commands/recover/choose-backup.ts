@@ -4,17 +4,19 @@
 import type { ArchiveKeyring } from '../../../backup/format/encryption.ts'
 import type { ArchiveSource, RestoreOptions } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
-import { type ExitName, KdrError } from '../../../errors.ts'
+import { type ExitName, KdrError, onCode } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { formatDuration, type Millis, seconds } from '../../../units.ts'
-import { getNumberOption, type Invocation } from '../../invocation.ts'
-import { type ChosenStore, chooseBackupStore, chooseStoreAt, loadDecryptionKeys, openBackupStore } from '../../wiring/backup-store.ts'
+import type { Invocation } from '../../invocation.ts'
+import { type ChosenStore, chooseStoreAt, findBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world.ts'
 import {
   type BackupCandidate,
   type BackupCriteria,
   type BackupDefect,
+  type BackupSearch,
   checkForPartialBackup,
   filterOwnBackups,
   findDefectiveLink,
@@ -25,22 +27,6 @@ import {
 
 /** A lost cluster gives no answer. */
 const CLUSTER_ID_TIMEOUT_MS: Millis = seconds(5)
-
-/** `by` turns a backup's name into the value of `--backup`, which includes the store if it is not the configured one. */
-const createRecoverCommandFormatter =
-  (world: Pick<World, 'name'>, by: (name: string) => string) =>
-  (name: string): string =>
-    `kdr recover complete-loss --cluster ${shellQuote(world.name)} --backup ${shellQuote(by(name))}`
-
-/** null if there is no store and the operator asked for no backup. Throws `no-store`. */
-export const findRebuildStore = (invocation: Invocation, given: string | undefined): ChosenStore | null => {
-  try {
-    return chooseBackupStore(invocation, given)
-  } catch (error) {
-    if (given === undefined && error instanceof KdrError && error.code === 'no-store') return null
-    throw error
-  }
-}
 
 const findAnsweringCluster = async ({ kafka, platform, clock }: World['ports'], signal: AbortSignal): Promise<BackupCriteria['answering']> => {
   const metadata = await kafka.metadata(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => null)
@@ -53,26 +39,20 @@ const findAnsweringCluster = async ({ kafka, platform, clock }: World['ports'], 
   return { id: metadata.clusterId, since: Math.min(clock.now(), ...starts) }
 }
 
-export const buildBackupCriteria = async (
-  invocation: Invocation,
-  world: World,
-  chosen: ChosenStore,
-  name: string | null,
-  lost: boolean,
-): Promise<BackupCriteria> => {
-  const { ports, name: cluster } = world
+interface CriteriaRequest extends Pick<BackupCriteria, 'name' | 'toTime'> {
+  readonly lost: boolean
+}
+
+export const buildBackupCriteria = async (invocation: Invocation, world: World, chosen: ChosenStore, request: CriteriaRequest): Promise<BackupCriteria> => {
+  const { name, toTime, lost } = request
+  const { ports } = world
   const { signal } = invocation.interruption
   // A cluster that is not lost, as in a rehearsal, needs no comparison: the newest backup is its own.
   const answering = lost ? await findAnsweringCluster(ports, signal) : null
-  const isConfigured = findRebuildStore({ ...invocation, options: {} }, undefined)?.where === chosen.where
-  return {
-    name,
-    toTime: getNumberOption(invocation, 'toTime'),
-    endpoints: await listOwnBrokerAddresses(world, signal),
-    answering,
-    now: ports.clock.now(),
-    command: createRecoverCommandFormatter({ name: cluster }, (backup) => (isConfigured ? backup : `${chosen.where}/${backup}`)),
-  }
+  const isConfigured = findBackupStore({ ...invocation, options: {} })?.where === chosen.where
+  const command = (backup: string): string =>
+    formatKdrCommand(['recover', 'complete-loss', '--cluster', world.name, '--backup', isConfigured ? backup : `${chosen.where}/${backup}`])
+  return { name, toTime, endpoints: await listOwnBrokerAddresses(world, signal), answering, now: ports.clock.now(), command }
 }
 
 interface BackupChoice {
@@ -105,12 +85,7 @@ const findInheritedDefect = ({ name, links }: BackupCandidate, bad: ReadonlyMap<
  * The newest backup that is good and has every topic. The newer ones come back with their defects. Counts chains, not single backups, so that one long broken
  * chain does not end the search.
  */
-const findNewestUsableBackup = async (
-  store: BackupStoreReader,
-  all: readonly BackupCandidate[],
-  opener: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<BackupSearchResult> => {
+const findNewestUsableBackup = async (search: BackupSearch, all: readonly BackupCandidate[]): Promise<BackupSearchResult> => {
   const seen: BackupCandidate[] = []
   const bad = new Map<string, BackupDefect>()
   const chains = new Set<string | undefined>()
@@ -120,8 +95,8 @@ const findNewestUsableBackup = async (
     const chain = candidate.links.at(-1)
     if (knownDefect === null && (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain))))
       return { taken: null, all: [...seen, ...all.slice(seen.length)], next: candidate }
-    const defect = knownDefect ?? (await checkForPartialBackup(store, candidate, signal))
-    const inspected = defect === null ? await inspectCandidate(store, candidate, opener, signal) : { ...candidate, defect }
+    const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
+    const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
     seen.push(inspected)
     if (inspected.defect === null) return { taken: inspected, all: [...seen, ...all.slice(seen.length)], next: null }
     if (knownDefect !== null) continue
@@ -154,14 +129,13 @@ const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: Back
     ? 'there is no complete backup'
     : `none of the newest ${all.indexOf(unchecked)} can be used; kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
 
-/**
- * Says why the newest or the named backup cannot be used, and what to do. `all` has the rows of the table that kdr prints with
- * it.
- */
+type DefectiveBackup = BackupCandidate & { readonly defect: BackupDefect }
+
+/** Says why the newest or the named backup cannot be used, and what to do. `all` has the rows of the table that kdr prints with it. */
 export class UnusableBackupError extends KdrError {
   readonly all: readonly BackupCandidate[]
 
-  constructor(named: BackupCandidate & { readonly defect: BackupDefect }, { taken: best, all, next: unchecked }: BackupSearchResult, criteria: BackupCriteria) {
+  constructor(named: DefectiveBackup, { taken: best, all, next: unchecked }: BackupSearchResult, criteria: BackupCriteria) {
     const what = criteria.name === null ? `the newest backup, ${named.name}, is not good` : `kdr cannot restore ${named.name}`
     const next =
       best === null
@@ -182,7 +156,7 @@ export class UnusableBackupError extends KdrError {
   }
 }
 
-const hasDefect = (candidate: BackupCandidate): candidate is BackupCandidate & { readonly defect: BackupDefect } => candidate.defect !== null
+const hasDefect = (candidate: BackupCandidate): candidate is DefectiveBackup => candidate.defect !== null
 
 /** Throws `backup-not-usable` (the defect decides the exit), `several-clusters` (exit 2), `no-such-backup` (exit 23), and the store's errors. */
 export const chooseRebuildBackup = async (
@@ -191,9 +165,10 @@ export const chooseRebuildBackup = async (
   opener: ArchiveKeyring | null,
   signal: AbortSignal,
 ): Promise<BackupChoice> => {
+  const search = { store, criteria, opener, signal }
   const listed = await listRebuildCandidates(store, signal)
-  if (criteria.name !== null) return chooseNamedBackup(store, listed, criteria.name, criteria, opener, signal)
-  const found = await findNewestUsableBackup(store, await filterOwnBackups(store, listed, criteria, signal), opener, signal)
+  if (criteria.name !== null) return chooseNamedBackup(search, listed, criteria.name)
+  const found = await findNewestUsableBackup(search, await filterOwnBackups(search, listed))
   const { taken, all } = found
   const newer = taken === null ? all : all.slice(0, all.indexOf(taken))
   // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups of some topics only are skipped unless
@@ -209,75 +184,38 @@ export const chooseRebuildBackup = async (
 }
 
 /** The backup that the operator names, even if it is incomplete. Throws if it is damaged or the key does not fit. */
-const chooseNamedBackup = async (
-  store: BackupStoreReader,
-  listed: readonly BackupCandidate[],
-  name: string,
-  criteria: BackupCriteria,
-  opener: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<BackupChoice> => {
+const chooseNamedBackup = async (search: BackupSearch, listed: readonly BackupCandidate[], name: string): Promise<BackupChoice> => {
+  const { location } = search.store
   const found = listed.find((candidate) => candidate.name === name)
-  if (found === undefined)
-    throw new KdrError(`there is no backup ${name} in ${store.location}`, {
-      code: 'no-such-backup',
-      exit: 'noSuchStore',
-      hint: `kdr backup list --store ${shellQuote(store.location)}`,
-    })
+  const hint = `kdr backup list --store ${shellQuote(location)}`
+  if (found === undefined) throw new KdrError(`there is no backup ${name} in ${location}`, { code: 'no-such-backup', exit: 'noSuchStore', hint })
   const isReadable = found.defect === null || found.defect.kind === 'incomplete'
-  const inspected = isReadable ? await inspectCandidate(store, found, opener, signal) : found
+  const inspected = isReadable ? await inspectCandidate(search, found) : found
   if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
-    throw await buildUnusableBackupError(store, listed, inspected, criteria, opener, signal)
+    throw await buildUnusableBackupError(search, listed, inspected)
   return { taken: inspected, all: listed.map((each) => (each === found ? inspected : each)) }
 }
 
-/**
- * For a damaged backup without a cluster id: finds the cluster's backups by its broker addresses, or none if they do not decide.
- */
-const tryFilterOwnBackups = async (
-  store: BackupStoreReader,
-  listed: readonly BackupCandidate[],
-  criteria: BackupCriteria,
-  signal: AbortSignal,
-): Promise<readonly BackupCandidate[]> => {
-  try {
-    return await filterOwnBackups(store, listed, criteria, signal)
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'several-clusters') return []
-    throw error
-  }
-}
-
 /** The error for a bad backup, with the next best one: of the same cluster, and without the damaged link in its chain. */
-const buildUnusableBackupError = async (
-  store: BackupStoreReader,
-  listed: readonly BackupCandidate[],
-  bad: BackupCandidate & { readonly defect: BackupDefect },
-  criteria: BackupCriteria,
-  opener: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<UnusableBackupError> => {
+const buildUnusableBackupError = async (search: BackupSearch, listed: readonly BackupCandidate[], bad: DefectiveBackup): Promise<UnusableBackupError> => {
   const culprit = findDefectiveLink(bad)
+  // Without a cluster id, the broker addresses tell the cluster's backups; there are none if the addresses do not decide.
   const same =
-    bad.clusterId === null ? await tryFilterOwnBackups(store, listed, criteria, signal) : listed.filter(({ clusterId }) => clusterId === bad.clusterId)
+    bad.clusterId === null
+      ? await filterOwnBackups(search, listed).catch(onCode([], 'several-clusters'))
+      : listed.filter(({ clusterId }) => clusterId === bad.clusterId)
   const others = same.filter(({ links }) => !links.includes(culprit))
-  const found = await findNewestUsableBackup(store, others, opener, signal)
-  return new UnusableBackupError(bad, { ...found, all: [bad, ...found.all] }, criteria)
+  const found = await findNewestUsableBackup(search, others)
+  return new UnusableBackupError(bad, { ...found, all: [bad, ...found.all] }, search.criteria)
 }
 
 /** The error for a backup that a run could not read to the end, with the next best backup. */
-const explainReadFailure = async (
-  store: BackupStoreReader,
-  error: KdrError,
-  criteria: BackupCriteria,
-  opener: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<KdrError> => {
-  const listed = await listRebuildCandidates(store, signal)
-  const found = listed.find(({ name }) => name === criteria.name)
+const explainReadFailure = async (search: BackupSearch, error: KdrError): Promise<KdrError> => {
+  const listed = await listRebuildCandidates(search.store, search.signal)
+  const found = listed.find(({ name }) => name === search.criteria.name)
   if (found === undefined) return error
   const kind = error.exit === 'wrongKey' ? 'wrong-key' : 'damaged'
-  return buildUnusableBackupError(store, listed, { ...found, defect: { kind, why: error.message } }, criteria, opener, signal)
+  return buildUnusableBackupError(search, listed, { ...found, defect: { kind, why: error.message } })
 }
 
 /** Opens archives. The error for a damaged backup or a wrong key names the next best backup. */
@@ -288,13 +226,10 @@ export const withNextBestBackupHint = (source: ArchiveSource, invocation: Invoca
     } catch (error) {
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
       const chosen = chooseStoreAt(invocation, backup.store)
-      const store = await openBackupStore(chosen, { create: false })
-      try {
-        const criteria = { ...(await buildBackupCriteria(invocation, world, chosen, name, true)), toTime: backup.toTime }
-        throw await explainReadFailure(store, error, criteria, await loadDecryptionKeys(chosen), signal)
-      } finally {
-        await store.close()
-      }
+      throw await withStore(chosen, async (store) => {
+        const criteria = await buildBackupCriteria(invocation, world, chosen, { name, toTime: backup.toTime, lost: true })
+        return explainReadFailure({ store, criteria, opener: await loadDecryptionKeys(chosen), signal }, error)
+      })
     }
   },
 })

@@ -2,7 +2,7 @@
 // name of the backup, so that a resumed run restores the same backup even if `latest` has changed.
 import { existsSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
-import type { RestoreOptions } from '../../../backup/restore/options.ts'
+import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../backup/restore/options.ts'
 import { compact } from '../../../collections.ts'
 import { KdrError, usageError } from '../../../errors.ts'
 import { classifyCompleteLoss, type DeclaredLosses } from '../../../judgement/loss/complete-loss.ts'
@@ -12,12 +12,13 @@ import type { RebuildQuery } from '../../../model/rebuild.ts'
 import type { RebuildOptions } from '../../../scenarios/scenario.ts'
 import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
 import { formatDuration, formatInstant, type Instant, type Millis, seconds } from '../../../units.ts'
-import { getListOption, getTextOption, type Invocation } from '../../invocation.ts'
+import type { Invocation } from '../../invocation.ts'
 import { formatTable, wrapText } from '../../output/text.ts'
-import { loadDecryptionKeys, openBackupStore, resolveBackupName } from '../../wiring/backup-store.ts'
+import { chooseBackupStore, findBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world.ts'
 import type { BackupCandidate, BackupCriteria, BackupDefect } from './backup-candidates.ts'
-import { buildBackupCriteria, chooseRebuildBackup, computeBackupLossWindow, findRebuildStore, UnusableBackupError } from './choose-backup.ts'
+import { buildBackupCriteria, chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from './choose-backup.ts'
+import type { RecoverInvocation } from './recover.ts'
 
 const MAX_CANDIDATE_ROWS = 8
 
@@ -49,21 +50,11 @@ export const formatCandidateTable = (
   return compact([...formatTable([['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]), ...defects, more > 0 && `and ${more} older: kdr backup list`])
 }
 
-const buildFullRestoreOptions = (store: string, { name, defect }: BackupCandidate, toTime: number | null): RestoreOptions => ({
-  store,
-  name,
-  what: 'all',
-  topics: [],
-  topicPrefix: null,
-  toTime,
-  existing: 'refuse',
-  offsets: 'auto',
-  replicationFactor: null,
-  bytesPerSecond: null,
+const buildFullRestoreOptions = (store: string, { name, defect }: BackupCandidate, toTime: number | null): RestoreOptions => {
+  const { what, ...defaults } = DEFAULT_RESTORE_OPTIONS
   // The operator named this archive of the old script, which accepts its losses.
-  acceptLossy: defect?.kind === 'old-script',
-  groups: true,
-})
+  return { store, name, what, topics: [], ...defaults, toTime, acceptLossy: defect?.kind === 'old-script' }
+}
 
 const printCandidates = ({ terminal }: Invocation, all: readonly BackupCandidate[], taken: BackupCandidate | null, criteria: BackupCriteria): void => {
   if (terminal.quiet || terminal.format !== 'text' || all.length === 0) return
@@ -74,15 +65,15 @@ type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf'>
 const NO_BACKUP: PinnedBackup = { backup: null }
 
 /** Throws the errors of `chooseRebuildBackup`. If everything is lost, prints the list of backups first. */
-const pinBackup = async (invocation: Invocation, world: World, lost: boolean): Promise<PinnedBackup> => {
-  const given = getTextOption(invocation, 'backup')
-  const chosen = findRebuildStore(invocation, given)
+const pinBackup = async (invocation: RecoverInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
+  const { backup: given, toTime = null } = invocation.options
+  // Without a store there is no backup, which is an error only if the operator asked for one.
+  const chosen = given === undefined ? findBackupStore(invocation) : chooseBackupStore(invocation, given)
   if (chosen === null) return NO_BACKUP
   const { signal } = invocation.interruption
-  const store = await openBackupStore(chosen, { create: false })
-  try {
+  return withStore(chosen, async (store) => {
     const name = given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
-    const criteria = await buildBackupCriteria(invocation, world, chosen, name, lost)
+    const criteria = await buildBackupCriteria(invocation, world, chosen, { name, toTime, lost })
     try {
       const { taken, all } = await chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal)
       printCandidates(invocation, all, taken, criteria)
@@ -91,13 +82,11 @@ const pinBackup = async (invocation: Invocation, world: World, lost: boolean): P
       if (error instanceof UnusableBackupError && lost) printCandidates(invocation, error.all, null, criteria)
       throw error
     }
-  } finally {
-    await store.close()
-  }
+  })
 }
 
 /** If data may still exist, a problem with backups does not stop the run: the run must say where the data is. */
-const pinBackupIfPossible = async (invocation: Invocation, world: World, lost: boolean): Promise<PinnedBackup> => {
+const pinBackupIfPossible = async (invocation: RecoverInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
   try {
     return await pinBackup(invocation, world, lost)
   } catch (error) {
@@ -109,8 +98,8 @@ const pinBackupIfPossible = async (invocation: Invocation, world: World, lost: b
 }
 
 /** Paths from the flag are relative to the current folder; those of the configuration are absolute. Throws `no-deployment`. */
-const resolveDeploymentPaths = (invocation: Invocation, { settings }: World): readonly string[] => {
-  const flags = getListOption(invocation, 'deployment').map((path) => resolve(path))
+const resolveDeploymentPaths = ({ options: { deployment = [] } }: RecoverInvocation, { settings }: World): readonly string[] => {
+  const flags = deployment.map((path) => resolve(path))
   const paths = flags.length > 0 ? flags : (settings.rebuild?.deployment ?? [])
   const missing = paths.find((path) => !existsSync(path))
   if (missing === undefined) return paths
@@ -119,10 +108,7 @@ const resolveDeploymentPaths = (invocation: Invocation, { settings }: World): re
 
 const NODE_LIST_TIMEOUT_MS: Millis = seconds(10)
 
-/**
- * The names that follow from those that the operator gave. Directories imply their node only if the operator named every
- * directory that kdr cannot see.
- */
+/** The names that follow from those that the operator gave. Directories imply their node only if the operator named every directory that kdr cannot see. */
 const listImpliedGoneNames = ({ name, id, roles, volumes }: ClusterNode, { gone, goneNodes }: DeclaredLosses): readonly string[] => {
   // In containers, every node has the same paths, so a path does not identify a node.
   const unmounted = volumes.filter(({ state, backing }) => backing === null && mayBeUnmounted(state)).map(({ path }) => path)
@@ -133,11 +119,9 @@ const listImpliedGoneNames = ({ name, id, roles, volumes }: ClusterNode, { gone,
   return unseen.every(({ path }) => named.includes(resolve(path))) ? [name, ...unmounted] : []
 }
 
-/**
- * Completes `--gone`: a node that is gone takes its data directories with it, and a node whose directories are all gone is gone too.
- */
-export const expandGoneFlag = async ({ options, interruption }: Invocation, { ports }: Pick<World, 'ports'>): Promise<DeclaredLosses> => {
-  const all: readonly unknown[] = Array.isArray(options['gone']) ? options['gone'] : []
+/** Completes `--gone`: a node that is gone takes its data directories with it, and a node whose directories are all gone is gone too. */
+export const expandGoneFlag = async ({ options, interruption }: RecoverInvocation, { ports }: Pick<World, 'ports'>): Promise<DeclaredLosses> => {
+  const all = options.gone ?? []
   const given = { gone: all.filter((each) => typeof each === 'number'), goneNodes: all.filter((each) => typeof each === 'string') }
   if (all.length === 0 || ports.platform.rebuild === null) return given
   // If the platform cannot list its nodes now, the next survey reports them.
@@ -158,17 +142,12 @@ export const isClusterDataLost = async (
 ): Promise<boolean> => classifyCompleteLoss(await observe(COMPLETE_LOSS_ASPECTS, null, signal, about), given, ports.platform.rebuild !== null).instead === null
 
 /** Checks the deployment first, so that a wrong path fails before the survey. */
-export const buildRebuildOptions = async (invocation: Invocation, world: World): Promise<RebuildOptions> => {
+export const buildRebuildOptions = async (invocation: RecoverInvocation, world: World): Promise<RebuildOptions> => {
   const deployment = resolveDeploymentPaths(invocation, world)
   const applications = world.settings.rebuild?.applications ?? []
   const given = await expandGoneFlag(invocation, world)
   const about = { applications: applications.map(({ name }) => name), deployment }
   const lost = await isClusterDataLost(world, given, about, invocation.interruption.signal)
-  return {
-    ...(await pinBackupIfPossible(invocation, world, lost)),
-    deployment,
-    applications,
-    event: world.settings.rebuild?.event ?? null,
-    goneNodes: given.goneNodes,
-  }
+  const pinned = await pinBackupIfPossible(invocation, world, lost)
+  return { ...pinned, deployment, applications, event: world.settings.rebuild?.event ?? null, goneNodes: given.goneNodes }
 }

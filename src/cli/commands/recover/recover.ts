@@ -1,32 +1,70 @@
 // kdr recover <scenario>: runs the recovery, or its dry run.
 import { resolve } from 'node:path'
+import { InvalidArgumentError } from 'commander'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
 import type { ExitName } from '../../../errors.ts'
 import { replayZooKeeperFiles } from '../../../model/zookeeper-data.ts'
-import type { RecoveryOptions } from '../../../scenarios/scenario.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
+import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
+import type { RecoveryOptions, ScenarioFlag } from '../../../scenarios/scenario.ts'
+import { APPROVAL_FLAGS, CLUSTER_FLAGS, collectRepeated, DRY_RUN_FLAG, parseBrokerIdFlag, parseTimeFlag, STREAMING_FORMATS } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
 import { buildScenarioOptions, resolveScenario, validateScenarioFlags, withScenarioRunbook } from '../../run/scenario.ts'
 import { buildRehearsalDeps, buildRunDeps, openRunSession } from '../../run/session.ts'
+import type { Terminal } from '../../terminal.ts'
 import { openLocalFileReader, openWorld } from '../../wiring/world.ts'
 
-// The run keeps the paths and digests of these files.
+/** Reads everything that kdr itself prints after `--gone`: broker ids, names of nodes and volumes, data directories. */
+const parseGoneFlag = (value: string): readonly (number | string)[] =>
+  value.split(',').map((each) => {
+    if (/^\d+$/.test(each)) return parseBrokerIdFlag(each)
+    if (/^(?:\/.+|[\w.][\w.-]*)$/.test(each)) return each
+    throw new InvalidArgumentError('Write broker ids, as 3,4; for complete-loss also names of nodes and data directories, as 3,zookeeper-1,/data/kafka.')
+  })
 
-/** Reads the `--schemas` file before the survey, so that a wrong file fails at once. Throws `file-unreadable`, `bad-manifest`. */
-const readSchemasFlag = async (invocation: Invocation): Promise<RecoveryOptions['schemas']> => {
-  const named = getTextOption(invocation, 'schemas')
+/** The meaning of the flag in each scenario that takes it. */
+const formatFlagHelp = (flag: ScenarioFlag): string =>
+  SCENARIOS_BY_RTO.flatMap(({ id, flags }) => (flags[flag] === undefined ? [] : [`${id}: ${flags[flag]}`])).join('. ')
+
+export const spec = defineCommand({
+  flags: {
+    '--broker <id>': { help: formatFlagHelp('broker'), parse: parseBrokerIdFlag },
+    '--gone <ids>': { help: formatFlagHelp('gone'), parse: parseGoneFlag },
+    '--schemas <file>': formatFlagHelp('schemas'),
+    '--snapshot <paths>': formatFlagHelp('snapshot'),
+    '--backup <name>': formatFlagHelp('backup'),
+    '--to-time <time>': { help: formatFlagHelp('toTime'), parse: parseTimeFlag },
+    '--deployment <path>': { help: formatFlagHelp('deployment'), parse: collectRepeated },
+    ...DRY_RUN_FLAG,
+    ...APPROVAL_FLAGS,
+    ...CLUSTER_FLAGS,
+  },
+  moreHelp: () => ['', 'Scenarios:', ...SCENARIOS_BY_RTO.map(({ id, title }) => `  ${id.padEnd(17)}${title}`)].join('\n'),
+  examples: [
+    'kdr recover single-broker --cluster prod --dry-run',
+    'kdr recover single-broker --cluster prod --broker 2',
+    'kdr recover multi-broker --cluster prod',
+    'kdr recover complete-loss --cluster prod --dry-run',
+    'kdr recover single-broker --cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+export type RecoverInvocation = InvocationOf<typeof spec>
+
+/** Reads the `--schemas` file before the survey, so that a wrong file fails at once. The run keeps its path and digest. Throws `file-unreadable`, `bad-manifest`. */
+const readSchemasFlag = async (named: string | undefined, terminal: Terminal): Promise<RecoveryOptions['schemas']> => {
   if (named === undefined) return null
   const path = resolve(named)
   const files = await openLocalFileReader()
   const text = await files.read(path)
   const { missing } = parseSchemaManifest(text, path)
-  if (missing.length > 0) invocation.terminal.err(`note: ${path} is incomplete: ${missing.join('; ')}`)
+  if (missing.length > 0) terminal.err(`note: ${path} is incomplete: ${missing.join('; ')}`)
   return { path, sha256: await files.digest(text) }
 }
 
 /** The same for `--snapshot`: one path, or several separated by commas. Throws `file-unreadable`, `bad-snapshot`. */
-const readSnapshotFlag = async (invocation: Invocation): Promise<RecoveryOptions['snapshot']> => {
-  const named = getTextOption(invocation, 'snapshot')
+const readSnapshotFlag = async (named: string | undefined): Promise<RecoveryOptions['snapshot']> => {
   if (named === undefined) return null
   const paths = named.split(',').map((path) => resolve(path))
   const { files, sha256 } = await (await openLocalFileReader()).readZooKeeperFiles(paths)
@@ -34,20 +72,20 @@ const readSnapshotFlag = async (invocation: Invocation): Promise<RecoveryOptions
   return { paths, sha256 }
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const dryRun = isFlagSet(invocation, 'dryRun')
-  const entry = await resolveScenario(invocation.args[0])
+export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
+  const { dryRun = false, schemas, snapshot } = invocation.options
+  const entry = resolveScenario(invocation.args[0])
   // Checks the flags before the survey, so that a typing error fails at once.
-  await validateScenarioFlags(entry, invocation.options)
+  validateScenarioFlags(entry, invocation.options)
   parseForcedGuards(invocation)
   parseGrants(invocation)
-  const files = { schemas: await readSchemasFlag(invocation), snapshot: await readSnapshotFlag(invocation) }
+  const files = { schemas: await readSchemasFlag(schemas, invocation.terminal), snapshot: await readSnapshotFlag(snapshot) }
   const world = await openWorld(invocation, dryRun ? 'read' : 'write')
   if (world.settings.platform.kind === 'none') return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
   const session = await openRunSession(invocation, world, dryRun)
   try {
     const rebuild = entry.rebuilds === true ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) } : {}
-    const options = await buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild })
+    const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild })
     return await withScenarioRunbook(invocation, world, { entry, options }, async (scenario) => {
       if (dryRun) {
         const { rehearse } = await import('../../../engine/rehearsal.ts')

@@ -1,17 +1,18 @@
 // kdr runs handover [run]: one screen for the next shift, from the journal of a run, a survey of the cluster, and its lock.
-import { omitUndefined } from '../../../collections.ts'
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { SCENARIOS } from '../../../scenarios/index.ts'
 import { formatInstant, seconds } from '../../../units.ts'
-import type { Invocation } from '../../invocation.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, loadTextStyle, wrapText } from '../../output/text.ts'
 import { chooseRunToReport, describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
-import { substituteClusterFlags, withClusterOfRun } from '../../wiring/cluster-names.ts'
-import { openLocalState, openWorld, surveyAllAspects, type World } from '../../wiring/world.ts'
+import { formatKdrCommand, substituteClusterFlags, withClusterOfRun } from '../../wiring/cluster-names.ts'
+import { openLocalState, surveyAllAspects, type World, withWorld } from '../../wiring/world.ts'
+
+export const spec = defineCommand({ examples: ['kdr runs handover', 'kdr runs handover d990a4'] })
 
 /** The next shift reads the journal at once if the cluster does not answer. */
 const SURVEY_TIMEOUT_MS = seconds(20)
@@ -39,18 +40,14 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
   if (started.platform === 'store') return unavailable('the run worked on a backup store, and on no cluster')
   if (started.platform === 'simulated') return unavailable('a simulated cluster ends with its run')
   try {
-    const config = invocation.globals.config ?? started.config
-    const configured = { ...invocation, globals: { ...invocation.globals, ...omitUndefined({ config }) } }
-    const world = await openWorld(withClusterOfRun(configured, { cluster: started.cluster, words: started.clusterFlags }), 'read')
-    try {
+    const runInvocation = withClusterOfRun(invocation, { cluster: started.cluster, words: started.clusterFlags, config: started.config })
+    return await withWorld(runInvocation, 'read', async (world) => {
       const survey = await surveyAllAspects(world, world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal))
       if (survey.target.identity !== started.identity) return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
       const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
-      const command = next.length === 0 ? instead : `kdr ${substituteClusterFlags(world.flags, next).map(shellQuote).join(' ')}`
+      const command = next.length === 0 ? instead : formatKdrCommand(substituteClusterFlags(world.flags, next))
       return { now: { verdict, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
-    } finally {
-      await world.close()
-    }
+    })
   } catch (error) {
     invocation.interruption.signal.throwIfAborted()
     return unavailable(errorMessage(error))

@@ -2,11 +2,13 @@
 import type { ExitName } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { describeRunResult, getRunKind, hasObjectives, hasVerifiedRecovery } from '../../../report/journal-summary.ts'
-import type { Invocation } from '../../invocation.ts'
+import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
-import { formatTable, wrapText } from '../../output/text.ts'
+import { formatTable, printLines, printWrapped } from '../../output/text.ts'
 import { describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
 import { openLocalState } from '../../wiring/world.ts'
+
+export const spec = defineCommand({ examples: ['kdr runs list'] })
 
 const formatRunResult = (summary: RunSummary): string => {
   const { state, finished, lines } = summary
@@ -62,10 +64,10 @@ export const run = async ({ env, terminal }: Invocation): Promise<ExitName> => {
     formatRto(summary),
     formatRunResult(summary),
   ])
-  if (rows.length > 0) for (const line of formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows])) terminal.out(line)
+  if (rows.length > 0) printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows]))
   for (const summary of runs) {
     const why = describeUnreadableRun(summary)
-    if (why !== null) terminal.err(...wrapText(`Skipped: ${summary.run}: ${why}`, terminal.columns, '', '  '))
+    if (why !== null) printWrapped(terminal, `Skipped: ${summary.run}: ${why}`)
   }
   const open = runs.find(isResumable)
   if (open !== undefined) terminal.err(`Unfinished: kdr runs resume ${shellQuote(open.run)}`)

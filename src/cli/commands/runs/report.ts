@@ -1,7 +1,6 @@
 // kdr runs report [run]: drafts the lessons-learned page of a run from its journal, as Markdown, JSON or one HTML file.
-import { writeFileSync } from 'node:fs'
 import { mapStrings } from '../../../engine/journal-values.ts'
-import { type ExitName, errorMessage, KdrError } from '../../../errors.ts'
+import type { ExitName } from '../../../errors.ts'
 import { computeAchievedObjectives } from '../../../judgement/run-statistics.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import type { RunStore } from '../../../ports/run-store.ts'
@@ -10,10 +9,20 @@ import { getRunKind, hasObjectives } from '../../../report/journal-summary.ts'
 import { renderMarkdownReport } from '../../../report/page.ts'
 import { buildIncidentReport } from '../../../report/report.ts'
 import type { IncidentReport } from '../../../report/report-data.ts'
-import { getNumberOption, getTextOption, type Invocation } from '../../invocation.ts'
+import { parseTimeFlag } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
+import { writeReportFile } from '../../output/atomic-file.ts'
 import { formatResumeCommand } from '../../output/run-messages.ts'
 import { chooseRunToReport, describeUnreadableRun, isResumable, listRunSummaries, type RunSummary, toPastRuns } from '../../run/history.ts'
 import { openLocalState } from '../../wiring/world.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--html <file>': 'write it as one HTML file with pictures; replaces an existing file',
+    '--detected <time>': { help: 'when the first alert came, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
+  },
+  examples: ['kdr runs report > report.md', 'kdr runs report d990a4 --html report.html', 'kdr runs report --output json'],
+})
 
 /** What is left to do, with its command; null: nothing. */
 export const formatNextAction = (summary: RunSummary): string | null => {
@@ -32,34 +41,20 @@ const summariseEarlierRuns = (store: RunStore, { run, started }: RunSummary) => 
   return { runs: computeAchievedObjectives(past, started.scenario, false), drills: computeAchievedObjectives(past, started.scenario, true) }
 }
 
-const writeHtmlReport = (file: string, text: string): void => {
-  try {
-    writeFileSync(file, text, { mode: 0o600 })
-  } catch (error) {
-    throw new KdrError(`the report cannot be written to ${file}: ${errorMessage(error)}`, {
-      code: 'file-unwritable',
-      exit: 'usage',
-      hint: 'name a file in a folder that exists and may be written',
-      cause: error,
-    })
-  }
-}
-
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { args, env, terminal } = invocation
+export const run = async ({ args, options, env, terminal }: InvocationOf<typeof spec>): Promise<ExitName> => {
+  const { html: file, detected = null } = options
   const { store } = await openLocalState(env)
   const summary = chooseRunToReport(store, args[0])
   const drafted = buildIncidentReport({
     ...summary,
     unreadable: describeUnreadableRun(summary),
-    detected: getNumberOption(invocation, 'detected'),
+    detected,
     earlier: summariseEarlierRuns(store, summary),
     next: formatNextAction(summary),
   })
   // Before any markup is added: that could split a secret, which would then no longer be found.
   const report = mapStrings(drafted, terminal.redact) as IncidentReport
-  const file = getTextOption(invocation, 'html')
-  if (file !== undefined) writeHtmlReport(file, renderHtmlReport(report))
+  if (file !== undefined) writeReportFile(file, renderHtmlReport(report), { what: 'the report', code: 'file-unwritable', mode: 0o600 })
   if (terminal.format === 'json') terminal.json(report)
   else if (file === undefined) terminal.out(...renderMarkdownReport(report))
   else terminal.err(`Wrote ${file}`)

@@ -1,12 +1,12 @@
 // kdr runs resume [run]: continues a run. The live system decides where, not the last line of the journal.
 import type { RestoreOptions } from '../../../backup/restore/options.ts'
-import { omitUndefined } from '../../../collections.ts'
 import { decodeJournalValue } from '../../../engine/journal-values.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../scenarios/restore-backup.ts'
 import { VERIFY_RUNBOOK_ID } from '../../../scenarios/verify/id.ts'
-import type { Invocation } from '../../invocation.ts'
+import { APPROVAL_FLAGS, CLUSTER_FLAGS, STREAMING_FORMATS } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { formatResumeCommand, getFollowJobCommand } from '../../output/run-messages.ts'
 import { findLatestResumableRun, readRunSummary, resolveRunId } from '../../run/history.ts'
 import { buildResumedOptions, resolveScenario, withScenarioRunbook } from '../../run/scenario.ts'
@@ -15,7 +15,13 @@ import { withClusterOfRun } from '../../wiring/cluster-names.ts'
 import { openLocalState, openWorld } from '../../wiring/world.ts'
 import { resumeRestore } from '../backup/restore/restore.ts'
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const spec = defineCommand({
+  flags: { ...APPROVAL_FLAGS, ...CLUSTER_FLAGS },
+  examples: ['kdr runs resume', 'kdr runs resume <run> --non-interactive --allow restart'],
+  formats: STREAMING_FORMATS,
+})
+
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { store } = await openLocalState(invocation.env)
   const [named] = invocation.args
   const past = named === undefined ? findLatestResumableRun(store) : readRunSummary(store, resolveRunId(store, named))
@@ -32,19 +38,12 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { resumeRun, loadRunState } = await import('../../../engine/runner.ts')
   // Throws `journal-corrupt` before kdr connects to a cluster.
   const { cluster, scenario: id, options } = loadRunState(store.find(past.run))
-  if (invocation.globals.cluster !== undefined && invocation.globals.cluster !== cluster) {
-    throw usageError(
-      `run ${past.run} recovers ${cluster}, not ${invocation.globals.cluster}`,
-      'remove --cluster: the journal has the name of the cluster',
-      'other-cluster',
-    )
-  }
-  // Uses the configuration that the run began with, even if the operator resumes it from another folder.
-  const config = invocation.globals.config ?? past.started?.config
-  const configured = { ...invocation, globals: { ...invocation.globals, ...omitUndefined({ config }) } }
-  const runInvocation = withClusterOfRun(configured, { cluster, words: past.started?.clusterFlags })
+  const { cluster: requested = cluster } = invocation.globals
+  if (requested !== cluster)
+    throw usageError(`run ${past.run} recovers ${cluster}, not ${requested}`, 'remove --cluster: the journal has the name of the cluster', 'other-cluster')
+  const runInvocation = withClusterOfRun(invocation, { cluster, words: past.started?.clusterFlags, config: past.started?.config })
   if (id === RESTORE_RUNBOOK_ID) return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
-  const entry = await resolveScenario(id)
+  const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
   const session = await openRunSession(runInvocation, world, false)
   try {

@@ -4,9 +4,11 @@ import type { JournalLine } from '../../../engine/journal.ts'
 import { type ExitName, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import type { Clock } from '../../../ports/clock.ts'
+import { poll } from '../../../ports/retry.ts'
 import { describeDrillScore, findDrillFailure, formatRunOutcome, hasRunSucceeded, type JournalLineOf } from '../../../report/journal-summary.ts'
 import { formatDuration, plural } from '../../../units.ts'
-import { type Invocation, isFlagSet } from '../../invocation.ts'
+import { STREAMING_FORMATS } from '../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
 import {
   formatClusterSample,
   formatDurationSeconds,
@@ -16,11 +18,17 @@ import {
   formatRtoUsage,
   formatRunEnding,
 } from '../../output/run-messages.ts'
-import { joinWithLimit, loadTextStyle, type TextStyle, wrapText } from '../../output/text.ts'
+import { joinWithLimit, loadTextStyle, printLines, type TextStyle, wrapText } from '../../output/text.ts'
 import { type RunSummary, readRunSummary, resolveRunId } from '../../run/history.ts'
 import type { Terminal } from '../../terminal.ts'
 import { openLocalState } from '../../wiring/world.ts'
 import { toRunListJson } from './list.ts'
+
+export const spec = defineCommand({
+  flags: { '-f, --follow': 'print new lines until the run has ended' },
+  examples: ['kdr runs show', 'kdr runs show d990a4 --follow', 'kdr runs show <run> --output json'],
+  formats: STREAMING_FORMATS,
+})
 
 const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'run.finished'>): string => {
   const evidence = line.examined ? ` (${plural(line.examined.count, line.examined.what)})` : ''
@@ -105,7 +113,7 @@ const printRun = (terminal: Terminal, style: TextStyle, summary: RunSummary, fol
   printTimeline(terminal, summary.lines)
   if (torn) terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
   if (broken !== null) terminal.out(style.red(`The journal is damaged from here on: ${broken}.`))
-  if (finished !== null) for (const line of formatRunSummary(summary)) terminal.out(line)
+  if (finished !== null) printLines(terminal, formatRunSummary(summary))
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
   else if (broken === null && started !== null && !following) terminal.out(`Unfinished: ${formatResumeCommand(started)}`)
 }
@@ -113,22 +121,22 @@ const printRun = (terminal: Terminal, style: TextStyle, summary: RunSummary, fol
 const POLL_INTERVAL_MS = 500
 
 /** Prints new lines of the journal until the run has ended. */
-const followJournal = async (readSummary: () => RunSummary, from: RunSummary, { terminal, interruption }: Invocation, clock: Clock): Promise<RunSummary> => {
-  let now = from
-  while (now.state === 'unfinished') {
-    await clock.sleep(POLL_INTERVAL_MS, interruption.signal)
-    const next = readSummary()
-    if (terminal.format === 'ndjson') for (const line of next.lines.slice(now.lines.length)) terminal.json(line)
-    else printTimeline(terminal, next.lines, now.lines.length)
-    now = next
+const followJournal = (readSummary: () => RunSummary, from: RunSummary, { terminal, interruption }: Invocation, clock: Clock): Promise<RunSummary> => {
+  let printed = from.lines.length
+  const printNewLines = (): RunSummary => {
+    const summary = readSummary()
+    if (terminal.format === 'ndjson') for (const line of summary.lines.slice(printed)) terminal.json(line)
+    else printTimeline(terminal, summary.lines, printed)
+    printed = summary.lines.length
+    return summary
   }
-  return now
+  return poll(clock, printNewLines, { until: ({ state }) => state !== 'unfinished', every: POLL_INTERVAL_MS, signal: interruption.signal })
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { args, env, terminal } = invocation
   const { store, clock } = await openLocalState(env)
-  const following = isFlagSet(invocation, 'follow')
+  const following = invocation.options.follow === true
   if (following && terminal.format === 'json')
     throw usageError('--follow cannot be used with --output json', 'use --output ndjson: it prints a line for each event')
   const id = args[0] === undefined ? undefined : resolveRunId(store, args[0])
@@ -141,7 +149,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   else printRun(terminal, await loadTextStyle(terminal), summary, following)
   if (following && summary.state === 'unfinished') {
     const ended = await followJournal(() => readRunSummary(store, chosen), summary, invocation, clock)
-    if (terminal.format === 'text') for (const line of formatRunSummary(ended)) terminal.out(line)
+    if (terminal.format === 'text') printLines(terminal, formatRunSummary(ended))
     return ended.broken === null ? 'ok' : 'corrupt'
   }
   return summary.broken === null ? 'ok' : 'corrupt'

@@ -7,10 +7,17 @@ import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { SchemaManifest } from '../../../model/schema-registry.ts'
+import { exportSchemas } from '../../../survey/export-schemas.ts'
 import { seconds } from '../../../units.ts'
-import { type Invocation, isFlagSet } from '../../invocation.ts'
+import { CLUSTER_FLAGS } from '../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { fileExistsError, writeOutputFile } from '../../output/atomic-file.ts'
-import { openWorld, surveyAllAspects } from '../../wiring/world.ts'
+import { surveyAllAspects, withWorld } from '../../wiring/world.ts'
+
+export const spec = defineCommand({
+  flags: { '--overwrite': 'replace an existing file', ...CLUSTER_FLAGS },
+  examples: ['kdr schemas export', 'kdr schemas export schemas.json --cluster prod'],
+})
 
 /** Enough for a registry with thousands of versions, through a tunnel. */
 const EXPORT_TIMEOUT_MS = seconds(300)
@@ -18,20 +25,18 @@ const EXPORT_TIMEOUT_MS = seconds(300)
 const buildExportFileName = (cluster: string, { takenAt }: SchemaManifest): string =>
   `schemas-${cluster.replaceAll(/[^\w.-]+/g, '-')}-${takenAt.replaceAll(':', '').replace(/\.\d+/, '')}.json`
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { terminal, interruption, args } = invocation
-  const overwrite = isFlagSet(invocation, 'overwrite')
+  const { overwrite = false } = invocation.options
   const [named] = args
   // Checked first: reading the registry may take minutes.
   if (named !== undefined && !overwrite && fs.existsSync(resolve(named))) throw fileExistsError(resolve(named), undefined)
-  const world = await openWorld(invocation, 'read')
-  try {
+  return withWorld(invocation, 'read', async (world) => {
     const survey = await surveyAllAspects(world, interruption.signal)
     if (!survey.registry.known)
       throw new KdrError(`kdr could not see the Schema Registry: ${survey.registry.why}`, { code: 'nothing-seen', exit: 'unknown', hint: 'kdr doctor' })
     const view = survey.registry.value
     if (view === null) throw usageError(`kdr knows no Schema Registry of ${world.name}`, `set clusters.${world.name}.schemaRegistry.urls`, 'no-registry')
-    const { exportSchemas } = await import('../../../survey/export-schemas.ts')
     const clusterId = valueOr(survey.clusterId, null)
     const manifest = await exportSchemas(world.ports, view, clusterId, world.ports.clock.deadline(EXPORT_TIMEOUT_MS, interruption.signal))
     const path = resolve(named ?? buildExportFileName(world.name, manifest))
@@ -39,24 +44,15 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const subjects = new Set(manifest.versions.map(({ subject }) => subject)).size
     const { versions } = manifest
     // A registry that ever ran has written to its topic. Without a version and without a record, the file proves nothing.
-    const evidence = toEvidence(versions.length, 'schema version') ?? toEvidence(manifest.raw?.records.length ?? 0, 'record')
+    const records = manifest.raw?.records.length ?? null
+    const evidence = toEvidence(versions.length, 'schema version') ?? toEvidence(records ?? 0, 'record')
     const missing = evidence === null && manifest.missing.length === 0 ? [`neither the registry nor ${view.topic} has any schema or record`] : manifest.missing
     const status = evidence !== null && missing.length === 0 ? claimGoodNews('complete', evidence) : 'incomplete'
     if (terminal.format === 'json')
-      terminal.json({
-        schema: 'kdr/schemas-export/1',
-        file: path,
-        subjects,
-        versions: versions.length,
-        records: manifest.raw?.records.length ?? null,
-        complete: status === 'complete',
-        missing,
-      })
+      terminal.json({ schema: 'kdr/schemas-export/1', file: path, subjects, versions: versions.length, records, complete: status === 'complete', missing })
     else terminal.out(path)
     terminal.err(`${versions.length} versions of ${subjects} subjects${manifest.raw === null ? ', without the records of the topic' : ''}`)
     for (const what of missing) terminal.err(`incomplete: ${what}`)
     return status === 'complete' ? 'ok' : 'backupIncomplete'
-  } finally {
-    await world.close()
-  }
+  })
 }

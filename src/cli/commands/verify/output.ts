@@ -113,12 +113,12 @@ export const toVerificationJson = (view: VerificationView): unknown => {
     notChecked: parts.flatMap((report) => listNotChecked(report).map((each) => ({ part: report.part, ...each }))),
     groups: parts
       .flatMap(({ groups }) => groups)
-      .map(({ group, state, behind, trend, caughtUpIn }) => ({
+      .map(({ group, state, behind, trend, caughtUpIn: wait }) => ({
         group,
         state,
         behind,
         trend,
-        caughtUpSeconds: caughtUpIn === null ? null : Math.round(caughtUpIn / 1000),
+        caughtUpSeconds: wait === null ? null : Math.round(wait / 1000),
       })),
     load: load === null ? null : { bytesPerSecond: load.bytesPerSecond, p99Millis: load.p99 },
   }
@@ -133,16 +133,10 @@ const JUNIT_RESULT_BY_GRADE: Readonly<Record<PlainWord<VerifyGrade>, 'passed' | 
 }
 
 /** A case for each check. UNKNOWN is an error, and a check without a result counts as skipped. */
-export const toVerificationJunit = (parts: readonly VerifyPartReport[]): string =>
-  formatJunitXml(
-    'verify',
-    parts.flatMap(({ part, checks }) =>
-      checks.map(({ title, result, detail }) => ({
-        name: title,
-        group: `verify.${part}`,
-        seconds: 0,
-        result: JUNIT_RESULT_BY_GRADE[toPlainWord(result)],
-        message: detail,
-      })),
-    ),
-  )
+export const toVerificationJunit = (parts: readonly VerifyPartReport[]): string => {
+  const toCase = (part: VerifyPart, { title, result, detail }: ReportedCheck) => {
+    return { name: title, group: `verify.${part}`, seconds: 0, result: JUNIT_RESULT_BY_GRADE[toPlainWord(result)], message: detail }
+  }
+  const cases = parts.flatMap(({ part, checks }) => checks.map((check) => toCase(part, check)))
+  return formatJunitXml('verify', cases)
+}

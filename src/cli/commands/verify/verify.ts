@@ -6,15 +6,15 @@ import { join, resolve } from 'node:path'
 import * as v from 'valibot'
 import { parseChecksummedJson } from '../../../backup/format/json.ts'
 import { parseSchemaManifest } from '../../../backup/format/schema-manifest.ts'
-import { loadConfig, resolveStateDir } from '../../../config/load.ts'
+import { resolveStateDir } from '../../../config/load.ts'
 import type { EventSink } from '../../../engine/events.ts'
-import type { Approver, RunDeps, RunResult } from '../../../engine/interaction.ts'
+import type { Approver, RunDeps } from '../../../engine/interaction.ts'
 import { startRun } from '../../../engine/runner.ts'
 import { EXIT_CODES, type ExitName, errorMessage, KdrError, usageError } from '../../../errors.ts'
 import { computeOverallGrade } from '../../../judgement/findings.ts'
 import { withChecksum } from '../../../model/checksum.ts'
 import { shellQuote } from '../../../model/escaping.ts'
-import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
+import { toPlainWord } from '../../../model/evidence.ts'
 import type { TargetIdentity } from '../../../model/node.ts'
 import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
@@ -24,16 +24,17 @@ import { DEFAULT_VERIFY_THRESHOLDS, getVerifyStepId, type VerifyOptions, type Ve
 import { buildVerifyRunbook } from '../../../scenarios/verify/runbook.ts'
 import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
 import { formatInstant, type Millis, parseInstant, seconds } from '../../../units.ts'
-import { getTextOption, type Invocation, isFlagSet } from '../../invocation.ts'
-import { writeOutputFile } from '../../output/atomic-file.ts'
+import { CLUSTER_FLAGS, parseIntervalFlag, STREAMING_FORMATS } from '../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
+import { toSafeFileName, writeOutputFile } from '../../output/atomic-file.ts'
 import { writeJunit } from '../../output/junit.ts'
 import { type BusyLine, openBusyLine } from '../../output/progress.ts'
 import { combineSinks } from '../../output/renderers.ts'
-import { loadTextStyle, wrapText } from '../../output/text.ts'
+import { loadTextStyle, printLines, printWrapped } from '../../output/text.ts'
 import { getWatchInterval, watchUntilQuit } from '../../output/watch.ts'
 import { STOP_ON_FAILURE } from '../../run/approval.ts'
-import { buildConfigRequest, substituteClusterFlags } from '../../wiring/cluster-names.ts'
-import { type LocalState, openClusterMetrics, openLocalState, openWorld, type World } from '../../wiring/world.ts'
+import { formatClusterCommand, loadCommandConfig } from '../../wiring/cluster-names.ts'
+import { type LocalState, openClusterMetrics, openLocalState, type World, withWorld } from '../../wiring/world.ts'
 import {
   computeVerificationKey,
   formatVerification,
@@ -43,6 +44,27 @@ import {
   toVerificationJunit,
   type VerificationView,
 } from './output.ts'
+
+export const spec = defineCommand({
+  arguments: { part: { help: 'what to check (default: everything)', choices: VERIFY_PARTS } },
+  flags: {
+    '--watch [seconds]': { help: 'repeat (default: every 60 s); without a terminal, print a line per change', parse: parseIntervalFlag },
+    '--schemas <file>': 'the file that kdr schemas export wrote: the registry must have every subject, version and id in it',
+    '--save-baseline': 'measure the speed of a healthy cluster, and keep it and the schemas for later verifications',
+    '--junit <file>': 'write a JUnit report with a case per check',
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr verify --cluster prod',
+    'kdr verify system --cluster prod --schemas schemas.json',
+    'kdr verify performance --save-baseline   # on a healthy day',
+    'kdr verify --watch --output ndjson >> verified.ndjson',
+    'kdr verify system --bootstrap kafka-1:9092 --junit verify.xml',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+type VerifyInvocation = InvocationOf<typeof spec>
 
 // A baseline has the speed, the schemas and the connectors of a healthy cluster. It stays on this machine, because the speed depends on where it is measured.
 
@@ -65,7 +87,7 @@ const baselineFileSchema = v.object({
 /** A cluster that was rebuilt elsewhere under the same name has another baseline. */
 const getBaselinePath = (env: Invocation['env'], { cluster, identity }: TargetIdentity): string => {
   const digest = createHash('sha256').update(identity).digest('hex').slice(0, 12)
-  return join(resolveStateDir(env), 'baselines', `${cluster.replaceAll(/[^\w.-]/g, '_')}-${digest}.json`)
+  return join(resolveStateDir(env), 'baselines', `${toSafeFileName(cluster)}-${digest}.json`)
 }
 
 /** null: none was kept. Throws `bad-baseline`. */
@@ -73,11 +95,8 @@ export const readVerifyBaseline = (env: Invocation['env'], target: TargetIdentit
   const path = getBaselinePath(env, target)
   if (!fs.existsSync(path)) return null
   try {
-    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = parseChecksummedJson(
-      baselineFileSchema,
-      fs.readFileSync(path, 'utf8'),
-      (why) => new KdrError(why, { code: 'bad-baseline' }),
-    )
+    const toError = (why: string) => new KdrError(why, { code: 'bad-baseline' })
+    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = parseChecksummedJson(baselineFileSchema, fs.readFileSync(path, 'utf8'), toError)
     return { load: { at: parseInstant(takenAt), bytesPerSecond, p99: p99Millis }, schemas, connectors }
   } catch (cause) {
     const hint = 'delete the file, then keep a new baseline: kdr verify --save-baseline'
@@ -106,8 +125,7 @@ const saveBaselineIfHealthy = (env: Invocation['env'], target: TargetIdentity, b
 }
 
 /** Throws `file-unreadable`, `bad-manifest`. */
-const readSchemasFlag = async (invocation: Invocation, { ports: { files } }: World): Promise<VerifyOptions['schemas']> => {
-  const named = getTextOption(invocation, 'schemas')
+const readSchemasFlag = async (named: string | undefined, { ports: { files } }: World): Promise<VerifyOptions['schemas']> => {
   if (named === undefined) return null
   const path = resolve(named)
   const text = await files.read(path)
@@ -116,13 +134,13 @@ const readSchemasFlag = async (invocation: Invocation, { ports: { files } }: Wor
 }
 
 /** A test load slows other clients. kdr sends it only if there is a baseline to compare it with, or if the operator asked for it. */
-const shouldSendLoad = (invocation: Invocation, parts: readonly VerifyPart[], hasBaseline: boolean): boolean => {
+const shouldSendLoad = ({ options }: VerifyInvocation, parts: readonly VerifyPart[], hasBaseline: boolean): boolean => {
   if (!parts.includes('performance')) return false
-  if (parts.length === 1 || isFlagSet(invocation, 'saveBaseline')) return true
-  return hasBaseline && invocation.options['watch'] === undefined
+  if (parts.length === 1 || options.saveBaseline) return true
+  return hasBaseline && options.watch === undefined
 }
 
-const buildVerifyOptions = async (invocation: Invocation, world: World, parts: readonly VerifyPart[], target: TargetIdentity): Promise<VerifyOptions> => {
+const buildVerifyOptions = async (invocation: VerifyInvocation, world: World, parts: readonly VerifyPart[], target: TargetIdentity): Promise<VerifyOptions> => {
   const { settings } = world
   const { applications = [], event = null } = settings.rebuild ?? {}
   const baseline = readVerifyBaseline(invocation.env, target)
@@ -131,7 +149,7 @@ const buildVerifyOptions = async (invocation: Invocation, world: World, parts: r
     parts,
     thresholds: { ...DEFAULT_VERIFY_THRESHOLDS, ...Object.fromEntries(configured) },
     platform: settings.platform.kind !== 'none',
-    schemas: await readSchemasFlag(invocation, world),
+    schemas: await readSchemasFlag(invocation.options.schemas, world),
     applications,
     event,
     baseline,
@@ -139,19 +157,10 @@ const buildVerifyOptions = async (invocation: Invocation, world: World, parts: r
   }
 }
 
-const VERIFY_PACE = { poll: seconds(0.5), heartbeat: seconds(15) }
-
 /** No step of a verification has an effect that needs an answer. */
-const NEVER_ASKED_APPROVER: Approver = {
-  ask: async () => {
-    throw new Error('a verification asks nothing')
-  },
-}
+const NEVER_ASKED_APPROVER: Approver = { ask: () => Promise.reject(new Error('a verification asks nothing')) }
 
-/**
- * A verification waits for a recovery, but never holds one up: it takes no lock. Its topics have names that other runs leave alone, or may
- * delete.
- */
+/** A verification waits for a recovery, but never holds one up: it takes no lock. Its topics have names that other runs leave alone, or may delete. */
 const createReadOnlyLock = (lock: RunLock, actor: LocalState['actor']): RunLock => ({
   covers: lock.covers,
   inspect: (target) => lock.inspect(target),
@@ -168,12 +177,6 @@ const createReadOnlyLock = (lock: RunLock, actor: LocalState['actor']): RunLock 
   },
 })
 
-interface VerifyRunResult {
-  readonly result: RunResult
-  /** Empty if the run ended before the first result. */
-  readonly parts: readonly VerifyPartReport[]
-}
-
 interface VerifyRunDeps {
   readonly world: World
   readonly localState: LocalState
@@ -184,7 +187,8 @@ interface VerifyRunDeps {
   readonly signal: AbortSignal
 }
 
-const runVerification = async (invocation: Invocation, { world, localState, metrics, options, busy, signal }: VerifyRunDeps): Promise<VerifyRunResult> => {
+/** `parts` is empty if the run ended before the first result. */
+const runVerification = async (invocation: Invocation, { world, localState, metrics, options, busy, signal }: VerifyRunDeps) => {
   const { terminal, interruption } = invocation
   if (world.write === null) throw new Error('a verification needs a world with a write half')
   const parts: VerifyPartReport[] = []
@@ -215,10 +219,10 @@ const runVerification = async (invocation: Invocation, { world, localState, metr
     failureHandler: STOP_ON_FAILURE,
     mode: 'scripted',
     takeOver: null,
-    config: world.kind === 'lab' ? null : loadConfig(buildConfigRequest(invocation)).path,
+    config: world.kind === 'lab' ? null : loadCommandConfig(invocation).path,
     clusterFlags: world.flags,
     pastRunsSeconds: [],
-    pace: VERIFY_PACE,
+    pace: { poll: seconds(0.5), heartbeat: seconds(15) },
     timeout: world.timeout,
   }
   return { result: await startRun(deps), parts }
@@ -229,27 +233,16 @@ const WATCH_INTERVAL_MS: Millis = seconds(60)
 /** Commander has checked the name. */
 const selectParts = ({ args: [named] }: Invocation): readonly VerifyPart[] => VERIFY_PARTS.filter((part) => named === undefined || part === named)
 
-const EXIT_BY_GRADE: Readonly<Record<PlainWord<ReturnType<typeof computeOverallGrade>>, ExitName>> = {
-  FAIL: 'failed',
-  UNKNOWN: 'unknown',
-  PASS: 'ok',
-  INCONCLUSIVE: 'ok',
-}
+const EXIT_BY_GRADE = { FAIL: 'failed', UNKNOWN: 'unknown', PASS: 'ok', INCONCLUSIVE: 'ok' } as const
 
 type ClusterVerifier = (signal: AbortSignal) => Promise<VerificationView & { readonly exit: ExitName }>
 
-const formatDiagnoseCommand = ({ globals: { config } }: Invocation, { name, flags }: World): string => {
-  const words = ['kdr', 'diagnose', ...substituteClusterFlags(flags, ['--cluster', name]), ...(config === undefined ? [] : ['--config', config])]
-  return words.map(shellQuote).join(' ')
-}
-
 /** Opens what each verification needs, and returns a function that runs one. */
-const createVerifier = async (invocation: Invocation, world: World, parts: readonly VerifyPart[]): Promise<ClusterVerifier> => {
+const createVerifier = async (invocation: VerifyInvocation, world: World, parts: readonly VerifyPart[]): Promise<ClusterVerifier> => {
   const { terminal, env, interruption } = invocation
   const [localState, metrics, target] = await Promise.all([openLocalState(env), openClusterMetrics(world), world.ports.platform.identity(interruption.signal)])
   const options = await buildVerifyOptions(invocation, world, parts, target)
-  const saves = isFlagSet(invocation, 'saveBaseline')
-  const file = getTextOption(invocation, 'junit')
+  const { saveBaseline: saves, junit: file } = invocation.options
   // Written first, so that a wrong path is a usage error before kdr does anything.
   if (file !== undefined) writeJunit(file, toVerificationJunit([]))
   const style = await loadTextStyle(terminal)
@@ -263,46 +256,34 @@ const createVerifier = async (invocation: Invocation, world: World, parts: reado
     const checks = found.flatMap((part) => part.checks)
     const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
     if (file !== undefined) writeJunit(file, terminal.redact(toVerificationJunit(found)))
-    if (saves) terminal.err(...wrapText(saveBaselineIfHealthy(env, target, options.baseline, found), terminal.columns, '', '  '))
-    return {
-      next: formatDiagnoseCommand(invocation, world),
-      run: result.run,
-      cluster: world.name,
-      at: world.ports.clock.now(),
-      exit,
-      exitCode: EXIT_CODES[exit].code,
-      parts: found,
-    }
+    if (saves) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, found))
+    const next = formatClusterCommand(invocation, world, 'diagnose')
+    return { next, run: result.run, cluster: world.name, at: world.ports.clock.now(), exit, exitCode: EXIT_CODES[exit].code, parts: found }
   }
 }
 
 /** While a recovery runs, there is nothing to verify yet. */
-const verifyUnlessLocked = async (
-  verify: ClusterVerifier,
-  signal: AbortSignal,
-  { terminal }: Invocation,
-): Promise<Awaited<ReturnType<ClusterVerifier>> | null> => {
+const verifyUnlessLocked = async (verify: ClusterVerifier, signal: AbortSignal, { terminal }: Invocation) => {
   try {
     return await verify(signal)
   } catch (error) {
     if (!(error instanceof KdrError && error.exit === 'locked')) throw error
-    terminal.err(...wrapText(`${error.message}; kdr checks again later`, terminal.columns, '', '  '))
+    printWrapped(terminal, `${error.message}; kdr checks again later`)
     return null
   }
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
   const { terminal } = invocation
   const [interval, parts] = [getWatchInterval(invocation, WATCH_INTERVAL_MS), selectParts(invocation)]
-  if (isFlagSet(invocation, 'saveBaseline') && !parts.includes('performance'))
+  if (invocation.options.saveBaseline && !parts.includes('performance'))
     throw usageError('--save-baseline needs the performance part', 'kdr verify --save-baseline, or kdr verify performance --save-baseline')
-  if (getTextOption(invocation, 'schemas') !== undefined && !parts.includes('system'))
+  if (invocation.options.schemas !== undefined && !parts.includes('system'))
     throw usageError('--schemas needs the system part', 'kdr verify system --schemas <file>')
-  const world = await openWorld(invocation, 'write')
-  try {
+  return withWorld(invocation, 'write', async (world) => {
     const verify = await createVerifier(invocation, world, parts)
     if (interval !== null)
-      return await watchUntilQuit(invocation, world.ports.clock, interval, {
+      return watchUntilQuit(invocation, world.ports.clock, interval, {
         poll: (signal) => verifyUnlessLocked(verify, signal, invocation),
         at: ({ at }) => at,
         screen: (view, style) => formatVerificationScreen(view, style, terminal.columns),
@@ -312,11 +293,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
         exit: ({ exit }) => exit,
       })
     const view = await verify(invocation.interruption.signal)
-    if (terminal.format === 'text')
-      for (const line of formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose)) terminal.out(line)
+    if (terminal.format === 'text') printLines(terminal, formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
     else terminal.json(toVerificationJson(view))
     return view.exit
-  } finally {
-    await world.close()
-  }
+  })
 }

@@ -2,18 +2,18 @@
 // and shows their progress as one.
 import type { BackupEvent, BackupProgress, CreateBackupResult } from '../../../../backup/create/options.ts'
 import { discardShardedBackup, type ShardDiscardResult } from '../../../../backup/shards/shard-files.ts'
-import { compact } from '../../../../collections.ts'
+import { compact, sumBy } from '../../../../collections.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
-import { plural, seconds } from '../../../../units.ts'
-import { getListOption, getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
+import { minutes, plural, seconds } from '../../../../units.ts'
+import type { Invocation } from '../../../invocation.ts'
 import type { WorkerMessage } from '../../../jobs/follow-job.ts'
 import { runInClusterJob } from '../../../jobs/run-job.ts'
 import { formatWorkerShares, openTransferLine, type TransferLine, type TransferProgress } from '../../../output/progress.ts'
-import { loadTextStyle } from '../../../output/text.ts'
-import { type ChosenStore, chooseBackupStore, openBackupStore } from '../../../wiring/backup-store.ts'
-import { openLocalState } from '../../../wiring/world.ts'
-import { computeBackupShare, createBackupEventPrinter, formatBackupResult } from './create.ts'
+import { loadTextStyle, printLines } from '../../../output/text.ts'
+import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
+import { formatStoreLockHolder, openLocalState } from '../../../wiring/world.ts'
+import { type CreateInvocation, computeBackupShare, createBackupEventPrinter, formatBackupResult, getBackupExit } from './create.ts'
 
 const sumIfAllKnown = (values: readonly (number | null)[]): number | null =>
   values.reduce((total, value) => (total === null || value === null ? null : total + value), 0)
@@ -38,15 +38,15 @@ export class BackupWorkersProgress {
   /** The backup is as slow as its slowest worker. */
   all(): BackupProgress {
     const each = [...this.#latest.values()]
-    const total = (of: (progress: BackupProgress) => number): number => each.reduce((so, progress) => so + of(progress), 0)
+    const total = (field: 'partitions' | 'ofPartitions' | 'bytes' | 'records' | 'rate'): number => sumBy(each, (progress) => progress[field])
     const begun = each.length === this.#of
     const remaining = begun ? each.map((progress) => progress.remaining) : [null]
     return {
-      partitions: total(({ partitions }) => partitions),
-      ofPartitions: total(({ ofPartitions }) => ofPartitions),
-      bytes: total(({ bytes }) => bytes),
-      records: total(({ records }) => records),
-      rate: total(({ rate }) => rate),
+      partitions: total('partitions'),
+      ofPartitions: total('ofPartitions'),
+      bytes: total('bytes'),
+      records: total('records'),
+      rate: total('rate'),
       estimatedBytes: begun ? sumIfAllKnown(each.map(({ estimatedBytes }) => estimatedBytes)) : null,
       remaining: remaining.some((left) => left === null) ? null : Math.max(...remaining.map(Number)),
     }
@@ -69,50 +69,43 @@ export class BackupWorkersProgress {
 /** The document `kdr/backup/1`. */
 type BackupResultJson = Omit<CreateBackupResult, 'chain'> & { readonly seconds: number; readonly store: string }
 
-const buildWorkerArgs = (invocation: Invocation, workers: number): readonly string[] => {
-  const optional = (flag: string, value: string | number | null | undefined): readonly string[] =>
-    value === null || value === undefined ? [] : [flag, String(value)]
+const buildWorkerArgs = ({ options }: CreateInvocation, workers: number): readonly string[] => {
+  const { incremental, topic = [], compression, rate, rack, parallel, schemas } = options
   return compact([
-    'backup',
-    'create',
-    ...optional('--workers', workers),
-    isFlagSet(invocation, 'incremental') && '--incremental',
-    ...getListOption(invocation, 'topic').flatMap((topic) => ['--topic', topic]),
-    ...optional('--compression', getTextOption(invocation, 'compression')),
-    ...optional('--rate', getNumberOption(invocation, 'rate')),
-    ...optional('--rack', getTextOption(invocation, 'rack')),
-    ...optional('--parallel', getNumberOption(invocation, 'parallel')),
-    invocation.options['schemas'] === false && '--no-schemas',
-    '--output',
-    'ndjson',
+    ...['backup', 'create', '--workers', String(workers)],
+    incremental && '--incremental',
+    ...topic.flatMap((glob) => ['--topic', glob]),
+    ...Object.entries({ compression, rate, rack, parallel }).flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, String(value)])),
+    schemas === false && '--no-schemas',
+    ...['--output', 'ndjson'],
   ])
 }
 
 /** Turns the messages of the workers into progress and notes. */
 class BackupWorkerMonitor {
   readonly #progress = new BackupWorkersProgress()
-  readonly #said = new Set<string>()
+  readonly #noted = new Set<string>()
   readonly #line: TransferLine
-  readonly #tell: (event: BackupEvent) => void
+  readonly #onEvent: (event: BackupEvent) => void
   /** The name of the backup, once a worker has reported it. */
   name: string | null = null
 
   constructor(invocation: Invocation, line: TransferLine) {
     this.#line = line
     // The progress line gets the totals with a text of its own. Scripts get them like the progress of any other backup.
-    this.#tell = createBackupEventPrinter(invocation, { ...line, update: () => {} }, () => Date.now())
+    this.#onEvent = createBackupEventPrinter(invocation, { ...line, update: () => {} }, () => Date.now())
   }
 
   /** Prints each text once: all workers may report the same. */
   note(text: string): void {
-    if (this.#said.has(text)) return
-    this.#said.add(text)
-    this.#tell({ type: 'note', text })
+    if (this.#noted.has(text)) return
+    this.#noted.add(text)
+    this.#onEvent({ type: 'note', text })
   }
 
   #show(): void {
     this.#line.update(this.#progress.transfer())
-    this.#tell({ type: 'progress', progress: this.#progress.all() })
+    this.#onEvent({ type: 'progress', progress: this.#progress.all() })
   }
 
   onMessage(message: WorkerMessage, worker: number): BackupResultJson | null {
@@ -143,35 +136,27 @@ const discardUnfinishedBackup = async (invocation: Invocation, chosen: ChosenSto
   if (!chosen.where.startsWith('s3://')) return left
   try {
     const { clock, actor } = await openLocalState(invocation.env)
-    const store = await openBackupStore(chosen, { create: false })
-    try {
-      const holder = `${actor.user}@${actor.host}, process ${actor.pid}`
-      const onEvent = (event: BackupEvent): void => {
-        if (event.type === 'note') note(event.text)
-      }
-      const what: Readonly<Record<ShardDiscardResult, string>> = {
-        deleted: `kdr has deleted the unfinished files of ${name}.`,
-        unsealed: `All parts of ${name} are stored, and stay. To make a backup of them: kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
-        backup: `${name} was complete already, and stays.`,
-      }
-      return what[await discardShardedBackup({ store, clock }, name, { holder, report: onEvent }, AbortSignal.timeout(seconds(300)))]
-    } finally {
-      await store.close()
+    const options = { holder: formatStoreLockHolder(actor), report: (event: BackupEvent) => void (event.type === 'note' && note(event.text)) }
+    const sentences: Readonly<Record<ShardDiscardResult, string>> = {
+      deleted: `kdr has deleted the unfinished files of ${name}.`,
+      unsealed: `All parts of ${name} are stored, and stay. To make a backup of them: kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
+      backup: `${name} was complete already, and stays.`,
     }
+    return sentences[await withStore(chosen, (store) => discardShardedBackup({ store, clock }, name, options, AbortSignal.timeout(minutes(5))))]
   } catch (error) {
     note(`kdr could not delete the unfinished files: ${errorMessage(error)}`)
     return left
   }
 }
 
-export const createBackupInCluster = async (invocation: Invocation): Promise<ExitName> => {
+export const createBackupInCluster = async (invocation: CreateInvocation): Promise<ExitName> => {
   const { terminal } = invocation
-  if (invocation.options['shard'] !== undefined)
+  if (invocation.options.shard !== undefined)
     throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', 'kdr backup create --in-cluster --workers 4')
   const store = chooseBackupStore(invocation)
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
   const monitor = new BackupWorkerMonitor(invocation, line)
-  const count = getNumberOption(invocation, 'workers') ?? 1
+  const count = invocation.options.workers ?? 1
   const began = performance.now()
   try {
     const document = await runInClusterJob<BackupResultJson>(invocation, {
@@ -187,10 +172,10 @@ export const createBackupInCluster = async (invocation: Invocation): Promise<Exi
       cleanUp: () => discardUnfinishedBackup(invocation, store, monitor.name, (text) => monitor.note(text)),
     })
     line.close()
-    const took = getTextOption(invocation, 'follow') === undefined ? performance.now() - began : null
-    if (terminal.format === 'text') for (const text of formatBackupResult(document, document.store, took, terminal.columns)) terminal.out(text)
+    const took = invocation.options.follow === undefined ? performance.now() - began : null
+    if (terminal.format === 'text') printLines(terminal, formatBackupResult(document, document.store, took, terminal.columns))
     else terminal.json(took === null ? document : { ...document, seconds: took / 1000 })
-    return document.status === 'incomplete' ? 'backupIncomplete' : 'ok'
+    return getBackupExit(document)
   } finally {
     line.close()
   }

@@ -9,19 +9,18 @@ import { listBackupRemovals, type PruneResult, type RemovalJournal } from '../..
 import type { BackupInUse, PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
 import type { RestoreOptions } from '../../../../backup/restore/options.ts'
 import type { Gate, JournalOutcome } from '../../../../engine/events.ts'
-import { Journal } from '../../../../engine/journal.ts'
 import { decodeJournalValue, encodeJournalValue } from '../../../../engine/journal-values.ts'
-import { EXIT_CODES, type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
+import { type ExitName, errorMessage, KdrError } from '../../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../../model/evidence.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { PRUNE_RUNBOOK_ID } from '../../../../report/journal-summary.ts'
 import { RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
 import type { RecoveryOptions } from '../../../../scenarios/scenario.ts'
-import { formatInstant, type Instant, plural } from '../../../../units.ts'
-import type { Invocation } from '../../../invocation.ts'
+import { days, type Instant, plural } from '../../../../units.ts'
 import { formatPruneAgainHint } from '../../../output/run-messages.ts'
-import { canAskOperator } from '../../../run/approval.ts'
-import { isResumable, type RunSummary, readRunSummary } from '../../../run/history.ts'
+import { type ApprovalInvocation, canAskOperator } from '../../../run/approval.ts'
+import { createCommandRunId, formatRunStamp, openCommandJournal } from '../../../run/command-journal.ts'
+import { isResumable, listRunsOf, type RunSummary } from '../../../run/history.ts'
 import type { LocalState } from '../../../wiring/world.ts'
 
 const PRUNE_GATE_REF = { step: 'prune', key: 'prune' } as const
@@ -55,11 +54,7 @@ const PRUNE_OUTCOMES: Partial<Readonly<Record<ExitName, JournalOutcome>>> = {
 }
 
 /** The result of a prune as text and as the exit of the command. */
-export const summarisePrune = (
-  plan: PrunePlan,
-  { removed, locked, stopped }: PruneResult,
-  interrupted: ExitName,
-): { readonly exit: ExitName; readonly why: string } => {
+export const summarisePrune = (plan: PrunePlan, { removed, locked, stopped }: PruneResult, interrupted: ExitName): { exit: ExitName; why: string } => {
   const left = listBackupRemovals(plan).length - removed.length - locked.length
   const why = `${plural(removed.length, 'deletion')} made${locked.length === 0 ? '' : `, ${locked.length} not possible`}${stopped ? `, then interrupted; ${left} left` : ''}`
   if (stopped) return { exit: removed.length === 0 ? interrupted : 'stopped', why }
@@ -78,15 +73,11 @@ interface PruneProgress {
 /** Adds the deletions made so far to an error. An error before the first deletion stays as it is. */
 const addPruneProgress = (error: unknown, { of, gone, open }: PruneProgress, where: string, run: string): unknown => {
   const planAgainHint = formatPruneAgainHint(where)
-  if (gone === 0 && open === null)
-    return error instanceof KdrError && error.code === 'journal-failed'
-      ? new KdrError(error.message, {
-          code: error.code,
-          exit: error.exit,
-          hint: `free disk space or fix the permissions of the run folder; ${planAgainHint}`,
-          cause: error,
-        })
-      : error
+  if (gone === 0 && open === null) {
+    if (!(error instanceof KdrError && error.code === 'journal-failed')) return error
+    const hint = `free disk space or fix the permissions of the run folder; ${planAgainHint}`
+    return new KdrError(error.message, { code: error.code, exit: error.exit, hint, cause: error })
+  }
   const part = open === null ? '' : `; ${open} may be partly deleted`
   return new KdrError(`kdr could not finish pruning ${where}: ${gone} of ${plural(of, 'deletion')} made, ${of - gone} left${part}: ${errorMessage(error)}`, {
     code: error instanceof KdrError ? error.code : 'failed',
@@ -96,33 +87,17 @@ const addPruneProgress = (error: unknown, { of, gone, open }: PruneProgress, whe
 }
 
 /** Throws `run-store-unwritable`, `journal-failed`: without a journal, kdr deletes nothing. */
-export const openPruneJournal = (
-  invocation: Invocation,
-  { store, clock, actor }: LocalState,
-  where: string,
-  plan: PrunePlan,
-  policy: PrunePolicy,
-): PruneJournal => {
-  const stamp = formatInstant(clock.now()).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
-  const id = `${stamp}-${PRUNE_RUNBOOK_ID}-${clock.randomHex(3)}`
-  const { redact } = invocation.terminal
-  const journal = new Journal(store.create(id), { clock, redact, events: invocation.interruption.watch, check: () => {} })
-  journal.record({
-    type: 'run.started',
-    schema: 'kdr/events/1',
+export const openPruneJournal = (invocation: ApprovalInvocation, localState: LocalState, where: string, plan: PrunePlan, policy: PrunePolicy): PruneJournal => {
+  const { clock, actor } = localState
+  const id = createCommandRunId(clock, PRUNE_RUNBOOK_ID)
+  const journal = openCommandJournal(localState, invocation.terminal.redact, invocation.interruption.watch, {
     run: id,
     scenario: PRUNE_RUNBOOK_ID,
     title: 'Prune backups',
     cluster: where,
-    platform: 'store',
-    identity: where,
     options: encodeJournalValue(policy),
     mode: canAskOperator(invocation) ? 'interactive' : 'scripted',
     actor,
-    rtoTargetSeconds: 0,
-    rpoTargetRecords: 0,
-    pastRunsSeconds: [],
-    fence: 0,
     planDigest: computePruneDigest(plan),
   })
   const toStepRef = (name: string) => ({ step: 'delete-backup', key: `delete-backup/${name}` })
@@ -131,9 +106,7 @@ export const openPruneJournal = (
   const finish = (exit: ExitName, why: string): void => {
     const deleted = exit === 'ok' ? toEvidence(progress.gone, 'deletion') : null
     const outcome = deleted === null ? (PRUNE_OUTCOMES[exit] ?? 'failed') : claimGoodNews('finished', deleted)
-    const ending = { outcome, examined: deleted, exitCode: EXIT_CODES[exit].code, rtoSeconds: null, rpoRecords: null, why, hint: null }
-    journal.record({ type: 'run.finished', run: id, ...ending })
-    journal.close()
+    journal.finish({ outcome, examined: deleted }, exit, why)
   }
   return {
     id,
@@ -175,7 +148,7 @@ export const openPruneJournal = (
 // only the restores of this machine.
 
 /** After 7 days without progress, a restore counts as abandoned. */
-const RESTORE_ABANDONED_AFTER_MS = 7 * 86_400_000
+const RESTORE_ABANDONED_AFTER_MS = days(7)
 
 const isRestoreOpen = (summary: RunSummary, now: Instant): boolean =>
   summary.started !== null &&
@@ -185,10 +158,7 @@ const isRestoreOpen = (summary: RunSummary, now: Instant): boolean =>
 
 /** Throws `journal-corrupt` if the start of a recent journal is damaged: its run may restore from any backup of the store. */
 const requireReadableStart = (summary: RunSummary, now: Instant): RunSummary => {
-  const since = formatInstant(now - RESTORE_ABANDONED_AFTER_MS)
-    .replaceAll(/[-:]/g, '')
-    .replace('T', '-')
-  if (summary.started !== null || summary.broken === null || summary.run < since) return summary
+  if (summary.started !== null || summary.broken === null || summary.run < formatRunStamp(now - RESTORE_ABANDONED_AFTER_MS)) return summary
   throw new KdrError(`kdr cannot tell which backup run ${summary.run} restores from: ${summary.broken}`, {
     code: 'journal-corrupt',
     exit: 'corrupt',
@@ -205,10 +175,7 @@ const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 
 
 /** The backups that restores from the store `where` still need: running, killed or stopped ones. */
 export const listBackupsInUse = (store: RunStore, where: string, now: Instant): readonly BackupInUse[] =>
-  store
-    .list()
-    .filter((run) => RESTORING_SCENARIOS.some((id) => run.includes(`-${id}-`)))
-    .map((run) => readRunSummary(store, run))
+  listRunsOf(store, ...RESTORING_SCENARIOS)
     .filter((summary) => summary.copyOf === null && isRestoreOpen(requireReadableStart(summary, now), now))
     .flatMap(({ run, started }) => {
       const from = getRestoreSource(started)

@@ -1,26 +1,52 @@
 // kdr backup prune: deletes whole chains that the retention rule no longer keeps, and unfinished archives. It first
 // prints the plan with its reasons, as text or as JSON (docs/json.md). Then the operator approves it by typing the
 // store's name, or with --allow delete --confirm.
-import type { ForgottenTopic, PrunePlan } from '../../../../backup/prune/plan.ts'
-import { listBackupRemovals, type PruneResult } from '../../../../backup/prune/remove.ts'
+import { readStoreInventory } from '../../../../backup/prune/inventory.ts'
+import { type ForgottenTopic, type PrunePlan, planPrune } from '../../../../backup/prune/plan.ts'
+import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
-import { compact } from '../../../../collections.ts'
+import { BACKUP_STORE_LOCK_KEY } from '../../../../backup/write/store-lock.ts'
+import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
 import type { Gate } from '../../../../engine/events.ts'
 import type { GateAnswer } from '../../../../engine/interaction.ts'
 import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
-import type { RunStore } from '../../../../ports/run-store.ts'
-import { formatBytes, plural } from '../../../../units.ts'
-import { getListOption, getNumberOption, type Invocation, isFlagSet } from '../../../invocation.ts'
-import { joinWithLimit, loadTextStyle, wrapText } from '../../../output/text.ts'
+import { formatBytes, type Instant, plural } from '../../../../units.ts'
+import { collectRepeated, createIntegerParser, parseEffectsFlag, STORE_FLAG } from '../../../flags.ts'
+import { defineCommand, type InvocationOf } from '../../../invocation.ts'
+import { joinWithLimit, loadTextStyle, printLines, wrapText } from '../../../output/text.ts'
 import { canAskOperator, createPrompter, describeIgnoredGrants, parseGrants } from '../../../run/approval.ts'
-import { type ChosenStore, chooseBackupStore, openBackupStore } from '../../../wiring/backup-store.ts'
-import { type LocalState, openLocalState } from '../../../wiring/world.ts'
-import { computePruneDigest, openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
+import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
+import { formatStoreLockHolder, type LocalState, openLocalState } from '../../../wiring/world.ts'
+import { computePruneDigest, listBackupsInUse, openPruneJournal, type PruneJournal, summarisePrune } from './journal.ts'
 
-const sumBytes = (items: readonly { readonly bytes: number }[]): number => items.reduce((total, { bytes }) => total + bytes, 0)
+export const spec = defineCommand({
+  flags: {
+    ...STORE_FLAG,
+    '--keep-days <n>': { help: 'keep backups that are at most N days older than the newest (else backup.keep.days)', parse: createIntegerParser(0, 36_500) },
+    '--keep-full <n>': { help: 'keep the newest N backup chains of every topic (else backup.keep.full)', parse: createIntegerParser(1, 10_000) },
+    '--forget-topic <glob>': {
+      help: 'also delete the last copy of matching topics, as tmp-*; orders@former: only of a deleted topic that was recreated under the same name (repeatable)',
+      parse: collectRepeated,
+    },
+    '-n, --dry-run': 'show the plan; delete nothing',
+    '--non-interactive': 'never ask; do only what the flags below allow',
+    '--allow <effects>': { help: 'effects allowed without a question: delete', parse: parseEffectsFlag },
+    '--confirm <store>': "the store's name, as kdr backup list prints it; also required for delete",
+  },
+  examples: [
+    'kdr backup prune --keep-days 30 --keep-full 4 --dry-run',
+    'kdr backup prune --keep-days 30 --keep-full 4',
+    "kdr backup prune --keep-days 30 --forget-topic 'tmp-*'",
+    'kdr backup prune --store /var/kafka-backups --keep-days 30 --keep-full 4 --non-interactive --allow delete --confirm /var/kafka-backups',
+  ],
+})
+
+type PruneInvocation = InvocationOf<typeof spec>
+
+const sumBytes = (items: readonly { readonly bytes: number }[]): number => sumBy(items, ({ bytes }) => bytes)
 
 const formatForgottenTopic = ({ copies, going }: ForgottenTopic): string => {
   if (going === 0) return `kdr keeps ${copies === 1 ? 'its only copy' : `its ${copies} copies`} for other reasons`
@@ -112,36 +138,27 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
   }
 }
 
-const hasDeletions = (plan: PrunePlan): boolean => listBackupRemovals(plan).length > 0
-
 /** The retention rule. Throws `usageError` (exit 2) if neither the flags nor the configuration have one. */
-const parsePrunePolicy = (invocation: Invocation, { settings }: ChosenStore): PrunePolicy => {
-  const days = getNumberOption(invocation, 'keepDays') ?? settings.keep.days
-  const full = getNumberOption(invocation, 'keepFull') ?? settings.keep.full
-  if (days === null && full === null)
-    throw usageError(
-      'no retention rule given',
-      'add --keep-days 30, --keep-full 4 or both, or set backup: { keep: { days: 30, full: 4 } } in the configuration',
-    )
-  return { ...(days === null ? {} : { keepDays: days }), ...(full === null ? {} : { keepFull: full }), forget: getListOption(invocation, 'forgetTopic') }
+const parsePrunePolicy = ({ options }: PruneInvocation, { settings: { keep } }: ChosenStore): PrunePolicy => {
+  const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined, forgetTopic = [] } = options
+  if (keepDays !== undefined || keepFull !== undefined) return omitUndefined({ keepDays, keepFull, forget: forgetTopic })
+  throw usageError('no retention rule given', 'add --keep-days 30, --keep-full 4 or both, or set backup: { keep: { days: 30, full: 4 } } in the configuration')
 }
 
-/**
- * Makes a plan from the current files of the store. `now` stays the time of the first plan, so that only a change of the store
- * changes the plan.
- */
-type PrunePlanner = () => Promise<PrunePlan>
-
-const createPrunePlanner = async (store: BackupStore, runs: RunStore, policy: PrunePolicy, now: number, signal: AbortSignal): Promise<PrunePlanner> => {
-  const [{ readStoreInventory }, { planPrune }, { listBackupsInUse }] = await Promise.all([
-    import('../../../../backup/prune/inventory.ts'),
-    import('../../../../backup/prune/plan.ts'),
-    import('./journal.ts'),
-  ])
-  return async () => planPrune(await readStoreInventory(store, signal), { ...policy, inUse: listBackupsInUse(runs, store.location, now) }, now)
+interface PruneTask {
+  readonly localState: LocalState
+  readonly store: BackupStore
+  readonly policy: PrunePolicy
+  /** The time of the first plan. It stays the same, so that only a change of the store changes the plan. */
+  readonly now: Instant
+  readonly signal: AbortSignal
 }
 
-const askPruneApproval = async (invocation: Invocation, gate: Gate, where: string): Promise<GateAnswer> => {
+/** Makes a plan from the current files of the store. */
+const makePrunePlan = async ({ localState, store, policy, now, signal }: PruneTask): Promise<PrunePlan> =>
+  planPrune(await readStoreInventory(store, signal), { ...policy, inUse: listBackupsInUse(localState.store, store.location, now) }, now)
+
+const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation
   for (const note of describeIgnoredGrants(invocation)) terminal.err(`note: ${note}`)
   if (!canAskOperator(invocation)) return createGrantApprover(parseGrants(invocation), where).ask(gate, interruption.signal)
@@ -149,24 +166,12 @@ const askPruneApproval = async (invocation: Invocation, gate: Gate, where: strin
   return prompter.approver.ask(gate, interruption.signal)
 }
 
-/**
- * Takes the lock of the store, so that no backup writes there, and checks that the approved plan is still valid. Then deletes.
- */
-const removePlanned = async (
-  store: BackupStore,
-  { actor }: LocalState,
-  approved: PrunePlan,
-  plan: PrunePlanner,
-  run: PruneJournal,
-  signal: AbortSignal,
-): Promise<PruneResult> => {
-  const [{ removeBackups, listBackupRemovals }, { BACKUP_STORE_LOCK_KEY }] = await Promise.all([
-    import('../../../../backup/prune/remove.ts'),
-    import('../../../../backup/write/store-lock.ts'),
-  ])
-  const lock = await store.lock(BACKUP_STORE_LOCK_KEY, `${actor.user}@${actor.host}, process ${actor.pid}`, signal)
+/** Takes the lock of the store, so that no backup writes there, and checks that the approved plan is still valid. Then deletes. */
+const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJournal): Promise<PruneResult> => {
+  const { localState, store, signal } = task
+  const lock = await store.lock(BACKUP_STORE_LOCK_KEY, formatStoreLockHolder(localState.actor), signal)
   try {
-    const now = await plan()
+    const now = await makePrunePlan(task)
     if (computePruneDigest(now) !== computePruneDigest(approved))
       throw new KdrError(`the store ${store.location} has changed since kdr showed the plan`, {
         code: 'plan-outdated',
@@ -180,15 +185,9 @@ const removePlanned = async (
 }
 
 /** Asks the operator, then deletes. The journal of a run records every part. */
-const approveAndPrune = async (
-  invocation: Invocation,
-  localState: LocalState,
-  store: BackupStore,
-  plan: PrunePlan,
-  policy: PrunePolicy,
-  planner: PrunePlanner,
-): Promise<ExitName> => {
+const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, plan: PrunePlan): Promise<ExitName> => {
   const { terminal, interruption } = invocation
+  const { localState, store, policy } = task
   const run = openPruneJournal(invocation, localState, store.location, plan, policy)
   try {
     const gate = buildPruneGate(plan, store.location)
@@ -201,11 +200,11 @@ const approveAndPrune = async (
       return 'declined'
     }
     interruption.onFirstSignal(() => terminal.err('Stopping: kdr finishes the current deletion. Press Ctrl-C again to exit at once.'))
-    const pruned = await removePlanned(store, localState, plan, planner, run, interruption.signal)
+    const pruned = await removePlanned(task, plan, run)
     const { exit, why } = summarisePrune(plan, pruned, interruption.cause() === 'SIGTERM' ? 'terminated' : 'interrupted')
     run.finish(exit, why)
     if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, run.id, pruned))
-    else for (const line of formatPruneResult(pruned, terminal.columns)) terminal.out(line)
+    else printLines(terminal, formatPruneResult(pruned, terminal.columns))
     if (pruned.stopped) terminal.err(...wrapText(`Stopped: ${why}. kdr backup prune makes a new plan.`, terminal.columns))
     terminal.err(`Record: kdr runs show ${shellQuote(run.id)}`)
     return exit
@@ -214,21 +213,18 @@ const approveAndPrune = async (
   }
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
-  const { terminal, interruption } = invocation
+export const run = async (invocation: PruneInvocation): Promise<ExitName> => {
+  const { terminal, interruption, options, env } = invocation
   const chosen = chooseBackupStore(invocation)
   const policy = parsePrunePolicy(invocation, chosen)
-  const store = await openBackupStore(chosen, { create: false })
-  try {
-    const localState = await openLocalState(invocation.env)
-    const planner = await createPrunePlanner(store, localState.store, policy, Date.now(), interruption.signal)
-    const plan = await planner()
-    if (terminal.format === 'text') for (const line of formatPrunePlan(plan, terminal.columns)) terminal.out(line)
-    if (hasDeletions(plan) && !isFlagSet(invocation, 'dryRun')) return await approveAndPrune(invocation, localState, store, plan, policy, planner)
-    terminal.err(...wrapText(hasDeletions(plan) ? 'Dry run: nothing was deleted.' : 'Nothing to delete.', terminal.columns))
+  return withStore(chosen, async (store) => {
+    const task = { localState: await openLocalState(env), store, policy, now: Date.now(), signal: interruption.signal }
+    const plan = await makePrunePlan(task)
+    if (terminal.format === 'text') printLines(terminal, formatPrunePlan(plan, terminal.columns))
+    const hasDeletions = listBackupRemovals(plan).length > 0
+    if (hasDeletions && !options.dryRun) return approveAndPrune(invocation, task, plan)
+    terminal.err(hasDeletions ? 'Dry run: nothing was deleted.' : 'Nothing to delete.')
     if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, null, null))
     return 'ok'
-  } finally {
-    await store.close()
-  }
+  })
 }

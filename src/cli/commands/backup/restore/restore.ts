@@ -4,46 +4,110 @@
 // A killed restore still holds its lock. If the operator repeats the same command, kdr resumes that restore, without
 // a run id or --take-over. kdr does not touch the lock of any other run.
 import { isDeepStrictEqual } from 'node:util'
+import { isLegacyArchive } from '../../../../backup/legacy/read-legacy.ts'
+import { findBackup } from '../../../../backup/read/catalog.ts'
 import { RESTORE_REPORT_STEP_ID, type RestoreOptions, type RestoreReport } from '../../../../backup/restore/options.ts'
 import type { EventSink } from '../../../../engine/events.ts'
 import type { RunResult } from '../../../../engine/interaction.ts'
 import { decodeJournalValue } from '../../../../engine/journal-values.ts'
-import type { Runbook } from '../../../../engine/step.ts'
-import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
+import { type ExitName, onCode, usageError } from '../../../../errors.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { RunStore } from '../../../../ports/run-store.ts'
 import { buildRestoreRunbook, RESTORE_RUNBOOK_ID } from '../../../../scenarios/restore-backup.ts'
 import { formatInstant, type Millis, minutes } from '../../../../units.ts'
-import { getListOption, getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
+import {
+  APPROVAL_FLAGS,
+  type ApprovalOptions,
+  CLUSTER_FLAGS,
+  collectRepeated,
+  createIntegerParser,
+  createTimeoutParser,
+  DRY_RUN_FLAG,
+  parseTimeFlag,
+  STORE_FLAG,
+  STREAMING_FORMATS,
+} from '../../../flags.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { CoordinatorLock } from '../../../jobs/follow-job.ts'
-import { isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
+import { IN_CLUSTER_FLAGS, isInClusterRequested, parseWorkersFlag, readJobWorker } from '../../../jobs/job-spec.ts'
 import { parseForcedGuards, parseGrants } from '../../../run/approval.ts'
-import { isResumable, type RunSummary, readRunSummary } from '../../../run/history.ts'
-import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport, type RunSession } from '../../../run/session.ts'
-import { type ChosenStore, chooseBackupStore, chooseStoreAt, createArchiveSource, openBackupStore, resolveBackupName } from '../../../wiring/backup-store.ts'
+import { isResumable, listRunsOf, type RunSummary, readRunSummary } from '../../../run/history.ts'
+import { buildRehearsalDeps, buildRunDeps, openRunSession, type RunResultReport } from '../../../run/session.ts'
+import {
+  type ChosenStore,
+  chooseBackupStore,
+  chooseStoreAt,
+  createArchiveSource,
+  openBackupStore,
+  resolveBackupName,
+  withStore,
+} from '../../../wiring/backup-store.ts'
 import { type LocalState, loadLocalProcesses, openWorld, type World } from '../../../wiring/world.ts'
+import { BACKUP_ARGUMENT, parseRateFlag, parseShardFlag } from '../flags.ts'
 import { formatRestoreReport } from '../output.ts'
-import type { ShardFlag } from '../tree.ts'
 
-/**
- * `goOn`: the same restore, to resume. `takeOverShard`: a run that died before it wrote a journal, or after its end but before it
- * released the lock.
- */
-type InterruptedRestore = { readonly goOn: RunSummary } | { readonly takeOver: string } | null
+export const spec = defineCommand({
+  arguments: {
+    ...BACKUP_ARGUMENT,
+    what: { help: 'metadata: topics, ACLs and quotas; data: records and consumer groups', choices: ['metadata', 'data', 'all'] },
+  },
+  flags: {
+    ...STORE_FLAG,
+    ...IN_CLUSTER_FLAGS,
+    '--topic <glob>': { help: 'only topics that match (repeatable)', parse: collectRepeated },
+    '--topic-prefix <prefix>': 'put this before the name of every restored topic',
+    '--to-time <time>': { help: 'only records up to this time, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
+    '--existing <policy>': {
+      help: 'what to do with topics that already hold records; recreate deletes them first',
+      choices: ['refuse', 'recreate'],
+      default: 'refuse',
+    },
+    '--offsets <how>': {
+      help: 'auto: keep the offsets if possible; mapped: new offsets, and translated offsets for the groups',
+      choices: ['auto', 'mapped'],
+      default: 'auto',
+    },
+    '--replication-factor <n>': { help: 'replicas of each restored topic (default: as in the backup)', parse: createIntegerParser(1, 32_767) },
+    '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
+    '--lossy': 'accept an archive of the old script (text only: no headers, no binary values)',
+    '--no-groups': 'do not restore the offsets of consumer groups',
+    '--shard <k/n>': { help: 'load shard k of n, as 2/4; shard 1 leads: it checks, asks and verifies, the others only load records', parse: parseShardFlag },
+    '--shard-timeout <time>': {
+      help: 'shard 1: take over a shard that has loaded nothing for this time (default: 10m); others: wait this long for shard 1 (default: 24h)',
+      parse: createTimeoutParser(24),
+    },
+    '--workers <n>': { help: 'with --in-cluster: number of pods that load the records (default: 1)', parse: parseWorkersFlag },
+    '--run <run>': { help: 'of a pod: the restore that it works for', hidden: true },
+    ...DRY_RUN_FLAG,
+    ...APPROVAL_FLAGS,
+    ...CLUSTER_FLAGS,
+  },
+  examples: [
+    'kdr backup restore latest all --dry-run',
+    'kdr backup restore full_backup_20261123_031500 metadata --cluster new',
+    'kdr backup restore full_backup_20261123_031500 data --cluster new',
+    "kdr backup restore latest all --topic 'orders.*' --topic-prefix restored. --to-time 2026-11-23T03:00:00Z",
+    'kdr backup restore latest all --cluster new --non-interactive --allow change --output json',
+    'kdr backup restore latest all --cluster new --shard 1/4',
+    'kdr backup restore latest all --cluster new --in-cluster --workers 4 --image registry.example/kdr:1',
+  ],
+  formats: STREAMING_FORMATS,
+})
+
+export type RestoreInvocation = InvocationOf<typeof spec>
+
+/** `resume`: the same restore. `takeOver`: a run that died before it wrote a journal, or after its end but before it released the lock. */
+type InterruptedRestore = { readonly resume: RunSummary } | { readonly takeOver: string } | null
 
 const findRunSummary = (store: RunStore, run: string): RunSummary | null => {
   try {
     return readRunSummary(store, run)
   } catch (error) {
-    if (error instanceof KdrError && error.code === 'run-not-found') return null
-    throw error
+    return onCode(null, 'run-not-found')(error)
   }
 }
 
-/**
- * Finds an interrupted run of the same restore whose process is proven dead. null if there is none, or if it belongs to another
- * user.
- */
+/** Finds an interrupted run of the same restore whose process is proven dead. null if there is none, or if it belongs to another user. */
 export const findKilledRestore = async (
   { lock, ports }: Pick<World, 'lock' | 'ports'>,
   { store, actor }: Pick<LocalState, 'store' | 'actor'>,
@@ -59,7 +123,7 @@ export const findKilledRestore = async (
   if (past === null && (held.holder.user !== actor.user || !run.includes(`-${RESTORE_RUNBOOK_ID}-`))) return null
   if (past === null || (past.broken === null && past.lines.length === 0) || past.finished !== null) return { takeOver: run }
   if (past.folded === null || past.folded.scenario !== RESTORE_RUNBOOK_ID || !isDeepStrictEqual(decodeJournalValue(past.folded.options), options)) return null
-  return { goOn: past }
+  return { resume: past }
 }
 
 /**
@@ -75,11 +139,9 @@ export const findDetachedRestore = async (
 ): Promise<RunSummary | null> => {
   const target = await ports.platform.identity(signal)
   if ((await lock.inspect(target))?.alive === true) return null
-  const same = store
-    .list()
-    .filter((run) => run.includes(`-${RESTORE_RUNBOOK_ID}-`))
-    .map((run) => readRunSummary(store, run))
-    .find(({ copyOf, folded }) => copyOf === null && folded?.identity === target.identity && isDeepStrictEqual(decodeJournalValue(folded.options), options))
+  const isSame = ({ copyOf, folded }: RunSummary): boolean =>
+    copyOf === null && folded?.identity === target.identity && isDeepStrictEqual(decodeJournalValue(folded.options), options)
+  const same = listRunsOf(store, RESTORE_RUNBOOK_ID).find(isSame)
   return same !== undefined && isResumable(same) && (await hasPods(same.run)) ? same : null
 }
 
@@ -91,10 +153,7 @@ const isRestoreReport = (value: unknown): value is RestoreReport => typeof value
 /** The fields of the JSON document if no restore was verified. */
 const EMPTY_RESTORE_JSON = { status: null, topics: null, records: null, offsets: null, groups: null, partitions: [], notRestored: [] } as const
 
-export const createRestoreReporter = (
-  { name, what }: Pick<RestoreOptions, 'name' | 'what'>,
-  columns: number,
-): RunResultReport & { readonly report: () => RestoreReport | null } => {
+export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name' | 'what'>, columns: number) => {
   let report: RestoreReport | null = null
   const sink: EventSink = (event) => {
     if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return
@@ -104,7 +163,7 @@ export const createRestoreReporter = (
   return {
     sink,
     report: () => report,
-    json: (run) => ({ ...run, schema: 'kdr/restore/1', name, what, ...(report ?? EMPTY_RESTORE_JSON) }),
+    json: (run: object) => ({ ...run, schema: 'kdr/restore/1', name, what, ...(report ?? EMPTY_RESTORE_JSON) }),
     lines: () => (report === null ? [] : formatRestoreReport(report, columns)),
   }
 }
@@ -112,48 +171,36 @@ export const createRestoreReporter = (
 /** How long the coordinator waits for a shard that loads nothing. A broker failover takes less. */
 const SHARD_STALL_TIMEOUT_MS: Millis = minutes(10)
 
-interface RestoreSession {
-  readonly world: World
-  readonly session: RunSession
-  readonly scenario: Runbook<RestoreOptions>
-  /** The same restore, to resume: it was stopped, and its pods continued. */
-  findDetached(): Promise<InterruptedRestore>
-  /** Removes the pods that load the records, or lets them continue. Call it before the result is printed. */
-  settlePods(): Promise<void>
-  close(): Promise<void>
-}
+/** Also that of kdr runs resume, which has no --shard-timeout. */
+type CoordinatorInvocation = Invocation<ApprovalOptions & { readonly shardTimeout?: Millis }>
 
 const openRestoreSession = async (
-  invocation: Invocation,
+  invocation: CoordinatorInvocation,
   chosen: ChosenStore,
   options: RestoreOptions,
   report: RunResultReport,
   dryRun: boolean,
-): Promise<RestoreSession> => {
+) => {
   const store = await openBackupStore(chosen, { create: false })
   const { pods } = options
   try {
     // Pods read the whole backup, so that its records do not pass through this machine.
     const source = await createArchiveSource(chosen, store, { whole: pods === undefined })
     const baseWorld = await openWorld(invocation, dryRun ? 'read' : 'write')
-    const coordinatorLock = new CoordinatorLock(baseWorld.lock)
-    const world = { ...baseWorld, lock: coordinatorLock }
+    const lock = new CoordinatorLock(baseWorld.lock)
+    const world = { ...baseWorld, lock }
     const session = await openRunSession(invocation, world, dryRun, report)
     const note = (text: string): void => session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
-    const jobs =
-      pods === undefined
-        ? null
-        : await (await import('./in-cluster.ts')).openRestoreJobs(invocation, world, {
-            ...{ chosen, store, coordinatorLock, note },
-            options: { ...options, pods },
-            localState: session.localState,
-          })
-    const findDetached = async (): Promise<InterruptedRestore> => {
-      if (jobs === null) return null
+    const coordinator = pods && { chosen, store, backup: options.name, pods, lock, note }
+    const jobs = coordinator === undefined ? null : await (await import('./in-cluster.ts')).openRestoreJobs(invocation, world, coordinator)
+    const findInterrupted = async (): Promise<InterruptedRestore> => {
       const { signal } = invocation.interruption
-      const past = await findDetachedRestore(world, session.localState, options, (run) => jobs.loaders.areLeft(run, signal), signal)
-      return past && { goOn: past }
+      const killed = await findKilledRestore(world, session.localState, options, signal)
+      if (killed !== null || jobs === null) return killed
+      const detached = await findDetachedRestore(world, session.localState, options, (run) => jobs.loaders.areLeft(run, signal), signal)
+      return detached && { resume: detached }
     }
+    /** Removes the pods that load the records, or lets them continue. Call it before the result is printed. */
     const settlePods = async (): Promise<void> => jobs?.loaders.end(invocation, () => session.renderer.yield())
     const close = async (): Promise<void> => {
       await settlePods()
@@ -162,9 +209,9 @@ const openRestoreSession = async (
       await Promise.allSettled([store.close(), world.close()])
     }
     const markers = { store, processes: await loadLocalProcesses() }
-    const takeoverTimeout = getNumberOption(invocation, 'shardTimeout') ?? SHARD_STALL_TIMEOUT_MS
+    const takeoverTimeout = invocation.options.shardTimeout ?? SHARD_STALL_TIMEOUT_MS
     const scenario = buildRestoreRunbook(source, { markers, takeoverTimeout, ...(jobs === null ? {} : { loaders: jobs.loaders }) })
-    return { world, session, scenario, findDetached, settlePods, close }
+    return { world, session, scenario, findInterrupted, settlePods, close }
   } catch (error) {
     await store.close()
     throw error
@@ -177,48 +224,46 @@ export const applyRestoreStatus = (result: RunResult, report: RestoreReport | nu
   return isRestored && report?.status === 'incomplete' ? { ...result, exit: 'backupIncomplete' } : result
 }
 
-const startRestore = async (invocation: Invocation, chosen: ChosenStore, options: RestoreOptions, dryRun: boolean): Promise<ExitName> => {
+type RestoreSession = Awaited<ReturnType<typeof openRestoreSession>>
+
+/** Opens the session, lets `work` run the engine, settles the pods and prints the result. */
+const coordinateRestore = async (
+  invocation: CoordinatorInvocation,
+  { chosen, options, dryRun }: { readonly chosen: ChosenStore; readonly options: RestoreOptions; readonly dryRun: boolean },
+  work: (opened: RestoreSession) => Promise<RunResult>,
+): Promise<ExitName> => {
   const report = createRestoreReporter(options, invocation.terminal.columns)
   const opened = await openRestoreSession(invocation, chosen, options, report, dryRun)
-  const { world, session, scenario, settlePods, close } = opened
   try {
-    let result: RunResult
-    if (dryRun) {
-      const { rehearse } = await import('../../../../engine/rehearsal.ts')
-      result = await rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
-    } else {
-      const { startRun, resumeRun } = await import('../../../../engine/runner.ts')
-      const interrupted = (await findKilledRestore(world, session.localState, options, invocation.interruption.signal)) ?? (await opened.findDetached())
-      const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
-      if (interrupted !== null && 'goOn' in interrupted) {
-        const { run, started } = interrupted.goOn
-        invocation.terminal.err(`Resuming ${run}: this restore was stopped before it finished.`)
-        if (started !== null) session.recall(started)
-        result = await resumeRun(deps, run)
-      } else result = await startRun(interrupted === null ? deps : { ...deps, takeOver: deps.takeOver ?? interrupted.takeOver })
-    }
-    await settlePods()
-    return session.finish(applyRestoreStatus(result, report.report()))
+    const result = await work(opened)
+    await opened.settlePods()
+    return opened.session.finish(applyRestoreStatus(result, report.report()))
   } finally {
-    await close()
+    await opened.close()
   }
 }
 
+const startRestore = (invocation: RestoreInvocation, chosen: ChosenStore, options: RestoreOptions, dryRun: boolean): Promise<ExitName> =>
+  coordinateRestore(invocation, { chosen, options, dryRun }, async ({ world, session, scenario, findInterrupted }) => {
+    if (dryRun) return (await import('../../../../engine/rehearsal.ts')).rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
+    const { startRun, resumeRun } = await import('../../../../engine/runner.ts')
+    const interrupted = await findInterrupted()
+    const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
+    if (interrupted === null) return startRun(deps)
+    if ('takeOver' in interrupted) return startRun({ ...deps, takeOver: deps.takeOver ?? interrupted.takeOver })
+    const { run, started } = interrupted.resume
+    invocation.terminal.err(`Resuming ${run}: this restore was stopped before it finished.`)
+    if (started !== null) session.recall(started)
+    return resumeRun(deps, run)
+  })
+
 /** Resumes a restore. `invocation` must name the run's cluster. The journal names the store. */
-export const resumeRestore = async (invocation: Invocation, options: RestoreOptions, past: RunSummary): Promise<ExitName> => {
-  const report = createRestoreReporter(options, invocation.terminal.columns)
-  const { world, session, scenario, settlePods, close } = await openRestoreSession(invocation, chooseStoreAt(invocation, options.store), options, report, false)
-  try {
+export const resumeRestore = async (invocation: CoordinatorInvocation, options: RestoreOptions, past: RunSummary): Promise<ExitName> =>
+  coordinateRestore(invocation, { chosen: chooseStoreAt(invocation, options.store), options, dryRun: false }, async ({ world, session, scenario }) => {
     if (past.started !== null) session.recall(past.started)
     const { resumeRun } = await import('../../../../engine/runner.ts')
-    const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
-    const result = await resumeRun(deps, past.run)
-    await settlePods()
-    return session.finish(applyRestoreStatus(result, report.report()))
-  } finally {
-    await close()
-  }
-}
+    return resumeRun(await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED }), past.run)
+  })
 
 const SHARD_EXAMPLE = 'kdr backup restore latest all --shard 1/4'
 
@@ -232,50 +277,45 @@ const parseRestoreScope = (word: string | undefined): RestoreOptions['what'] => 
 
 /** Checks the name before the survey. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21). */
 const resolveExistingBackup = async (store: BackupStoreReader, given: string, signal: AbortSignal): Promise<string> => {
-  const [{ findBackup }, { isLegacyArchive }] = await Promise.all([
-    import('../../../../backup/read/catalog.ts'),
-    import('../../../../backup/legacy/read-legacy.ts'),
-  ])
   const name = await resolveBackupName(store, given, signal)
   return (await isLegacyArchive(store, name, signal)) ? name : (await findBackup(store, name, signal)).name
 }
 
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   const { args, interruption, options } = invocation
-  const inPods = isInClusterRequested(invocation, ['workers'])
+  const inPods = isInClusterRequested(invocation)
   const [given = '', what] = args
   // Checks the flags before the survey, so that a typing error fails at once.
   parseForcedGuards(invocation)
   parseGrants(invocation)
   // A pod of the Job that the coordinator has started.
-  const isWorker = !inPods && options['workers'] !== undefined
-  const shard = isWorker ? readJobWorker(invocation, WORKER_HINTS) : (options['shard'] as ShardFlag | undefined)
+  const isWorker = !inPods && options.workers !== undefined
+  const shard = isWorker ? readJobWorker(invocation, WORKER_HINTS) : options.shard
   if (inPods && shard !== undefined) throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', IN_CLUSTER_EXAMPLE)
-  if (options['shardTimeout'] !== undefined && shard === undefined) throw usageError('--shard-timeout needs --shard', SHARD_EXAMPLE)
+  if (options.shardTimeout !== undefined && shard === undefined) throw usageError('--shard-timeout needs --shard', SHARD_EXAMPLE)
   const chosen = chooseBackupStore(invocation, given)
   const pods = inPods ? (await import('./in-cluster.ts')).parseRestorePodOptions(invocation, chosen) : null
-  const store = await openBackupStore(chosen, { create: false })
   const isCoordinator = !isWorker && (shard === undefined || shard.shard === 1)
   // Replaces `latest` by the exact name, so that a resumed run restores the same backup. Another shard takes the one that is being restored.
-  const named = isCoordinator || given !== 'latest' ? resolveExistingBackup(store, given, interruption.signal) : Promise.resolve(given)
-  const name = await named.finally(() => store.close())
+  const name = await withStore(chosen, async (store) =>
+    isCoordinator || given !== 'latest' ? resolveExistingBackup(store, given, interruption.signal) : given,
+  )
   const restore: RestoreOptions = {
     store: chosen.where,
     name,
     what: parseRestoreScope(what),
-    topics: getListOption(invocation, 'topic'),
-    topicPrefix: getTextOption(invocation, 'topicPrefix') ?? null,
-    toTime: getNumberOption(invocation, 'toTime'),
-    existing: getTextOption(invocation, 'existing') === 'recreate' ? 'recreate' : 'refuse',
-    offsets: getTextOption(invocation, 'offsets') === 'mapped' ? 'mapped' : 'auto',
-    replicationFactor: getNumberOption(invocation, 'replicationFactor'),
-    bytesPerSecond: getNumberOption(invocation, 'rate'),
-    acceptLossy: isFlagSet(invocation, 'lossy'),
-    groups: options['groups'] !== false,
+    topics: options.topic ?? [],
+    topicPrefix: options.topicPrefix ?? null,
+    toTime: options.toTime ?? null,
+    existing: options.existing,
+    offsets: options.offsets,
+    replicationFactor: options.replicationFactor ?? null,
+    bytesPerSecond: options.rate ?? null,
+    acceptLossy: options.lossy === true,
+    groups: options.groups !== false,
     ...(shard === undefined || shard.of === 1 ? {} : { shards: shard.of }),
     ...(pods === null ? {} : { pods }),
   }
-  if (!isCoordinator && shard !== undefined)
-    return (await import('./shard.ts')).runRestoreShard(invocation, chosen, restore, shard, isWorker ? (getTextOption(invocation, 'run') ?? '') : null)
-  return startRestore(invocation, chosen, restore, isFlagSet(invocation, 'dryRun'))
+  if (isCoordinator || shard === undefined) return startRestore(invocation, chosen, restore, options.dryRun === true)
+  return (await import('./shard.ts')).runRestoreShard(invocation, chosen, restore, shard, isWorker ? (options.run ?? '') : null)
 }

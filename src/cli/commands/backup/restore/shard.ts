@@ -2,6 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../../backup/restore/options.ts'
 import type { ShardedLoadPlan } from '../../../../backup/restore/shard-markers.ts'
+import { pick } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import type { Survey } from '../../../../model/survey.ts'
 import type { Clock } from '../../../../ports/clock.ts'
@@ -10,15 +11,16 @@ import type { ProgressUpdate } from '../../../../ports/world.ts'
 import type { LoadWorld } from '../../../../steps/restore/loader.ts'
 import { readClusterId } from '../../../../steps/shards/coordinator.ts'
 import { hasLiveCoordinator } from '../../../../steps/shards/monitors.ts'
-import type { RestoreWorkerResult } from '../../../../steps/shards/worker.ts'
+import { type RestoreWorkerResult, runRestoreWorker } from '../../../../steps/shards/worker.ts'
 import { formatDuration, formatInstant, hours, type Millis, plural } from '../../../../units.ts'
-import { getNumberOption, type Invocation } from '../../../invocation.ts'
+import type { Invocation } from '../../../invocation.ts'
 import { isJobWorker, openStatusLine, throttleProgress } from '../../../output/progress.ts'
-import { formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
+import { formatThousands, loadTextStyle, printWrapped } from '../../../output/text.ts'
 import { type ChosenStore, createArchiveSource, openBackupStore } from '../../../wiring/backup-store.ts'
 import { preloadAllModules } from '../../../wiring/preload.ts'
 import { loadLocalProcesses, openWorld, type World } from '../../../wiring/world.ts'
-import type { ShardFlag } from '../tree.ts'
+import type { ShardFlag } from '../flags.ts'
+import type { RestoreInvocation } from './restore.ts'
 
 /** The coordinator first reads the whole backup. */
 const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
@@ -41,23 +43,16 @@ const withPodReplacement = (processes: ProcessLiveness): ProcessLiveness => ({ .
 const formatLoadProgress = ({ detail, measure }: ProgressUpdate): string =>
   measure === undefined || measure.total === 0 ? detail : `${Math.floor((100 * measure.done) / measure.total)} %, ${detail}`
 
-const buildShardLoadWorld = (
-  world: World,
-  topics: readonly string[],
-  { interruption }: Pick<Invocation, 'interruption'>,
-  onProgress: LoadWorld['reportProgress'],
-): LoadWorld => {
+const buildShardLoadWorld = (world: World, topics: readonly string[], signal: AbortSignal, onProgress: LoadWorld['reportProgress']): LoadWorld => {
   if (world.write === null) throw new Error('loading needs a world with a write half')
   let last: Survey | null = null
   return {
-    clock: world.ports.clock,
-    kafka: world.ports.kafka,
-    backup: world.ports.backup,
+    ...pick(world.ports, ['clock', 'kafka', 'backup']),
     change: world.write,
-    interruptSignal: interruption.signal,
+    interruptSignal: signal,
     reportProgress: onProgress,
     survey: async (aspects = ['contents']) => {
-      last = await world.observe(aspects, last, interruption.signal, undefined, topics)
+      last = await world.observe(aspects, last, signal, undefined, topics)
       return last
     },
   }
@@ -70,10 +65,8 @@ const formatLoadedShard = ({ run, name, partitions, records }: RestoreWorkerResu
 ]
 
 /** Prints the progress for scripts. From the first record on, the signal handler knows that Ctrl-C comes after a change. */
-export const createLoadProgressReporter = (
-  { terminal, interruption, env }: Pick<Invocation, 'terminal' | 'interruption' | 'env'>,
-  clock: Pick<Clock, 'now' | 'monotonic'>,
-) => {
+export const createLoadProgressReporter = (invocation: Pick<Invocation, 'terminal' | 'interruption' | 'env'>, clock: Pick<Clock, 'now' | 'monotonic'>) => {
+  const { terminal, interruption, env } = invocation
   const print = ({ detail, measure }: ProgressUpdate): void => terminal.json({ at: formatInstant(clock.now()), type: 'restore.progress', detail, ...measure })
   // Kubernetes keeps only the newest lines of a pod's log, and there is progress with every answer of a broker.
   const json = isJobWorker(env) ? throttleProgress({ env }, () => clock.monotonic(), print) : print
@@ -85,14 +78,14 @@ export const createLoadProgressReporter = (
 
 /** `run`: the only run to work for, in a pod that the coordinator has started; null: any run. */
 export const runRestoreShard = async (
-  invocation: Invocation,
+  invocation: RestoreInvocation,
   chosen: ChosenStore,
   requested: RestoreOptions,
   shard: ShardFlag,
-  run: string | null = null,
+  run: string | null,
 ): Promise<ExitName> => {
   const { terminal, interruption, options } = invocation
-  if (requested.what === 'metadata' || options['dryRun'] === true)
+  if (requested.what === 'metadata' || options.dryRun === true)
     throw usageError(`shard ${shard.shard} only loads records`, `use the first shard for that: --shard 1/${shard.of}`)
   const store = await openBackupStore(chosen, { create: false })
   const world = await openWorld(invocation, 'write')
@@ -108,26 +101,22 @@ export const runRestoreShard = async (
   interruption.onFirstSignal(() => line.note('Stopping: the loaded records stay, and the same command goes on from there. Press Ctrl-C again to exit at once.'))
   try {
     const source = await createArchiveSource(chosen, store, { whole: false })
-    const { runRestoreWorker } = await import('../../../../steps/shards/worker.ts')
     await preloadAllModules()
     const began = clock.monotonic()
     const processes = await loadLocalProcesses()
     if (run !== null && terminal.format === 'ndjson')
       terminal.json({ at: formatInstant(clock.now()), type: 'restore.worker', worker: shard.shard, of: shard.of })
+    const markers = { store, processes: run === null ? processes : withPodReplacement(processes) }
     const loaded = await runRestoreWorker(
       {
-        ports: {
-          markers: { store, processes: run === null ? processes : withPodReplacement(processes) },
-          clock,
-          cluster: (signal) => readClusterId(world.ports, signal),
-        },
+        ports: { markers, clock, cluster: (signal) => readClusterId(world.ports, signal) },
         ...shard,
         run,
         ...(run === null ? {} : { hasCoordinator: async () => hasLiveCoordinator(world.lock, await world.ports.platform.identity(interruption.signal), run) }),
         bytesPerSecond: requested.bytesPerSecond,
-        waitTimeout: getNumberOption(invocation, 'shardTimeout') ?? COORDINATOR_WAIT_TIMEOUT_MS,
+        waitTimeout: invocation.options.shardTimeout ?? COORDINATOR_WAIT_TIMEOUT_MS,
         explainDifference: ({ options: coordinated }: ShardedLoadPlan) => describeRestoreMismatch(requested, coordinated),
-        createWorld: (topics) => buildShardLoadWorld(world, topics, invocation, onProgress),
+        createWorld: (topics) => buildShardLoadWorld(world, topics, interruption.signal, onProgress),
         open: (name, signal) => source.open(name, () => {}, signal),
         report: (words) => line.note(words),
       },
@@ -135,7 +124,7 @@ export const runRestoreShard = async (
     )
     line.close()
     const took = clock.monotonic() - began
-    if (terminal.format === 'text') for (const text of formatLoadedShard(loaded, shard, took)) terminal.out(...wrapText(text, terminal.columns, '', '  '))
+    if (terminal.format === 'text') for (const text of formatLoadedShard(loaded, shard, took)) printWrapped(terminal, text, 'out')
     else terminal.json({ schema: 'kdr/restore-shard/1', ...loaded, shard: shard.shard, of: shard.of, store: store.location, seconds: took / 1000 })
     return 'ok'
   } finally {

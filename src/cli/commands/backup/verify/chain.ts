@@ -3,8 +3,11 @@
 import type { ArchiveKeyring } from '../../../../backup/format/encryption.ts'
 import { type ArchiveProblem, CorruptArchiveError } from '../../../../backup/format/errors.ts'
 import type { BackupManifest } from '../../../../backup/format/manifest.ts'
-import { type BackupArchive, loadBackupManifests } from '../../../../backup/read/read-archive.ts'
+import { openBackupChain } from '../../../../backup/read/chain.ts'
+import { type BackupArchive, loadBackupManifests, openArchive } from '../../../../backup/read/read-archive.ts'
+import { assignShardsBySize } from '../../../../backup/shards/balance.ts'
 import type { BackupVerifyResult, PartitionFindings, VerifyCoverage, VerifyFindings, VerifyShard } from '../../../../backup/verify/results.ts'
+import { sumBy } from '../../../../collections.ts'
 import { KdrError } from '../../../../errors.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
 import type { TransferLine } from '../../../output/progress.ts'
@@ -13,32 +16,29 @@ import { formatBackupGap, listBackupGaps } from '../output.ts'
 interface ChainLinkStatus {
   readonly name: string
   /** null if kdr cannot read it; `problem` says why. */
-  readonly sidecar: BackupManifest | null
+  readonly backupManifest: BackupManifest | null
   readonly problem: ArchiveProblem | null
 }
 
 const readChainLink = async (store: BackupStoreReader, name: string, isRequested: boolean, signal: AbortSignal): Promise<ChainLinkStatus> => {
   try {
-    return { name, sidecar: (await loadBackupManifests(store, name, signal)).backupManifest, problem: null }
+    return { name, backupManifest: (await loadBackupManifests(store, name, signal)).backupManifest, problem: null }
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     if (error.exit === 'corrupt')
-      return { name, sidecar: null, problem: error instanceof CorruptArchiveError ? error.problem : { what: error.message, where: name } }
+      return { name, backupManifest: null, problem: error instanceof CorruptArchiveError ? error.problem : { what: error.message, where: name } }
     if (error.code !== 'no-such-backup' || isRequested) throw error
-    return { name, sidecar: null, problem: { what: 'this backup is missing: kdr cannot restore the later backups of its chain', where: name } }
+    return { name, backupManifest: null, problem: { what: 'this backup is missing: kdr cannot restore the later backups of its chain', where: name } }
   }
 }
 
-/**
- * The chain, with the full backup first and `name` last. If a backup is unreadable, the chain begins with it. Throws
- * `no-such-backup` for `name` itself.
- */
+/** The chain, with the full backup first and `name` last. If a backup is unreadable, the chain begins with it. Throws `no-such-backup` for `name` itself. */
 export const readChainLinks = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly ChainLinkStatus[]> => {
   const links: ChainLinkStatus[] = []
   for (let next: string | undefined = name; next !== undefined && !links.some((link) => link.name === next); ) {
     const link: ChainLinkStatus = await readChainLink(store, next, next === name, signal)
     links.unshift(link)
-    next = link.sidecar?.chain.parent?.name
+    next = link.backupManifest?.chain.parent?.name
   }
   return links
 }
@@ -52,14 +52,12 @@ interface ChainCheckTask {
   readonly signal: AbortSignal
 }
 
-const isCorruptionError = (error: unknown): error is KdrError => error instanceof KdrError && error.exit === 'corrupt'
-
 /** Turns errors about damage into findings. A wrong key or an unreachable store ends the verification. */
 const catchCorruption = async (work: () => Promise<readonly ArchiveProblem[]>, where: string): Promise<readonly ArchiveProblem[]> => {
   try {
     return await work()
   } catch (error) {
-    if (!isCorruptionError(error)) throw error
+    if (!(error instanceof KdrError && error.exit === 'corrupt')) throw error
     return [error instanceof CorruptArchiveError ? error.problem : { what: error.message, where }]
   }
 }
@@ -71,20 +69,18 @@ interface ChainCheckTally<T> {
 }
 
 /** Checks the files of the chain, the oldest first. Every share has the same number of bytes. */
-const checkFiles = async (
-  { store, opener, level, share, line, signal }: ChainCheckTask,
-  links: readonly ChainLinkStatus[],
-): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
+const checkFiles = async (task: ChainCheckTask, links: readonly ChainLinkStatus[]): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
+  const { store, opener, level, share, line, signal } = task
   const { countVerifiableBytes, verifyArchiveFiles } = await import('../../../../backup/verify/verify-file.ts')
   const found = links.flatMap(({ problem }) => problem ?? [])
-  const whole = links.reduce((sum, { sidecar }) => sum + (sidecar === null ? 0 : countVerifiableBytes(sidecar)), 0)
+  const whole = sumBy(links, ({ backupManifest }) => (backupManifest === null ? 0 : countVerifiableBytes(backupManifest)))
   const [from, to] = [Math.floor((whole * share.index) / share.of), Math.floor((whole * (share.index + 1)) / share.of)]
   // The records are decoded in a second round.
   const rounds = level === 'file' ? 1 : 2
   let [first, before] = [0, 0]
-  for (const { name, sidecar } of links) {
-    if (sidecar === null) continue
-    const last = first + countVerifiableBytes(sidecar)
+  for (const { name, backupManifest } of links) {
+    if (backupManifest === null) continue
+    const last = first + countVerifiableBytes(backupManifest)
     if (from < last && to > first) {
       let now = 0
       const onProgress = (bytes: number): void => {
@@ -121,16 +117,9 @@ const checkTopicLists = async (archive: BackupArchive, { opener, signal }: Chain
 }
 
 /** Decodes every batch. A partition belongs to one share. */
-const checkRecords = async (
-  archives: readonly BackupArchive[],
-  task: ChainCheckTask,
-  already: number,
-): Promise<ChainCheckTally<readonly (readonly PartitionFindings[])[]> & { records: number }> => {
+const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheckTask, already: number) => {
   const { share, line, signal } = task
-  const [{ verifyArchiveRecords }, { assignShardsBySize }] = await Promise.all([
-    import('../../../../backup/verify/verify-records.ts'),
-    import('../../../../backup/shards/balance.ts'),
-  ])
+  const { verifyArchiveRecords } = await import('../../../../backup/verify/verify-records.ts')
   const sizes = archives.flatMap(({ manifest }) => Array.from(manifest.partitions, ({ bytes }) => ({ bytes })))
   const shareOf = assignShardsBySize(sizes, share.of)
   const own = sizes.reduce((sum, { bytes }, at) => sum + (shareOf[at] === share.index ? bytes : 0), 0)
@@ -163,7 +152,7 @@ export const checkBackupChain = async (task: ChainCheckTask, links: readonly Cha
   const extent = (partitions: number, of: 'seen' | 'whole'): VerifyCoverage => ({ bytes: files[of], partitions })
   const findings: VerifyFindings = {
     schema: 'kdr/verified-share/1',
-    chain: links.map(({ name, sidecar }) => ({ name, sha256: sidecar?.manifest.sha256 ?? null })),
+    chain: links.map(({ name, backupManifest }) => ({ name, sha256: backupManifest?.manifest.sha256 ?? null })),
     files: files.found,
     broken: [],
     contents: [],
@@ -176,14 +165,12 @@ export const checkBackupChain = async (task: ChainCheckTask, links: readonly Cha
   if (files.found.length > 0 || (!isFirstShare && level === 'file')) return findings
   const last = links.at(-1)?.name ?? ''
   if (isFirstShare) {
-    const { openBackupChain } = await import('../../../../backup/read/chain.ts')
     const broken = await catchCorruption(async () => {
       await openBackupChain(store, last, opener, signal)
       return []
     }, last)
     if (broken.length > 0) return { ...findings, broken }
   }
-  const { openArchive } = await import('../../../../backup/read/read-archive.ts')
   const archives: BackupArchive[] = []
   const contents: (readonly PartitionFindings[])[] = []
   let read: VerifyFindings = findings

@@ -1,12 +1,11 @@
 // kdr backup verify --in-cluster: pods read the backup beside its store; this machine only follows them.
-import { compact } from '../../../../collections.ts'
+import { compact, sumBy } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
-import { getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
 import { runInClusterJob } from '../../../jobs/run-job.ts'
 import { formatWorkerShares, openTransferLine, type TransferProgress } from '../../../output/progress.ts'
 import { loadTextStyle } from '../../../output/text.ts'
 import { chooseBackupStore, toBackupName } from '../../../wiring/backup-store.ts'
-import { type BackupVerificationJson, printBackupVerification } from './verify.ts'
+import { type BackupVerificationJson, type BackupVerifyInvocation, printBackupVerification } from './verify.ts'
 
 /** All workers as one: their shares have the same size. */
 export class VerifyWorkersProgress {
@@ -21,38 +20,26 @@ export class VerifyWorkersProgress {
     const records = each.flatMap((one) => one.records ?? [])
     return {
       doing: `${progress.doing}${formatWorkerShares(shares)}`,
-      bytes: each.reduce((sum, { bytes }) => sum + bytes, 0),
-      records: records.length === 0 ? null : records.reduce((sum, count) => sum + count, 0),
-      share: shares.reduce((sum, share) => sum + share, 0) / this.#of,
+      bytes: sumBy(each, ({ bytes }) => bytes),
+      records: records.length === 0 ? null : sumBy(records, (count) => count),
+      share: sumBy(shares, (share) => share) / this.#of,
     }
   }
 }
 
-const buildWorkerArgs = (invocation: Invocation, given: string, workers: number): readonly string[] =>
-  compact([
-    'backup',
-    'verify',
-    toBackupName(given),
-    '--level',
-    getTextOption(invocation, 'level') ?? 'file',
-    isFlagSet(invocation, 'relist') && '--relist',
-    ...(workers > 1 ? ['--workers', String(workers)] : []),
-    '--output',
-    'ndjson',
-  ])
-
-export const verifyBackupInCluster = async (invocation: Invocation): Promise<ExitName> => {
+export const verifyBackupInCluster = async (invocation: BackupVerifyInvocation): Promise<ExitName> => {
   const { args, terminal } = invocation
   const [given = ''] = args
-  const workers = getNumberOption(invocation, 'workers') ?? 1
-  if (workers > 1 && isFlagSet(invocation, 'relist')) throw usageError('--relist reads the whole archive in one pod', 'leave out --workers')
+  const { workers = 1, relist, level } = invocation.options
+  if (workers > 1 && relist) throw usageError('--relist reads the whole archive in one pod', 'leave out --workers')
+  const sharing = workers > 1 ? ['--workers', String(workers)] : []
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
   const store = chooseBackupStore(invocation, given)
   const progress = new VerifyWorkersProgress()
   try {
     const document = await runInClusterJob<BackupVerificationJson>(invocation, {
       words: ['backup', 'verify', given],
-      args: buildWorkerArgs(invocation, given, workers),
+      args: compact(['backup', 'verify', toBackupName(given), '--level', level, relist && '--relist', ...sharing, '--output', 'ndjson']),
       workers,
       needsCluster: false,
       store,

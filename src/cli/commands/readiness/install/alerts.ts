@@ -1,8 +1,8 @@
 // The alert rules for Prometheus and the dashboard for Grafana, as PromQL for each source of metrics. The metric names
 // are those of the exporters' own documentation: the JMX exporter with its example configuration for Kafka, which
 // Strimzi also uses, and kafka_exporter, which Strimzi also deploys.
+import { pick } from '../../../../collections.ts'
 import type { ReadinessLimits } from '../../../../judgement/readiness/check.ts'
-import type { MetricsSource } from '../../../flags.ts'
 
 interface AlertDefinition {
   readonly name: string
@@ -18,8 +18,10 @@ interface AlertDefinition {
   readonly panel: { readonly title: string; readonly figure: string; readonly legend: string; readonly unit: string }
 }
 
+export const METRICS_SOURCES = ['kdr', 'jmx', 'kafka-exporter', 'strimzi'] as const
+
 export interface AlertScope {
-  readonly source: MetricsSource
+  readonly source: (typeof METRICS_SOURCES)[number]
   /** As in the label `cluster` of kdr's metrics. */
   readonly cluster: string
   /** null: the cluster does not run on Kubernetes. */
@@ -203,20 +205,16 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
 export const needsKdrMetrics = (scope: AlertScope): boolean => buildAlerts(scope).some(({ alert }) => /\bkdr_/.test(alert))
 
 /** Group names are unique in a file; the cluster tells the files of several apart. */
-export const buildAlertGroups = (scope: AlertScope) => ({
-  groups: [
-    {
-      name: `kdr ${scope.cluster}`,
-      rules: buildAlerts(scope).map(({ name, alert, for: lasting, severity, summary, next }) => ({
-        alert: name,
-        expr: alert,
-        for: lasting,
-        labels: { severity },
-        annotations: { summary, next },
-      })),
-    },
-  ],
-})
+export const buildAlertGroups = (scope: AlertScope) => {
+  const toRule = (each: AlertDefinition) => ({
+    alert: each.name,
+    expr: each.alert,
+    for: each.for,
+    labels: pick(each, ['severity']),
+    annotations: pick(each, ['summary', 'next']),
+  })
+  return { groups: [{ name: `kdr ${scope.cluster}`, rules: buildAlerts(scope).map(toRule) }] }
+}
 
 const [PANEL_WIDTH, PANEL_HEIGHT] = [8, 7]
 

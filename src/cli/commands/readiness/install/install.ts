@@ -2,17 +2,17 @@
 // kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their own.
 import process from 'node:process'
 import { compact } from '../../../../collections.ts'
-import { loadConfig } from '../../../../config/load.ts'
-import { type ExitName, KdrError, usageError } from '../../../../errors.ts'
-import { INSTALL_PARTS, METRICS_SOURCES } from '../../../flags.ts'
-import { getNumberOption, getTextOption, type Invocation, isFlagSet } from '../../../invocation.ts'
-import { BACKUP_SERVICE_ACCOUNT, formatYamlDocuments, getKubernetesLocation, toPodClusterName } from '../../../jobs/job-spec.ts'
-import { wrapText } from '../../../output/text.ts'
-import { chooseBackupStore } from '../../../wiring/backup-store.ts'
-import { buildConfigRequest, type ChosenCluster } from '../../../wiring/cluster-names.ts'
+import { type ExitName, usageError } from '../../../../errors.ts'
+import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
+import { BACKUP_SERVICE_ACCOUNT, formatYamlDocuments, getKubernetesLocation, parseWorkersFlag, toPodClusterName } from '../../../jobs/job-spec.ts'
+import { toSafeFileName } from '../../../output/atomic-file.ts'
+import { printWrapped, splitLines } from '../../../output/text.ts'
+import { INSTALL_PARTS } from '../../../tree.ts'
+import { chooseBackupStore, findBackupStore } from '../../../wiring/backup-store.ts'
+import { type ChosenCluster, loadCommandConfig } from '../../../wiring/cluster-names.ts'
 import { openLocalState, resolveChosenCluster } from '../../../wiring/world.ts'
 import { buildReadinessLimits } from '../readiness.ts'
-import { type AlertScope, buildAlertGroups, buildGrafanaDashboard, needsKdrMetrics } from './alerts.ts'
+import { type AlertScope, buildAlertGroups, buildGrafanaDashboard, METRICS_SOURCES, needsKdrMetrics } from './alerts.ts'
 import {
   buildInstallConfigMap,
   buildKubernetesSchedule,
@@ -21,51 +21,65 @@ import {
   INSTALL_LABELS,
   resolveDisposableLab,
 } from './kubernetes.ts'
-import { formatCrontab, formatEnvironmentNote, formatSystemdScript, listScheduledJobs, listScheduleVariables, type ScheduledJob } from './schedule.ts'
+import {
+  formatCrontab,
+  formatEnvironmentNote,
+  formatSystemdScript,
+  listScheduledJobs,
+  listScheduleVariables,
+  type ScheduledJob,
+  scheduleJob,
+} from './schedule.ts'
+
+export const spec = defineCommand({
+  flags: {
+    '--for <scheduler>': { help: 'what runs the schedule (default: by the platform)', choices: ['kubernetes', 'systemd', 'cron'] },
+    '--metrics <source>': { help: 'metrics that the alert rules read', choices: METRICS_SOURCES, default: 'kdr' },
+    '--prometheus-operator': 'for the Prometheus Operator: print the alert rules as a PrometheusRule, and a PodMonitor for the metrics',
+    '--image <image>': { help: 'container image of the CronJobs', default: 'kdr' },
+    '--secret <name>': { help: 'Secret with the credentials of the CronJobs', default: 'kdr' },
+    '--claim <name>': 'volume claim that has the store, where that is a folder (default: a new one, kdr-backups)',
+    '--workers <n>': { help: 'pods that share each backup (default: one pod makes it)', parse: parseWorkersFlag },
+    '--lab <cluster>': 'disposable cluster to drill every month; without it, no drill is scheduled',
+    '--textfile <folder>': { help: "folder of the node exporter's textfile collector", default: '/var/lib/prometheus/node-exporter' },
+  },
+  examples: [
+    'kdr readiness install | kubectl apply -f -',
+    'kdr readiness install --image registry.example/kdr:1 --lab staging',
+    'kdr readiness install workers | kubectl apply -f -',
+    '{ crontab -l; kdr readiness install schedule --for cron; } | crontab -',
+    'kdr readiness install alerts --metrics strimzi > kdr.rules.yml',
+  ],
+  formats: ['text'],
+})
+
+type InstallInvocation = InvocationOf<typeof spec>
 
 /** The arguments that name the configuration and the cluster. */
 const buildClusterArgs = (invocation: Invocation, { flags, name }: ChosenCluster): readonly string[] => {
-  const { path } = loadConfig(buildConfigRequest(invocation))
+  const { path } = loadCommandConfig(invocation)
   return [...(path === null ? [] : ['--config', path]), ...(flags === undefined ? ['--cluster', name] : flags)]
 }
 
 /** The store of --store: a configuration does not have it. */
 const buildStoreArgs = (invocation: Invocation): readonly string[] =>
-  getTextOption(invocation, 'store') === undefined ? [] : ['--store', chooseBackupStore(invocation).where]
+  invocation.options.store === undefined ? [] : ['--store', chooseBackupStore(invocation).where]
 
-const buildMetricsJob = (invocation: Invocation, { name }: ChosenCluster): ScheduledJob => ({
-  name: 'metrics',
-  at: ['*', '*', '*', '*', '*'],
-  args: [
-    'readiness',
-    '--format',
-    'prometheus',
-    '--file',
-    `${getTextOption(invocation, 'textfile')}/kdr-${name.replaceAll(/[^\w.-]/g, '_')}.prom`,
-    ...buildStoreArgs(invocation),
-  ],
-  needsCluster: true,
-  workers: null,
-})
-
-/** False without a store: the alert rules need none. */
-const isFolderStore = (invocation: Invocation): boolean => {
-  try {
-    return !chooseBackupStore(invocation).where.startsWith('s3://')
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'no-store') return false
-    throw error
-  }
+const buildMetricsJob = (invocation: InstallInvocation, { name }: ChosenCluster): ScheduledJob => {
+  const file = `${invocation.options.textfile}/kdr-${toSafeFileName(name)}.prom`
+  return scheduleJob('metrics', '* * * * *', ['readiness', '--format', 'prometheus', '--file', file, ...buildStoreArgs(invocation)])
 }
 
-const chooseScheduler = (invocation: Invocation, namespace: string | null): string =>
-  getTextOption(invocation, 'for') ?? (namespace === null ? 'cron' : 'kubernetes')
+/** False without a store: the alert rules need none. */
+const isFolderStore = (invocation: Invocation): boolean => findBackupStore(invocation)?.where.startsWith('s3://') === false
 
-const buildAlertScope = (invocation: Invocation, chosen: ChosenCluster): AlertScope => {
+const chooseScheduler = ({ options }: InstallInvocation, namespace: string | null): string => options.for ?? (namespace === null ? 'cron' : 'kubernetes')
+
+const buildAlertScope = (invocation: InstallInvocation, chosen: ChosenCluster): AlertScope => {
   const namespace = getKubernetesLocation(chosen.settings.platform)?.namespace ?? null
   const inPods = chooseScheduler(invocation, namespace) === 'kubernetes'
   return {
-    source: METRICS_SOURCES.find((each) => each === getTextOption(invocation, 'metrics')) ?? 'kdr',
+    source: invocation.options.metrics,
     cluster: inPods ? toPodClusterName(chosen.name) : chosen.name,
     namespace,
     limits: buildReadinessLimits(chosen),
@@ -87,10 +101,8 @@ const buildMonitoringManifests = (scope: AlertScope, hasOperator: boolean): read
   const rules = hasOperator
     ? buildPrometheusRule(scope)
     : buildInstallConfigMap('kdr-alerts', namespace, { 'kdr.rules.yml': formatYamlDocuments([buildAlertGroups(scope)]) })
-  return [
-    rules,
-    buildInstallConfigMap('kdr-dashboard', namespace, { 'kdr.json': JSON.stringify(buildGrafanaDashboard(scope), null, 2) }, { grafana_dashboard: '1' }),
-  ]
+  const dashboard = { 'kdr.json': JSON.stringify(buildGrafanaDashboard(scope), null, 2) }
+  return [rules, buildInstallConfigMap('kdr-dashboard', namespace, dashboard, { grafana_dashboard: '1' })]
 }
 
 const OTHER_PARTS_NOTE = 'note: kdr readiness install alerts prints the alert rules, kdr readiness install dashboard the dashboard'
@@ -102,44 +114,39 @@ const throwWorkersNeedKubernetes = ({ name }: ChosenCluster): never => {
 }
 
 /** Only Kubernetes gives each worker its number. */
-const parseWorkersFlag = (invocation: Invocation, scheduler: string): number | null => {
-  const workers = getNumberOption(invocation, 'workers')
-  if (workers !== null && scheduler !== 'kubernetes')
-    throw usageError(
-      '--workers needs CronJobs of Kubernetes',
-      'on machines of your own, start kdr backup create --shard 1/4 on one, 2/4 on the next, and so on',
-    )
-  return workers
+const requireWorkerScheduler = (workers: number | undefined, scheduler: string): void => {
+  const hint = 'on machines of your own, start kdr backup create --shard 1/4 on one, 2/4 on the next, and so on'
+  if (workers !== undefined && scheduler !== 'kubernetes') throw usageError('--workers needs CronJobs of Kubernetes', hint)
 }
 
 /** A crontab, or a script for systemd. */
-const printHostSchedule = async (invocation: Invocation, chosen: ChosenCluster, jobs: readonly ScheduledJob[], variables: readonly string[]): Promise<void> => {
+const printHostSchedule = async (invocation: InstallInvocation, chosen: ChosenCluster, jobs: readonly ScheduledJob[], variables: readonly string[]) => {
   const { terminal, env } = invocation
   const selector = buildClusterArgs(invocation, chosen)
   // The full path of this kdr: cron has only a minimal PATH.
   const plan = { jobs, kdr: [process.execPath, process.argv[1] ?? 'kdr', ...selector], selector, cluster: chosen.name, variables }
-  terminal.out(...(getTextOption(invocation, 'for') === 'systemd' ? formatSystemdScript(plan, (await openLocalState(env)).actor.user) : formatCrontab(plan)))
+  terminal.out(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, (await openLocalState(env)).actor.user) : formatCrontab(plan)))
   const note = formatEnvironmentNote(plan)
-  if (note !== null) terminal.err(...wrapText(`warning: ${note}`, terminal.columns, '', '  '))
+  if (note !== null) printWrapped(terminal, `warning: ${note}`)
 }
 
 /** `scheduleOnly`: without alert rules and dashboard. */
-const printSchedule = async (invocation: Invocation, chosen: ChosenCluster, scheduleOnly: boolean): Promise<void> => {
+const printSchedule = async (invocation: InstallInvocation, chosen: ChosenCluster, scheduleOnly: boolean): Promise<void> => {
   const { terminal } = invocation
+  const { lab: named, workers, prometheusOperator: hasOperator = false } = invocation.options
   const scope = buildAlertScope(invocation, chosen)
-  const named = getTextOption(invocation, 'lab')
   const lab = named === undefined ? null : await resolveDisposableLab(invocation, named)
   const { where, settings } = chooseBackupStore(invocation)
   const scheduler = chooseScheduler(invocation, scope.namespace)
+  requireWorkerScheduler(workers, scheduler)
   const jobs = listScheduledJobs({
     store: where,
     keepsByConfiguration: settings.keep.days !== null || settings.keep.full !== null,
     storeFlags: scheduler === 'kubernetes' ? [] : buildStoreArgs(invocation),
-    workers: parseWorkersFlag(invocation, scheduler),
+    workers: workers ?? null,
     lab: lab?.words ?? null,
   })
   if (scheduler === 'kubernetes') {
-    const hasOperator = isFlagSet(invocation, 'prometheusOperator')
     const { notes, documents, setting } = buildKubernetesSchedule(invocation, chosen, jobs, lab)
     const all = [
       ...documents,
@@ -147,7 +154,7 @@ const printSchedule = async (invocation: Invocation, chosen: ChosenCluster, sche
       ...(scheduleOnly ? [] : buildMonitoringManifests(scope, hasOperator)),
     ]
     terminal.out(...notes, ...splitLines(formatYamlDocuments(all)))
-    if (needsKdrMetrics(scope) && !hasOperator) terminal.err(...wrapText(SCRAPE_ANNOTATION_NOTE, terminal.columns, '', '  '))
+    if (needsKdrMetrics(scope) && !hasOperator) printWrapped(terminal, SCRAPE_ANNOTATION_NOTE)
     return
   }
   const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
@@ -157,19 +164,16 @@ const printSchedule = async (invocation: Invocation, chosen: ChosenCluster, sche
   if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)
 }
 
-const splitLines = (text: string): readonly string[] => text.trimEnd().split('\n')
-
-export const run = async (invocation: Invocation): Promise<ExitName> => {
+export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
   const part = INSTALL_PARTS.find((each) => each === args[0])
   if (args[0] !== undefined && part === undefined) throw usageError(`there is no part ${args[0]}`, `the parts are ${INSTALL_PARTS.join(', ')}`)
   const chosen = await resolveChosenCluster(invocation)
   const scope = buildAlertScope(invocation, chosen)
-  if (part === 'alerts')
-    terminal.out(...splitLines(formatYamlDocuments([isFlagSet(invocation, 'prometheusOperator') ? buildPrometheusRule(scope) : buildAlertGroups(scope)])))
+  const printYaml = (documents: readonly unknown[]): void => terminal.out(...splitLines(formatYamlDocuments(documents)))
+  if (part === 'alerts') printYaml([invocation.options.prometheusOperator ? buildPrometheusRule(scope) : buildAlertGroups(scope)])
   else if (part === 'dashboard') terminal.out(...splitLines(JSON.stringify(buildGrafanaDashboard(scope), null, 2)))
-  else if (part === 'workers')
-    terminal.out(...splitLines(formatYamlDocuments(buildWorkerManifests(BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)))))
+  else if (part === 'workers') printYaml(buildWorkerManifests(BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)))
   else await printSchedule(invocation, chosen, part === 'schedule')
   return 'ok'
 }

@@ -15,6 +15,7 @@ import {
   formatCreateSecretCommand,
   type KdrPodSettings,
   type KubernetesManifest,
+  type PodInvocation,
 } from '../../../jobs/job-spec.ts'
 import { chooseBackupStore } from '../../../wiring/backup-store.ts'
 import { type ChosenCluster, chooseNamedCluster, withClusterName } from '../../../wiring/cluster-names.ts'
@@ -54,12 +55,9 @@ const buildCronJob = (job: ScheduledJob, setting: KdrPodSettings): KubernetesMan
   },
 })
 
-export const buildInstallConfigMap = (
-  name: string,
-  namespace: string,
-  data: Readonly<Record<string, string>>,
-  labels: Readonly<Record<string, string>> = {},
-): KubernetesManifest => ({
+type StringMap = Readonly<Record<string, string>>
+
+export const buildInstallConfigMap = (name: string, namespace: string, data: StringMap, labels: StringMap = {}): KubernetesManifest => ({
   apiVersion: 'v1',
   kind: 'ConfigMap',
   metadata: { name, namespace, labels: { ...INSTALL_LABELS, ...labels } },
@@ -67,11 +65,7 @@ export const buildInstallConfigMap = (
 })
 
 /** `rbac`: the service account and its roles. */
-export const buildCronJobManifests = (
-  jobs: readonly ScheduledJob[],
-  setting: KdrPodSettings,
-  rbac: readonly KubernetesManifest[],
-): readonly KubernetesManifest[] => {
+export const buildCronJobManifests = (jobs: readonly ScheduledJob[], setting: KdrPodSettings, rbac: readonly KubernetesManifest[]): KubernetesManifest[] => {
   const { namespace, account, folder, configText } = setting
   const claim = {
     apiVersion: 'v1',
@@ -79,24 +73,25 @@ export const buildCronJobManifests = (
     metadata: { name: folder?.claim, namespace, labels: INSTALL_LABELS },
     spec: { accessModes: [jobs.some(({ workers }) => workers !== null) ? 'ReadWriteMany' : 'ReadWriteOnce'], resources: { requests: { storage: '100Gi' } } },
   }
-  return compact([
-    ...rbac,
-    buildInstallConfigMap(account, namespace, { 'config.yaml': configText }),
-    folder?.create === true && claim,
-    ...jobs.map((job) => buildCronJob(job, setting)),
-  ])
+  const config = buildInstallConfigMap(account, namespace, { 'config.yaml': configText })
+  return compact([...rbac, config, folder?.create === true && claim, ...jobs.map((job) => buildCronJob(job, setting))])
 }
 
-export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] => {
-  const group = 'rbac.authorization.k8s.io'
-  const metadata = { name: account, namespace, labels: INSTALL_LABELS }
+const RBAC_GROUP = 'rbac.authorization.k8s.io'
+
+/** A service account with a Role in its namespace; with `clusterRules`, also with a ClusterRole. */
+const buildRbac = (account: string, namespace: string, rules: readonly object[], clusterRules?: readonly object[]): readonly KubernetesManifest[] => {
   const subjects = [{ kind: 'ServiceAccount', name: account, namespace }]
-  return [
-    { apiVersion: 'v1', kind: 'ServiceAccount', metadata },
-    { apiVersion: `${group}/v1`, kind: 'Role', metadata, rules: BACKUP_ROLE_RULES },
-    { apiVersion: `${group}/v1`, kind: 'RoleBinding', metadata, roleRef: { apiGroup: group, kind: 'Role', name: account }, subjects },
+  const bind = (kind: string, metadata: { readonly name: string; readonly labels: StringMap }, rules: readonly object[]) => [
+    { apiVersion: `${RBAC_GROUP}/v1`, kind, metadata, rules },
+    { apiVersion: `${RBAC_GROUP}/v1`, kind: `${kind}Binding`, metadata, roleRef: { apiGroup: RBAC_GROUP, kind, name: metadata.name }, subjects },
   ]
+  const metadata = { name: account, namespace, labels: INSTALL_LABELS }
+  const clusterWide = clusterRules === undefined ? [] : bind('ClusterRole', { name: `${account}-${namespace}`, labels: INSTALL_LABELS }, clusterRules)
+  return [{ apiVersion: 'v1', kind: 'ServiceAccount', metadata }, ...bind('Role', metadata, rules), ...clusterWide]
 }
+
+export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] => buildRbac(account, namespace, BACKUP_ROLE_RULES)
 
 /** What `--in-cluster` needs there. The network policy only allows traffic, in case other policies forbid it. */
 export const buildWorkerManifests = (account: string, namespace: string): readonly KubernetesManifest[] => [
@@ -138,18 +133,8 @@ const DRILL_ROLE_RULES = [
   {
     apiGroups: ['', 'apps', 'policy', 'autoscaling', 'coordination.k8s.io'],
     resources: [
-      ...[
-        'namespaces',
-        'pods',
-        'pods/log',
-        'pods/exec',
-        'pods/portforward',
-        'services',
-        'configmaps',
-        'events',
-        'persistentvolumeclaims',
-        'persistentvolumeclaims/status',
-      ],
+      ...['namespaces', 'pods', 'pods/log', 'pods/exec', 'pods/portforward', 'services', 'configmaps', 'events'],
+      ...['persistentvolumeclaims', 'persistentvolumeclaims/status'],
       ...['statefulsets', 'statefulsets/scale', 'deployments', 'deployments/scale', 'poddisruptionbudgets', 'horizontalpodautoscalers', 'leases'],
     ],
     verbs: ['get', 'list', 'create', 'update', 'patch', 'delete'],
@@ -161,19 +146,8 @@ const DRILL_CLUSTER_ROLE_RULES = [
 ]
 
 /** The permissions of drills, in the namespace of the lab only; Kubernetes nodes and volumes belong to no namespace. */
-export const buildDrillRbac = (account: string, namespace: string, labels: Readonly<Record<string, string>>): readonly Readonly<Record<string, unknown>>[] => {
-  const group = 'rbac.authorization.k8s.io'
-  const subjects = [{ kind: 'ServiceAccount', name: account, namespace }]
-  const metadata = { name: account, namespace, labels }
-  const wide = { name: `${account}-${namespace}`, labels }
-  return [
-    { apiVersion: 'v1', kind: 'ServiceAccount', metadata },
-    { apiVersion: `${group}/v1`, kind: 'Role', metadata, rules: DRILL_ROLE_RULES },
-    { apiVersion: `${group}/v1`, kind: 'RoleBinding', metadata, roleRef: { apiGroup: group, kind: 'Role', name: account }, subjects },
-    { apiVersion: `${group}/v1`, kind: 'ClusterRole', metadata: wide, rules: DRILL_CLUSTER_ROLE_RULES },
-    { apiVersion: `${group}/v1`, kind: 'ClusterRoleBinding', metadata: wide, roleRef: { apiGroup: group, kind: 'ClusterRole', name: wide.name }, subjects },
-  ]
-}
+export const buildDrillRbac = (account: string, namespace: string): readonly KubernetesManifest[] =>
+  buildRbac(account, namespace, DRILL_ROLE_RULES, DRILL_CLUSTER_ROLE_RULES)
 
 const labNotOnKubernetesError = (name: string): KdrError =>
   usageError(`${name} does not run on Kubernetes, so that no CronJob can drill it`, 'name a Kubernetes cluster that is marked disposable, or add --for cron')
@@ -187,11 +161,8 @@ const METRICS_POD_LABELS = { ...INSTALL_LABELS, 'app.kubernetes.io/component': '
 export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: boolean): readonly Readonly<Record<string, unknown>>[] => {
   const metadata = { name: 'kdr-metrics', namespace: setting.namespace, labels: INSTALL_LABELS }
   const args = ['readiness', '--format', 'prometheus', '--serve', String(METRICS_PORT)]
-  const { containers, ...pod } = buildKdrPodSpec(
-    { args, needsCluster: true, workers: null },
-    { ...setting, folder: null },
-    { configMap: { name: setting.account } },
-  )
+  const command = { args, needsCluster: true, workers: null }
+  const { containers, ...pod } = buildKdrPodSpec(command, { ...setting, folder: null }, { configMap: { name: setting.account } })
   const [container] = containers
   const serving = {
     ...container,
@@ -216,12 +187,7 @@ const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {
 }
 
 /** `notes`: what to do first. */
-export const buildKubernetesSchedule = (
-  invocation: Invocation,
-  chosen: ChosenCluster,
-  jobs: readonly ScheduledJob[],
-  lab: ScheduledDrillLab | null,
-): { readonly notes: readonly string[]; readonly documents: readonly unknown[]; readonly setting: KdrPodSettings } => {
+export const buildKubernetesSchedule = (invocation: PodInvocation, chosen: ChosenCluster, jobs: readonly ScheduledJob[], lab: ScheduledDrillLab | null) => {
   const store = chooseBackupStore(invocation)
   const own = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT)
   const [drills, others] = [jobs.filter(({ name }) => name.startsWith('drill-')), jobs.filter(({ name }) => !name.startsWith('drill-'))]
@@ -232,7 +198,7 @@ export const buildKubernetesSchedule = (
   const setting = { ...drilled, folder: null }
   return {
     notes: [...new Set([...formatSecretNote(own), ...formatSecretNote(drilled)])],
-    documents: [...documents, ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace, INSTALL_LABELS))],
+    documents: [...documents, ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace))],
     setting: own,
   }
 }

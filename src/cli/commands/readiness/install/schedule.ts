@@ -1,19 +1,24 @@
 // What runs when: the same jobs for Kubernetes, systemd and cron. Prints them as lines of a crontab, or as a script
 // that writes systemd timers. Cron and systemd start a job with none of the operator's environment variables, so kdr
 // lists those that the jobs need.
-import { loadConfig } from '../../../../config/load.ts'
 import { usageError } from '../../../../errors.ts'
 import { shellQuote } from '../../../../model/escaping.ts'
 import { SCENARIOS_BY_RTO } from '../../../../scenarios/index.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { KdrPodCommand } from '../../../jobs/job-spec.ts'
-import { buildConfigRequest } from '../../../wiring/cluster-names.ts'
+import { toSafeFileName } from '../../../output/atomic-file.ts'
+import { loadCommandConfig } from '../../../wiring/cluster-names.ts'
 
 export interface ScheduledJob extends KdrPodCommand {
   /** `backup`, `drill-single-broker`. */
   readonly name: string
-  /** Minute, hour, day of the month, month, day of the week. */
-  readonly at: readonly [minute: string, hour: string, day: string, month: string, weekday: string]
+  /** As in a crontab: minute, hour, day of the month, month, day of the week. */
+  readonly at: readonly string[]
+}
+
+/** By default, one pod or process that connects to the cluster. */
+export const scheduleJob = (name: string, cron: string, args: readonly string[], more: Partial<KdrPodCommand> = {}): ScheduledJob => {
+  return { name, at: cron.split(' '), args, needsCluster: true, workers: null, ...more }
 }
 
 /** What `kdr backup prune` keeps where the configuration has no rule. */
@@ -31,57 +36,21 @@ interface ScheduleRequest {
   readonly lab: readonly string[] | null
 }
 
-const buildWorkersArgs = (workers: number | null): readonly string[] => (workers === null ? [] : ['--workers', String(workers)])
-
 /**
  * A backup every half hour keeps each one younger than the RPO of an hour. A full one a week begins a new chain, so that old chains can go.
  * While one command works on the store, others end with exit 8.
  */
-export const listScheduledJobs = ({ store, keepsByConfiguration, storeFlags, workers, lab }: ScheduleRequest): readonly ScheduledJob[] => [
-  {
-    name: 'backup',
-    at: ['5,35', '*', '*', '*', '*'],
-    args: ['backup', 'create', '--incremental', ...buildWorkersArgs(workers), ...storeFlags],
-    needsCluster: true,
-    workers,
-  },
-  { name: 'backup-full', at: ['15', '1', '*', '*', '0'], args: ['backup', 'create', ...buildWorkersArgs(workers), ...storeFlags], needsCluster: true, workers },
-  {
-    name: 'verify',
-    at: ['15', '4', '*', '*', '1'],
-    args: ['backup', 'verify', 'latest', '--level', 'record', ...storeFlags],
-    needsCluster: false,
-    workers: null,
-  },
-  {
-    name: 'prune',
-    at: ['50', '5', '*', '*', '*'],
-    args: [
-      'backup',
-      'prune',
-      ...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS),
-      '--non-interactive',
-      '--allow',
-      'delete',
-      '--confirm',
-      store,
-      ...storeFlags,
-    ],
-    needsCluster: false,
-    workers: null,
-  },
-  ...(lab === null
-    ? []
-    : SCENARIOS_BY_RTO.map(
-        ({ id }, at): ScheduledJob => ({
-          name: `drill-${id}`,
-          at: ['20', '6', String(at + 2), '*', '*'],
-          args: ['drill', id, ...lab],
-          needsCluster: true,
-          workers: null,
-        }),
-      )),
-]
+export const listScheduledJobs = ({ store, keepsByConfiguration, storeFlags, workers, lab }: ScheduleRequest): readonly ScheduledJob[] => {
+  const createFlags = [...(workers === null ? [] : ['--workers', String(workers)]), ...storeFlags]
+  const pruneFlags = [...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS), '--non-interactive', '--allow', 'delete', '--confirm', store, ...storeFlags]
+  return [
+    scheduleJob('backup', '5,35 * * * *', ['backup', 'create', '--incremental', ...createFlags], { workers }),
+    scheduleJob('backup-full', '15 1 * * 0', ['backup', 'create', ...createFlags], { workers }),
+    scheduleJob('verify', '15 4 * * 1', ['backup', 'verify', 'latest', '--level', 'record', ...storeFlags], { needsCluster: false }),
+    scheduleJob('prune', '50 5 * * *', ['backup', 'prune', ...pruneFlags], { needsCluster: false }),
+    ...(lab === null ? [] : SCENARIOS_BY_RTO.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
+  ]
+}
 
 /** The names in every `{ env: NAME }`. */
 const findEnvReferences = (value: unknown): readonly string[] => {
@@ -106,7 +75,7 @@ interface ScheduleEnvNeeds {
 }
 
 export const listScheduleVariables = (invocation: Invocation, { clusters, platform, usesAws }: ScheduleEnvNeeds): readonly string[] => {
-  const { settings } = loadConfig(buildConfigRequest(invocation))
+  const { settings } = loadCommandConfig(invocation)
   // Only a recovery reads the passwords of SCRAM users and the keys of the escalation.
   const own = clusters.map((name) => ({ ...settings.clusters?.[name], scramUsers: null, escalation: null }))
   const inherited = Object.keys(invocation.env).filter(
@@ -133,8 +102,6 @@ export interface HostSchedule {
   /** Environment variables that the jobs need. kdr never prints their values. */
   readonly variables: readonly string[]
 }
-
-const toSafeFileName = (cluster: string): string => cluster.replaceAll(/[^\w.-]/g, '_')
 
 const getEnvironmentFile = ({ cluster }: HostSchedule): string => `/etc/kdr/${toSafeFileName(cluster)}.env`
 
@@ -171,11 +138,7 @@ const toOnCalendar = ([minute, hour, day, month, weekday]: ScheduledJob['at']): 
 
 const SYSTEMD_UNIT_FOLDER = '/etc/systemd/system'
 
-const formatUnitHeredoc = (file: string, lines: readonly string[]): readonly string[] => [
-  `cat > ${SYSTEMD_UNIT_FOLDER}/${file} << 'KDR-UNIT'`,
-  ...lines,
-  'KDR-UNIT',
-]
+const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => [`cat > ${SYSTEMD_UNIT_FOLDER}/${file} << 'KDR-UNIT'`, ...lines, 'KDR-UNIT']
 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
 const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule): readonly string[] => {
@@ -188,18 +151,9 @@ const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJo
   const head = ['[Unit]', `Description=kdr ${args.slice(0, 2).join(' ')} (${toSafeFileName(schedule.cluster)})`, '']
   const command = requireSingleLine([...schedule.kdr, ...args]).map(quoteUnitArgument)
   const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
-  return [
-    ...formatUnitHeredoc(`$unit-${name}.service`, [...head, '[Service]', 'Type=oneshot', `User=${user}`, ...environment, `ExecStart=${command.join(' ')}`]),
-    ...formatUnitHeredoc(`$unit-${name}.timer`, [
-      ...head,
-      '[Timer]',
-      `OnCalendar=${toOnCalendar(at)}`,
-      'Persistent=true',
-      '',
-      '[Install]',
-      'WantedBy=timers.target',
-    ]),
-  ]
+  const service = [...head, '[Service]', 'Type=oneshot', `User=${user}`, ...environment, `ExecStart=${command.join(' ')}`]
+  const timer = [...head, '[Timer]', `OnCalendar=${toOnCalendar(at)}`, 'Persistent=true', '', '[Install]', 'WantedBy=timers.target']
+  return [...formatUnitHeredoc(`$unit-${name}.service`, service), ...formatUnitHeredoc(`$unit-${name}.timer`, timer)]
 }
 
 /** A script for sh as root. */

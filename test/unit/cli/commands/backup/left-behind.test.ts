@@ -48,7 +48,7 @@ const stage = ({
 
 describe('the lock of a dead process', () => {
   it('makes kdr resume the same restore', async () => {
-    expect(await stage()).toMatchObject({ goOn: { run: RUN } })
+    expect(await stage()).toMatchObject({ resume: { run: RUN } })
   })
 
   it('is taken over if the run wrote nothing or had ended', async () => {

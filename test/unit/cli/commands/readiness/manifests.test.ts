@@ -1,13 +1,7 @@
 // Every field of the printed manifests is one that Kubernetes has, with its type: the API server ignores a mistyped one.
 import * as kubernetes from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import {
-  buildBackupRbac,
-  buildCronJobManifests,
-  buildDrillRbac,
-  buildMetricsManifests,
-  INSTALL_LABELS,
-} from '../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { buildBackupRbac, buildCronJobManifests, buildDrillRbac, buildMetricsManifests } from '../../../../../src/cli/commands/readiness/install/kubernetes.ts'
 import { listScheduledJobs } from '../../../../../src/cli/commands/readiness/install/schedule.ts'
 import { buildJobManifest, type KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
 
@@ -40,7 +34,7 @@ const setting: KdrPodSettings = {
 
 it.each([
   ['backups', buildBackupRbac('kdr', 'kafka')],
-  ['drills', buildDrillRbac('kdr', 'kafka', INSTALL_LABELS)],
+  ['drills', buildDrillRbac('kdr', 'kafka')],
 ])('of %s', (_, rights) => {
   const jobs = listScheduledJobs({ store: '/backups', keepsByConfiguration: false, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] })
   const all = [

@@ -2,10 +2,11 @@
 import { expect, it } from 'vitest'
 import { ProcessLife } from '../../../../../src/adapters/simulated/clock.ts'
 import { createSimLock, SimLockTable } from '../../../../../src/adapters/simulated/run-store.ts'
-import { RestoreJobRunner } from '../../../../../src/cli/commands/backup/restore/in-cluster.ts'
+import { RestorePods } from '../../../../../src/cli/commands/backup/restore/in-cluster.ts'
 import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import { CoordinatorLock } from '../../../../../src/cli/jobs/follow-job.ts'
 import type { KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
+import { createJobSupervisor } from '../../../../../src/cli/jobs/supervisor.ts'
 import { KdrError } from '../../../../../src/errors.ts'
 import type { JobRunner, JobState } from '../../../../../src/ports/workers.ts'
 import { hours } from '../../../../../src/units.ts'
@@ -44,8 +45,8 @@ const stage = (traces: readonly string[], lines: readonly object[], more: Partia
     ...more,
   } as unknown as JobRunner
   const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as KdrPodSettings
-  const place = { jobs: guard(jobs), setting, store, clock: { now: () => NOW }, actor: { user: 'ada', host: 'here' }, backup: BACKUP, workers: 1 }
-  return { there, created, notes, loaders: new RestoreJobRunner({ ...place, note: (text) => void notes.push(text) }) }
+  const supervisor = createJobSupervisor(guard(jobs), setting, { user: 'ada', host: 'here' }, (text) => void notes.push(text))
+  return { there, created, notes, loaders: new RestorePods({ jobs: supervisor, store, clock: { now: () => NOW }, backup: BACKUP, workers: 1 }) }
 }
 
 it('reads a backup again if a result of the last day says that it is damaged', async () => {

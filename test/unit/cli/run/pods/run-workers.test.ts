@@ -8,6 +8,7 @@ import type { Invocation } from '../../../../../src/cli/invocation.ts'
 import { followJobToResult, type JobTask } from '../../../../../src/cli/jobs/follow-job.ts'
 import type { KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
 import { listLeftoverJobs, runInClusterJob, startAndFollowJob } from '../../../../../src/cli/jobs/run-job.ts'
+import { createJobSupervisor } from '../../../../../src/cli/jobs/supervisor.ts'
 import type { ChosenCluster } from '../../../../../src/cli/wiring/cluster-names.ts'
 import { openLocalState } from '../../../../../src/cli/wiring/world.ts'
 import { KdrError } from '../../../../../src/errors.ts'
@@ -65,7 +66,11 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
     cleanUp: async () => '',
   }
   const work = (job: string, more: Partial<JobRunner>) =>
-    startAndFollowJob(invocation, { job, jobs: { ...jobs, ...more }, localState, chosen, setting }, working)
+    startAndFollowJob(
+      invocation,
+      { job, jobs: createJobSupervisor({ ...jobs, ...more }, setting, localState.actor, working.note), localState, chosen },
+      working,
+    )
 
   const command = 'kdr backup create --cluster prod --in-cluster --follow kdr-backup-create-one'
   const killed = new Promise<void>((resolve) => {

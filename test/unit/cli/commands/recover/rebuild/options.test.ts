@@ -9,7 +9,7 @@ import type { ArchiveManifest } from '../../../../../../src/backup/format/manife
 import { checkRebuildInputs } from '../../../../../../src/cli/commands/doctor/backups.ts'
 import { withNextBestBackupHint } from '../../../../../../src/cli/commands/recover/choose-backup.ts'
 import { buildRebuildOptions } from '../../../../../../src/cli/commands/recover/rebuild-options.ts'
-import type { Invocation } from '../../../../../../src/cli/invocation.ts'
+import type { RecoverInvocation } from '../../../../../../src/cli/commands/recover/recover.ts'
 import { createLazyArchiveSource } from '../../../../../../src/cli/wiring/backup-store.ts'
 import { openSimulatedWorld } from '../../../../../../src/cli/wiring/labs.ts'
 import { known, unknown } from '../../../../../../src/model/known.ts'
@@ -37,13 +37,13 @@ beforeEach(async () => {
 })
 afterEach(() => rmSync(folder, { recursive: true }))
 
-const invoked = (options: Invocation['options']): Invocation => {
+const invoked = (options: RecoverInvocation['options']): RecoverInvocation => {
   const terminal = { format: 'text', quiet: false, columns: 80, err: (...lines: readonly string[]) => void said.push(...lines), learn: () => {} }
   return {
     args: ['complete-loss'],
     options,
     globals: { color: false, quiet: false, verbose: false },
-    terminal: terminal as unknown as Invocation['terminal'],
+    terminal: terminal as unknown as RecoverInvocation['terminal'],
     env: { HOME: folder },
     interruption: {
       signal: never,

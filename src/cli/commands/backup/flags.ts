@@ -1,0 +1,35 @@
+// Flags that several backup commands share.
+import { InvalidArgumentError } from 'commander'
+import { KIB } from '../../../units.ts'
+import { parseWorkersFlag } from '../../jobs/job-spec.ts'
+
+/** Decimal units, as for disks; binary units with an `i`. */
+const SIZE_PATTERN = /^(\d+(?:\.\d+)?)\s*([kMGT]?)(i?)B?(?:\/s)?$/i
+const SIZE_PREFIXES = ['', 'k', 'm', 'g', 't']
+
+/** `50MB`, `50MB/s`, `1.5GiB`: bytes. */
+export const parseRateFlag = (value: string): number => {
+  const [, count, prefix = '', binary] = SIZE_PATTERN.exec(value.trim()) ?? []
+  const bytes = Math.floor(Number(count) * (binary ? KIB : 1000) ** SIZE_PREFIXES.indexOf(prefix.toLowerCase()))
+  if (count === undefined || bytes < KIB) throw new InvalidArgumentError('Write bytes a second, at least 1 KiB, as 50MB or 1.5GiB/s.')
+  return bytes
+}
+
+export interface ShardFlag {
+  readonly shard: number
+  readonly of: number
+}
+
+/** `2/8`. */
+export const parseShardFlag = (value: string): ShardFlag => {
+  const [, number, of] = /^(\d{1,4})\/(\d{1,4})$/.exec(value.trim()) ?? []
+  const parsed = { shard: Number(number), of: Number(of) }
+  if (of === undefined || parsed.shard < 1 || parsed.shard > parsed.of) throw new InvalidArgumentError('Write the shard and their number, as 2/8.')
+  return parsed
+}
+
+export const BACKUP_ARGUMENT = { backup: 'its name, its path, or latest' }
+
+export const WORKERS_FLAG = {
+  '--workers <n>': { help: 'with --in-cluster: number of pods that share the work (default: 1)', parse: parseWorkersFlag },
+} as const

@@ -22,16 +22,8 @@ export const MODULES_NEEDING_BROKERS: readonly string[] = [
   'backup/create/create-backup.ts',
   'backup/read/catalog.ts',
   'backup/shards/shard-files.ts',
-  'backup/shards/plan-shards.ts',
-  'backup/shards/read-shard.ts',
-  'backup/shards/worker.ts',
-  'backup/saved-surveys.ts',
-  'backup/saved-surveys.ts',
-  'backup/saved-surveys.ts',
   'cli/commands/backup/restore/shard.ts',
   'cli/commands/backup/create/shard.ts',
-  'cli/commands/backup/create/shard.ts',
-  'steps/shards/worker.ts',
   'steps/checks/assess-loss.ts',
 ]
 

@@ -261,6 +261,6 @@ describe('flags of one scenario', () => {
 
 it('-v names lines of the source', async () => {
   const { err } = await kdr(['config', 'check', '--config', '/dev/null/kdr.yaml', '-v'])
-  expect(err).toMatch(/ \(src\/config\/find\.ts:\d+:\d+\)/)
+  expect(err).toMatch(/ \(src\/config\/load\.ts:\d+:\d+\)/)
   expect(err).not.toContain('dist/')
 })

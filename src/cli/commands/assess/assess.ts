@@ -3,6 +3,7 @@
 // for a later kdr assess, to a file or beside the backups.
 import { resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
+import { pruneSavedSurveys, writeSavedSurvey } from '../../../backup/saved-surveys.ts'
 import { type ExitName, KdrError, onCode } from '../../../errors.ts'
 import { hasLostNothing, type LossAssessment, listBaselineDoubts, listStaleBaselineDoubts, mergeAssessments } from '../../../judgement/loss/assess.ts'
 import type { RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
@@ -133,7 +134,6 @@ const saveSurveyToFile = (file: string, survey: SavedSurvey, overwrite: boolean)
 
 /** Saves the survey to the store and deletes old surveys. If kdr may not delete them, the new one is still saved. */
 const saveSurveyToStore = async (store: BackupStore, survey: SavedSurvey, { terminal, interruption }: Invocation): Promise<SavedSurveyLocation> => {
-  const { pruneSavedSurveys, writeSavedSurvey } = await import('../../../backup/saved-surveys.ts')
   const saved = await writeSavedSurvey(store, survey, interruption.signal)
   try {
     await pruneSavedSurveys(store, survey.cluster, survey.takenAt, interruption.signal)

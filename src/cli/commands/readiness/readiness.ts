@@ -2,6 +2,7 @@
 // JSON, or metrics for Prometheus. The checks judge one survey, the platform's precautions, settings, certificates,
 // backups and drills.
 import { X509Certificate } from 'node:crypto'
+import { listVerifications } from '../../../backup/verify/results.ts'
 import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
@@ -63,7 +64,6 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
   readFromStore(invocation, async (store, signal) => {
     if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
     const { scanBackupStore, listRestorableBackups } = await import('../../../backup/read/catalog.ts')
-    const { listVerifications } = await import('../../../backup/verify/results.ts')
     const [listing, traces] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
     const last = listRestorableBackups(listing, clusterId.value).at(-1)
     const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))

@@ -7,7 +7,6 @@ import { type ExitName, KdrError, usageError } from '../../../errors.ts'
 import { claimGoodNews, toEvidence } from '../../../model/evidence.ts'
 import { valueOr } from '../../../model/known.ts'
 import type { SchemaManifest } from '../../../model/schema-registry.ts'
-import { exportSchemas } from '../../../survey/export-schemas.ts'
 import { seconds } from '../../../units.ts'
 import { CLUSTER_FLAGS } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
@@ -37,6 +36,7 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
       throw new KdrError(`kdr could not see the Schema Registry: ${survey.registry.why}`, { code: 'nothing-seen', exit: 'unknown', hint: 'kdr doctor' })
     const view = survey.registry.value
     if (view === null) throw usageError(`kdr knows no Schema Registry of ${world.name}`, `set clusters.${world.name}.schemaRegistry.urls`, 'no-registry')
+    const { exportSchemas } = await import('../../../survey/export-schemas.ts')
     const clusterId = valueOr(survey.clusterId, null)
     const manifest = await exportSchemas(world.ports, view, clusterId, world.ports.clock.deadline(EXPORT_TIMEOUT_MS, interruption.signal))
     const path = resolve(named ?? buildExportFileName(world.name, manifest))

@@ -15,14 +15,18 @@ const asked = async (
   {
     mode = 'zookeeper' as 'kraft' | 'zookeeper',
     sasl = null as unknown,
-    permits = undefined as (() => Promise<never>) | undefined,
+    authorizedOperations = undefined as (() => Promise<never>) | undefined,
     urls = [] as readonly string[],
-    judgeTopics = undefined as ((topics: readonly { readonly name: string }[]) => Promise<ReadonlyMap<string, string>>) | undefined,
+    validateTopics = undefined as ((topics: readonly { readonly name: string }[]) => Promise<ReadonlyMap<string, string>>) | undefined,
   } = {},
 ) => {
   const { ports, endpoints, zookeeperServers } = createSimulation({ seed: 1, mode, rights: { acls: [], may } })
   const survey = await createSurveyTaker(ports, { endpoints, zookeeper: zookeeperServers, deadline: 6000 })(['partitions', 'coordination'], null, never)
-  const backup = { ...ports.backup, ...(permits === undefined ? {} : { permits }), ...(judgeTopics === undefined ? {} : { judgeTopics }) }
+  const backup = {
+    ...ports.backup,
+    ...(authorizedOperations === undefined ? {} : { authorizedOperations }),
+    ...(validateTopics === undefined ? {} : { validateTopics }),
+  }
   const world = {
     ports: { ...ports, backup },
     settings: { schemaRegistry: { urls, topic: '_schemas', group: 'schema-registry' }, tls: null, sasl, bootstrap: [] },
@@ -65,7 +69,7 @@ it('requires DESCRIBE on the group of the Schema Registry, which shows its leade
 
 it('names a policy for new topics that would refuse the topic for the checks', async () => {
   const refuses = async ([topic]: readonly { readonly name: string }[]) => new Map([[topic?.name ?? '', 'POLICY_VIOLATION: names begin with a team']])
-  expect(await asked(() => true, { judgeTopics: refuses })).toMatchObject({
+  expect(await asked(() => true, { validateTopics: refuses })).toMatchObject({
     result: 'FAIL',
     detail: expect.stringMatching(/__kdr_canary_\*.*POLICY_VIOLATION: names begin with a team/),
   })
@@ -78,5 +82,5 @@ it('fails if the permission is missing on a single topic', async () => {
 
 it('is unknown if no broker answered', async () => {
   const silent = () => Promise.reject(new KdrError('no broker answered', { code: 'no-broker-answered' }))
-  expect(await asked(() => true, { permits: silent })).toMatchObject({ result: 'UNKNOWN', detail: 'could not ask: no broker answered' })
+  expect(await asked(() => true, { authorizedOperations: silent })).toMatchObject({ result: 'UNKNOWN', detail: 'could not ask: no broker answered' })
 })

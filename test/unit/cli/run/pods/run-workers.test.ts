@@ -51,7 +51,7 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
     remove: async (job: string) => void there.delete(job),
     commands: { remove: (job: string) => `kubectl delete job ${job}` },
   } as unknown as JobRunner
-  const interruption = { signal: never, goesOn: () => {}, watch: () => {} }
+  const interruption = { signal: never, setBackgroundWork: () => {}, watch: () => {} }
   const invocation = { options: {}, globals: {}, interruption, terminal: { interactive: false, redact: (text: string) => text } } as unknown as Invocation
   const chosen = { name: 'prod' } as ChosenCluster
   const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as KdrPodSettings

@@ -178,7 +178,7 @@ describe('a backup of some topics only', () => {
     await audit(store)
     expect(await refused(choose(store))).toMatchObject({ exit: 'backupIncomplete', hint: `to use ${AUDIT} despite that: recover --backup ${AUDIT}` })
     const { taken, all } = await choose(store, { name: AUDIT })
-    expect(taken).toMatchObject({ name: AUDIT, fault: { kind: 'partial' } })
+    expect(taken).toMatchObject({ name: AUDIT, defect: { kind: 'partial' } })
     expect(all).toEqual([taken])
   })
 })
@@ -188,7 +188,7 @@ describe('a named backup', () => {
     const store = createMemoryStore()
     await chain(store, { change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }) })
     expect((await choose(store, { name: FULL })).taken?.name).toBe(FULL)
-    expect((await choose(store, { name: SECOND })).taken).toMatchObject({ name: SECOND, fault: { kind: 'incomplete' } })
+    expect((await choose(store, { name: SECOND })).taken).toMatchObject({ name: SECOND, defect: { kind: 'incomplete' } })
   })
 
   it('is refused if it is damaged', async () => {

@@ -4,9 +4,9 @@
 import { createHash } from 'node:crypto'
 import { gunzipSync, gzipSync } from 'node:zlib'
 import * as v from 'valibot'
-import { compact } from '../collections.ts'
+import { compact, sumBy, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
-import { formatPartition } from '../model/partitions.ts'
+import { formatPartition, isProbeTopic } from '../model/partitions.ts'
 import {
   isSavedSurveyComplete,
   iterateSavedPartitions,
@@ -19,9 +19,11 @@ import {
   serializeSavedSurvey,
 } from '../model/saved-survey.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
-import { formatInstant, hours, type Instant, parseInstant, plural } from '../units.ts'
+import { days, formatInstant, hours, type Instant, parseInstant, plural } from '../units.ts'
 import { chooseInvalidFileHint, computeMaxJsonBytes, decodeJsonText, parseChecksummedJson, rfc3339TimeSchema } from './format/json.ts'
-import type { ArchiveManifest } from './format/manifest.ts'
+import type { ArchiveManifest, PartitionBackup } from './format/manifest.ts'
+import { compareByPartition } from './offsets.ts'
+import { listStoredNames, putSmallObject, readWholeObject } from './small-objects.ts'
 
 const countSchema = v.pipe(v.number(), v.integer(), v.minValue(0))
 const offsetSchema = v.pipe(v.string(), v.regex(/^\d{1,19}$/, 'must be an offset'))
@@ -66,7 +68,7 @@ const toSavedGroup = ({ group, topics }: { group: string; topics: { topic: strin
 /** `where` names the file in errors. Throws `bad-survey` (exit 21). */
 export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
   const { partitions, takenAt, groups, schema: _, ...rest } = parseChecksummedJson(savedSurveySchema, text, (why) => invalidSurveyError(where, why))
-  const count = rest.topics.reduce((sum, topic) => sum + topic.partitions, 0)
+  const count = sumBy(rest.topics, (topic) => topic.partitions)
   for (const [name, column] of Object.entries(partitions))
     if (column.length !== count) throw invalidSurveyError(where, `partitions.${name} has ${column.length} values for ${count} partitions`)
   return {
@@ -86,11 +88,12 @@ export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
 const SURVEYS_FOLDER = 'surveys/'
 const SURVEY_NAME_PATTERN = /^survey_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)(\d{3})_([A-Za-z0-9.-]+(?:_[0-9a-f]{16})?)(_partial)?$/
 const SURVEY_FILE_SUFFIX = '.json.gz'
+const toSurveyObjectName = (name: string): string => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`
 
 /** kdr keeps every survey for this time, so that the last one before a failure still exists when the operator needs it. */
 const KEEP_ALL_MS = hours(48)
 /** Until this age, kdr keeps the last survey of each day. */
-const KEEP_DAILY_MS = hours(24 * 30)
+const KEEP_DAILY_MS = days(30)
 
 export interface SavedSurveyFile {
   readonly name: string
@@ -130,26 +133,14 @@ export const parseSurveyName = (name: string): SavedSurveyFile | null => {
 
 /** Oldest first. Throws the store's errors. */
 export const listSavedSurveys = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly SavedSurveyFile[]> => {
-  const found: SavedSurveyFile[] = []
-  for await (const { name } of store.list({ prefix: SURVEYS_FOLDER }, signal)) {
-    const survey = name.endsWith(SURVEY_FILE_SUFFIX) ? parseSurveyName(name.slice(SURVEYS_FOLDER.length, -SURVEY_FILE_SUFFIX.length)) : null
-    if (survey !== null) found.push(survey)
-  }
-  return found.sort((a, b) => a.takenAt - b.takenAt)
-}
-
-async function* yieldOnce(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes
+  const names = (await listStoredNames(store, SURVEYS_FOLDER, signal)).filter((name) => name.endsWith(SURVEY_FILE_SUFFIX))
+  return compact(names.map((name) => parseSurveyName(name.slice(SURVEYS_FOLDER.length, -SURVEY_FILE_SUFFIX.length)))).sort((a, b) => a.takenAt - b.takenAt)
 }
 
 /** Throws the store's errors. */
-export const writeSavedSurvey = async (
-  store: BackupStore,
-  survey: SavedSurvey,
-  signal: AbortSignal,
-): Promise<{ readonly name: string; readonly bytes: number }> => {
+export const writeSavedSurvey = async (store: BackupStore, survey: SavedSurvey, signal: AbortSignal) => {
   const name = buildSurveyName(survey)
-  const { bytes } = await store.put(`${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`, yieldOnce(gzipSync(serializeSavedSurvey(survey))), signal)
+  const { bytes } = await putSmallObject(store, toSurveyObjectName(name), gzipSync(serializeSavedSurvey(survey)), signal)
   return { name, bytes }
 }
 
@@ -167,20 +158,17 @@ export const decodeSavedSurvey = (bytes: Buffer, where: string): SavedSurvey => 
 
 /** Throws `no-such-survey` (exit 23), `bad-survey` (exit 21), the store's errors. */
 export const readSavedSurvey = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<SavedSurvey> => {
-  const object = await store.head(`${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`, signal)
+  const object = await store.head(toSurveyObjectName(name), signal)
   if (object === null)
     throw new KdrError(`there is no saved survey ${name} in ${store.location}`, {
       code: 'no-such-survey',
       exit: 'noSuchStore',
       hint: `saved surveys are in the folder ${SURVEYS_FOLDER}`,
     })
-  return decodeSavedSurvey(await store.read(object.name, { start: 0, end: object.bytes }, signal), `${store.location}/${object.name}`)
+  return decodeSavedSurvey(await readWholeObject(store, object, signal), `${store.location}/${object.name}`)
 }
 
-/**
- * The surveys that kdr may delete at `now`. For each cluster, it keeps all of the last 2 days and the last of each day for 30
- * days.
- */
+/** For each cluster, kdr keeps all surveys of the last 2 days and the last of each day for 30 days. */
 export const findExpiredSurveys = (surveys: readonly SavedSurveyFile[], now: Instant): readonly SavedSurveyFile[] => {
   const lastOfDay = new Map<string, SavedSurveyFile>()
   for (const survey of surveys) lastOfDay.set(`${survey.cluster} ${formatInstant(survey.takenAt).slice(0, 10)}`, survey)
@@ -199,7 +187,7 @@ export const pruneSavedSurveys = async (store: BackupStore, cluster: string, now
   const all = await listSavedSurveys(store, signal)
   const mine = all.filter((survey) => survey.cluster === toClusterSlug(cluster))
   const shared = all.filter((survey) => survey.cluster === toOldClusterSlug(cluster) && now - survey.takenAt > KEEP_DAILY_MS)
-  const names = [...new Set([...findExpiredSurveys(mine, now), ...shared])].map(({ name }) => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`)
+  const names = unique([...findExpiredSurveys(mine, now), ...shared]).map(({ name }) => toSurveyObjectName(name))
   if (names.length > 0) await store.remove(names, signal)
   return names.length
 }
@@ -227,18 +215,14 @@ interface SavedSurveyHistory {
   read(survey: SavedSurveyFile): Promise<SavedSurvey | null>
 }
 
-type SurveyTopicIds = ReadonlySet<string | null>
+type TopicIdReader = (at: number) => Promise<ReadonlySet<string | null> | null>
 
 /** Reads the topic ids of each survey only once, for all searches. */
-const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): ((at: number) => Promise<SurveyTopicIds | null>) => {
-  const known = new Map<number, SurveyTopicIds | null>()
-  return async (at) => {
-    const before = known.get(at)
-    if (before !== undefined) return before
-    const survey = await read(surveys[at] as SavedSurveyFile)
-    const ids = survey === null ? null : new Set(survey.topics.map(({ id }) => id))
-    known.set(at, ids)
-    return ids
+const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): TopicIdReader => {
+  const cache: ReturnType<TopicIdReader>[] = []
+  return (at) => {
+    cache[at] ??= read(surveys[at] as SavedSurveyFile).then((survey) => survey && new Set(survey.topics.map(({ id }) => id)))
+    return cache[at]
   }
 }
 
@@ -246,11 +230,7 @@ const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): ((at: number
  * The index of the newest survey with the topic, or -1. From `seenAt` on, the first surveys have the topic and the later ones do
  * not, so a binary search finds it. A topic that was deleted before the next survey may be in the last survey before `seenAt`.
  */
-const findLastSurveyWithTopic = async (
-  { surveys }: SavedSurveyHistory,
-  { id, seenAt }: LostTopicIdentity,
-  idsAt: ReturnType<typeof createTopicIdCache>,
-): Promise<number> => {
+const findLastSurveyWithTopic = async ({ surveys }: SavedSurveyHistory, { id, seenAt }: LostTopicIdentity, idsAt: TopicIdReader): Promise<number> => {
   /** The nearest survey of this cluster, from `at` back to `from`. */
   const findOwnSurvey = async (at: number, from: number): Promise<{ readonly at: number; readonly has: boolean } | null> => {
     for (let index = at; index >= from; index -= 1) {
@@ -328,11 +308,9 @@ export const findLastSurveyBeforeLoss = async (history: SavedSurveyHistory, lost
   return { stored, survey: fillInLostTopics(survey, lost, rows) }
 }
 
-const KDR_TOPIC_PREFIX = '__kdr_'
-
 /** The parts of the cluster that the backup lacks: they may have lost records. */
 const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest): readonly string[] => {
-  const topics = left_out.filter(({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !topic.startsWith(KDR_TOPIC_PREFIX))
+  const topics = left_out.filter(({ topic }) => !KAFKA_STATE_TOPICS.has(topic) && !isProbeTopic(topic))
   const [first] = topics
   return compact([
     first !== undefined && `the backup left out ${plural(topics.length, 'topic')}, ${first.topic} first`,
@@ -342,17 +320,15 @@ const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest):
 
 /** Lets kdr assess count losses against a backup as against a survey. Cleanup policies stay unknown: topic settings are in entries that may be encrypted. */
 export const manifestToSavedSurvey = (manifest: ArchiveManifest, cluster: string): SavedSurvey => {
-  const rows = [...manifest.partitions].sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1))
+  const rows = [...manifest.partitions].sort(compareByPartition)
   const topics = new Map<string, SavedTopic>()
   for (const { topic, topicId, partition } of rows) topics.set(topic, { name: topic, id: topicId, cleanupPolicy: null, partitions: partition + 1 })
   // A partition that the backup lacks has an empty row.
-  const keys = [...topics.values()].flatMap(({ name, partitions }) => Array.from({ length: partitions }, (_, partition) => `${name}-${partition}`))
   const byKey = new Map(rows.map((row) => [formatPartition(row), row]))
-  const column = <T>(pick: (row: (typeof rows)[number]) => T | null): readonly (T | null)[] =>
-    keys.map((key) => {
-      const row = byKey.get(key)
-      return row === undefined ? null : pick(row)
-    })
+  const allRows = [...topics.values()].flatMap(({ name, partitions }) =>
+    Array.from({ length: partitions }, (_, partition) => byKey.get(`${name}-${partition}`)),
+  )
+  const column = <T>(read: (row: PartitionBackup) => T | null): readonly (T | null)[] => allRows.map((row) => (row === undefined ? null : read(row)))
   const missing = listBackupOmissions(manifest)
   // The backup has everything before its end. Records of an open transaction were not committed.
   const end = column(({ end: last }) => BigInt(last))

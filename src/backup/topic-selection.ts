@@ -2,31 +2,22 @@
 // topics: a restore of them would bring back groups and producers of the old cluster.
 import { KdrError } from '../errors.ts'
 import { STRIMZI_OPERATOR_TOPICS } from '../model/contents.ts'
+import { isProbeTopic } from '../model/partitions.ts'
 import { KAFKA_STATE_TOPICS } from '../model/saved-survey.ts'
 import type { TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ArchiveManifest, TopicBackup } from './format/manifest.ts'
 import type { NotRestoredItem, RestoreOptions } from './restore/options.ts'
 
-const KDR_TOPIC_PREFIX = '__kdr_'
-
-interface ExcludedTopic {
-  readonly topic: string
-  readonly why: string
-}
-
 export interface BackupTopicSelection {
   readonly kept: readonly TopicMetadata[]
-  readonly leftOut: readonly ExcludedTopic[]
+  readonly leftOut: ArchiveManifest['left_out']
 }
 
 /** Only `*` and `?` are special: dots are common in topic names. */
-export const topicGlobToRegExp = (glob: string): RegExp =>
-  new RegExp(
-    `^${glob
-      .replace(/[.+^${}()|[\]\\]/g, '\\$&')
-      .replaceAll('*', '.*')
-      .replaceAll('?', '.')}$`,
-  )
+export const topicGlobToRegExp = (glob: string): RegExp => {
+  const escaped = glob.replace(/[.+^${}()|[\]\\]/g, '\\$&')
+  return new RegExp(`^${escaped.replaceAll('*', '.*').replaceAll('?', '.')}$`)
+}
 
 /** A complete name, without wildcards. */
 export const isLiteralTopicName = (glob: string): boolean => !/[*?]/.test(glob)
@@ -37,7 +28,7 @@ const createExclusionCheck = (globs: readonly string[]): ((name: string) => stri
   return (name) => {
     if (KAFKA_STATE_TOPICS.has(name)) return 'bookkeeping of Kafka itself, which must never be replayed'
     // A drill names its own ledger topic, to restore it.
-    if (name.startsWith(KDR_TOPIC_PREFIX) && !globs.includes(name)) return 'a canary of kdr'
+    if (isProbeTopic(name) && !globs.includes(name)) return 'a canary of kdr'
     return patterns.length === 0 || patterns.some((pattern) => pattern.test(name)) ? null : 'no pattern matches it'
   }
 }
@@ -60,7 +51,7 @@ export const selectTopicsToBackUp = (topics: readonly TopicMetadata[], globs: re
     })
   const whyNot = createExclusionCheck(globs)
   const kept: TopicMetadata[] = []
-  const leftOut: ExcludedTopic[] = []
+  const leftOut: { readonly topic: string; readonly why: string }[] = []
   for (const topic of topics) {
     const why = whyNot(topic.name)
     const { name, id, partitions } = topic
@@ -78,12 +69,10 @@ export const selectTopicsToBackUp = (topics: readonly TopicMetadata[], globs: re
   return { kept: kept.sort((a, b) => rank(a) - rank(b) || order(a.name, b.name)), leftOut: leftOut.sort((a, b) => order(a.topic, b.topic)) }
 }
 
-const hasWildcard = (glob: string): boolean => /[*?]/.test(glob)
-
 /** Whether the operator wants a topic. Thousands of plain names cost no more than one. */
 const createTopicMatcher = ({ topics: globs }: Pick<RestoreOptions, 'topics'>): ((name: string) => boolean) => {
   const names = new Set(globs)
-  const patterns = globs.filter(hasWildcard).map(topicGlobToRegExp)
+  const patterns = globs.filter((glob) => !isLiteralTopicName(glob)).map(topicGlobToRegExp)
   return (name) => globs.length === 0 || names.has(name) || patterns.some((pattern) => pattern.test(name))
 }
 
@@ -113,11 +102,11 @@ export const selectTopicsToRestore = (topics: readonly TopicBackup[], options: R
   const chosen = topics.filter(({ name }) => isRequested(name))
   // A drill names its own ledger topic, to restore it.
   const isInternal = ({ name }: TopicBackup) =>
-    KAFKA_STATE_TOPICS.has(name) || STRIMZI_OPERATOR_TOPICS.has(name) || (name.startsWith('__kdr_') && !globs.includes(name))
+    KAFKA_STATE_TOPICS.has(name) || STRIMZI_OPERATOR_TOPICS.has(name) || (isProbeTopic(name) && !globs.includes(name))
   const existing = new Set(topics.map(({ name }) => name))
   const isUnmatched = (glob: string): boolean => {
     const pattern = topicGlobToRegExp(glob)
-    return hasWildcard(glob) ? !topics.some(({ name }) => pattern.test(name)) : !existing.has(glob)
+    return isLiteralTopicName(glob) ? !existing.has(glob) : !topics.some(({ name }) => pattern.test(name))
   }
   return {
     topics: chosen.filter((topic) => !isInternal(topic)).map((source) => ({ source, name: toTargetName(options, source.name) })),

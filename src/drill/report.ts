@@ -1,5 +1,5 @@
 // The result of a drill: the fault, the diagnosis, the outcome of the recovery, and the losses in the ledger.
-import { removeIfPermitted, toObjectSource } from '../backup/write/marker-files.ts'
+import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
 import { compact } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
@@ -165,6 +165,6 @@ export const listStoredDrills = async (store: BackupStoreReader, signal: AbortSi
 export const storeDrillReport = async (store: BackupStore, report: DrillReport, at: Instant, signal: AbortSignal): Promise<void> => {
   const { scenario } = report
   const old = (await listStoredDrills(store, signal)).filter((drill) => drill.scenario === scenario && drill.at < at)
-  await store.put(formatDrillObjectName({ scenario, at }), toObjectSource(`${JSON.stringify(report, null, 2)}\n`), signal)
+  await putSmallObject(store, formatDrillObjectName({ scenario, at }), `${JSON.stringify(report, null, 2)}\n`, signal)
   if (old.length > 0) await removeIfPermitted(store, old.map(formatDrillObjectName), signal)
 }

@@ -1,7 +1,6 @@
 // Small sample archives of real record batches, the same in every run.
 import { createCipheriv, createHash } from 'node:crypto'
 import { crc32c } from '@node-rs/crc32'
-import { chooseAutoCompression } from '../../src/backup/format/compression.ts'
 import type { ArchiveEncrypter } from '../../src/backup/format/encryption.ts'
 import { buildMetadataEntries, buildSegmentPath } from '../../src/backup/format/layout.ts'
 import type {
@@ -139,7 +138,7 @@ export const writeSampleArchive = async (options: SampleArchiveOptions): Promise
       const content = (seed: number): Buffer => (partition === 0 ? makeNoise(`${topic} ${index} ${seed}`, payload) : Buffer.alloc(payload, `line ${index} `))
       const batch = (at: bigint, count: number, seed: number) => options.batch?.(at, count) ?? makeRawBatch(at, count, content(seed), partition === 0 ? 3 : 0)
       const batches = [batch(base, 4, 0), batch(base + 4n, 6, 1)]
-      const compression = options.compression ?? chooseAutoCompression(batches.map((bytes) => ({ codec: partition === 0 ? 3 : 0, bytes })))
+      const compression = options.compression ?? (partition === 0 ? 'none' : 'gzip')
       const entry = await writer.addSegment(buildSegmentPath(topic, partition, base), batches, { compression })
       return {
         path: entry.path,

@@ -73,28 +73,25 @@ export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWate
 /** Below Kafka's default max.message.bytes. */
 const MAX_BATCH_BYTES = 1_000_000
 
-const LEADER_EPOCH_OFFSET = 12
-
-/** Each new batch must have consecutive offsets. */
-const splitAtMissingOffsets = (records: readonly DecodedRecord[]): readonly (readonly DecodedRecord[])[] => {
+/** The records in batches at their own offsets, without compression. A batch must have consecutive offsets. */
+export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: number): readonly Buffer[] => {
   const runs: DecodedRecord[][] = []
   for (const record of records) {
     const last = runs.at(-1)
     if (last?.at(-1)?.offset === record.offset - 1n) last.push(record)
     else runs.push([record])
   }
-  return runs
+  const batches = runs.flatMap((run) => encodeBatches(run, { codec: 0, maxBytes }))
+  // The checksum of a batch covers neither its base offset nor its leader epoch.
+  for (const { batch, baseOffset } of batches) batch.writeBigInt64BE(baseOffset, 0)
+  return batches.map(({ batch }) => batch)
 }
 
 /** The records of `batch` from offset `from` up to, not including, `to`, at their own offsets. Throws `corrupt-batch`. */
 export const trimBatch = (batch: BatchView, from: bigint, to: bigint): readonly BatchView[] => {
   const records = decodeRecords(batch).filter(({ offset }) => offset >= from && offset < to)
-  return splitAtMissingOffsets(records).flatMap((run) =>
-    encodeBatches(run, { codec: 0, maxBytes: MAX_BATCH_BYTES }).flatMap((made) => {
-      // The checksum of the batch covers neither of these two fields.
-      made.batch.writeBigInt64BE(made.baseOffset, 0)
-      made.batch.writeInt32BE(batch.leaderEpoch, LEADER_EPOCH_OFFSET)
-      return [...walkBatches(made.batch)]
-    }),
-  )
+  return encodeAtOwnOffsets(records, MAX_BATCH_BYTES).flatMap((bytes) => {
+    bytes.writeInt32BE(batch.leaderEpoch, BATCH_FIELD_OFFSET.leaderEpoch)
+    return [...walkBatches(bytes)]
+  })
 }

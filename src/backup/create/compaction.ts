@@ -1,10 +1,11 @@
 // Handles compaction during a backup. A record that compaction deletes has a newer one later in the log. But Kafka also
 // deletes tombstones after delete.retention.ms. If kdr has read a record and then misses its tombstone, the backup
 // contains a deleted record.
-import { errorMessage, KdrError } from '../../errors.ts'
-import { type Known, known, unknown } from '../../model/known.ts'
+import { errorMessage, onKdrError } from '../../errors.ts'
+import { isKnownFalse, type Known, known, mapKnown, unknown } from '../../model/known.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { KafkaReader, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
 import { formatDuration, type Instant, type Millis, seconds } from '../../units.ts'
 
 const CLEANUP_POLICY_KEY = 'cleanup.policy'
@@ -49,64 +50,38 @@ export interface LogQueryPorts {
   readonly clock: Clock
 }
 
-type LogOffsetResult = Pick<OffsetResult, 'offset' | 'leaderEpoch'>
-
-/** Rejects only with the signal's reason. Without an answer from Kafka, a value is unknown. */
-export class PartitionLogQueries {
-  readonly #access: LogQueryPorts
-  readonly #at: TopicPartition
-  readonly #signal: AbortSignal
-  #cleaning: Promise<Known<CompactionConfig>> | null = null
-
-  constructor(access: LogQueryPorts, { topic, partition }: TopicPartition, signal: AbortSignal) {
-    this.#access = access
-    this.#at = { topic, partition }
-    this.#signal = signal
-  }
-
-  /** Retries, because a newly elected leader does not answer at once. */
-  async lastStable(): Promise<LogOffsetResult> {
-    for (let left = ELECTION_WAIT_ATTEMPTS; ; left -= 1) {
-      const answer = await this.#ask('last-stable')
-      if (answer.offset.known || left === 1) return answer
-      await this.#access.clock.sleep(ELECTION_RETRY_DELAY_MS, this.#signal)
-    }
-  }
-
-  async logStart(): Promise<Known<bigint>> {
-    return (await this.#ask('log-start')).offset
-  }
-
-  /** Asks Kafka only once. */
-  cleaning(): Promise<Known<CompactionConfig>> {
-    const { topic } = this.#at
-    const read = async (): Promise<Known<CompactionConfig>> =>
-      parseCompactionConfig((await this.#access.kafka.configs('topic', [topic], COMPACTION_CONFIG_KEYS, this.#signal)).get(topic))
-    this.#cleaning ??= read().catch((error: unknown) => {
-      this.#signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
-      return unknown(errorMessage(error), 'DescribeConfigs')
-    })
-    return this.#cleaning
-  }
-
-  async compacted(): Promise<Known<boolean>> {
-    const cleaning = await this.cleaning()
-    return cleaning.known ? known(cleaning.value.compacted, cleaning.by) : cleaning
-  }
-
-  async #ask(question: 'log-start' | 'last-stable'): Promise<LogOffsetResult> {
+/** Its methods reject only with the signal's reason. Without an answer from Kafka, a value is unknown. */
+export const createLogQueries = ({ kafka, clock }: LogQueryPorts, { topic, partition }: TopicPartition, signal: AbortSignal) => {
+  const readOffset = async (ask: 'log-start' | 'last-stable'): Promise<Pick<OffsetResult, 'offset' | 'leaderEpoch'>> => {
     const noAnswer = (why: string) => ({ offset: unknown(why, 'ListOffsets'), leaderEpoch: null })
-    try {
-      const [answer] = await this.#access.kafka.offsets({ ask: question }, [this.#at], this.#signal)
-      return answer ?? noAnswer('no answer')
-    } catch (error) {
-      this.#signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
-      return noAnswer(errorMessage(error))
-    }
+    const [answer] = await kafka.offsets({ ask }, [{ topic, partition }], signal).catch(onKdrError(signal, (error) => [noAnswer(errorMessage(error))]))
+    return answer ?? noAnswer('no answer')
+  }
+  let config: Promise<Known<CompactionConfig>> | undefined
+  /** Asks Kafka only once. */
+  const readConfig = (): Promise<Known<CompactionConfig>> => {
+    config ??= kafka.configs('topic', [topic], COMPACTION_CONFIG_KEYS, signal).then(
+      (configs) => parseCompactionConfig(configs.get(topic)),
+      onKdrError(signal, (error) => unknown(errorMessage(error), 'DescribeConfigs')),
+    )
+    return config
+  }
+  return {
+    /** Retries, because a newly elected leader does not answer at once. */
+    lastStable: () =>
+      poll(clock, () => readOffset('last-stable'), {
+        until: ({ offset }) => offset.known,
+        every: ELECTION_RETRY_DELAY_MS,
+        attempts: ELECTION_WAIT_ATTEMPTS,
+        signal,
+      }),
+    logStart: async (): Promise<Known<bigint>> => (await readOffset('log-start')).offset,
+    config: readConfig,
+    compacted: async (): Promise<Known<boolean>> => mapKnown(await readConfig(), ({ compacted }) => compacted),
   }
 }
+
+export type PartitionLogQueries = ReturnType<typeof createLogQueries>
 
 // Compaction may delete records of a log while kdr reads it. Each deleted record has a newer one, perhaps after the planned end.
 // So kdr reads on to the current end, until it has read a part in which no record was missing.
@@ -120,8 +95,8 @@ type ReadExtension = { readonly end: bigint; readonly leaderEpoch: number | null
 export class CompactionWatcher {
   readonly #log: PartitionLogQueries
   /** Whether offsets were missing since kdr last asked for the end: compaction may have deleted them. */
-  #holed = false
-  #everHoled = false
+  #missedInPass = false
+  #missedEver = false
   #passes = 0
 
   constructor(log: PartitionLogQueries) {
@@ -129,26 +104,24 @@ export class CompactionWatcher {
   }
 
   noteMissingOffsets(): void {
-    this.#holed = true
-    this.#everHoled = true
+    this.#missedInPass = true
+    this.#missedEver = true
   }
 
   /** The new end, if kdr has to read further than `end`; else null. */
   async findNewEnd(end: bigint): Promise<ReadExtension | null> {
-    if (!this.#holed) return null
-    const compacted = await this.#log.compacted()
-    if (compacted.known && !compacted.value) return null
+    if (!this.#missedInPass || isKnownFalse(await this.#log.compacted())) return null
     const { offset, leaderEpoch } = await this.#log.lastStable()
     this.#passes += 1
     if (!offset.known) return { why: `kdr could not read the current end of the log: ${offset.why}` }
     if (this.#passes > MAX_PASSES) return { why: 'compaction is faster than kdr can read' }
     if (offset.value <= end) return null
-    this.#holed = false
+    this.#missedInPass = false
     return { end: offset.value, leaderEpoch }
   }
 
   /** Why deletions may be missing, after everything was read. If compaction removed no record, it removed no tombstone. */
   async describeMissedDeletes(since: Instant, now: Instant): Promise<string | null> {
-    return this.#everHoled ? explainMissedDeletes(await this.#log.cleaning(), since, now) : null
+    return this.#missedEver ? explainMissedDeletes(await this.#log.config(), since, now) : null
   }
 }

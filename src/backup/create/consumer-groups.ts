@@ -1,20 +1,19 @@
 // Reads the offsets of consumer groups for a backup, and counts the kept records before each committed offset. After a
 // restore, kdr finds the new offset of a group from this number, even if the offsets have holes. Only the batch with
 // the committed offset has to be decoded.
-import { errorMessage, KdrError } from '../../errors.ts'
+import { pushToGroup } from '../../collections.ts'
+import { errorMessage, type KdrError, onKdrError } from '../../errors.ts'
 import { type BatchView, hasOffsetGaps } from '../../model/batches/batch.ts'
 import { decodeRecords } from '../../model/batches/records.ts'
 import { SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
 import type { GroupBackup } from '../format/manifest.ts'
 import { buildPartitionIndex } from '../format/manifest-index.ts'
-import { bigintColumn, createLazyArray, createNullableTextColumn, createTextColumn, numberColumn, PackedRows } from '../format/packed-rows.ts'
-import { type PartitionReadPlan, toPartitionKey } from './end-offsets.ts'
+import { bigintColumn, createLazyArray, createNullableTextColumn, createTextColumn, numberColumn, PackedRows, packOffsets } from '../format/packed-rows.ts'
+import type { PartitionReadPlan } from './end-offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
-
-/** Reports a reason why the backup is incomplete. */
-export type IncompleteReporter = (why: string) => void
 
 /**
  * The records of a batch before `offset`. If kdr cannot decode the batch, 0: the group then reads some records twice but skips
@@ -96,8 +95,10 @@ export const createPositionCounters = (groups: readonly GroupOffsets[], plans: r
   /** Where the offsets of each partition begin, and those of the next one. */
   const firsts = new Uint32Array(plans.length + 1)
   for (const { offsets } of groups)
-    for (const row of offsets)
-      if (partitionIndex.indexOf(row) >= 0) firsts[partitionIndex.indexOf(row) + 1] = (firsts[partitionIndex.indexOf(row) + 1] as number) + 1
+    for (const row of offsets) {
+      const at = partitionIndex.indexOf(row)
+      if (at >= 0) firsts[at + 1] = (firsts[at + 1] as number) + 1
+    }
   for (let at = 0; at < plans.length; at += 1) firsts[at + 1] = (firsts[at + 1] as number) + (firsts[at] as number)
   const count = firsts[plans.length] as number
   const [wanted, before, records] = [new BigInt64Array(count), new Float64Array(count).fill(-1), new Float64Array(plans.length)]
@@ -123,80 +124,27 @@ export const createPositionCounters = (groups: readonly GroupOffsets[], plans: r
 }
 
 /** The same for a shard, which has only some partitions of a topic: `createPositionCounters` packs whole topics. */
-export const createShardPositionCounters = (
-  committed: ReadonlyMap<string, readonly bigint[]>,
-  plans: readonly PartitionReadPlan[],
-): ReadonlyMap<string, GroupPositionCounter> => {
+export const createShardPositionCounters = (committed: CommittedOffsets, plans: readonly PartitionReadPlan[]): GroupPositionCounters => {
   const counters = new Map<string, GroupPositionCounter>()
   if (committed.size > 0)
     for (const plan of plans) {
-      const offsets = committed.get(toPartitionKey(plan))
-      if (offsets !== undefined) counters.set(toPartitionKey(plan), new GroupPositionCounter(offsets, plan.start))
+      const offsets = committed.get(formatPartition(plan))
+      if (offsets !== undefined) counters.set(formatPartition(plan), new GroupPositionCounter(offsets, plan.start))
     }
   return counters
 }
 
 const GROUP_READ_CONCURRENCY = 8
 
-const readGroupsOneByOne = async (
-  { backup }: CreateBackupPorts,
-  reportIncomplete: IncompleteReporter,
-  signal: AbortSignal,
-): Promise<readonly GroupOffsets[]> => {
-  const names = await backup.groupNames(signal)
-  const found = await mapConcurrently(names, GROUP_READ_CONCURRENCY, async (id) => {
-    try {
-      return await backup.groupOffsets([id], signal)
-    } catch (error) {
+const readGroupsOneByOne = async ({ backup }: CreateBackupPorts, incomplete: string[], signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
+  const found = await mapConcurrently(await backup.groupNames(signal), GROUP_READ_CONCURRENCY, (id) =>
+    backup.groupOffsets([id], signal).catch((error: unknown) => {
       signal.throwIfAborted()
-      reportIncomplete(`kdr could not read the offsets of group ${id}: ${errorMessage(error)}`)
+      incomplete.push(`kdr could not read the offsets of group ${id}: ${errorMessage(error)}`)
       return []
-    }
-  })
+    }),
+  )
   return found.flat()
-}
-
-/** The result, or the KdrError if reading failed. */
-const catchKdrError = async <T>(read: Promise<T>, signal: AbortSignal): Promise<T | KdrError> => {
-  try {
-    return await read
-  } catch (error) {
-    signal.throwIfAborted()
-    if (!(error instanceof KdrError)) throw error
-    return error
-  }
-}
-
-/** The same groups, with all their offsets in packed rows. */
-const packGroupOffsets = (groups: readonly GroupOffsets[]): readonly GroupOffsets[] => {
-  const rows = new PackedRows<GroupOffset>({
-    topic: createTextColumn(),
-    partition: numberColumn,
-    offset: bigintColumn,
-    leaderEpoch: numberColumn,
-    metadata: createNullableTextColumn(),
-  })
-  return groups.map(({ offsets, ...group }) => {
-    const first = rows.length
-    for (const row of offsets) rows.push(row)
-    return { ...group, offsets: rows.list(first) }
-  })
-}
-
-const readGroupsWithFallback = async (
-  ports: CreateBackupPorts,
-  reportIncomplete: IncompleteReporter,
-  signal: AbortSignal,
-): Promise<readonly GroupOffsets[]> => {
-  const { backup } = ports
-  const first = await catchKdrError(backup.groupOffsets(null, signal), signal)
-  if (!(first instanceof KdrError)) return first
-  // Tries again, because a broken connection may work the second time.
-  const again = await catchKdrError(backup.groupOffsets(null, signal), signal)
-  if (!(again instanceof KdrError)) return again
-  reportIncomplete(`consumer groups or their offsets may be missing: ${errorMessage(again)}`)
-  const some = await catchKdrError(readGroupsOneByOne(ports, reportIncomplete, signal), signal)
-  return some instanceof KdrError ? [] : some
 }
 
 /**
@@ -204,22 +152,24 @@ const readGroupsWithFallback = async (
  * does not answer does not stop the others. If a broker did not list its groups, kdr does not know which are missing. Throws only
  * the signal's reason.
  */
-export const readGroupsForBackup = async (
-  ports: CreateBackupPorts,
-  reportIncomplete: IncompleteReporter,
-  signal: AbortSignal,
-): Promise<readonly GroupOffsets[]> => packGroupOffsets(await readGroupsWithFallback(ports, reportIncomplete, signal))
+export const readGroupsForBackup = async (ports: CreateBackupPorts, incomplete: string[], signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
+  const readAll = () => ports.backup.groupOffsets(null, signal)
+  const readSome = (error: KdrError) => {
+    incomplete.push(`consumer groups or their offsets may be missing: ${errorMessage(error)}`)
+    return readGroupsOneByOne(ports, incomplete, signal).catch(onKdrError(signal, () => []))
+  }
+  // Tries twice, because a broken connection may work the second time.
+  const groups = await readAll().catch(onKdrError(signal, readAll)).catch(onKdrError(signal, readSome))
+  const columns = { topic: createTextColumn(), partition: numberColumn, offset: bigintColumn, leaderEpoch: numberColumn, metadata: createNullableTextColumn() }
+  return packOffsets(groups, new PackedRows<GroupOffset>(columns))
+}
 
 /** The committed offsets of all groups, by partition. */
-export const indexCommittedOffsets = (groups: readonly GroupOffsets[]): ReadonlyMap<string, readonly bigint[]> => {
+type CommittedOffsets = ReadonlyMap<string, readonly bigint[]>
+
+export const indexCommittedOffsets = (groups: readonly GroupOffsets[]): CommittedOffsets => {
   const byPartition = new Map<string, bigint[]>()
-  for (const { offsets } of groups)
-    for (const row of offsets) {
-      const key = toPartitionKey(row)
-      const known = byPartition.get(key)
-      if (known === undefined) byPartition.set(key, [row.offset])
-      else known.push(row.offset)
-    }
+  for (const { offsets } of groups) for (const row of offsets) pushToGroup(byPartition, formatPartition(row), row.offset)
   return byPartition
 }
 
@@ -233,14 +183,10 @@ export function* buildGroupBackups(
 ): Generator<GroupBackup> {
   for (const { group, state, protocolType, offsets } of groups) {
     const kept: number[] = []
-    let index = 0
-    for (const row of offsets) {
-      if (counters.get(toPartitionKey(row)) !== undefined) kept.push(index)
-      index += 1
-    }
+    for (const [index, row] of offsets.entries()) if (counters.get(formatPartition(row)) !== undefined) kept.push(index)
     const rowAt = (at: number) => {
       const row = offsets[kept[at] as number] as GroupOffset
-      return { ...row, offset: String(row.offset), archivedIndex: counters.get(toPartitionKey(row))?.indexOf(row.offset) ?? null }
+      return { ...row, offset: String(row.offset), archivedIndex: counters.get(formatPartition(row))?.indexOf(row.offset) ?? null }
     }
     if (kept.length > 0 || protocolType === SHARE_GROUP_PROTOCOL) yield { group, state, protocolType, offsets: createLazyArray(kept.length, rowAt) }
   }

@@ -1,10 +1,13 @@
 // Plans how far to read each partition: to its last stable offset at the beginning of the backup. So producers that
 // write meanwhile cannot delay the backup, and no half transaction gets into it. Also finds the open transactions that
 // hold this offset back.
-import { errorMessage } from '../../errors.ts'
+import { inChunks } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, unknown } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { OffsetResult, ProducerState, ProducersResult, TopicPartition, TransactionState } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
+import { poll } from '../../ports/retry.ts'
 import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE, type PartitionWithLeader } from '../../survey/replica-details.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
 import type { BlockingTransaction } from '../format/manifest.ts'
@@ -17,6 +20,7 @@ import {
   numberColumn,
   PackedRows,
 } from '../format/packed-rows.ts'
+import { maxOffset } from '../offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
 
 export interface PartitionReadPlan extends TopicPartition {
@@ -46,8 +50,6 @@ export const createReadPlanRows = (): PackedRows<PartitionReadPlan> =>
     problem: createSparseColumn<string | null>(null),
   })
 
-export const toPartitionKey = ({ topic, partition }: TopicPartition): string => `${topic}-${partition}`
-
 type EndOffsetPorts = Pick<CreateBackupPorts, 'kafka' | 'clock'>
 type PartitionToPlan = PartitionWithLeader & Pick<PartitionReadPlan, 'topicId' | 'leaderEpoch'>
 type OffsetRequester = ReturnType<typeof createLeaderOffsetReader>
@@ -62,11 +64,10 @@ const createRetryingRequester =
   async (query, rows) => {
     const answers = new Array<OffsetResult | undefined>(rows.length)
     let open = [...rows.keys()]
-    for (let fruitless = 0, first = true; open.length > 0 && fruitless < MAX_ATTEMPTS; first = false) {
-      if (!first) await clock.sleep(RETRY_DELAY_MS, signal)
+    let fruitless = 0
+    const requestOpen = async (): Promise<void> => {
       const request = createLeaderOffsetReader(kafka, signal)
-      for (let from = 0; from < open.length; from += LIST_OFFSETS_CHUNK_SIZE) {
-        const part = open.slice(from, from + LIST_OFFSETS_CHUNK_SIZE)
+      for (const part of inChunks(open, LIST_OFFSETS_CHUNK_SIZE)) {
         const asked = part.map((index) => rows[index] as PartitionWithLeader)
         for (const [at, answer] of (await request(query, asked)).entries()) answers[part[at] as number] = answer
       }
@@ -74,12 +75,11 @@ const createRetryingRequester =
       if (left.length === open.length) fruitless += 1
       open = left
     }
+    await poll(clock, requestOpen, { until: () => open.length === 0 || fruitless >= MAX_ATTEMPTS, every: RETRY_DELAY_MS, signal })
     return answers
   }
 
 const NO_ANSWER: Known<bigint> = unknown('no answer', 'ListOffsets')
-
-const maxOffset = (a: bigint, b: bigint): bigint => (a > b ? a : b)
 
 function* chunkPartitions(topics: readonly TopicMetadata[]): Generator<readonly PartitionToPlan[]> {
   let rows: PartitionToPlan[] = []
@@ -95,7 +95,8 @@ function* chunkPartitions(topics: readonly TopicMetadata[]): Generator<readonly 
 const buildReadPlan = (
   { leader: _, ...row }: PartitionToPlan,
   stable: OffsetResult | undefined,
-  [watermark, start]: readonly [Known<bigint>, Known<bigint>],
+  watermark = NO_ANSWER,
+  start = NO_ANSWER,
 ): PartitionReadPlan => {
   const end = stable?.offset ?? NO_ANSWER
   const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null }
@@ -113,18 +114,11 @@ const planChunk = async (request: OffsetRequester, rows: readonly PartitionToPla
   const [stable, watermarks] = await Promise.all([request('last-stable', rows), request('high-watermark', rows)])
   const ended = (_: PartitionToPlan, at: number): boolean => stable[at]?.offset.known === true && watermarks[at]?.offset.known === true
   const starts = (await request('log-start', rows.filter(ended))).values()
-  return rows.map((row, at) => {
-    const start = ended(row, at) ? starts.next().value : undefined
-    return buildReadPlan(row, stable[at], [watermarks[at]?.offset ?? NO_ANSWER, start?.offset ?? NO_ANSWER])
-  })
+  return rows.map((row, at) => buildReadPlan(row, stable[at], watermarks[at]?.offset, ended(row, at) ? starts.next().value?.offset : undefined))
 }
 
 /** The plans of a full backup, from the log start on. Partitions without an answer are asked again at the end, all together. */
-export const planPartitionReads = async (
-  ports: EndOffsetPorts,
-  topics: readonly TopicMetadata[],
-  signal: AbortSignal,
-): Promise<readonly PartitionReadPlan[]> => {
+export const planPartitionReads = async (ports: EndOffsetPorts, topics: readonly TopicMetadata[], signal: AbortSignal) => {
   const plans = createReadPlanRows()
   const once = createLeaderOffsetReader(ports.kafka, signal)
   const open = new Map<number, PartitionToPlan>()
@@ -154,21 +148,12 @@ const getLastWriteTime = (producer: ProducerState | null, now: Instant): Instant
   return at >= 0 && at <= now + MAX_TRANSACTION_AGE_MS ? at : null
 }
 
-const readTransactions = async (kafka: CreateBackupPorts['kafka'], signal: AbortSignal): Promise<readonly TransactionState[]> => {
-  try {
-    return await kafka.transactions(signal)
-  } catch {
-    signal.throwIfAborted()
-    return []
-  }
-}
-
 /**
  * The coordinator still has this partition in an open transaction and will end it. An old transaction may be right: a stream job
  * may commit once an hour.
  */
 const isTrackedByCoordinator = (transaction: TransactionState | undefined, plan: PartitionReadPlan): boolean =>
-  transaction?.partitions?.includes(toPartitionKey(plan)) === true
+  transaction?.partitions?.includes(formatPartition(plan)) === true
 
 const toOpenTransaction = (
   plan: PartitionReadPlan,
@@ -200,32 +185,23 @@ const listOpenProducers = ({ producers }: ProducersResult, plan: PartitionReadPl
  * The open transactions that keep records out. Empty if they have all ended meanwhile; the records after them were still not
  * stable when the backup began.
  */
-export const findBlockingTransactions = async (
-  { kafka, clock }: Pick<CreateBackupPorts, 'kafka' | 'clock'>,
-  plans: readonly PartitionReadPlan[],
-  signal: AbortSignal,
-): Promise<readonly BlockingTransaction[]> => {
+export const findBlockingTransactions = async ({ kafka, clock }: EndOffsetPorts, plans: readonly PartitionReadPlan[], signal: AbortSignal) => {
   const pinned = plans.filter(({ end, highWatermark }) => end < highWatermark)
   if (pinned.length === 0) return []
-  const toUnknownAnswers = (error: unknown): readonly ProducersResult[] => {
-    signal.throwIfAborted()
-    return pinned.map(({ topic, partition }) => ({ topic, partition, producers: { known: false, why: errorMessage(error), by: 'DescribeProducers' } }))
-  }
-  const answers = await kafka.producers(pinned, signal).catch(toUnknownAnswers)
-  const transactions = await readTransactions(kafka, signal)
-  const byPartition = new Map(pinned.map((plan) => [toPartitionKey(plan), plan]))
+  const toUnknown = (error: unknown) =>
+    pinned.map(({ topic, partition }) => ({ topic, partition, producers: unknown(errorMessage(error), 'DescribeProducers') }))
+  const answers: readonly ProducersResult[] = await kafka.producers(pinned, signal).catch(unlessAborted(signal, toUnknown))
+  const transactions = await kafka.transactions(signal).catch(unlessAborted(signal, () => []))
+  const byPartition = new Map(pinned.map((plan) => [formatPartition(plan), plan]))
   return answers.flatMap((answer) => {
-    const plan = byPartition.get(toPartitionKey(answer))
+    const plan = byPartition.get(formatPartition(answer))
     return plan === undefined ? [] : listOpenProducers(answer, plan).map((producer) => toOpenTransaction(plan, producer, transactions, clock.now()))
   })
 }
 
-/** The reasons why hanging transactions make the backup incomplete. */
-export const formatHangingReasons = (open: readonly BlockingTransaction[]): readonly string[] =>
-  open
-    .filter(({ hanging }) => hanging)
-    .map(({ topic, partition, from, to, producerId, transactionalId, lastWrite }) => {
-      const who = producerId === null ? 'an unknown producer' : `producer ${producerId}${transactionalId === null ? '' : ` (${transactionalId})`}`
-      const since = lastWrite === null ? '' : `, which last wrote at ${lastWrite}`
-      return `${topic}-${partition}: a transaction of ${who}${since} hangs and keeps offsets ${from} to ${to} out of the backup`
-    })
+/** Why a hanging transaction makes the backup incomplete. */
+export const formatHangingReason = ({ topic, partition, from, to, producerId, transactionalId, lastWrite }: BlockingTransaction): string => {
+  const who = producerId === null ? 'an unknown producer' : `producer ${producerId}${transactionalId === null ? '' : ` (${transactionalId})`}`
+  const since = lastWrite === null ? '' : `, which last wrote at ${lastWrite}`
+  return `${topic}-${partition}: a transaction of ${who}${since} hangs and keeps offsets ${from} to ${to} out of the backup`
+}

@@ -1,12 +1,16 @@
 // Fetches from one partition, within the memory limit and the rate limit that all partitions share. The next fetch runs
 // while kdr processes the last one. Retries for a while if the partition has no leader.
-import { KdrError } from '../../errors.ts'
+import { inChunks } from '../../collections.ts'
+import { onKdrError } from '../../errors.ts'
+import { valueOr } from '../../model/known.ts'
+import { awaitedLater } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader, RawFetchResult } from '../../ports/kafka-backup.ts'
-import type { Millis } from '../../units.ts'
+import { poll, retry } from '../../ports/retry.ts'
+import { KIB, type Millis } from '../../units.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
-import type { CreateBackupPorts } from './options.ts'
+import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 import type { FetchMemoryHold } from './segments.ts'
 
 // A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may exceed it.
@@ -32,9 +36,7 @@ export class FetchMemoryLimiter {
     return true
   }
 
-  /**
-   * Waits for memory. The caller must hold none, else all callers could wait for each other. Rejects with the signal's reason.
-   */
+  /** Waits for memory. The caller must hold none, else all callers could wait for each other. Rejects with the signal's reason. */
   async acquire(bytes: number, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     if (this.tryAcquire(bytes)) return
@@ -83,7 +85,6 @@ export class FetchMemoryLimiter {
 // run at once. Until kdr has seen batches of a topic, the estimate is the topic's max.message.bytes.
 
 const MAX_MESSAGE_BYTES_KEY = 'max.message.bytes'
-const TOPICS_PER_REQUEST = 500
 
 export class FetchSizeEstimator {
   readonly #allowed: ReadonlyMap<string, number>
@@ -108,24 +109,14 @@ export class FetchSizeEstimator {
  * Reads max.message.bytes of the topics with records to read. For topics without an answer, kdr learns the size from their
  * batches. Throws only the signal's reason.
  */
-export const createFetchSizeEstimator = async (
-  { kafka }: Pick<CreateBackupPorts, 'kafka'>,
-  plans: readonly PartitionReadPlan[],
-  signal: AbortSignal,
-): Promise<FetchSizeEstimator> => {
-  const topics = [...new Set(plans.flatMap(({ topic, start, end }) => (end > start ? [topic] : [])))]
+export const createFetchSizeEstimator = async ({ kafka }: CreateBackupPorts, plans: readonly PartitionReadPlan[], signal: AbortSignal) => {
+  const topics = new Set(plans.flatMap(({ topic, start, end }) => (end > start ? [topic] : [])))
   const allowed = new Map<string, number>()
-  for (let at = 0; at < topics.length; at += TOPICS_PER_REQUEST) {
-    try {
-      for (const [topic, configs] of await kafka.configs('topic', topics.slice(at, at + TOPICS_PER_REQUEST), [MAX_MESSAGE_BYTES_KEY], signal)) {
-        const bytes = configs.known ? Number(configs.value.get(MAX_MESSAGE_BYTES_KEY) ?? Number.NaN) : Number.NaN
-        if (bytes > 0) allowed.set(topic, bytes)
-      }
-    } catch (error) {
-      signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
+  for (const names of inChunks(topics, TOPICS_PER_CONFIG_REQUEST))
+    for (const [topic, configs] of await kafka.configs('topic', names, [MAX_MESSAGE_BYTES_KEY], signal).catch(onKdrError(signal, () => []))) {
+      const bytes = Number(valueOr(configs, null)?.get(MAX_MESSAGE_BYTES_KEY))
+      if (bytes > 0) allowed.set(topic, bytes)
     }
-  }
   return new FetchSizeEstimator(allowed)
 }
 
@@ -134,7 +125,7 @@ export const createFetchSizeEstimator = async (
 
 /** After a pause, kdr may exceed the limit for this long to catch up. */
 const MAX_BURST_MS: Millis = 100
-const MIN_FETCH_BYTES = 64 * 1024
+const MIN_FETCH_BYTES = 64 * KIB
 
 interface FetchRateLimiter {
   /** The limit for one fetch. */
@@ -145,18 +136,15 @@ interface FetchRateLimiter {
 }
 
 /** With `parallel` fetches at once, each gets its share of 1/8 s, but at least 64 KiB. */
-export const createRateLimiter = (
-  bytesPerSecond: number | null,
-  { fetchBytes, parallel }: { readonly fetchBytes: number; readonly parallel: number },
-  clock: Clock,
-): FetchRateLimiter => {
+export const createRateLimiter = (bytesPerSecond: number | null, limits: { fetchBytes: number; parallel: number }, clock: Clock): FetchRateLimiter => {
+  const { fetchBytes, parallel } = limits
   if (bytesPerSecond === null) return { maxBytes: fetchBytes, wait: async () => undefined, record: () => undefined }
   /** The time at which the average falls to the limit. */
   let paid = clock.monotonic()
   return {
     maxBytes: Math.min(fetchBytes, Math.max(MIN_FETCH_BYTES, Math.floor(bytesPerSecond / 8 / parallel))),
     wait: async (signal) => {
-      for (let owed = paid - clock.monotonic(); owed > 0; owed = paid - clock.monotonic()) await clock.sleep(Math.ceil(owed), signal)
+      await poll(clock, () => paid - clock.monotonic(), { until: (owed) => owed <= 0, every: (_, owed) => Math.ceil(owed), signal })
     },
     record: (bytes) => {
       paid = Math.max(paid, clock.monotonic() - MAX_BURST_MS) + (bytes / bytesPerSecond) * 1000
@@ -181,18 +169,14 @@ export interface FetchedBatches extends FetchMemoryHold {
   readonly fetch: RawFetchResult
 }
 
-/** Shared by all partitions, so that a broker that stays down does not delay thousands of them one after the other. */
-interface FetchRetryBudget {
-  left: Millis
-}
-
 export interface FetchContext {
   readonly backup: Pick<KafkaBackupReader, 'fetchRaw'>
   readonly clock: Clock
   readonly throttle: FetchRateLimiter
   readonly memory: FetchMemoryLimiter
   readonly sizeEstimator: FetchSizeEstimator
-  readonly retryBudget: FetchRetryBudget
+  /** Shared by all partitions, so that a broker that stays down does not delay thousands of them one after the other. */
+  readonly retryBudget: { left: Millis }
   readonly rack: string | null
 }
 
@@ -225,76 +209,49 @@ const fetchOnce = async (context: FetchContext, from: FetchPosition, reserved: n
 const estimateFetchBytes = ({ sizeEstimator, throttle }: FetchContext, { at }: FetchPosition): number => sizeEstimator.estimate(at.topic, throttle.maxBytes)
 
 /** Fetches, and retries until the retry budget is used up; then throws the last KdrError. The caller must hold no memory. */
-const fetchWithRetry = async (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> => {
-  for (;;) {
+const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> => {
+  const { clock, memory, retryBudget } = context
+  const fetch = async (): Promise<FetchedBatches> => {
     const bytes = estimateFetchBytes(context, from)
-    await context.memory.acquire(bytes, signal)
-    try {
-      return await fetchOnce(context, from, bytes, signal)
-    } catch (error) {
-      signal.throwIfAborted()
-      if (!(error instanceof KdrError) || error.code === CORRUPT_BATCH_CODE || context.retryBudget.left <= 0) throw error
-    }
-    context.retryBudget.left -= RETRY_DELAY_MS
-    await context.clock.sleep(RETRY_DELAY_MS, signal)
+    await memory.acquire(bytes, signal)
+    return fetchOnce(context, from, bytes, signal)
   }
+  const when = onKdrError(signal, ({ code }) => code !== CORRUPT_BATCH_CODE && retryBudget.left > 0)
+  const onWait = (): void => {
+    retryBudget.left -= RETRY_DELAY_MS
+  }
+  return retry(clock, fetch, { when, every: RETRY_DELAY_MS, signal, onWait })
 }
 
-/**
- * Starts a fetch while kdr works on the last one; null if there is not enough memory. An error appears when the caller awaits the
- * promise.
- */
-const tryPrefetch = (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> | null => {
-  const bytes = estimateFetchBytes(context, from)
-  if (!context.memory.tryAcquire(bytes)) return null
-  const fetched = fetchOnce(context, from, bytes, signal)
-  fetched.catch(() => undefined)
-  return fetched
-}
-
-export class PrefetchQueue {
-  readonly #context: FetchContext
-  readonly #signal: AbortSignal
-  #ahead: Promise<FetchedBatches> | null = null
-
-  constructor(context: FetchContext, signal: AbortSignal) {
-    this.#context = context
-    this.#signal = signal
-  }
-
+/** Runs one fetch while kdr works on the one before. */
+export const createPrefetcher = (context: FetchContext, signal: AbortSignal) => {
+  let ahead: Promise<FetchedBatches> | null = null
   /** Begins the next fetch if there is memory for it. */
-  begin(from: FetchPosition): void {
-    this.#ahead = tryPrefetch(this.#context, from, this.#signal)
+  const begin = (from: FetchPosition): void => {
+    const bytes = estimateFetchBytes(context, from)
+    ahead = context.memory.tryAcquire(bytes) ? awaitedLater(fetchOnce(context, from, bytes, signal)) : null
   }
-
-  /**
-   * The result of the fetch that `begin` started, else of a new one at `from`. `flush` must write everything that the caller
-   * holds: only then may this method wait for memory. Throws the errors of `fetchWithRetry`.
-   */
-  async next(from: FetchPosition, flush: () => Promise<void>): Promise<FetchedBatches> {
-    const ahead = this.#ahead
-    this.#ahead = null
-    const begun = (await this.#unlessFailed(ahead)) ?? (await this.#unlessFailed(tryPrefetch(this.#context, from, this.#signal)))
-    if (begun !== null) return begun
-    await flush()
-    return fetchWithRetry(this.#context, from, this.#signal)
+  /** null: no fetch has begun, or it has failed. */
+  const take = async (onError: (error: unknown) => null = onKdrError(signal, () => null)): Promise<FetchedBatches | null> => {
+    const fetching = ahead
+    ahead = null
+    return fetching?.catch(onError) ?? null
   }
-
-  /** Releases the memory of a fetch that is no longer needed. */
-  async drop(): Promise<void> {
-    const ahead = this.#ahead
-    this.#ahead = null
-    const fetched = await ahead?.catch(() => null)
-    fetched?.release()
-  }
-
-  async #unlessFailed(fetch: Promise<FetchedBatches> | null): Promise<FetchedBatches | null> {
-    try {
-      return await fetch
-    } catch (error) {
-      this.#signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
-      return null
-    }
+  return {
+    begin,
+    /**
+     * The result of the fetch that `begin` started, else of a new one at `from`. `flush` must write everything that the caller
+     * holds: only then may this method wait for memory. Throws the errors of `fetchWithRetry`.
+     */
+    next: async (from: FetchPosition, flush: () => Promise<void>): Promise<FetchedBatches> => {
+      const begun = await take()
+      if (begun === null) begin(from)
+      const fetched = begun ?? (await take())
+      if (fetched !== null) return fetched
+      await flush()
+      return fetchWithRetry(context, from, signal)
+    },
+    /** Releases the memory of a fetch that is no longer needed. */
+    drop: async (): Promise<void> => (await take(() => null))?.release(),
   }
 }

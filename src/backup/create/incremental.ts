@@ -1,18 +1,20 @@
 // Decides between a full and an incremental backup, from the store and the brokers, before kdr writes anything.
 // `findFullBackupReason` is pure: it takes facts about the topics and says why an incremental backup would be wrong.
 // An unknown fact is also a reason.
-import { errorMessage, KdrError } from '../../errors.ts'
+import { inChunks } from '../../collections.ts'
+import { errorMessage, onKdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { formatDuration, type Instant, parseInstant } from '../../units.ts'
 import { type ArchiveManifest, type BackupChainLink, GAP_REASON_UNDECODABLE, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
-import { buildPartitionIndex } from '../format/manifest-index.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
 import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
-import { createReadPlanRows, type PartitionReadPlan, toPartitionKey } from './end-offsets.ts'
-import type { CreateBackupOptions, CreateBackupPorts } from './options.ts'
+import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
+import { type CreateBackupOptions, type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 
 export interface IncrementalFacts {
   /** Every topic of the cluster, also those that the backup leaves out. */
@@ -32,7 +34,7 @@ const isRecoverableGap = ({ to, why }: OffsetGap, logStart: bigint): boolean => 
 
 /** Why an incremental backup cannot continue this partition; null if it can. */
 const findPartitionBreak = (before: PartitionBackup, plan: PartitionReadPlan, epochEnd: Known<bigint> | undefined): string | null => {
-  const label = toPartitionKey(plan)
+  const label = formatPartition(plan)
   const end = BigInt(before.end)
   if (before.topicId !== null && plan.topicId !== null && before.topicId !== plan.topicId) return `${plan.topic} was deleted and recreated since then`
   if (end > 0n && (before.topicId === null || plan.topicId === null))
@@ -69,10 +71,10 @@ export const findFullBackupReason = (parent: ArchiveManifest, { present, plans, 
   for (const [topic, name] of former.value) return `${topic} is in ${name}, was then deleted, and exists again: a chain can have only one topic of each name`
   const [before, current] = [countPartitionsByTopic(parent.partitions), countPartitionsByTopic(plans)]
   for (const topic of before.keys()) if (!current.has(topic) && present.has(topic)) return `${topic} is in the last backup, but this one leaves it out`
-  const parentIndex = buildPartitionIndex(parent.partitions)
+  const findInParent = createPartitionFinder(parent.partitions)
   for (const plan of plans) {
-    const previous = parent.partitions[parentIndex.indexOf(plan)]
-    const why = previous === undefined ? null : findPartitionBreak(previous, plan, epochEnds.get(toPartitionKey(plan)))
+    const previous = findInParent(plan)
+    const why = previous === undefined ? null : findPartitionBreak(previous, plan, epochEnds.get(formatPartition(plan)))
     if (why !== null) return why
   }
   for (const [topic, count] of before) {
@@ -87,11 +89,11 @@ export const findFullBackupReason = (parent: ArchiveManifest, { present, plans, 
 
 /** The plans of an incremental backup: each partition begins where the parent ended. */
 export const planIncrementalReads = (parent: ArchiveManifest, plans: readonly PartitionReadPlan[]): readonly PartitionReadPlan[] => {
-  const parentIndex = buildPartitionIndex(parent.partitions)
+  const findInParent = createPartitionFinder(parent.partitions)
   const since = parseInstant(parent.backup_date)
   const next = createReadPlanRows()
   for (const plan of plans) {
-    const before = parent.partitions[parentIndex.indexOf(plan)]
+    const before = findInParent(plan)
     if (before === undefined) next.push(plan)
     else {
       const start = BigInt(before.end)
@@ -100,9 +102,6 @@ export const planIncrementalReads = (parent: ArchiveManifest, plans: readonly Pa
   }
   return next.list()
 }
-
-const TOPICS_PER_REQUEST = 500
-const PARTITIONS_PER_REQUEST = 5000
 
 export interface BackupTypeChoice {
   readonly type: 'full' | 'incremental'
@@ -120,40 +119,33 @@ interface BackupSourceState {
   readonly plans: readonly PartitionReadPlan[]
 }
 
-const readParentEpochEnds = async (
-  { kafka }: CreateBackupPorts,
-  parent: ArchiveManifest,
-  plans: readonly PartitionReadPlan[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, Known<bigint>>> => {
-  const parentIndex = buildPartitionIndex(parent.partitions)
-  const ends = new Map<string, Known<bigint>>()
-  let rows: (TopicPartition & { readonly epoch: number })[] = []
-  const flush = async (): Promise<void> => {
-    if (rows.length > 0) for (const answer of await kafka.endOfEpoch(rows, signal)) ends.set(toPartitionKey(answer), answer.endOffset)
-    rows = []
-  }
+/** A possible parent, and the plans of a full backup now. */
+interface ParentComparison {
+  readonly parent: ArchiveManifest
+  readonly plans: readonly PartitionReadPlan[]
+}
+
+function* listParentEpochs({ parent, plans }: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
+  const findInParent = createPartitionFinder(parent.partitions)
   for (const { topic, partition, problem } of plans) {
-    const epoch = parent.partitions[parentIndex.indexOf({ topic, partition })]?.leaderEpoch
-    if (epoch !== undefined && problem === null) rows.push({ topic, partition, epoch })
-    if (rows.length >= PARTITIONS_PER_REQUEST) await flush()
+    const epoch = findInParent({ topic, partition })?.leaderEpoch
+    if (epoch !== undefined && problem === null) yield { topic, partition, epoch }
   }
-  await flush()
+}
+
+const readParentEpochEnds = async ({ kafka }: CreateBackupPorts, comparison: ParentComparison, signal: AbortSignal) => {
+  const ends = new Map<string, Known<bigint>>()
+  for (const rows of inChunks(listParentEpochs(comparison), PARTITIONS_PER_EPOCH_REQUEST))
+    for (const answer of await kafka.endOfEpoch(rows, signal)) ends.set(formatPartition(answer), answer.endOffset)
   return ends
 }
 
 /** The compaction settings of topics with records after the parent. In the others, no delete can be missing. */
-const readCompactionConfigs = async (
-  { kafka }: CreateBackupPorts,
-  parent: ArchiveManifest,
-  plans: readonly PartitionReadPlan[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, Known<CompactionConfig>>> => {
-  const parentIndex = buildPartitionIndex(parent.partitions)
-  const grown = [...new Set(plans.flatMap((plan) => (plan.end > BigInt(parent.partitions[parentIndex.indexOf(plan)]?.end ?? plan.end) ? [plan.topic] : [])))]
+const readCompactionConfigs = async ({ kafka }: CreateBackupPorts, { parent, plans }: ParentComparison, signal: AbortSignal) => {
+  const findInParent = createPartitionFinder(parent.partitions)
+  const grown = new Set(plans.flatMap((plan) => (plan.end > BigInt(findInParent(plan)?.end ?? plan.end) ? [plan.topic] : [])))
   const found = new Map<string, Known<CompactionConfig>>()
-  for (let at = 0; at < grown.length; at += TOPICS_PER_REQUEST) {
-    const names = grown.slice(at, at + TOPICS_PER_REQUEST)
+  for (const names of inChunks(grown, TOPICS_PER_CONFIG_REQUEST)) {
     const answers = await kafka.configs('topic', names, COMPACTION_CONFIG_KEYS, signal)
     for (const name of names) found.set(name, parseCompactionConfig(answers.get(name)))
   }
@@ -164,30 +156,17 @@ const readCompactionConfigs = async (
  * For each planned topic that the parent lacks, the last earlier backup of the chain with a topic of that name. Reads only as
  * many manifests as needed.
  */
-const findFormerTopics = async (
-  { store }: CreateBackupPorts,
-  parent: ArchiveManifest,
-  plans: readonly PartitionReadPlan[],
-  signal: AbortSignal,
-): Promise<Known<ReadonlyMap<string, string>>> => {
+const findFormerTopics = async ({ store }: CreateBackupPorts, { parent, plans }: ParentComparison, signal: AbortSignal) => {
   const before = new Set(parent.partitions.map(({ topic }) => topic))
   const fresh = new Set(plans.map(({ topic }) => topic).filter((topic) => !before.has(topic)))
   const found = new Map<string, string>()
-  try {
-    for (let link = parent.chain.parent; link !== null && fresh.size > found.size; ) {
-      const { manifest } = await openArchive(store, link.name, null, signal)
-      for (const { topic } of manifest.partitions) if (fresh.has(topic) && !found.has(topic)) found.set(topic, manifest.name)
-      link = manifest.chain.parent
-    }
-  } catch (error) {
-    signal.throwIfAborted()
-    if (!(error instanceof KdrError)) throw error
-    return unknown(errorMessage(error), store.location)
+  for (let link = parent.chain.parent; link !== null && fresh.size > found.size; ) {
+    const { manifest } = await openArchive(store, link.name, null, signal)
+    for (const { topic } of manifest.partitions) if (fresh.has(topic) && !found.has(topic)) found.set(topic, manifest.name)
+    link = manifest.chain.parent
   }
   return known(found, store.location)
 }
-
-const startChain = (clock: CreateBackupPorts['clock']): BackupChainLink => ({ id: clock.randomHex(8), sequence: 0, parent: null })
 
 const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
   id: backupManifest.chain.id,
@@ -196,29 +175,21 @@ const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
 })
 
 /** Why an incremental backup cannot continue `parent`; null if it can. */
-const checkParent = async (
-  ports: CreateBackupPorts,
-  { manifest }: ParentBackup,
-  { topics, plans }: BackupSourceState,
-  signal: AbortSignal,
-): Promise<string | null> =>
-  findFullBackupReason(manifest, {
+const checkParent = async (ports: CreateBackupPorts, { manifest: parent }: ParentBackup, { topics, plans }: BackupSourceState, signal: AbortSignal) =>
+  findFullBackupReason(parent, {
     present: new Set(topics.map(({ name }) => name)),
     plans,
-    epochEnds: await readParentEpochEnds(ports, manifest, plans, signal),
-    cleaning: await readCompactionConfigs(ports, manifest, plans, signal),
-    former: await findFormerTopics(ports, manifest, plans, signal),
+    epochEnds: await readParentEpochEnds(ports, { parent, plans }, signal),
+    cleaning: await readCompactionConfigs(ports, { parent, plans }, signal),
+    former: await findFormerTopics(ports, { parent, plans }, signal).catch(onKdrError(signal, (error) => unknown(errorMessage(error), ports.store.location))),
     now: ports.clock.now(),
   })
 
-interface ParentSearchResult {
-  readonly parent: ParentBackup | null
-  /** Why the search skipped the newest backup or found none; null if it took the newest or the store has none. */
-  readonly why: string | null
-}
-
-/** Finds the backup to continue: the one with most of the requested topics, and the newest of several. */
-const findParent = async (ports: CreateBackupPorts, clusterId: string, source: BackupSourceState, signal: AbortSignal): Promise<ParentSearchResult> => {
+/**
+ * Finds the backup to continue: the one with most of the requested topics, and the newest of several. `why` says why the search
+ * skipped the newest backup or found none; null if it took the newest or the store has none.
+ */
+const findParent = async (ports: CreateBackupPorts, clusterId: string, source: BackupSourceState, signal: AbortSignal) => {
   const requested = new Set(source.plans.map(({ topic }) => topic))
   let best: { readonly parent: ParentBackup; readonly covered: number } | null = null
   let why: string | null = null
@@ -248,25 +219,14 @@ export const chooseBackupType = async (
   signal: AbortSignal,
 ): Promise<BackupTypeChoice> => {
   const { clusterId, plans } = source
-  const full = (forcedFull: string | null): BackupTypeChoice => ({
-    type: 'full',
-    plans,
-    chain: startChain(ports.clock),
-    since: null,
-    forcedFull,
-    passedOver: null,
-  })
+  const full = (forcedFull: string | null): BackupTypeChoice => {
+    const chain = { id: ports.clock.randomHex(8), sequence: 0, parent: null }
+    return { type: 'full', plans, chain, since: null, forcedFull, passedOver: null }
+  }
   if (options.type === 'full') return full(null)
   if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
   const { parent, why } = await findParent(ports, clusterId, source, signal)
   if (parent === null) return full(why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'))
-  const { manifest } = parent
-  return {
-    type: 'incremental',
-    plans: planIncrementalReads(manifest, plans),
-    chain: buildNextLink(parent),
-    since: manifest.backup_date,
-    forcedFull: null,
-    passedOver: why,
-  }
+  const incremental = planIncrementalReads(parent.manifest, plans)
+  return { type: 'incremental', plans: incremental, chain: buildNextLink(parent), since: parent.manifest.backup_date, forcedFull: null, passedOver: why }
 }

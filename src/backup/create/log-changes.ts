@@ -1,14 +1,15 @@
 // Checks after the read whether a log was truncated or a topic was recreated meanwhile, and records that as gaps.
-import { errorMessage } from '../../errors.ts'
+import { inChunks } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, unknown } from '../../model/known.ts'
-import type { TopicPartition } from '../../ports/kafka.ts'
-import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { poll } from '../../ports/retry.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { GAP_REASON_DELETED, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
 import type { PartitionBackupRows } from '../format/packed-rows.ts'
 import type { GroupPositionCounters } from './consumer-groups.ts'
-import { toPartitionKey } from './end-offsets.ts'
-import type { CreateBackupPorts } from './options.ts'
+import type { PartitionReadPlan } from './end-offsets.ts'
+import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from './options.ts'
 
 // An unclean election can truncate a log while kdr reads it. If the log then grows again, it looks complete, but the backup mixes
 // records from before and after the election. So kdr asks the leader at the end where the old leader epoch ended.
@@ -21,39 +22,23 @@ const EPOCH_API_NAME = 'OffsetForLeaderEpoch'
 const ELECTION_TIMEOUT_MS = seconds(30)
 const RETRY_DELAY_MS = seconds(1)
 
-const PARTITIONS_PER_REQUEST = 5000
-
-type TruncationCheckPorts = Pick<CreateBackupPorts, 'clock'> & { readonly kafka: Pick<CreateBackupPorts['kafka'], 'endOfEpoch'> }
-type LeaderEpochQuery = TopicPartition & { readonly epoch: number }
-type EpochEndsByPartition = ReadonlyMap<string, Known<bigint>>
-
-const requestEpochEnds = async ({ kafka }: TruncationCheckPorts, rows: readonly LeaderEpochQuery[], signal: AbortSignal): Promise<EpochEndsByPartition> => {
-  try {
-    return new Map((await kafka.endOfEpoch(rows, signal)).map((answer) => [toPartitionKey(answer), answer.endOffset]))
-  } catch (error) {
-    signal.throwIfAborted()
-    const why = unknown(errorMessage(error), EPOCH_API_NAME)
-    return new Map(rows.map((row) => [toPartitionKey(row), why]))
-  }
-}
-
 const isFinalAnswer = (end: Known<bigint> | undefined): boolean => end !== undefined && (end.known || end.why === UNKNOWN_TOPIC_ERROR)
 
 /** Retries partitions without an answer until the deadline. */
-const readEpochEnds = async (
-  ports: TruncationCheckPorts,
-  rows: readonly LeaderEpochQuery[],
-  deadline: Millis,
-  signal: AbortSignal,
-): Promise<EpochEndsByPartition> => {
-  const { clock } = ports
+const readEpochEnds = async ({ kafka, clock }: CreateBackupPorts, partitions: readonly PartitionBackup[], deadline: Millis, signal: AbortSignal) => {
   const ends = new Map<string, Known<bigint>>()
-  for (let left = rows; ; ) {
-    for (const [key, end] of await requestEpochEnds(ports, left, signal)) ends.set(key, end)
-    left = left.filter((one) => !isFinalAnswer(ends.get(toPartitionKey(one))))
-    if (left.length === 0 || clock.monotonic() >= deadline) return ends
-    await clock.sleep(RETRY_DELAY_MS, signal)
+  let left = partitions.map(({ topic, partition, leaderEpoch }) => ({ topic, partition, epoch: leaderEpoch }))
+  const toUnknown = (error: unknown) => left.map((row) => ({ ...row, endOffset: unknown(errorMessage(error), EPOCH_API_NAME) }))
+  const requestLeft = async (): Promise<void> => {
+    for (const answer of await kafka.endOfEpoch(left, signal).catch(unlessAborted(signal, toUnknown))) ends.set(formatPartition(answer), answer.endOffset)
+    left = left.filter((row) => !isFinalAnswer(ends.get(formatPartition(row))))
   }
+  await poll(clock, requestLeft, { until: () => left.length === 0, every: RETRY_DELAY_MS, timeout: deadline - clock.monotonic(), signal })
+  return ends
+}
+
+function* filterWithRecords(partitions: PartitionBackupRows): Generator<PartitionBackup> {
+  for (const one of partitions.list()) if (one.records > 0) yield one
 }
 
 /** null if the log was not truncated. */
@@ -65,31 +50,19 @@ const findTruncationGap = ({ end, leaderEpoch }: PartitionBackup, epochEnd: Know
 }
 
 /** Adds a gap to each partition whose log was truncated, or may have been. */
-export const markTruncatedPartitions = async (ports: TruncationCheckPorts, partitions: PartitionBackupRows, signal: AbortSignal): Promise<void> => {
+export const markTruncatedPartitions = async (ports: CreateBackupPorts, partitions: PartitionBackupRows, signal: AbortSignal): Promise<void> => {
   const deadline = ports.clock.monotonic() + ELECTION_TIMEOUT_MS
   const gaps = new Map<string, OffsetGap>()
-  let read: PartitionBackup[] = []
-  const checkChunk = async (): Promise<void> => {
-    const ends = await readEpochEnds(
-      ports,
-      read.map(({ topic, partition, leaderEpoch }) => ({ topic, partition, epoch: leaderEpoch })),
-      deadline,
-      signal,
-    )
-    for (const one of read) {
-      const gap = findTruncationGap(one, ends.get(toPartitionKey(one)) ?? unknown('no answer', EPOCH_API_NAME))
-      if (gap !== null) gaps.set(toPartitionKey(one), gap)
+  for (const chunk of inChunks(filterWithRecords(partitions), PARTITIONS_PER_EPOCH_REQUEST)) {
+    const ends = await readEpochEnds(ports, chunk, deadline, signal)
+    for (const one of chunk) {
+      const gap = findTruncationGap(one, ends.get(formatPartition(one)) ?? unknown('no answer', EPOCH_API_NAME))
+      if (gap !== null) gaps.set(formatPartition(one), gap)
     }
-    read = []
   }
-  for (const one of partitions.list()) {
-    if (one.records > 0) read.push(one)
-    if (read.length >= PARTITIONS_PER_REQUEST) await checkChunk()
-  }
-  if (read.length > 0) await checkChunk()
   if (gaps.size === 0) return
   partitions.change((one) => {
-    const gap = gaps.get(toPartitionKey(one))
+    const gap = gaps.get(formatPartition(one))
     return gap === undefined ? one : { ...one, gaps: [...one.gaps, gap] }
   })
 }
@@ -120,44 +93,39 @@ const relabelDeletedGaps = (one: PartitionBackup): PartitionBackup => ({
 /** Several brokers answer with all partitions of these topics. */
 const TOPICS_PER_REQUEST = 1000
 
+/** What a backup or one of its shards reads. */
+export interface RecordReadJob {
+  readonly topics: readonly string[]
+  readonly plans: readonly PartitionReadPlan[]
+  readonly counters: GroupPositionCounters
+  /** Gets the reasons why the backup is incomplete, apart from its gaps. */
+  readonly incomplete: string[]
+}
+
 /** The current ids of topics that exist or may exist; null for an unknown id. */
-const readTopicIds = async (
-  backup: Pick<KafkaBackupReader, 'topics'>,
-  names: readonly string[],
-  incomplete: string[],
-  signal: AbortSignal,
-): Promise<ReadonlyMap<string, string | null>> => {
+const readTopicIds = async ({ backup }: CreateBackupPorts, { topics: all, incomplete }: RecordReadJob, signal: AbortSignal) => {
   const ids = new Map<string, string | null>()
   try {
-    for (let at = 0; at < names.length; at += TOPICS_PER_REQUEST) {
-      const { topics, missing } = await backup.topics(names.slice(at, at + TOPICS_PER_REQUEST), signal)
+    for (const names of inChunks(all, TOPICS_PER_REQUEST)) {
+      const { topics, missing } = await backup.topics(names, signal)
       for (const { topic, error } of missing) if (error !== UNKNOWN_TOPIC_ERROR) ids.set(topic, null)
       for (const { name, id } of topics) ids.set(name, id)
     }
-    return ids
   } catch (error) {
     signal.throwIfAborted()
     incomplete.push(`kdr cannot tell whether a topic was recreated meanwhile: ${errorMessage(error)}`)
-    return new Map()
+    ids.clear()
   }
+  return ids
 }
 
 /** Changes the partitions of recreated topics. For a deleted topic that was not recreated, the records are right. */
-export const discardRecreatedTopics = async (
-  backup: Pick<KafkaBackupReader, 'topics'>,
-  read: {
-    readonly topics: readonly string[]
-    readonly partitions: PartitionBackupRows
-    readonly counters: GroupPositionCounters
-    readonly incomplete: string[]
-  },
-  signal: AbortSignal,
-): Promise<void> => {
-  const currentIds = await readTopicIds(backup, read.topics, read.incomplete, signal)
-  read.partitions.change((one) => {
+export const discardRecreatedTopics = async (ports: CreateBackupPorts, job: RecordReadJob, partitions: PartitionBackupRows, signal: AbortSignal) => {
+  const currentIds = await readTopicIds(ports, job, signal)
+  partitions.change((one) => {
     const id = currentIds.get(one.topic) ?? null
     if (id === null || one.topicId === null || id === one.topicId) return currentIds.has(one.topic) && hasDeletedGap(one) ? relabelDeletedGaps(one) : one
-    read.counters.get(toPartitionKey(one))?.reset()
+    job.counters.get(formatPartition(one))?.reset()
     return discardRecords(one)
   })
 }

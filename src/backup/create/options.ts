@@ -1,11 +1,11 @@
 // The options, the ports and the result of a backup.
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { KafkaReader } from '../../ports/kafka.ts'
+import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
-import type { ArchiveCompression, BackupChainLink, BackupStatus, BlockingTransaction } from '../format/manifest.ts'
+import type { ArchiveCompression, ArchiveManifest, BackupChainLink, BackupStatus, BlockingTransaction, OffsetGap } from '../format/manifest.ts'
 
 export interface CreateBackupOptions {
   /** `auto`: incremental if kdr can continue a chain of this cluster, else full. */
@@ -56,13 +56,16 @@ export type BackupEvent = { readonly type: 'note'; readonly text: string } | { r
 
 export type BackupEventListener = (event: BackupEvent) => void
 
-export interface BackupResultGap {
-  readonly topic: string
-  readonly partition: number
-  readonly from: string
-  readonly to: string
-  readonly why: string
+/** What the stages of a backup share. */
+export interface BackupContext<Options = CreateBackupOptions> {
+  readonly options: Options
+  readonly ports: CreateBackupPorts
+  readonly report: BackupEventListener
+  readonly signal: AbortSignal
 }
+
+export const TOPICS_PER_CONFIG_REQUEST = 500
+export const PARTITIONS_PER_EPOCH_REQUEST = 5000
 
 export interface CreateBackupResult {
   readonly name: string
@@ -77,7 +80,7 @@ export interface CreateBackupResult {
   readonly bytes: number
   /** The size of all files of the archive. */
   readonly stored: number
-  readonly gaps: readonly BackupResultGap[]
+  readonly gaps: readonly (TopicPartition & OffsetGap)[]
   /** The reasons why the backup is incomplete, one line each. */
   readonly incomplete: readonly string[]
   /** Why this is a full backup, if the operator asked for an incremental one or could expect it. */
@@ -85,5 +88,5 @@ export interface CreateBackupResult {
   readonly chain: BackupChainLink
   readonly parent: string | null
   readonly openTransactions: readonly BlockingTransaction[]
-  readonly leftOut: readonly { readonly topic: string; readonly why: string }[]
+  readonly leftOut: ArchiveManifest['left_out']
 }

@@ -1,9 +1,11 @@
 // What the archive has of one partition so far: its segments, totals and gaps, up to a position. The position follows the offset
 // range in the batch headers, not the records: compacted and aborted batches may have none.
+import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
 import { type ArchiveSegment, GAP_REASON_UNDECODABLE, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
 import type { PackedRows } from '../format/packed-rows.ts'
+import { maxOffset, minOffset } from '../offsets.ts'
 import { trimBatch } from './batches.ts'
 import type { GroupPositionCounter } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
@@ -17,9 +19,6 @@ export interface PartitionStateContext {
   readonly sink: SegmentSink
 }
 
-export const minOffset = (a: bigint, b: bigint): bigint => (a < b ? a : b)
-const maxOffset = (a: bigint, b: bigint): bigint => (a > b ? a : b)
-
 export class PartitionBackupState {
   readonly #context: PartitionStateContext
   readonly #plan: PartitionReadPlan
@@ -27,47 +26,35 @@ export class PartitionBackupState {
   readonly #gaps: OffsetGap[] = []
   readonly #tally = new PartitionTally()
   readonly #segments: SegmentWriter
-  #position: bigint
+  position: bigint
   /** The end of the plan, or a later one after compaction. */
-  #end: bigint
+  end: bigint
   #leaderEpoch: number
-  #logStart: bigint
+  /** Retention may move it while kdr reads. */
+  logStart: bigint
 
   /** `segments` has the segments of the result. */
   constructor(context: PartitionStateContext, plan: PartitionReadPlan, counter: GroupPositionCounter, segments?: PackedRows<ArchiveSegment>) {
     this.#context = context
     this.#plan = plan
     this.#counter = counter
-    this.#position = plan.start
-    this.#end = plan.end
+    this.position = plan.start
+    this.end = plan.end
     this.#leaderEpoch = plan.leaderEpoch
-    this.#logStart = plan.logStart
+    this.logStart = plan.logStart
     this.#segments = new SegmentWriter(plan.topic, plan.partition, context.sink, segments)
-  }
-
-  get position(): bigint {
-    return this.#position
-  }
-
-  get end(): bigint {
-    return this.#end
   }
 
   /** Whether the last gap reaches to the end. */
   get gaveUp(): boolean {
-    return this.#gaps.at(-1)?.to === String(this.#end)
+    return this.#gaps.at(-1)?.to === String(this.end)
   }
 
   /** Moves the end: compaction may have replaced records before it by newer ones. */
   extendEnd(end: bigint, leaderEpoch: number | null): void {
-    this.#context.progress.addToTotal(end - this.#end)
-    this.#end = end
+    this.#context.progress.addToTotal(end - this.end)
+    this.end = end
     this.#leaderEpoch = leaderEpoch ?? this.#leaderEpoch
-  }
-
-  /** Retention has moved the start of the log meanwhile. */
-  setLogStart(offset: bigint): void {
-    this.#logStart = offset
   }
 
   addGap(from: bigint, to: bigint, why: string): void {
@@ -75,23 +62,23 @@ export class PartitionBackupState {
   }
 
   skipTo(offset: bigint): void {
-    this.#context.progress.add(offset - this.#position, 0, 0)
-    this.#position = offset
+    this.#context.progress.add(offset - this.position, 0, 0)
+    this.position = offset
   }
 
   /** Keeps what these batches have between the position and the end, and moves on to `next`. Returns whether a segment now uses the memory. */
   async keep(batches: readonly BatchView[], next: bigint, memory: FetchMemoryHold): Promise<boolean> {
-    const kept = batches.flatMap((batch) => this.#within(batch))
-    this.#account(kept, next)
+    const kept = batches.flatMap((batch) => this.#trimToRange(batch))
+    this.#countBatches(kept, next)
     if (kept.length === 0) return false
-    await this.#add(kept, memory)
+    await this.#addToSegment(kept, memory)
     return true
   }
 
   /** Cuts a batch that begins before the position or ends after the end. */
-  #within(batch: BatchView): readonly BatchView[] {
-    const from = maxOffset(batch.baseOffset, this.#position)
-    const to = minOffset(batch.lastOffset + 1n, this.#end)
+  #trimToRange(batch: BatchView): readonly BatchView[] {
+    const from = maxOffset(batch.baseOffset, this.position)
+    const to = minOffset(batch.lastOffset + 1n, this.end)
     if (from >= to) return []
     if (from === batch.baseOffset && to === batch.lastOffset + 1n) return [batch]
     try {
@@ -103,7 +90,7 @@ export class PartitionBackupState {
     }
   }
 
-  #account(kept: readonly BatchView[], next: bigint): void {
+  #countBatches(kept: readonly BatchView[], next: bigint): void {
     let bytes = 0
     let records = 0
     for (const batch of kept) {
@@ -112,14 +99,14 @@ export class PartitionBackupState {
       bytes += batch.bytes.length
       records += batch.count
     }
-    const reached = minOffset(next, this.#end)
-    this.#context.progress.add(reached - this.#position, bytes, records)
-    this.#position = reached
+    const reached = minOffset(next, this.end)
+    this.#context.progress.add(reached - this.position, bytes, records)
+    this.position = reached
   }
 
   /** Adds the batches to a segment. If kdr keeps less than half of the fetched bytes, it copies them and releases the rest. */
-  async #add(kept: readonly BatchView[], fetched: FetchMemoryHold): Promise<void> {
-    const bytes = kept.reduce((sum, batch) => sum + batch.bytes.length, 0)
+  async #addToSegment(kept: readonly BatchView[], fetched: FetchMemoryHold): Promise<void> {
+    const bytes = sumBy(kept, (batch) => batch.bytes.length)
     if (bytes * 2 > fetched.bytes) return this.#segments.add(kept, fetched)
     const copies = kept.map((batch) => ({ ...batch, bytes: Buffer.from(batch.bytes) }))
     fetched.release()
@@ -138,17 +125,17 @@ export class PartitionBackupState {
 
   result(): PartitionBackup {
     const { topic, partition, topicId, start, highWatermark } = this.#plan
-    const end = this.#end
+    const end = this.end
     return {
       topic,
       partition,
       topicId,
       leaderEpoch: this.#leaderEpoch,
-      logStart: String(this.#logStart),
+      logStart: String(this.logStart),
       start: String(start),
       end: String(end),
       highWatermark: String(maxOffset(highWatermark, end)),
-      ...this.#tally.totals(),
+      ...this.#tally.totals,
       gaps: this.#gaps,
       segments: this.#segments.written.list(),
     }

@@ -2,81 +2,39 @@
 // the archive. The batches stay in the memory of their fetch. kdr writes one segment while it fills the next. Segments
 // grow with the length of the backup.
 import { type BatchView, getBatchTimeRange, hasOffsetGaps } from '../../model/batches/batch.ts'
+import { awaitedLater } from '../../ports/async.ts'
+import { MIB } from '../../units.ts'
 import type { CompressionPolicy } from '../format/compression.ts'
 import { buildSegmentPath } from '../format/layout.ts'
-import type { ArchiveCompression, ArchiveSegment, ManifestEntry, PartitionBackup } from '../format/manifest.ts'
+import type { ArchiveSegment } from '../format/manifest.ts'
 import { createSegmentRows, type PackedRows } from '../format/packed-rows.ts'
-
-interface TimestampRange {
-  min: number
-  max: number
-}
+import type { ArchiveWriter } from '../write/write-archive.ts'
 
 /** -1 means no timestamp. */
+type TimestampRange = Record<'minTimestamp' | 'maxTimestamp', number>
+
 const extendTimeRange = (times: TimestampRange, batch: BatchView): void => {
   const { min, max } = getBatchTimeRange(batch)
-  if (min >= 0 && (times.min < 0 || min < times.min)) times.min = min
-  if (max > times.max) times.max = max
+  if (min >= 0 && (times.minTimestamp < 0 || min < times.minTimestamp)) times.minTimestamp = min
+  if (max > times.maxTimestamp) times.maxTimestamp = max
 }
-
-class SegmentTally {
-  #base = -1n
-  #last = -1n
-  #records = 0
-  #batches = 0
-  readonly #times: TimestampRange = { min: -1, max: -1 }
-
-  add(batch: BatchView): void {
-    if (this.#batches === 0) this.#base = batch.baseOffset
-    this.#last = batch.lastOffset
-    this.#records += batch.count
-    this.#batches += 1
-    extendTimeRange(this.#times, batch)
-  }
-
-  get base(): bigint {
-    return this.#base
-  }
-
-  summary(): Omit<ArchiveSegment, 'path' | 'bytes'> {
-    return {
-      baseOffset: String(this.#base),
-      lastOffset: String(this.#last),
-      records: this.#records,
-      batches: this.#batches,
-      minTimestamp: this.#times.min,
-      maxTimestamp: this.#times.max,
-    }
-  }
-}
-
-type PartitionBackupTotals = Pick<PartitionBackup, 'records' | 'bytes' | 'minTimestamp' | 'maxTimestamp' | 'largestBatch' | 'holes'>
 
 export class PartitionTally {
-  #records = 0
-  #bytes = 0
-  #largest = 0
-  #holes = 0
+  readonly totals = { records: 0, bytes: 0, minTimestamp: -1, maxTimestamp: -1, largestBatch: 0, holes: 0 }
   #last: bigint | null = null
-  readonly #times: TimestampRange = { min: -1, max: -1 }
 
   add(batch: BatchView): void {
-    this.#records += batch.count
-    this.#bytes += batch.bytes.length
-    this.#largest = Math.max(this.#largest, batch.bytes.length)
-    if (this.#last !== null) this.#holes += Number(batch.baseOffset - this.#last - 1n)
-    if (hasOffsetGaps(batch)) this.#holes += Number(batch.lastOffset - batch.baseOffset) + 1 - batch.count
+    const { totals } = this
+    totals.records += batch.count
+    totals.bytes += batch.bytes.length
+    totals.largestBatch = Math.max(totals.largestBatch, batch.bytes.length)
+    if (this.#last !== null) totals.holes += Number(batch.baseOffset - this.#last - 1n)
+    if (hasOffsetGaps(batch)) totals.holes += Number(batch.lastOffset - batch.baseOffset) + 1 - batch.count
     this.#last = batch.lastOffset
-    extendTimeRange(this.#times, batch)
-  }
-
-  totals(): PartitionBackupTotals {
-    const { min, max } = this.#times
-    return { records: this.#records, bytes: this.#bytes, minTimestamp: min, maxTimestamp: max, largestBatch: this.#largest, holes: this.#holes }
+    extendTimeRange(totals, batch)
   }
 }
 
-const MIB = 1024 * 1024
 /** A full fetch fills one segment. */
 const MIN_SEGMENT_BYTES = 3.5 * MIB
 /** With one more fetch, a segment still fits in the 16 MiB that a reader reserves. */
@@ -109,7 +67,7 @@ export interface FetchMemoryHold {
 export interface SegmentSink {
   readonly compression: CompressionPolicy
   readonly size: SegmentSizePolicy
-  write(path: string, pieces: readonly Buffer[], how: { readonly compression: ArchiveCompression }): Promise<ManifestEntry>
+  readonly write: ArchiveWriter['addSegment']
 }
 
 /** Joins batches that are next to each other in memory, so that 1,000 small batches do not need 1,000 writes. */
@@ -124,16 +82,16 @@ const joinAdjacentBatches = (batches: readonly BatchView[]): Buffer[] => {
   return runs.map(({ memory, from, to }) => Buffer.from(memory, from, to - from))
 }
 
-interface PendingSegment {
-  readonly tally: SegmentTally
-  readonly pieces: Buffer[]
-  readonly held: FetchMemoryHold[]
-  /** Bytes by codec. */
-  readonly codecs: number[]
-  bytes: number
-}
+const createPendingSegment = () => ({
+  base: -1n,
+  last: -1n,
+  totals: { records: 0, batches: 0, minTimestamp: -1, maxTimestamp: -1, bytes: 0 },
+  pieces: [] as Buffer[],
+  held: [] as FetchMemoryHold[],
+  bytesByCodec: [] as number[],
+})
 
-const createPendingSegment = (): PendingSegment => ({ tally: new SegmentTally(), pieces: [], held: [], codecs: [], bytes: 0 })
+type PendingSegment = ReturnType<typeof createPendingSegment>
 
 export class SegmentWriter {
   readonly written: PackedRows<ArchiveSegment>
@@ -154,19 +112,24 @@ export class SegmentWriter {
   /** Adds batches, and releases `held` when all of them are written. Resolves when the caller may add the next. */
   async add(batches: readonly BatchView[], held: FetchMemoryHold): Promise<void> {
     const pending = this.#filling
+    const { totals, bytesByCodec } = pending
     pending.held.push(held)
     for (const batch of batches) {
-      pending.tally.add(batch)
-      pending.bytes += batch.bytes.length
-      pending.codecs[batch.codec] = (pending.codecs[batch.codec] ?? 0) + batch.bytes.length
+      if (totals.batches === 0) pending.base = batch.baseOffset
+      pending.last = batch.lastOffset
+      totals.records += batch.count
+      totals.batches += 1
+      totals.bytes += batch.bytes.length
+      extendTimeRange(totals, batch)
+      bytesByCodec[batch.codec] = (bytesByCodec[batch.codec] ?? 0) + batch.bytes.length
     }
     pending.pieces.push(...joinAdjacentBatches(batches))
-    if (pending.bytes >= this.#sink.size.bytes) await this.#write()
+    if (totals.bytes >= this.#sink.size.bytes) await this.#write()
   }
 
   /** Writes everything that was added and releases its memory. */
   async flush(): Promise<void> {
-    if (this.#filling.bytes > 0) await this.#write()
+    if (this.#filling.totals.bytes > 0) await this.#write()
     await this.#writing
   }
 
@@ -182,21 +145,19 @@ export class SegmentWriter {
     const pending = this.#filling
     this.#filling = createPendingSegment()
     this.#sink.size.begin()
-    this.#writing = this.#put(pending)
-    // The next segment or `flush` awaits this promise.
-    this.#writing.catch(() => undefined)
+    this.#writing = awaitedLater(this.#put(pending))
   }
 
-  async #put({ tally, pieces, held, codecs, bytes }: PendingSegment): Promise<void> {
+  async #put({ base, last, totals, pieces, held, bytesByCodec }: PendingSegment): Promise<void> {
     const { compression } = this.#sink
-    const chosen = compression.choose(codecs)
+    const chosen = compression.choose(bytesByCodec)
     let written: number | null = null
     try {
-      const entry = await this.#sink.write(buildSegmentPath(this.#topic, this.#partition, tally.base), pieces, { compression: chosen })
+      const entry = await this.#sink.write(buildSegmentPath(this.#topic, this.#partition, base), pieces, { compression: chosen })
       written = entry.length
-      this.written.push({ path: entry.path, ...tally.summary(), bytes })
+      this.written.push({ path: entry.path, baseOffset: String(base), lastOffset: String(last), ...totals })
     } finally {
-      compression.settle(chosen, bytes, written)
+      compression.settle(chosen, totals.bytes, written)
       for (const one of held) one.release()
     }
   }

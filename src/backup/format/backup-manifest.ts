@@ -1,12 +1,16 @@
 // The backup manifest: the file beside an archive, derived from the manifest in it. An archive counts as a backup only
 // with this file, so an invalid one must not pass. kdr checks the list of parts before it reads any of them.
 import * as v from 'valibot'
+import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
+import { MIB } from '../../units.ts'
 import { parseChecksummedJson, rfc3339TimeSchema } from './json.ts'
 import { ARCHIVE_FORMAT, type ArchiveManifest, type ArchivePartFile, type BackupManifest } from './manifest.ts'
 
 const MANIFEST_SUFFIX = '.manifest.json'
+/** kdr does not read a larger file. */
+export const MAX_MANIFEST_FILE_BYTES = MIB
 
 export const toManifestFileName = (backup: string): string => `${backup}${MANIFEST_SUFFIX}`
 /** The name of the backup, from the name of its manifest file; null for any other file. */
@@ -46,7 +50,7 @@ const findContradiction = ({ name, type, chain, parts, bytes, manifest }: Backup
   if (chain.parent?.name === name) return 'it is its own parent'
   if (parts.some((part) => !part.name.startsWith(`${name}.`))) return 'a part belongs to another backup'
   if (new Set(parts.map((part) => part.name)).size < parts.length) return 'it lists a part twice'
-  if (parts.reduce((sum, part) => sum + part.bytes, 0) !== bytes) return 'the sizes of its parts do not add up to its size'
+  if (sumBy(parts, (part) => part.bytes) !== bytes) return 'the sizes of its parts do not add up to its size'
   if (manifest.offset + manifest.length > (parts.at(-1)?.bytes ?? 0)) return 'its manifest is outside the last part'
   return null
 }
@@ -88,7 +92,7 @@ export const buildBackupManifest = (manifest: ArchiveManifest, parts: readonly A
     },
     topics: manifest.topics_count,
     records,
-    bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0),
+    bytes: sumBy(parts, ({ bytes }) => bytes),
     parts: parts.map(({ name, bytes }) => ({ name, bytes })),
     manifest: { offset: location.offset, length: location.length, bytes: location.bytes, sha256: location.sha256 },
     max_timestamp: latest,

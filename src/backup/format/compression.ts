@@ -2,8 +2,10 @@
 // producer compressed stay as they are: compressing them again would take most of the time of a backup and save nothing.
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
+import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { decompressZstdInJs } from '../../model/batches/compression.ts'
+import { MIB } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 import type { ParsedSegmentPath } from './layout.ts'
 import type { ArchiveCompression } from './manifest.ts'
@@ -23,32 +25,26 @@ export const requireCompressionSupport = (compression: ArchiveCompression | 'aut
   })
 }
 
-/** The choice of `auto` for a segment of these batches: `none` if most of their bytes are already compressed. */
-export const chooseAutoCompression = (batches: Iterable<{ readonly codec: number; readonly bytes: { readonly length: number } }>): ArchiveCompression => {
-  let plain = 0
-  let compressed = 0
-  for (const { codec, bytes } of batches) {
-    if (codec === 0) plain += bytes.length
-    else compressed += bytes.length
-  }
-  return plain > compressed ? 'gzip' : 'none'
-}
+/** The choice of `auto` for a segment with these bytes by codec: `none` if most of them are already compressed. */
+export const chooseAutoCompression = ([plain = 0, ...compressed]: readonly (number | undefined)[]): ArchiveCompression =>
+  plain > sumBy(compressed, (bytes = 0) => bytes) ? 'gzip' : 'none'
+
+export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> => promisify<Buffer, object, Buffer>(transform)(data, options)
 
 export const compressZstd = (content: Buffer): Promise<Buffer> => {
   requireCompressionSupport('zstd')
-  return promisify<Buffer, object, Buffer>(zstd.zstdCompress as ZlibTransform)(content, {})
+  return runZlib(zstd.zstdCompress as ZlibTransform, content, {})
 }
 
-export const compressGzip = (content: Buffer): Promise<Buffer> => promisify<Buffer, object, Buffer>(zlib.gzip)(content, { level: 1, memLevel: 9 })
+export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.gzip, content, { level: 1, memLevel: 9 })
 
 /** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws ArchiveDamageError. */
 export const decompressSegment = async (codec: ParsedSegmentPath['codec'], content: Buffer, bytes: number): Promise<Buffer> => {
   if (codec === null) return content
-  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: 1 << 20 }
+  const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: MIB }
+  const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
   try {
-    if (codec === 'gz') return await promisify<Buffer, object, Buffer>(zlib.gunzip)(content, limits)
-    if (zstd.zstdDecompress === undefined) return decompressZstdInJs(content, bytes)
-    return await promisify<Buffer, object, Buffer>(zstd.zstdDecompress)(content, limits)
+    return transform === undefined ? decompressZstdInJs(content, bytes) : await runZlib(transform, content, limits)
   } catch (error) {
     throw new ArchiveDamageError(error instanceof RangeError ? `its content is larger than the ${bytes} bytes in the manifest` : 'it cannot be decompressed')
   }
@@ -63,17 +59,8 @@ const MAX_USEFUL_RATIO = 0.9
 /** The most segments that kdr leaves uncompressed after some that did not shrink. */
 const MAX_BACKOFF_SEGMENTS = 64
 
-const detectBestCompression = (): ArchiveCompression => {
-  try {
-    requireCompressionSupport('zstd')
-    return 'zstd'
-  } catch {
-    return 'gzip'
-  }
-}
-
 /** kdr does not compress a larger batch: that would need three times its memory. */
-const MAX_COMPRESS_BYTES = 32 << 20
+const MAX_COMPRESS_BYTES = 32 * MIB
 
 export interface CompressionPolicy {
   /** The compression for a segment. `bytesByCodec` has its bytes by the codec of the producers. */
@@ -84,15 +71,14 @@ export interface CompressionPolicy {
 
 export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'): CompressionPolicy => {
   if (requested !== 'auto') return { choose: () => requested, settle: () => undefined }
-  const best = detectBestCompression()
+  const best = zstd.zstdCompress === undefined ? 'gzip' : 'zstd'
   let busy = false
   let skip = 0
   let backoff = 0
   return {
     choose: (bytesByCodec) => {
       // Unused codecs are holes in the array.
-      const rows = bytesByCodec.map((length, codec) => ({ codec, bytes: { length } })).filter((row) => row !== undefined)
-      if (chooseAutoCompression(rows) === 'none' || busy || rows.reduce((sum, { bytes }) => sum + bytes.length, 0) > MAX_COMPRESS_BYTES) return 'none'
+      if (chooseAutoCompression(bytesByCodec) === 'none' || busy || sumBy(bytesByCodec, (bytes = 0) => bytes) > MAX_COMPRESS_BYTES) return 'none'
       if (skip > 0) {
         skip -= 1
         return 'none'

@@ -2,7 +2,8 @@
 // archive has thousands of entries. So the passphrase encrypts only one identity, which kdr creates for the archive and stores in
 // it, and this identity decrypts the entries. Errors never contain secrets.
 import { compact } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { KdrError, usageError } from '../../errors.ts'
+import { KIB } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 import { IDENTITY_ENTRY_PATH } from './layout.ts'
 
@@ -32,7 +33,7 @@ const toBuffer = (bytes: Uint8Array): Buffer => Buffer.from(bytes.buffer, bytes.
 
 const isRecipient = (text: string): boolean => /^age1[a-z0-9]+$/.test(text)
 
-const badKeyError = (what: string, hint: string): KdrError => new KdrError(what, { code: 'bad-key', exit: 'usage', hint })
+export const badKeyError = (what: string, hint: string): KdrError => usageError(what, hint, 'bad-key')
 
 /** Creates the encrypter for one archive. For a passphrase, it creates the archive's own identity. Throws `bad-key` (exit 2). */
 export const createArchiveEncrypter = async (to: { readonly recipients: readonly string[]; readonly passphrase: string | null }): Promise<ArchiveEncrypter> => {
@@ -60,19 +61,16 @@ export const createArchiveEncrypter = async (to: { readonly recipients: readonly
   return { recipients, keys, encrypt: async (content) => toBuffer(await encrypter.encrypt(content)) }
 }
 
-const wrongKeyError = (): KdrError =>
-  new KdrError('none of the configured keys opens this backup', {
-    code: 'wrong-key',
-    exit: 'wrongKey',
-    hint: 'kdr backup show names the right keys; set one with backup: { encryption: { identity: … } } or passphrase',
-  })
+const wrongKeyError = (
+  message = 'none of the configured keys opens this backup',
+  hint = 'kdr backup show names the right keys; set one with backup: { encryption: { identity: … } } or passphrase',
+): KdrError => new KdrError(message, { code: 'wrong-key', exit: 'wrongKey', hint })
 
 export const missingArchiveKeyError = (name: string, recipients: readonly string[]): KdrError =>
-  new KdrError(`${name} is encrypted for ${recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}, and kdr has no key`, {
-    code: 'wrong-key',
-    exit: 'wrongKey',
-    hint: 'set backup: { encryption: { identity: { file: … } } }, or passphrase, in the configuration',
-  })
+  wrongKeyError(
+    `${name} is encrypted for ${recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}, and kdr has no key`,
+    'set backup: { encryption: { identity: { file: … } } }, or passphrase, in the configuration',
+  )
 
 /** The `AGE-SECRET-KEY-1…` lines of an identity file of age-keygen. */
 export const parseAgeIdentities = (text: string): readonly string[] =>
@@ -82,7 +80,7 @@ export const parseAgeIdentities = (text: string): readonly string[] =>
     .filter((line) => line !== '' && !line.startsWith('#'))
 
 /** The header of an age file has one or two lines for each recipient. */
-const MAX_AGE_HEADER_BYTES = 64 << 10
+const MAX_AGE_HEADER_BYTES = 64 * KIB
 /** log2 of the work for a passphrase (scrypt's N), as age writes it: 1 s and 256 MiB. Each further step doubles both. */
 const MAX_SCRYPT_LOG_N = 18
 
@@ -96,10 +94,7 @@ const checkAgeHeader = (content: Uint8Array): void => {
 }
 
 /** Throws `bad-key` (exit 2). */
-export const createArchiveKeyring = async (keys: {
-  readonly identities: readonly string[]
-  readonly passphrases: readonly string[]
-}): Promise<ArchiveKeyring> => {
+export const createArchiveKeyring = async (keys: Readonly<Record<'identities' | 'passphrases', readonly string[]>>): Promise<ArchiveKeyring> => {
   const age = await import('age-encryption')
   const createDecrypter = (identities: readonly string[]): InstanceType<typeof age.Decrypter> => {
     const decrypter = new age.Decrypter()

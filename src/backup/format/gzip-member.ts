@@ -2,15 +2,19 @@
 // writes itself, because zlib would copy everything. zlib's threads deflate other data.
 // gzip does not check its header and the bits after the last block, so a deflated member has an extra field with the
 // CRC-32 of everything after its header.
-import { promisify } from 'node:util'
 import { constants, createDeflateRaw, createInflateRaw, deflateRaw, inflateRaw, inflateRawSync } from 'node:zlib'
+import { sumBy } from '../../collections.ts'
+import { errorCode } from '../../errors.ts'
 import { crc32 } from '../../model/batches/batch.ts'
 import { copyIntoShared, freeBuffer } from '../../model/memory.ts'
+import { MIB } from '../../units.ts'
+import { runZlib } from './compression.ts'
 import { ArchiveDamageError } from './errors.ts'
 import { ScratchByteBuffer } from './scratch.ts'
 
 const MAX_STORED_BLOCK_BYTES = 65_535
-const ZLIB_CHUNK_BYTES = 1 << 20
+const ZLIB_CHUNK_BYTES = MIB
+const DEFLATE_OPTIONS = { level: 1, memLevel: 9, chunkSize: ZLIB_CHUNK_BYTES }
 /** Deflate, no time, unknown system. */
 const STORED_HEADER = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])
 /**
@@ -20,6 +24,13 @@ const STORED_HEADER = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])
 const DEFLATED_HEADER_PREFIX = Buffer.from([0x1f, 0x8b, 8, 4, 0, 0, 0, 0, 0, 0xff, 8, 0, 0x4b, 0x44, 4, 0])
 export const DEFLATED_HEADER_BYTES = DEFLATED_HEADER_PREFIX.length + 4
 const GZIP_TRAILER_BYTES = 8
+
+export const countBytes = (pieces: readonly Uint8Array[]): number => sumBy(pieces, ({ length }) => length)
+
+const computeCrc = (pieces: readonly Buffer[]): number => pieces.reduce((before, piece) => crc32(piece, before), 0)
+
+const memberError = (fault: string): ArchiveDamageError => new ArchiveDamageError(`its gzip member ${fault}`)
+const misplacedMemberError = (): ArchiveDamageError => memberError('does not begin at the offset in the manifest, or its header is damaged')
 
 /** The trailer of a member whose content has this CRC-32 and this size. */
 const buildGzipTrailer = (sum: number, bytes: number): Buffer => {
@@ -43,7 +54,7 @@ const buildBlockHeader = (length: number, last: boolean): Buffer => {
 
 /** A member with `pieces` in stored blocks. Uses their memory without a copy. */
 export function* buildStoredMember(pieces: readonly Buffer[]): Generator<Buffer> {
-  const total = pieces.reduce((sum, piece) => sum + piece.length, 0)
+  const total = countBytes(pieces)
   yield STORED_HEADER
   let sum = 0
   let left = total
@@ -80,10 +91,8 @@ export const readDeflatedHeaderCrc = (head: Buffer): number | null =>
 
 /** A member with `pieces`, deflated at level 1 by zlib's threads. */
 export const buildDeflatedMember = async (pieces: readonly Buffer[]): Promise<Buffer[]> => {
-  const sum = pieces.reduce((before, piece) => crc32(piece, before), 0)
-  const total = pieces.reduce((before, piece) => before + piece.length, 0)
-  const stream = await promisify<Buffer, object, Buffer>(deflateRaw)(Buffer.concat(pieces), { level: 1, memLevel: 9, chunkSize: ZLIB_CHUNK_BYTES })
-  const end = buildGzipTrailer(sum, total)
+  const end = buildGzipTrailer(computeCrc(pieces), countBytes(pieces))
+  const stream = await runZlib(deflateRaw, Buffer.concat(pieces), DEFLATE_OPTIONS)
   return [buildDeflatedHeader(crc32(end, crc32(stream))), stream, end]
 }
 
@@ -101,7 +110,7 @@ export function* findDeflatedHeaders(bytes: Buffer): Generator<number> {
 // Reading checks all of a member. kdr finds damage without inflating: a deflated member has a checksum of its own, and stored blocks are read strictly. A
 // damaged member never takes more memory than the manifest says.
 
-const MAX_ONE_SHOT_INFLATE_BYTES = 8 << 20
+const MAX_ONE_SHOT_INFLATE_BYTES = 8 * MIB
 /** Deflate can produce at most this many bytes from one byte. */
 const MAX_DEFLATE_RATIO = 1032
 
@@ -110,13 +119,12 @@ const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] =>
   const blocks: Buffer[] = []
   let held = 0
   for (let at = 0, last = false; !last; ) {
-    if (at + 5 > body.length) throw new ArchiveDamageError('its gzip member is cut off')
+    if (at + 5 > body.length) throw memberError('is cut off')
     const length = body.readUInt16LE(at + 1)
     last = body[at] === 1
-    if ((body[at] !== 0 && !last) || body.readUInt16LE(at + 3) !== (length ^ 0xffff) || length !== Math.min(MAX_STORED_BLOCK_BYTES, expected - held)) {
+    if ((body[at] !== 0 && !last) || body.readUInt16LE(at + 3) !== (length ^ 0xffff) || length !== Math.min(MAX_STORED_BLOCK_BYTES, expected - held))
       throw new ArchiveDamageError('a block of its gzip member is damaged')
-    }
-    if (at + 5 + length > body.length) throw new ArchiveDamageError('its gzip member is cut off')
+    if (at + 5 + length > body.length) throw memberError('is cut off')
     blocks.push(body.subarray(at + 5, at + 5 + length))
     at += 5 + length
     held += length
@@ -126,17 +134,13 @@ const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] =>
   return blocks
 }
 
-const oversizedMemberError = (expected: number): ArchiveDamageError =>
-  new ArchiveDamageError(`its gzip member has more than the ${expected} bytes in the manifest`)
+const oversizedMemberError = (expected: number): ArchiveDamageError => memberError(`has more than the ${expected} bytes in the manifest`)
 
-const inflateAtOnce = async (stream: Buffer, expected: number): Promise<Buffer> => {
-  try {
-    // One buffer, a little larger than expected, so that too much data is noticed.
-    return await promisify<Buffer, object, Buffer>(inflateRaw)(stream, { maxOutputLength: Math.max(1, expected), chunkSize: expected + 64 })
-  } catch (error) {
-    throw error instanceof RangeError ? oversizedMemberError(expected) : new ArchiveDamageError('its gzip member cannot be inflated')
-  }
-}
+/** Uses one buffer, a little larger than expected, so that too much data is noticed. */
+const inflateAtOnce = (stream: Buffer, expected: number): Promise<Buffer> =>
+  runZlib(inflateRaw, stream, { maxOutputLength: Math.max(1, expected), chunkSize: expected + 64 }).catch((error: unknown) => {
+    throw error instanceof RangeError ? oversizedMemberError(expected) : memberError('cannot be inflated')
+  })
 
 /** Inflates large content piece by piece into its place. Collecting the pieces first would take twice the memory. */
 const inflateInto = async (stream: Buffer, expected: number, into: NonNullable<GzipReadOptions['into']>): Promise<Buffer> => {
@@ -151,36 +155,23 @@ const inflateInto = async (stream: Buffer, expected: number, into: NonNullable<G
       at += piece.length
     }
   } catch (error) {
-    throw error instanceof ArchiveDamageError ? error : new ArchiveDamageError('its gzip member cannot be inflated')
+    throw error instanceof ArchiveDamageError ? error : memberError('cannot be inflated')
   }
-  if (at !== expected) throw new ArchiveDamageError(`its gzip member has ${at} bytes; the manifest says ${expected}`)
+  if (at !== expected) throw memberError(`has ${at} bytes; the manifest says ${expected}`)
   return bytes
 }
 
-/** Throws if `length` bytes cannot inflate to `expected`, before kdr allocates memory for them. */
-const checkInflateRatio = (length: number, expected: number): void => {
-  if (expected > length * MAX_DEFLATE_RATIO) throw new ArchiveDamageError('its gzip member is too short for the size in the manifest')
-}
-
-interface GzipFrame {
-  readonly stored: boolean
-  /** The stored blocks, or the deflate stream. */
-  readonly body: Buffer
-  /** The CRC-32 of the content. */
-  readonly sum: number
-}
-
-/** Checks everything in `member` except the content. Throws ArchiveDamageError. */
-const parseFrame = (member: Buffer, expected: number): GzipFrame => {
+/** Checks everything in `member` except the content. `body`: the stored blocks or the deflate stream. `sum`: the CRC-32 of the content. */
+const parseFrame = (member: Buffer, expected: number): { readonly stored: boolean; readonly body: Buffer; readonly sum: number } => {
   const stored = isStoredMemberStart(member)
   const head = stored ? STORED_HEADER.length : DEFLATED_HEADER_BYTES
-  if (member.length < head + GZIP_TRAILER_BYTES) throw new ArchiveDamageError('its gzip member is cut off')
-  if (!stored && !member.subarray(0, DEFLATED_HEADER_PREFIX.length).equals(DEFLATED_HEADER_PREFIX))
-    throw new ArchiveDamageError('its gzip member does not begin at the offset in the manifest, or its header is damaged')
+  if (member.length < head + GZIP_TRAILER_BYTES) throw memberError('is cut off')
+  if (!stored && !isDeflatedMemberStart(member)) throw misplacedMemberError()
   const length = member.readUInt32LE(member.length - 4)
-  if (length !== expected % 2 ** 32) throw new ArchiveDamageError(`its gzip member claims ${length} bytes; the manifest says ${expected}`)
+  if (length !== expected % 2 ** 32) throw memberError(`claims ${length} bytes; the manifest says ${expected}`)
   const body = member.subarray(head, member.length - GZIP_TRAILER_BYTES)
-  checkInflateRatio(body.length, expected)
+  // Before kdr allocates memory for the content.
+  if (expected > body.length * MAX_DEFLATE_RATIO) throw memberError('is too short for the size in the manifest')
   if (!stored && crc32(member.subarray(head)) !== member.readUInt32LE(DEFLATED_HEADER_PREFIX.length))
     throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
   return { stored, body, sum: member.readUInt32LE(member.length - GZIP_TRAILER_BYTES) }
@@ -211,7 +202,7 @@ const copyStoredBlocks = (body: Buffer, expected: number, into: GzipReadOptions[
 
 /** Copies the content out of zlib's memory and releases that memory. */
 const moveContent = (content: Buffer, expected: number, into: GzipReadOptions['into']): Buffer => {
-  if (content.length !== expected) throw new ArchiveDamageError(`its gzip member has ${content.length} bytes; the manifest says ${expected}`)
+  if (content.length !== expected) throw memberError(`has ${content.length} bytes; the manifest says ${expected}`)
   if (into === undefined) return content
   const bytes = into(expected).subarray(0, expected)
   copyIntoShared(bytes, 0, content)
@@ -239,10 +230,7 @@ export const peekGzipMember = async (member: Buffer, expected: number, minBytes:
   const { stored, body, sum } = parseFrame(member, expected)
   if (stored) {
     const blocks = parseStoredBlocks(body, expected)
-    checkCrc(
-      blocks.reduce((before, block) => crc32(block, before), 0),
-      sum,
-    )
+    checkCrc(computeCrc(blocks), sum)
     return Buffer.concat(blocks.slice(0, Math.ceil(minBytes / MAX_STORED_BLOCK_BYTES)))
   }
   // Deflate makes incompressible data only a few bytes longer.
@@ -250,7 +238,7 @@ export const peekGzipMember = async (member: Buffer, expected: number, minBytes:
   try {
     return inflateRawSync(front, { finishFlush: constants.Z_SYNC_FLUSH })
   } catch {
-    throw new ArchiveDamageError('its gzip member cannot be inflated')
+    throw memberError('cannot be inflated')
   }
 }
 
@@ -269,7 +257,7 @@ const writeToStream = (stream: NodeJS.WritableStream, bytes: Buffer): Promise<vo
 
 /** The member with these pieces. Its header has a checksum of all its bytes, so kdr must compress everything first. */
 export const deflateMemberStream = async (pieces: Iterable<Buffer>): Promise<Iterable<Buffer>> => {
-  const deflate = createDeflateRaw({ level: 1, memLevel: 9, chunkSize: ZLIB_CHUNK_BYTES })
+  const deflate = createDeflateRaw(DEFLATE_OPTIONS)
   const compressed = new ScratchByteBuffer()
   let [sum, total, check] = [0, 0, 0]
   const feed = async (): Promise<void> => {
@@ -319,14 +307,14 @@ class GzipMemberSplitter {
   }
 }
 
-const isZlibError = (error: unknown): boolean => error instanceof Error && 'code' in error && String(error.code) in constants
+const isZlibError = (error: unknown): boolean => (errorCode(error) ?? '') in constants
 
 /**
  * The content of the member, piece by piece. The member is undamaged only if the last piece came without an error. Throws ArchiveDamageError, and the errors of
  * `member`, whose pieces are valid until the next one.
  */
 export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length: number): AsyncGenerator<Buffer> {
-  if (length < DEFLATED_HEADER_BYTES + GZIP_TRAILER_BYTES) throw new ArchiveDamageError('its gzip member is cut off')
+  if (length < DEFLATED_HEADER_BYTES + GZIP_TRAILER_BYTES) throw memberError('is cut off')
   const inflate = createInflateRaw({ chunkSize: ZLIB_CHUNK_BYTES })
   const splitter = new GzipMemberSplitter(length)
   let fed = false
@@ -348,12 +336,12 @@ export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length
     }
     whole = fed
   } catch (error) {
-    throw isZlibError(error) ? new ArchiveDamageError('its gzip member cannot be inflated') : error
+    throw isZlibError(error) ? memberError('cannot be inflated') : error
   } finally {
     inflate.destroy()
   }
   const expectedCrc = readDeflatedHeaderCrc(splitter.head)
-  if (expectedCrc === null) throw new ArchiveDamageError('its gzip member does not begin at the offset in the manifest, or its header is damaged')
+  if (expectedCrc === null) throw misplacedMemberError()
   if (!whole || splitter.sum !== expectedCrc) throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
   if (!splitter.tail.equals(buildGzipTrailer(sum, total))) throw new ArchiveDamageError('the CRC-32 of its gzip member is wrong')
 }

@@ -3,7 +3,7 @@
 import * as v from 'valibot'
 import type { KdrError } from '../../errors.ts'
 import { CHECKSUM_MISMATCH_TEXT, matchesChecksum, splitChecksum } from '../../model/checksum.ts'
-import { parseInstant } from '../../units.ts'
+import { KIB, MIB, parseInstant } from '../../units.ts'
 import { ArchiveDamageError } from './errors.ts'
 
 /** Makes the error for a file from the reason. */
@@ -13,14 +13,17 @@ type InvalidFileErrorFactory = (why: string) => KdrError
 export const chooseInvalidFileHint = (why: string, hint: string): string =>
   why === CHECKSUM_MISMATCH_TEXT ? 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"' : hint
 
-/** Accepts a byte-order mark. Throws `toError` with the reason. */
-export const parseJsonOrThrow = (text: string, toError: InvalidFileErrorFactory): unknown => {
+/** Throws `toError` with the reason. */
+export const parseStrictJson = (text: string, toError: (why: string) => Error): unknown => {
   try {
-    return JSON.parse(text.replace(/^\uFEFF/, ''))
+    return JSON.parse(text)
   } catch {
     throw toError('it is not JSON')
   }
 }
+
+/** The same, but accepts a byte-order mark. */
+export const parseJsonOrThrow = (text: string, toError: InvalidFileErrorFactory): unknown => parseStrictJson(text.replace(/^\uFEFF/, ''), toError)
 
 /** Throws `toError` with the first invalid field. */
 export const validateStoredJson = <Shape extends v.GenericSchema>(schema: Shape, json: unknown, toError: InvalidFileErrorFactory): v.InferOutput<Shape> => {
@@ -58,11 +61,11 @@ const OPEN_BRACE = 0x7b
 const SPACE = 0x20
 
 /** The longest string in V8. */
-const MAX_STRING_BYTES = (512 << 20) - 24
+const MAX_STRING_BYTES = 512 * MIB - 24
 /**
  * Enough for 500,000 empty partitions, or for text that shrinks less than a hundredfold. Larger text was made to fill the memory.
  */
-const BASE_LIMIT_BYTES = 192 << 20
+const BASE_LIMIT_BYTES = 192 * MIB
 const MAX_COMPRESSION_RATIO = 100
 
 /** The most bytes that kdr accepts for a manifest with `length` compressed bytes. kdr reads it piece by piece. */
@@ -105,9 +108,9 @@ const CLOSE_BRACKET = 0x5d
 const CLOSE_BRACE = 0x7d
 
 /** How much text of rows kdr parses at once. */
-const PARSE_BATCH_BYTES = 64 * 1024
+const PARSE_BATCH_BYTES = 64 * KIB
 /** Only a longer text can fill the memory with blanks and brackets. */
-const MAX_UNCHECKED_BYTES = 1 << 20
+const MAX_UNCHECKED_BYTES = MIB
 
 /** What to do with the rows of a list. Its name has the fields that lead to it: `partitions`, `partitions.segments`. */
 type JsonListHandlers = Readonly<Record<string, (rows: readonly unknown[]) => void>>
@@ -127,58 +130,50 @@ interface OpenJsonList {
 
 const notJsonError = (): ArchiveDamageError => new ArchiveDamageError('it is not JSON')
 
-const parseJsonText = (text: string): unknown => {
-  try {
-    return JSON.parse(text)
-  } catch {
-    throw notJsonError()
-  }
-}
-
 export class StreamingJsonParser {
   readonly #lists: JsonListHandlers
   readonly #open: OpenJsonList[] = []
-  #last: OpenJsonList
+  #current: OpenJsonList
   #depth = 0
   #inString = false
   #escaped = false
   /** The last string of a row with lists: before a list, it is the name of its field. */
-  #word = ''
-  #passes = true
+  #fieldName = ''
+  #passesRows = true
 
   constructor(lists: JsonListHandlers) {
     this.#lists = lists
-    this.#last = this.#begin('')
+    this.#current = this.#begin('')
   }
 
   skipRemainingRows(): void {
-    this.#passes = false
+    this.#passesRows = false
   }
 
   /** Reads the next bytes. The caller may reuse their memory afterwards. Throws ArchiveDamageError, and what the lists throw. */
   push(chunk: Buffer): void {
     const { length } = chunk
     let from = 0
-    for (let at = this.#inString ? this.#string(chunk, 0) : 0; at < length; at += 1) {
+    for (let at = this.#inString ? this.#readString(chunk, 0) : 0; at < length; at += 1) {
       const byte = chunk[at] as number
       if (byte === QUOTE) {
-        this.#word = ''
-        at = this.#string(chunk, at + 1) - 1
+        this.#fieldName = ''
+        at = this.#readString(chunk, at + 1) - 1
       } else if (byte === COMMA) {
-        if (this.#depth !== this.#last.depth || (!this.#last.outer && this.#last.bytes + at - from < PARSE_BATCH_BYTES)) continue
-        if (this.#passes) this.#keep(chunk.subarray(from, at))
+        if (this.#depth !== this.#current.depth || (!this.#current.outer && this.#current.bytes + at - from < PARSE_BATCH_BYTES)) continue
+        if (this.#passesRows) this.#keep(chunk.subarray(from, at))
         from = at + 1
-        if (this.#passes) this.#pass()
+        if (this.#passesRows) this.#pass()
       } else if (byte === OPEN_BRACE) this.#depth += 1
       else if (byte === OPEN_BRACKET) {
-        const name = this.#namesFields() ? this.#listAt(this.#word) : null
+        const name = this.#namesFields() ? this.#listAt(this.#fieldName) : null
         this.#depth += 1
         if (name === null) continue
         this.#keep(chunk.subarray(from, at + 1))
         from = at + 1
-        this.#last = this.#begin(name)
+        this.#current = this.#begin(name)
       } else if (byte === CLOSE_BRACKET || byte === CLOSE_BRACE) {
-        if (this.#depth === this.#last.depth) {
+        if (this.#depth === this.#current.depth) {
           this.#keep(chunk.subarray(from, at))
           from = at
           this.#finish(byte)
@@ -190,7 +185,7 @@ export class StreamingJsonParser {
   }
 
   /** Reads the rest of a string from `from` on, and returns the place after it. */
-  #string(chunk: Buffer, from: number): number {
+  #readString(chunk: Buffer, from: number): number {
     const { length } = chunk
     let escaped = this.#escaped
     let at = from
@@ -201,14 +196,14 @@ export class StreamingJsonParser {
     }
     this.#escaped = escaped
     this.#inString = at === length
-    if (this.#namesFields()) this.#word += chunk.toString('latin1', from, at)
+    if (this.#namesFields()) this.#fieldName += chunk.toString('latin1', from, at)
     return at + 1
   }
 
   /** The document, with these lists empty. Throws ArchiveDamageError. */
   end(): unknown {
     if (this.#open.length > 1 || this.#inString) throw notJsonError()
-    return parseJsonText(this.#taken())
+    return parseStrictJson(this.#takeText(), notJsonError)
   }
 
   #begin(name: string): OpenJsonList {
@@ -220,39 +215,39 @@ export class StreamingJsonParser {
 
   /** Whether a string here may be the name of a field with a list. */
   #namesFields(): boolean {
-    return this.#last.outer && this.#depth === this.#last.depth + 1
+    return this.#current.outer && this.#depth === this.#current.depth + 1
   }
 
   #listAt(field: string): string | null {
-    const name = this.#last.name === '' ? field : `${this.#last.name}.${field}`
+    const name = this.#current.name === '' ? field : `${this.#current.name}.${field}`
     return Object.hasOwn(this.#lists, name) ? name : null
   }
 
   #keep(text: Buffer): void {
     if (text.length === 0) return
-    this.#last.text.push(Buffer.from(text))
-    this.#last.bytes += text.length
+    this.#current.text.push(Buffer.from(text))
+    this.#current.bytes += text.length
   }
 
-  #taken(): string {
-    const text = Buffer.concat(this.#last.text)
-    this.#last.text = []
-    this.#last.bytes = 0
+  #takeText(): string {
+    const text = Buffer.concat(this.#current.text)
+    this.#current.text = []
+    this.#current.bytes = 0
     return text.length > MAX_UNCHECKED_BYTES ? decodeJsonText(text) : text.toString('utf8')
   }
 
-  #pass(text = this.#taken()): void {
-    const rows = parseJsonText(`[${text}]`) as readonly unknown[]
+  #pass(text = this.#takeText()): void {
+    const rows = parseStrictJson(`[${text}]`, notJsonError) as readonly unknown[]
     if (rows.length === 0 || this.#open.length === 1) throw notJsonError()
-    this.#last.begun = true
-    this.#lists[this.#last.name]?.(rows)
+    this.#current.begun = true
+    this.#lists[this.#current.name]?.(rows)
   }
 
   #finish(byte: number): void {
     if (byte === CLOSE_BRACE || this.#open.length === 1) throw notJsonError()
-    const text = this.#taken()
-    if (this.#passes && (this.#last.begun || text.trim() !== '')) this.#pass(text)
+    const text = this.#takeText()
+    if (this.#passesRows && (this.#current.begun || text.trim() !== '')) this.#pass(text)
     this.#open.pop()
-    this.#last = this.#open[this.#open.length - 1] as OpenJsonList
+    this.#current = this.#open[this.#open.length - 1] as OpenJsonList
   }
 }

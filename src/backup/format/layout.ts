@@ -5,6 +5,7 @@ import type { BackupMetadata } from './manifest.ts'
 
 /** Parts count from 1: `<name>.tar.gz`, `<name>.part-2.tar.gz`. */
 export const toPartFileName = (name: string, part = 1): string => (part === 1 ? `${name}.tar.gz` : `${name}.part-${part}.tar.gz`)
+export const PART_SUFFIX_PATTERN = /(?:\.part-(\d+))?\.tar\.gz$/
 
 /** The allowed names before `.tar.gz`. */
 export const BACKUP_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/
@@ -32,8 +33,8 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
 /** The archive's own identity, encrypted with a passphrase. */
 export const IDENTITY_ENTRY_PATH = 'metadata/identity.age'
 
-/** The entries of `metadata/` for an archive, without parts that are undefined because an older kdr did not know them. */
-export const buildMetadataEntries = (metadata: BackupMetadata): readonly { readonly path: string; readonly content: Buffer }[] =>
+/** The entries of `metadata/` for these parts of the metadata. */
+export const buildMetadataEntries = (metadata: Partial<BackupMetadata>): readonly { readonly path: string; readonly content: Buffer }[] =>
   (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[])
     .filter((key) => metadata[key] !== undefined)
     .map((key) => ({ path: METADATA_ENTRY_PATHS[key], content: Buffer.from(`${JSON.stringify(metadata[key], null, 1)}\n`) }))
@@ -82,14 +83,6 @@ export const buildTarEndBlocks = (): Buffer => Buffer.alloc(2 * TAR_BLOCK_BYTES)
 
 const formatOctal = (value: number, width: number): string => `${value.toString(8).padStart(width - 1, '0')}\0`
 
-interface UstarFields {
-  readonly name: string
-  readonly prefix: string
-  readonly bytes: number
-  readonly mtime: number
-  readonly type: '0' | 'x'
-}
-
 const CHECKSUM_OFFSET = 148
 
 const computeHeaderChecksum = (block: Buffer): number => {
@@ -98,7 +91,7 @@ const computeHeaderChecksum = (block: Buffer): number => {
   return sum
 }
 
-const buildUstarHeader = ({ name, prefix, bytes, mtime, type }: UstarFields): Buffer => {
+const buildUstarHeader = (name: string, prefix: string, bytes: number, mtime: number, type: '0' | 'x'): Buffer => {
   const block = Buffer.alloc(TAR_BLOCK_BYTES)
   block.write(name, 0, NAME_FIELD_BYTES, 'latin1')
   block.write(`${formatOctal(0o644, 8)}${formatOctal(0, 8)}${formatOctal(0, 8)}${formatOctal(bytes, 12)}${formatOctal(mtime, 12)}`, 100, 'latin1')
@@ -130,13 +123,13 @@ const buildPaxRecord = (path: string): Buffer => {
 /** `mtime` is in seconds. Paths must be ASCII, as all entry paths are. */
 export const buildTarHeader = (path: string, bytes: number, mtime: number): Buffer => {
   const fits = splitUstarPath(path)
-  if (fits !== null) return buildUstarHeader({ ...fits, bytes, mtime, type: '0' })
+  if (fits !== null) return buildUstarHeader(fits.name, fits.prefix, bytes, mtime, '0')
   const record = buildPaxRecord(path)
   return Buffer.concat([
-    buildUstarHeader({ name: 'pax-header', prefix: '', bytes: record.length, mtime, type: 'x' }),
+    buildUstarHeader('pax-header', '', record.length, mtime, 'x'),
     record,
     Buffer.alloc(computeTarPadding(record.length)),
-    buildUstarHeader({ name: path.slice(0, NAME_FIELD_BYTES), prefix: '', bytes, mtime, type: '0' }),
+    buildUstarHeader(path.slice(0, NAME_FIELD_BYTES), '', bytes, mtime, '0'),
   ])
 }
 

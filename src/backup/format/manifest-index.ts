@@ -1,5 +1,6 @@
 // Indexes of a manifest that need little memory: one finds a partition, the other connects segments with their entries.
 import type { TopicPartition } from '../../ports/kafka.ts'
+import { createProblemList } from './errors.ts'
 import { type ParsedSegmentPath, parseSegmentPath } from './layout.ts'
 import type { ArchiveManifest, ArchiveSegment, ManifestEntry, PartitionBackup } from './manifest.ts'
 import { numberColumn, PackedRows } from './packed-rows.ts'
@@ -79,122 +80,91 @@ export const buildPartitionIndex = (partitions: Iterable<TopicPartition>): Parti
     const slot = (firsts[number] as number) + partition
     return slot < (firsts[number + 1] as number) ? slot : -1
   }
-  const problems: string[] = []
+  const problems = createProblemList(MAX_REPORTED_PROBLEMS)
   let index = 0
   for (const row of partitions) {
     index += 1
     const slot = findSlot(row)
     if (slots[slot] === 0) slots[slot] = index
-    else if (problems.length < MAX_REPORTED_PROBLEMS)
-      problems.push(
-        slot < 0
-          ? `it lists partition ${row.partition} of ${row.topic}, but only ${counts[topics.get(row.topic) as number]} partitions of this topic`
-          : `it lists partition ${row.partition} of ${row.topic} twice`,
-      )
+    else if (slot >= 0) problems.add(`it lists partition ${row.partition} of ${row.topic} twice`)
+    else problems.add(`it lists partition ${row.partition} of ${row.topic}, but only ${counts[topics.get(row.topic) as number]} partitions of this topic`)
   }
-  return { indexOf: (row) => (slots[findSlot(row)] ?? 0) - 1, problems }
+  return { indexOf: (row) => (slots[findSlot(row)] ?? 0) - 1, problems: problems.first }
 }
 
-class PackedManifestIndex implements ManifestIndex {
-  readonly problems: string[] = []
-  readonly #manifest: ArchiveManifest
-  readonly #places: ReturnType<typeof buildPartitionIndex>
-  /** The number of segments before each partition. */
-  readonly #before: Float64Array
-  /** The number of segments of each partition that have their entry. */
-  readonly #connected: Uint32Array
-  /** The index of the entry, for all segments of all partitions. */
-  readonly #entries = new PackedRows<{ readonly entry: number }>({ entry: numberColumn })
-  readonly #others = new Map<string, number>()
-  readonly #open = new Map<number, SegmentCursor>()
+export const createPartitionFinder = (partitions: readonly PartitionBackup[]): ((at: TopicPartition) => PartitionBackup | undefined) => {
+  const index = buildPartitionIndex(partitions)
+  return (at) => partitions[index.indexOf(at)]
+}
 
-  constructor(manifest: ArchiveManifest, checks: ManifestRowVisitor) {
-    const { partitions, entries } = manifest
-    this.#manifest = manifest
-    this.#places = buildPartitionIndex(partitions)
-    this.#before = new Float64Array(partitions.length + 1)
-    this.#connected = new Uint32Array(partitions.length)
-    for (const problem of this.#places.problems) this.#say(problem)
-    let index = 0
-    for (const partition of partitions) {
-      checks.partition(partition)
-      this.#before[index + 1] = (this.#before[index] as number) + partition.segments.length
-      index += 1
+export const buildManifestIndex = ({ partitions, entries }: ArchiveManifest, visitor: ManifestRowVisitor): ManifestIndex => {
+  const partitionIndex = buildPartitionIndex(partitions)
+  const problems = createProblemList(MAX_REPORTED_PROBLEMS)
+  /** The number of segments before each partition. */
+  const before = new Float64Array(partitions.length + 1)
+  /** The number of segments of each partition that have their entry. */
+  const connected = new Uint32Array(partitions.length)
+  /** The index of the entry, for all segments of all partitions. */
+  const segmentEntries = new PackedRows<{ readonly entry: number }>({ entry: numberColumn })
+  const otherEntries = new Map<string, number>()
+  const cursors = new Map<number, SegmentCursor>()
+
+  const getCursor = (at: number): SegmentCursor => {
+    const cached = cursors.get(at)
+    if (cached !== undefined) return cached
+    if (cursors.size >= MAX_CACHED_PARTITIONS) cursors.clear()
+    const partition = partitions[at] as PartitionBackup
+    const { segments } = partition
+    const cursor = { segments, dropped: isDropped(partition), next: segments[connected[at] as number] }
+    cursors.set(at, cursor)
+    return cursor
+  }
+  const advance = (at: number, cursor: SegmentCursor): void => {
+    connected[at] = (connected[at] as number) + 1
+    cursor.next = cursor.segments[connected[at]]
+  }
+  const reportMissing = ({ next }: SegmentCursor): void => problems.add(`${next?.path} is not in the archive`)
+  const connect = (entry: ManifestEntry, name: ParsedSegmentPath, index: number): void => {
+    const at = partitionIndex.indexOf(name)
+    const cursor = at < 0 ? null : getCursor(at)
+    if (cursor?.dropped === true) return
+    while (cursor?.next !== undefined && BigInt(cursor.next.baseOffset) < name.baseOffset) {
+      reportMissing(cursor)
+      advance(at, cursor)
     }
-    index = 0
-    for (const entry of entries) {
-      const name = parseSegmentPath(entry.path)
-      checks.entry(entry, name)
-      if (name === null) this.#other(entry.path, index)
-      else this.#connect(entry, name, index, checks)
-      index += 1
-    }
-    for (const [at, connected] of this.#connected.entries())
-      if (connected < (this.#before[at + 1] as number) - (this.#before[at] as number)) this.#missing(this.#opened(at).next)
+    if (cursor?.next?.path !== entry.path) return problems.add(`${entry.path} belongs to no partition`)
+    visitor.segment(cursor.next, entry, at)
+    segmentEntries.set((before[at] as number) + (connected[at] as number), { entry: index })
+    advance(at, cursor)
   }
 
-  find(path: string): IndexedEntry | undefined {
+  for (const problem of partitionIndex.problems) problems.add(problem)
+  for (const [at, partition] of partitions.entries()) {
+    visitor.partition(partition)
+    before[at + 1] = (before[at] as number) + partition.segments.length
+  }
+  for (const [index, entry] of entries.entries()) {
+    const name = parseSegmentPath(entry.path)
+    visitor.entry(entry, name)
+    if (otherEntries.has(entry.path)) problems.add(`two entries have the path ${entry.path}`)
+    if (name === null) otherEntries.set(entry.path, index)
+    else connect(entry, name, index)
+  }
+  for (const [at, count] of connected.entries()) if (count < (before[at + 1] as number) - (before[at] as number)) reportMissing(getCursor(at))
+
+  const find = (path: string): IndexedEntry | undefined => {
     const name = parseSegmentPath(path)
-    const other = this.#others.get(path)
-    if (name === null) return other === undefined ? undefined : { entry: this.#manifest.entries[other] as ManifestEntry, segment: null }
-    const at = this.#places.indexOf(name)
-    const segments = at < 0 ? [] : this.#opened(at).segments
+    const other = otherEntries.get(path)
+    if (name === null) return other === undefined ? undefined : { entry: entries[other] as ManifestEntry, segment: null }
+    const at = partitionIndex.indexOf(name)
+    const segments = at < 0 ? [] : getCursor(at).segments
     const index = findSegmentIndex(segments, name.baseOffset)
     const segment = segments[index]
     if (segment?.path !== path) return undefined
-    const { entry } = this.#entries.get((this.#before[at] as number) + index)
-    return { entry: this.#manifest.entries[entry] as ManifestEntry, segment }
+    return { entry: entries[segmentEntries.get((before[at] as number) + index).entry] as ManifestEntry, segment }
   }
-
-  #say(problem: string): void {
-    if (this.problems.length < MAX_REPORTED_PROBLEMS) this.problems.push(problem)
-  }
-
-  #missing(segment: ArchiveSegment | undefined): void {
-    this.#say(`${segment?.path} is not in the archive`)
-  }
-
-  #opened(at: number): SegmentCursor {
-    const known = this.#open.get(at)
-    if (known !== undefined) return known
-    if (this.#open.size >= MAX_CACHED_PARTITIONS) this.#open.clear()
-    const partition = this.#manifest.partitions[at] as PartitionBackup
-    const { segments } = partition
-    const opened = { segments, dropped: isDropped(partition), next: segments[this.#connected[at] as number] }
-    this.#open.set(at, opened)
-    return opened
-  }
-
-  #other(path: string, index: number): void {
-    if (this.#others.has(path)) this.#say(`two entries have the path ${path}`)
-    this.#others.set(path, index)
-  }
-
-  #connect(entry: ManifestEntry, name: ParsedSegmentPath, index: number, checks: ManifestRowVisitor): void {
-    const at = this.#places.indexOf(name)
-    const open = at < 0 ? null : this.#opened(at)
-    if (open?.dropped === true) return
-    while (open?.next !== undefined && BigInt(open.next.baseOffset) < name.baseOffset) {
-      this.#missing(open.next)
-      this.#advance(at, open)
-    }
-    if (open?.next?.path !== entry.path) {
-      this.#say(`${entry.path} belongs to no partition`)
-      return
-    }
-    checks.segment(open.next, entry, at)
-    this.#entries.set((this.#before[at] as number) + (this.#connected[at] as number), { entry: index })
-    this.#advance(at, open)
-  }
-
-  #advance(at: number, open: SegmentCursor): void {
-    const next = (this.#connected[at] as number) + 1
-    this.#connected[at] = next
-    open.next = open.segments[next]
-  }
+  return { find, problems: problems.first }
 }
-
-export const buildManifestIndex = (manifest: ArchiveManifest, checks: ManifestRowVisitor): ManifestIndex => new PackedManifestIndex(manifest, checks)
 
 interface PartitionIndex {
   /** The index in the list; -1 if it does not have this partition. */

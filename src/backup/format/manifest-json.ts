@@ -3,12 +3,12 @@
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { limitHeapGrowth } from '../../model/memory.ts'
-import { parseInstant } from '../../units.ts'
+import { MIB, parseInstant } from '../../units.ts'
 import { addDamageLocation, corruptArchiveError } from './errors.ts'
-import { StreamingJsonParser } from './json.ts'
+import { parseStrictJson, StreamingJsonParser } from './json.ts'
 import { ARCHIVE_TOPIC_PATTERN, BACKUP_NAME_PATTERN, isArchiveEntryPath } from './layout.ts'
 import { ARCHIVE_FORMAT, type ArchiveManifest, type BackupMetadata, type GroupBackup } from './manifest.ts'
-import { createEntryRows, PartitionBackupRows, packGroupBackups } from './packed-rows.ts'
+import { createArchivedOffsetRows, createEntryRows, PartitionBackupRows, packOffsets } from './packed-rows.ts'
 
 const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0))
 const integerSchema = v.pipe(v.number(), v.safeInteger())
@@ -159,14 +159,6 @@ const metadataSchema = v.strictObject({
 
 const corruptManifestError = (where: string, what: string): KdrError => corruptArchiveError({ where, what })
 
-const parseJsonText = (text: string, where: string): unknown => {
-  try {
-    return JSON.parse(text)
-  } catch {
-    throw corruptManifestError(where, 'it is not JSON')
-  }
-}
-
 /** Throws for an unknown format. Another version is not damage, but kdr cannot read it. */
 const requireKnownFormat = (json: unknown, where: string): void => {
   const format = typeof json === 'object' && json !== null && 'format' in json ? json.format : undefined
@@ -187,11 +179,7 @@ const parseWithSchema = <T>(schema: v.GenericSchema<unknown, T>, json: unknown, 
 
 /** Checks the rows one by one. `from` is the index of the first one in its list. */
 const validateRows = <T>(schema: v.GenericSchema<unknown, T>, rows: readonly unknown[], where: string, at: string, from = 0): readonly T[] => {
-  let index = from
-  for (const row of rows) {
-    parseWithSchema(schema, row, where, `${at}.${index}.`)
-    index += 1
-  }
+  for (const [index, row] of rows.entries()) parseWithSchema(schema, row, where, `${at}.${from + index}.`)
   // A copy of all rows would double the memory.
   return rows as readonly T[]
 }
@@ -204,13 +192,14 @@ export const validateGroupBackup = ({ offsets, ...group }: GroupBackup, where: s
 
 /** Parses the JSON texts of the metadata entries. Throws `archive-corrupt` (exit 21). */
 export const parseBackupMetadata = (texts: Readonly<Record<keyof BackupMetadata, string>>, where: string): BackupMetadata => {
-  const json = Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, parseJsonText(text, `${where} metadata ${key}`)]))
+  const parse = (key: string, text: string) => parseStrictJson(text, (why) => corruptManifestError(`${where} metadata ${key}`, why))
+  const json = Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, parse(key, text)]))
   const { groups, ...rest } = parseWithSchema(metadataSchema, json, `${where} metadata`)
   const checked = groups.map((group, at) => {
     const head = parseWithSchema(groupSchema, group, `${where} metadata`, `groups.${at}.`)
     return { ...head, offsets: validateRows(groupPositionSchema, head.offsets, `${where} metadata`, `groups.${at}.offsets`) }
   })
-  return { ...rest, groups: packGroupBackups(checked) }
+  return { ...rest, groups: packOffsets(checked, createArchivedOffsetRows()) }
 }
 
 // Parses the text of a manifest piece by piece, validates each row, and packs it.
@@ -223,11 +212,11 @@ export class ArchiveManifestParser {
   readonly #entries = createEntryRows()
   #segments = 0
   /** The first wrong row. An unknown format explains it better, but its name may come later in the text. */
-  #wrong: { readonly thrown: unknown } | null = null
+  #firstError: { readonly error: unknown } | null = null
   readonly #text = new StreamingJsonParser({
-    partitions: (rows) => this.#check(() => this.#partition(rows)),
-    'partitions.segments': (rows) => this.#check(() => this.#segment(rows)),
-    entries: (rows) => this.#check(() => this.#entry(rows)),
+    partitions: (rows) => this.#check(() => this.#addPartitions(rows)),
+    'partitions.segments': (rows) => this.#check(() => this.#addSegments(rows)),
+    entries: (rows) => this.#check(() => this.#addEntries(rows)),
   })
 
   constructor(where: string) {
@@ -243,34 +232,34 @@ export class ArchiveManifestParser {
   end(): ArchiveManifest {
     const json = this.#text.end()
     requireKnownFormat(json, this.#where)
-    if (this.#wrong !== null) throw this.#wrong.thrown
+    if (this.#firstError !== null) throw this.#firstError.error
     const rest = parseWithSchema(archiveManifestSchema, json, this.#where)
     return { ...rest, partitions: this.#partitions.list(), entries: this.#entries.list() }
   }
 
   #check(work: () => void): void {
-    if (this.#wrong !== null) return
+    if (this.#firstError !== null) return
     try {
       work()
     } catch (error) {
-      this.#wrong = { thrown: error }
+      this.#firstError = { error }
       this.#text.skipRemainingRows()
     }
   }
 
-  #segment(rows: readonly unknown[]): void {
+  #addSegments(rows: readonly unknown[]): void {
     const at = `partitions.${this.#partitions.length}.segments`
     for (const row of validateRows(segmentSchema, rows, this.#where, at, this.#segments)) this.#partitions.addSegment(row)
     this.#segments += rows.length
   }
 
-  #partition(rows: readonly unknown[]): void {
+  #addPartitions(rows: readonly unknown[]): void {
     for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions.length)) this.#partitions.push({ ...row, segments: [] })
     this.#segments = 0
     if (this.#partitions.length > HOLD_HEAP_PARTITIONS) limitHeapGrowth()
   }
 
-  #entry(rows: readonly unknown[]): void {
+  #addEntries(rows: readonly unknown[]): void {
     for (const row of validateRows(entrySchema, rows, this.#where, 'entries', this.#entries.length)) this.#entries.push(row)
   }
 }
@@ -287,7 +276,7 @@ export const parseArchiveManifest = (text: Buffer, where: string): ArchiveManife
 }
 
 const ROWS_PER_CHUNK = 1000
-const CHUNK_BYTES = 1 << 20
+const CHUNK_BYTES = MIB
 
 function* stringifyArray(items: readonly unknown[]): Generator<string> {
   const { length } = items

@@ -2,7 +2,8 @@
 // the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
-import type { DynamicBrokerSettings, ScramUser } from '../../ports/kafka-backup.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import type { DynamicBrokerSettings, GroupOffset, GroupOffsets, ScramUser } from '../../ports/kafka-backup.ts'
 
 export const ARCHIVE_FORMAT = 'kdr-archive/1'
 export const MANIFEST_ENTRY_PATH = 'backup-manifest.json'
@@ -66,9 +67,7 @@ export interface ArchiveSegment {
 }
 
 /** A transaction that was open when the backup began. The backup lacks the offsets `from` up to `to`, the high watermark. */
-export interface BlockingTransaction {
-  readonly topic: string
-  readonly partition: number
+export interface BlockingTransaction extends TopicPartition {
   /** The last stable offset: the transaction holds it there. */
   readonly from: string
   readonly to: string
@@ -84,9 +83,7 @@ export interface BlockingTransaction {
   readonly hanging: boolean
 }
 
-export interface PartitionBackup {
-  readonly topic: string
-  readonly partition: number
+export interface PartitionBackup extends TopicPartition {
   readonly topicId: string | null
   readonly leaderEpoch: number
   /** The log start offset of the source when kdr read the partition. */
@@ -111,12 +108,8 @@ export interface PartitionBackup {
   readonly segments: readonly ArchiveSegment[]
 }
 
-export interface ArchivedGroupOffset {
-  readonly topic: string
-  readonly partition: number
+export interface ArchivedGroupOffset extends Omit<GroupOffset, 'offset'> {
   readonly offset: string
-  readonly leaderEpoch: number
-  readonly metadata: string | null
   /**
    * The number of records in this archive before the committed offset. The records of the chain's earlier archives come on top.
    * null if the offset lies before this archive.
@@ -124,10 +117,7 @@ export interface ArchivedGroupOffset {
   readonly archivedIndex: number | null
 }
 
-export interface GroupBackup {
-  readonly group: string
-  readonly state: string
-  readonly protocolType: string
+export interface GroupBackup extends Omit<GroupOffsets, 'offsets'> {
   readonly offsets: readonly ArchivedGroupOffset[]
 }
 
@@ -199,6 +189,13 @@ export interface ArchiveManifest {
   readonly open_transactions: readonly BlockingTransaction[]
   readonly partitions: readonly PartitionBackup[]
   readonly entries: readonly ManifestEntry[]
+}
+
+/** A manifest as a reader finds it, with the size and the SHA-256 of its text. */
+export interface HashedManifest {
+  readonly manifest: ArchiveManifest
+  readonly bytes: number
+  readonly sha256: string
 }
 
 /** `empty`: nothing is known to be missing, but there was no topic to read. That is neither a failure nor a success. */

@@ -1,7 +1,7 @@
 // Rows of one type, packed into numbers: 100 bytes outside of the JavaScript heap instead of 500 bytes in it, which the
 // garbage collector would have to visit again and again. Also defines the packed rows of a manifest.
 import { buildSegmentPath, parseSegmentPath } from './layout.ts'
-import type { ArchiveSegment, GroupBackup, ManifestEntry, OffsetGap, PartitionBackup } from './manifest.ts'
+import type { ArchivedGroupOffset, ArchiveSegment, ManifestEntry, OffsetGap, PartitionBackup } from './manifest.ts'
 import { SCRATCH_PAGE_BYTES, type ScratchMemory, type ScratchPage, sharedScratchMemory } from './scratch.ts'
 
 // A lazy array creates its items only while the caller uses them. A backup can have millions of rows: an array with all of them would take gigabytes, and kdr
@@ -50,7 +50,16 @@ interface PackedColumn<V> {
   read(page: ScratchPage, at: number, row: number): V
 }
 
-/** Any number of JavaScript. */
+/** A value that fits in one number. */
+const createFloatColumn = <V>(encode: (value: V) => number, decode: (cell: number) => V): PackedColumn<V> => ({
+  cells: 1,
+  write: ({ floats }, at, value) => {
+    floats[at] = encode(value)
+  },
+  read: ({ floats }, at) => decode(floats[at] as number),
+})
+
+/** Any number of JavaScript. The most frequent column, so it converts nothing. */
 export const numberColumn: PackedColumn<number> = {
   cells: 1,
   write: ({ floats }, at, value) => {
@@ -59,21 +68,12 @@ export const numberColumn: PackedColumn<number> = {
   read: ({ floats }, at) => floats[at] as number,
 }
 
-export const nullableNumberColumn: PackedColumn<number | null> = {
-  cells: 1,
-  write: ({ floats }, at, value) => {
-    floats[at] = value ?? Number.NaN
-  },
-  read: ({ floats }, at) => (Number.isNaN(floats[at]) ? null : (floats[at] as number)),
-}
+export const nullableNumberColumn = createFloatColumn<number | null>(
+  (value) => value ?? Number.NaN,
+  (cell) => (Number.isNaN(cell) ? null : cell),
+)
 
-export const booleanColumn: PackedColumn<boolean> = {
-  cells: 1,
-  write: ({ floats }, at, value) => {
-    floats[at] = Number(value)
-  },
-  read: ({ floats }, at) => floats[at] === 1,
-}
+export const booleanColumn = createFloatColumn<boolean>(Number, Boolean)
 
 /** An offset of Kafka. */
 export const bigintColumn: PackedColumn<bigint> = {
@@ -104,32 +104,24 @@ export const sha256Column: PackedColumn<string> = {
   read: ({ bytes }, at) => bytes.toString('hex', at * 8, at * 8 + SHA256_BYTES),
 }
 
-/** Texts that repeat in many rows. */
-class StringPool {
-  readonly #numbers = new Map<string | null, number>()
-  readonly #texts: (string | null)[] = []
-
-  numberOf(text: string | null): number {
-    const known = this.#numbers.get(text)
-    if (known !== undefined) return known
-    this.#numbers.set(text, this.#texts.length)
-    return this.#texts.push(text) - 1
-  }
-
-  at(number: number): string | null {
-    return this.#texts[number] ?? null
+/** Numbers the texts that repeat in many rows. */
+const createStringPool = () => {
+  const numbers = new Map<string | null, number>()
+  const texts: (string | null)[] = []
+  return {
+    numberOf: (text: string | null): number => {
+      const known = numbers.get(text)
+      if (known !== undefined) return known
+      numbers.set(text, texts.length)
+      return texts.push(text) - 1
+    },
+    at: (number: number): string | null => texts[number] ?? null,
   }
 }
 
 export const createNullableTextColumn = (): PackedColumn<string | null> => {
-  const pool = new StringPool()
-  return {
-    cells: 1,
-    write: ({ floats }, at, value) => {
-      floats[at] = pool.numberOf(value)
-    },
-    read: ({ floats }, at) => pool.at(floats[at] as number),
-  }
+  const { numberOf, at } = createStringPool()
+  return createFloatColumn(numberOf, at)
 }
 
 export const createTextColumn = (): PackedColumn<string> => createNullableTextColumn() as PackedColumn<string>
@@ -152,7 +144,7 @@ const OFFSET_LIMIT = 2n ** 63n
 
 /** The path of an entry. Almost all are paths of segments, which follow from three numbers. */
 export const createPathColumn = (): PackedColumn<string> => {
-  const pool = new StringPool()
+  const pool = createStringPool()
   return {
     cells: 3,
     write: ({ floats, longs }, at, value) => {
@@ -335,10 +327,8 @@ export class PartitionBackupRows {
   }
 }
 
-// The consumer groups of a backup with their offsets packed: one group may have 200,000.
-
-export const packGroupBackups = (groups: readonly GroupBackup[]): readonly GroupBackup[] => {
-  const rows = new PackedRows<GroupBackup['offsets'][number]>({
+export const createArchivedOffsetRows = (): PackedRows<ArchivedGroupOffset> =>
+  new PackedRows({
     topic: createTextColumn(),
     partition: numberColumn,
     offset: offsetTextColumn,
@@ -346,9 +336,11 @@ export const packGroupBackups = (groups: readonly GroupBackup[]): readonly Group
     metadata: createNullableTextColumn(),
     archivedIndex: nullableNumberColumn,
   })
-  return groups.map((group) => {
+
+/** The same consumer groups, with all their offsets in `rows`: one group may have 200,000. */
+export const packOffsets = <Row extends object, Group extends { readonly offsets: readonly Row[] }>(groups: readonly Group[], rows: PackedRows<Row>) =>
+  groups.map(({ offsets, ...group }) => {
     const first = rows.length
-    for (const row of group.offsets) rows.push(row)
+    for (const row of offsets) rows.push(row)
     return { ...group, offsets: rows.list(first) }
   })
-}

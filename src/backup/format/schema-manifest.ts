@@ -44,8 +44,7 @@ const invalidManifestError = (path: string, why: string): KdrError =>
 /** Throws `bad-manifest` (exit 21). */
 export const parseSchemaManifest = (text: string, path: string): SchemaManifest => {
   const manifest = parseChecksummedJson(manifestSchema, text, (why) => invalidManifestError(path, why))
-  const keys = manifest.versions.map(({ subject, version }) => JSON.stringify([subject, version]))
-  if (new Set(keys).size < keys.length) throw invalidManifestError(path, 'it has a version twice')
+  if (new Set(manifest.versions.map(toVersionKey)).size < manifest.versions.length) throw invalidManifestError(path, 'it has a version twice')
   return manifest
 }
 

@@ -6,9 +6,9 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { compact } from '../../collections.ts'
+import { KIB, MIB } from '../../units.ts'
 
-export const SCRATCH_PAGE_BYTES = 64 * 1024
-const MIB = 1024 * 1024
+export const SCRATCH_PAGE_BYTES = 64 * KIB
 
 export interface ScratchPage {
   /** The number of its content: kdr reuses the memory for other pages. */
@@ -43,7 +43,7 @@ const openUnlinkedFile = (): number | null => {
 }
 
 export class ScratchMemory {
-  readonly #kept: number
+  readonly #maxResidentPages: number
   readonly #open: () => number | null
   /** The pages in memory. The one that was used last is the last. */
   readonly #pages = new Map<number, ScratchPage>()
@@ -53,14 +53,14 @@ export class ScratchMemory {
 
   /** Keeps this many bytes in memory. `open` returns a file descriptor; null if no folder accepts the file. */
   constructor(residentBytes: number = 16 * MIB, open: () => number | null = openUnlinkedFile) {
-    this.#kept = Math.max(1, Math.floor(residentBytes / SCRATCH_PAGE_BYTES))
+    this.#maxResidentPages = Math.max(1, Math.floor(residentBytes / SCRATCH_PAGE_BYTES))
     this.#open = open
   }
 
   /** A new page with arbitrary content. */
   take(): ScratchPage {
     const id = this.#free.pop() ?? this.#next++
-    return this.#keep(this.#room(id))
+    return this.#keep(this.#allocate(id))
   }
 
   /** The page with this number, valid until the next call of `take` or `page`. */
@@ -70,7 +70,7 @@ export class ScratchMemory {
       this.#pages.delete(id)
       return this.#keep(here)
     }
-    const page = this.#room(id)
+    const page = this.#allocate(id)
     if (typeof this.#file === 'number') fs.readSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, id * SCRATCH_PAGE_BYTES)
     page.changed = false
     return this.#keep(page)
@@ -90,14 +90,14 @@ export class ScratchMemory {
   }
 
   /** Memory for a page: that of the page which was not used for the longest time, if the file can have its content. */
-  #room(id: number): ScratchPage {
-    const [oldest] = this.#pages.size < this.#kept ? [] : this.#pages.values()
-    if (oldest === undefined || !this.#saved(oldest)) return allocatePage(id)
+  #allocate(id: number): ScratchPage {
+    const [oldest] = this.#pages.size < this.#maxResidentPages ? [] : this.#pages.values()
+    if (oldest === undefined || !this.#trySpill(oldest)) return allocatePage(id)
     this.#pages.delete(oldest.id)
     return Object.assign(oldest, { id, changed: true })
   }
 
-  #saved(page: ScratchPage): boolean {
+  #trySpill(page: ScratchPage): boolean {
     if (!page.changed) return true
     if (this.#file === undefined) this.#file = this.#open()
     if (this.#file === null) return false

@@ -4,8 +4,10 @@
 import { createHash } from 'node:crypto'
 import { Worker } from 'node:worker_threads'
 import { copyIntoShared, type Slab, SlabPool } from '../../model/memory.ts'
+import { KIB, MIB } from '../../units.ts'
+import { countBytes } from './gzip-member.ts'
 
-const MAX_INLINE_BYTES = 256 << 10
+const MAX_INLINE_BYTES = 256 * KIB
 const MAX_THREADS = 2
 
 /** JavaScript as text, so that it runs the same from the sources and from the published package. */
@@ -36,7 +38,7 @@ const hashInline = (pieces: readonly Uint8Array[]): string => {
   return hash.digest('hex')
 }
 
-const sharedBuffers = new SlabPool(32 << 20)
+const sharedBuffers = new SlabPool(32 * MIB)
 
 let threads: HashThread[] = []
 let canUseThreads = true
@@ -89,11 +91,9 @@ const chooseThread = (): HashThread | null => {
 
 /** The SHA-256 of all pieces together, in hexadecimal. The caller must not change the pieces until the promise resolves. */
 export const computeSha256InWorker = (pieces: readonly Uint8Array[]): Promise<string> => {
-  const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0)
-  const thread = bytes <= MAX_INLINE_BYTES ? null : chooseThread()
+  const thread = countBytes(pieces) <= MAX_INLINE_BYTES ? null : chooseThread()
   if (thread === null) return Promise.resolve(hashInline(pieces))
-  lastJobId += 1
-  const id = lastJobId
+  const id = ++lastJobId
   const taken: Slab[] = []
   const shared = pieces.map((piece) => {
     if (piece.buffer instanceof SharedArrayBuffer) return piece

@@ -1,21 +1,31 @@
 // Opens an archive of the old script like an archive of kdr, so that the same restore works for both. Its text becomes
 // segments of record batches. The text has no index, so kdr reads a topic from its beginning and caches the next
 // segments, up to a limit.
-import { type DecodedRecord, encodeBatches } from '../../model/batches/records.ts'
+import { pushToGroup, sumBy } from '../../collections.ts'
+import type { DecodedRecord } from '../../model/batches/records.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
-import { formatInstant, MAX_INSTANT, parseInstant } from '../../units.ts'
+import { formatInstant, MAX_INSTANT, MIB, parseInstant } from '../../units.ts'
+import { encodeAtOwnOffsets } from '../create/batches.ts'
 import { buildBackupManifest } from '../format/backup-manifest.ts'
 import { addDamageLocation, corruptArchiveError } from '../format/errors.ts'
 import { buildSegmentPath, toPartFileName } from '../format/layout.ts'
-import type { ArchiveManifest, ArchiveSegment, BackupManifest, BackupMetadata, PartitionBackup, TopicBackup } from '../format/manifest.ts'
+import {
+  ARCHIVE_FORMAT,
+  type ArchiveManifest,
+  type ArchiveSegment,
+  type BackupManifest,
+  type BackupMetadata,
+  type PartitionBackup,
+  type TopicBackup,
+} from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { computeSha256InWorker } from '../format/sha256.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
 import { LEGACY_LOSS_WARNING, type LegacyBackup, readLegacyBackup, streamLegacyRecords, streamLegacyTopics } from './read-legacy.ts'
 import { type LegacyRecord, MAX_LEGACY_PARTITIONS } from './tool-output.ts'
 
-const SEGMENT_BYTES = 1 << 20
-const MAX_CACHE_BYTES = 48 << 20
+const SEGMENT_BYTES = MIB
+const MAX_CACHE_BYTES = 48 * MIB
 
 interface LegacySegment {
   readonly partition: number
@@ -25,27 +35,15 @@ interface LegacySegment {
 
 const estimateRecordBytes = ({ key, value }: DecodedRecord): number => 32 + (key?.length ?? 0) + (value?.length ?? 0)
 
-/** A batch must have consecutive offsets. */
-const splitAtMissingOffsets = (records: readonly DecodedRecord[]): DecodedRecord[][] => {
-  const runs: DecodedRecord[][] = []
-  for (const record of records) {
-    const run = runs[runs.length - 1]
-    if (run !== undefined && run[run.length - 1]?.offset === record.offset - 1n) run.push(record)
-    else runs.push([record])
-  }
-  return runs
-}
-
 const buildSegment = (topic: string, partition: number, records: readonly DecodedRecord[]): LegacySegment => {
-  const batches = splitAtMissingOffsets(records).flatMap((run) => encodeBatches(run, { codec: 0, maxBytes: SEGMENT_BYTES }))
-  for (const { batch, baseOffset } of batches) batch.writeBigInt64BE(baseOffset, 0)
-  const bytes = Buffer.concat(batches.map(({ batch }) => batch))
+  const batches = encodeAtOwnOffsets(records, SEGMENT_BYTES)
+  const bytes = Buffer.concat(batches)
   const base = records[0]?.offset ?? 0n
   const times = records.map(({ timestamp }) => Math.min(MAX_INSTANT, Number(timestamp)))
   const segment = {
     path: buildSegmentPath(topic, partition, base),
     baseOffset: String(base),
-    lastOffset: String(records[records.length - 1]?.offset ?? base),
+    lastOffset: String(records.at(-1)?.offset ?? base),
     records: records.length,
     batches: batches.length,
     minTimestamp: Math.min(...times),
@@ -80,13 +78,12 @@ async function* buildSegments(topic: string, records: AsyncIterable<LegacyRecord
 /** Keeps the last segments in memory, up to the limit. Only one read runs at a time. */
 const createSegmentCache = (read: (topic: string, signal: AbortSignal) => AsyncIterable<LegacySegment>) => {
   const cache = new Map<string, Buffer>()
-  let held = 0
   let reading: Promise<unknown> = Promise.resolve()
   const fill = async (topic: string, path: string, signal: AbortSignal): Promise<Buffer | null> => {
     const found = cache.get(path)
     if (found !== undefined) return found
     cache.clear()
-    held = 0
+    let held = 0
     let requested: Buffer | null = null
     for await (const { segment, bytes } of read(topic, signal)) {
       if (segment.path === path) requested = bytes
@@ -105,11 +102,10 @@ const createSegmentCache = (read: (topic: string, signal: AbortSignal) => AsyncI
 }
 
 const buildPartitionBackup = (topic: TopicBackup, partition: number, segments: readonly ArchiveSegment[]): PartitionBackup => {
-  const first = segments[0]
-  const last = segments[segments.length - 1]
-  const start = first?.baseOffset ?? '0'
+  const last = segments.at(-1)
+  const start = segments[0]?.baseOffset ?? '0'
   const end = last === undefined ? start : String(BigInt(last.lastOffset) + 1n)
-  const records = segments.reduce((sum, segment) => sum + segment.records, 0)
+  const records = sumBy(segments, (segment) => segment.records)
   return {
     topic: topic.name,
     partition,
@@ -120,7 +116,7 @@ const buildPartitionBackup = (topic: TopicBackup, partition: number, segments: r
     end,
     highWatermark: end,
     records,
-    bytes: segments.reduce((sum, segment) => sum + segment.bytes, 0),
+    bytes: sumBy(segments, (segment) => segment.bytes),
     minTimestamp: segments.reduce((least, { minTimestamp }) => (least < 0 ? minTimestamp : Math.min(least, minTimestamp)), -1),
     maxTimestamp: segments.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
     largestBatch: segments.reduce((largest, segment) => Math.max(largest, Math.ceil(segment.bytes / Math.max(1, segment.batches))), 0),
@@ -130,12 +126,7 @@ const buildPartitionBackup = (topic: TopicBackup, partition: number, segments: r
   }
 }
 
-const buildManifest = (
-  legacy: LegacyBackup,
-  topics: readonly TopicBackup[],
-  partitions: readonly PartitionBackup[],
-  incomplete: readonly string[],
-): ArchiveManifest => {
+const buildManifest = (legacy: LegacyBackup, topics: readonly TopicBackup[], partitions: readonly PartitionBackup[], incomplete: string[]): ArchiveManifest => {
   const at = parseInstant(legacy.manifest.backup_date)
   return {
     backup_date: Number.isNaN(at) ? legacy.manifest.backup_date : formatInstant(at),
@@ -145,8 +136,8 @@ const buildManifest = (
     topics: topics.map(({ name }) => name),
     consumer_groups_count: legacy.groups.length,
     consumer_groups: legacy.groups.map(({ group }) => group),
-    backup_size_bytes: partitions.reduce((sum, { bytes }) => sum + bytes, 0),
-    format: 'kdr-archive/1',
+    backup_size_bytes: sumBy(partitions, ({ bytes }) => bytes),
+    format: ARCHIVE_FORMAT,
     name: legacy.name,
     status: 'incomplete',
     incomplete: [`LOSSY: ${LEGACY_LOSS_WARNING}`, ...incomplete],
@@ -176,12 +167,8 @@ const guessTopic = (name: string, segments: ReadonlyMap<number, unknown>): Topic
 
 const deriveBackupManifest = async (legacy: LegacyBackup, manifest: ArchiveManifest): Promise<BackupManifest> => {
   const text = Buffer.concat([...serializeArchiveManifest(manifest)])
-  return buildBackupManifest(manifest, [{ name: toPartFileName(legacy.name), bytes: legacy.bytes }], {
-    offset: 0,
-    length: 0,
-    bytes: text.length,
-    sha256: await computeSha256InWorker([text]),
-  })
+  const location = { offset: 0, length: 0, bytes: text.length, sha256: await computeSha256InWorker([text]) }
+  return buildBackupManifest(manifest, [{ name: toPartFileName(legacy.name), bytes: legacy.bytes }], location)
 }
 
 interface LegacyTopicIndex {
@@ -201,11 +188,7 @@ const indexTopics = async (store: BackupStoreReader, name: string, signal: Abort
       read.unreadable += 1
     }
     try {
-      for await (const { partition, segment } of buildSegments(topic, records(unreadable), unreadable)) {
-        const before = read.segments.get(partition)
-        if (before === undefined) read.segments.set(partition, [segment])
-        else before.push(segment)
-      }
+      for await (const { partition, segment } of buildSegments(topic, records(unreadable), unreadable)) pushToGroup(read.segments, partition, segment)
     } catch (error) {
       throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
     }
@@ -213,14 +196,9 @@ const indexTopics = async (store: BackupStoreReader, name: string, signal: Abort
   return topics
 }
 
-/**
- * Opens the archive and reads all of it once. `lossy` says what a restore cannot bring back. Throws the errors of `readLegacyBackup`.
- */
-export const openLegacyArchive = async (
-  store: BackupStoreReader,
-  name: string,
-  signal: AbortSignal,
-): Promise<{ readonly archive: BackupArchive; readonly lossy: string }> => {
+/** Opens the archive and reads all of it once. `lossy` says what a restore cannot bring back. Throws the errors of `readLegacyBackup`. */
+export const openLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
+  const damageIn = (place: string, what: string) => corruptArchiveError({ where: `${toPartFileName(name)}: ${place}`, what })
   const legacy = await readLegacyBackup(store, name, signal)
   const known = new Map(legacy.topics.map((topic) => [topic.name, topic]))
   const read = await indexTopics(store, name, signal)
@@ -236,31 +214,21 @@ export const openLegacyArchive = async (
       throw corruptArchiveError({ where: toPartFileName(name), what: `its topics claim more than ${MAX_LEGACY_PARTITIONS} partitions` })
     for (let at = 0; at < topic.partitions; at += 1) partitions.push(buildPartitionBackup(topic, at, segments.get(at) ?? []))
     if ([...segments.keys()].some((partition) => partition >= topic.partitions))
-      throw corruptArchiveError({
-        where: `${toPartFileName(name)}: ${topicName}`,
-        what: `it has records of a partition that does not exist: the topic has ${topic.partitions}`,
-      })
+      throw damageIn(topicName, `it has records of a partition that does not exist: the topic has ${topic.partitions}`)
   }
   const manifest = buildManifest(legacy, topics, partitions, incomplete)
-  const readSegment = createSegmentCache((topic, readSignal) =>
-    buildSegments(
-      topic,
-      streamLegacyRecords(store, name, topic, () => {}, readSignal),
-      () => {},
-    ),
-  )
+  const ignore = (): void => {}
+  const readSegment = createSegmentCache((topic, readSignal) => buildSegments(topic, streamLegacyRecords(store, name, topic, ignore, readSignal), ignore))
   const metadata: BackupMetadata = { topics, acls: [], quotas: [], scramUsers: [], brokerSettings: null, groups: legacy.groups, schemas: null }
   const segment: BackupArchive['segment'] = async ({ topic }, { path, bytes }, readSignal) => {
     const found = await readSegment(topic, path, readSignal)
-    if (found?.length !== bytes) throw corruptArchiveError({ where: `${toPartFileName(name)}: ${topic}`, what: 'the archive has changed since kdr opened it' })
+    if (found?.length !== bytes) throw damageIn(topic, 'the archive has changed since kdr opened it')
     return { bytes: Buffer.from(found), release: () => {} }
   }
   const archive: BackupArchive = {
     backupManifest: await deriveBackupManifest(legacy, manifest),
     manifest,
-    entry: async (path) => {
-      throw corruptArchiveError({ where: `${toPartFileName(name)}: ${path}`, what: 'an archive of the old script has no such entry' })
-    },
+    entry: (path) => Promise.reject(damageIn(path, 'an archive of the old script has no such entry')),
     segment,
     metadata: async () => metadata,
   }

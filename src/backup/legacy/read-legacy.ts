@@ -5,12 +5,16 @@
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import * as v from 'valibot'
-import { KdrError } from '../../errors.ts'
+import { compact, unique } from '../../collections.ts'
+import { errorCode, KdrError } from '../../errors.ts'
+import { awaitedLater } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { ArchiveDamageError, addDamageLocation } from '../format/errors.ts'
 import { ARCHIVE_TOPIC_PATTERN, computeTarPadding, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
 import type { GroupBackup, TopicBackup } from '../format/manifest.ts'
+import { hasObject } from '../small-objects.ts'
 import { type LegacyRecord, parseConsoleRecords, parseLegacyGroup, parseLegacyTopic } from './tool-output.ts'
 
 interface LegacyTarEntry {
@@ -30,14 +34,18 @@ async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buff
   const copies = async function* (): AsyncGenerator<Buffer> {
     for await (const chunk of source) yield Buffer.from(chunk)
   }
-  const feeding = pipeline(copies, gunzip)
-  feeding.catch(() => {})
+  void awaitedLater(pipeline(copies, gunzip))
   try {
     for await (const chunk of gunzip) yield chunk as Buffer
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? String(error.code) : ''
-    throw code.startsWith('Z_') ? new ArchiveDamageError('it is cut off or damaged: its gzip stream ends in an error') : error
+    throw errorCode(error)?.startsWith('Z_') === true ? new ArchiveDamageError('it is cut off or damaged: its gzip stream ends in an error') : error
   }
+}
+
+const concatStream = async (source: AsyncIterable<Buffer>): Promise<Buffer> => {
+  const parts: Buffer[] = []
+  for await (const part of source) parts.push(part)
+  return Buffer.concat(parts)
 }
 
 /** Reads a given number of bytes from a stream. */
@@ -55,17 +63,16 @@ const createByteReader = (source: AsyncIterable<Buffer>) => {
     held = held.subarray(part.length)
     return part
   }
-  const exactly = async (length: number): Promise<Buffer> => {
-    const parts: Buffer[] = []
-    for (let left = length; left > 0; ) {
-      const part = await some(left)
+  /** Reads from the stream until `rest.bytes` is 0. */
+  async function* pieces(rest: { bytes: number }): AsyncGenerator<Buffer> {
+    while (rest.bytes > 0) {
+      const part = await some(rest.bytes)
       if (part.length === 0) throw new ArchiveDamageError('it is cut off')
-      parts.push(part)
-      left -= part.length
+      rest.bytes -= part.length
+      yield part
     }
-    return Buffer.concat(parts)
   }
-  return { some, exactly, end: async () => void (await chunks.return?.()) }
+  return { some, pieces, exactly: (bytes: number) => concatStream(pieces({ bytes })), end: async () => void (await chunks.return?.()) }
 }
 
 /** The name of the next entry, if it is too long for a tar header (GNU, pax). */
@@ -77,9 +84,8 @@ const parseLongName = (type: string, content: Buffer): string | null => {
 /** The path of a file below `folder`; null for a folder. Throws ArchiveDamageError for anything else. */
 const resolveEntryPath = (path: string, type: string, folder: string): string | null => {
   const plain = path.replace(/^\.\//, '').replace(/\/$/, '')
-  if (plain !== '.' && (plain.startsWith('/') || plain.includes('\\') || plain.split('/').some((part) => part === '..' || part === ''))) {
+  if (plain !== '.' && (plain.startsWith('/') || plain.includes('\\') || plain.split('/').some((part) => part === '..' || part === '')))
     throw new ArchiveDamageError(`it has an entry with the path ${JSON.stringify(path)}`)
-  }
   if (type === 'Directory') return null
   if (type !== 'File' && type !== 'OldFile') throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is a ${type}`)
   if (!plain.startsWith(`${folder}/`)) throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is outside of ${folder}`)
@@ -100,16 +106,16 @@ const parseTarHeader = (block: Buffer, Header: typeof import('tar').Header): { r
 }
 
 /** The files, in the order of the tar. The caller must read each one before it asks for the next. Throws ArchiveDamageError. */
-async function* readTarEntries(source: AsyncIterable<Buffer>, folder: string): AsyncGenerator<LegacyTarEntry> {
+async function* readTarEntries(store: BackupStoreReader, name: string, signal: AbortSignal): AsyncGenerator<LegacyTarEntry> {
   const { Header } = await import('tar')
-  const reader = createByteReader(gunzipStream(source))
+  const reader = createByteReader(gunzipStream(store.stream(toPartFileName(name), null, signal)))
   let pendingName: string | null = null
   try {
     for (;;) {
       const block = await reader.exactly(TAR_BLOCK_BYTES)
       if (block.every((byte) => byte === 0)) {
         // gzip reports damage only at the end of the stream, so kdr reads to the end.
-        while ((await reader.some(1 << 20)).length > 0);
+        while ((await reader.some(MIB)).length > 0);
         return
       }
       const { size, path, type } = parseTarHeader(block, Header)
@@ -119,17 +125,10 @@ async function* readTarEntries(source: AsyncIterable<Buffer>, folder: string): A
         if (type !== 'GlobalExtendedHeader') pendingName = parseLongName(type, content) ?? pendingName
         continue
       }
-      const relativePath = resolveEntryPath(pendingName ?? path, type, folder)
+      const relativePath = resolveEntryPath(pendingName ?? path, type, name)
       pendingName = null
-      let left = size
-      const content = async function* (): AsyncGenerator<Buffer> {
-        while (left > 0) {
-          const part = await reader.some(left)
-          if (part.length === 0) throw new ArchiveDamageError('it is cut off')
-          left -= part.length
-          yield part
-        }
-      }
+      const rest = { bytes: size }
+      const content = () => reader.pieces(rest)
       if (relativePath !== null) yield { path: relativePath, size, content }
       for await (const _ of content()) {
         // Skips the rest of the content.
@@ -146,12 +145,12 @@ export const LEGACY_LOSS_WARNING =
 
 const LEGACY_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}$/
 /** The longest text about a topic or a group. */
-const MAX_TEXT_BYTES = 16 << 20
+const MAX_TEXT_BYTES = 16 * MIB
 /**
  * Whether the size of a records file is plausible. The records are already compressed, so the archive cannot shrink them much
  * more. A larger size is a trick to fill the memory.
  */
-const isPlausibleSize = (size: number, archive: number): boolean => size <= (1 << 20) + archive * 16
+const isPlausibleSize = (size: number, archive: number): boolean => size <= MIB + archive * 16
 
 const legacyManifestSchema = v.object({
   backup_date: v.string(),
@@ -177,7 +176,7 @@ export interface LegacyBackup {
 }
 
 const readArchiveSize = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<number | null> => {
-  if (!LEGACY_NAME_PATTERN.test(name) || (await store.head(toManifestFileName(name), signal)) !== null) return null
+  if (!LEGACY_NAME_PATTERN.test(name) || (await hasObject(store, toManifestFileName(name), signal))) return null
   return (await store.head(toPartFileName(name), signal))?.bytes ?? null
 }
 
@@ -188,7 +187,7 @@ const readArchiveSize = async (store: BackupStoreReader, name: string, signal: A
 export const isLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<boolean> => {
   if ((await readArchiveSize(store, name, signal)) === null) return false
   try {
-    for await (const _ of readTarEntries(store.stream(toPartFileName(name), null, signal), name)) return true
+    for await (const _ of readTarEntries(store, name, signal)) return true
     return false
   } catch (error) {
     if (error instanceof ArchiveDamageError) return false
@@ -198,9 +197,7 @@ export const isLegacyArchive = async (store: BackupStoreReader, name: string, si
 
 const readText = async (content: AsyncIterable<Buffer>, size: number): Promise<string> => {
   if (size > MAX_TEXT_BYTES) throw new ArchiveDamageError(`it has a text of ${size} bytes`)
-  const parts: Buffer[] = []
-  for await (const part of content) parts.push(Buffer.from(part))
-  return Buffer.concat(parts).toString('utf8')
+  return (await concatStream(content)).toString('utf8')
 }
 
 const parseLegacyManifest = (text: string): LegacyManifest => {
@@ -245,28 +242,17 @@ export const readLegacyBackup = async (store: BackupStoreReader, name: string, s
   if (bytes === null) throw new KdrError(`${store.location}: there is no archive ${name} of the old script`, { code: 'no-such-backup', exit: 'noSuchStore' })
   const texts: LegacyContents = { manifest: null, topics: new Map(), groups: [], withRecords: [] }
   try {
-    for await (const entry of readTarEntries(store.stream(toPartFileName(name), null, signal), name)) await collectEntry(texts, entry, bytes)
+    for await (const entry of readTarEntries(store, name, signal)) await collectEntry(texts, entry, bytes)
     if (texts.manifest === null) throw new ArchiveDamageError('it has no manifest')
   } catch (error) {
     throw addDamageLocation(error, toPartFileName(name))
   }
   const { manifest, groups, withRecords } = texts
-  const described = [...texts.topics].map(([topic, { description, configs }]) => ({
-    topic,
-    known: description === null ? null : parseLegacyTopic(topic, description, configs),
-  }))
-  const topics = described.flatMap(({ known }) => (known === null ? [] : [known]))
+  const topics = compact([...texts.topics].map(([topic, { description, configs }]) => description !== null && parseLegacyTopic(topic, description, configs)))
   const found = new Set(topics.map((topic) => topic.name))
-  const undescribed = [...new Set([...manifest.topics, ...withRecords])].filter((topic) => !found.has(topic))
-  return {
-    name,
-    bytes,
-    manifest,
-    topics,
-    groups,
-    withRecords,
-    unreadable: undescribed.map((topic) => `topic ${topic}: its description is missing or unreadable`),
-  }
+  const undescribed = unique([...manifest.topics, ...withRecords]).filter((topic) => !found.has(topic))
+  const unreadable = undescribed.map((topic) => `topic ${topic}: its description is missing or unreadable`)
+  return { name, bytes, manifest, topics, groups, withRecords, unreadable }
 }
 
 interface LegacyTopicRecords {
@@ -286,7 +272,7 @@ export async function* streamLegacyTopics(store: BackupStoreReader, name: string
   const seen = new Set<string>()
   let where = toPartFileName(name)
   try {
-    for await (const { path, content } of readTarEntries(store.stream(toPartFileName(name), null, signal), name)) {
+    for await (const { path, content } of readTarEntries(store, name, signal)) {
       const { topic = '', part } = parseTopicFilePath(path) ?? {}
       if (part !== 'data.jsonl.gz' || seen.has(topic)) continue
       seen.add(topic)
@@ -299,13 +285,7 @@ export async function* streamLegacyTopics(store: BackupStoreReader, name: string
 }
 
 /** The records of one topic, in the order of the text. Throws the errors of `readLegacyBackup`. */
-export async function* streamLegacyRecords(
-  store: BackupStoreReader,
-  name: string,
-  topic: string,
-  unreadable: (line: number) => void,
-  signal: AbortSignal,
-): AsyncGenerator<LegacyRecord> {
+export async function* streamLegacyRecords(store: BackupStoreReader, name: string, topic: string, unreadable: (line: number) => void, signal: AbortSignal) {
   for await (const found of streamLegacyTopics(store, name, signal)) {
     if (found.topic !== topic) continue
     try {

@@ -1,5 +1,6 @@
 // Reads the text that Kafka's tools printed for the old script: descriptions of topics, tables of groups, and records of the
 // console consumer. kdr reports lines that it cannot read, and never guesses.
+import { MIB } from '../../units.ts'
 import type { GroupBackup, TopicBackup } from '../format/manifest.ts'
 
 export interface LegacyRecord {
@@ -11,7 +12,7 @@ export interface LegacyRecord {
 }
 
 /** A longer line counts as unreadable. */
-const MAX_LINE_BYTES = 32 << 20
+const MAX_LINE_BYTES = 32 * MIB
 const NEWLINE = 0x0a
 const TAB = 0x09
 
@@ -54,61 +55,42 @@ const findLineEnd = (chunk: Buffer, from: number): number => {
   return near === chunk.length ? -1 : chunk.indexOf(NEWLINE, near)
 }
 
-/** Splits a stream of text into lines. */
-class RecordLineSplitter {
-  #parts: Buffer[] = []
-  #length = 0
-  #number = 0
-  readonly #unreadable: (line: number) => void
-
-  constructor(unreadable: (line: number) => void) {
-    this.#unreadable = unreadable
+/** The records, in the order of the text. Calls `unreadable` with the number of each line that is not a record. */
+export async function* parseConsoleRecords(source: AsyncIterable<Buffer>, unreadable: (line: number) => void): AsyncGenerator<LegacyRecord> {
+  /** The current line so far. */
+  let parts: Buffer[] = []
+  let length = 0
+  let lineNumber = 1
+  const hold = (part: Buffer): void => {
+    length += part.length
+    if (length > MAX_LINE_BYTES) parts = []
+    else if (part.length > 0) parts.push(part)
   }
-
-  #hold(part: Buffer): void {
-    this.#length += part.length
-    if (this.#length > MAX_LINE_BYTES) this.#parts = []
-    else if (part.length > 0) this.#parts.push(part)
+  const takeLine = (): readonly LegacyRecord[] => {
+    const record = length > MAX_LINE_BYTES ? null : parseRecordLine(Buffer.concat(parts))
+    parts = []
+    length = 0
+    if (record === null) unreadable(lineNumber)
+    return record === null ? [] : [record]
   }
-
-  #taken(): readonly LegacyRecord[] {
-    const record = this.#length > MAX_LINE_BYTES ? null : parseRecordLine(Buffer.concat(this.#parts))
-    this.#parts = []
-    this.#length = 0
-    if (record !== null) return [record]
-    this.#unreadable(this.#number)
-    return []
-  }
-
-  in(chunk: Buffer): readonly LegacyRecord[] {
+  const parseChunk = (chunk: Buffer): readonly LegacyRecord[] => {
     const records: LegacyRecord[] = []
     let from = 0
     for (let end = findLineEnd(chunk, from); end >= 0; end = findLineEnd(chunk, from)) {
-      this.#number += 1
-      if (this.#length === 0 && (end - from < MIN_RECORD_BYTES || !canStartRecord(chunk[from]))) this.#unreadable(this.#number)
+      if (length === 0 && (end - from < MIN_RECORD_BYTES || !canStartRecord(chunk[from]))) unreadable(lineNumber)
       else {
-        this.#hold(chunk.subarray(from, end))
-        records.push(...this.#taken())
+        hold(chunk.subarray(from, end))
+        records.push(...takeLine())
       }
       from = end + 1
+      lineNumber += 1
     }
-    this.#hold(chunk.subarray(from))
+    hold(chunk.subarray(from))
     return records
   }
-
-  /** The record in the last line, if that line has no end. */
-  rest(): readonly LegacyRecord[] {
-    if (this.#length === 0) return []
-    this.#number += 1
-    return this.#taken()
-  }
-}
-
-/** The records, in the order of the text. Calls `unreadable` with the number of each line that is not a record. */
-export async function* parseConsoleRecords(source: AsyncIterable<Buffer>, unreadable: (line: number) => void): AsyncGenerator<LegacyRecord> {
-  const lines = new RecordLineSplitter(unreadable)
-  for await (const chunk of source) yield* lines.in(chunk)
-  yield* lines.rest()
+  for await (const chunk of source) yield* parseChunk(chunk)
+  // The last line may have no end.
+  if (length > 0) yield* takeLine()
 }
 
 const CONFIG_LINE_PATTERN = /^([a-z][a-z.]*)=/

@@ -2,14 +2,19 @@
 // archive has them), the archives without a manifest file, and the chains with their restore points.
 // A backup that a restore would refuse does not count as a copy. A topic that was deleted and recreated counts as
 // another topic, even with the same name: the new one is not a copy of the old one.
-import { errorMessage, KdrError } from '../../errors.ts'
-import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
-import { type Instant, parseInstant } from '../../units.ts'
+import { pushToGroup, unique } from '../../collections.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { type Instant, MIB, parseInstant } from '../../units.ts'
+import { formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
 import { type ArchiveManifest, type BackupManifest, getBackupStatus, isExpiredGap, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
-import { mapStoreRequests, scanBackupStore } from '../read/catalog.ts'
+import { maxOffset, minOffset } from '../offsets.ts'
+import { isParentOf, scanBackupStore } from '../read/catalog.ts'
 import { loadBackupManifests } from '../read/read-archive.ts'
 import { classifyUnlistedArchives, readPartEnding, type UnlistedArchive } from '../read/unlisted-archives.ts'
 import { listPendingShardedBackups, type PendingShardedBackup } from '../shards/shard-files.ts'
+import { listStoredObjects } from '../small-objects.ts'
 
 /** The offsets from the first up to, not including, the second. */
 export type MissingOffsetRange = readonly [bigint, bigint]
@@ -25,7 +30,7 @@ export interface TopicCoverage {
   readonly id: string | null
   readonly partitions: number
   /** By partition number. Complete partitions are not in the map. */
-  readonly lacks: ReadonlyMap<number, MissingOffsets>
+  readonly missing: ReadonlyMap<number, MissingOffsets>
 }
 
 /** The keys come from `toCoverageKey`. */
@@ -50,32 +55,32 @@ const findMissingOffsets = ({ start, end, gaps }: PartitionBackup): MissingOffse
 
 /** The topics of one archive alone. kdr reads only archives that have all partitions of their topics. */
 export const computeCoverage = ({ partitions }: ArchiveManifest): CoverageByTopic => {
-  const topics = new Map<string, { topic: string; id: string | null; partitions: number; lacks: Map<number, MissingOffsets> }>()
+  const topics = new Map<string, { topic: string; id: string | null; partitions: number; missing: Map<number, MissingOffsets> }>()
   for (const row of partitions) {
     const key = toCoverageKey({ topic: row.topic, id: row.topicId })
-    const held = topics.get(key) ?? { topic: row.topic, id: row.topicId, partitions: 0, lacks: NOTHING_MISSING }
+    const coverage = topics.get(key) ?? { topic: row.topic, id: row.topicId, partitions: 0, missing: NOTHING_MISSING }
     const lack = findMissingOffsets(row)
     if (lack !== null) {
-      if (held.lacks === NOTHING_MISSING) held.lacks = new Map()
-      held.lacks.set(row.partition, lack)
+      if (coverage.missing === NOTHING_MISSING) coverage.missing = new Map()
+      coverage.missing.set(row.partition, lack)
     }
-    held.partitions = Math.max(held.partitions, row.partition + 1)
-    topics.set(key, held)
+    coverage.partitions = Math.max(coverage.partitions, row.partition + 1)
+    topics.set(key, coverage)
   }
   return topics
 }
 
 const mergeTopicCoverage = (before: TopicCoverage, own: TopicCoverage): TopicCoverage => {
-  if (before.lacks.size === 0 && own.lacks.size === 0) return own
-  const lacks = new Map<number, MissingOffsets>()
+  if (before.missing.size === 0 && own.missing.size === 0) return own
+  const missing = new Map<number, MissingOffsets>()
   for (let at = 0; at < own.partitions; at += 1) {
-    const [earlier, now] = [before.lacks.get(at), own.lacks.get(at)]
+    const [earlier, now] = [before.missing.get(at), own.missing.get(at)]
     if (earlier === undefined && now === undefined) continue
     const nothingBefore = at >= before.partitions || earlier?.all === true
     const ranges = [...(earlier?.ranges ?? []), ...(now?.ranges ?? [])]
-    lacks.set(at, { ranges, all: nothingBefore && now?.all === true })
+    missing.set(at, { ranges, all: nothingBefore && now?.all === true })
   }
-  return { ...own, lacks }
+  return { ...own, missing }
 }
 
 /** The topics that a restore brings back from an archive after `before`: its own topics, with their earlier records. */
@@ -87,8 +92,6 @@ const extendCoverage = (before: CoverageByTopic, own: CoverageByTopic): Coverage
     }),
   )
 
-const minOffset = (one: bigint, other: bigint): bigint => (one < other ? one : other)
-const maxOffset = (one: bigint, other: bigint): bigint => (one > other ? one : other)
 const subtractRange = ([from, to]: MissingOffsetRange, [start, end]: MissingOffsetRange): readonly MissingOffsetRange[] => [
   [from, minOffset(to, start)],
   [maxOffset(from, end), to],
@@ -131,20 +134,18 @@ const inspectBackup = async (store: BackupStoreReader, backupManifest: BackupMan
   try {
     const { manifest, problems } = await loadBackupManifests(store, backupManifest.name, signal)
     const [problem] = problems
-    if (problem !== undefined) return broken(`${problem.where}: ${problem.what}`)
+    if (problem !== undefined) return broken(formatArchiveProblem(problem))
     return { backupManifest, topics: computeCoverage(manifest), recipients: [...(manifest.encryption?.recipients ?? [])].sort().join(', '), broken: null }
   } catch (error) {
-    const gone = error instanceof KdrError && (error.code === 'no-such-object' || error.code === 'no-such-backup')
-    if (!gone && !(error instanceof KdrError && (error.exit === 'corrupt' || error.code === 'format-unknown'))) throw error
+    if (!hasCode(error, 'no-such-object', 'no-such-backup') && !isUnreadableArchive(error)) throw error
     return broken(errorMessage(error))
   }
 }
 
 /** The chain of a backup with an unreadable manifest file, from the manifest at the end of its archive. */
 const readChainId = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string | null> => {
-  const parts: StoredObject[] = []
-  for await (const object of store.list({ prefix: `${name}.` }, signal)) if (object.name.endsWith('.tar.gz')) parts.push(object)
-  for (const part of parts) {
+  for (const part of await listStoredObjects(store, `${name}.`, signal)) {
+    if (!part.name.endsWith('.tar.gz')) continue
     const ending = await readPartEnding(store, part, signal)
     if (typeof ending === 'object') return ending.manifest.chain.id
   }
@@ -152,7 +153,7 @@ const readChainId = async (store: BackupStoreReader, name: string, signal: Abort
 }
 
 /** The memory limit for manifests that kdr reads in parallel: large backups have manifests of tens of megabytes. */
-const MAX_MANIFEST_MEMORY_BYTES = 32 << 20
+const MAX_MANIFEST_MEMORY_BYTES = 32 * MIB
 
 /** Throws the store's errors. */
 export const readStoreInventory = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreInventory> => {
@@ -160,13 +161,10 @@ export const readStoreInventory = async (store: BackupStoreReader, signal: Abort
   const largest = backups.reduce((most, { manifest }) => Math.max(most, manifest.bytes), 1)
   const concurrency = Math.max(1, Math.min(16, Math.floor(MAX_MANIFEST_MEMORY_BYTES / largest)))
   const named = new Set(backups.map(({ name }) => name))
+  const invalid = damaged.filter(({ name }) => !named.has(name))
   return {
-    backups: await mapStoreRequests(backups, (backupManifest) => inspectBackup(store, backupManifest, signal), concurrency),
-    unreadable: await mapStoreRequests(
-      damaged.filter(({ name }) => !named.has(name)),
-      async ({ name, why }) => ({ name, why, chain: await readChainId(store, name, signal) }),
-      1,
-    ),
+    backups: await mapConcurrently(backups, concurrency, (backupManifest) => inspectBackup(store, backupManifest, signal)),
+    unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => ({ name, why, chain: await readChainId(store, name, signal) })),
     loose: await classifyUnlistedArchives(store, loose, signal),
     shared: await listPendingShardedBackups(store, signal),
   }
@@ -177,12 +175,12 @@ export const readStoreInventory = async (store: BackupStoreReader, signal: Abort
 
 /** The key for the parts that are not topics: ACLs, users, groups, settings. Every backup has them. */
 export const CLUSTER_METADATA_KEY = ''
-const METADATA_COVERAGE: TopicCoverage = { topic: CLUSTER_METADATA_KEY, id: null, partitions: 0, lacks: new Map() }
+const METADATA_COVERAGE: TopicCoverage = { topic: CLUSTER_METADATA_KEY, id: null, partitions: 0, missing: new Map() }
 
 /** A backup of the chain that can restore the topic. */
 export interface RestorePoint {
   readonly at: Instant
-  readonly held: TopicCoverage
+  readonly coverage: TopicCoverage
   /** The chain is complete up to this backup, for all topics and the cluster. */
   readonly complete: boolean
 }
@@ -205,7 +203,7 @@ interface ResolvedChainLink {
   readonly chain: StoredChain
   readonly backupManifest: BackupManifest
   /** null if this backup or an earlier one of its chain is unreadable. */
-  readonly held: CoverageByTopic | null
+  readonly coverage: CoverageByTopic | null
   readonly complete: boolean
 }
 
@@ -214,8 +212,7 @@ const findParentLink = ({ chain, cluster_id: cluster }: BackupManifest, links: R
   const parent = links.get(chain.parent?.name ?? '')
   if (parent === undefined) return null
   const { backupManifest } = parent
-  const fits = backupManifest.manifest.sha256 === chain.parent?.sha256 && backupManifest.chain.sequence === chain.sequence - 1
-  return fits && backupManifest.chain.id === chain.id && backupManifest.cluster_id === cluster ? parent : null
+  return isParentOf(backupManifest, chain) && backupManifest.chain.id === chain.id && backupManifest.cluster_id === cluster ? parent : null
 }
 
 const createChain = (full: BackupManifest): StoredChain => ({ full, backups: [], newest: 0, broken: null, recipients: new Set(), copies: new Map() })
@@ -228,27 +225,21 @@ const addToChain = ({ backupManifest, topics, recipients, broken }: InventoriedB
   chain.backups.push(backupManifest)
   chain.newest = Math.max(chain.newest, at)
   if (broken !== null) chain.broken ??= `${backupManifest.name}: ${broken}`
-  const before = parent === null ? NO_COVERAGE : parent.held
-  const held = broken !== null || before === null ? null : extendCoverage(before, topics)
+  const before = parent === null ? NO_COVERAGE : parent.coverage
+  const coverage = broken !== null || before === null ? null : extendCoverage(before, topics)
   const complete = getBackupStatus(backupManifest) === 'complete' && (parent?.complete ?? true)
-  if (held === null) return { chain, backupManifest, held, complete }
+  if (coverage === null) return { chain, backupManifest, coverage, complete }
   chain.recipients.add(recipients)
-  for (const [key, topic] of [[CLUSTER_METADATA_KEY, METADATA_COVERAGE] as const, ...held]) {
-    const point = { at, held: topic, complete }
-    const points = chain.copies.get(key)
-    if (points === undefined) chain.copies.set(key, [point])
-    else points.push(point)
-  }
-  return { chain, backupManifest, held, complete }
+  for (const [key, topic] of [[CLUSTER_METADATA_KEY, METADATA_COVERAGE] as const, ...coverage])
+    pushToGroup(chain.copies, key, { at, coverage: topic, complete })
+  return { chain, backupManifest, coverage, complete }
 }
 
 /**
  * The chains, sorted by the date of their newest backup, the oldest first. `orphans` are backups whose chain does not reach back
  * to a full one.
  */
-export const groupIntoChains = (
-  backups: readonly InventoriedBackup[],
-): { readonly chains: readonly StoredChain[]; readonly orphans: readonly BackupManifest[] } => {
+export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   const links = new Map<string, ResolvedChainLink>()
   const orphans: BackupManifest[] = []
   for (const backup of [...backups].sort((one, other) => one.backupManifest.chain.sequence - other.backupManifest.chain.sequence)) {
@@ -257,7 +248,7 @@ export const groupIntoChains = (
     if (parent === null && backupManifest.chain.parent !== null) orphans.push(backupManifest)
     else links.set(backupManifest.name, addToChain(backup, parent))
   }
-  const chains = [...new Set([...links.values()].map(({ chain }) => chain))]
+  const chains = unique([...links.values()].map(({ chain }) => chain))
   for (const { copies } of chains) for (const points of copies.values()) points.sort((one, other) => other.at - one.at)
   return { chains: chains.sort((one, other) => one.newest - other.newest || (one.full.name < other.full.name ? -1 : 1)), orphans }
 }

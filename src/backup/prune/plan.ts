@@ -1,36 +1,40 @@
 // Plans which chains kdr may delete from a store, always a whole chain. The rules count copies for each cluster and
 // topic: a chain of other topics is not a copy. kdr never deletes an unreadable backup or an earlier backup of its
 // chain. Of the archives without a manifest file, it deletes only unfinished ones that no other backup continues.
-import { KdrError } from '../../errors.ts'
+import { groupBy, sumBy } from '../../collections.ts'
+import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { formatInstant, type Instant } from '../../units.ts'
+import { days, formatInstant, type Instant } from '../../units.ts'
 import type { BackupManifest } from '../format/manifest.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
 import { isShardedBackupAbandoned } from '../shards/shard-files.ts'
 import { groupIntoChains, type StoredChain, type StoreInventory } from './inventory.ts'
-import { applyRetentionRules, type BackupInUse, indexTopicCopies, type PrunePolicy, type TopicCopies, validateForgetGlobs } from './retention-rules.ts'
+import { applyRetentionRules, type BackupInUse, indexTopicCopies, type KeepReasons, type PrunePolicy, type TopicCopies } from './retention-rules.ts'
 
-interface UnlistedArchivePlan {
-  /** The name of its first file. */
+interface PruneDecision {
+  /** The name of a chain's full backup, or of an archive's first file. */
   readonly name: string
-  /** Its files, in order. */
-  readonly objects: readonly string[]
   readonly bytes: number
   readonly action: 'keep' | 'delete'
   readonly why: string
 }
 
-/** After this time, an unfinished archive counts as abandoned: even the longest backup takes less. */
-const ABANDONED_AFTER_MS = 86_400_000
-
-interface UnlistedArchiveContext extends Pick<StoreInventory, 'shared'> {
-  /** For each backup, one that continues it. */
-  readonly parents: ReadonlyMap<string, string>
+interface UnlistedArchivePlan extends PruneDecision {
+  /** Its files, in order. */
+  readonly objects: readonly string[]
 }
 
-const planUnlistedArchive = ({ name, parts, kind }: UnlistedArchive, { parents, shared }: UnlistedArchiveContext, now: Instant): UnlistedArchivePlan => {
-  const plan = { name: parts[0]?.name ?? name, objects: parts.map((part) => part.name), bytes: parts.reduce((sum, { bytes }) => sum + bytes, 0) }
-  const child = parents.get(name)
+/** After this time, an unfinished archive counts as abandoned: even the longest backup takes less. */
+const ABANDONED_AFTER_MS = days(1)
+
+/** `child`: a backup that continues it. */
+const planUnlistedArchive = (
+  { name, parts, kind }: UnlistedArchive,
+  child: string | undefined,
+  { shared }: StoreInventory,
+  now: Instant,
+): UnlistedArchivePlan => {
+  const plan = { name: parts[0]?.name ?? name, objects: parts.map((part) => part.name), bytes: sumBy(parts, ({ bytes }) => bytes) }
   const keep = (why: string): UnlistedArchivePlan => ({ ...plan, action: 'keep', why: child === undefined ? why : `${child} continues it; ${why}` })
   if (kind === 'foreign') return keep('kdr did not write it')
   if (kind === 'whole')
@@ -52,14 +56,9 @@ const findUnrestorableByChain = ({ unreadable, loose }: StoreInventory, orphans:
     ...orphans.map(({ name, chain }) => [chain.id, name] as const),
   ])
 
-interface ChainPrunePlan {
-  /** The name of its full backup. */
-  readonly name: string
+interface ChainPrunePlan extends PruneDecision {
   /** Parents before children. */
   readonly backups: readonly BackupManifest[]
-  readonly bytes: number
-  readonly action: 'keep' | 'delete'
-  readonly why: string
 }
 
 /** The effect of `--forget-topic` on one topic. */
@@ -84,7 +83,7 @@ export interface PrunePlan {
 }
 
 /** A date may be this far in the future, because of different clocks and wrong time zones. */
-const MAX_FUTURE_SKEW_MS = 86_400_000
+const MAX_FUTURE_SKEW_MS = days(1)
 
 /** Why the rules must not count or delete the chain; null if they may. */
 const findUntrustedReason = ({ full, newest }: StoredChain, now: Instant): string | null => {
@@ -107,12 +106,7 @@ const findUnreadableReason = ({ full, broken }: StoredChain, needed: ReadonlyMap
   return child === undefined ? null : `${child} belongs to this chain and cannot be restored as it is`
 }
 
-const listForgottenTopics = (
-  cluster: string | null,
-  { copies, matches, nameOf }: TopicCopies,
-  globs: readonly string[],
-  kept: ReadonlyMap<StoredChain, string>,
-): ForgottenTopic[] =>
+const listForgottenTopics = (cluster: string | null, { copies, matches, nameOf }: TopicCopies, globs: readonly string[], kept: KeepReasons): ForgottenTopic[] =>
   [...copies]
     .filter(([key]) => matches(key, globs))
     .map(([key, of]) => ({ topic: nameOf(key), cluster, copies: of.length, going: of.filter((chain) => !kept.has(chain)).length }))
@@ -133,7 +127,7 @@ const describeKeys = (recipients: string): string => (recipients === '' ? 'witho
  * A note if the plan deletes the last backups with an old key or without one: an operator who has lost the new key would then
  * lose everything.
  */
-const buildKeyNotes = (chains: readonly StoredChain[], kept: ReadonlyMap<StoredChain, string>): readonly string[] => {
+const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): readonly string[] => {
   const keysOf = (stays: boolean) => chains.filter((chain) => kept.has(chain) === stays).flatMap(({ recipients }) => [...recipients])
   const left = new Set(keysOf(true))
   const gone = keysOf(false).find((one) => !left.has(one))
@@ -146,8 +140,7 @@ const buildKeyNotes = (chains: readonly StoredChain[], kept: ReadonlyMap<StoredC
 
 const validatePolicy = ({ keepDays, keepFull }: PrunePolicy): void => {
   const wrong = [keepDays, keepFull].some((count) => count !== undefined && !(count >= 0 && Number.isFinite(count)))
-  if (wrong || (keepDays === undefined && keepFull === undefined))
-    throw new KdrError('no retention rule given', { code: 'usage', exit: 'usage', hint: 'add --keep-days 30, --keep-full 4, or both' })
+  if (wrong || (keepDays === undefined && keepFull === undefined)) throw usageError('no retention rule given', 'add --keep-days 30, --keep-full 4, or both')
 }
 
 /**
@@ -159,30 +152,27 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
   const { forget = [], inUse = [] } = policy
   const { chains, orphans } = groupIntoChains(inventory.backups)
   const trusted = chains.filter((chain) => findUntrustedReason(chain, now) === null)
-  const clusters = [...new Set(trusted.map(({ full }) => full.cluster_id))].map((id) => {
-    const own = trusted.filter(({ full }) => full.cluster_id === id)
-    return { id, own, topics: indexTopicCopies(own) }
-  })
-  validateForgetGlobs(
-    clusters.map(({ topics }) => topics),
-    forget,
-  )
+  const clusters = [...groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({ id, own, topics: indexTopicCopies(own) }))
+  // Otherwise a typing error would stay unnoticed.
+  const unmatched = forget.filter((glob) => !clusters.some(({ topics }) => [...topics.copies.keys()].some((key) => topics.matches(key, [glob]))))
+  if (unmatched.length > 0) {
+    const hint = 'remove the flag if the last copy of the topic is already deleted'
+    throw usageError(`--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`, hint, 'no-such-topic')
+  }
   const kept = new Map(clusters.flatMap(({ own, topics }) => [...applyRetentionRules(own, topics, policy, now)]))
   const needed = findUnrestorableByChain(inventory, orphans)
   for (const chain of chains) {
     const why = findUntrustedReason(chain, now) ?? findUnreadableReason(chain, needed) ?? findInUseReason(chain, inUse)
     if (why !== null) kept.set(chain, why)
   }
-  const parents = new Map(
-    inventory.backups.flatMap(({ backupManifest: { name, chain } }) => (chain.parent === null ? [] : [[chain.parent.name, name] as const])),
-  )
+  const children = new Map(inventory.backups.map(({ backupManifest: { name, chain } }) => [chain.parent?.name, name]))
   return {
     chains: chains.map((chain): ChainPrunePlan => {
       const why = kept.get(chain)
-      const bytes = chain.backups.reduce((sum, one) => sum + one.bytes, 0)
+      const bytes = sumBy(chain.backups, (one) => one.bytes)
       return { name: chain.full.name, backups: chain.backups, bytes, action: why === undefined ? 'delete' : 'keep', why: why ?? 'no rule keeps it' }
     }),
-    loose: inventory.loose.map((archive) => planUnlistedArchive(archive, { parents, shared: inventory.shared }, now)),
+    loose: inventory.loose.map((archive) => planUnlistedArchive(archive, children.get(archive.name), inventory, now)),
     broken: [
       ...orphans.map(({ name, bytes, chain }) => ({ name, bytes, why: `it continues ${chain.parent?.name}, which is not in the store` })),
       ...inventory.unreadable.map(({ name, why, chain }) => ({

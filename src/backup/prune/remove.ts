@@ -1,11 +1,12 @@
 // Deletes the backups of a plan: the last backup of a chain first, and for each backup the manifest file first. So every backup
 // that the list still shows can be restored, even after an interruption. The journal gets every deletion before it happens.
-import { KdrError } from '../../errors.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
+import { hasObject, putSmallObject, readSmallObject } from '../small-objects.ts'
 import type { PrunePlan } from './plan.ts'
 
-export interface BackupRemoval {
+interface BackupRemoval {
   /** The name of a backup or of an unfinished archive. */
   readonly name: string
   readonly bytes: number
@@ -50,34 +51,28 @@ export const listBackupRemovals = ({ chains, loose }: PrunePlan): readonly Backu
 /** Writes the manifest file again if all parts of the archive still exist: a locked archive must stay a backup. */
 const restoreManifestFile = async (
   store: BackupStore,
-  [backupManifest = '', ...parts]: readonly string[],
+  [file = '', ...parts]: readonly string[],
   content: Buffer | null,
   signal: AbortSignal,
 ): Promise<void> => {
-  const heads = await Promise.all([backupManifest, ...parts].map((name) => store.head(name, signal)))
-  const [listed, ...rest] = heads
-  if (content === null || listed !== null || rest.some((object) => object === null)) return
-  const once = async function* () {
-    yield content
-  }
-  await store.put(backupManifest, once(), signal)
+  const [listed, ...partsExist] = await Promise.all([file, ...parts].map((name) => hasObject(store, name, signal)))
+  if (content !== null && !listed && partsExist.every(Boolean)) await putSmallObject(store, file, content, signal)
 }
 
 /** Deletes one backup. Returns the reason if it is locked, else null. An interruption does not stop a deletion that has begun. */
 const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemoval): Promise<string | null> => {
   const { signal } = new AbortController()
-  const backupManifest = objects.length > parts ? await store.head(objects[0] ?? '', signal) : null
-  const content = backupManifest === null ? null : await store.read(backupManifest.name, { start: 0, end: backupManifest.bytes }, signal)
+  const content = objects.length > parts ? await readSmallObject(store, objects[0] ?? '', signal) : null
   try {
     await store.remove(objects, signal)
     return null
   } catch (error) {
-    const locked = error instanceof KdrError && error.code === 'object-locked'
+    const locked = hasCode(error, 'object-locked')
     const back = restoreManifestFile(store, objects, content, signal)
     // If the store fails, this write may fail as well. The operator gets the first error.
     await (locked ? back : back.catch(() => {}))
     if (!locked) throw error
-    return error.message
+    return errorMessage(error)
   }
 }
 
@@ -90,25 +85,22 @@ export const removeBackups = async (
 ): Promise<PruneResult> => {
   const removed: BackupRemoval[] = []
   const locked: { name: string; why: string }[] = []
-  const needed = new Set<string>()
-  for (const removal of removals) {
-    if (signal.aborted) return { removed, locked, stopped: true }
-    const { name, parent } = removal
-    if (needed.has(name)) {
-      locked.push({ name, why: 'a later backup of its chain still exists' })
-      if (parent !== null) needed.add(parent)
-      continue
-    }
+  const needed = new Set<string | null>()
+  const remove = async (removal: BackupRemoval): Promise<string | null> => {
     record.announce(removal)
     const why = await removeBackup(store, removal)
-    if (why === null) {
-      removed.push(removal)
-      record.gone(removal)
-      continue
+    if (why === null) record.gone(removal)
+    else record.stays(removal, why)
+    return why
+  }
+  for (const removal of removals) {
+    if (signal.aborted) return { removed, locked, stopped: true }
+    const why = needed.has(removal.name) ? 'a later backup of its chain still exists' : await remove(removal)
+    if (why === null) removed.push(removal)
+    else {
+      locked.push({ name: removal.name, why })
+      needed.add(removal.parent)
     }
-    record.stays(removal, why)
-    locked.push({ name, why })
-    if (parent !== null) needed.add(parent)
   }
   return { removed, locked, stopped: false }
 }

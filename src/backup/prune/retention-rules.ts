@@ -1,8 +1,7 @@
 // The rules that keep a chain. They count copies for each topic. If a copy lacks records, they also count for each
 // partition: a copy with gaps does not replace a complete one, or one that has the missing offsets.
-import { compact } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
-import { type Instant, plural } from '../../units.ts'
+import { compact, pushToGroup } from '../../collections.ts'
+import { days, type Instant, plural } from '../../units.ts'
 import { topicGlobToRegExp } from '../topic-selection.ts'
 import { CLUSTER_METADATA_KEY, type MissingOffsetRange, type RestorePoint, type StoredChain, subtractOffsetRanges, type TopicCoverage } from './inventory.ts'
 
@@ -28,10 +27,8 @@ export const indexTopicCopies = (chains: readonly StoredChain[]): TopicCopies =>
   for (const chain of chains)
     for (const [key, [point]] of chain.copies) {
       if (point === undefined) continue
-      known.set(key, point.held)
-      const others = copies.get(key)
-      if (others === undefined) copies.set(key, [chain])
-      else others.push(chain)
+      known.set(key, point.coverage)
+      pushToGroup(copies, key, chain)
     }
   for (const [key, of] of copies) of.sort((one, other) => getNewestPointTime(other, key) - getNewestPointTime(one, key))
   const present = new Map<string, { readonly key: string; readonly at: number }>()
@@ -52,17 +49,6 @@ export const indexTopicCopies = (chains: readonly StoredChain[]): TopicCopies =>
   }
 }
 
-/** Throws `no-such-topic` (exit usage) if a glob matches nothing: otherwise a typing error would stay unnoticed. */
-export const validateForgetGlobs = (all: readonly TopicCopies[], globs: readonly string[]): void => {
-  const unmatched = globs.filter((glob) => !all.some(({ copies, matches }) => [...copies.keys()].some((key) => matches(key, [glob]))))
-  if (unmatched.length === 0) return
-  throw new KdrError(`--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`, {
-    code: 'no-such-topic',
-    exit: 'usage',
-    hint: 'remove the flag if the last copy of the topic is already deleted',
-  })
-}
-
 /** kdr keeps a chain if at least one rule keeps it. */
 export interface PrunePolicy {
   /** Keeps chains with a backup that is at most this many days older than the newest. */
@@ -80,21 +66,20 @@ export interface BackupInUse {
   readonly run: string
 }
 
-const DAY_MS = 86_400_000
-
-type KeepReasons = Map<StoredChain, string>
+/** Why kdr keeps each chain. */
+export type KeepReasons = Map<StoredChain, string>
 
 const getRestorePoints = (chain: StoredChain, key: string): readonly RestorePoint[] => chain.copies.get(key) ?? []
-const isPartitionIncomplete = ({ held }: RestorePoint, partition: number): boolean => partition >= held.partitions || held.lacks.has(partition)
+const isPartitionIncomplete = ({ coverage }: RestorePoint, partition: number): boolean => partition >= coverage.partitions || coverage.missing.has(partition)
 
 /** The chain with the newest point for which `holds` is true. */
-const findNewestChain = (chains: readonly StoredChain[], key: string, holds: (point: RestorePoint) => boolean): StoredChain | null => {
-  let found: { readonly chain: StoredChain; readonly at: Instant } | null = null
+const findNewestChain = (chains: readonly StoredChain[], key: string, holds: (point: RestorePoint) => boolean): StoredChain | undefined => {
+  let found: { readonly chain: StoredChain; readonly at: Instant } | undefined
   for (const chain of chains) {
     const point = getRestorePoints(chain, key).find(holds)
-    if (point !== undefined && (found === null || point.at > found.at)) found = { chain, at: point.at }
+    if (point !== undefined && (found === undefined || point.at > found.at)) found = { chain, at: point.at }
   }
-  return found?.chain ?? null
+  return found?.chain
 }
 
 /** Chains with offsets of this partition that no newer chain has, the newest first. */
@@ -103,8 +88,8 @@ const findChainsWithUniqueOffsets = (copies: readonly StoredChain[], key: string
   let missing: readonly MissingOffsetRange[] | null = null
   for (const chain of copies) {
     const [newest] = getRestorePoints(chain, key)
-    if (newest === undefined || partition >= newest.held.partitions) continue
-    const lack = newest.held.lacks.get(partition)
+    if (newest === undefined || partition >= newest.coverage.partitions) continue
+    const lack = newest.coverage.missing.get(partition)
     if (lack?.all === true) continue
     const ranges: readonly MissingOffsetRange[] = lack?.ranges ?? []
     const adds: readonly MissingOffsetRange[] = missing === null ? [] : subtractOffsetRanges(missing, ranges)
@@ -118,8 +103,8 @@ const findChainsWithUniqueOffsets = (copies: readonly StoredChain[], key: string
 /** Partitions that are incomplete in the newest copy. */
 const listIncompletePartitions = (copies: readonly StoredChain[], key: string): readonly number[] => {
   const newest = copies[0] && getRestorePoints(copies[0], key)[0]
-  const most = copies.reduce((count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.held.partitions ?? 0), 0)
-  if (newest === undefined || (newest.held.lacks.size === 0 && newest.held.partitions >= most)) return []
+  const most = copies.reduce((count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.coverage.partitions ?? 0), 0)
+  if (newest === undefined || (newest.coverage.missing.size === 0 && newest.coverage.partitions >= most)) return []
   return Array.from({ length: most }, (_, partition) => partition).filter((partition) => isPartitionIncomplete(newest, partition))
 }
 
@@ -131,69 +116,43 @@ const formatTopicSuffix = (names: ReadonlySet<string>): string => {
 }
 
 /** The text of a rule, with the topics for which it keeps each chain. */
-class RetentionRule {
-  readonly #words: string
-  readonly #names = new Map<StoredChain, Set<string>>()
+const createRule = (label: string) => ({ label, topics: new Map<StoredChain, Set<string>>() })
 
-  constructor(label: string) {
-    this.#words = label
-  }
-
-  keep(chain: StoredChain | null, name: string): void {
-    if (chain !== null) this.#names.set(chain, (this.#names.get(chain) ?? new Set()).add(name))
-  }
-
-  addReasons(kept: KeepReasons): void {
-    for (const [chain, names] of this.#names) kept.set(chain, `${this.#words}${formatTopicSuffix(names)}`)
-  }
+const keep = ({ topics }: ReturnType<typeof createRule>, chain: StoredChain | undefined, name: string): void => {
+  if (chain !== undefined) topics.set(chain, (topics.get(chain) ?? new Set()).add(name))
 }
 
 /**
  * The days count from the newest backup, or from now if its date is in the future. So backups do not expire when new ones stop or
  * a clock is wrong.
  */
-const filterRecentChains = (chains: readonly StoredChain[], days: number, now: Instant): readonly StoredChain[] => {
-  const newest = Math.min(
-    now,
-    chains.reduce((latest, chain) => (chain.copies.size > 0 ? Math.max(latest, chain.newest) : latest), 0),
-  )
-  return chains.filter((chain) => chain.newest >= newest - days * DAY_MS)
+const filterRecentChains = (chains: readonly StoredChain[], keepDays: number, now: Instant): readonly StoredChain[] => {
+  const newest = chains.reduce((latest, chain) => (chain.copies.size > 0 ? Math.max(latest, chain.newest) : latest), 0)
+  return chains.filter((chain) => chain.newest >= Math.min(now, newest) - days(keepDays))
 }
 
 /** For chains of one cluster with plausible dates: why kdr keeps each. It may delete chains that are not in the result. */
-export const applyRetentionRules = (
-  chains: readonly StoredChain[],
-  topics: TopicCopies,
-  { keepDays, keepFull = 0, forget = [] }: PrunePolicy,
-  now: Instant,
-): KeepReasons => {
-  const offsets = new RetentionRule('the last copy of some offsets')
-  const whole = new RetentionRule('the last complete copy')
-  const last = new RetentionRule('the last copy')
-  const newest = new RetentionRule(keepFull === 1 ? 'the newest' : `one of the newest ${keepFull}`)
+export const applyRetentionRules = (chains: readonly StoredChain[], topics: TopicCopies, policy: PrunePolicy, now: Instant): KeepReasons => {
+  const { keepDays, keepFull = 0, forget = [] } = policy
+  const offsets = createRule('the last copy of some offsets')
+  const whole = createRule('the last complete copy')
+  const last = createRule('the last copy')
+  const newest = createRule(keepFull === 1 ? 'the newest' : `one of the newest ${keepFull}`)
   for (const [key, copies] of topics.copies) {
     if (topics.matches(key, forget)) continue
     const name = topics.nameOf(key)
-    whole.keep(
-      findNewestChain(copies, key, ({ complete }) => complete),
-      name,
-    )
-    whole.keep(
-      findNewestChain(copies, key, ({ held }) => held.lacks.size === 0),
-      name,
-    )
-    last.keep(copies[0] ?? null, name)
+    const keepComplete = (what: string, isComplete: (point: RestorePoint) => boolean) => keep(whole, findNewestChain(copies, key, isComplete), what)
+    keepComplete(name, ({ complete }) => complete)
+    keepComplete(name, ({ coverage }) => coverage.missing.size === 0)
+    keep(last, copies[0], name)
     for (const partition of listIncompletePartitions(copies, key)) {
-      whole.keep(
-        findNewestChain(copies, key, (point) => !isPartitionIncomplete(point, partition)),
-        `${name}-${partition}`,
-      )
-      for (const chain of findChainsWithUniqueOffsets(copies, key, partition)) offsets.keep(chain, `${name}-${partition}`)
+      keepComplete(`${name}-${partition}`, (point) => !isPartitionIncomplete(point, partition))
+      for (const chain of findChainsWithUniqueOffsets(copies, key, partition)) keep(offsets, chain, `${name}-${partition}`)
     }
-    for (const chain of copies.slice(0, keepFull)) newest.keep(chain, name)
+    for (const chain of copies.slice(0, keepFull)) keep(newest, chain, name)
   }
   const kept: KeepReasons = new Map()
-  for (const rule of [offsets, whole, last, newest]) rule.addReasons(kept)
+  for (const rule of [offsets, whole, last, newest]) for (const [chain, names] of rule.topics) kept.set(chain, `${rule.label}${formatTopicSuffix(names)}`)
   if (keepDays !== undefined) for (const chain of filterRecentChains(chains, keepDays, now)) kept.set(chain, `within ${plural(keepDays, 'day')} of the newest`)
   return kept
 }

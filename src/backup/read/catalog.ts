@@ -1,14 +1,17 @@
 // Lists the backups of a store, and finds one: by its name or that of one of its files, the latest that can be restored,
 // or the parent for an incremental backup. Only archives with a manifest file count. Fast for thousands of backups: kdr
 // lists the store once and reads the manifest files in parallel.
-import { errorMessage, KdrError } from '../../errors.ts'
+import { groupBy } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError, onKdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { parseBackupManifest, parseManifestFileName, toManifestFileName } from '../format/backup-manifest.ts'
-import { BACKUP_NAME_PATTERN } from '../format/layout.ts'
-import { type ArchiveManifest, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
-import { openArchive } from './read-archive.ts'
+import { MAX_MANIFEST_FILE_BYTES, parseBackupManifest, parseManifestFileName, toManifestFileName } from '../format/backup-manifest.ts'
+import { BACKUP_NAME_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
+import { type ArchiveManifest, type BackupChainLink, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
+import { listStoredObjects, readWholeObject } from '../small-objects.ts'
+import { headManifestFile, openArchive } from './read-archive.ts'
 
 // Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with a missing
 // or damaged backup, which would fail only at a restore.
@@ -24,49 +27,34 @@ export interface ParentBackup {
  */
 const MAX_CHAINS_CHECKED = 8
 
-/**
- * Names the first missing backup of a chain; null if the chain reaches back to its full backup. Uses only the backup manifests.
- */
+/** Whether this is the backup that a link of a chain continues. */
+export const isParentOf = ({ manifest, chain }: BackupManifest, { parent, sequence }: BackupChainLink): boolean =>
+  manifest.sha256 === parent?.sha256 && chain.sequence === sequence - 1
+
+/** Names the first missing backup of a chain; null if the chain reaches back to its full backup. Uses only the backup manifests. */
 export const findBrokenChainLink = (backupManifest: BackupManifest, all: readonly BackupManifest[]): string | null => {
   const byName = new Map(all.map((one) => [one.name, one]))
   for (let link = backupManifest; link.chain.parent !== null; ) {
-    const { name, sha256 } = link.chain.parent
+    const { name } = link.chain.parent
     const before = byName.get(name)
     if (before === undefined) return `${link.name} continues ${name}, which is not in the store`
-    if (before.manifest.sha256 !== sha256 || before.chain.sequence !== link.chain.sequence - 1) return `${name} is not the backup that ${link.name} continues`
+    if (!isParentOf(before, link.chain)) return `${name} is not the backup that ${link.name} continues`
     link = before
   }
   return null
 }
 
 /** Many in parallel, because each request mostly waits for the network. */
-const READ_CONCURRENCY = 32
-
-/** Runs `work` for each item, `concurrency` at a time. The results are in the order of the items. */
-export const mapStoreRequests = async <T, R>(items: readonly T[], work: (item: T) => Promise<R>, concurrency = READ_CONCURRENCY): Promise<readonly R[]> => {
-  const results: R[] = []
-  let next = 0
-  const worker = async (): Promise<void> => {
-    while (next < items.length) {
-      const at = next
-      next += 1
-      results[at] = await work(items[at] as T)
-    }
-  }
-  await Promise.all(Array.from({ length: Math.min(concurrency, items.length) }, worker))
-  return results
-}
-
-const MAX_MANIFEST_FILE_BYTES = 1 << 20
+export const STORE_READ_CONCURRENCY = 32
 
 /** Reads a manifest file. null if it was deleted meanwhile; a text with the reason if it is invalid. */
-const readManifestFile = async (store: BackupStoreReader, { name, bytes }: StoredObject, signal: AbortSignal): Promise<BackupManifest | string | null> => {
-  if (bytes > MAX_MANIFEST_FILE_BYTES) return `it is too large for a backup manifest: ${bytes} bytes`
+const readManifestFile = async (store: BackupStoreReader, object: StoredObject, signal: AbortSignal): Promise<BackupManifest | string | null> => {
+  if (object.bytes > MAX_MANIFEST_FILE_BYTES) return `it is too large for a backup manifest: ${object.bytes} bytes`
   try {
-    const backupManifest = parseBackupManifest((await store.read(name, { start: 0, end: bytes }, signal)).toString('utf8'), name)
-    return toManifestFileName(backupManifest.name) === name ? backupManifest : `it is the backup manifest of ${backupManifest.name}`
+    const backupManifest = parseBackupManifest(String(await readWholeObject(store, object, signal)), object.name)
+    return toManifestFileName(backupManifest.name) === object.name ? backupManifest : `it is the backup manifest of ${backupManifest.name}`
   } catch (error) {
-    if (error instanceof KdrError && error.code === 'no-such-object') return null
+    if (hasCode(error, 'no-such-object')) return null
     if (error instanceof KdrError && error.exit === 'corrupt') return errorMessage(error)
     throw error
   }
@@ -88,16 +76,15 @@ const compareByDate = (one: BackupManifest, other: BackupManifest): number =>
 /** The archives without a manifest file. An archive with an invalid one is not among them. */
 export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly StoredObject[] => {
   const names = new Set(objects.map(({ name }) => name))
-  return objects.filter(({ name }) => name.endsWith('.tar.gz') && !names.has(toManifestFileName(name.replace(/(\.part-\d+)?\.tar\.gz$/, ''))))
+  return objects.filter(({ name }) => name.endsWith('.tar.gz') && !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))))
 }
 
 /** Throws the store's errors. */
 export const scanBackupStore = async (store: BackupStoreReader, signal: AbortSignal): Promise<StoreListing> => {
-  const objects: StoredObject[] = []
-  for await (const object of store.list({}, signal)) objects.push(object)
+  const objects = await listStoredObjects(store, '', signal)
   const sizes = new Map(objects.map(({ name, bytes }) => [name, bytes]))
   const manifestObjects = objects.filter(({ name }) => BACKUP_NAME_PATTERN.test(parseManifestFileName(name) ?? ''))
-  const read = await mapStoreRequests(manifestObjects, (object) => readManifestFile(store, object, signal))
+  const read = await mapConcurrently(manifestObjects, STORE_READ_CONCURRENCY, (object) => readManifestFile(store, object, signal))
   const backups: BackupManifest[] = []
   const damaged: { name: string; why: string }[] = []
   for (const [at, found] of read.entries()) {
@@ -115,26 +102,15 @@ export const scanBackupStore = async (store: BackupStoreReader, signal: AbortSig
 export async function* listParentCandidates(store: BackupStoreReader, clusterId: string, signal: AbortSignal): AsyncGenerator<ParentBackup | string> {
   const { backups, damaged } = await scanBackupStore(store, signal)
   const own = backups.filter((backupManifest) => backupManifest.cluster_id === clusterId)
-  const seen = new Set<string>()
-  for (const backupManifest of own.toReversed()) {
-    const { id } = backupManifest.chain
-    if (seen.has(id)) continue
-    seen.add(id)
-    if (seen.size > MAX_CHAINS_CHECKED) return
-    const links = new Set(own.filter(({ chain }) => chain.id === id).map(({ name }) => name))
-    const bad = damaged.find(({ name }) => links.has(name))
-    const broken = findBrokenChainLink(backupManifest, backups) ?? (bad === undefined ? null : `${bad.name} is damaged: ${bad.why}`)
-    if (broken !== null) {
-      yield broken
-      continue
-    }
-    try {
-      yield { backupManifest, manifest: (await openArchive(store, backupManifest.name, null, signal)).manifest }
-    } catch (error) {
-      signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
-      yield `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`
-    }
+  for (const chain of [...groupBy(own.toReversed(), (one) => one.chain.id).values()].slice(0, MAX_CHAINS_CHECKED)) {
+    const backupManifest = chain[0] as BackupManifest
+    const bad = damaged.find(({ name }) => chain.some((link) => link.name === name))
+    const broken = findBrokenChainLink(backupManifest, backups) ?? (bad && `${bad.name} is damaged: ${bad.why}`)
+    yield broken ??
+      (await openArchive(store, backupManifest.name, null, signal).then(
+        ({ manifest }) => ({ backupManifest, manifest }),
+        onKdrError(signal, (error) => `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`),
+      ))
   }
 }
 
@@ -150,9 +126,8 @@ const noSuchBackupError = (message: string, where: string, hint = `kdr backup li
  */
 const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): Promise<BackupManifest> => {
   const { backups, damaged } = await scanBackupStore(store, signal)
-  const undamaged = new Set(backups.map(({ name }) => name))
-  for (const { name } of damaged) undamaged.delete(name)
-  const usable = backups.filter(({ name }) => undamaged.has(name))
+  const unusable = new Set(damaged.map(({ name }) => name))
+  const usable = backups.filter(({ name }) => !unusable.has(name))
   const found = usable.findLast((backupManifest) => findBrokenChainLink(backupManifest, usable) === null)
   if (found !== undefined) return found
   const [first] = damaged
@@ -161,32 +136,24 @@ const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): 
 }
 
 /**
- * `which` is a name, the name of an archive or of its manifest file, or `findLatestBackup`, never a path: the command must first separate
+ * `which` is a name, the name of an archive or of its manifest file, or `latest`, never a path: the command must first separate
  * the folder, which is the store. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), and the store's errors.
  */
 export const findBackup = async (store: BackupStoreReader, which: string, signal: AbortSignal): Promise<BackupManifest> => {
   if (which === 'latest') return findLatestBackup(store, signal)
   const name = stripFileSuffix(which)
-  const object = BACKUP_NAME_PATTERN.test(name) ? await store.head(toManifestFileName(name), signal) : null
-  if (object === null) {
-    const archive = BACKUP_NAME_PATTERN.test(name) ? await store.head(`${name}.tar.gz`, signal) : null
-    if (archive === null) throw noSuchBackupError(`there is no backup ${name} in ${store.location}`, store.location)
-    throw noSuchBackupError(
-      `${name} in ${store.location} is not a backup: ${toManifestFileName(name)} is missing`,
-      store.location,
-      'the backup is unfinished or lost this file: kdr backup list says which',
-    )
+  const object = await headManifestFile(store, name, signal)
+  if (object === 'nothing') throw noSuchBackupError(`there is no backup ${name} in ${store.location}`, store.location)
+  if (object === 'archive only') {
+    const hint = 'the backup is unfinished or lost this file: kdr backup list says which'
+    throw noSuchBackupError(`${name} in ${store.location} is not a backup: ${toManifestFileName(name)} is missing`, store.location, hint)
   }
   const where = `${store.location} ${object.name}`
-  if (object.bytes > MAX_MANIFEST_FILE_BYTES)
-    throw new KdrError(`${where} is not a valid backup manifest: it is too large`, { code: 'archive-corrupt', exit: 'corrupt' })
-  const backupManifest = parseBackupManifest((await store.read(object.name, { start: 0, end: object.bytes }, signal)).toString('utf8'), where)
+  const corrupt = { code: 'archive-corrupt', exit: 'corrupt' } as const
+  if (object.bytes > MAX_MANIFEST_FILE_BYTES) throw new KdrError(`${where} is not a valid backup manifest: it is too large`, corrupt)
+  const backupManifest = parseBackupManifest(String(await readWholeObject(store, object, signal)), where)
   if (backupManifest.name === name) return backupManifest
-  throw new KdrError(`${where} is the backup manifest of ${backupManifest.name}`, {
-    code: 'archive-corrupt',
-    exit: 'corrupt',
-    hint: 'rename the files to their original names',
-  })
+  throw new KdrError(`${where} is the backup manifest of ${backupManifest.name}`, { ...corrupt, hint: 'rename the files to their original names' })
 }
 
 interface StoreListing {
@@ -198,24 +165,18 @@ interface StoreListing {
   readonly loose: readonly StoredObject[]
 }
 
-/**
- * The backups, oldest first, without those that have an invalid manifest file: `scanBackupStore` reports them. Throws the store's
- * errors.
- */
-export const listBackups = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupManifest[]> =>
-  (await scanBackupStore(store, signal)).backups
-
 /** Why a restore could not follow the chain of a backup, by the name of each such backup. */
 export const findBrokenChains = ({ backups, damaged }: Pick<StoreListing, 'backups' | 'damaged'>): ReadonlyMap<string, string> => {
   const byName = new Map(backups.map((backupManifest) => [backupManifest.name, backupManifest]))
   const unusable = new Set(damaged.map(({ name }) => name))
   const broken = new Map<string, string>()
-  const findFault = ({ parent, sequence }: BackupManifest['chain']): string | undefined => {
+  const findFault = (link: BackupChainLink): string | undefined => {
+    const { parent } = link
     if (parent === null) return undefined
     if (unusable.has(parent.name)) return `its chain needs ${parent.name}, which is damaged`
     const found = byName.get(parent.name)
     if (found === undefined) return `its chain needs ${parent.name}, which is not in the store`
-    if (found.manifest.sha256 !== parent.sha256 || found.chain.sequence !== sequence - 1) return `${parent.name} is not the backup that its chain needs`
+    if (!isParentOf(found, link)) return `${parent.name} is not the backup that its chain needs`
     return broken.get(parent.name)
   }
   for (const { name, chain } of backups.toSorted((one, other) => one.chain.sequence - other.chain.sequence)) {
@@ -228,7 +189,5 @@ export const findBrokenChains = ({ backups, damaged }: Pick<StoreListing, 'backu
 /** The complete backups of one cluster whose chain is intact, oldest first. Backups that do not name their cluster count for none. */
 export const listRestorableBackups = (listing: Pick<StoreListing, 'backups' | 'damaged'>, clusterId: string): readonly BackupManifest[] => {
   const unusable = new Set([...listing.damaged.map(({ name }) => name), ...findBrokenChains(listing).keys()])
-  return listing.backups.filter(
-    (backupManifest) => backupManifest.cluster_id === clusterId && getBackupStatus(backupManifest) === 'complete' && !unusable.has(backupManifest.name),
-  )
+  return listing.backups.filter((one) => one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && !unusable.has(one.name))
 }

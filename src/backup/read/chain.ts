@@ -1,15 +1,15 @@
 // Opens a chain of backups, the full one first. Checks that every backup exists, continues exactly the archive that its manifest
 // names, and begins where that one ends. Otherwise a restore with a gap would look like a success.
-import { omitUndefined } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { omitUndefined, sumBy } from '../../collections.ts'
+import { hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { corruptArchiveError } from '../format/errors.ts'
 import type { PartitionBackup } from '../format/manifest.ts'
-import { buildPartitionIndex } from '../format/manifest-index.ts'
+import { createPartitionFinder } from '../format/manifest-index.ts'
 import { checkArchiveCrcs, type VerifyProgressListener } from '../verify/verify-file.ts'
-import { type BackupArchive, type IndexedArchive, openArchive } from './read-archive.ts'
+import { type BackupArchive, openArchive } from './read-archive.ts'
 
 const brokenChainError = (what: string, cause?: unknown): KdrError =>
   new KdrError(what, { code: 'chain-broken', exit: 'corrupt', hint: 'restore an earlier backup of the chain, or another chain', ...omitUndefined({ cause }) })
@@ -30,45 +30,34 @@ const findLinkProblem = (child: BackupArchive, parent: BackupArchive): string | 
   if (chain.id !== parent.manifest.chain.id) return `they belong to different chains, ${parent.manifest.chain.id} and ${chain.id}`
   if (chain.sequence !== parent.manifest.chain.sequence + 1) return `their numbers in the chain are ${parent.manifest.chain.sequence} and ${chain.sequence}`
   if (cluster !== parent.manifest.cluster_id) return `they come from different clusters, ${parent.manifest.cluster_id ?? 'unknown'} and ${cluster ?? 'unknown'}`
-  const before = buildPartitionIndex(parent.manifest.partitions)
+  const findInParent = createPartitionFinder(parent.manifest.partitions)
   for (const partition of child.manifest.partitions) {
-    const earlier = parent.manifest.partitions[before.indexOf(partition)]
+    const earlier = findInParent(partition)
     const problem = earlier === undefined ? null : findPartitionMismatch(partition, earlier)
     if (problem !== null) return problem
   }
   return null
 }
 
-const openParent = async (store: BackupStoreReader, child: BackupArchive, keyring: ArchiveKeyring | null, signal: AbortSignal): Promise<IndexedArchive> => {
-  const name = child.manifest.chain.parent?.name ?? ''
-  try {
-    return await openArchive(store, name, keyring, signal)
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'no-such-backup')
-      throw brokenChainError(`${child.manifest.name} continues ${name}, which is not in ${store.location}`, error)
-    throw error
-  }
-}
-
 /**
  * Throws `chain-broken` (exit 21) with the name of the backup, `no-such-backup` if `name` itself does not exist, and the errors
  * of `openArchive`.
  */
-export const openBackupChain = async (
-  store: BackupStoreReader,
-  name: string,
-  keyring: ArchiveKeyring | null,
-  signal: AbortSignal,
-): Promise<readonly IndexedArchive[]> => {
-  const chain = [await openArchive(store, name, keyring, signal)]
-  for (let first = chain[0]; first !== undefined && first.manifest.chain.parent !== null; first = chain[0]) {
-    const parent = await openParent(store, first, keyring, signal)
+export const openBackupChain = async (store: BackupStoreReader, name: string, keyring: ArchiveKeyring | null, signal: AbortSignal) => {
+  let first = await openArchive(store, name, keyring, signal)
+  const chain = [first]
+  while (first.manifest.chain.parent !== null) {
+    const [childName, parentName] = [first.manifest.name, first.manifest.chain.parent.name]
+    const parent = await openArchive(store, parentName, keyring, signal).catch((error: unknown) => {
+      throw hasCode(error, 'no-such-backup') ? brokenChainError(`${childName} continues ${parentName}, which is not in ${store.location}`, error) : error
+    })
     const problem = findLinkProblem(first, parent)
-    if (problem !== null) throw brokenChainError(`${first.manifest.name} does not follow ${parent.manifest.name}: ${problem}`)
+    if (problem !== null) throw brokenChainError(`${childName} does not follow ${parent.manifest.name}: ${problem}`)
     chain.unshift(parent)
+    first = parent
   }
-  const full = chain[0]?.manifest
-  if (full?.backup_type !== 'full' || full.chain.sequence !== 0) throw brokenChainError(`${full?.name ?? name} begins its chain but is not a full backup`)
+  const full = first.manifest
+  if (full.backup_type !== 'full' || full.chain.sequence !== 0) throw brokenChainError(`${full.name} begins its chain but is not a full backup`)
   return chain
 }
 
@@ -84,7 +73,7 @@ export const openVerifiedChain = async (
   signal: AbortSignal,
 ): Promise<readonly BackupArchive[]> => {
   const chain = await openBackupChain(store, name, keyring, signal)
-  const total = chain.reduce((sum, { backupManifest }) => sum + backupManifest.bytes, 0)
+  const total = sumBy(chain, ({ backupManifest }) => backupManifest.bytes)
   let before = 0
   for (const archive of chain) {
     const [problem] = await checkArchiveCrcs(store, archive, (seen) => progress(before + seen, total), signal)

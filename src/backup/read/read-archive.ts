@@ -4,8 +4,9 @@
 // has arrived and all checksums match.
 import { createHash } from 'node:crypto'
 import { KdrError } from '../../errors.ts'
-import type { BackupStoreReader, ByteRange } from '../../ports/backup-store.ts'
-import { parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
+import type { BackupStoreReader, ByteRange, StoredObject } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
+import { MAX_MANIFEST_FILE_BYTES, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { ArchiveDamageError, type ArchiveProblem, addDamageLocation, corruptArchiveError } from '../format/errors.ts'
 import { inflateMemberStream } from '../format/gzip-member.ts'
@@ -25,25 +26,20 @@ import {
   type ArchiveSegment,
   type BackupManifest,
   type BackupMetadata,
+  type HashedManifest,
   MANIFEST_ENTRY_PATH,
   type PartitionBackup,
 } from '../format/manifest.ts'
 import type { ManifestIndex } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata } from '../format/manifest-json.ts'
+import { hasObject, readWholeObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems } from '../verify/check-manifest.ts'
-import { type BorrowedBuffer, openEntryReader } from './read-entries.ts'
-
-interface HashedManifest {
-  readonly manifest: ArchiveManifest
-  /** The size and the SHA-256 of its text. */
-  readonly bytes: number
-  readonly sha256: string
-}
+import { type BorrowedBuffer, type IndexedManifests, openEntryReader, withBorrowed } from './read-entries.ts'
 
 type ManifestDigest = Pick<HashedManifest, 'bytes' | 'sha256'>
 
 /** Up to this size, one request for the whole member is faster than a stream. */
-const MAX_SINGLE_READ_BYTES = 8 << 20
+const MAX_SINGLE_READ_BYTES = 8 * MIB
 
 async function* readRangeChunks(store: BackupStoreReader, part: string, range: ByteRange, signal: AbortSignal): AsyncGenerator<Buffer> {
   if (range.end - range.start <= MAX_SINGLE_READ_BYTES) yield await store.read(part, range, signal)
@@ -59,7 +55,7 @@ class ManifestEntryParser {
   readonly #head = Buffer.alloc(TAR_BLOCK_BYTES)
   #seen = 0
   /** The first error in the text. If a checksum is wrong, too, that explains it better. */
-  #wrong: { readonly thrown: unknown } | null = null
+  #firstError: { readonly error: unknown } | null = null
   /** The size of the text; undefined before its tar header has arrived, null if it is the header of another entry. */
   bytes: number | null | undefined
 
@@ -80,16 +76,16 @@ class ManifestEntryParser {
       throw new ArchiveDamageError(`its gzip member has more than the ${this.bytes} bytes in its tar header`)
     const end = clamp(TAR_BLOCK_BYTES + this.bytes - from, head, piece.length)
     if (piece.subarray(end).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
-    this.#text(piece.subarray(head, end))
+    this.#pushText(piece.subarray(head, end))
   }
 
-  #text(text: Buffer): void {
+  #pushText(text: Buffer): void {
     this.#digest.update(text)
-    if (this.#wrong !== null) return
+    if (this.#firstError !== null) return
     try {
       this.#reader.push(text)
     } catch (error) {
-      this.#wrong = { thrown: error }
+      this.#firstError = { error }
     }
   }
 
@@ -102,7 +98,7 @@ class ManifestEntryParser {
     if (expected !== null && bytes !== expected.bytes)
       throw new ArchiveDamageError(`its tar header says ${bytes} bytes; the manifest file says ${expected.bytes}`)
     if (expected !== null && sha256 !== expected.sha256) throw new ArchiveDamageError(`its SHA-256 is ${sha256}; the manifest file says ${expected.sha256}`)
-    if (this.#wrong !== null) throw this.#wrong.thrown
+    if (this.#firstError !== null) throw this.#firstError.error
     const manifest = this.#reader.end()
     const problem = findTarHeaderProblem(this.#head, MANIFEST_ENTRY_PATH, bytes, toTarMtime(manifest.backup_date))
     if (problem !== null) throw new ArchiveDamageError(problem)
@@ -114,14 +110,9 @@ class ManifestEntryParser {
  * The manifest in the deflated member at this range of a part; null if it is another entry. `expected` is what the manifest file says about its text, if there
  * is one. Throws ArchiveDamageError, `archive-corrupt`, `format-unknown`, and the store's errors.
  */
-export const readManifestAt = async (
-  store: BackupStoreReader,
-  { part, range, where }: { readonly part: string; readonly range: ByteRange; readonly where: string },
-  expected: ManifestDigest | null,
-  signal: AbortSignal,
-): Promise<HashedManifest | null> => {
+export const readManifestAt = async (store: BackupStoreReader, part: string, range: ByteRange, expected: ManifestDigest | null, signal: AbortSignal) => {
   const length = range.end - range.start
-  const entry = new ManifestEntryParser(where)
+  const entry = new ManifestEntryParser(`${part}: ${MANIFEST_ENTRY_PATH}`)
   for await (const piece of inflateMemberStream(readRangeChunks(store, part, range, signal), length)) {
     entry.push(piece)
     if (entry.bytes === null) return null
@@ -134,9 +125,7 @@ export const readManifestAt = async (
 export interface BackupArchive {
   readonly backupManifest: BackupManifest
   readonly manifest: ArchiveManifest
-  /**
-   * The decrypted and decompressed content. Throws `archive-corrupt` (exit 21), `wrong-key` (exit 22), and the store's errors.
-   */
+  /** The decrypted and decompressed content. Throws `archive-corrupt` (exit 21), `wrong-key` (exit 22), and the store's errors. */
   entry(path: string, signal: AbortSignal): Promise<Buffer>
   /** The record batches, in order. The caller must call `release` once, to free the memory. Throws the errors of `entry`. */
   segment(partition: PartitionBackup, segment: ArchiveSegment, signal: AbortSignal): Promise<BorrowedBuffer>
@@ -151,25 +140,23 @@ export interface IndexedArchive extends BackupArchive {
 /** Archives of an older kdr do not have these. */
 const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set(['brokerSettings'])
 
-const MAX_MANIFEST_FILE_BYTES = 1 << 20
+/** The manifest file of a backup, or what the store has instead. */
+export const headManifestFile = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<StoredObject | 'archive only' | 'nothing'> => {
+  if (!BACKUP_NAME_PATTERN.test(name)) return 'nothing'
+  return (await store.head(toManifestFileName(name), signal)) ?? ((await hasObject(store, toPartFileName(name), signal)) ? 'archive only' : 'nothing')
+}
 
 const noSuchBackupError = (store: BackupStoreReader, what: string): KdrError =>
   new KdrError(`${store.location}: ${what}`, { code: 'no-such-backup', exit: 'noSuchStore', hint: 'kdr backup list shows the backups' })
 
 /** The text of the manifest file. Throws `no-such-backup` (exit 23), which says whether there is an archive without this file. */
 const readManifestFileText = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
-  const object = BACKUP_NAME_PATTERN.test(name) ? await store.head(toManifestFileName(name), signal) : null
-  if (object === null) {
-    const begun = BACKUP_NAME_PATTERN.test(name) && (await store.head(toPartFileName(name), signal)) !== null
-    throw noSuchBackupError(
-      store,
-      begun
-        ? `${name} has no ${toManifestFileName(name)}, so it is not a backup: it is still running, was interrupted, or lost this file`
-        : `there is no backup ${name}`,
-    )
-  }
+  const object = await headManifestFile(store, name, signal)
+  if (object === 'nothing') throw noSuchBackupError(store, `there is no backup ${name}`)
+  if (object === 'archive only')
+    throw noSuchBackupError(store, `${name} has no ${toManifestFileName(name)}, so it is not a backup: it is still running, was interrupted, or lost this file`)
   if (object.bytes > MAX_MANIFEST_FILE_BYTES) throw corruptArchiveError({ where: toManifestFileName(name), what: `it has ${object.bytes} bytes` })
-  return (await store.read(object.name, { start: 0, end: object.bytes }, signal)).toString('utf8')
+  return String(await readWholeObject(store, object, signal))
 }
 
 /** Checks that every part exists and has its original size. */
@@ -186,13 +173,13 @@ const checkPartSizes = async (store: BackupStoreReader, backupManifest: BackupMa
 
 /** The final manifest, checked against the manifest file. Throws `archive-corrupt`. */
 const readFinalManifest = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<ArchiveManifest> => {
-  const part = backupManifest.parts[backupManifest.parts.length - 1]
+  const part = backupManifest.parts.at(-1)
   const { offset, length } = backupManifest.manifest
   const where = `${part?.name}: ${MANIFEST_ENTRY_PATH}`
   if (part === undefined || offset + length > part.bytes)
     throw corruptArchiveError({ where, what: `it is not at the place that ${toManifestFileName(backupManifest.name)} names` })
   try {
-    const found = await readManifestAt(store, { part: part.name, range: { start: offset, end: offset + length }, where }, backupManifest.manifest, signal)
+    const found = await readManifestAt(store, part.name, { start: offset, end: offset + length }, backupManifest.manifest, signal)
     if (found === null) throw new ArchiveDamageError('another entry is in its place')
     return found.manifest
   } catch (error) {
@@ -200,10 +187,7 @@ const readFinalManifest = async (store: BackupStoreReader, backupManifest: Backu
   }
 }
 
-export interface LoadedManifests {
-  readonly backupManifest: BackupManifest
-  readonly manifest: ArchiveManifest
-  readonly index: ManifestIndex
+export interface LoadedManifests extends IndexedManifests {
   /** Contradictions between the manifest file, the sizes of the parts and the manifest. */
   readonly problems: readonly ArchiveProblem[]
 }
@@ -219,8 +203,7 @@ export const loadBackupManifests = async (store: BackupStoreReader, name: string
   const manifest = await readFinalManifest(store, backupManifest, signal).catch((error: unknown) => {
     throw sizes[0] === undefined ? error : corruptArchiveError(sizes[0], error)
   })
-  const last = backupManifest.parts[backupManifest.parts.length - 1]
-  const { index, problems } = checkManifestConsistency(text, backupManifest, manifest, { sidecar: where, manifest: `${last?.name}: ${MANIFEST_ENTRY_PATH}` })
+  const { index, problems } = checkManifestConsistency(text, backupManifest, manifest)
   return { backupManifest, manifest, index, problems: [...sizes, ...problems] }
 }
 
@@ -228,38 +211,19 @@ export const loadBackupManifests = async (store: BackupStoreReader, name: string
 export const openArchive = async (store: BackupStoreReader, name: string, keyring: ArchiveKeyring | null, signal: AbortSignal): Promise<IndexedArchive> => {
   const manifests = await loadBackupManifests(store, name, signal)
   for (const problem of manifests.problems) throw corruptArchiveError(problem)
-  return createArchive(store, manifests, keyring)
-}
-
-/** Access to the entries of an archive with a checked manifest. */
-const createArchive = (store: BackupStoreReader, manifests: LoadedManifests, keyring: ArchiveKeyring | null): IndexedArchive => {
   const { backupManifest, manifest, index } = manifests
-  const entries = openEntryReader(store, manifests, keyring, { verifyCrc: false })
+  const entries = openEntryReader(store, manifests, keyring, false)
   const borrowEntry = async (path: string, signal: AbortSignal): Promise<BorrowedBuffer> => {
     const found = index.find(path)
     if (found === undefined) throw corruptArchiveError({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
-    try {
-      return await entries.readDecoded(found, signal)
-    } catch (error) {
+    return entries.readDecoded(found, signal).catch((error: unknown) => {
       throw addDamageLocation(error, entries.formatLocation(found.entry))
-    }
+    })
   }
-  const copyEntry = async (path: string, signal: AbortSignal): Promise<Buffer> => {
-    const { bytes, release } = await borrowEntry(path, signal)
-    const copy = Buffer.from(bytes)
-    release()
-    return copy
-  }
-  const text = async (path: string, signal: AbortSignal): Promise<string> => {
-    const { bytes, release } = await borrowEntry(path, signal)
-    try {
-      return decodeJsonText(bytes)
-    } catch (error) {
+  const text = (path: string, signal: AbortSignal): Promise<string> =>
+    withBorrowed(borrowEntry(path, signal), decodeJsonText).catch((error: unknown) => {
       throw addDamageLocation(error, `${manifest.name}: ${path}`)
-    } finally {
-      release()
-    }
-  }
+    })
   const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
     const keys = Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]
     const textOf = async (key: keyof BackupMetadata): Promise<string> =>
@@ -273,7 +237,7 @@ const createArchive = (store: BackupStoreReader, manifests: LoadedManifests, key
     backupManifest,
     manifest,
     index,
-    entry: copyEntry,
+    entry: (path, signal) => withBorrowed(borrowEntry(path, signal), (bytes) => Buffer.from(bytes)),
     segment: (_partition, { path }, signal) => borrowEntry(path, signal),
     metadata: async (signal) => {
       metadata ??= await readMetadata(signal)

@@ -3,6 +3,7 @@
 // adds it.
 import { AlignedBufferPool, freeBuffer, type Slab, SlabPool } from '../../model/memory.ts'
 import { type BackupStoreReader, type ByteRange, PAGE_PADDING_BYTES } from '../../ports/backup-store.ts'
+import { KIB, MIB } from '../../units.ts'
 import { decompressSegment } from '../format/compression.ts'
 import { type ArchiveKeyring, type EntryDecrypter, missingArchiveKeyError } from '../format/encryption.ts'
 import { ArchiveDamageError, addDamageLocation, CorruptArchiveError } from '../format/errors.ts'
@@ -20,27 +21,22 @@ import type { ArchiveManifest, ArchivePartFile, BackupManifest, ManifestEntry } 
 import type { IndexedEntry, ManifestIndex } from '../format/manifest-index.ts'
 import { computeSha256InWorker } from '../format/sha256.ts'
 
-interface ExpectedEntry {
-  readonly path: string
-  readonly bytes: number
-  readonly sha256: string
+/** `mtime` is in seconds. Throws ArchiveDamageError. */
+const checkTarHeader = (tar: Buffer, { path, bytes }: ManifestEntry, mtime: number): void => {
+  const problem = findTarHeaderProblem(tar.subarray(0, computeTarHeaderBytes(path)), path, bytes, mtime)
+  if (problem !== null) throw new ArchiveDamageError(problem)
 }
 
-/** The content, in new memory or in the memory from `how`. `mtime` is in seconds. Throws ArchiveDamageError. */
-const extractEntry = async (
-  member: Buffer,
-  { path, bytes, sha256: expectedSha256 }: ExpectedEntry,
-  mtime: number,
-  how: GzipReadOptions = {},
-): Promise<Buffer> => {
+/** The content, in new memory or in the memory from `how`. Throws ArchiveDamageError. */
+const extractEntry = async (member: Buffer, entry: ManifestEntry, mtime: number, how: GzipReadOptions): Promise<Buffer> => {
+  const { path, bytes, sha256 } = entry
   const tar = await readGzipMember(member, computeTarEntryBytes(path, bytes), how)
+  checkTarHeader(tar, entry, mtime)
   const head = computeTarHeaderBytes(path)
-  const problem = findTarHeaderProblem(tar.subarray(0, head), path, bytes, mtime)
-  if (problem !== null) throw new ArchiveDamageError(problem)
   if (tar.subarray(head + bytes).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
   const content = tar.subarray(head, head + bytes)
   const found = await computeSha256InWorker([content])
-  if (found !== expectedSha256) throw new ArchiveDamageError(`its SHA-256 is ${found}; the manifest says ${expectedSha256}`)
+  if (found !== sha256) throw new ArchiveDamageError(`its SHA-256 is ${found}; the manifest says ${sha256}`)
   return content
 }
 
@@ -48,19 +44,15 @@ const extractEntry = async (
  * Checks by the tar header and the CRC-32 that the member belongs to this entry. That is fast, without the digest and without inflating, and finds accidental
  * damage but not manipulation. Throws ArchiveDamageError.
  */
-const checkEntryCrc = async (member: Buffer, { path, bytes }: ExpectedEntry, mtime: number): Promise<void> => {
-  const head = computeTarHeaderBytes(path)
-  const front = await peekGzipMember(member, computeTarEntryBytes(path, bytes), head)
-  const problem = findTarHeaderProblem(front.subarray(0, head), path, bytes, mtime)
-  if (problem !== null) throw new ArchiveDamageError(problem)
-}
+const checkEntryCrc = async (member: Buffer, entry: ManifestEntry, mtime: number): Promise<void> =>
+  checkTarHeader(await peekGzipMember(member, computeTarEntryBytes(entry.path, entry.bytes), computeTarHeaderBytes(entry.path)), entry, mtime)
 
 // Read-ahead: reads many small entries of an archive with few requests. Each partition has at least one entry, and a request to a store takes as long for 1 KB
 // as for 100 KB. So kdr also reads what follows a small entry, because the next entries are probably needed too.
 
 /** Larger entries are read alone. */
-const MAX_SMALL_ENTRY_BYTES = 32 * 1024
-const READ_AHEAD_BYTES = 256 * 1024
+const MAX_SMALL_ENTRY_BYTES = 32 * KIB
+const READ_AHEAD_BYTES = 256 * KIB
 /** Several, because partitions of several brokers are read at the same time. */
 const MAX_CACHED_RANGES = 16
 
@@ -100,6 +92,16 @@ export interface BorrowedBuffer {
   release(): void
 }
 
+/** Frees the memory after `use`. */
+export const withBorrowed = async <T>(borrowing: Promise<BorrowedBuffer>, use: (bytes: Buffer) => T | Promise<T>): Promise<T> => {
+  const borrowed = await borrowing
+  try {
+    return await use(borrowed.bytes)
+  } finally {
+    borrowed.release()
+  }
+}
+
 export interface ArchiveEntryReader {
   /** `data-1.tar.gz: path`, for errors. */
   formatLocation(entry: ManifestEntry): string
@@ -112,34 +114,37 @@ export interface ArchiveEntryReader {
 }
 
 /** Reusable memory for contents, shared by all archives, because kdr reads one archive of a chain at a time. */
-const contentBuffers = new SlabPool(96 << 20)
+const contentBuffers = new SlabPool(96 * MIB)
 /** Memory for the members that kdr reads, if possible without the page cache. Free again when the content is extracted. */
-const readBuffers = new AlignedBufferPool(3, 5 << 20)
+const readBuffers = new AlignedBufferPool(3, 5 * MIB)
 
-/** Replaces `borrowed` by `content`. Frees the memory of `borrowed` at once if `content` does not use it. */
-const replaceContent = (borrowed: BorrowedBuffer, content: Buffer): BorrowedBuffer => {
-  if (content.buffer === borrowed.bytes.buffer) return { bytes: content, release: borrowed.release }
-  borrowed.release()
-  return { bytes: content, release: () => freeBuffer(content) }
-}
-
-/** Runs `work` on the bytes. Frees their memory if it fails. */
+/** Replaces the bytes by the result of `work`. Frees their memory at once if it fails, or if its result does not use it. */
 const transformBorrowed = async (borrowed: BorrowedBuffer, work: (bytes: Buffer) => Promise<Buffer>): Promise<BorrowedBuffer> => {
   try {
-    return replaceContent(borrowed, await work(borrowed.bytes))
+    const content = await work(borrowed.bytes)
+    if (content.buffer === borrowed.bytes.buffer) return { bytes: content, release: borrowed.release }
+    borrowed.release()
+    return { bytes: content, release: () => freeBuffer(content) }
   } catch (error) {
     borrowed.release()
     throw error
   }
 }
 
+export interface IndexedManifests {
+  readonly backupManifest: BackupManifest
+  readonly manifest: ArchiveManifest
+  readonly index: ManifestIndex
+}
+
 /** With `verifyCrc`, also checks the CRC-32s of the members. kdr backup verify does this, to find damage in every byte, also outside of the contents. */
 export const openEntryReader = (
   store: BackupStoreReader,
-  { backupManifest, manifest, index }: { readonly backupManifest: BackupManifest; readonly manifest: ArchiveManifest; readonly index: ManifestIndex },
+  manifests: IndexedManifests,
   keyring: ArchiveKeyring | null,
-  { verifyCrc }: { readonly verifyCrc: boolean },
+  verifyCrc: boolean,
 ): ArchiveEntryReader => {
+  const { backupManifest, manifest, index } = manifests
   const mtime = toTarMtime(manifest.backup_date)
   const read = createReadAhead(store, backupManifest.parts)
   const formatLocation = ({ part, path }: ManifestEntry): string => `${toPartFileName(manifest.name, part)}: ${path}`
@@ -172,14 +177,11 @@ export const openEntryReader = (
     if (keyring === null) throw missingArchiveKeyError(manifest.name, manifest.encryption?.recipients ?? [])
     const identity = index.find(IDENTITY_ENTRY_PATH)?.entry
     if (identity === undefined) return keyring.unlock(null)
-    const { bytes, release } = await readRaw(identity, signal)
-    try {
-      return await keyring.unlock(bytes)
-    } catch (error) {
-      throw addDamageLocation(error, formatLocation(identity))
-    } finally {
-      release()
-    }
+    return withBorrowed(readRaw(identity, signal), (bytes) =>
+      keyring.unlock(bytes).catch((error: unknown) => {
+        throw addDamageLocation(error, formatLocation(identity))
+      }),
+    )
   }
   const decrypted = async (content: Buffer, signal: AbortSignal): Promise<Buffer> => {
     unlocking ??= unlock(signal)

@@ -2,11 +2,14 @@
 // file. The beginning and the end of an archive show which: only a complete one ends with its final manifest. So kdr
 // never deletes a foreign file or an archive that can still be restored, and it can write a lost manifest file again.
 import { constants, gunzipSync } from 'node:zlib'
+import { groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { crc32 } from '../../model/batches/batch.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { KIB, MIB } from '../../units.ts'
 import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
-import { ArchiveDamageError } from '../format/errors.ts'
+import { ArchiveDamageError, formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
 import {
   computeStoredMemberBytes,
   DEFLATED_HEADER_BYTES,
@@ -15,11 +18,12 @@ import {
   isStoredMemberStart,
   readDeflatedHeaderCrc,
 } from '../format/gzip-member.ts'
-import { readTarEntrySize, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
+import { PART_SUFFIX_PATTERN, readTarEntrySize, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
 import { type ArchiveManifest, type BackupChainLink, type BackupManifest, MANIFEST_ENTRY_PATH } from '../format/manifest.ts'
+import { hasObject, putSmallObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems, PART_END_MEMBER } from '../verify/check-manifest.ts'
-import { BACKUP_STORE_LOCK_KEY } from '../write/store-lock.ts'
-import { mapStoreRequests } from './catalog.ts'
+import { withStoreLock } from '../write/store-lock.ts'
+import { STORE_READ_CONCURRENCY } from './catalog.ts'
 import { readManifestAt } from './read-archive.ts'
 
 interface FinalManifest {
@@ -32,8 +36,8 @@ interface FinalManifest {
  */
 type PartEnding = FinalManifest | 'none' | 'unclear'
 
-const FIRST_SCAN_BYTES = 64 << 10
-const MAX_SCAN_BYTES = 4 << 20
+const FIRST_SCAN_BYTES = 64 * KIB
+const MAX_SCAN_BYTES = 4 * MIB
 
 /** Whether a deflated member reaches from `start` to `end`: its header has the CRC-32 of everything behind it. */
 const isMemberSpan = async (store: BackupStoreReader, name: string, start: number, end: number, signal: AbortSignal): Promise<boolean> => {
@@ -69,12 +73,12 @@ export const readPartEnding = async (store: BackupStoreReader, { name, bytes }: 
   const start = await findDeflatedMemberStart(store, name, end, size, signal)
   if (start === null) return 'unclear'
   try {
-    const found = await readManifestAt(store, { part: name, range: { start, end }, where: `${name}: ${MANIFEST_ENTRY_PATH}` }, null, signal)
+    const found = await readManifestAt(store, name, { start, end }, null, signal)
     // Any other deflated member at the end is a segment, or the provisional manifest of a part without entries.
     if (found === null || found.manifest.status === 'in-progress') return 'none'
     return { manifest: found.manifest, location: { offset: start, length: end - start, bytes: found.bytes, sha256: found.sha256 } }
   } catch (error) {
-    if (error instanceof ArchiveDamageError || (error instanceof KdrError && (error.exit === 'corrupt' || error.code === 'format-unknown'))) return 'unclear'
+    if (error instanceof ArchiveDamageError || isUnreadableArchive(error)) return 'unclear'
     throw error
   }
 }
@@ -93,9 +97,8 @@ export interface UnlistedArchive {
   readonly chain: BackupChainLink | null
 }
 
-/** The names of kdr's archives (`nameFor`). Archives of the old script have no part and no number. */
+/** The names of kdr's archives (`chooseBackupName`). Archives of the old script have no part and no number. */
 const ARCHIVE_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?\.tar\.gz$/
-const PART_SUFFIX_PATTERN = /(?:\.part-(\d+))?\.tar\.gz$/
 /** The first bytes to read: enough for a deflated tar header. */
 const HEAD_READ_BYTES = 4096
 /** Reading the end of an archive may need tens of megabytes, so only a few run in parallel. */
@@ -121,22 +124,14 @@ const classifyPartStart = async (store: BackupStoreReader, { name, bytes }: Stor
   }
 }
 
-interface ArchivePartGroup {
-  readonly name: string
-  /** In order. */
-  readonly parts: readonly StoredObject[]
-}
+type ArchivePartGroup = Pick<UnlistedArchive, 'name' | 'parts'>
 
-const classifyByStart = async (
-  store: BackupStoreReader,
-  { name, parts }: ArchivePartGroup,
-  signal: AbortSignal,
-): Promise<'ours' | 'nothing' | 'foreign' | 'listed'> => {
+const classifyByStart = async (store: BackupStoreReader, { name, parts }: ArchivePartGroup, signal: AbortSignal) => {
   const starts = new Set<string>()
   for (const part of parts) starts.add(await classifyPartStart(store, part, signal))
   if (starts.has('foreign')) return 'foreign'
   // A long listing may miss an object. A request for its name finds it.
-  if ((await store.head(toManifestFileName(name), signal)) !== null) return 'listed'
+  if (await hasObject(store, toManifestFileName(name), signal)) return 'listed'
   return starts.has('nothing') ? 'nothing' : 'ours'
 }
 
@@ -149,25 +144,17 @@ const classifyByEnd = async (store: BackupStoreReader, { name, parts }: ArchiveP
 const parsePartNumber = ({ name }: StoredObject): number => Number(PART_SUFFIX_PATTERN.exec(name)?.[1] ?? 1)
 
 /** `loose` has the archives that a listing shows without a manifest file. Throws the store's errors. */
-export const classifyUnlistedArchives = async (
-  store: BackupStoreReader,
-  loose: readonly StoredObject[],
-  signal: AbortSignal,
-): Promise<readonly UnlistedArchive[]> => {
-  const byName = new Map<string, StoredObject[]>()
-  for (const object of loose) {
-    const name = object.name.replace(PART_SUFFIX_PATTERN, '')
-    byName.set(name, [...(byName.get(name) ?? []), object])
-  }
+export const classifyUnlistedArchives = async (store: BackupStoreReader, loose: readonly StoredObject[], signal: AbortSignal) => {
+  const byName = groupBy(loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
   const groups = [...byName].map(([name, parts]) => ({ name, parts: parts.sort((one, other) => parsePartNumber(one) - parsePartNumber(other)) }))
-  const kinds = await mapStoreRequests(groups, (group) => classifyByStart(store, group, signal))
+  const kinds = await mapConcurrently(groups, STORE_READ_CONCURRENCY, (group) => classifyByStart(store, group, signal))
   const filterByKind = (kind: string): readonly ArchivePartGroup[] => groups.filter((_, at) => kinds[at] === kind)
   const withKind = (group: ArchivePartGroup, kind: UnlistedArchive['kind']): UnlistedArchive => ({ ...group, kind, chain: null })
   return [
     ...filterByKind('foreign').map((group) => withKind(group, 'foreign')),
     // After other parts, an almost empty part may have been cut off.
     ...filterByKind('nothing').map((group) => withKind(group, group.parts.length === 1 ? 'unfinished' : 'unclear')),
-    ...(await mapStoreRequests(filterByKind('ours'), (group) => classifyByEnd(store, group, signal), TAIL_READ_CONCURRENCY)),
+    ...(await mapConcurrently(filterByKind('ours'), TAIL_READ_CONCURRENCY, (group) => classifyByEnd(store, group, signal))),
   ]
 }
 
@@ -197,7 +184,7 @@ const cannotRebuildError = (name: string, why: string): KdrError =>
  * and the store's errors.
  */
 export const rebuildManifestFile = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<RebuiltManifestFile | null> => {
-  if ((await store.head(toManifestFileName(name), signal)) !== null) return null
+  if (await hasObject(store, toManifestFileName(name), signal)) return null
   const parts = await listParts(store, name, signal)
   const last = parts.at(-1)
   if (last === undefined) throw new KdrError(`there is no ${toPartFileName(name)} in ${store.location}`, { code: 'no-such-backup', exit: 'noSuchStore' })
@@ -206,14 +193,10 @@ export const rebuildManifestFile = async (store: BackupStoreReader, name: string
   if (ending === 'unclear') throw cannotRebuildError(name, `${last.name} does not end like an archive of kdr`)
   const backupManifest = buildBackupManifest(ending.manifest, parts, ending.location)
   const text = serializeBackupManifest(backupManifest)
-  const { problems } = checkManifestConsistency(text, backupManifest, ending.manifest, {
-    sidecar: toManifestFileName(name),
-    manifest: `${last.name}: ${MANIFEST_ENTRY_PATH}`,
-  })
-  const [problem] = problems
+  const [problem] = checkManifestConsistency(text, backupManifest, ending.manifest).problems
   const [misnamed] = findBackupNameProblems(backupManifest, name)
   if (misnamed !== undefined) throw cannotRebuildError(name, misnamed)
-  if (problem !== undefined) throw cannotRebuildError(name, `${problem.where}: ${problem.what}`)
+  if (problem !== undefined) throw cannotRebuildError(name, formatArchiveProblem(problem))
   return { name, text: Buffer.from(text) }
 }
 
@@ -230,21 +213,9 @@ export const writeRebuiltManifest = async (store: BackupStore, { name, text }: R
   const again = await rebuildManifestFile(store, name, signal)
   if (again === null || !again.text.equals(text))
     throw new KdrError(`${name} changed while kdr read it`, { code: 'archive-changed', hint: 'kdr backup list shows the current state' })
-  const once = async function* () {
-    yield text
-  }
-  await store.put(toManifestFileName(name), once(), signal)
+  await putSmallObject(store, toManifestFileName(name), text, signal)
 }
 
-/**
- * Writes the file under the lock of the store. Throws `store-locked` (exit 8), and `archive-changed` if the archive has changed
- * meanwhile.
- */
-export const relistBackup = async (store: BackupStore, rebuilt: RebuiltManifestFile, signal: AbortSignal): Promise<void> => {
-  const lock = await store.lock(BACKUP_STORE_LOCK_KEY, `kdr backup verify ${rebuilt.name} --relist`, signal)
-  try {
-    await writeRebuiltManifest(store, rebuilt, signal)
-  } finally {
-    await lock.release()
-  }
-}
+/** The same under the lock of the store. Throws `store-locked` (exit 8), too. */
+export const relistBackup = (store: BackupStore, rebuilt: RebuiltManifestFile, signal: AbortSignal): Promise<void> =>
+  withStoreLock(store, { holder: `kdr backup verify ${rebuilt.name} --relist` }, signal, () => writeRebuiltManifest(store, rebuilt, signal))

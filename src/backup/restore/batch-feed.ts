@@ -2,14 +2,16 @@
 // a segment when the brokers have acknowledged all its records.
 // Most batches go unchanged. kdr decodes and re-encodes batches that a broker would not accept (missing offsets,
 // LogAppendTime), batches of which it needs only a part, and very small ones, which would need too many requests.
+import { sumBy } from '../../collections.ts'
 import { type BatchView, hasOffsetGaps, walkBatches } from '../../model/batches/batch.ts'
 import { CODEC_GZIP, CODEC_ZSTD, canCompressWith } from '../../model/batches/compression.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 import { BatchMerger, buildFillerBatch, isMergeableBatch } from '../../model/batches/rewrite.ts'
 import { type Slab, SlabPool } from '../../model/memory.ts'
-import { type Instant, plural } from '../../units.ts'
-import type { RestoreArchive } from './options.ts'
-import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
+import { awaitedLater } from '../../ports/async.ts'
+import { type Instant, KIB, MIB, plural } from '../../units.ts'
+import type { BorrowedBuffer } from '../read/read-entries.ts'
+import { locateRecordInSegments, readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
 
 export interface OutgoingBatch {
   readonly batch: Buffer
@@ -25,41 +27,47 @@ export interface RecordFilter {
   readonly toTime: Instant | null
 }
 
-/**
- * kdr merges batches with a smaller average size, even if it must decode them: a request has only one batch for each partition.
- */
-const TINY_BATCH_BYTES = 4 * 1024
+/** kdr merges batches with a smaller average size, even if it must decode them: a request has only one batch for each partition. */
+const TINY_BATCH_BYTES = 4 * KIB
 /** The same limit for batches that are not compressed, or only in name. Their records only have to be copied. */
-const SMALL_BATCH_BYTES = 64 * 1024
-const MERGED_BATCH_BYTES = 512 * 1024
+const SMALL_BATCH_BYTES = 64 * KIB
+const MERGED_BATCH_BYTES = 512 * KIB
 
 /** The memory for merged batches, shared by all partitions. */
-const mergeBuffers = new SlabPool(64 << 20)
+const mergeBuffers = new SlabPool(64 * MIB)
 
 const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
   (key?.length ?? 0) + (value?.length ?? 0) + headers.reduce((sum, header) => sum + header.key.length + (header.value?.length ?? 0) + 4, 24)
 
-const hasRecordsAfter = ({ maxTimestamp }: BatchView, toTime: Instant | null): boolean => toTime !== null && maxTimestamp > toTime
+export const hasRecordsAfter = ({ maxTimestamp }: BatchView, toTime: Instant | null): boolean => toTime !== null && maxTimestamp > toTime
 
 /** The kept records of a batch. */
 export const decodeRecordsUpTo = (batch: BatchView, toTime: Instant | null): readonly DecodedRecord[] => {
   const records = decodeRecords(batch)
-  return toTime === null ? records : records.filter(({ timestamp }) => timestamp <= toTime)
+  return toTime !== null && hasRecordsAfter(batch, toTime) ? records.filter(({ timestamp }) => timestamp <= toTime) : records
 }
 
-interface RecordsToEncode {
-  readonly codec: number
-  readonly records: DecodedRecord[]
-  bytes: number
-}
+/** Collects decoded records of one codec, and encodes them again when they fill a batch. */
+class RecordReencoder {
+  #codec = 0
+  #records: DecodedRecord[] = []
+  #bytes = 0;
 
-const encodePending = function* (pending: RecordsToEncode | null): Generator<OutgoingBatch> {
-  if (pending === null || pending.records.length === 0) return
-  for (const { batch, count } of encodeBatches(pending.records, {
-    codec: canCompressWith(pending.codec) ? pending.codec : CODEC_GZIP,
-    maxBytes: MERGED_BATCH_BYTES,
-  }))
-    yield { batch, count }
+  *add(records: readonly DecodedRecord[], codec: number): Generator<OutgoingBatch> {
+    if (codec !== this.#codec) yield* this.flush()
+    this.#codec = codec
+    for (const record of records) this.#records.push(record)
+    this.#bytes += sumBy(records, estimateRecordBytes)
+    if (this.#bytes >= MERGED_BATCH_BYTES) yield* this.flush()
+  }
+
+  *flush(): Generator<OutgoingBatch> {
+    if (this.#records.length === 0) return
+    const batches = encodeBatches(this.#records, { codec: canCompressWith(this.#codec) ? this.#codec : CODEC_GZIP, maxBytes: MERGED_BATCH_BYTES })
+    this.#records = []
+    this.#bytes = 0
+    for (const { batch, count } of batches) yield { batch, count }
+  }
 }
 
 /** Memory for one merged batch of a segment with `bytes` bytes. Thousands of small partitions may be open at once, so it is no larger than needed. */
@@ -70,32 +78,24 @@ const allocateMergeBuffer = (bytes: number): Slab => {
 }
 
 /** Collects plain batches in one, until no more fit. */
-class PlainBatchMerger {
-  readonly #segment: number
-  #lent: Slab | null = null
-  #merge: BatchMerger | null = null
-
-  /** `segment`: the size of the segment with the batches. */
-  constructor(segment: number) {
-    this.#segment = segment
-  }
-
-  /** Returns false if the batch does not fit. */
-  add(batch: BatchView): boolean {
-    if (this.#merge === null) {
-      this.#lent = allocateMergeBuffer(this.#segment)
-      this.#merge = new BatchMerger(this.#lent.bytes.subarray(0, MERGED_BATCH_BYTES))
-    }
-    return this.#merge.add(batch)
-  }
-
-  *flush(): Generator<OutgoingBatch> {
-    const [lent, merge] = [this.#lent, this.#merge]
-    this.#lent = null
-    this.#merge = null
-    if (lent === null || merge === null) return
-    if (merge.count === 0) lent.release()
-    else yield { batch: merge.finish(), count: merge.count, release: lent.release }
+const createPlainBatchMerger = (segmentBytes: number) => {
+  let open: { readonly slab: Slab; readonly merger: BatchMerger } | null = null
+  return {
+    /** Returns false if the batch does not fit. */
+    add: (batch: BatchView): boolean => {
+      if (open === null) {
+        const slab = allocateMergeBuffer(segmentBytes)
+        open = { slab, merger: new BatchMerger(slab.bytes.subarray(0, MERGED_BATCH_BYTES)) }
+      }
+      return open.merger.add(batch)
+    },
+    *flush(): Generator<OutgoingBatch> {
+      if (open === null) return
+      const { slab, merger } = open
+      open = null
+      if (merger.count === 0) slab.release()
+      else yield { batch: merger.finish(), count: merger.count, release: slab.release }
+    },
   }
 }
 
@@ -104,61 +104,42 @@ export const prepareSegmentBatches = function* (bytes: Buffer, batches: number, 
   const average = bytes.length / Math.max(1, batches)
   const tiny = batches > 1 && average < TINY_BATCH_BYTES
   const small = batches > 1 && average < SMALL_BATCH_BYTES
-  const merger = new PlainBatchMerger(bytes.length)
+  const merger = createPlainBatchMerger(bytes.length)
+  const reencoder = new RecordReencoder()
   let left = skip
-  let pending: RecordsToEncode | null = null
   for (const batch of walkBatches(bytes)) {
     const partial = hasRecordsAfter(batch, toTime)
     if (!partial && left >= batch.count) {
       left -= batch.count
       continue
     }
+    const whole = left === 0 && !partial
     // Tiny batches of a codec are compressed together: alone, they were perhaps too short for it.
-    if (left === 0 && !partial && small && batch.bytes.length < SMALL_BATCH_BYTES && (batch.codec === 0 || !tiny) && isMergeableBatch(batch)) {
-      yield* encodePending(pending)
-      pending = null
+    const mergeable = whole && small && batch.bytes.length < SMALL_BATCH_BYTES && (batch.codec === 0 || !tiny) && isMergeableBatch(batch)
+    if (mergeable) {
+      yield* reencoder.flush()
       if (merger.add(batch)) continue
       yield* merger.flush()
       if (merger.add(batch)) continue
-      // The batch has too many records to merge. It goes to the broker unchanged.
-      yield* merger.flush()
-      yield { batch: batch.bytes, count: batch.count }
-      continue
     }
     yield* merger.flush()
-    if (left === 0 && !partial && !tiny && !hasOffsetGaps(batch) && !batch.logAppendTime) {
-      yield* encodePending(pending)
-      pending = null
+    // A mergeable batch that gets here has too many records to merge.
+    if (mergeable || (whole && !tiny && !hasOffsetGaps(batch) && !batch.logAppendTime)) {
+      yield* reencoder.flush()
       yield { batch: batch.bytes, count: batch.count }
       continue
     }
-    const kept = partial ? decodeRecordsUpTo(batch, toTime) : decodeRecords(batch)
-    const records = kept.slice(left)
+    const kept = decodeRecordsUpTo(batch, toTime)
+    yield* reencoder.add(kept.slice(left), batch.codec)
     left = Math.max(0, left - kept.length)
-    if (pending !== null && pending.codec !== batch.codec) {
-      yield* encodePending(pending)
-      pending = null
-    }
-    pending ??= { codec: batch.codec, records: [], bytes: 0 }
-    for (const record of records) {
-      pending.records.push(record)
-      pending.bytes += estimateRecordBytes(record)
-    }
-    if (pending.bytes >= MERGED_BATCH_BYTES) {
-      yield* encodePending(pending)
-      pending = null
-    }
   }
   yield* merger.flush()
-  yield* encodePending(pending)
+  yield* reencoder.flush()
 }
 
 /** The number of kept records in this segment. */
-export const countRecordsUpTo = (bytes: Buffer, toTime: Instant): number => {
-  let count = 0
-  for (const batch of walkBatches(bytes)) count += hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime).length : batch.count
-  return count
-}
+export const countRecordsUpTo = (bytes: Buffer, toTime: Instant): number =>
+  sumBy(walkBatches(bytes), (batch) => (hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime).length : batch.count))
 
 export interface BatchFeed {
   /** The next piece, without taking it; null if the caller must call `load` first, or if there is none. */
@@ -171,13 +152,12 @@ export interface BatchFeed {
   close(): void
 }
 
-const MIB = 1024 * 1024
 /**
  * kdr copies smaller segments into memory of their own size. An archive lends memory in units of 1 MiB, and thousands of small partitions may be open at once.
  */
 const MAX_COPIED_SEGMENT_BYTES = MIB / 4
 /** The least memory of an open partition, with its requests. It limits how many are open at once. */
-const MIN_FEED_BYTES = 64 * 1024
+const MIN_FEED_BYTES = 64 * KIB
 
 /** The most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is already read. */
 export const estimateFeedMemory = ({ largestSegment: largest }: Pick<StoredPartition, 'largestSegment'>): number =>
@@ -190,10 +170,7 @@ interface OpenFeedSegment {
   ended: boolean
 }
 
-type SegmentContent = Awaited<ReturnType<RestoreArchive['segment']>>
-type SegmentLoad = Promise<SegmentContent>
-
-const copyIfSmall = (content: SegmentContent): SegmentContent => {
+const copyIfSmall = (content: BorrowedBuffer): BorrowedBuffer => {
   if (content.bytes.length > MAX_COPIED_SEGMENT_BYTES) return content
   const bytes = Buffer.from(content.bytes)
   content.release()
@@ -205,7 +182,7 @@ class SegmentFeed implements BatchFeed {
   readonly #toTime: Instant | null
   #skip: number
   #next = 0
-  #ahead: SegmentLoad | null = null
+  #ahead: Promise<BorrowedBuffer> | null = null
   #pieces: Iterator<OutgoingBatch> | null = null
   #current: OutgoingBatch | null = null
   readonly #open: OpenFeedSegment[] = []
@@ -215,11 +192,10 @@ class SegmentFeed implements BatchFeed {
   constructor({ segments }: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null) {
     this.#segments = segments
     this.#toTime = toTime
-    this.#skip = from
     // The record counts of the manifest show in which segment to begin. With --to-time they do not, because records are left out.
-    if (toTime === null)
-      for (; this.#next < segments.length && this.#skip >= (segments[this.#next]?.segment.records ?? 0); this.#next += 1)
-        this.#skip -= segments[this.#next]?.segment.records ?? 0
+    const { at, within } = toTime === null ? (locateRecordInSegments(segments, from) ?? { at: segments.length, within: 0 }) : { at: 0, within: from }
+    this.#next = at
+    this.#skip = within
   }
 
   peek(): OutgoingBatch | null {
@@ -230,12 +206,12 @@ class SegmentFeed implements BatchFeed {
     const piece = this.#current
     const open = this.#open.at(-1)
     if (piece === null || open === undefined) throw new Error('there is no piece to take')
-    this.#lent.push(piece.release ?? this.#lying(open))
+    this.#lent.push(piece.release ?? this.#lendSegment(open))
     this.#advance()
     return piece
   }
 
-  #lying(open: OpenFeedSegment): () => void {
+  #lendSegment(open: OpenFeedSegment): () => void {
     open.lent += 1
     return () => {
       open.lent -= 1
@@ -251,28 +227,24 @@ class SegmentFeed implements BatchFeed {
       this.#next += 1
       this.#ahead = this.#next < this.#segments.length ? this.#read(this.#next, signal) : null
       this.#open.push({ release, lent: 0, ended: false })
-      this.#pieces = this.#counted(bytes, at)
+      this.#pieces = this.#prepare(bytes, at)
       this.#advance()
     }
     return true
   }
 
-  #read(index: number, signal: AbortSignal): SegmentLoad {
-    const { archive, partition, segment } = this.#segments[index] as StoredSegment
-    const loading = archive.segment(partition, segment, signal).then(copyIfSmall)
-    loading.catch(() => {})
-    return loading
+  #read(index: number, signal: AbortSignal): Promise<BorrowedBuffer> {
+    return awaitedLater(readStoredSegment(this.#segments[index] as StoredSegment, signal).then(copyIfSmall))
   }
 
   /** With --to-time, kdr must read a segment to know how many of the skipped records it has. */
-  *#counted(bytes: Buffer, { segment }: StoredSegment): Generator<OutgoingBatch> {
+  *#prepare(bytes: Buffer, { segment }: StoredSegment): Generator<OutgoingBatch> {
     const skipping = this.#skip
-    let skipped = 0
     this.#skip = 0
     if (this.#toTime !== null && skipping > 0) {
-      skipped = countRecordsUpTo(bytes, this.#toTime)
-      this.#skip = Math.max(0, skipping - skipped)
-      if (this.#skip > 0 || skipped === skipping) return
+      const kept = countRecordsUpTo(bytes, this.#toTime)
+      this.#skip = Math.max(0, skipping - kept)
+      if (kept <= skipping) return
     }
     yield* prepareSegmentBatches(bytes, segment.batches, { skip: skipping, toTime: this.#toTime })
   }

@@ -8,12 +8,12 @@ import type { OffsetExtent } from '../../model/contents.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
-import type { Instant } from '../../units.ts'
-import { decodeRecordsUpTo } from './batch-feed.ts'
-import { locateRecordInSegments, type StoredPartition } from './stored-partitions.ts'
+import { type Instant, KIB } from '../../units.ts'
+import { decodeRecordsUpTo, hasRecordsAfter } from './batch-feed.ts'
+import { locateRecordInSegments, readStoredSegment, type StoredPartition } from './stored-partitions.ts'
 
 /** The size of one fetch. The broker sends a larger batch completely. */
-const FETCH_BYTES = 64 * 1024
+const FETCH_BYTES = 64 * KIB
 
 const isSameBytes = (a: Buffer | null, b: Buffer | null): boolean => (a === null || b === null ? a === b : a.equals(b))
 
@@ -34,12 +34,11 @@ export const readBackupRecord = async (stored: StoredPartition, index: number, t
   const whole = toTime === null ? locateRecordInSegments(segments, index) : { at: 0, within: index }
   if (whole === null) return null
   let left = whole.within
-  for (const { archive, partition, segment } of segments.slice(whole.at)) {
-    const { bytes, release } = await archive.segment(partition, segment, signal)
+  for (const segment of segments.slice(whole.at)) {
+    const { bytes, release } = await readStoredSegment(segment, signal)
     try {
       for (const batch of walkBatches(bytes)) {
-        const cut = toTime !== null && batch.maxTimestamp > toTime
-        const kept = cut ? decodeRecordsUpTo(batch, toTime) : null
+        const kept = hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime) : null
         const count = kept?.length ?? batch.count
         if (left < count) return copyRecord((kept ?? decodeRecords(batch))[left])
         left -= count
@@ -54,12 +53,8 @@ export const readBackupRecord = async (stored: StoredPartition, index: number, t
 const copyRecord = (record: DecodedRecord | undefined): DecodedRecord | null => {
   if (record === undefined) return null
   const own = (bytes: Buffer | null) => (bytes === null ? null : Buffer.from(bytes))
-  return {
-    ...record,
-    key: own(record.key),
-    value: own(record.value),
-    headers: record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: own(value) })),
-  }
+  const headers = record.headers.map(({ key, value }) => ({ key: Buffer.from(key), value: own(value) }))
+  return { ...record, key: own(record.key), value: own(record.value), headers }
 }
 
 const OUT_OF_RANGE_ERROR = 'OFFSET_OUT_OF_RANGE'
@@ -90,7 +85,7 @@ export const readTargetRecord = async (backup: KafkaBackupReader, at: TopicParti
   }
 }
 
-export interface ExpectedRestore {
+interface ExpectedRestore {
   readonly stored: StoredPartition
   /** The number of records after a complete restore. */
   readonly records: number
@@ -129,15 +124,6 @@ export const readRestoreCheckpoint = async (
     { how: 'mapped' as const, base: start },
     !loading && { how: 'mapped' as const, base: 0n },
   ])
-  // Deleted filler records may come back: a broker that dies can forget deletions of the last minute.
-  const hasReturnedFiller = (how: 'preserved' | 'mapped', base: bigint): boolean => how === 'preserved' && start < base
-  const whole = (how: 'preserved' | 'mapped', base: bigint): RestoreCheckpoint => ({
-    state: 'whole',
-    how,
-    base,
-    restored: records,
-    gone: start > base ? Number(start - base) : 0,
-  })
   if (start === end) {
     const purged = !loading && records > 0 && bases.some(({ base }) => end === base + BigInt(records))
     return { state: purged ? 'purged' : 'empty' }
@@ -146,16 +132,20 @@ export const readRestoreCheckpoint = async (
   if (last === null) return { state: 'foreign', because: `kdr could not read its last record, at offset ${end - 1n}` }
   for (const { how, base } of bases) {
     const restored = Number(end - base)
-    if (restored <= 0 || restored > records || (loading && base !== start && !hasReturnedFiller(how, base))) continue
+    // Deleted filler records may come back: a broker that dies can forget deletions of the last minute.
+    const hasReturnedFiller = how === 'preserved' && start < base
+    if (restored <= 0 || restored > records || (loading && base !== start && !hasReturnedFiller)) continue
     if (!loading && restored !== records) continue
     const expected = await readBackupRecord(stored, restored - 1, toTime, signal)
     if (expected === null || !isSameRecordContent(expected, last)) continue
-    if (hasReturnedFiller(how, base)) {
+    if (hasReturnedFiller) {
       const first = await readTargetRecord(backup, at, start, signal)
       if (first === null || !isFillerRecord(first))
         return { state: 'foreign', because: `its records from offset ${start} to ${base} do not come from this backup` }
     }
-    return restored === records ? whole(how, base) : { state: 'partial', how, base, restored }
+    return restored === records
+      ? { state: 'whole', how, base, restored, gone: start > base ? Number(start - base) : 0 }
+      : { state: 'partial', how, base, restored }
   }
   if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve)) return { state: 'filling' }
   return { state: 'foreign', because: `its last record, at offset ${end - 1n}, does not come from this backup` }

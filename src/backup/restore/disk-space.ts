@@ -1,8 +1,8 @@
 // Checks for each broker whether its disks have space for the rest of a restore: one full disk stops a partition, even if the
 // others have space. Unknown disks cause a note, not a refusal. Pure.
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import type { LogDir } from '../../model/survey.ts'
-import { formatBytes, plural } from '../../units.ts'
+import { formatBytes, MIB, plural } from '../../units.ts'
 
 export interface BrokerFreeSpace {
   readonly broker: number
@@ -11,7 +11,7 @@ export interface BrokerFreeSpace {
 }
 
 /** The free space of one disk may differ this much between two requests, because of writes. */
-const FREE_SPACE_JITTER_BYTES = 16 * 1024 * 1024
+const FREE_SPACE_JITTER_BYTES = 16 * MIB
 
 const isSameDisk = (a: LogDir, b: LogDir): boolean =>
   a.totalBytes !== null && a.totalBytes === b.totalBytes && Math.abs((a.usableBytes ?? 0) - (b.usableBytes ?? 0)) <= FREE_SPACE_JITTER_BYTES
@@ -37,7 +37,7 @@ export interface PartitionSpaceNeed {
   readonly replaced: boolean
 }
 
-export interface RestoreSpaceInput {
+interface RestoreSpaceInput {
   readonly needs: readonly PartitionSpaceNeed[]
   /** null if kdr could see no broker. */
   readonly disks: readonly BrokerFreeSpace[] | null
@@ -45,14 +45,13 @@ export interface RestoreSpaceInput {
   readonly deleted: number
 }
 
-export interface RestoreSpaceVerdict {
+interface RestoreSpaceVerdict {
   readonly notes: readonly string[]
   /** Why the space is too small for any placement of the replicas; null if it is not. */
   readonly refused: string | null
 }
 
-const sumNeeds = (needs: readonly PartitionSpaceNeed[], of: (need: PartitionSpaceNeed) => number): number =>
-  Math.round(needs.reduce((sum, need) => sum + of(need), 0))
+const sumNeeds = (needs: readonly PartitionSpaceNeed[], of: (need: PartitionSpaceNeed) => number): number => Math.round(sumBy(needs, of))
 
 /** The bytes that this broker certainly gets, and those with evenly spread replicas. */
 const computeBrokerShare = (needs: readonly PartitionSpaceNeed[], broker: number, brokers: number) => {
@@ -72,7 +71,7 @@ const describeShortages = (needs: readonly PartitionSpaceNeed[], disks: readonly
     const { certain } = computeBrokerShare(needs, broker, disks.length)
     return freeBytes !== null && certain > freeBytes ? [`broker ${broker} has ${formatBytes(freeBytes)} free but needs ${formatBytes(certain)}`] : []
   })
-  const free = disks.reduce((all, { freeBytes }) => all + (freeBytes ?? Number.POSITIVE_INFINITY), 0)
+  const free = sumBy(disks, ({ freeBytes }) => freeBytes ?? Number.POSITIVE_INFINITY)
   return short.length === 0 && sumNeeds(needs, computeReplicatedBytes) > free ? [`all brokers together have ${formatBytes(free)} free`] : short
 }
 
@@ -97,7 +96,7 @@ export const checkRestoreDiskSpace = ({ needs, disks, deleted }: RestoreSpaceInp
     return { notes: [], refused: `${prefix} ${formatNeededSpace(kept)}: ${refused.join('; ')}` }
   }
   const unknownBrokers = disks.filter(({ freeBytes }) => freeBytes === null).map(({ broker }) => broker)
-  const free = disks.reduce((all, { freeBytes }) => all + (freeBytes ?? 0), 0)
+  const free = sumBy(disks, ({ freeBytes }) => freeBytes ?? 0)
   return {
     notes: compact([
       unknownBrokers.length === 0 ? `${needed}, of ${formatBytes(free)} free` : `${needed}; the free space of broker ${unknownBrokers.join(', ')} is unknown`,

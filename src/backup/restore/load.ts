@@ -1,11 +1,12 @@
 // Writes records to the brokers, many partitions at once. There is one lane for each broker. A request has one batch of each
 // partition, and up to five requests of a lane run at once. The memory of the open partitions is limited, not their number.
-import { setMaxListeners } from 'node:events'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { groupBy } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import { createSharedSignal } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { KafkaRestoreWriter, ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
-import type { Millis } from '../../units.ts'
+import { MIB, type Millis } from '../../units.ts'
 import {
   BrokerLane,
   describeStalledBrokers,
@@ -18,7 +19,7 @@ import {
   type PartitionToLoad,
 } from './sender.ts'
 
-export interface RecordLoadPorts {
+interface RecordLoadPorts {
   readonly clock: Clock
   readonly restore: KafkaRestoreWriter
 }
@@ -38,13 +39,13 @@ export interface RecordLoadOptions {
 }
 
 /** The memory of all open partitions together, in bytes. One partition may always be open. */
-const MAX_OPEN_BYTES = 96 * 1024 * 1024
-const MAX_REQUEST_BYTES = 8 * 1024 * 1024
+const MAX_OPEN_BYTES = 96 * MIB
+const MAX_REQUEST_BYTES = 8 * MIB
 const RETRY_DELAY_MS: Millis = 250
 const STALL_CHECK_INTERVAL_MS: Millis = 2000
 
 /** Errors without an answer: the broker may have stored the batches or not. */
-const NO_RESPONSE_CODES: ReadonlySet<unknown> = new Set(['broker-silent', 'broker-refused', 'broker-unreachable', 'no-leader', 'no-broker-answered'])
+const NO_RESPONSE_CODES = ['broker-silent', 'broker-refused', 'broker-unreachable', 'no-leader', 'no-broker-answered']
 
 /**
  * How long requests may stay in flight after the write lease was lost or has expired. A request has no timeout of its own: as long as the broker answers the
@@ -52,11 +53,7 @@ const NO_RESPONSE_CODES: ReadonlySet<unknown> = new Set(['broker-silent', 'broke
  */
 const ABORT_GRACE_MS: Millis = 28_000
 
-const MISSING_PARTITION_RESULT: Pick<RawProduceResult, 'error' | 'message' | 'baseOffset'> = {
-  error: 'NO_ANSWER',
-  message: 'the answer does not have this partition',
-  baseOffset: -1n,
-}
+const noAnswer = (message: string) => ({ error: 'NO_ANSWER', message, baseOffset: -1n })
 
 class RecordLoader {
   readonly #ports: RecordLoadPorts
@@ -65,34 +62,29 @@ class RecordLoader {
   readonly #identity: ProducerIdentity
   readonly #lanes: readonly BrokerLane[]
   /** The largest request. With a rate limit, it has no more than one second's worth. */
-  readonly #most: number
+  readonly #maxRequestBytes: number
   #wake: () => void = () => {}
-  #failed: { readonly thrown: unknown } | null = null
-  #underWay = 0
+  #failed: { readonly error: unknown } | null = null
+  #inFlight = 0
   /** The memory of the open partitions, in bytes. */
   #memory = 0
   /** When the rate limit allows the next request. */
-  #free = 0
+  #nextRequestAt = 0
   /** Since when kdr has not been allowed to write; null: it is. */
-  #barredSince: Millis | null = null
+  #fencedSince: Millis | null = null
   /** Aborts all requests in flight. */
-  #cut = new AbortController()
+  #inFlightAbort = new AbortController()
   #sending: AbortSignal
 
   constructor(partitions: readonly PartitionToLoad[], identity: ProducerIdentity, ports: RecordLoadPorts, options: RecordLoadOptions, signal: AbortSignal) {
     this.#ports = ports
     this.#options = options
     this.#signal = signal
-    this.#sending = this.#cuttable()
+    this.#sending = this.#createSendSignal()
     this.#identity = identity
-    this.#most = Math.min(MAX_REQUEST_BYTES, options.bytesPerSecond ?? MAX_REQUEST_BYTES)
-    const leaders = new Map<number, PartitionToLoad[]>()
-    for (const partition of partitions) {
-      const led = leaders.get(partition.leader)
-      if (led === undefined) leaders.set(partition.leader, [partition])
-      else led.push(partition)
-    }
-    this.#lanes = Array.from(leaders, ([leader, led]) => new BrokerLane(leader, led))
+    this.#maxRequestBytes = Math.min(MAX_REQUEST_BYTES, options.bytesPerSecond ?? MAX_REQUEST_BYTES)
+    const byLeader = groupBy(partitions, ({ leader }) => leader)
+    this.#lanes = Array.from(byLeader, ([leader, led]) => new BrokerLane(leader, led))
   }
 
   async run(): Promise<void> {
@@ -101,9 +93,7 @@ class RecordLoader {
     try {
       for (;;) {
         this.#check()
-        const woken = new Promise<void>((resolve) => {
-          this.#wake = resolve
-        })
+        const woken = this.#nextEvent()
         this.#admit()
         const wait = this.#send()
         if (this.#lanes.every((lane) => lane.finished)) break
@@ -112,27 +102,24 @@ class RecordLoader {
       }
     } finally {
       // The memory of a batch must stay until its request has ended.
-      while (this.#underWay > 0) {
-        await new Promise<void>((resolve) => {
-          this.#wake = resolve
-        })
-      }
+      while (this.#inFlight > 0) await this.#nextEvent()
       finished.abort()
       for (const { open } of this.#lanes) for (const { feed } of open.keys()) feed.close()
     }
   }
 
+  #nextEvent(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve
+    })
+  }
+
   async #watch(finished: AbortSignal): Promise<void> {
     const { clock } = this.#ports
-    const slept = () =>
-      clock.sleep(STALL_CHECK_INTERVAL_MS, finished).then(
-        () => true,
-        () => false,
-      )
-    while (await slept()) {
+    while ((await clock.sleep(STALL_CHECK_INTERVAL_MS, finished).catch(() => 'finished')) !== 'finished') {
       const now = clock.monotonic()
-      this.#review(now)
-      const blockedFor = this.#barredSince === null ? 0 : now - this.#barredSince
+      this.#abortIfFenced(now)
+      const blockedFor = this.#fencedSince === null ? 0 : now - this.#fencedSince
       this.#options.waiting(blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now))
       const error = blockedFor > LOAD_STALL_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
       if (error !== null) this.#fail(error)
@@ -140,7 +127,7 @@ class RecordLoader {
   }
 
   #check(): void {
-    if (this.#failed !== null) throw this.#failed.thrown
+    if (this.#failed !== null) throw this.#failed.error
     this.#signal.throwIfAborted()
     if (this.#options.stopping.aborted) throw new KdrError('stopped while kdr was loading records', { code: 'load-stopped', exit: 'stopped' })
   }
@@ -161,16 +148,16 @@ class RecordLoader {
   #send(): Millis | null {
     const { bytesPerSecond } = this.#options
     const now = this.#ports.clock.monotonic()
-    if (now < this.#free) return this.#free - now
+    if (now < this.#nextRequestAt) return this.#nextRequestAt - now
     for (const lane of this.#lanes) {
       for (;;) {
-        const { senders, bytes } = lane.next(now, this.#most)
+        const { senders, bytes } = lane.next(now, this.#maxRequestBytes)
         if (senders.length === 0) break
         if (!this.#mayWrite(now)) return RETRY_DELAY_MS
         this.#request(lane, senders)
         if (bytesPerSecond === null) continue
-        this.#free = now + (bytes * 1000) / bytesPerSecond
-        return this.#free - now
+        this.#nextRequestAt = now + (bytes * 1000) / bytesPerSecond
+        return this.#nextRequestAt - now
       }
     }
     return this.#lanes.some(({ recovering }) => recovering) ? RETRY_DELAY_MS : null
@@ -180,33 +167,29 @@ class RecordLoader {
   #mayWrite(now: Millis): boolean {
     try {
       const may = this.#options.mayWrite?.() ?? true
-      this.#barredSince = may ? null : (this.#barredSince ?? now)
+      this.#fencedSince = may ? null : (this.#fencedSince ?? now)
       return may
     } catch (error) {
-      this.#barredSince ??= now
+      this.#fencedSince ??= now
       throw error
     }
   }
 
   /** Aborts pending writes before a takeover: the next owner of the shard relies on no write arriving late. See shard-lease.ts. */
-  #review(now: Millis): void {
+  #abortIfFenced(now: Millis): void {
     try {
       if (this.#mayWrite(now)) return
     } catch (error) {
       this.#fail(error)
     }
-    if (now - (this.#barredSince ?? now) < ABORT_GRACE_MS) return
-    this.#cut.abort()
-    this.#cut = new AbortController()
-    this.#sending = this.#cuttable()
+    if (now - (this.#fencedSince ?? now) < ABORT_GRACE_MS) return
+    this.#inFlightAbort.abort()
+    this.#inFlightAbort = new AbortController()
+    this.#sending = this.#createSendSignal()
   }
 
-  #cuttable(): AbortSignal {
-    if (this.#options.mayWrite === undefined) return this.#signal
-    const either = AbortSignal.any([this.#signal, this.#cut.signal])
-    // Hundreds of requests listen to it at once: many listeners are no leak here.
-    setMaxListeners(0, either)
-    return either
+  #createSendSignal(): AbortSignal {
+    return this.#options.mayWrite === undefined ? this.#signal : createSharedSignal(this.#signal, this.#inFlightAbort.signal)
   }
 
   /** Reads on if the next piece is not in memory yet. */
@@ -226,15 +209,15 @@ class RecordLoader {
 
   #request(lane: BrokerLane, senders: readonly PartitionSender[]): void {
     const rows = senders.map((sender) => sender.next())
-    const cut = this.#cut.signal
+    const aborting = this.#inFlightAbort.signal
     lane.inFlight.set(senders, this.#ports.clock.monotonic())
-    this.#underWay += 1
+    this.#inFlight += 1
     for (const sender of senders) this.#load(lane, sender)
     this.#ports.restore
       .produceRaw(rows, this.#sending)
       .catch((error): readonly RawProduceResult[] => {
-        if (!cut.aborted && (!(error instanceof KdrError) || !NO_RESPONSE_CODES.has(error.code))) throw error
-        return rows.map(({ topic, partition }) => ({ topic, partition, error: 'NO_ANSWER', message: errorMessage(error), baseOffset: -1n }))
+        if (!aborting.aborted && !hasCode(error, ...NO_RESPONSE_CODES)) throw error
+        return rows.map(({ topic, partition }) => ({ topic, partition, ...noAnswer(errorMessage(error)) }))
       })
       .then((answers) => {
         const now = this.#ports.clock.monotonic()
@@ -242,7 +225,7 @@ class RecordLoader {
         let [records, bytes] = [0, 0]
         for (const [at, sender] of senders.entries()) {
           const { batch } = rows[at] as RawProduceBatch
-          const answer = byName.get(sender.name) ?? MISSING_PARTITION_RESULT
+          const answer = byName.get(sender.name) ?? noAnswer('the answer does not have this partition')
           records += sender.handleResponse(batch, answer, now)
           bytes += batch.length
           if (answer.error !== null) sender.notBefore = now + RETRY_DELAY_MS
@@ -253,13 +236,13 @@ class RecordLoader {
       .catch((error) => this.#fail(error))
       .finally(() => {
         lane.inFlight.delete(senders)
-        this.#underWay -= 1
+        this.#inFlight -= 1
         this.#wake()
       })
   }
 
   #fail(error: unknown): void {
-    this.#failed ??= { thrown: error }
+    this.#failed ??= { error }
     this.#wake()
   }
 }
@@ -268,12 +251,7 @@ class RecordLoader {
  * Stores every record of these partitions at its expected offset. After an error, the stored records stay, and the target shows
  * how far the load came. Throws `foreign-write`, `load-stuck`, `load-stopped`, `archive-corrupt`, and Kafka's errors.
  */
-export const loadPartitions = async (
-  partitions: readonly PartitionToLoad[],
-  ports: RecordLoadPorts,
-  options: RecordLoadOptions,
-  signal: AbortSignal,
-): Promise<void> => {
+export const loadPartitions = async (partitions: readonly PartitionToLoad[], ports: RecordLoadPorts, options: RecordLoadOptions, signal: AbortSignal) => {
   const open = partitions.filter(({ next, end }) => next < end)
   if (open.length === 0) return
   const identity = options.producer ?? (await ports.restore.producer(signal))

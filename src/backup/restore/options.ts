@@ -1,7 +1,8 @@
 // The options, the source and the report of a restore. The journal has the options, so they contain no secrets, and a resumed run
 // must find everything in them again.
 import type { Instant } from '../../units.ts'
-import type { ArchiveManifest, ArchiveSegment, BackupManifest, BackupMetadata, BackupStatus, PartitionBackup } from '../format/manifest.ts'
+import type { BackupStatus } from '../format/manifest.ts'
+import type { BackupArchive } from '../read/read-archive.ts'
 import type { VerifyProgressListener } from '../verify/verify-file.ts'
 
 export interface RestoreOptions {
@@ -55,14 +56,8 @@ export const DEFAULT_RESTORE_OPTIONS: Omit<RestoreOptions, 'store' | 'name' | 't
   groups: true,
 }
 
-/** One archive of a chain, for a restore. `src/backup/read/read-archive.ts` opens it. */
-export interface RestoreArchive {
-  readonly backupManifest: BackupManifest
-  readonly manifest: ArchiveManifest
-  metadata(signal: AbortSignal): Promise<BackupMetadata>
-  /** Complete record batches, checked by their digest. They are valid until `release`. Throws `archive-corrupt` (exit 21). */
-  segment(partition: PartitionBackup, segment: ArchiveSegment, signal: AbortSignal): Promise<{ readonly bytes: Buffer; release(): void }>
-}
+/** One archive of a chain, as far as a restore needs it. */
+export type RestoreArchive = Omit<BackupArchive, 'entry'>
 
 export interface RestoreChain {
   /** The full backup first, the requested one last. */

@@ -1,5 +1,6 @@
 // Compares the permissions that a restore needs with those that kdr has, and prints the commands that grant the missing ones.
 // Pure: other code asks the brokers. A permission without an answer does not stop the restore.
+import { groupBy, unique } from '../../collections.ts'
 import type { AuthorizedOperations } from '../../ports/kafka-backup.ts'
 
 /** A permission, with the names of Kafka's own tools. */
@@ -12,7 +13,7 @@ export interface RequiredPermission {
   readonly orOnCluster?: true
 }
 
-export interface PermissionGaps {
+interface PermissionGaps {
   readonly missing: readonly RequiredPermission[]
   readonly unknown: readonly RequiredPermission[]
 }
@@ -42,31 +43,19 @@ interface AclGrant {
 
 /** Groups names with the same missing permissions, to print one command for each group. */
 export const groupIntoAclGrants = (needs: readonly RequiredPermission[]): readonly AclGrant[] => {
-  const operations = new Map<string, { readonly resource: RequiredPermission['resource']; readonly name: string; readonly operations: Set<string> }>()
-  for (const { resource, name, operation } of needs) {
-    const key = JSON.stringify([resource, name])
-    const one = operations.get(key) ?? { resource, name, operations: new Set<string>() }
-    one.operations.add(operation)
-    operations.set(key, one)
-  }
-  const grants = new Map<string, AclGrant & { readonly names: string[] }>()
-  for (const one of operations.values()) {
-    const sorted = [...one.operations].sort()
-    const key = JSON.stringify([one.resource, sorted])
-    const grant = grants.get(key)
-    if (grant === undefined) grants.set(key, { resource: one.resource, names: [one.name], operations: sorted })
-    else grant.names.push(one.name)
-  }
-  return [...grants.values()]
+  const byResource = groupBy(needs, ({ resource, name }) => JSON.stringify([resource, name]))
+  const single = [...byResource.values()].map((same) => ({
+    ...(same[0] as RequiredPermission),
+    operations: unique(same.map(({ operation }) => operation)).sort(),
+  }))
+  return [...groupBy(single, ({ resource, operations }) => JSON.stringify([resource, operations])).values()].map((same) => {
+    const { resource, operations } = same[0] as (typeof single)[number]
+    return { resource, names: same.map(({ name }) => name), operations }
+  })
 }
 
 /** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
-const toCliOperationName = (operation: string): string =>
-  operation
-    .toLowerCase()
-    .split('_')
-    .map((word) => word.slice(0, 1).toUpperCase() + word.slice(1))
-    .join('')
+const toCliOperationName = (operation: string): string => operation.toLowerCase().replace(/(?:^|_)(.)/g, (_, first: string) => first.toUpperCase())
 
 const MAX_LISTED_NAMES = 5
 const RESOURCE_LABELS = { CLUSTER: 'the cluster', TOPIC: 'topic', GROUP: 'group' } as const

@@ -1,7 +1,7 @@
 // Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those to
 // continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire right
 // afterwards. Pure.
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import type { ClusterContents, TopicContents } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
@@ -69,7 +69,7 @@ export interface PartitionRestoreFacts {
   /** The offset for the first record if kdr can preserve the offsets, else null. */
   readonly preserve: bigint | null
   /** null if the topic does not exist or is another one. */
-  readonly standing: RestoreCheckpoint | null
+  readonly checkpoint: RestoreCheckpoint | null
 }
 
 interface RestorePlanInput {
@@ -99,38 +99,29 @@ const PURGED_REASON = 'is empty but ends at the same offset as the backup: kdr c
 
 interface TopicComparison {
   readonly selected: TopicToRestore
-  readonly there: TopicContents | null
+  readonly existing: TopicContents | null
   readonly was: TopicRestorePlan['was']
   readonly because: string | null
 }
 
-const countDeletedRecords = (standing: RestoreCheckpoint | null): number => (standing?.state === 'whole' ? standing.gone : 0)
+const countDeletedRecords = (checkpoint: RestoreCheckpoint | null): number => (checkpoint?.state === 'whole' ? checkpoint.gone : 0)
 
 const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicComparison => {
-  const there = input.contents.topics.get(selected.name) ?? null
-  if (there === null) return { selected, there, was: 'missing', because: null }
-  if (there.partitions.length !== selected.source.partitions)
-    return {
-      selected,
-      there,
-      was: 'replace',
-      because: `it has ${plural(there.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: keys and offsets would not fit`,
-    }
+  const existing = input.contents.topics.get(selected.name) ?? null
+  if (existing === null) return { selected, existing, was: 'missing', because: null }
+  const replace = (because: string): TopicComparison => ({ selected, existing, was: 'replace', because })
+  if (existing.partitions.length !== selected.source.partitions)
+    return replace(`it has ${plural(existing.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: keys and offsets would not fit`)
   const seen = input.partitions.get(selected.source.name) ?? []
   const withData = input.options.what !== 'metadata'
-  const purged = withData ? seen.find(({ standing }) => standing?.state === 'purged') : undefined
-  if (purged !== undefined) return { selected, there, was: 'replace', because: `partition ${purged.stored.partition} ${PURGED_REASON}` }
-  const gone = withData ? seen.find(({ standing }) => countDeletedRecords(standing) > 0) : undefined
+  const purged = withData ? seen.find(({ checkpoint }) => checkpoint?.state === 'purged') : undefined
+  if (purged !== undefined) return replace(`partition ${purged.stored.partition} ${PURGED_REASON}`)
+  const gone = withData ? seen.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
   if (gone !== undefined && input.options.existing === 'recreate')
-    return {
-      selected,
-      there,
-      was: 'replace',
-      because: `partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.standing), 'record')} since the last restore`,
-    }
-  const foreign = seen.find(({ standing }) => standing?.state === 'foreign')
-  if (foreign?.standing?.state !== 'foreign') return { selected, there, was: 'there', because: null }
-  return { selected, there, was: 'replace', because: `partition ${foreign.stored.partition} is not empty, and ${foreign.standing.because}` }
+    return replace(`partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.checkpoint), 'record')} since the last restore`)
+  const foreign = seen.find(({ checkpoint }) => checkpoint?.state === 'foreign')
+  if (foreign?.checkpoint?.state !== 'foreign') return { selected, existing, was: 'there', because: null }
+  return replace(`partition ${foreign.stored.partition} is not empty, and ${foreign.checkpoint.because}`)
 }
 
 /** The partitions of a topic that are incomplete in the backup, or may be. */
@@ -156,23 +147,17 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
       refused: `the backup ${input.lossy === null ? 'does not have' : 'may not have'} all records that kdr would delete, and they may be the last copy: ${lacking.slice(0, 5).join(', ')}`,
       hint: '--topic-prefix restores under another name; or delete the topic yourself if you accept the loss',
     }
-  if (options.existing === 'refuse' && occupied.length > 0)
-    return {
-      refused: occupied
-        .slice(0, 5)
-        .map(({ selected, because }) => `${selected.name} already exists: ${because}`)
-        .join('; '),
-      hint: RECREATE_HINT,
-    }
-  return null
+  if (options.existing !== 'refuse' || occupied.length === 0) return null
+  const reasons = occupied.slice(0, 5).map(({ selected, because }) => `${selected.name} already exists: ${because}`)
+  return { refused: reasons.join('; '), hint: RECREATE_HINT }
 }
 
 const chooseReplicationFactor = (
   { options, contents }: RestorePlanInput,
-  { selected, there, was }: TopicComparison,
+  { selected, existing, was }: TopicComparison,
   notRestored: NotRestoredItem[],
 ): number => {
-  if (there !== null && was === 'there') return there.replicationFactor
+  if (existing !== null && was === 'there') return existing.replicationFactor
   const requested = options.replicationFactor ?? selected.source.replicationFactor
   const brokerCount = Math.max(1, contents.brokers)
   if (requested > brokerCount)
@@ -184,14 +169,14 @@ const chooseReplicationFactor = (
 }
 
 const planTopic = (input: RestorePlanInput, comparison: TopicComparison, notRestored: NotRestoredItem[]): TopicRestorePlan => {
-  const { selected, there, was } = comparison
+  const { selected, existing, was } = comparison
   const { source, name } = selected
   const defaults = valueOr(input.contents.defaults, null)
   const replicationFactor = chooseReplicationFactor(input, comparison, notRestored)
   const largest = (input.partitions.get(source.name) ?? []).reduce((max, { stored }) => Math.max(max, stored.largestBatch), 0)
   const own =
-    was === 'there' && there?.overrides.known === true && input.options.what === 'data' && !hasLoadModeConfigs(there.overrides.value)
-      ? there.overrides.value
+    was === 'there' && existing?.overrides.known === true && input.options.what === 'data' && !hasLoadModeConfigs(existing.overrides.value)
+      ? existing.overrides.value
       : null
   if (own === null && source.configs === null) notRestored.push({ what: `topic ${name}: settings`, why: 'the backup could not read them' })
   // If the topic existed before its data, its settings stay.
@@ -221,22 +206,12 @@ const planTopic = (input: RestorePlanInput, comparison: TopicComparison, notRest
  */
 const MAX_FILLED_OFFSETS = 1_000_000_000n
 
-const planPartition = (
-  { contents }: RestorePlanInput,
-  topic: TopicRestorePlan,
-  { stored, records, preserve, standing }: PartitionRestoreFacts,
-): PartitionRestorePlan => {
-  const gone = topic.was === 'there' ? countDeletedRecords(standing) : 0
-  const buildPlan = (how: PartitionRestorePlan['how'], base: bigint): PartitionRestorePlan => ({
-    topic: topic.topic,
-    target: topic.target,
-    partition: stored.partition,
-    how,
-    base,
-    records,
-    gone,
-  })
-  if (topic.was === 'there' && (standing?.state === 'partial' || standing?.state === 'whole')) return buildPlan(standing.how, standing.base)
+const planPartition = ({ contents }: RestorePlanInput, topic: TopicRestorePlan, facts: PartitionRestoreFacts): PartitionRestorePlan => {
+  const { stored, records, preserve, checkpoint } = facts
+  const gone = topic.was === 'there' ? countDeletedRecords(checkpoint) : 0
+  const names = { topic: topic.topic, target: topic.target, partition: stored.partition }
+  const buildPlan = (how: PartitionRestorePlan['how'], base: bigint): PartitionRestorePlan => ({ ...names, how, base, records, gone })
+  if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole')) return buildPlan(checkpoint.how, checkpoint.base)
   const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[stored.partition] : undefined
   const end = extent?.known === true ? extent.value.end : 0n
   if (preserve !== null && preserve >= end && preserve - end <= MAX_FILLED_OFFSETS) return buildPlan('preserved', preserve)
@@ -279,11 +254,7 @@ const listDeletedSinceRestore = (plans: readonly PartitionRestorePlan[]): readon
  * Partitions whose source ended with offsets without a record. kdr cannot write such offsets, so the restored partition ends
  * earlier.
  */
-const listShortenedPartitions = (
-  plans: readonly PartitionRestorePlan[],
-  facts: readonly PartitionRestoreFacts[],
-  toTime: Instant | null,
-): readonly NotRestoredItem[] =>
+const listShortenedPartitions = (plans: readonly PartitionRestorePlan[], facts: readonly PartitionRestoreFacts[], toTime: Instant | null): NotRestoredItem[] =>
   plans.flatMap((plan, at) => {
     const end = plan.base + BigInt(plan.records)
     const source = facts[at]?.stored.end ?? end
@@ -293,8 +264,8 @@ const listShortenedPartitions = (
   })
 
 /** The bytes of a partition that are still missing in the target. */
-const estimateMissingBytes = ({ stored, records, standing }: PartitionRestoreFacts, was: TopicRestorePlan['was']): number => {
-  const restored = was === 'there' && (standing?.state === 'partial' || standing?.state === 'whole') ? standing.restored : 0
+const estimateMissingBytes = ({ stored, records, checkpoint }: PartitionRestoreFacts, was: TopicRestorePlan['was']): number => {
+  const restored = was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole') ? checkpoint.restored : 0
   return stored.records === 0 ? 0 : (stored.bytes * (records - restored)) / stored.records
 }
 
@@ -313,25 +284,21 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const notRestored: NotRestoredItem[] = []
   const topics = comparisons.map((each) => planTopic(input, each, notRestored))
   const withData = input.options.what !== 'metadata'
-  const facts = topics.map((topic) => input.partitions.get(topic.topic) ?? [])
-  const partitions = withData ? topics.flatMap((topic, at) => (facts[at] ?? []).map((one) => planPartition(input, topic, one))) : []
-  const bytes = withData ? facts.flat().reduce((sum, { stored }) => sum + stored.bytes, 0) : 0
-  const space = withData
-    ? checkRestoreDiskSpace({
-        needs: topics.flatMap((topic, at) => listSpaceNeeds(input, topic, facts[at] ?? [])),
-        disks: input.disks,
-        deleted: topics.filter(({ was }) => was === 'replace').length,
-      })
-    : null
-  if (space !== null && space.refused !== null)
+  const factsOf = ({ topic }: TopicRestorePlan) => input.partitions.get(topic) ?? []
+  const loaded = withData ? topics : []
+  const rows = loaded.flatMap(factsOf)
+  const partitions = loaded.flatMap((topic) => factsOf(topic).map((one) => planPartition(input, topic, one)))
+  const needs = loaded.flatMap((topic) => listSpaceNeeds(input, topic, factsOf(topic)))
+  const deleted = topics.filter(({ was }) => was === 'replace').length
+  const space = withData ? checkRestoreDiskSpace({ needs, disks: input.disks, deleted }) : { notes: [], refused: null }
+  if (space.refused !== null)
     return {
       refused: space.refused,
       hint: 'free disk space, restore fewer topics (--topic), or use a lower --replication-factor; kdr counts log directories with the same free space as one disk',
     }
   const mapped = partitions.filter(({ how }) => how === 'mapped').length
   const gone = listDeletedSinceRestore(partitions)
-  const rows = withData ? facts.flat() : []
-  const beyond = withData ? findExpiringByTopic(input, topics) : []
+  const beyond = findExpiringByTopic(input, loaded)
   const moved = partitions.filter(({ how, base }, at) => how === 'preserved' && base > (rows[at]?.stored.first ?? base)).length
   const short = listShortenedPartitions(partitions, rows, input.options.toTime)
   return {
@@ -339,11 +306,11 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
       topics,
       partitions,
       beyond: input.keepOld ? beyond : [],
-      records: partitions.reduce((sum, { records }) => sum + records, 0),
-      bytes,
+      records: sumBy(partitions, ({ records }) => records),
+      bytes: sumBy(rows, ({ stored }) => stored.bytes),
       notRestored: [...notRestored, ...gone, ...short],
       notes: compact([
-        ...(space?.notes ?? []),
+        ...space.notes,
         ...formatExpiryNotes(input, topics, beyond),
         ...gone.map(({ what, why }) => `${what}: ${why}`),
         short.length > 0 &&

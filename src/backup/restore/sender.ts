@@ -4,8 +4,9 @@
 import { KdrError } from '../../errors.ts'
 import { patchForProduce } from '../../model/batches/rewrite.ts'
 import { formatPartition } from '../../model/partitions.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
-import type { Millis } from '../../units.ts'
+import { formatDuration, MIB, type Millis, minutes } from '../../units.ts'
 import type { BatchFeed, OutgoingBatch } from './batch-feed.ts'
 
 /** Kafka remembers the last five batches of a producer. With more requests at once, it could not recognise repeated batches. */
@@ -34,7 +35,6 @@ const RETRIABLE_ERRORS: ReadonlySet<string> = new Set([
 interface SentBatch {
   readonly piece: OutgoingBatch
   readonly expected: bigint
-  readonly sequence: number
   failed: { readonly error: string; readonly message: string | null } | null
   answered: boolean
 }
@@ -52,12 +52,12 @@ export class PartitionSender {
   #next: bigint
   /** Follows the offsets, so that a second kdr that loads as the same producer cannot store a record twice. */
   #sequence: number
-  #underWay = 0
+  #inFlight = 0
   /**
-   * Whether the broker knows this producer. It accepts any first sequence number from a new one, so kdr sends one batch at a time
-   * until then.
+   * Whether the broker has stored a batch, and so knows this producer. It accepts any first sequence number from a new one, so kdr
+   * sends one batch at a time until then.
    */
-  #known = false
+  begun = false
   /** After an error, kdr repeats the failed batches one at a time, and sends new ones only when they are stored. */
   recovering = false
   loading = false
@@ -66,11 +66,7 @@ export class PartitionSender {
   stuckSince: number | null = null
   notBefore = 0
 
-  constructor(
-    at: { readonly topic: string; readonly partition: number; readonly next: bigint; readonly end: bigint },
-    feed: BatchFeed,
-    identity: ProducerIdentity,
-  ) {
+  constructor(at: Pick<PartitionToLoad, 'topic' | 'partition' | 'next' | 'end'>, feed: BatchFeed, identity: ProducerIdentity) {
     this.topic = at.topic
     this.partition = at.partition
     this.#next = at.next
@@ -88,21 +84,16 @@ export class PartitionSender {
     return this.ended && this.#sent.length === 0
   }
 
-  /** The broker has stored a batch, so several more may be in flight at once. */
-  get begun(): boolean {
-    return this.#known
-  }
-
   /** The size of the next batch; null if kdr can send none now. */
   ready(now: number): number | null {
-    if (this.recovering) return this.#underWay === 0 && now >= this.notBefore ? (this.#sent[0]?.piece.batch.length ?? null) : null
-    if (this.#underWay >= (this.#known ? MAX_IN_FLIGHT : 1)) return null
+    if (this.recovering) return this.#inFlight === 0 && now >= this.notBefore ? (this.#sent[0]?.piece.batch.length ?? null) : null
+    if (this.#inFlight >= (this.begun ? MAX_IN_FLIGHT : 1)) return null
     return this.feed.peek()?.batch.length ?? null
   }
 
   next(): RawProduceBatch {
     const row = { topic: this.topic, partition: this.partition }
-    this.#underWay += 1
+    this.#inFlight += 1
     const retried = this.recovering ? this.#sent[0] : undefined
     if (retried !== undefined) {
       retried.failed = null
@@ -112,7 +103,7 @@ export class PartitionSender {
     const piece = this.feed.take()
     if (this.#next + BigInt(piece.count) > this.#end) throw recordCountError(this.name)
     patchForProduce(piece.batch, this.#identity, this.#sequence)
-    this.#sent.push({ piece, expected: this.#next, sequence: this.#sequence, failed: null, answered: false })
+    this.#sent.push({ piece, expected: this.#next, failed: null, answered: false })
     this.#sequence = (this.#sequence + piece.count) % SEQUENCE_MODULUS
     this.#next += BigInt(piece.count)
     return { ...row, batch: piece.batch }
@@ -123,7 +114,7 @@ export class PartitionSender {
    * solve.
    */
   handleResponse(batch: Buffer, { error, message, baseOffset }: Pick<RawProduceResult, 'error' | 'message' | 'baseOffset'>, now: number): number {
-    this.#underWay -= 1
+    this.#inFlight -= 1
     const sent = this.#sent.find(({ piece }) => piece.batch === batch)
     if (sent === undefined) throw new Error(`${this.name}: an answer to a batch that was not sent`)
     sent.answered = true
@@ -144,11 +135,11 @@ export class PartitionSender {
       pieces += 1
     }
     if (pieces > 0) {
-      this.#known = true
+      this.begun = true
       this.feed.acknowledge(pieces)
       this.stuckSince = null
     }
-    if (this.#underWay === 0) this.recovering = this.#sent.length > 0
+    if (this.#inFlight === 0) this.recovering = this.#sent.length > 0
     else if (this.#sent.some(({ failed }) => failed !== null)) this.recovering = true
     return records
   }
@@ -188,9 +179,7 @@ const foreignWriteError = (name: string, expected: bigint, found: bigint): KdrEr
 // A lane has the partitions that one broker leads, and chooses those for the next request. A broker answers one request after the other, so many small
 // partitions wait for each other and share a request.
 
-export interface PartitionToLoad {
-  readonly topic: string
-  readonly partition: number
+export interface PartitionToLoad extends TopicPartition {
   /** The broker that leads it, if known. Partitions with the same leader share requests. */
   readonly leader: number
   /** The offset that its next record must get. */
@@ -204,7 +193,7 @@ export interface PartitionToLoad {
 }
 
 /** kdr holds back a smaller request while another one is in flight, unless a partition in it has more to send after that. */
-const MIN_PIPELINED_BYTES = 1024 * 1024
+const MIN_PIPELINED_BYTES = MIB
 
 export class BrokerLane {
   readonly leader: number
@@ -280,7 +269,7 @@ export class BrokerLane {
 }
 
 /** The longest time without a stored batch. By then, a dead leader has a successor. */
-export const LOAD_STALL_TIMEOUT_MS: Millis = 5 * 60_000
+export const LOAD_STALL_TIMEOUT_MS: Millis = minutes(5)
 
 /** kdr names a broker that has stored nothing for this time. */
 export const LOAD_STALL_NOTICE_MS: Millis = 4000
@@ -288,7 +277,7 @@ export const LOAD_STALL_NOTICE_MS: Millis = 4000
 export const LEASE_WAIT_MESSAGE = 'the store and the brokers, to see whether this kdr may still write'
 
 export const leaseTimeoutError = (): KdrError =>
-  new KdrError(`kdr could not see for ${LOAD_STALL_TIMEOUT_MS / 60_000} min whether it may still write`, {
+  new KdrError(`kdr could not see for ${formatDuration(LOAD_STALL_TIMEOUT_MS)} whether it may still write`, {
     code: 'load-stuck',
     hint: 'check the store and the brokers; the loaded records stay, and the same command continues from there',
   })
@@ -300,10 +289,13 @@ export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): K
   for (const { open, leader } of lanes)
     for (const sender of open.keys())
       if (sender.stuckSince !== null && now - sender.stuckSince > LOAD_STALL_TIMEOUT_MS)
-        return new KdrError(`${sender.name}${formatLeaderClause(leader)} has stored no batch for ${LOAD_STALL_TIMEOUT_MS / 60_000} min: ${sender.lastError}`, {
-          code: 'load-stuck',
-          hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
-        })
+        return new KdrError(
+          `${sender.name}${formatLeaderClause(leader)} has stored no batch for ${formatDuration(LOAD_STALL_TIMEOUT_MS)}: ${sender.lastError}`,
+          {
+            code: 'load-stuck',
+            hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
+          },
+        )
   return null
 }
 

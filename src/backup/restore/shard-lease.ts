@@ -1,10 +1,13 @@
-// Fencing for a sharded restore: two kdr processes never write one partition at the same time.
+// Fencing for a sharded restore: two kdr processes never write one partition at the same time. The header of
+// src/steps/shards/coordinator.ts describes the whole protocol.
 // A worker renews its write lease by reading the marker files every few seconds, and stops writing when the lease has
 // expired. So another worker can take over from one that seems dead: a process that was only suspended finds out before
 // it sends anything.
 // To take a shard or to stop a whole load, kdr first writes a marker, then waits until all earlier writers have stopped.
-import { KdrError } from '../../errors.ts'
+import { unique } from '../../collections.ts'
+import { hasCode, KdrError, onKdrError } from '../../errors.ts'
 import type { Clock } from '../../ports/clock.ts'
+import { firstTimeOnly, poll } from '../../ports/retry.ts'
 import type { ProcessIdentity } from '../../ports/workers.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import {
@@ -28,14 +31,15 @@ export interface ShardedLoadPorts {
   readonly cluster: (signal: AbortSignal) => Promise<string | null>
 }
 
+type WaitReporter = (message: string) => void
+
 const LOAD_ENDED_CODE = 'load-over'
 const SHARD_TAKEN_CODE = 'shard-taken'
 
-const isKdrErrorWithCode = (error: unknown, code: string): boolean => error instanceof KdrError && error.code === code
 /** No kdr may write for this load any longer. */
-export const isLoadEndedError = (error: unknown): boolean => isKdrErrorWithCode(error, LOAD_ENDED_CODE)
+export const isLoadEndedError = (error: unknown): boolean => hasCode(error, LOAD_ENDED_CODE)
 /** Another kdr has taken the shard. */
-export const isShardTakenError = (error: unknown): boolean => isKdrErrorWithCode(error, SHARD_TAKEN_CODE)
+export const isShardTakenError = (error: unknown): boolean => hasCode(error, SHARD_TAKEN_CODE)
 
 export class LoadWriteLease {
   readonly id: string
@@ -44,15 +48,15 @@ export class LoadWriteLease {
   readonly #closed = new AbortController()
   #load: ShardedLoad
   /** When the last successful renewal began. Both clocks are those of this machine: the clocks of two machines are never compared. */
-  #seen: { readonly now: number; readonly monotonic: number }
-  #over = false
+  #renewedAt: { readonly now: number; readonly monotonic: number }
+  #ended = false
 
   constructor(load: ShardedLoad, cluster: string, ports: ShardedLoadPorts) {
     this.id = load.id
     this.#load = load
     this.#cluster = cluster
     this.#ports = ports
-    this.#seen = this.#times()
+    this.#renewedAt = this.#times()
     void this.#watch()
   }
 
@@ -67,10 +71,10 @@ export class LoadWriteLease {
 
   /** False: the lease has expired. Throws `load-over`. */
   mayWrite(): boolean {
-    if (this.#over) throw new KdrError('the restore that this kdr loads records for has been stopped', { code: LOAD_ENDED_CODE, exit: 'stopped' })
+    if (this.#ended) throw new KdrError('the restore that this kdr loads records for has been stopped', { code: LOAD_ENDED_CODE, exit: 'stopped' })
     const { now, monotonic } = this.#times()
     // A suspended machine stops one of the clocks.
-    return Math.max(now - this.#seen.now, monotonic - this.#seen.monotonic) < LEASE_DURATION_MS
+    return Math.max(now - this.#renewedAt.now, monotonic - this.#renewedAt.monotonic) < LEASE_DURATION_MS
   }
 
   /** The same for a shard that kdr has claimed. Throws `shard-taken`, too. */
@@ -89,28 +93,22 @@ export class LoadWriteLease {
   async tryRenew(signal: AbortSignal): Promise<boolean> {
     const times = this.#times()
     const { markers, cluster } = this.#ports
-    try {
-      const [load, id] = await Promise.all([readShardedLoad(markers, this.id, signal), cluster(signal)])
-      if (load === null || load.over || (id !== null && id !== this.#cluster)) this.#over = true
-      // A renewal that began later has already finished.
-      if (load === null || times.monotonic < this.#seen.monotonic) return true
-      this.#load = load
-      if (id === null) return false
-      this.#seen = times
-      return true
-    } catch (error) {
-      signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
-      return false
-    }
+    const read = await Promise.all([readShardedLoad(markers, this.id, signal), cluster(signal)]).catch(onKdrError(signal, () => null))
+    if (read === null) return false
+    const [load, id] = read
+    if (load === null || load.over || (id !== null && id !== this.#cluster)) this.#ended = true
+    // A renewal that began later has already finished.
+    if (load === null || times.monotonic < this.#renewedAt.monotonic) return true
+    this.#load = load
+    if (id === null) return false
+    this.#renewedAt = times
+    return true
   }
 
   /** Returns once kdr has read the markers and the cluster id. */
-  async waitForRenewal(report: (message: string) => void, signal: AbortSignal): Promise<void> {
-    for (let reported = false; !(await this.tryRenew(signal)); reported = true) {
-      if (!reported) report('waiting until the store and the brokers answer')
-      await this.#ports.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
-    }
+  async waitForRenewal(report: WaitReporter, signal: AbortSignal): Promise<void> {
+    const onWait = firstTimeOnly(() => report('waiting until the store and the brokers answer'))
+    await poll(this.#ports.clock, () => this.tryRenew(signal), { until: (renewed) => renewed, every: LEASE_POLL_INTERVAL_MS, signal, onWait })
   }
 
   async #watch(): Promise<void> {
@@ -153,11 +151,7 @@ const listOpenClaims = (load: ShardedLoad | null): readonly ShardWriterClaim[] =
   load === null ? [] : [...load.claims].flatMap(([shard, { open }]) => open.map((number) => ({ id: load.id, shard, number })))
 
 /** Without Kubernetes, only a process of this boot can be proven gone. Copies of one machine may share their name and id, but never that of a boot. */
-const filterLiveWriters = async (
-  { markers }: ShardedLoadPorts,
-  writers: readonly ShardWriterClaim[],
-  signal: AbortSignal,
-): Promise<readonly ShardWriterClaim[]> => {
+const filterLiveWriters = async (markers: LoadMarkerStore, writers: readonly ShardWriterClaim[], signal: AbortSignal) => {
   const { own, isGone, replaces } = markers.processes
   const isOver = (by: ProcessIdentity): boolean => replaces?.(by) === true || (own.boot !== '' && by.boot === own.boot && isGone(by))
   const holders = await Promise.all(writers.map(async (each) => ({ each, by: await readClaimOwner(markers, each.id, each.shard, each.number, signal) })))
@@ -165,50 +159,28 @@ const filterLiveWriters = async (
 }
 
 /** The writers that have not released their claims, by the current markers. */
-const filterUnreleased = async (
-  { markers }: ShardedLoadPorts,
-  writers: readonly ShardWriterClaim[],
-  signal: AbortSignal,
-): Promise<readonly ShardWriterClaim[]> => {
-  const loads = await Promise.all([...new Set(writers.map(({ id }) => id))].map((id) => readShardedLoad(markers, id, signal)))
+const filterUnreleased = async (markers: LoadMarkerStore, writers: readonly ShardWriterClaim[], signal: AbortSignal) => {
+  const loads = await Promise.all(unique(writers.map(({ id }) => id)).map((id) => readShardedLoad(markers, id, signal)))
   const open = new Set(loads.flatMap(listOpenClaims).map((writer) => JSON.stringify(writer)))
   return writers.filter((writer) => open.has(JSON.stringify(writer)))
 }
 
 /** Waits until these workers, which have lost their shards, have stopped writing, or until the takeover timeout. */
-const waitForWritersToStop = async (
-  ports: ShardedLoadPorts,
-  writers: readonly ShardWriterClaim[],
-  report: (message: string) => void,
-  signal: AbortSignal,
-): Promise<void> => {
-  const { markers, clock } = ports
-  const left = await filterLiveWriters(ports, writers, signal)
-  if (left.length > 0) {
-    const shards = [...new Set(left.map(({ shard }) => shard))].sort((a, b) => a - b).join(', ')
-    report(`another kdr had shard ${shards}: if it still runs, it stops within 2 min; waiting for that`)
+const waitForWritersToStop = async ({ markers, clock }: ShardedLoadPorts, writers: readonly ShardWriterClaim[], report: WaitReporter, signal: AbortSignal) => {
+  const live = await filterLiveWriters(markers, writers, signal)
+  if (live.length > 0) {
+    const shards = unique(live.map(({ shard }) => shard)).sort((a, b) => a - b)
+    report(`another kdr had shard ${shards.join(', ')}: if it still runs, it stops within 2 min; waiting for that`)
+    const schedule = { every: LEASE_POLL_INTERVAL_MS, timeout: TAKEOVER_TIMEOUT_MS, signal }
+    await poll(clock, () => filterUnreleased(markers, live, signal), { ...schedule, until: (left) => left.length === 0 })
   }
-  for (
-    const deadline = clock.monotonic() + TAKEOVER_TIMEOUT_MS;
-    left.length > 0 && clock.monotonic() < deadline;
-    await clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
-  )
-    if ((await filterUnreleased(ports, left, signal)).length === 0) break
   // Releases their claims, so that the next kdr need not wait for them again. Without write access to the store, kdr has waited all the same.
-  for (const { id, shard, number } of await filterUnreleased(ports, writers, signal))
-    await releaseShardClaim(markers, id, shard, number, signal).catch((error: unknown) => {
-      signal.throwIfAborted()
-      if (!(error instanceof KdrError)) throw error
-    })
+  for (const { id, shard, number } of await filterUnreleased(markers, writers, signal))
+    await releaseShardClaim(markers, id, shard, number, signal).catch(onKdrError(signal, () => {}))
 }
 
 /** Ends these loads, and returns when no kdr writes for them any longer. */
-export const stopShardedLoads = async (
-  ports: ShardedLoadPorts,
-  loads: readonly ShardedLoad[],
-  report: (message: string) => void,
-  signal: AbortSignal,
-): Promise<void> => {
+export const stopShardedLoads = async (ports: ShardedLoadPorts, loads: readonly ShardedLoad[], report: WaitReporter, signal: AbortSignal): Promise<void> => {
   const { markers } = ports
   for (const { id, over } of loads) if (!over) await markLoadEnded(markers, id, signal)
   // Read after the end marker: a worker that claims a shard later renews its lease before it writes, and sees the end.
@@ -225,7 +197,7 @@ export const acquireRestoreShard = async (
   lease: LoadWriteLease,
   ports: ShardedLoadPorts,
   shard: number,
-  report: (message: string) => void,
+  report: WaitReporter,
   signal: AbortSignal,
   isCoordinator = false,
 ): Promise<HeldRestoreShard> => {
@@ -239,23 +211,19 @@ export const acquireRestoreShard = async (
   let candidate = await next()
   while (!(await tryClaimShard(markers, lease.id, shard, candidate.number, signal))) candidate = await next()
   const { number, before } = candidate
-  const release = async () => {
-    // Also after an interrupt.
+  /** Changes the markers of a load that still has its plan, also after an interrupt. False: kdr could not. */
+  const update = (change: (load: ShardedLoad, deadline: AbortSignal) => Promise<boolean>): Promise<boolean> => {
     const deadline = clock.deadline(seconds(30))
-    const writeRelease = async () =>
-      (await readShardedLoad(markers, lease.id, deadline)) !== null && releaseShardClaim(markers, lease.id, shard, number, deadline)
-    await writeRelease().catch(() => {})
+    const updating = readShardedLoad(markers, lease.id, deadline).then((load) => load !== null && change(load, deadline))
+    return updating.catch(() => false)
   }
-  const end = async () => {
-    const deadline = clock.deadline(seconds(30))
-    const ended = async (): Promise<boolean> => {
-      const load = await readShardedLoad(markers, lease.id, deadline)
-      if (load === null || (load.claims.get(shard)?.last ?? 0) > number) return false
-      if (!load.over) await markLoadEnded(markers, lease.id, deadline)
+  const release = async () => void (await update((_, deadline) => releaseShardClaim(markers, lease.id, shard, number, deadline)))
+  const end = () =>
+    update(async ({ claims, over }, deadline) => {
+      if ((claims.get(shard)?.last ?? 0) > number) return false
+      if (!over) await markLoadEnded(markers, lease.id, deadline)
       return true
-    }
-    return ended().catch(() => false)
-  }
+    })
   try {
     await waitForWritersToStop(ports, before, report, signal)
     await lease.waitForRenewal(report, signal)

@@ -1,13 +1,15 @@
 // The marker files through which the workers of a sharded restore coordinate: small files beside the backups. Each is written once and never changed, and
-// nothing depends on its removal, so a store that keeps every object works, too.
+// nothing depends on its removal, so a store that keeps every object works, too. The header of src/steps/shards/coordinator.ts describes the protocol.
 import * as v from 'valibot'
-import { KdrError } from '../../errors.ts'
+import { groupBy } from '../../collections.ts'
+import { KdrError, onKdrError, usageError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import type { ProducerIdentity } from '../../ports/kafka-backup.ts'
 import type { ProcessIdentity, ProcessLiveness, RestoreWorkerPods } from '../../ports/workers.ts'
 import type { Millis } from '../../units.ts'
 import { parseChecksummedJson } from '../format/json.ts'
+import { listStoredNames, putIfAbsent, readSmallObject } from '../small-objects.ts'
 import { readChecksummedLines, unreadableShardFileError, writeChecksummedLines } from '../write/marker-files.ts'
 import type { RestoreOptions } from './options.ts'
 import type { PartitionRestorePlan } from './plan.ts'
@@ -75,60 +77,35 @@ export const buildRunLoadPrefix = (cluster: string, run: string): string => `${b
 export const parseLoadMarkers = (names: readonly string[]): readonly ShardedLoad[] => {
   const parsed = names.flatMap((name) => {
     const [, id, kind, shard, number, left] = MARKER_NAME_PATTERN.exec(name) ?? []
-    return id === undefined ? [] : [{ id, word: kind, shard: Number(shard), number: Number(number), left: left !== undefined }]
+    return id === undefined ? [] : [{ id, kind, shard: Number(shard), number: Number(number), released: left !== undefined }]
   })
-  const planned = parsed.filter(({ word: kind }) => kind === 'plan').sort((a, b) => (a.id < b.id ? -1 : 1))
+  const planned = parsed.filter(({ kind }) => kind === 'plan').sort((a, b) => (a.id < b.id ? -1 : 1))
   return planned.map(({ id }) => {
     const own = parsed.filter((file) => file.id === id)
-    const taken = own.filter(({ word: kind, left }) => kind === undefined && !left)
-    const stopped = new Set(own.flatMap(({ shard, number, left }) => (left ? [`${shard} ${number}`] : [])))
-    const claimsOf = (shard: number): ShardClaims => {
-      const numbers = taken.flatMap((claimed) => (claimed.shard === shard ? [claimed.number] : [])).sort((a, b) => a - b)
-      return { last: numbers.at(-1) ?? 0, open: numbers.filter((number) => !stopped.has(`${shard} ${number}`)) }
+    const taken = own.filter(({ kind, released }) => kind === undefined && !released)
+    const stopped = new Set(own.flatMap(({ shard, number, released }) => (released ? [`${shard} ${number}`] : [])))
+    const claims = new Map<number, ShardClaims>()
+    for (const [shard, files] of groupBy(taken, (file) => file.shard)) {
+      const numbers = files.map(({ number }) => number).sort((a, b) => a - b)
+      claims.set(shard, { last: numbers.at(-1) ?? 0, open: numbers.filter((number) => !stopped.has(`${shard} ${number}`)) })
     }
-    return {
-      id,
-      over: own.some(({ word: kind }) => kind === 'over'),
-      claims: new Map([...new Set(taken.map(({ shard }) => shard))].map((shard) => [shard, claimsOf(shard)])),
-    }
+    return { id, over: own.some(({ kind }) => kind === 'over'), claims }
   })
 }
 
-const listLoads = async ({ store }: LoadMarkerStore, prefix: string, signal: AbortSignal): Promise<readonly ShardedLoad[]> => {
-  const names: string[] = []
-  for await (const { name } of store.list({ prefix }, signal)) names.push(name)
-  return parseLoadMarkers(names)
-}
-
-export const listShardedLoads = (markers: LoadMarkerStore, cluster: string, signal: AbortSignal): Promise<readonly ShardedLoad[]> =>
-  listLoads(markers, buildClusterPrefix(cluster), signal)
+export const listShardedLoads = async ({ store }: LoadMarkerStore, cluster: string, signal: AbortSignal): Promise<readonly ShardedLoad[]> =>
+  parseLoadMarkers(await listStoredNames(store, buildClusterPrefix(cluster), signal))
 
 /** null: its plan is gone. */
-export const readShardedLoad = async (markers: LoadMarkerStore, id: string, signal: AbortSignal): Promise<ShardedLoad | null> =>
-  (await listLoads(markers, `${id}.`, signal)).find((load) => load.id === id) ?? null
+export const readShardedLoad = async ({ store }: LoadMarkerStore, id: string, signal: AbortSignal): Promise<ShardedLoad | null> =>
+  parseLoadMarkers(await listStoredNames(store, `${id}.`, signal)).find((load) => load.id === id) ?? null
 
-const isAlreadyExists = (error: unknown): boolean => error instanceof KdrError && error.code === 'object-exists'
+/** False: the marker exists already. */
+const writeMarker = ({ store, processes }: LoadMarkerStore, name: string, signal: AbortSignal): Promise<boolean> =>
+  putIfAbsent(store, name, `${JSON.stringify(withChecksum({ by: processes.own }))}\n`, signal)
 
-async function* serializeMarker(value: object): AsyncGenerator<Buffer> {
-  yield Buffer.from(`${JSON.stringify(withChecksum(value))}\n`)
-}
-
-/** The marker may exist already. */
-const writeMarker = async ({ store, processes }: LoadMarkerStore, name: string, signal: AbortSignal): Promise<void> => {
-  await store.put(name, serializeMarker({ by: processes.own }), signal).catch((error: unknown) => {
-    if (!isAlreadyExists(error)) throw error
-  })
-}
-
-export const publishLoadPlan = async (
-  markers: LoadMarkerStore,
-  id: string,
-  plan: ShardedLoadPlan,
-  partitions: readonly PartitionRestorePlan[],
-  signal: AbortSignal,
-): Promise<void> => {
-  await writeChecksummedLines(markers.store, `${id}.plan.json`, plan, () => partitions, signal)
-}
+export const publishLoadPlan = ({ store }: LoadMarkerStore, id: string, plan: ShardedLoadPlan, rows: readonly PartitionRestorePlan[], signal: AbortSignal) =>
+  writeChecksummedLines(store, `${id}.plan.json`, plan, () => rows, signal)
 
 /** The plan of an older kdr has no checksum. */
 const loadPlanSchema = {
@@ -137,70 +114,40 @@ const loadPlanSchema = {
 }
 
 export const readLoadPlan = async ({ store }: LoadMarkerStore, { id }: ShardedLoad, signal: AbortSignal) => {
+  const file = `${id}.plan.json`
   const partitions: PartitionRestorePlan[] = []
-  const { head: plan } = await readChecksummedLines<ShardedLoadPlan, PartitionRestorePlan>(
-    store,
-    `${id}.plan.json`,
-    loadPlanSchema,
-    (row) => void partitions.push(row),
-    signal,
-  )
+  const { head: plan } = await readChecksummedLines<ShardedLoadPlan, PartitionRestorePlan>(store, file, loadPlanSchema, (row) => partitions.push(row), signal)
   if (plan.schema !== 'kdr/restore-plan/1')
-    throw new KdrError(`${id}.plan.json in ${store.location} is from another version of kdr`, {
-      code: 'shard-unreadable',
-      exit: 'usage',
-      hint: 'use one version',
-    })
-  return { plan, partitions: partitions as readonly PartitionRestorePlan[] }
+    throw usageError(`${file} in ${store.location} is from another version of kdr`, 'use one version', 'shard-unreadable')
+  return { plan, partitions }
 }
 
 /** From now on, no worker may write for this load. Running workers stop when they see this marker. */
-export const markLoadEnded = (markers: LoadMarkerStore, id: string, signal: AbortSignal): Promise<void> => writeMarker(markers, `${id}.over.json`, signal)
+export const markLoadEnded = (markers: LoadMarkerStore, id: string, signal: AbortSignal) => writeMarker(markers, `${id}.over.json`, signal)
 
 const buildClaimName = (id: string, shard: number, number: number): string => `${id}.shard-${shard}.${number}`
 
 /** False: another kdr has just taken the same number. */
-export const tryClaimShard = async (markers: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal): Promise<boolean> => {
-  try {
-    await markers.store.put(`${buildClaimName(id, shard, number)}.json`, serializeMarker({ by: markers.processes.own }), signal)
-    return true
-  } catch (error) {
-    if (isAlreadyExists(error)) return false
-    throw error
-  }
-}
+export const tryClaimShard = (markers: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal): Promise<boolean> =>
+  writeMarker(markers, `${buildClaimName(id, shard, number)}.json`, signal)
 
-export const releaseShardClaim = (markers: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal): Promise<void> =>
+export const releaseShardClaim = (markers: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal) =>
   writeMarker(markers, `${buildClaimName(id, shard, number)}.left.json`, signal)
 
 const claimSchema = v.object({ by: v.custom<ProcessIdentity>((by) => v.is(v.looseObject({ pid: v.number() }), by)) })
 
 /** The process behind a claim; null if the marker cannot be read. */
-export const readClaimOwner = async (
-  { store }: LoadMarkerStore,
-  id: string,
-  shard: number,
-  number: number,
-  signal: AbortSignal,
-): Promise<ProcessIdentity | null> => {
+export const readClaimOwner = ({ store }: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal): Promise<ProcessIdentity | null> => {
   const name = `${buildClaimName(id, shard, number)}.json`
-  try {
-    const object = await store.head(name, signal)
-    if (object === null) return null
-    const text = (await store.read(name, { start: 0, end: object.bytes }, signal)).toString('utf8')
-    return parseChecksummedJson(claimSchema, text, (why) => unreadableShardFileError(store, name, why)).by
-  } catch (error) {
-    signal.throwIfAborted()
-    if (error instanceof KdrError) return null
-    throw error
-  }
+  return readSmallObject(store, name, signal)
+    .then((text) => text && parseChecksummedJson(claimSchema, String(text), (why) => unreadableShardFileError(store, name, why)).by)
+    .catch(onKdrError(signal, () => null))
 }
 
 /** Removes the files of a load that has ended, as far as the store allows it. The end marker goes last. */
 export const removeLoadMarkers = async ({ store }: LoadMarkerStore, { id }: ShardedLoad, signal: AbortSignal): Promise<void> => {
-  const names: string[] = []
   try {
-    for await (const { name } of store.list({ prefix: `${id}.` }, signal)) names.push(name)
+    const names = await listStoredNames(store, `${id}.`, signal)
     const last = names.filter((name) => name.endsWith('.over.json'))
     await store.remove([...names.filter((name) => !last.includes(name)), ...last], signal)
   } catch (error) {

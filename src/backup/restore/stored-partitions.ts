@@ -1,5 +1,7 @@
 // Combines the archives of a chain for each partition: its segments, its records and its missing offsets.
+import type { TopicPartition } from '../../ports/kafka.ts'
 import { type ArchiveSegment, isExpiredGap, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import { compareByPartition, minOffset } from '../offsets.ts'
 import type { RestoreArchive } from './options.ts'
 
 export interface StoredSegment {
@@ -8,9 +10,9 @@ export interface StoredSegment {
   readonly segment: ArchiveSegment
 }
 
-export interface StoredPartition {
-  readonly topic: string
-  readonly partition: number
+export const readStoredSegment = ({ archive, partition, segment }: StoredSegment, signal: AbortSignal) => archive.segment(partition, segment, signal)
+
+export interface StoredPartition extends TopicPartition {
   /** The id of the topic in the last archive. */
   readonly topicId: string | null
   /** In the order of their offsets. Reads the manifests each time, because all segments of a large backup would fill the memory. */
@@ -44,7 +46,7 @@ const listExpiredRanges = ({ first, gaps }: StoredOffsetRange): readonly { reado
 
 /** The number of these offsets before `offset`. */
 const countExpiredBefore = (records: StoredOffsetRange, offset: bigint): bigint =>
-  listExpiredRanges(records).reduce((sum, { from, to }) => (offset <= from ? sum : sum + (offset < to ? offset : to) - from), 0n)
+  listExpiredRanges(records).reduce((sum, { from, to }) => (offset <= from ? sum : sum + minOffset(offset, to) - from), 0n)
 
 /**
  * The offset for the first of `records` records; null if kdr cannot preserve the offsets. If records in the middle had expired
@@ -81,51 +83,40 @@ class ChainPartition implements StoredPartition {
   readonly #parts: readonly ArchivePartitionRef[]
   readonly topic: string
   readonly partition: number
-  readonly topicId: string | null
-  readonly largestSegment: number
-  readonly records: number
-  readonly bytes: number
-  readonly largestBatch: number
-  readonly maxTimestamp: number
+  readonly topicId: string | null = null
+  readonly largestSegment: number = 0
+  readonly records: number = 0
+  readonly bytes: number = 0
+  readonly largestBatch: number = 0
+  readonly maxTimestamp: number = -1
   readonly first: bigint
   readonly dense: boolean
-  readonly end: bigint
-  readonly gaps: readonly OffsetGap[]
+  readonly end: bigint = 0n
+  readonly gaps: readonly OffsetGap[] = NO_GAPS
 
   constructor(topic: string, partition: number, parts: readonly ArchivePartitionRef[]) {
     this.#parts = parts
     this.topic = topic
     this.partition = partition
-    let [bytes, largestBatch, topicId, end]: [number, number, string | null, string] = [0, 0, null, '0']
-    const gaps: OffsetGap[] = []
     for (const { archive, at } of parts) {
       const row = archive.manifest.partitions[at]
       if (row === undefined) continue
-      bytes += row.bytes
-      largestBatch = Math.max(largestBatch, row.largestBatch)
-      topicId = row.topicId
-      end = row.end
-      for (const gap of row.gaps) gaps.push({ ...gap, why: `${archive.manifest.name}: ${gap.why}` })
+      this.bytes += row.bytes
+      this.largestBatch = Math.max(this.largestBatch, row.largestBatch)
+      this.topicId = row.topicId
+      this.end = BigInt(row.end)
+      if (row.gaps.length > 0) this.gaps = [...this.gaps, ...row.gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
     }
-    let [records, largestSegment, maxTimestamp] = [0, 0, -1]
     let [first, last]: [bigint | null, bigint] = [null, -1n]
     for (const { segment } of iterateSegments(parts)) {
       first ??= BigInt(segment.baseOffset)
       last = BigInt(segment.lastOffset)
-      records += segment.records
-      largestSegment = Math.max(largestSegment, segment.bytes)
-      maxTimestamp = Math.max(maxTimestamp, segment.maxTimestamp)
+      this.records += segment.records
+      this.largestSegment = Math.max(this.largestSegment, segment.bytes)
+      this.maxTimestamp = Math.max(this.maxTimestamp, segment.maxTimestamp)
     }
-    this.topicId = topicId
-    this.largestSegment = largestSegment
-    this.records = records
-    this.bytes = bytes
-    this.largestBatch = largestBatch
-    this.maxTimestamp = maxTimestamp
-    this.end = BigInt(end)
     this.first = first ?? this.end
-    this.gaps = gaps.length === 0 ? NO_GAPS : gaps
-    this.dense = records === 0 || BigInt(records) === countDenseRecordsBefore(this, last + 1n)
+    this.dense = this.records === 0 || BigInt(this.records) === countDenseRecordsBefore(this, last + 1n)
   }
 
   get segments(): readonly StoredSegment[] {
@@ -137,23 +128,17 @@ class ChainPartition implements StoredPartition {
  * The archives of each partition, by topic and partition number. A partition that is missing in the archive before begins again:
  * its topic was deleted, so earlier records of the same name do not belong to it.
  */
-const indexArchivePartitions = (
-  archives: readonly RestoreArchive[],
-  requested: ReadonlySet<string>,
-): ReadonlyMap<string, ReadonlyMap<number, readonly ArchivePartitionRef[]>> => {
+const indexArchivePartitions = (archives: readonly RestoreArchive[], requested: ReadonlySet<string>) => {
   let before = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
   for (const archive of archives) {
     const current = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
-    let at = 0
-    for (const { topic, partition } of archive.manifest.partitions) {
-      if (requested.has(topic)) {
-        const rows = current.get(topic) ?? new Map<number, readonly ArchivePartitionRef[]>()
-        if (rows.size === 0) current.set(topic, rows)
-        const earlier = before.get(topic)?.get(partition)
-        // Spreading an empty array would allocate space for 17 items.
-        rows.set(partition, earlier === undefined ? [{ archive, at }] : [...earlier, { archive, at }])
-      }
-      at += 1
+    for (const [at, { topic, partition }] of archive.manifest.partitions.entries()) {
+      if (!requested.has(topic)) continue
+      const rows = current.get(topic) ?? new Map<number, readonly ArchivePartitionRef[]>()
+      if (rows.size === 0) current.set(topic, rows)
+      const earlier = before.get(topic)?.get(partition)
+      // Spreading an empty array would allocate space for 17 items.
+      rows.set(partition, earlier === undefined ? [{ archive, at }] : [...earlier, { archive, at }])
     }
     before = current
   }
@@ -162,28 +147,25 @@ const indexArchivePartitions = (
 
 /** All partitions of these topics, as of the last archive, sorted by topic and number. */
 export const listStoredPartitions = (archives: readonly RestoreArchive[], topics: readonly string[]): readonly StoredPartition[] =>
-  Array.from(indexArchivePartitions(archives, new Set(topics)), ([topic, rows]) =>
-    Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)),
-  )
-    .flat()
-    .sort((a, b) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1))
+  [...indexArchivePartitions(archives, new Set(topics))]
+    .flatMap(([topic, rows]) => Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)))
+    .sort(compareByPartition)
 
 /** The topics that were deleted and recreated within the chain, each with the archive in which the current topic begins. */
 export const findRecreatedInChain = (archives: readonly RestoreArchive[], topics: readonly string[]): ReadonlyMap<string, string> => {
   // It takes one archive with the first topic, one without, and one with the second.
   if (archives.length < 3) return new Map()
   const requested = new Set(topics)
-  const [gone, present, recreated] = [new Set<string>(), new Set<string>(), new Map<string, string>()]
+  const [seen, recreated] = [new Set<string>(), new Map<string, string>()]
+  let before = new Set<string>()
   for (const { manifest } of archives) {
     const current = new Set<string>()
     for (const { topic } of manifest.partitions) if (requested.has(topic)) current.add(topic)
-    for (const topic of current) if (gone.has(topic)) recreated.set(topic, manifest.name)
-    for (const topic of present) if (!current.has(topic)) gone.add(topic)
-    present.clear()
     for (const topic of current) {
-      gone.delete(topic)
-      present.add(topic)
+      if (seen.has(topic) && !before.has(topic)) recreated.set(topic, manifest.name)
+      seen.add(topic)
     }
+    before = current
   }
   return recreated
 }

@@ -1,8 +1,8 @@
 // The settings of a topic during a load and afterwards. During the load, Kafka must not delete, compact or refuse old
 // records. Afterwards, the topic gets the settings of the backup. kdr reports settings that this cluster cannot accept,
 // and records that exceed the retention of their topic: Kafka would delete them minutes after the restore.
-import { omitUndefined } from '../../collections.ts'
-import type { Instant } from '../../units.ts'
+import { pick, sumBy } from '../../collections.ts'
+import { days, hours, type Instant, KIB, MIB, minutes } from '../../units.ts'
 import type { NotRestoredItem } from './options.ts'
 import type { StoredPartition, StoredSegment } from './stored-partitions.ts'
 
@@ -47,38 +47,31 @@ const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
   'local.retention.bytes': 'tiered storage depends on the cluster',
 }
 
-/**
- * The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no longer have.
- */
-const MIN_SEGMENT_BYTES = 1_048_576
+/** The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no longer have. */
+const MIN_SEGMENT_BYTES = MIB
 
 const LONG_MAX = '9223372036854775807'
 
 /** The limits for timestamps. Kafka 3.6 to 3.9 have all three. */
-const TIMESTAMP_LIMIT_KEYS = ['message.timestamp.difference.max.ms', 'message.timestamp.before.max.ms', 'message.timestamp.after.max.ms'] as const
+const TIMESTAMP_LIMIT_KEYS = ['message.timestamp.difference.max.ms', 'message.timestamp.before.max.ms', 'message.timestamp.after.max.ms']
 
-type BrokerConfigDefaults = ReadonlyMap<string, string | null>
+type TopicConfigValues = Readonly<Record<string, string>>
+/** null: unknown. */
+type BrokerConfigDefaults = ReadonlyMap<string, string | null> | null
 
 /** Kafka has these three settings since 3.8 (KIP-390), with the same names for brokers and topics. */
 const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set(['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level'])
 
-const lacksCompressionLevels = (defaults: BrokerConfigDefaults | null): boolean =>
-  defaults !== null && (defaults.get('compression.zstd.level') ?? null) === null
+/** Whether the brokers are known to lack this setting of theirs. */
+const lacksSetting = (defaults: BrokerConfigDefaults, key: string): boolean => defaults !== null && (defaults.get(key) ?? null) === null
 
-const supportsConfig = (defaults: BrokerConfigDefaults, key: string): boolean => (defaults.get(`log.${key}`) ?? null) !== null
+const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
+  COMPRESSION_LEVEL_KEYS.has(key)
+    ? lacksSetting(defaults, 'compression.zstd.level')
+    : TIMESTAMP_LIMIT_KEYS.includes(key) && lacksSetting(defaults, `log.${key}`)
 
-interface FinalTopicConfigs {
-  readonly configs: Readonly<Record<string, string>>
-  readonly notRestored: readonly NotRestoredItem[]
-}
-
-/** `replicas` is the replication factor in this cluster. `defaults` is null if unknown. */
-export const buildFinalTopicConfigs = (
-  topic: string,
-  overrides: Readonly<Record<string, string | null>>,
-  replicas: number,
-  defaults: BrokerConfigDefaults | null,
-): FinalTopicConfigs => {
+/** `replicas` is the replication factor in this cluster. */
+export const buildFinalTopicConfigs = (topic: string, overrides: Readonly<Record<string, string | null>>, replicas: number, defaults: BrokerConfigDefaults) => {
   const configs: Record<string, string> = {}
   const notRestored: NotRestoredItem[] = []
   const lost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
@@ -86,18 +79,11 @@ export const buildFinalTopicConfigs = (
     if (value === null) lost(key, 'the backup does not have its value')
     else if (DROPPED_CONFIG_REASONS[key] !== undefined) lost(key, DROPPED_CONFIG_REASONS[key])
     else if (!PORTABLE_CONFIGS.has(key)) lost(key, 'kdr does not know its meaning on another cluster')
-    else if (TIMESTAMP_LIMIT_KEYS.some((limit) => limit === key) && defaults !== null && !supportsConfig(defaults, key))
-      lost(key, 'this cluster has no such setting')
-    else if (COMPRESSION_LEVEL_KEYS.has(key) && lacksCompressionLevels(defaults)) lost(key, 'this cluster has no such setting')
+    else if (isUnsupported(defaults, key)) lost(key, 'this cluster has no such setting')
     else if (key === 'min.insync.replicas' && Number(value) > replicas) {
       configs[key] = String(replicas)
       lost(key, `${value} is more than the ${replicas} replicas, so kdr sets ${replicas}`)
-    } else if (
-      key === 'segment.bytes' &&
-      Number(value) < MIN_SEGMENT_BYTES &&
-      defaults !== null &&
-      !supportsConfig(defaults, 'message.downconversion.enable')
-    ) {
+    } else if (key === 'segment.bytes' && Number(value) < MIN_SEGMENT_BYTES && lacksSetting(defaults, 'log.message.downconversion.enable')) {
       configs[key] = String(MIN_SEGMENT_BYTES)
       lost(key, `this cluster accepts at least ${MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`)
     } else configs[key] = value
@@ -111,24 +97,19 @@ export const buildFinalTopicConfigs = (
 }
 
 /** Reserve above the largest batch: the broker counts a little more than the archive. */
-const BATCH_HEADROOM_BYTES = 64 * 1024
+const BATCH_HEADROOM_BYTES = 64 * KIB
 const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
 
 /** The settings during the load, which override the final ones. */
-export const buildLoadModeConfigs = (
-  final: Readonly<Record<string, string>>,
-  largestBatch: number,
-  defaults: BrokerConfigDefaults | null,
-): Readonly<Record<string, string>> => {
+export const buildLoadModeConfigs = (final: TopicConfigValues, largestBatch: number, defaults: BrokerConfigDefaults): TopicConfigValues => {
   const maxMessageBytes = Math.max(
     Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
     largestBatch + BATCH_HEADROOM_BYTES,
     2 * DEFAULT_MAX_MESSAGE_BYTES,
   )
-  const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && supportsConfig(defaults, key)).map((key) => [key, LONG_MAX])
-  const { 'min.insync.replicas': minIsr } = final
+  const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key)).map((key) => [key, LONG_MAX])
   return {
-    ...omitUndefined({ 'min.insync.replicas': minIsr }),
+    ...pick(final, ['min.insync.replicas']),
     'cleanup.policy': 'delete',
     'compression.type': 'producer',
     'max.message.bytes': String(maxMessageBytes),
@@ -151,25 +132,21 @@ export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>
 /** The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable` and keeps all others. */
 export const diffTopicConfigs = (
   have: ReadonlyMap<string, string | null>,
-  want: Readonly<Record<string, string>>,
+  want: TopicConfigValues,
   removable: readonly string[],
-): Readonly<Record<string, string | null>> => ({
+): Record<string, string | null> => ({
   ...Object.fromEntries(removable.filter((key) => have.has(key) && want[key] === undefined).map((key) => [key, null])),
   ...Object.fromEntries(Object.entries(want).filter(([key, value]) => have.get(key) !== value)),
 })
 
-type TopicConfigValues = Readonly<Record<string, string>>
-
-const HOUR_MS = 3_600_000
-
-const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefaults | null): boolean =>
+const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): boolean =>
   (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').split(',').includes('delete')
 
 /**
  * The size limit of a partition in bytes; null without a limit. If the brokers' defaults are unknown, Kafka's own default counts:
  * no limit.
  */
-export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerConfigDefaults | null): number | null => {
+export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
   const bytes = Number(configs['retention.bytes'] ?? defaults?.get('log.retention.bytes') ?? -1)
   return bytes < 0 || !hasDeletePolicy(configs, defaults) ? null : bytes
 }
@@ -178,17 +155,14 @@ export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerCo
  * How long Kafka keeps records, in milliseconds; null for forever. If the brokers' defaults are unknown, Kafka's own default
  * counts: 7 days.
  */
-export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults | null): number | null => {
+export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
   if (!hasDeletePolicy(configs, defaults)) return null
   const given = (key: string, unit: number): number | null => {
     const value = defaults?.get(key)
     return value === undefined || value === null || value === '' ? null : Number(value) * unit
   }
-  const own = configs['retention.ms']
-  const ms =
-    own !== undefined
-      ? Number(own)
-      : (given('log.retention.ms', 1) ?? given('log.retention.minutes', 60_000) ?? given('log.retention.hours', HOUR_MS) ?? 168 * HOUR_MS)
+  const inherited = given('log.retention.ms', 1) ?? given('log.retention.minutes', minutes(1)) ?? given('log.retention.hours', hours(1)) ?? days(7)
+  const ms = Number(configs['retention.ms'] ?? inherited)
   return ms < 0 ? null : ms
 }
 
@@ -218,8 +192,8 @@ const findSegmentsOverSize = (segments: readonly StoredSegment[], bytes: number,
 
 /** The records that Kafka would delete, at least. */
 export const findExpiringRecords = (
-  configs: Readonly<Record<string, string>>,
-  defaults: BrokerConfigDefaults | null,
+  configs: TopicConfigValues,
+  defaults: BrokerConfigDefaults,
   partitions: readonly StoredPartition[],
   now: Instant,
 ): ExpiringRecords => {
@@ -229,11 +203,11 @@ export const findExpiringRecords = (
   const found = partitions.map((stored) => {
     const { segments, bytes } = stored
     const [old, many] = [findSegmentsOverAge(segments, retention === null ? null : now - retention), findSegmentsOverSize(segments, bytes, maxBytes)]
-    const records = [...new Set([...old, ...many])].reduce((sum, { segment }) => sum + segment.records, 0)
+    const records = sumBy(new Set([...old, ...many]), ({ segment }) => segment.records)
     return { partition: stored.partition, records, age: old.length > 0, size: many.length > 0 }
   })
   return {
-    records: found.reduce((sum, { records }) => sum + records, 0),
+    records: sumBy(found, ({ records }) => records),
     partitions: found.filter(({ records }) => records > 0).map(({ partition }) => partition),
     by: (['age', 'size'] as const).filter((limit) => found.some((each) => each[limit])),
   }

@@ -1,4 +1,5 @@
 // Distributes partitions among shards, so that every shard has about the same number of bytes. Pure.
+import { sumBy } from '../../collections.ts'
 
 interface SizedItem {
   readonly bytes: number
@@ -20,20 +21,13 @@ const findLeastLoaded = (loads: Float64Array, among: Iterable<number>): number =
   return found
 }
 
-const addLoad = (loads: Float64Array, shard: number, more: number): void => {
-  loads[shard] = (loads[shard] as number) + more
-}
+const sum = (values: Float64Array): number => sumBy(values, (value) => value)
 
-const sum = (values: Float64Array): number => values.reduce((total, value) => total + value, 0)
-
-interface ShardAssignment {
-  readonly shardOf: Uint32Array
-  /** The most bytes that a shard has. */
-  readonly most: number
-}
-
-/** The largest items come first. Each goes to the least loaded shard in its rack if it fits there, else to the least loaded of all. */
-const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null): ShardAssignment => {
+/**
+ * The largest items come first. Each goes to the least loaded shard in its rack if it fits there, else to the least loaded of all.
+ * `most`: the most bytes that a shard has.
+ */
+const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null) => {
   const sizes = Float64Array.from(items, ({ bytes }) => bytes)
   const total = sum(sizes)
   const floor = total === 0 ? 1 : (EMPTY_PARTITION_COST * total) / items.length
@@ -49,8 +43,8 @@ const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: R
     // A partition larger than a share fits nowhere, but may still stay in its rack.
     const shard = fits || (preferred >= 0 && loads[preferred] === loads[next]) ? preferred : next
     shardOf[item] = shard
-    addLoad(loads, shard, cost)
-    addLoad(bytesByShard, shard, bytes)
+    loads[shard] = (loads[shard] as number) + cost
+    bytesByShard[shard] = (bytesByShard[shard] as number) + bytes
   }
   return { shardOf, most: Math.max(...bytesByShard) }
 }
@@ -68,10 +62,8 @@ export const assignShardsBySize = (items: readonly SizedItem[], shards: number, 
 /** The partitions of each shard of a restore. Each worker computes this by itself, so the result depends on nothing but the plan and the backup. */
 export const splitIntoShards = <Plan>(plans: readonly Plan[], bytesOf: (plan: Plan) => number, of: number): readonly (readonly Plan[])[] => {
   const shards = Array.from({ length: of }, (): Plan[] => [])
-  const shardOf = assignShardsBySize(
-    plans.map((plan) => ({ bytes: bytesOf(plan) })),
-    of,
-  )
+  const sizes = plans.map((plan) => ({ bytes: bytesOf(plan) }))
+  const shardOf = assignShardsBySize(sizes, of)
   for (const [at, plan] of plans.entries()) shards[shardOf[at] as number]?.push(plan)
   return shards
 }

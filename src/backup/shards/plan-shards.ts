@@ -1,19 +1,30 @@
-// Plans a sharded backup: one worker inspects the cluster and writes down which shard reads which partitions, up to
-// which offset.
-import { errorMessage, KdrError } from '../../errors.ts'
+// A sharded backup: several workers write one archive, and coordinate only through files in the store (shard-files.ts).
+// 1. Plan (this file). Under the lock of the store, worker 1 inspects the cluster. It writes `NAME.shard-N.plan.json` for each
+//    shard: its partitions, their end offsets, and the numbers of its parts. It writes `NAME.shards.json` last.
+// 2. Join. The other workers wait for that plan. The workers of a Job find it by the Job's binding (worker.ts).
+// 3. Read (read-shard.ts). Each worker reads its partitions into its own parts. It writes `NAME.shard-N.rows.json`, then
+//    `NAME.shard-N.done.json`. A shard without that file begins again. Outside a Job, a lock for each shard keeps a second kdr out.
+// 4. Seal (seal.ts). Under the lock of the store, one kdr compares all shards with the plan. It writes the last part, with the
+//    metadata and the manifest, and then the backup manifest. Only now is the archive a backup.
+// 5. Clean up. The seal removes the files of the shards, and `NAME.shards.json` last.
+import { omitUndefined, unique } from '../../collections.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
+import { unknown, valueOr } from '../../model/known.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { KafkaReader } from '../../ports/kafka.ts'
 import type { KafkaBackupReader, TopicListing } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { BackupPlan } from '../create/backup-plan.ts'
 import { indexCommittedOffsets } from '../create/consumer-groups.ts'
 import { type PreparedBackup, prepareBackup } from '../create/create-backup.ts'
-import { type PartitionReadPlan, toPartitionKey } from '../create/end-offsets.ts'
-import type { BackupEventListener, CreateBackupOptions, CreateBackupPorts } from '../create/options.ts'
+import type { PartitionReadPlan } from '../create/end-offsets.ts'
+import type { BackupContext, BackupEventListener, CreateBackupOptions, CreateBackupPorts } from '../create/options.ts'
+import { badKeyError } from '../format/encryption.ts'
 import type { ArchiveManifest } from '../format/manifest.ts'
 import { writeChecksummedLines } from '../write/marker-files.ts'
-import { BACKUP_STORE_LOCK_KEY, waitForStoreLock } from '../write/store-lock.ts'
-import { assignShardsBySize, type RackAffinity } from './balance.ts'
-import { SHARDED_PLAN_SUFFIX, toShardFileName } from './shard-files.ts'
+import { withStoreLock } from '../write/store-lock.ts'
+import { assignShardsBySize } from './balance.ts'
+import { toShardedPlanName, toShardFileName } from './shard-files.ts'
 
 // Rack affinity: the shards that can read a partition within their own rack, from its leader, or from a follower if the brokers allow that (KIP-392). Traffic
 // between zones is slow, and costs money.
@@ -26,6 +37,11 @@ interface RackAffinityPorts {
   readonly kafka: Pick<KafkaReader, 'configs'>
 }
 
+interface PlannedPartitions {
+  readonly topics: readonly string[]
+  readonly plans: readonly PartitionReadPlan[]
+}
+
 const REPLICA_SELECTOR_KEY = 'replica.selector.class'
 /** Kafka's own selector. The behaviour of any other is unknown. */
 const RACK_AWARE_SELECTOR_PATTERN = /\.RackAwareReplicaSelector$/
@@ -34,21 +50,12 @@ const RACK_AWARE_SELECTOR_PATTERN = /\.RackAwareReplicaSelector$/
 const findRackAwareBrokers = async ({ kafka }: RackAffinityPorts, { brokers }: TopicListing, signal: AbortSignal): Promise<ReadonlySet<number>> => {
   const names = brokers.map(({ id }) => String(id))
   const configs = await kafka.configs('broker', names, [REPLICA_SELECTOR_KEY], signal)
-  return new Set(
-    brokers.flatMap(({ id }) => {
-      const own = configs.get(String(id))
-      return own?.known === true && RACK_AWARE_SELECTOR_PATTERN.test(own.value.get(REPLICA_SELECTOR_KEY) ?? '') ? [id] : []
-    }),
-  )
+  const selectorOf = (broker: string): string => valueOr(configs.get(broker) ?? unknown('no answer', 'DescribeConfigs'), null)?.get(REPLICA_SELECTOR_KEY) ?? ''
+  return new Set(names.filter((broker) => RACK_AWARE_SELECTOR_PATTERN.test(selectorOf(broker))).map(Number))
 }
 
 /** null: no shard is known to share a rack with a broker. */
-export const readRackAffinity = async (
-  ports: RackAffinityPorts,
-  { topics, plans }: { readonly topics: readonly string[]; readonly plans: readonly PartitionReadPlan[] },
-  racks: ShardRacks,
-  signal: AbortSignal,
-): Promise<RackAffinity | null> => {
+export const readRackAffinity = async (ports: RackAffinityPorts, { topics, plans }: PlannedPartitions, racks: ShardRacks, signal: AbortSignal) => {
   if (racks.every((rack) => rack === null)) return null
   const cluster = await ports.backup.topics(topics, signal)
   const rackAware = await findRackAwareBrokers(ports, cluster, signal)
@@ -58,16 +65,16 @@ export const readRackAffinity = async (
   const lists = new Map<string, readonly number[]>()
   const listOf = (brokers: readonly number[]): readonly number[] => {
     const key = brokers.join()
-    const known = lists.get(key) ?? [...new Set(brokers.flatMap((id) => shardsIn.get(id) ?? []))]
+    const known = lists.get(key) ?? unique(brokers.flatMap((id) => shardsIn.get(id) ?? []))
     lists.set(key, known)
     return known
   }
   const shardsByPartition = new Map<string, readonly number[]>()
   for (const { name, partitions } of cluster.topics)
     for (const { partition, leader, replicas } of partitions)
-      shardsByPartition.set(toPartitionKey({ topic: name, partition }), listOf(rackAware.has(leader) ? replicas : [leader]))
-  const shardsByPlan = plans.map((plan) => shardsByPartition.get(toPartitionKey(plan)) ?? [])
-  return (at) => shardsByPlan[at] ?? []
+      shardsByPartition.set(formatPartition({ topic: name, partition }), listOf(rackAware.has(leader) ? replicas : [leader]))
+  const shardsByPlan = plans.map((plan) => shardsByPartition.get(formatPartition(plan)) ?? [])
+  return (at: number) => shardsByPlan[at] ?? []
 }
 
 /** A part that a worker has to fill may become larger than planned, but rarely by more. */
@@ -105,53 +112,27 @@ export interface ShardedBackupPlan {
 }
 
 /** Bytes of each partition on the disk of its leader; an incremental backup reads only the new part of them. */
-const estimatePartitionBytes = async (
-  backup: KafkaBackupReader,
-  plans: readonly PartitionReadPlan[],
-  signal: AbortSignal,
-): Promise<readonly { readonly bytes: number }[]> => {
-  const sizes = await (backup.sizes?.(signal) ?? Promise.resolve(new Map<string, number>())).catch(() => {
-    signal.throwIfAborted()
-    return new Map<string, number>()
-  })
+const estimatePartitionBytes = async (backup: KafkaBackupReader, plans: readonly PartitionReadPlan[], signal: AbortSignal) => {
+  const sizes = await backup.sizes?.(signal).catch(unlessAborted(signal, () => undefined))
   return plans.map((plan) => {
     const [all, toRead] = [Number(plan.highWatermark - plan.logStart), Number(plan.end - plan.start)]
-    const bytes = sizes.get(toPartitionKey(plan))
+    const bytes = sizes?.get(formatPartition(plan))
     return { bytes: bytes === undefined || all <= 0 ? Math.max(0, toRead) : (bytes * toRead) / all }
   })
 }
 
-/** A cluster that does not report the racks of its brokers is no reason to fail. */
-const tryReadRackAffinity = async (
-  ports: CreateBackupPorts,
-  seen: BackupPlan,
-  racks: ShardRacks,
-  report: BackupEventListener,
-  signal: AbortSignal,
-): Promise<RackAffinity | null> => {
-  try {
-    return await readRackAffinity(ports, { topics: seen.topics, plans: seen.chosen.plans }, racks, signal)
-  } catch (error) {
+/** The plans of the shards come first: without the overall plan, none of them counts. */
+const writePlans = async ({ options, ports, report, signal }: BackupContext, { name, plan, provisional }: PreparedBackup, of: number, racks: ShardRacks) => {
+  const { store, backup } = ports
+  const { groups, chosen, ...rest } = plan
+  const { plans, ...chain } = chosen
+  const { topics } = plan
+  // A cluster that does not report the racks of its brokers is no reason to fail.
+  const affinity = await readRackAffinity(ports, { topics, plans }, racks, signal).catch((error: unknown) => {
     signal.throwIfAborted()
     report({ type: 'note', text: `kdr shares the partitions out without regard to racks: ${errorMessage(error)}` })
     return null
-  }
-}
-
-/** The plans of the shards come first: without the overall plan, none of them counts. */
-const writePlans = async (
-  { store, backup }: CreateBackupPorts,
-  { name, seen, provisional }: PreparedBackup,
-  {
-    of,
-    racks,
-    near: affinity,
-    schemasTopic,
-  }: { readonly of: number; readonly racks: ShardRacks; readonly near: RackAffinity | null; readonly schemasTopic: string },
-  signal: AbortSignal,
-): Promise<void> => {
-  const { groups, chosen, ...rest } = seen
-  const { plans, ...chain } = chosen
+  })
   const weights = await estimatePartitionBytes(backup, plans, signal)
   const shardOf = assignShardsBySize(weights, of, affinity)
   const committed = indexCommittedOffsets(groups)
@@ -160,25 +141,16 @@ const writePlans = async (
   let first = 1
   for (let index = 0; index < of; index += 1) {
     const count = Math.max(1, Math.ceil(((sums[index] as number) * SIZE_MARGIN_RATIO) / (store.partLimit ?? Number.POSITIVE_INFINITY)))
-    const rack = racks[index] ?? null
-    const head: BackupShardPlan = {
-      schema: 'kdr/shard-plan/1',
-      shard: index + 1,
-      of,
-      provisional,
-      topics: seen.topics,
-      schemasTopic,
-      parts: { first, count },
-      ...(rack === null ? {} : { rack }),
-    }
+    const own = omitUndefined({ parts: { first, count }, rack: racks[index] ?? undefined })
+    const head: BackupShardPlan = { schema: 'kdr/shard-plan/1', shard: index + 1, of, provisional, topics, schemasTopic: options.schemasTopic, ...own }
     first += count
     function* rows(): Generator<BackupShardPlanRow> {
-      for (const [at, plan] of plans.entries()) if (shardOf[at] === index) yield { plan, committed: committed.get(toPartitionKey(plan)) ?? [] }
+      for (const [at, plan] of plans.entries()) if (shardOf[at] === index) yield { plan, committed: committed.get(formatPartition(plan)) ?? [] }
     }
     await writeChecksummedLines(store, toShardFileName(name, index + 1, 'plan'), head, rows, signal)
   }
   const whole: ShardedBackupPlan = { schema: 'kdr/shards/1', of, provisional, seen: { ...rest, chosen: chain }, parts: first - 1 }
-  await writeChecksummedLines(store, `${name}${SHARDED_PLAN_SUFFIX}`, whole, () => groups, signal)
+  await writeChecksummedLines(store, toShardedPlanName(name), whole, () => groups, signal)
 }
 
 interface ShardPlanningOptions {
@@ -200,20 +172,12 @@ export const planShardedBackup = async (
   signal: AbortSignal,
 ): Promise<string> => {
   if (options.encryption?.recipients.includes('passphrase') === true)
-    throw new KdrError('a passphrase cannot encrypt a backup that several kdr write', {
-      code: 'bad-key',
-      exit: 'usage',
-      hint: 'use recipients: backup: { encryption: { recipients: [age1…] } }',
-    })
-  const lock = await waitForStoreLock(ports, { key: BACKUP_STORE_LOCK_KEY, holder: options.holder, timeout: planning.lockTimeout }, report, signal)
-  try {
-    const prepared = await prepareBackup(options, ports, report, signal)
+    throw badKeyError('a passphrase cannot encrypt a backup that several kdr write', 'use recipients: backup: { encryption: { recipients: [age1…] } }')
+  const context = { options, ports, report, signal }
+  return withStoreLock(ports.store, { holder: options.holder, wait: { clock: ports.clock, report, timeout: planning.lockTimeout } }, signal, async () => {
+    const prepared = await prepareBackup(context)
     await planning.onNamed?.(prepared.name)
-    const racks = (await planning.racks?.()) ?? []
-    const affinity = await tryReadRackAffinity(ports, prepared.seen, racks, report, signal)
-    await writePlans(ports, prepared, { of: planning.of, racks, near: affinity, schemasTopic: options.schemasTopic }, signal)
+    await writePlans(context, prepared, planning.of, (await planning.racks?.()) ?? [])
     return prepared.name
-  } finally {
-    await lock.release()
-  }
+  })
 }

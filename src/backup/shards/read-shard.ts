@@ -1,20 +1,21 @@
-// Reads one shard of a backup into parts of its own. A shard that was killed begins again.
-import { setMaxListeners } from 'node:events'
-import { KdrError } from '../../errors.ts'
+// Reads one shard of a backup into parts of its own: step 3 of the protocol in plan-shards.ts.
+import { usageError } from '../../errors.ts'
 import { JsonChecksum } from '../../model/checksum.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { createSharedSignal } from '../../ports/async.ts'
 import { createShardPositionCounters } from '../create/consumer-groups.ts'
-import { createReadPlanRows, type PartitionReadPlan, toPartitionKey } from '../create/end-offsets.ts'
-import { discardRecreatedTopics, markTruncatedPartitions } from '../create/log-changes.ts'
-import type { BackupEventListener, CreateBackupOptions, CreateBackupPorts } from '../create/options.ts'
+import { createReadPlanRows } from '../create/end-offsets.ts'
+import type { BackupContext, BackupEventListener, CreateBackupOptions, CreateBackupPorts } from '../create/options.ts'
 import { readRecordsIntoArchive } from '../create/read-records.ts'
+import { badKeyError } from '../format/encryption.ts'
 import { toPartFileName } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { readChecksummedLines, unreadableShardFileError, writeChecksummedLines } from '../write/marker-files.ts'
-import { STALE_LOCK_TIMEOUT_MS, waitForStoreLock } from '../write/store-lock.ts'
+import { withStoreLock } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
 import type { BackupShardPlan, BackupShardPlanRow } from './plan-shards.ts'
-import { backupShardPlanSchema, toShardFileName } from './shard-files.ts'
+import { backupShardPlanSchema, hasShardFile, toShardFileName } from './shard-files.ts'
 
 export interface BackupShardResult {
   readonly schema: 'kdr/shard/1'
@@ -33,7 +34,7 @@ export interface ShardPositionRow {
   readonly indexes: readonly (readonly [offset: bigint, index: number | null])[]
 }
 
-export interface BackupShardRef {
+interface BackupShardRef {
   readonly name: string
   readonly shard: number
   /** No other kdr can read this shard, so that it needs no lock. */
@@ -47,13 +48,13 @@ const readShardPlan = async ({ store }: CreateBackupPorts, { name, shard }: Back
   const committed = new Map<string, readonly bigint[]>()
   const take = ({ plan, committed: offsets }: BackupShardPlanRow): void => {
     plans.push(plan)
-    if (offsets.length > 0) committed.set(toPartitionKey(plan), offsets)
+    if (offsets.length > 0) committed.set(formatPartition(plan), offsets)
   }
   const file = toShardFileName(name, shard, 'plan')
   const { head } = await readChecksummedLines<BackupShardPlan, BackupShardPlanRow>(store, file, backupShardPlanSchema, take, signal)
   if (head.provisional.name !== name || head.shard !== shard)
     throw unreadableShardFileError(store, file, `it is the plan of shard ${head.shard} of ${head.provisional.name}`)
-  return { head, plans: plans.list() as readonly PartitionReadPlan[], committed }
+  return { head, plans: plans.list(), committed }
 }
 
 async function* tapChecksum(pieces: Iterable<Buffer>, checksum: JsonChecksum): AsyncGenerator<Buffer> {
@@ -67,23 +68,16 @@ async function* tapChecksum(pieces: Iterable<Buffer>, checksum: JsonChecksum): A
 export const requireSameRecipients = ({ encryption }: Pick<CreateBackupOptions, 'encryption'>, provisional: ArchiveManifest): void => {
   const listed = (recipients: readonly string[] = []): string => recipients.toSorted().join()
   if (listed(encryption?.recipients) === listed(provisional.encryption?.recipients)) return
-  throw new KdrError(`${provisional.name} is encrypted for other recipients than this configuration names`, {
-    code: 'bad-key',
-    exit: 'usage',
-    hint: 'use the same backup.encryption on every machine',
-  })
+  throw badKeyError(`${provisional.name} is encrypted for other recipients than this configuration names`, 'use the same backup.encryption on every machine')
 }
 
-const writeShard = async (
-  options: ShardReadOptions,
-  ports: CreateBackupPorts,
-  at: BackupShardRef,
-  report: BackupEventListener,
-  signal: AbortSignal,
-): Promise<BackupShardResult> => {
+const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupShardRef): Promise<BackupShardResult> => {
+  const { options, ports, signal } = context
   const { store } = ports
+  if (await hasShardFile(store, at.name, at.shard, 'done', signal))
+    throw usageError(`shard ${at.shard} of ${at.name} is already stored`, `kdr backup seal ${at.name}`, 'shard-done')
   const { head, plans, committed } = await readShardPlan(ports, at, signal)
-  const { provisional, parts, topics } = head
+  const { provisional, parts } = head
   requireSameRecipients(options, provisional)
   // Removes what a killed worker left of this shard, also under Object Lock.
   const old = Array.from({ length: parts.count }, (_, index) => toPartFileName(at.name, parts.first + index))
@@ -93,18 +87,13 @@ const writeShard = async (
     const counters = createShardPositionCounters(committed, plans)
     const incomplete: string[] = []
     const reading = { ...options, rack: options.rack ?? head.rack ?? null, compression: provisional.compression, schemasTopic: head.schemasTopic }
-    const partitions = await readRecordsIntoArchive(reading, ports, { plans, counters, writer }, report, signal)
     const own = new Set(plans.map(({ topic }) => topic))
-    await discardRecreatedTopics(ports.backup, { topics: topics.filter((topic) => own.has(topic)), partitions, counters, incomplete }, signal)
-    await markTruncatedPartitions(ports, partitions, signal)
+    const topics = head.topics.filter((topic) => own.has(topic))
+    const rows = await readRecordsIntoArchive({ ...context, options: reading }, { topics, plans, counters, incomplete }, writer)
     const written = await writer.finishParts()
-    const rows = partitions.list()
     const checksum = new JsonChecksum()
-    await store.put(
-      toShardFileName(at.name, at.shard, 'rows'),
-      tapChecksum(serializeArchiveManifest({ ...provisional, partitions: rows, entries: written.entries }), checksum),
-      signal,
-    )
+    const text = serializeArchiveManifest({ ...provisional, partitions: rows, entries: written.entries })
+    await store.put(toShardFileName(at.name, at.shard, 'rows'), tapChecksum(text, checksum), signal)
     const [records, bytes] = rows.reduce(([sum, size], one) => [sum + one.records, size + one.bytes], [0, 0])
     const done: BackupShardResult = { schema: 'kdr/shard/1', parts: written.parts, incomplete, partitions: rows.length, records, bytes, rows: checksum.end() }
     function* positions(): Generator<ShardPositionRow> {
@@ -113,29 +102,15 @@ const writeShard = async (
     await writeChecksummedLines(store, toShardFileName(at.name, at.shard, 'done'), done, positions, signal)
     return done
   } catch (error) {
-    await writer.abandon(error instanceof Error ? error : new Error(String(error))).catch(() => {})
+    await writer.abandon(error).catch(() => {})
     throw error
   }
 }
 
 /** Throws `store-locked` where another kdr reads this shard, `shard-done`, and the errors of `createBackup`. */
-export const backUpShard = async (
-  options: ShardReadOptions,
-  ports: CreateBackupPorts,
-  at: BackupShardRef,
-  report: BackupEventListener,
-  signal: AbortSignal,
-): Promise<BackupShardResult> => {
-  const own = AbortSignal.any([signal])
-  // Hundreds of requests listen to this signal at once: many listeners are no leak here.
-  setMaxListeners(0, own)
-  const lockRequest = { key: `shard-${at.shard}-of-${at.name}`, holder: options.holder, timeout: STALE_LOCK_TIMEOUT_MS }
-  const lock = at.alone === true ? null : await waitForStoreLock(ports, lockRequest, report, own)
-  try {
-    if ((await ports.store.head(toShardFileName(at.name, at.shard, 'done'), own)) !== null)
-      throw new KdrError(`shard ${at.shard} of ${at.name} is already stored`, { code: 'shard-done', exit: 'usage', hint: `kdr backup seal ${at.name}` })
-    return await writeShard(options, ports, at, report, own)
-  } finally {
-    await lock?.release()
-  }
+export const backUpShard = (options: ShardReadOptions, ports: CreateBackupPorts, at: BackupShardRef, report: BackupEventListener, signal: AbortSignal) => {
+  const context = { options, ports, report, signal: createSharedSignal(signal) }
+  const write = () => writeShard(context, at)
+  const lock = { key: `shard-${at.shard}-of-${at.name}`, holder: options.holder, wait: { clock: ports.clock, report } }
+  return at.alone === true ? write() : withStoreLock(ports.store, lock, context.signal, write)
 }

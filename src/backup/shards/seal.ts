@@ -1,32 +1,34 @@
 // Seals a sharded backup: reads what the shards have stored, compares it with the overall plan, adds the metadata, and
-// writes the manifest last.
+// writes the manifest last. These are steps 4 and 5 of the protocol in plan-shards.ts.
+import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import { formatPartition } from '../../model/partitions.ts'
 import type { SchemaManifest } from '../../model/schema-registry.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import type { GroupOffsets } from '../../ports/kafka-backup.ts'
-import { formatInstant } from '../../units.ts'
+import { MIB } from '../../units.ts'
 import { buildGroupBackups, indexCommittedOffsets, serializeGroupBackups } from '../create/consumer-groups.ts'
 import { buildBackupResult, buildFinalManifest, writeMetadataEntries } from '../create/create-backup.ts'
-import { toPartitionKey } from '../create/end-offsets.ts'
 import type { CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
-import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, corruptArchiveError } from '../format/errors.ts'
+import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, corruptArchiveError, formatArchiveProblem } from '../format/errors.ts'
 import { METADATA_ENTRY_PATHS, toPartFileName } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
 import { ArchiveManifestParser } from '../format/manifest-json.ts'
 import { createEntryRows, PartitionBackupRows } from '../format/packed-rows.ts'
 import { loadBackupManifests, openArchive } from '../read/read-archive.ts'
 import { overlayManifestFile } from '../read/unlisted-archives.ts'
+import { hasObject, removeIfPermitted } from '../small-objects.ts'
 import { checkNewMetadata, findMetadataProblems, UnreadableArchiveError } from '../verify/check-manifest.ts'
 import { checkPartBoundaries, verifyArchiveFiles } from '../verify/verify-file.ts'
 import { verifyArchiveRecords } from '../verify/verify-records.ts'
-import { readChecksummedLines, removeIfPermitted, unreadableShardFileError } from '../write/marker-files.ts'
-import { BACKUP_STORE_LOCK_KEY } from '../write/store-lock.ts'
+import { readChecksummedLines, unreadableShardFileError } from '../write/marker-files.ts'
+import { type StoreLockRequest, withStoreLock } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
 import type { ShardedBackupPlan } from './plan-shards.ts'
 import { type BackupShardResult, requireSameRecipients, type ShardPositionRow } from './read-shard.ts'
-import { backupShardResultSchema, isShardFile, SHARDED_PLAN_SUFFIX, shardedBackupPlanSchema, toShardFileName } from './shard-files.ts'
+import { backupShardResultSchema, hasShardFile, listShardFiles, shardedBackupPlanSchema, toShardedPlanName, toShardFileName } from './shard-files.ts'
 
 const damagedShardsError = (name: string, why: string): KdrError =>
   new KdrError(`kdr cannot seal ${name}: ${why}`, {
@@ -46,7 +48,7 @@ const isSameJson = (one: unknown, other: unknown): boolean => toCanonicalJson(on
 
 /** The manifest of what a shard wrote. Its checksum is in the file that the shard writes last. Throws `shard-unreadable`. */
 const readShardManifest = async (store: BackupStoreReader, file: string, { rows }: BackupShardResult, signal: AbortSignal): Promise<ArchiveManifest> => {
-  if ((await store.head(file, signal)) === null) throw unreadableShardFileError(store, file, 'it is missing')
+  if (!(await hasObject(store, file, signal))) throw unreadableShardFileError(store, file, 'it is missing')
   const reader = new ArchiveManifestParser(file)
   const checksum = new JsonChecksum()
   try {
@@ -104,15 +106,12 @@ class CollectedShards {
     this.incomplete.push(...done.incomplete)
     const { partitions, entries, ...manifest } = await readShardManifest(store, rowsFile, done, signal)
     if (!isSameJson({ ...manifest, partitions: [], entries: [] }, this.plan.provisional))
-      throw damagedShardsError(this.name, `${rowsFile} and ${this.name}${SHARDED_PLAN_SUFFIX} describe different backups`)
+      throw damagedShardsError(this.name, `${rowsFile} and ${toShardedPlanName(this.name)} describe different backups`)
     let [records, bytes] = [0, 0]
     for (const partition of partitions) {
       const at = (this.#topics.get(partition.topic)?.first ?? 0) + partition.partition
       if (!this.#has(partition.topic, partition.partition) || this.#seen.has(at))
-        throw damagedShardsError(
-          this.name,
-          `${rowsFile} has ${toPartitionKey(partition)}, which ${this.name}${SHARDED_PLAN_SUFFIX} does not give to this shard`,
-        )
+        throw damagedShardsError(this.name, `${rowsFile} has ${formatPartition(partition)}, which ${toShardedPlanName(this.name)} does not give to this shard`)
       this.#seen.add(at)
       this.partitions.set(at, partition)
       records += partition.records
@@ -128,7 +127,7 @@ class CollectedShards {
     const { name, plan, parts } = this
     if (this.#seen.size !== this.#total) return `its shards have ${this.#seen.size} of ${this.#total} partitions`
     if (parts.length !== plan.parts || parts.some((part, at) => part.name !== toPartFileName(name, at + 1))) return 'its shards name other parts than its plan'
-    return this.#topicsDiffer() ?? this.#groupsDiffer()
+    return this.#findTopicMismatch() ?? this.#findGroupMismatch()
   }
 
   /**
@@ -142,26 +141,24 @@ class CollectedShards {
     const named = new Set(this.groups.flatMap(({ offsets }) => offsets.map(({ topic }) => topic)))
     const schemasTopic = (metadata.schemas as Partial<SchemaManifest> | null)?.raw?.topic
     if (schemasTopic !== undefined) named.add(schemasTopic)
-    return [...named]
-      .filter((topic) => !known.has(topic))
-      .map((topic) => `${this.name}${SHARDED_PLAN_SUFFIX} may be damaged: it names the unknown topic ${topic}`)
+    return [...named].filter((topic) => !known.has(topic)).map((topic) => `${toShardedPlanName(this.name)} may be damaged: it names the unknown topic ${topic}`)
   }
 
-  #topicsDiffer(): string | null {
+  #findTopicMismatch(): string | null {
     const { provisional, seen } = this.plan
     const agree = isSameJson([seen.topics, [...this.#topics.keys()], seen.leftOut], [provisional.topics, provisional.topics, provisional.left_out])
-    return agree ? null : `the lists of topics in ${this.name}${SHARDED_PLAN_SUFFIX} differ`
+    return agree ? null : `the lists of topics in ${toShardedPlanName(this.name)} differ`
   }
 
   /** Each shard was given the committed offsets of its partitions, and has stored them again. */
-  #groupsDiffer(): string | null {
+  #findGroupMismatch(): string | null {
     const named = this.groups.filter(({ offsets }) => offsets.some(({ topic }) => this.#topics.has(topic))).map(({ group }) => group)
-    if (!isSameJson(named, this.plan.provisional.consumer_groups)) return `the lists of consumer groups in ${this.name}${SHARDED_PLAN_SUFFIX} differ`
+    if (!isSameJson(named, this.plan.provisional.consumer_groups)) return `the lists of consumer groups in ${toShardedPlanName(this.name)} differ`
     const kept = this.groups.map((group) => ({ ...group, offsets: group.offsets.filter(({ topic, partition }) => this.#has(topic, partition)) }))
     const committed = indexCommittedOffsets(kept)
     for (const key of new Set([...committed.keys(), ...this.positions.keys()]))
       if (String(committed.get(key)) !== String(this.positions.get(key)?.map(([offset]) => offset)))
-        return `${this.name}${SHARDED_PLAN_SUFFIX} and the shards have different committed offsets of ${key}`
+        return `${toShardedPlanName(this.name)} and the shards have different committed offsets of ${key}`
     return null
   }
 }
@@ -177,18 +174,14 @@ const checkPartSizes = async (store: BackupStoreReader, { name: backup, parts }:
 
 /** Throws `shards-missing` (exit 5), `shard-unreadable` and `shard-damaged` (both exit 21). */
 const collectShards = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<CollectedShards> => {
+  const file = toShardedPlanName(name)
   const groups: GroupOffsets[] = []
-  const { head: plan, checksummed } = await readChecksummedLines<ShardedBackupPlan, GroupOffsets>(
-    store,
-    `${name}${SHARDED_PLAN_SUFFIX}`,
-    shardedBackupPlanSchema,
-    (group) => void groups.push(group),
-    signal,
-  )
-  if (plan.provisional.name !== name) throw damagedShardsError(name, `${name}${SHARDED_PLAN_SUFFIX} belongs to ${plan.provisional.name}`)
-  if (plan.of > plan.parts) throw damagedShardsError(name, `${name}${SHARDED_PLAN_SUFFIX} has more shards than parts`)
+  const take = (group: GroupOffsets) => groups.push(group)
+  const { head: plan, checksummed } = await readChecksummedLines<ShardedBackupPlan, GroupOffsets>(store, file, shardedBackupPlanSchema, take, signal)
+  if (plan.provisional.name !== name) throw damagedShardsError(name, `${file} belongs to ${plan.provisional.name}`)
+  if (plan.of > plan.parts) throw damagedShardsError(name, `${file} has more shards than parts`)
   const missingShards: number[] = []
-  for (let shard = 1; shard <= plan.of; shard += 1) if ((await store.head(toShardFileName(name, shard, 'done'), signal)) === null) missingShards.push(shard)
+  for (let shard = 1; shard <= plan.of; shard += 1) if (!(await hasShardFile(store, name, shard, 'done', signal))) missingShards.push(shard)
   if (missingShards.length > 0) throw missingShardsError(name, missingShards, plan.of)
   const collected = new CollectedShards(name, plan, groups, checksummed)
   for (let shard = 1; shard <= plan.of; shard += 1) await collected.add(store, shard, signal)
@@ -207,17 +200,13 @@ interface SealResult extends CreateBackupResult {
 }
 
 /** Up to this size, reading all parts costs seconds. Above it, one kdr would need longer than all shards did. */
-const MAX_FULL_VERIFY_BYTES = 256 << 20
+const MAX_FULL_VERIFY_BYTES = 256 * MIB
 
 const ignoreProgress = (): void => {}
 
 /** Reads the archive from the store as it will be. Files without a checksum prove nothing, so then every record is compared with them. */
-const verifyParts = async (
-  store: BackupStoreReader,
-  { name, parts, checksummed }: CollectedShards,
-  signal: AbortSignal,
-): Promise<readonly ArchiveProblem[]> => {
-  if (checksummed && parts.reduce((sum, { bytes }) => sum + bytes, 0) > MAX_FULL_VERIFY_BYTES)
+const verifyParts = async (store: BackupStoreReader, { name, parts, checksummed }: CollectedShards, signal: AbortSignal) => {
+  if (checksummed && sumBy(parts, ({ bytes }) => bytes) > MAX_FULL_VERIFY_BYTES)
     return checkPartBoundaries(store, await loadBackupManifests(store, name, signal), signal)
   const problems = await verifyArchiveFiles(store, name, null, ignoreProgress, signal)
   if (checksummed || problems.length > 0) return problems
@@ -226,7 +215,7 @@ const verifyParts = async (
 }
 
 const throwOnProblem = (name: string, [problem]: readonly ArchiveProblem[]): void => {
-  if (problem !== undefined) throw damagedShardsError(name, `${problem.where}: ${problem.what}`)
+  if (problem !== undefined) throw damagedShardsError(name, formatArchiveProblem(problem))
 }
 
 const writeLastPart = async (
@@ -236,17 +225,16 @@ const writeLastPart = async (
   signal: AbortSignal,
 ): Promise<CreateBackupResult> => {
   const { name, plan, groups } = collected
-  const { provisional } = plan
-  const incomplete = [...plan.seen.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
-  const seen = { ...plan.seen, groups, chosen: { ...plan.seen.chosen, plans: [] }, incomplete }
+  const { provisional, seen } = plan
+  const incomplete = [...seen.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
   const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({ indexOf: (offset: bigint) => indexes.get(offset) ?? null })
   const counters = new Map([...collected.positions].map(([key, indexes]) => [key, counterOf(new Map(indexes))]))
   checkNewMetadata(name, seen.metadata, buildGroupBackups(groups, counters))
-  const manifest = buildFinalManifest(provisional, seen, collected.partitions.list(), formatInstant(clock.now()))
+  const manifest = buildFinalManifest(provisional, incomplete, collected.partitions.list(), clock.now())
   throwOnProblem(name, findMetadataProblems(manifest, { ...seen.metadata, groups: [] }))
   const parts = { first: plan.parts + 1, count: null }
   // Removes what a killed seal left.
-  await store.remove([`${name}.part-${parts.first}.tar.gz`], signal, { hide: true })
+  await store.remove([toPartFileName(name, parts.first)], signal, { hide: true })
   const before = { parts: collected.parts, entries: collected.entries.list() }
   const writer = openArchiveWriter({ store, name, provisional, encryption: options.encryption, parts, before }, signal)
   try {
@@ -254,9 +242,9 @@ const writeLastPart = async (
     await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
     const check = async (text: string): Promise<void> =>
       throwOnProblem(name, await verifyParts(overlayManifestFile(store, { name, text: Buffer.from(text) }), collected, signal))
-    return buildBackupResult(manifest, await writer.finish(manifest, check), seen)
+    return buildBackupResult(manifest, await writer.finish(manifest, check), seen.chosen.forcedFull)
   } catch (error) {
-    await writer.abandon(error instanceof Error ? error : new Error(String(error))).catch(() => {})
+    await writer.abandon(error).catch(() => {})
     throw error
   }
 }
@@ -274,17 +262,16 @@ const sealShards = async (options: SealOptions, ports: SealPorts, name: string, 
 
 /** For a kdr that was killed after it had written the manifest, and could not report its result. */
 const readSealedResult = async ({ store }: SealPorts, name: string, signal: AbortSignal): Promise<SealResult | null> => {
-  if ((await store.head(toManifestFileName(name), signal)) === null) return null
+  if (!(await hasObject(store, toManifestFileName(name), signal))) return null
   const { manifest, backupManifest, problems } = await loadBackupManifests(store, name, signal)
   for (const problem of problems) throw corruptArchiveError(problem)
-  return { ...buildBackupResult(manifest, backupManifest, { chosen: { forcedFull: null } }), unchecked: false }
+  return { ...buildBackupResult(manifest, backupManifest, null), unchecked: false }
 }
 
-/** As `sealBackup`; the caller has the lock of the store. */
-export const sealBackupUnderLock = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
+const sealUnderLock = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
   const { store } = ports
   const before = await readSealedResult(ports, name, signal)
-  if (before === null && (await store.head(`${name}${SHARDED_PLAN_SUFFIX}`, signal)) === null)
+  if (before === null && !(await hasObject(store, toShardedPlanName(name), signal)))
     throw new KdrError(`there is no backup ${name} in ${store.location} that waits to be sealed`, {
       code: 'no-such-backup',
       exit: 'noSuchStore',
@@ -292,18 +279,10 @@ export const sealBackupUnderLock = async (options: SealOptions, ports: SealPorts
     })
   const result = before ?? (await sealShards(options, ports, name, signal))
   // The plan is removed last, so that a kdr which is killed here can continue.
-  const files: string[] = []
-  for await (const object of store.list({ prefix: name }, signal)) if (isShardFile(object.name, name)) files.push(object.name)
-  await removeIfPermitted(store, files, signal)
+  await removeIfPermitted(store, await listShardFiles(store, name, signal), signal)
   return result
 }
 
 /** Throws `no-such-backup`, `shards-missing` (exit 5), `shard-unreadable`, `shard-damaged`. The shards stay if the backup cannot be made. */
-export const sealBackup = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
-  const lock = await ports.store.lock(BACKUP_STORE_LOCK_KEY, options.holder, signal)
-  try {
-    return await sealBackupUnderLock(options, ports, name, signal)
-  } finally {
-    await lock.release()
-  }
-}
+export const sealBackup = (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal, lock: Pick<StoreLockRequest, 'wait'> = {}) =>
+  withStoreLock(ports.store, { ...lock, holder: options.holder }, signal, () => sealUnderLock(options, ports, name, signal))

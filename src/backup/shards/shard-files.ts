@@ -4,20 +4,29 @@
 // plan is in the store and its manifest file is not.
 import * as v from 'valibot'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
-import { hours, type Instant, type Millis } from '../../units.ts'
+import { days, hours, type Instant, type Millis } from '../../units.ts'
 import type { BackupEventListener, CreateBackupPorts } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { archiveManifestSchema } from '../format/manifest-json.ts'
-import { JOB_MARKER_MAX_AGE_MS, JOB_MARKERS_FOLDER, removeIfPermitted, toObjectSource } from '../write/marker-files.ts'
-import { BACKUP_STORE_LOCK_KEY, STALE_LOCK_TIMEOUT_MS, waitForStoreLock } from '../write/store-lock.ts'
+import { hasObject, listStoredNames, listStoredObjects, putSmallObject, removeIfPermitted } from '../small-objects.ts'
+import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
+import { withStoreLock } from '../write/store-lock.ts'
 
-export const SHARDED_PLAN_SUFFIX = '.shards.json'
+const SHARDED_PLAN_SUFFIX = '.shards.json'
+
+export const toShardedPlanName = (name: string): string => `${name}${SHARDED_PLAN_SUFFIX}`
 
 /** `plan`: what a shard has to read. `rows`: the manifest of what it wrote. `done`: written last. */
 export const toShardFileName = (name: string, shard: number, what: 'plan' | 'rows' | 'done'): string => `${name}.shard-${shard}.${what}.json`
 
+export const hasShardFile = (store: BackupStoreReader, name: string, shard: number, what: 'plan' | 'done', signal: AbortSignal): Promise<boolean> =>
+  hasObject(store, toShardFileName(name, shard, what), signal)
+
 /** All these files of a backup, whatever became of it. */
 export const isShardFile = (file: string, name: string): boolean => file.startsWith(`${name}.shard`) && file.endsWith('.json')
+
+export const listShardFiles = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly string[]> =>
+  (await listStoredNames(store, `${name}.`, signal)).filter((file) => isShardFile(file, name))
 
 // The files of an older kdr have no checksum, so these schemas check every field that kdr uses.
 
@@ -101,7 +110,7 @@ export const backupShardResultSchema = {
 const JOIN_WINDOW_MS: Millis = hours(1)
 
 /** A sharded backup that takes longer was abandoned. */
-const MAX_BACKUP_DURATION_MS: Millis = hours(7 * 24)
+const MAX_BACKUP_DURATION_MS: Millis = days(7)
 
 export interface PendingShardedBackup {
   readonly name: string
@@ -112,25 +121,19 @@ export const isShardedBackupAbandoned = ({ since }: PendingShardedBackup, now: I
 
 /** The newest first. */
 export const listPendingShardedBackups = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly PendingShardedBackup[]> => {
-  const found: PendingShardedBackup[] = []
-  for await (const { name, modified } of store.list({}, signal))
-    if (name.endsWith(SHARDED_PLAN_SUFFIX)) found.push({ name: name.slice(0, -SHARDED_PLAN_SUFFIX.length), since: modified })
-  const open: PendingShardedBackup[] = []
-  for (const plan of found.reverse()) if ((await store.head(toManifestFileName(plan.name), signal)) === null) open.push(plan)
-  return open
+  const pending: PendingShardedBackup[] = []
+  for (const { name: file, modified } of (await listStoredObjects(store, '', signal)).reverse()) {
+    const name = file.slice(0, -SHARDED_PLAN_SUFFIX.length)
+    if (file === toShardedPlanName(name) && !(await hasObject(store, toManifestFileName(name), signal))) pending.push({ name, since: modified })
+  }
+  return pending
 }
 
 /** The newest backup of `of` shards that waits for this one; null: there is none. */
-export const findBackupAwaitingShard = async (
-  store: BackupStoreReader,
-  shard: number,
-  of: number,
-  now: Instant,
-  signal: AbortSignal,
-): Promise<string | null> => {
+export const findBackupAwaitingShard = async (store: BackupStoreReader, shard: number, of: number, now: Instant, signal: AbortSignal) => {
   for (const { name, since } of await listPendingShardedBackups(store, signal)) {
     if (since < now - JOIN_WINDOW_MS) continue
-    const has = async (number: number, what: 'plan' | 'done'): Promise<boolean> => (await store.head(toShardFileName(name, number, what), signal)) !== null
+    const has = (number: number, what: 'plan' | 'done') => hasShardFile(store, name, number, what, signal)
     if ((await has(of, 'plan')) && !(await has(of + 1, 'plan')) && !(await has(shard, 'done'))) return name
   }
   return null
@@ -142,37 +145,28 @@ export const findBackupAwaitingShard = async (
 /** Names of backups have no dot. */
 const buildBindingPrefix = (jobToken: string): string => `${JOB_MARKERS_FOLDER}${jobToken}.`
 
-export const bindJobToBackup = async (store: BackupStore, jobToken: string, name: string, signal: AbortSignal): Promise<void> => {
-  await store.put(`${buildBindingPrefix(jobToken)}${name}`, toObjectSource('\n'), signal)
-}
+export const bindJobToBackup = (store: BackupStore, jobToken: string, name: string, signal: AbortSignal) =>
+  putSmallObject(store, `${buildBindingPrefix(jobToken)}${name}`, '\n', signal)
 
 /** The backup of this Job whose plan is complete, or which is sealed; null: there is none yet. */
 export const findJobBackup = async (store: BackupStoreReader, jobToken: string, signal: AbortSignal): Promise<string | null> => {
   const prefix = buildBindingPrefix(jobToken)
-  const names: string[] = []
-  for await (const object of store.list({ prefix }, signal)) names.push(object.name.slice(prefix.length))
+  const names = (await listStoredNames(store, prefix, signal)).map((binding) => binding.slice(prefix.length))
   for (const name of names.reverse())
-    if ((await store.head(`${name}${SHARDED_PLAN_SUFFIX}`, signal)) !== null || (await store.head(toManifestFileName(name), signal)) !== null) return name
+    if ((await hasObject(store, toShardedPlanName(name), signal)) || (await hasObject(store, toManifestFileName(name), signal))) return name
   return null
 }
 
 /** Deletes the bindings of old Jobs, and the files of a worker that was killed while it planned for this Job. */
 export const removeStaleJobBindings = async (store: BackupStore, jobToken: string, now: Instant, signal: AbortSignal): Promise<void> => {
   const stale: string[] = []
-  for await (const { name, modified } of store.list({ prefix: JOB_MARKERS_FOLDER }, signal)) {
+  for (const marker of await listStoredObjects(store, JOB_MARKERS_FOLDER, signal)) {
+    const { name } = marker
     const own = name.startsWith(buildBindingPrefix(jobToken))
-    const backup = name.slice(name.lastIndexOf('.') + 1)
-    if (own) for await (const file of store.list({ prefix: `${backup}.` }, signal)) if (isShardFile(file.name, backup)) stale.push(file.name)
-    if (own || modified < now - JOB_MARKER_MAX_AGE_MS) stale.push(name)
+    if (own) stale.push(...(await listShardFiles(store, name.slice(name.lastIndexOf('.') + 1), signal)))
+    if (own || isOldJobMarker(marker, now)) stale.push(name)
   }
-  if (stale.length > 0) await removeIfPermitted(store, stale, signal)
-}
-
-/** The bindings of this backup, as object names. */
-const listJobBindings = async (store: BackupStoreReader, backup: string, signal: AbortSignal): Promise<readonly string[]> => {
-  const bindings: string[] = []
-  for await (const { name } of store.list({ prefix: JOB_MARKERS_FOLDER }, signal)) if (name.endsWith(`.${backup}`)) bindings.push(name)
-  return bindings
+  await removeIfPermitted(store, stale, signal)
 }
 
 /** `backup`: it was sealed meanwhile, and stays. `unsealed`: every shard is stored, and `kdr backup seal` needs nothing else; it stays, too. */
@@ -180,27 +174,22 @@ export type ShardDiscardResult = 'deleted' | 'unsealed' | 'backup'
 
 const hasAllShards = (name: string, files: readonly string[]): boolean => {
   const plans = files.filter((file) => /\.shard-\d+\.plan\.json$/.test(file))
-  return files.includes(`${name}${SHARDED_PLAN_SUFFIX}`) && plans.every((file) => files.includes(file.replace(/plan\.json$/, 'done.json')))
+  return files.includes(toShardedPlanName(name)) && plans.every((file) => files.includes(file.replace(/plan\.json$/, 'done.json')))
 }
 
 /** Deletes the files of a sharded backup that will not be finished. No worker may still run. Throws the store's errors. */
-export const discardShardedBackup = async (
-  ports: Pick<CreateBackupPorts, 'store' | 'clock'>,
+export const discardShardedBackup = (
+  { store, clock }: Pick<CreateBackupPorts, 'store' | 'clock'>,
   name: string,
   { holder, report }: { readonly holder: string; readonly report: BackupEventListener },
   signal: AbortSignal,
-): Promise<ShardDiscardResult> => {
-  const { store } = ports
-  const lock = await waitForStoreLock(ports, { key: BACKUP_STORE_LOCK_KEY, holder, timeout: STALE_LOCK_TIMEOUT_MS }, report, signal)
-  try {
-    if ((await store.head(toManifestFileName(name), signal)) !== null) return 'backup'
-    const files: string[] = []
+): Promise<ShardDiscardResult> =>
+  withStoreLock(store, { holder, wait: { clock, report } }, signal, async () => {
+    if (await hasObject(store, toManifestFileName(name), signal)) return 'backup'
     // The plan is the last of them: until it is gone, the rest is known as unfinished.
-    for await (const object of store.list({ prefix: `${name}.` }, signal)) files.push(object.name)
+    const files = await listStoredNames(store, `${name}.`, signal)
     if (hasAllShards(name, files)) return 'unsealed'
-    await store.remove([...files, ...(await listJobBindings(store, name, signal))], signal)
+    const bindings = (await listStoredNames(store, JOB_MARKERS_FOLDER, signal)).filter((binding) => binding.endsWith(`.${name}`))
+    await store.remove([...files, ...bindings], signal)
     return 'deleted'
-  } finally {
-    await lock.release()
-  }
-}
+  })

@@ -1,32 +1,35 @@
 // Checks that a manifest is consistent, before kdr uses it or stores it: every byte of every part belongs to one entry,
 // every segment belongs to one partition and is in order, and the metadata and the manifest file match.
 import { createHash } from 'node:crypto'
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { splitChecksum, toCanonicalJson } from '../../model/checksum.ts'
+import { formatPartition } from '../../model/partitions.ts'
+import { MIB } from '../../units.ts'
 import { buildBackupManifest, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
-import { ArchiveDamageError, type ArchiveProblem, corruptArchiveError } from '../format/errors.ts'
+import { ArchiveDamageError, type ArchiveProblem, corruptArchiveError, createProblemList, formatArchiveProblem, toProblems } from '../format/errors.ts'
 import { buildStoredMember } from '../format/gzip-member.ts'
 import { computeMaxJsonBytes, computeMaxManifestBytes, parseJsonOrThrow } from '../format/json.ts'
-import { buildTarEndBlocks, IDENTITY_ENTRY_PATH, METADATA_ENTRY_PATHS, type ParsedSegmentPath, parseSegmentPath, toPartFileName } from '../format/layout.ts'
-import type {
-  ArchiveManifest,
-  ArchiveSegment,
-  BackupManifest,
-  BackupMetadata,
-  GroupBackup,
-  ManifestEntry,
-  PartitionBackup,
-  TopicBackup,
+import { buildTarEndBlocks, IDENTITY_ENTRY_PATH, METADATA_ENTRY_PATHS, parseSegmentPath, toPartFileName } from '../format/layout.ts'
+import {
+  type ArchiveManifest,
+  type BackupManifest,
+  type BackupMetadata,
+  type GroupBackup,
+  type HashedManifest,
+  MANIFEST_ENTRY_PATH,
+  type ManifestEntry,
+  type PartitionBackup,
+  type TopicBackup,
 } from '../format/manifest.ts'
-import { buildManifestIndex, buildPartitionIndex, type ManifestIndex, type ManifestRowVisitor } from '../format/manifest-index.ts'
+import { buildManifestIndex, buildPartitionIndex, type ManifestRowVisitor } from '../format/manifest-index.ts'
 import { ArchiveManifestParser, parseBackupMetadata, validateGroupBackup } from '../format/manifest-json.ts'
 
 /**
  * The largest segment. A segment has up to 15 MiB, or a single batch, which brokers limit by socket.request.max.bytes (100 MiB by
  * default).
  */
-const MAX_SEGMENT_BYTES = 256 << 20
+const MAX_SEGMENT_BYTES = 256 * MIB
 
 /** The last member of every part. */
 export const PART_END_MEMBER = Buffer.concat([...buildStoredMember([buildTarEndBlocks()])])
@@ -35,87 +38,63 @@ export const PART_END_MEMBER = Buffer.concat([...buildStoredMember([buildTarEndB
 const MAX_ROW_PROBLEMS = 100
 
 /** Checks the positions of the entries, and the order and the sums of the segments. Call it for all rows, then `end`. */
-class ManifestRowChecker implements ManifestRowVisitor {
-  readonly #sidecar: BackupManifest
-  readonly #manifest: ArchiveManifest
-  readonly #said: string[] = []
-  #unsaid = 0
+const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitions, encryption }: ArchiveManifest) => {
+  const { add: report, summarize } = createProblemList(MAX_ROW_PROBLEMS)
   /** Where the entries of each part end so far. */
-  readonly #ends = new Map<number, number>()
-  #part = 1
+  const partEnds = new Map<number, number>()
+  let lastPart = 1
   /** The last offset, the records and the bytes of the segments of each partition. */
-  readonly #last: BigInt64Array
-  readonly #records: Float64Array
-  readonly #bytes: Float64Array
-
-  constructor(backupManifest: BackupManifest, manifest: ArchiveManifest) {
-    const { length } = manifest.partitions
-    this.#sidecar = backupManifest
-    this.#manifest = manifest
-    this.#last = new BigInt64Array(length).fill(-1n)
-    this.#records = new Float64Array(length)
-    this.#bytes = new Float64Array(length)
-  }
-
-  partition({ topic, partition, start, end }: PartitionBackup): void {
-    if (BigInt(start) > BigInt(end)) this.#say(`the end of ${topic}-${partition} is before its start`)
-  }
-
-  entry(entry: ManifestEntry, name: ParsedSegmentPath | null): void {
-    const { path, part, length, bytes, encrypted } = entry
-    if (part < this.#part) this.#say(`${path} is listed after the entries of a later part`)
-    if (part > this.#sidecar.parts.length) this.#say(`${path} should be in part ${part}, but there are only ${this.#sidecar.parts.length}`)
-    else this.#place(entry)
-    this.#part = Math.max(this.#part, part)
-    if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES) this.#say(`${path} is too large: ${bytes} bytes`)
-    if (encrypted !== (this.#manifest.encryption !== null && path !== IDENTITY_ENTRY_PATH))
-      this.#say(`${path} is marked as ${encrypted ? '' : 'not '}encrypted, which does not match the backup`)
-  }
-
-  segment({ path, baseOffset, lastOffset, records, bytes }: ArchiveSegment, entry: ManifestEntry, at: number): void {
-    const [first, last] = [BigInt(baseOffset), BigInt(lastOffset)]
-    if (parseSegmentPath(path)?.baseOffset !== first) this.#say(`${path} is listed with offset ${baseOffset}, which does not match its path`)
-    if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes) this.#say(`${path} has two sizes in the manifest`)
-    if (bytes > MAX_SEGMENT_BYTES) this.#say(`${path} is too large: ${bytes} bytes`)
-    if (first <= (this.#last[at] as bigint) || last < first) this.#say(`${path} is out of order`)
-    this.#last[at] = last
-    this.#records[at] = (this.#records[at] as number) + records
-    this.#bytes[at] = (this.#bytes[at] as number) + bytes
-  }
-
-  /** All problems, one line each. */
-  end(): readonly string[] {
-    const { parts, manifest: final } = this.#sidecar
-    this.#place({ part: parts.length, path: 'the manifest', ...final })
-    for (const [index, { name, bytes }] of parts.entries()) {
-      const end = this.#ends.get(index + 1)
-      // One of several writers did not need this part: it has nothing but its provisional manifest.
-      if (end === undefined) continue
-      if (end + PART_END_MEMBER.length !== bytes) this.#say(`${name} should have ${bytes} bytes, but its entries end at byte ${end}`)
-    }
-    let at = 0
-    for (const { topic, partition, end, records, bytes } of this.#manifest.partitions) {
-      const name = `${topic}-${partition}`
-      if (records !== this.#records[at]) this.#say(`the segments of ${name} do not have as many records as the partition`)
-      if (bytes !== this.#bytes[at]) this.#say(`the segments of ${name} do not have as many bytes as the partition`)
-      if ((this.#last[at] as bigint) >= BigInt(end)) this.#say(`the segments of ${name} end after the partition`)
-      at += 1
-    }
-    return this.#unsaid === 0 ? this.#said : [...this.#said, `${this.#unsaid} more problems`]
-  }
-
+  const lastOffsets = new BigInt64Array(partitions.length).fill(-1n)
+  const [recordSums, byteSums] = [new Float64Array(partitions.length), new Float64Array(partitions.length)]
   /** Members must follow each other without a gap. */
-  #place({ part, path, offset, length }: Pick<ManifestEntry, 'part' | 'path' | 'offset' | 'length'>): void {
-    const end = this.#ends.get(part)
-    if (end === undefined && offset === 0) this.#say(`${this.#sidecar.parts[part - 1]?.name} does not begin with its provisional manifest`)
-    if (end !== undefined && offset !== end) this.#say(`${path} should begin at byte ${end} of ${this.#sidecar.parts[part - 1]?.name}, not at ${offset}`)
-    this.#ends.set(part, offset + length)
+  const checkPosition = ({ part, path, offset, length }: Pick<ManifestEntry, 'part' | 'path' | 'offset' | 'length'>): void => {
+    const end = partEnds.get(part)
+    if (end === undefined && offset === 0) report(`${parts[part - 1]?.name} does not begin with its provisional manifest`)
+    if (end !== undefined && offset !== end) report(`${path} should begin at byte ${end} of ${parts[part - 1]?.name}, not at ${offset}`)
+    partEnds.set(part, offset + length)
   }
-
-  #say(problem: string): void {
-    if (this.#said.length < MAX_ROW_PROBLEMS) this.#said.push(problem)
-    else this.#unsaid += 1
+  const visitor: ManifestRowVisitor = {
+    partition: ({ topic, partition, start, end }) => {
+      if (BigInt(start) > BigInt(end)) report(`the end of ${topic}-${partition} is before its start`)
+    },
+    entry: (entry, name) => {
+      const { path, part, length, bytes, encrypted } = entry
+      if (part < lastPart) report(`${path} is listed after the entries of a later part`)
+      if (part > parts.length) report(`${path} should be in part ${part}, but there are only ${parts.length}`)
+      else checkPosition(entry)
+      lastPart = Math.max(lastPart, part)
+      if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
+      if (encrypted !== (encryption !== null && path !== IDENTITY_ENTRY_PATH))
+        report(`${path} is marked as ${encrypted ? '' : 'not '}encrypted, which does not match the backup`)
+    },
+    segment: ({ path, baseOffset, lastOffset, records, bytes }, entry, at) => {
+      const [first, last] = [BigInt(baseOffset), BigInt(lastOffset)]
+      if (parseSegmentPath(path)?.baseOffset !== first) report(`${path} is listed with offset ${baseOffset}, which does not match its path`)
+      if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes) report(`${path} has two sizes in the manifest`)
+      if (bytes > MAX_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
+      if (first <= (lastOffsets[at] as bigint) || last < first) report(`${path} is out of order`)
+      lastOffsets[at] = last
+      recordSums[at] = (recordSums[at] as number) + records
+      byteSums[at] = (byteSums[at] as number) + bytes
+    },
   }
+  /** All problems, one line each. */
+  const end = (): readonly string[] => {
+    checkPosition({ part: parts.length, path: 'the manifest', ...final })
+    for (const [index, { name, bytes }] of parts.entries()) {
+      const end = partEnds.get(index + 1)
+      // Without an end, one of several writers did not need this part: it has nothing but its provisional manifest.
+      if (end !== undefined && end + PART_END_MEMBER.length !== bytes) report(`${name} should have ${bytes} bytes, but its entries end at byte ${end}`)
+    }
+    for (const [at, { topic, partition, end, records, bytes }] of partitions.entries()) {
+      const name = `${topic}-${partition}`
+      if (records !== recordSums[at]) report(`the segments of ${name} do not have as many records as the partition`)
+      if (bytes !== byteSums[at]) report(`the segments of ${name} do not have as many bytes as the partition`)
+      if ((lastOffsets[at] as bigint) >= BigInt(end)) report(`the segments of ${name} end after the partition`)
+    }
+    return summarize((text) => text)
+  }
+  return { visitor, end }
 }
 
 /** The fields that contradict the manifest, or the note that it has more fields. */
@@ -134,37 +113,22 @@ export const findBackupNameProblems = (backupManifest: BackupManifest, name: str
     ...backupManifest.parts.flatMap((part, index) => (part.name === toPartFileName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`])),
   ])
 
-interface ManifestCheckResult {
-  readonly index: ManifestIndex
-  readonly problems: readonly ArchiveProblem[]
-}
+const nameManifests = ({ name, parts }: BackupManifest) => ({ file: toManifestFileName(name), inArchive: `${parts.at(-1)?.name}: ${MANIFEST_ENTRY_PATH}` })
 
-/** `text` is that of the manifest file. */
-export const checkManifestConsistency = (
-  text: string,
-  backupManifest: BackupManifest,
-  manifest: ArchiveManifest,
-  where: { readonly sidecar: string; readonly manifest: string },
-): ManifestCheckResult => {
-  const checks = new ManifestRowChecker(backupManifest, manifest)
-  const index = buildManifestIndex(manifest, checks)
-  const problems = compact([
+/** `text` is that of the manifest file. `where` names the two manifests in the problems. */
+export const checkManifestConsistency = (text: string, backupManifest: BackupManifest, manifest: ArchiveManifest, where = nameManifests(backupManifest)) => {
+  const checks = createRowChecker(backupManifest, manifest)
+  const index = buildManifestIndex(manifest, checks.visitor)
+  const inArchive = compact([
     manifest.status === 'in-progress' && 'it is the manifest of an unfinished archive',
-    ...(backupManifest.manifest.bytes <= computeMaxManifestBytes(backupManifest.manifest.length)
-      ? []
-      : ['its size is not plausible for a compressed manifest']),
+    backupManifest.manifest.bytes > computeMaxManifestBytes(backupManifest.manifest.length) && 'its size is not plausible for a compressed manifest',
     manifest.topics_count !== manifest.topics.length && 'its number of topics is wrong',
     manifest.consumer_groups_count !== manifest.consumer_groups.length && 'its number of groups is wrong',
     ...checks.end(),
     ...index.problems,
   ])
-  return {
-    index,
-    problems: [
-      ...findManifestFileProblems(text, backupManifest, manifest).map((what) => ({ what, where: where.sidecar })),
-      ...problems.map((what) => ({ what, where: where.manifest })),
-    ],
-  }
+  const inFile = findManifestFileProblems(text, backupManifest, manifest)
+  return { index, problems: [...toProblems(where.file, inFile), ...toProblems(where.inArchive, inArchive)] }
 }
 
 // Compares the three lists of topics in an archive: the names in the manifest, its partitions, and metadata/topics.json, which a
@@ -204,13 +168,11 @@ const findTopicContradiction = ({ name, id, partitions }: TopicBackup, rows: Top
 
 /** Groups with an offset in a partition that the manifest does not have. */
 const findStrayGroupOffsets = ({ groups }: BackupMetadata, partitions: readonly PartitionBackup[]): string[] => {
-  const found: string[] = []
   const partitionIndex = buildPartitionIndex(partitions)
-  for (const { group, offsets } of groups) {
+  return groups.flatMap(({ group, offsets }) => {
     const at = offsets.find((row) => partitionIndex.indexOf(row) < 0)
-    if (at !== undefined) found.push(`group ${group} has an offset in ${at.topic}-${at.partition}, which is not in the manifest`)
-  }
-  return found
+    return at === undefined ? [] : [`group ${group} has an offset in ${formatPartition(at)}, which is not in the manifest`]
+  })
 }
 
 /** Groups that the manifest names but whose offsets are missing: a restore would leave them out. */
@@ -226,15 +188,14 @@ export const findMetadataProblems = (manifest: ArchiveManifest, metadata: Backup
   const named = new Set(manifest.topics)
   const topics = compact([
     described.size < metadata.topics.length && 'it lists a topic twice',
-    ...[...new Set([...named, ...rows.keys()])].filter((topic) => !described.has(topic)).map((topic) => `it lacks ${topic}, which is in the manifest`),
-    ...metadata.topics.flatMap((topic) => {
-      const why = named.has(topic.name) ? findTopicContradiction(topic, rows.get(topic.name)) : `the manifest does not have ${topic.name}`
-      return why === null ? [] : [why]
-    }),
+    ...unique([...named, ...rows.keys()]).map((topic) => !described.has(topic) && `it lacks ${topic}, which is in the manifest`),
+    ...metadata.topics.map((topic) =>
+      named.has(topic.name) ? findTopicContradiction(topic, rows.get(topic.name)) : `the manifest does not have ${topic.name}`,
+    ),
   ])
   const problems = [
-    ...topics.map((what) => ({ what, where: `${manifest.name}: ${METADATA_ENTRY_PATHS.topics}` })),
-    ...findStrayGroupOffsets(metadata, manifest.partitions).map((what) => ({ what, where: `${manifest.name}: ${METADATA_ENTRY_PATHS.groups}` })),
+    ...toProblems(`${manifest.name}: ${METADATA_ENTRY_PATHS.topics}`, topics),
+    ...toProblems(`${manifest.name}: ${METADATA_ENTRY_PATHS.groups}`, findStrayGroupOffsets(metadata, manifest.partitions)),
   ]
   if (problems.length <= MAX_METADATA_PROBLEMS) return problems
   return [...problems.slice(0, MAX_METADATA_PROBLEMS), { what: `${problems.length - MAX_METADATA_PROBLEMS} more problems`, where: manifest.name }]
@@ -259,16 +220,8 @@ export class UnreadableArchiveError extends KdrError {
 /** The size field of a tar header has 33 bits. */
 const MAX_TAR_ENTRY_BYTES = 8 * 2 ** 30 - 1
 
-interface ReadBackManifest {
-  /** As a reader finds it. */
-  readonly manifest: ArchiveManifest
-  /** The size and the SHA-256 of its text. */
-  readonly bytes: number
-  readonly sha256: string
-}
-
 /** Reads the text of a manifest before kdr stores it. Throws `archive-unreadable`. */
-export const readBackNewManifest = async (name: string, text: Iterable<Buffer>): Promise<ReadBackManifest> => {
+export const readBackNewManifest = async (name: string, text: Iterable<Buffer>): Promise<HashedManifest> => {
   const reader = new ArchiveManifestParser('its manifest')
   const digest = createHash('sha256')
   let bytes = 0
@@ -289,12 +242,11 @@ export const readBackNewManifest = async (name: string, text: Iterable<Buffer>):
 }
 
 /** Checks the text of the manifest file before kdr stores it. Throws `archive-unreadable`. */
-export const checkNewManifestFile = (name: string, text: string, own: ReadBackManifest): void => {
+export const checkNewManifestFile = (name: string, text: string, own: HashedManifest): void => {
+  const where = { file: 'its backup manifest', inArchive: 'its manifest' }
   try {
-    const backupManifest = parseBackupManifest(text, 'its backup manifest')
-    const { problems } = checkManifestConsistency(text, backupManifest, own.manifest, { sidecar: 'its backup manifest', manifest: 'its manifest' })
-    const [problem] = problems
-    if (problem !== undefined) throw new UnreadableArchiveError(name, `${problem.where}: ${problem.what}`)
+    const [problem] = checkManifestConsistency(text, parseBackupManifest(text, where.file), own.manifest, where).problems
+    if (problem !== undefined) throw new UnreadableArchiveError(name, formatArchiveProblem(problem))
   } catch (error) {
     throw error instanceof UnreadableArchiveError ? error : new UnreadableArchiveError(name, errorMessage(error), error)
   }

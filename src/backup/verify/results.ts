@@ -1,11 +1,12 @@
 // The result of a verification: merges the findings of all shards (pure), and records the outcome in the store.
+import { compact, sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { formatInstant, type Instant, parseInstant } from '../../units.ts'
 import { parseManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveProblem } from '../format/errors.ts'
-import { removeIfPermitted, toObjectSource } from '../write/marker-files.ts'
+import { listStoredNames, putIfAbsent, removeIfPermitted } from '../small-objects.ts'
 
 /** One of several workers that verify one backup. `index` counts from 0; worker 0 also does the checks that cannot be split. */
 export interface VerifyShard {
@@ -76,13 +77,11 @@ export const flattenFindings = (found: readonly PartitionFindings[]): Omit<Parti
   return { problems: sorted.flatMap(({ problems }) => problems), warnings: sorted.flatMap(({ warnings }) => warnings) }
 }
 
-const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
-
 /** The bytes that the shards have read. Throws `not-verified` unless they belong to one backup and cover all of it. */
 const requireFullCoverage = (shards: readonly VerifyFindings[]): Evidence => {
   const [first] = shards
   const same = shards.every(({ chain, whole }) => JSON.stringify([chain, whole]) === JSON.stringify([first?.chain, first?.whole]))
-  const seen = { bytes: sum(shards.map((shard) => shard.seen.bytes)), partitions: sum(shards.map((shard) => shard.seen.partitions)) }
+  const seen = { bytes: sumBy(shards, (shard) => shard.seen.bytes), partitions: sumBy(shards, (shard) => shard.seen.partitions) }
   const evidence = toEvidence(seen.bytes, 'byte')
   if (evidence !== null && same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions) return evidence
   throw new KdrError(same ? 'a part of the backup was not verified' : 'the backup changed while kdr verified it', {
@@ -109,7 +108,7 @@ export const mergeVerifyFindings = (shards: readonly VerifyFindings[], level: Ba
     outcome: problems.length > 0 ? 'corrupt' : undamaged,
     problems: [...problems, ...lacking],
     warnings: contents.flatMap((each) => each.warnings),
-    records: level === 'file' ? null : sum(shards.map(({ records }) => records ?? 0)),
+    records: level === 'file' ? null : sumBy(shards, ({ records }) => records ?? 0),
   }
 }
 
@@ -128,35 +127,23 @@ interface VerificationRecord {
 const parseRecordName = (object: string): VerificationRecord | null => {
   const [, backup, year, month, day, hour, minute, second, outcome] = RECORD_NAME_PATTERN.exec(object) ?? []
   const at = parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
-  const knownOutcome = (['intact', 'incomplete', 'corrupt'] as const).find((each) => each === outcome)
-  return backup === undefined || knownOutcome === undefined || Number.isNaN(at) ? null : { backup, at, outcome: knownOutcome }
+  return backup === undefined || Number.isNaN(at) ? null : { backup, at, outcome: outcome as VerificationRecord['outcome'] }
 }
 
 /** Throws the store's errors. */
-export const listVerifications = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly VerificationRecord[]> => {
-  const found: VerificationRecord[] = []
-  for await (const { name } of store.list({ prefix: VERIFIED_FOLDER }, signal)) found.push(...[parseRecordName(name)].filter((record) => record !== null))
-  return found
-}
+export const listVerifications = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly VerificationRecord[]> =>
+  compact((await listStoredNames(store, VERIFIED_FOLDER, signal)).map(parseRecordName))
+
+const toRecordName = ({ backup, at, outcome }: VerificationRecord): string =>
+  `${VERIFIED_FOLDER}${backup}.${formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '')}Z-${outcome}.json`
 
 /** Also removes earlier records of this backup, and those of backups that are gone. Throws the store's errors. */
-export const recordVerification = async (
-  store: BackupStore,
-  { backup, at, outcome }: VerificationRecord,
-  result: unknown,
-  signal: AbortSignal,
-): Promise<void> => {
-  const toFileName = (record: VerificationRecord): string =>
-    `${VERIFIED_FOLDER}${record.backup}.${formatInstant(record.at).slice(0, 19).replaceAll(/[-:]/g, '')}Z-${record.outcome}.json`
-  const name = toFileName({ backup, at, outcome })
+export const recordVerification = async (store: BackupStore, record: VerificationRecord, result: unknown, signal: AbortSignal): Promise<void> => {
   const before = await listVerifications(store, signal)
-  if (before.some((record) => toFileName(record) === name)) return
-  const backups = new Set<string | null>()
-  for await (const object of store.list({}, signal)) backups.add(parseManifestFileName(object.name))
-  await store.put(name, toObjectSource(`${JSON.stringify(result, null, 2)}\n`), signal).catch((error: unknown) => {
-    // Another worker had the same result within the same second.
-    if (!(error instanceof KdrError) || error.code !== 'object-exists') throw error
-  })
-  const old = before.filter((record) => (record.backup === backup ? record.at < at : !backups.has(record.backup)))
-  if (old.length > 0) await removeIfPermitted(store, old.map(toFileName), signal)
+  if (before.map(toRecordName).includes(toRecordName(record))) return
+  const backups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))
+  // Another worker may have had the same result within the same second.
+  await putIfAbsent(store, toRecordName(record), `${JSON.stringify(result, null, 2)}\n`, signal)
+  const old = before.filter(({ backup, at }) => (backup === record.backup ? at < record.at : !backups.has(backup)))
+  await removeIfPermitted(store, old.map(toRecordName), signal)
 }

@@ -1,62 +1,52 @@
 // Checks every byte of a backup: the gzip members must follow each other without a gap to the last byte, each must match
 // the manifest, and segments must contain valid batches (checksums, order, offsets, number). Reports all problems.
 import { compact } from '../../collections.ts'
-import { KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import { forEachConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
-import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError } from '../format/errors.ts'
+import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, toProblems } from '../format/errors.ts'
 import { readGzipMember } from '../format/gzip-member.ts'
 import { buildTarHeader, findTarHeaderProblem, readTarEntrySize, TAR_BLOCK_BYTES, toTarMtime } from '../format/layout.ts'
 import { type ArchiveManifest, type ArchiveSegment, type BackupManifest, MANIFEST_ENTRY_PATH, type ManifestEntry } from '../format/manifest.ts'
 import type { IndexedEntry } from '../format/manifest-index.ts'
 import { parseArchiveManifest } from '../format/manifest-json.ts'
-import { type LoadedManifests, loadBackupManifests } from '../read/read-archive.ts'
-import { type ArchiveEntryReader, openEntryReader } from '../read/read-entries.ts'
+import { loadBackupManifests } from '../read/read-archive.ts'
+import { type IndexedManifests, openEntryReader, withBorrowed } from '../read/read-entries.ts'
 import { PART_END_MEMBER } from './check-manifest.ts'
-
-interface SegmentScanTotals {
-  bytes: number
-  batches: number
-  records: number
-  last: bigint
-}
-
-const findBatchProblems = (bytes: Buffer, segment: ArchiveSegment, totals: SegmentScanTotals): string[] => {
-  const problems: string[] = []
-  for (const batch of walkBatches(bytes)) {
-    const at = `the batch at offset ${batch.baseOffset}`
-    if (!hasValidBatchCrc(batch.bytes)) problems.push(`${at} has a wrong CRC-32C`)
-    if (batch.control) problems.push(`${at} is a control batch`)
-    if (batch.baseOffset <= totals.last) problems.push(`${at} is out of order`)
-    if (batch.baseOffset < BigInt(segment.baseOffset) || batch.lastOffset > BigInt(segment.lastOffset)) problems.push(`${at} is outside of the segment`)
-    totals.bytes += batch.bytes.length
-    totals.batches += 1
-    totals.records += batch.count
-    totals.last = batch.lastOffset
-  }
-  return problems
-}
 
 /** The problems of a segment, one line each. */
 export const findSegmentProblems = (bytes: Buffer, segment: ArchiveSegment): readonly string[] => {
-  const totals: SegmentScanTotals = { bytes: 0, batches: 0, records: 0, last: -1n }
+  const problems: string[] = []
+  const found = { bytes: 0, batches: 0, records: 0, last: -1n }
   try {
-    const problems = findBatchProblems(bytes, segment, totals)
-    if (totals.bytes !== bytes.length) problems.push(`its last batch is cut off after ${bytes.length - totals.bytes} bytes`)
-    if (totals.batches !== segment.batches) problems.push(`it has ${totals.batches} batches; the manifest says ${segment.batches}`)
-    if (totals.records !== segment.records) problems.push(`it has ${totals.records} records; the manifest says ${segment.records}`)
-    return problems
+    for (const batch of walkBatches(bytes)) {
+      const at = `the batch at offset ${batch.baseOffset}`
+      if (!hasValidBatchCrc(batch.bytes)) problems.push(`${at} has a wrong CRC-32C`)
+      if (batch.control) problems.push(`${at} is a control batch`)
+      if (batch.baseOffset <= found.last) problems.push(`${at} is out of order`)
+      if (batch.baseOffset < BigInt(segment.baseOffset) || batch.lastOffset > BigInt(segment.lastOffset)) problems.push(`${at} is outside of the segment`)
+      found.bytes += batch.bytes.length
+      found.batches += 1
+      found.records += batch.count
+      found.last = batch.lastOffset
+    }
   } catch (error) {
     if (error instanceof KdrError) return [error.message]
     throw error
   }
+  if (found.bytes !== bytes.length) problems.push(`its last batch is cut off after ${bytes.length - found.bytes} bytes`)
+  if (found.batches !== segment.batches) problems.push(`it has ${found.batches} batches; the manifest says ${segment.batches}`)
+  if (found.records !== segment.records) problems.push(`it has ${found.records} records; the manifest says ${segment.records}`)
+  return problems
 }
 
 /** The number of members to check in parallel, so that reading, hashing and inflating overlap. */
 const CHECK_CONCURRENCY = 3
-const MAX_PROVISIONAL_BYTES = 64 << 20
+const MAX_PROVISIONAL_BYTES = 64 * MIB
 
 /** Reports the bytes read so far and the total. */
 export type VerifyProgressListener = (seen: number, total: number) => void
@@ -65,7 +55,7 @@ interface GzipMemberCheck {
   readonly where: string
   readonly length: number
   /** The problems of the member, one line each. Throws ArchiveDamageError. */
-  check(signal: AbortSignal): Promise<readonly string[]>
+  check(): Promise<readonly string[]>
 }
 
 /** Checks the provisional manifest. Only its own header has its size. Throws ArchiveDamageError. */
@@ -84,54 +74,30 @@ const checkProvisionalManifest = async (member: Buffer, manifest: ArchiveManifes
 }
 
 /** Returns the problems of one entry, one line each. Throws ArchiveDamageError. */
-type ArchiveEntryCheck = (entries: ArchiveEntryReader, found: IndexedEntry, signal: AbortSignal) => Promise<readonly string[]>
-
-const createDigestCheck =
-  (readable: boolean): ArchiveEntryCheck =>
-  async (entries, found, signal) => {
-    const { entry, segment } = found
-    const staysEncrypted = entry.encrypted && !readable
-    const { bytes, release } = await (staysEncrypted ? entries.readRaw(entry, signal) : entries.readDecoded(found, signal))
-    try {
-      return segment === null || staysEncrypted ? [] : findSegmentProblems(bytes, segment)
-    } finally {
-      release()
-    }
-  }
-
-const checkByCrc: ArchiveEntryCheck = async (entries, { entry }, signal) => {
-  await entries.checkCrc(entry, signal)
-  return []
-}
+type ArchiveEntryCheck = (found: IndexedEntry) => Promise<readonly string[]>
 
 /** The members of all parts, in order, without the final manifest, which kdr has already read. */
 function* listMemberChecks(
   store: BackupStoreReader,
-  { backupManifest, manifest, index }: IndexedManifests,
-  checkEntry: (found: IndexedEntry, signal: AbortSignal) => Promise<readonly string[]>,
+  archive: IndexedManifests,
+  checkEntry: ArchiveEntryCheck,
+  signal: AbortSignal,
 ): Generator<GzipMemberCheck> {
+  const { backupManifest, manifest, index } = archive
   const rows = manifest.entries[Symbol.iterator]()
   let row = rows.next()
   for (const [partIndex, { name, bytes }] of backupManifest.parts.entries()) {
-    const read = (start: number, length: number, signal: AbortSignal): Promise<Buffer> => store.read(name, { start, end: start + length }, signal)
-    const rest = partIndex + 1 === backupManifest.parts.length ? backupManifest.manifest.offset : bytes - PART_END_MEMBER.length
+    const read = (start: number, end: number): Promise<Buffer> => store.read(name, { start, end }, signal)
+    const endOffset = bytes - PART_END_MEMBER.length
+    const rest = partIndex + 1 === backupManifest.parts.length ? backupManifest.manifest.offset : endOffset
     const begin = row.done !== true && row.value.part === partIndex + 1 ? row.value.offset : rest
-    yield {
-      where: `${name}: provisional ${MANIFEST_ENTRY_PATH}`,
-      length: begin,
-      check: async (signal) => checkProvisionalManifest(await read(0, begin, signal), manifest),
-    }
+    yield { where: `${name}: provisional ${MANIFEST_ENTRY_PATH}`, length: begin, check: async () => checkProvisionalManifest(await read(0, begin), manifest) }
     for (; row.done !== true && row.value.part === partIndex + 1; row = rows.next()) {
       const entry: ManifestEntry = row.value
-      const check = (signal: AbortSignal): Promise<readonly string[]> => checkEntry(index.find(entry.path) ?? { entry, segment: null }, signal)
-      yield { where: `${name}: ${entry.path}`, length: entry.length, check }
+      yield { where: `${name}: ${entry.path}`, length: entry.length, check: () => checkEntry(index.find(entry.path) ?? { entry, segment: null }) }
     }
-    yield {
-      where: `${name}: end`,
-      length: PART_END_MEMBER.length,
-      check: async (signal) =>
-        (await read(bytes - PART_END_MEMBER.length, PART_END_MEMBER.length, signal)).equals(PART_END_MEMBER) ? [] : ['it does not end like a tar'],
-    }
+    const checkEnd = async () => ((await read(endOffset, bytes)).equals(PART_END_MEMBER) ? [] : ['it does not end like a tar'])
+    yield { where: `${name}: end`, length: PART_END_MEMBER.length, check: checkEnd }
   }
 }
 
@@ -160,49 +126,30 @@ export const countVerifiableBytes = ({ bytes, manifest }: BackupManifest): numbe
 const toProblem = (error: unknown, where: string): ArchiveProblem => {
   if (error instanceof ArchiveDamageError) return { what: error.message, where }
   if (error instanceof CorruptArchiveError) return error.problem
-  if (error instanceof KdrError && (error.code === 'archive-corrupt' || error.code === 'format-unknown')) return { what: error.message, where }
+  if (hasCode(error, 'archive-corrupt', 'format-unknown')) return { what: errorMessage(error), where }
   throw error
 }
 
 /** The problems in the order of the members. */
 const runMemberChecks = async (
-  members: Generator<GzipMemberCheck>,
-  progress: (seen: number) => void,
-  signal: AbortSignal,
-): Promise<readonly ArchiveProblem[]> => {
-  const found: { readonly at: number; readonly problems: readonly ArchiveProblem[] }[] = []
-  let [next, seen] = [0, 0]
-  const worker = async (): Promise<void> => {
-    for (let member = members.next(); member.done !== true; member = members.next()) {
-      const { where, length, check } = member.value
-      const at = next++
-      signal.throwIfAborted()
-      const problems = await check(signal).then(
-        (all) => all.map((what) => ({ what, where })),
-        (error: unknown) => [toProblem(error, where)],
-      )
-      if (problems.length > 0) found.push({ at, problems })
-      seen += length
-      progress(seen)
-    }
-  }
-  await Promise.all(Array.from({ length: CHECK_CONCURRENCY }, worker))
-  return found.sort((one, other) => one.at - other.at).flatMap(({ problems }) => problems)
-}
-
-type IndexedManifests = Omit<LoadedManifests, 'problems'>
-
-const checkEntries = (
-  store: BackupStoreReader,
-  manifests: IndexedManifests,
-  keyring: ArchiveKeyring | null,
-  { check, span = WHOLE_SPAN }: { readonly check: ArchiveEntryCheck; readonly span?: VerifyByteSpan },
+  members: Iterable<GzipMemberCheck>,
+  { backupManifest }: IndexedManifests,
   progress: VerifyProgressListener,
   signal: AbortSignal,
-): Promise<readonly ArchiveProblem[]> => {
-  const entries = openEntryReader(store, manifests, keyring, { verifyCrc: true })
-  const members = listMemberChecks(store, manifests, (found, checkSignal) => check(entries, found, checkSignal))
-  return runMemberChecks(filterBySpan(members, span), (seen) => progress(seen, countVerifiableBytes(manifests.backupManifest)), signal)
+) => {
+  const found: { readonly at: number; readonly problems: readonly ArchiveProblem[] }[] = []
+  let seen = 0
+  await forEachConcurrently(members, CHECK_CONCURRENCY, async ({ where, length, check }, at) => {
+    signal.throwIfAborted()
+    const problems = await check().then(
+      (faults) => toProblems(where, faults),
+      (error: unknown) => [toProblem(error, where)],
+    )
+    if (problems.length > 0) found.push({ at, problems })
+    seen += length
+    progress(seen, countVerifiableBytes(backupManifest))
+  })
+  return found.sort((one, other) => one.at - other.at).flatMap(({ problems }) => problems)
 }
 
 /**
@@ -216,33 +163,32 @@ export const verifyArchiveFiles = async (
   keyring: ArchiveKeyring | null,
   progress: VerifyProgressListener,
   signal: AbortSignal,
-  span?: VerifyByteSpan,
+  span = WHOLE_SPAN,
 ): Promise<readonly ArchiveProblem[]> => {
-  let manifests: LoadedManifests
-  try {
-    manifests = await loadBackupManifests(store, name, signal)
-  } catch (error) {
-    return [toProblem(error, toManifestFileName(name))]
-  }
+  const archive = await loadBackupManifests(store, name, signal).catch((error: unknown) => toProblem(error, toManifestFileName(name)))
+  if ('what' in archive) return [archive]
   // With wrong offsets in the manifest, kdr cannot separate the entries.
-  if (manifests.problems.length > 0) return manifests.problems
-  return checkEntries(store, manifests, keyring, { check: createDigestCheck(keyring !== null), ...(span && { span }) }, progress, signal)
+  if (archive.problems.length > 0) return archive.problems
+  const entries = openEntryReader(store, archive, keyring, true)
+  const checkDigest: ArchiveEntryCheck = (found) => {
+    const { entry, segment } = found
+    if (entry.encrypted && keyring === null) return withBorrowed(entries.readRaw(entry, signal), () => [])
+    return withBorrowed(entries.readDecoded(found, signal), (bytes) => (segment === null ? [] : findSegmentProblems(bytes, segment)))
+  }
+  return runMemberChecks(filterBySpan(listMemberChecks(store, archive, checkDigest, signal), span), archive, progress, signal)
 }
 
 /** Checks only the first and the last member of each part: they show a part of another backup, and one that was not written to its end. */
-export const checkPartBoundaries = (store: BackupStoreReader, archive: IndexedManifests, signal: AbortSignal): Promise<readonly ArchiveProblem[]> =>
-  runMemberChecks(
-    listMemberChecks(store, archive, async () => []),
-    () => {},
-    signal,
-  )
+export const checkPartBoundaries = (store: BackupStoreReader, archive: IndexedManifests, signal: AbortSignal): Promise<readonly ArchiveProblem[]> => {
+  const members = listMemberChecks(store, archive, async () => [], signal)
+  return runMemberChecks(members, archive, () => {}, signal)
+}
 
 /**
  * Checks an open archive like `verifyArchiveFiles`, but only by tar headers and CRC-32. This finds all accidental damage, as fast as kdr can read the store.
  */
-export const checkArchiveCrcs = (
-  store: BackupStoreReader,
-  archive: IndexedManifests,
-  progress: VerifyProgressListener,
-  signal: AbortSignal,
-): Promise<readonly ArchiveProblem[]> => checkEntries(store, archive, null, { check: checkByCrc }, progress, signal)
+export const checkArchiveCrcs = (store: BackupStoreReader, archive: IndexedManifests, progress: VerifyProgressListener, signal: AbortSignal) => {
+  const entries = openEntryReader(store, archive, null, true)
+  const checkCrc: ArchiveEntryCheck = ({ entry }) => entries.checkCrc(entry, signal).then(() => [])
+  return runMemberChecks(listMemberChecks(store, archive, checkCrc, signal), archive, progress, signal)
+}

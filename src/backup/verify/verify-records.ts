@@ -1,12 +1,14 @@
 // Decodes every batch of an archive and compares its records with the manifest. Digests only prove that the archive has
 // not changed; this also proves that kdr wrote it correctly.
-import { errorMessage, type KdrError } from '../../errors.ts'
+import { pushToGroup, sumBy } from '../../collections.ts'
+import { errorMessage, KdrError } from '../../errors.ts'
 import { type BatchView, getBatchTimeRange, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { ArchiveProblem } from '../format/errors.ts'
+import { type ArchiveProblem, createProblemList, toProblems } from '../format/errors.ts'
 import type { ArchiveSegment, BackupMetadata, PartitionBackup } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
+import { withBorrowed } from '../read/read-entries.ts'
 import { findGroupsWithoutOffsets, findMetadataProblems } from './check-manifest.ts'
 import type { PartitionFindings } from './results.ts'
 
@@ -23,13 +25,12 @@ interface GroupOffsetToVerify {
 
 /** The contents of one partition, counted from its records. */
 class PartitionScan {
-  readonly problems: ArchiveProblem[] = []
+  readonly #problems = createProblemList<ArchiveProblem>(MAX_REPORTED_PROBLEMS)
   readonly schemaIds = new Map<number, number>()
   readonly #where: string
   /** Sorted by offset, like the records, so that one pass is enough. */
   readonly #positions: readonly GroupOffsetToVerify[]
   readonly #before: number[] = []
-  #unsaid = 0
   records = 0
   bytes = 0
   /** The offsets without a record since the first batch, counted as kdr backup create does. */
@@ -46,9 +47,12 @@ class PartitionScan {
     this.next = start
   }
 
-  report(what: string, at = this.#where): void {
-    if (this.problems.length < MAX_REPORTED_PROBLEMS) this.problems.push({ what, where: at })
-    else this.#unsaid += 1
+  report(what: string, where = this.#where): void {
+    this.#problems.add({ what, where })
+  }
+
+  get problems(): readonly ArchiveProblem[] {
+    return this.#problems.summarize((what) => ({ what, where: this.#where }))
   }
 
   record(record: DecodedRecord): void {
@@ -74,7 +78,6 @@ class PartitionScan {
       if (position.archivedIndex !== null && position.archivedIndex !== counted)
         this.report(`group ${position.group} should have ${position.archivedIndex} records before its offset ${position.offset}, but there are ${counted}`)
     }
-    if (this.#unsaid > 0) this.problems.push({ what: `${this.#unsaid} more problems`, where: this.#where })
   }
 }
 
@@ -149,13 +152,6 @@ const checkPartitionTotals = (scan: PartitionScan, partition: PartitionBackup, w
   scan.checkGroupOffsets()
 }
 
-interface RecordFindings {
-  /** Only partitions with a problem or a warning. A warning: the archive itself is good, but the operator should know this. */
-  readonly found: readonly PartitionFindings[]
-  readonly partitions: number
-  readonly records: number
-}
-
 /** The part of an archive that one of several workers verifies. */
 interface RecordVerifyScope {
   /** Whether it has this partition, by its index in the manifest. */
@@ -173,12 +169,7 @@ type RecordProgressListener = (bytes: number) => void
 const indexGroupOffsets = ({ groups }: BackupMetadata): ReadonlyMap<string, readonly GroupOffsetToVerify[]> => {
   const byPartition = new Map<string, GroupOffsetToVerify[]>()
   for (const { group, offsets } of groups)
-    for (const { offset, archivedIndex, ...at } of offsets) {
-      const position = { group, offset: BigInt(offset), archivedIndex }
-      const known = byPartition.get(formatPartition(at))
-      if (known === undefined) byPartition.set(formatPartition(at), [position])
-      else known.push(position)
-    }
+    for (const { offset, archivedIndex, ...at } of offsets) pushToGroup(byPartition, formatPartition(at), { group, offset: BigInt(offset), archivedIndex })
   return byPartition
 }
 
@@ -188,51 +179,34 @@ const collectSchemaIds = (schemas: unknown): ReadonlySet<number> | null => {
   return new Set(schemas.versions.map((version: { readonly id?: unknown }) => Number(version.id)))
 }
 
-const buildOffsetWarnings = (positions: readonly GroupOffsetToVerify[], { end }: PartitionBackup, where: string): readonly ArchiveProblem[] =>
+const describeOffsetsAfterEnd = (positions: readonly GroupOffsetToVerify[], { end }: PartitionBackup): readonly string[] =>
   positions
     .filter(({ offset }) => offset > BigInt(end))
-    .map(({ group, offset }) => ({
-      what: `group ${group} has committed offset ${offset}, after the end of the log at ${end}: the cluster had lost records before this backup`,
-      where,
-    }))
+    .map(
+      ({ group, offset }) =>
+        `group ${group} has committed offset ${offset}, after the end of the log at ${end}: the cluster had lost records before this backup`,
+    )
 
-const buildSchemaWarnings = (seen: ReadonlyMap<number, number>, known: ReadonlySet<number> | null, where: string): readonly ArchiveProblem[] => {
-  if (known === null) return []
-  const missing = [...seen].filter(([id]) => !known.has(id))
+const describeMissingSchemas = (seen: ReadonlyMap<number, number>, known: ReadonlySet<number> | null): readonly string[] => {
+  const missing = known === null ? [] : [...seen].filter(([id]) => !known.has(id))
   // So many different ids mean that the values only look like schema ids.
   if (missing.length === 0 || missing.length > 100) return []
-  const records = missing.reduce((sum, [, count]) => sum + count, 0)
+  const records = sumBy(missing, ([, count]) => count)
   const ids = missing.map(([id]) => id).sort((a, b) => a - b)
-  return [
-    {
-      what: `${records} keys or values seem to use schemas that the backup does not have: ${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`,
-      where,
-    },
-  ]
+  return [`${records} keys or values seem to use schemas that the backup does not have: ${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`]
 }
 
-const isCorruption = (error: unknown): error is KdrError => error instanceof Error && 'exit' in error && error.exit === 'corrupt'
-
 /** Decodes the segments of one partition. Reports their bytes one by one. */
-const scanPartition = async (
-  archive: BackupArchive,
-  partition: PartitionBackup,
-  scan: PartitionScan,
-  read: (bytes: number) => void,
-  signal: AbortSignal,
-): Promise<void> => {
+const scanPartition = async (archive: BackupArchive, partition: PartitionBackup, scan: PartitionScan, read: (bytes: number) => void, signal: AbortSignal) => {
   for (const segment of partition.segments) {
     signal.throwIfAborted()
     try {
-      const content = await archive.segment(partition, segment, signal)
-      try {
-        checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, content.bytes)
-        read(content.bytes.length)
-      } finally {
-        content.release()
-      }
+      await withBorrowed(archive.segment(partition, segment, signal), (bytes) => {
+        checkSegment(scan, { ...segment, path: `${archive.backupManifest.name}: ${segment.path}` }, bytes)
+        read(bytes.length)
+      })
     } catch (error) {
-      if (!isCorruption(error)) throw error
+      if (!(error instanceof KdrError && error.exit === 'corrupt')) throw error
       scan.report(errorMessage(error))
       read(0)
     }
@@ -240,34 +214,26 @@ const scanPartition = async (
 }
 
 /** Checks one archive, or a part of it. For a chain, call it for each archive. Throws errors of the store and the key, and the signal's reason. */
-export const verifyArchiveRecords = async (
-  archive: BackupArchive,
-  progress: RecordProgressListener,
-  signal: AbortSignal,
-  scope = WHOLE_ARCHIVE,
-): Promise<RecordFindings> => {
+export const verifyArchiveRecords = async (archive: BackupArchive, progress: RecordProgressListener, signal: AbortSignal, scope = WHOLE_ARCHIVE) => {
   const { manifest, backupManifest } = archive
   const metadata = await archive.metadata(signal)
   const known = collectSchemaIds(metadata.schemas)
   const byPartition = indexGroupOffsets(metadata)
+  /** Only partitions with a problem or a warning. A warning: the archive itself is good, but the operator should know this. */
   const found: PartitionFindings[] = []
   const note = (at: number, problems: readonly ArchiveProblem[], warnings: readonly ArchiveProblem[]): void => {
     if (problems.length + warnings.length > 0) found.push({ at, problems, warnings })
   }
   if (scope.lists) {
-    const lost = findGroupsWithoutOffsets(manifest, metadata).map((group) => ({
-      what: `the backup has no offsets of group ${group}`,
-      where: backupManifest.name,
-    }))
-    note(-1, findMetadataProblems(manifest, metadata), lost)
+    const lost = findGroupsWithoutOffsets(manifest, metadata).map((group) => `the backup has no offsets of group ${group}`)
+    note(-1, findMetadataProblems(manifest, metadata), toProblems(backupManifest.name, lost))
   }
-  let [at, partitions, records, bytes] = [-1, 0, 0, 0]
+  let [partitions, records, bytes] = [0, 0, 0]
   const read = (more: number): void => {
     bytes += more
     progress(bytes)
   }
-  for (const partition of manifest.partitions) {
-    at += 1
+  for (const [at, partition] of manifest.partitions.entries()) {
     if (!scope.has(at)) continue
     const where = `${backupManifest.name}: ${formatPartition(partition)}`
     const positions = byPartition.get(formatPartition(partition)) ?? []
@@ -276,7 +242,7 @@ export const verifyArchiveRecords = async (
     checkPartitionTotals(scan, partition, where)
     partitions += 1
     records += scan.records
-    note(at, scan.problems, [...buildOffsetWarnings(positions, partition, where), ...buildSchemaWarnings(scan.schemaIds, known, where)])
+    note(at, scan.problems, toProblems(where, [...describeOffsetsAfterEnd(positions, partition), ...describeMissingSchemas(scan.schemaIds, known)]))
   }
   return { found, partitions, records }
 }

@@ -1,13 +1,14 @@
 // The workers of a Job verify one backup together. Each writes its findings to a file in the store; the last one computes the result. A worker that was killed
 // starts again, unless its file exists.
 import * as v from 'valibot'
-import { KdrError } from '../../errors.ts'
+import { KdrError, onCode } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import type { Instant } from '../../units.ts'
 import { parseChecksummedJson } from '../format/json.ts'
 import { BACKUP_NAME_PATTERN } from '../format/layout.ts'
-import { JOB_MARKERS_FOLDER, removeOldJobMarkers, toObjectSource } from '../write/marker-files.ts'
+import { hasObject, listStoredObjects, putSmallObject, readSmallObject, removeIfPermitted } from '../small-objects.ts'
+import { isOldJobMarker, JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
 import type { VerifyFindings, VerifyShard } from './results.ts'
 
 export interface VerifyWorker extends VerifyShard {
@@ -17,15 +18,10 @@ export interface VerifyWorker extends VerifyShard {
 
 const toFindingsFileName = ({ jobToken, of }: VerifyWorker, index: number): string => `${JOB_MARKERS_FOLDER}${jobToken}.verified-${index + 1}-of-${of}.json`
 
-const readTextIfExists = async (store: BackupStoreReader, file: string, signal: AbortSignal): Promise<string | null> => {
-  const found = await store.head(file, signal)
-  return found === null ? null : (await store.read(file, { start: 0, end: found.bytes }, signal)).toString('utf8')
-}
-
 /** Throws `object-exists` if another kdr was first. */
 const writeWorkerFile = async (store: BackupStore, file: string, text: string, signal: AbortSignal): Promise<void> => {
   try {
-    await store.put(file, toObjectSource(text), signal)
+    await putSmallObject(store, file, text, signal)
   } catch (error) {
     if (!(error instanceof KdrError) || error.code !== 'store-denied') throw error
     const why = `several workers need to write to ${store.location}: ${error.message}`
@@ -62,24 +58,20 @@ export const agreeOnBackupToVerify = async (
   choose: () => Promise<string>,
   now: Instant,
   signal: AbortSignal,
-): Promise<string> => {
+) => {
   const file = `${JOB_MARKERS_FOLDER}${jobToken}.verify.txt`
-  const before = await readTextIfExists(store, file, signal)
-  if (before !== null) return parseAgreedName(store, file, before)
+  const before = await readSmallObject(store, file, signal)
+  if (before !== null) return parseAgreedName(store, file, String(before))
   const name = await choose()
-  await removeOldJobMarkers(store, now, signal)
-  try {
-    await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal)
-  } catch (error) {
-    if (!(error instanceof KdrError) || error.code !== 'object-exists') throw error
-    return parseAgreedName(store, file, (await readTextIfExists(store, file, signal)) ?? name)
-  }
-  return name
+  const oldMarkers = (await listStoredObjects(store, JOB_MARKERS_FOLDER, signal)).flatMap((marker) => (isOldJobMarker(marker, now) ? [marker.name] : []))
+  await removeIfPermitted(store, oldMarkers, signal)
+  const first = await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal).then(() => true, onCode(false, 'object-exists'))
+  return first ? name : parseAgreedName(store, file, String((await readSmallObject(store, file, signal)) ?? name))
 }
 
 /** Whether this worker wrote its findings before it was restarted. */
-export const hasSubmittedFindings = async (store: BackupStoreReader, worker: VerifyWorker, signal: AbortSignal): Promise<boolean> =>
-  (await store.head(toFindingsFileName(worker, worker.index), signal)) !== null
+export const hasSubmittedFindings = (store: BackupStoreReader, worker: VerifyWorker, signal: AbortSignal): Promise<boolean> =>
+  hasObject(store, toFindingsFileName(worker, worker.index), signal)
 
 export const submitVerifyFindings = (store: BackupStore, worker: VerifyWorker, findings: VerifyFindings, signal: AbortSignal): Promise<void> =>
   writeWorkerFile(store, toFindingsFileName(worker, worker.index), JSON.stringify(withChecksum(findings)), signal)
@@ -89,9 +81,9 @@ export const collectVerifyFindings = async (store: BackupStoreReader, worker: Ve
   const all: VerifyFindings[] = []
   for (let index = 0; index < worker.of; index += 1) {
     const file = toFindingsFileName(worker, index)
-    const text = await readTextIfExists(store, file, signal)
+    const text = await readSmallObject(store, file, signal)
     if (text === null) return null
-    all.push(parseChecksummedJson(findingsSchema, text, (why) => notVerifiedError(store, file, why)))
+    all.push(parseChecksummedJson(findingsSchema, String(text), (why) => notVerifiedError(store, file, why)))
   }
   return all
 }

@@ -3,13 +3,14 @@
 // next one.
 import { allocatePageAligned, copyIntoShared } from '../../model/memory.ts'
 import type { BackupStoreWriter, ChunkSource } from '../../ports/backup-store.ts'
+import { MIB } from '../../units.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { buildStoredMember } from '../format/gzip-member.ts'
 import { buildTarEndBlocks, toPartFileName } from '../format/layout.ts'
 import type { ArchivePartFile } from '../format/manifest.ts'
 
 /** For stores without a preferred chunk size. Members come in small pieces, and a write is slower than a copy. */
-const DEFAULT_CHUNK_BYTES = 1 << 20
+const DEFAULT_CHUNK_BYTES = MIB
 
 interface GzipMemberLocation {
   readonly offset: number
@@ -20,18 +21,6 @@ interface QueuedGzipMember {
   readonly member: Promise<Iterable<Buffer>>
   resolve(place: GzipMemberLocation): void
   reject(reason: unknown): void
-}
-
-interface GzipMemberStream {
-  /** Adds a member. Resolves when its memory may be reused. */
-  push(member: Promise<Iterable<Buffer>>): Promise<GzipMemberLocation>
-  /** Ends the stream after the last member. */
-  close(): void
-  /** Rejects all waiting and later calls with `reason`. */
-  fail(reason: unknown): void
-  readonly written: number
-  /** The chunks of the stream, aligned to memory pages. */
-  chunks(): ChunkSource
 }
 
 /** Chunks that are filled in turn. The store may still be writing all but one of them. */
@@ -62,7 +51,7 @@ function* copyIntoRing(piece: Buffer, ring: ChunkRing): Generator<Buffer> {
 }
 
 /** `chunkBytes`: the size of the chunks for the store. */
-const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES): GzipMemberStream => {
+const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES) => {
   const queue: QueuedGzipMember[] = []
   let closed = false
   let failure: { readonly reason: unknown } | null = null
@@ -102,7 +91,8 @@ const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES): GzipMemberStream =>
     if (ring.used > 0) yield (ring.chunks[ring.full % RING_CHUNKS] as Buffer).subarray(0, ring.used)
   }
   return {
-    push: (member) => {
+    /** Adds a member. Resolves when its memory may be reused. */
+    push: (member: Promise<Iterable<Buffer>>): Promise<GzipMemberLocation> => {
       member.catch(fail)
       if (failure !== null) return Promise.reject(failure.reason)
       return new Promise((resolve, reject) => {
@@ -110,34 +100,25 @@ const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES): GzipMemberStream =>
         wake()
       })
     },
-    close: () => {
+    /** Ends the stream after the last member. */
+    close: (): void => {
       closed = true
       wake()
     },
+    /** Rejects all waiting and later calls with `reason`. */
     fail,
     get written() {
       return written
     },
-    chunks: () => Object.assign(chunks(), { lasting: RING_CHUNKS - 1 }),
+    /** The chunks of the stream, aligned to memory pages. */
+    chunks: (): ChunkSource => Object.assign(chunks(), { lasting: RING_CHUNKS - 1 }),
   }
 }
 
 interface OpenPartFile {
   readonly name: string
-  readonly stream: GzipMemberStream
+  readonly stream: ReturnType<typeof openMemberStream>
   readonly stored: Promise<{ readonly bytes: number }>
-}
-
-interface PartFileWriter {
-  /** Adds a member. Resolves when its memory may be reused. */
-  push(member: Promise<Iterable<Buffer>>): Promise<GzipMemberLocation & { readonly part: number }>
-  /** Ends the archive. Resolves with all files when the store has their last byte. */
-  close(): Promise<readonly ArchivePartFile[]>
-  /** Rejects all running and later calls with `reason`. */
-  fail(reason: unknown): void
-  /** Deletes all files from the store, also the manifest file. Call it only after `fail` or `close`. */
-  remove(): Promise<void>
-  readonly written: number
 }
 
 /** The parts that belong to this writer, if several write one archive: all of them will exist, and no others. */
@@ -152,9 +133,10 @@ export const openPartFileWriter = (
   store: BackupStoreWriter,
   name: string,
   begin: () => Promise<Iterable<Buffer>>,
-  { first, count }: ArchivePartRange,
+  range: ArchivePartRange,
   signal: AbortSignal,
-): PartFileWriter => {
+) => {
+  const { first, count } = range
   const { partLimit = Number.POSITIVE_INFINITY, chunkBytes } = store
   const parts: OpenPartFile[] = []
   const ended: Promise<ArchivePartFile>[] = []
@@ -188,7 +170,8 @@ export const openPartFileWriter = (
     ended.push(ending)
   }
   return {
-    push: async (member) => {
+    /** Adds a member. Resolves when its memory may be reused. */
+    push: async (member: Promise<Iterable<Buffer>>) => {
       if (last.stream.written >= partLimit && !failed && (count === null || parts.length < count)) {
         endLast()
         last = next()
@@ -196,7 +179,8 @@ export const openPartFileWriter = (
       const part = first - 1 + parts.length
       return { ...(await last.stream.push(member)), part }
     },
-    close: async () => {
+    /** Ends the archive. Resolves with all files when the store has their last byte. */
+    close: async (): Promise<readonly ArchivePartFile[]> => {
       endLast()
       while (count !== null && parts.length < count && !failed) {
         last = next()
@@ -204,14 +188,13 @@ export const openPartFileWriter = (
       }
       return await Promise.all(ended)
     },
+    /** Rejects all running and later calls with `reason`. */
     fail,
-    remove: async () => {
+    /** Deletes all files from the store, also the manifest file. Call it only after `fail` or `close`. */
+    remove: async (): Promise<void> => {
       const stored = await Promise.allSettled(parts.map((part) => part.stored))
       const storedNames = parts.filter((_, at) => stored[at]?.status === 'fulfilled').map((part) => part.name)
       if (storedNames.length > 0) await store.remove([toManifestFileName(name), ...storedNames], new AbortController().signal)
-    },
-    get written() {
-      return parts.reduce((sum, { stream }) => sum + stream.written, 0)
     },
   }
 }

@@ -1,33 +1,18 @@
-// Writes, reads and removes the small files that kdr keeps beside the archives: markers, and checksummed JSON Lines.
-// The shard protocols of backup, restore and verify each define their own files with these functions.
+// Checksummed JSON Lines, and the folder with the markers of Jobs. The shard protocols of backup, restore and verify each
+// define their own files with these functions and those of small-objects.ts.
 import type { GenericSchema } from 'valibot'
+import { inChunks } from '../../collections.ts'
 import { decodeJournalValue, encodeJournalValue } from '../../engine/journal-values.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { CHECKSUM_MISMATCH_TEXT, JsonChecksum, splitChecksum } from '../../model/checksum.ts'
-import type { BackupStore, BackupStoreReader, BackupStoreWriter } from '../../ports/backup-store.ts'
-import { hours, type Instant } from '../../units.ts'
+import type { BackupStore, BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
+import { days, type Instant } from '../../units.ts'
 import { parseJsonOrThrow, validateStoredJson } from '../format/json.ts'
 
 /** The schemas of the first line and of each later one. */
 interface JsonLinesSchema {
   readonly head: GenericSchema
   readonly row: GenericSchema
-}
-
-/** A short text as the content of an object in a store. */
-export async function* toObjectSource(text: string): AsyncGenerator<Uint8Array> {
-  yield Buffer.from(text)
-}
-
-// Object Lock may keep obsolete files for a while, and some credentials may only write. That does no harm: a later call deletes them.
-
-const IGNORED_REMOVE_ERRORS: ReadonlySet<string> = new Set(['object-locked', 'store-denied'])
-
-/** Throws the store's other errors. */
-export const removeIfPermitted = async (store: Pick<BackupStoreWriter, 'remove'>, files: readonly string[], signal: AbortSignal): Promise<void> => {
-  await store.remove(files, signal).catch((error: unknown) => {
-    if (!(error instanceof KdrError) || !IGNORED_REMOVE_ERRORS.has(error.code)) throw error
-  })
 }
 
 const LINES_PER_CHUNK = 1000
@@ -38,31 +23,16 @@ async function* serializeJsonLines(head: object, rows: () => Iterable<unknown>):
   const first = encodeJournalValue(head) as object
   const checksum = new JsonChecksum().add(first)
   for (const row of rows()) checksum.add(encodeJournalValue(row))
-  let text = formatJsonLine({ checksum: checksum.end(), ...first })
-  let count = 0
-  for (const row of rows()) {
-    text += formatJsonLine(encodeJournalValue(row))
-    count += 1
-    if (count % LINES_PER_CHUNK > 0) continue
-    yield Buffer.from(text)
-    text = ''
-  }
-  yield Buffer.from(text)
+  yield Buffer.from(formatJsonLine({ checksum: checksum.end(), ...first }))
+  for (const chunk of inChunks(rows(), LINES_PER_CHUNK)) yield Buffer.from(chunk.map((row) => formatJsonLine(encodeJournalValue(row))).join(''))
 }
 
 /**
  * One line of JSON for `head`, and one for each row; bigints keep their value. The checksum of all lines is in the first one, where no cut can
  * remove it. So `rows` is called twice.
  */
-export const writeChecksummedLines = async (
-  store: BackupStore,
-  file: string,
-  head: object,
-  rows: () => Iterable<unknown>,
-  signal: AbortSignal,
-): Promise<void> => {
-  await store.put(file, serializeJsonLines(head, rows), signal)
-}
+export const writeChecksummedLines = (store: BackupStore, file: string, head: object, rows: () => Iterable<unknown>, signal: AbortSignal) =>
+  store.put(file, serializeJsonLines(head, rows), signal)
 
 export const unreadableShardFileError = ({ location }: BackupStoreReader, file: string, why: string, cause?: unknown): KdrError =>
   new KdrError(`${file} in ${location} cannot be read: ${why}`, {
@@ -124,10 +94,6 @@ export const readChecksummedLines = async <Head, Row>(
 export const JOB_MARKERS_FOLDER = 'jobs/'
 
 /** No Job runs for so long. */
-export const JOB_MARKER_MAX_AGE_MS = hours(7 * 24)
+const JOB_MARKER_MAX_AGE_MS = days(7)
 
-export const removeOldJobMarkers = async (store: BackupStore, now: Instant, signal: AbortSignal): Promise<void> => {
-  const stale: string[] = []
-  for await (const { name, modified } of store.list({ prefix: JOB_MARKERS_FOLDER }, signal)) if (modified < now - JOB_MARKER_MAX_AGE_MS) stale.push(name)
-  if (stale.length > 0) await removeIfPermitted(store, stale, signal)
-}
+export const isOldJobMarker = ({ modified }: StoredObject, now: Instant): boolean => modified < now - JOB_MARKER_MAX_AGE_MS

@@ -1,7 +1,10 @@
 // The lock of a backup store, and waiting for a lock: that of a killed kdr outlives it by minutes.
-import { KdrError } from '../../errors.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
+import type { BackupStore } from '../../ports/backup-store.ts'
+import type { Clock } from '../../ports/clock.ts'
+import { firstTimeOnly, retry } from '../../ports/retry.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
-import type { BackupEventListener, CreateBackupPorts } from '../create/options.ts'
+import type { BackupEventListener } from '../create/options.ts'
 
 /** The lock of a store, for creating and deleting backups. */
 export const BACKUP_STORE_LOCK_KEY = 'backups'
@@ -9,27 +12,24 @@ export const BACKUP_STORE_LOCK_KEY = 'backups'
 export const STALE_LOCK_TIMEOUT_MS: Millis = minutes(3)
 const RETRY_DELAY_MS: Millis = seconds(5)
 
-interface StoreLockRequest {
-  readonly key: string
+export interface StoreLockRequest {
   readonly holder: string
-  readonly timeout: Millis
+  /** Default: the lock of the whole store. */
+  readonly key?: string
+  /** Omitted: kdr does not wait for another holder. The default timeout outlasts the lock of a killed kdr. */
+  readonly wait?: { readonly clock: Clock; readonly report: BackupEventListener; readonly timeout?: Millis }
 }
 
-/** Throws `store-locked` after the timeout. */
-export const waitForStoreLock = async (
-  { store, clock }: Pick<CreateBackupPorts, 'store' | 'clock'>,
-  { key, holder, timeout }: StoreLockRequest,
-  report: BackupEventListener,
-  signal: AbortSignal,
-) => {
-  const deadline = clock.monotonic() + timeout
-  for (let reported = false; ; reported = true) {
-    try {
-      return await store.lock(key, holder, signal)
-    } catch (error) {
-      if (!(error instanceof KdrError) || error.code !== 'store-locked' || clock.monotonic() >= deadline) throw error
-      if (!reported) report({ type: 'note', text: `${error.message}; kdr waits up to ${formatDuration(timeout)}` })
-      await clock.sleep(RETRY_DELAY_MS, signal)
-    }
-  }
+const acquireStoreLock = (store: BackupStore, { holder, key = BACKUP_STORE_LOCK_KEY, wait }: StoreLockRequest, signal: AbortSignal) => {
+  const lock = () => store.lock(key, holder, signal)
+  if (wait === undefined) return lock()
+  const { clock, report, timeout = STALE_LOCK_TIMEOUT_MS } = wait
+  const onWait = firstTimeOnly((error) => report({ type: 'note', text: `${errorMessage(error)}; kdr waits up to ${formatDuration(timeout)}` }))
+  return retry(clock, lock, { when: (error) => hasCode(error, 'store-locked'), every: RETRY_DELAY_MS, timeout, signal, onWait })
+}
+
+/** Runs `work` under the lock. Throws `store-locked` (exit 8). */
+export const withStoreLock = async <T>(store: BackupStore, request: StoreLockRequest, signal: AbortSignal, work: () => Promise<T>): Promise<T> => {
+  const lock = await acquireStoreLock(store, request, signal)
+  return work().finally(() => lock.release())
 }

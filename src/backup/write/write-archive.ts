@@ -2,11 +2,12 @@
 // final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 import { createHash } from 'node:crypto'
 import { freeEachAfterUse } from '../../model/memory.ts'
+import { awaitedLater } from '../../ports/async.ts'
 import type { BackupStoreWriter } from '../../ports/backup-store.ts'
 import { buildBackupManifest, serializeBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
 import { compressGzip, compressZstd } from '../format/compression.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
-import { buildDeflatedMember, buildStoredMember, deflateMemberStream } from '../format/gzip-member.ts'
+import { buildDeflatedMember, buildStoredMember, countBytes, deflateMemberStream } from '../format/gzip-member.ts'
 import { buildTarHeader, computeTarPadding, isArchiveEntryPath, toTarMtime } from '../format/layout.ts'
 import {
   type ArchiveCompression,
@@ -19,9 +20,9 @@ import {
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { createEntryRows } from '../format/packed-rows.ts'
 import { computeSha256InWorker } from '../format/sha256.ts'
+import { putSmallObject } from '../small-objects.ts'
 import { checkNewManifestFile, readBackNewManifest } from '../verify/check-manifest.ts'
 import { type ArchivePartRange, openPartFileWriter } from './archive-stream.ts'
-import { toObjectSource } from './marker-files.ts'
 
 export interface ArchiveWriter {
   /** Adds a small entry. Deflates it by default. */
@@ -41,12 +42,10 @@ export interface ArchiveWriter {
   /** Ends the parts of one of several writers. Another one finishes the backup. */
   finishParts(): Promise<WrittenArchiveParts & { readonly entries: readonly ManifestEntry[] }>
   /** Deletes an unfinished archive. Does nothing after `finish`. */
-  abandon(reason: Error): Promise<void>
-  /** The size of the archive so far. */
-  readonly written: number
+  abandon(reason: unknown): Promise<void>
 }
 
-export interface ArchiveWriterOptions {
+interface ArchiveWriterOptions {
   readonly store: BackupStoreWriter
   readonly name: string
   readonly provisional: ArchiveManifest
@@ -71,28 +70,32 @@ interface EntryContent {
   readonly deflate: boolean
 }
 
-const sumBytes = (pieces: readonly Buffer[]): number => pieces.reduce((sum, { length }) => sum + length, 0)
+const plainContent = (path: string, pieces: readonly Buffer[], deflate: boolean): EntryContent => ({ path, pieces, encrypted: false, deflate })
 
-/** The content of a segment in the tar. Encrypted bytes cannot be compressed, so kdr compresses first. */
-const encodeSegment = async (
-  path: string,
-  pieces: readonly Buffer[],
-  compression: ArchiveCompression,
-  encrypter: ArchiveEncrypter | null,
-): Promise<EntryContent> => {
-  if (compression === 'none' && encrypter === null) return { path, pieces, encrypted: false, deflate: false }
-  if (compression === 'gzip' && encrypter === null) return { path, pieces, encrypted: false, deflate: true }
-  const plain = Buffer.concat(pieces)
-  const small = compression === 'zstd' ? await compressZstd(plain) : compression === 'gzip' ? await compressGzip(plain) : plain
-  const ending = compression === 'zstd' ? '.zst' : compression === 'gzip' ? '.gz' : ''
-  const content = encrypter === null ? small : await encrypter.encrypt(small)
-  return { path: `${path}${ending}`, pieces: [content], encrypted: encrypter !== null, deflate: false }
+const encryptContent = async (path: string, content: Buffer, encrypter: ArchiveEncrypter): Promise<EntryContent> => ({
+  path,
+  pieces: [await encrypter.encrypt(content)],
+  encrypted: true,
+  deflate: false,
+})
+
+const SEGMENT_CODECS = {
+  none: { ending: '', compress: async (content: Buffer) => content },
+  gzip: { ending: '.gz', compress: compressGzip },
+  zstd: { ending: '.zst', compress: compressZstd },
 }
 
-const buildEntryMember = async (content: EntryContent, mtime: number): Promise<Iterable<Buffer>> => {
-  const bytes = sumBytes(content.pieces)
-  const tar = [...buildTarEntry(content.path, bytes, mtime, content.pieces)]
-  return content.deflate ? await buildDeflatedMember(tar) : buildStoredMember(tar)
+/** The content of a segment in the tar. Encrypted bytes cannot be compressed, so kdr compresses first. */
+const encodeSegment = async (path: string, pieces: readonly Buffer[], compression: ArchiveCompression, encrypter: ArchiveEncrypter | null) => {
+  if (compression !== 'zstd' && encrypter === null) return plainContent(path, pieces, compression === 'gzip')
+  const { ending, compress } = SEGMENT_CODECS[compression]
+  const content = await compress(Buffer.concat(pieces))
+  return encrypter === null ? plainContent(`${path}${ending}`, [content], false) : encryptContent(`${path}${ending}`, content, encrypter)
+}
+
+const buildEntryMember = async ({ path, pieces, deflate }: EntryContent, mtime: number): Promise<Iterable<Buffer>> => {
+  const tar = [...buildTarEntry(path, countBytes(pieces), mtime, pieces)]
+  return deflate ? await buildDeflatedMember(tar) : buildStoredMember(tar)
 }
 
 /** An entry with its tar header and padding. */
@@ -104,85 +107,67 @@ function* buildTarEntry(path: string, bytes: number, mtime: number, content: Ite
 
 const ALL_PARTS: ArchivePartRange = { first: 1, count: null }
 
-/** Avoids an unhandled rejection. Callers that do not await the promise get the error from `finish`. */
-const markHandled = <T>(promise: Promise<T>): Promise<T> => {
-  promise.catch(() => {})
-  return promise
-}
-
 /**
  * Throws the store's errors, `zstd-unsupported` and the signal's reason. After an error, the caller must call `abandon` to delete
  * the archive. `finish` does this itself.
  */
-export const openArchiveWriter = (
-  { store, name, provisional, encryption, parts = ALL_PARTS, before }: ArchiveWriterOptions,
-  signal: AbortSignal,
-): ArchiveWriter => {
+export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSignal): ArchiveWriter => {
+  const { store, name, provisional, encryption, parts = ALL_PARTS, before } = options
   const mtime = toTarMtime(provisional.backup_date)
   /** In the order of the calls, which is that of the archive. */
   const entries = createEntryRows()
   for (const entry of before?.entries ?? []) entries.push(entry)
   let added = entries.length
   let finished = false
-  const plain = (path: string, pieces: readonly Buffer[], deflate: boolean): EntryContent => ({ path, pieces, encrypted: false, deflate })
-  const provisionalContent = plain(MANIFEST_ENTRY_PATH, [...serializeArchiveManifest({ ...provisional, status: 'in-progress' })], true)
+  const provisionalContent = plainContent(MANIFEST_ENTRY_PATH, [...serializeArchiveManifest({ ...provisional, status: 'in-progress' })], true)
   const files = openPartFileWriter(store, name, () => buildEntryMember(provisionalContent, mtime), parts, signal)
   const stopped = (): void => files.fail(signal.reason)
   if (signal.aborted) stopped()
   signal.addEventListener('abort', stopped, { once: true })
 
-  const write = async (pendingContent: Promise<EntryContent>) => {
-    const digesting = pendingContent.then(({ pieces }) => computeSha256InWorker(pieces))
-    digesting.catch(() => {})
-    const location = await files.push(pendingContent.then((content) => buildEntryMember(content, mtime)))
-    return { ...location, content: await pendingContent, digest: await digesting }
-  }
-  const addWhen = async (pendingContent: Promise<EntryContent>): Promise<ManifestEntry> => {
+  /** Reserves the next place among the entries. Callers that do not await the promise get the error from `finish`. */
+  const addEntry = (path: string, write: () => Promise<ManifestEntry>): Promise<ManifestEntry> => {
+    if (!isArchiveEntryPath(path)) return Promise.reject(new Error(`an archive cannot have an entry ${path}`))
     const index = added++
-    const { content, digest, part, offset, length } = await write(pendingContent)
-    const entry: ManifestEntry = { path: content.path, part, offset, length, bytes: sumBytes(content.pieces), sha256: digest, encrypted: content.encrypted }
-    entries.set(index, entry)
-    return entry
+    const record = (entry: ManifestEntry): ManifestEntry => {
+      entries.set(index, entry)
+      return entry
+    }
+    return awaitedLater(write().then(record))
   }
-  const addContent = (pendingContent: Promise<EntryContent>): Promise<ManifestEntry> => markHandled(addWhen(pendingContent))
-  const sealed = async (path: string, content: Buffer, encrypter: ArchiveEncrypter): Promise<EntryContent> => ({
-    path,
-    pieces: [await encrypter.encrypt(content)],
-    encrypted: true,
-    deflate: false,
-  })
-  const pathProblem = (path: string): Error | null => (isArchiveEntryPath(path) ? null : new Error(`an archive cannot have an entry ${path}`))
-
-  const addPieces = async (path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry> => {
-    const index = added++
+  const writeContent = async (content: EntryContent | Promise<EntryContent>): Promise<ManifestEntry> => {
+    const pending = Promise.resolve(content)
+    const digesting = awaitedLater(pending.then(({ pieces }) => computeSha256InWorker(pieces)))
+    const { part, offset, length } = await files.push(pending.then((ready) => buildEntryMember(ready, mtime)))
+    const { path, pieces, encrypted } = await pending
+    return { path, part, offset, length, bytes: countBytes(pieces), sha256: await digesting, encrypted }
+  }
+  const pushText = (path: string, bytes: number, text: Iterable<Buffer>) =>
+    files.push(deflateMemberStream(buildTarEntry(path, bytes, mtime, freeEachAfterUse(text))))
+  const writeText = async (path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry> => {
+    if (encryption !== null) return writeContent(encryptContent(path, Buffer.concat([...pieces()]), encryption))
     const digest = createHash('sha256')
     let bytes = 0
     for (const piece of freeEachAfterUse(pieces())) {
       digest.update(piece)
       bytes += piece.length
     }
-    const location = await files.push(deflateMemberStream(buildTarEntry(path, bytes, mtime, freeEachAfterUse(pieces()))))
-    const entry: ManifestEntry = { path, ...location, bytes, sha256: digest.digest('hex'), encrypted: false }
-    entries.set(index, entry)
-    return entry
+    return { path, ...(await pushText(path, bytes, pieces())), bytes, sha256: digest.digest('hex'), encrypted: false }
   }
 
-  for (const { path, content } of encryption?.keys ?? []) void addContent(Promise.resolve(plain(path, [content], false)))
+  for (const { path, content } of encryption?.keys ?? []) void addEntry(path, () => writeContent(plainContent(path, [content], false)))
 
   const finish: ArchiveWriter['finish'] = async (manifest, check) => {
     if (manifest.name !== name || manifest.backup_date !== provisional.backup_date)
       throw new Error('the manifest belongs to another backup than the provisional one')
     const final: ArchiveManifest = { ...manifest, entries: entries.list() }
     const own = await readBackNewManifest(name, freeEachAfterUse(serializeArchiveManifest(final)))
-    const { bytes, sha256: digest } = own
-    const { offset, length } = await files.push(
-      deflateMemberStream(buildTarEntry(MANIFEST_ENTRY_PATH, bytes, mtime, freeEachAfterUse(serializeArchiveManifest(final)))),
-    )
-    const backupManifest = buildBackupManifest(final, [...(before?.parts ?? []), ...(await files.close())], { offset, length, bytes, sha256: digest })
+    const location = await pushText(MANIFEST_ENTRY_PATH, own.bytes, serializeArchiveManifest(final))
+    const backupManifest = buildBackupManifest(final, [...(before?.parts ?? []), ...(await files.close())], { ...location, ...own })
     const manifestJson = serializeBackupManifest(backupManifest)
     checkNewManifestFile(name, manifestJson, own)
     await check?.(manifestJson)
-    await store.put(toManifestFileName(name), toObjectSource(manifestJson), signal)
+    await putSmallObject(store, toManifestFileName(name), manifestJson, signal)
     finished = true
     return backupManifest
   }
@@ -192,21 +177,12 @@ export const openArchiveWriter = (
     await files.remove()
   }
   return {
-    add: (path, content, how = {}) => {
-      const problem = pathProblem(path)
-      if (problem !== null) return Promise.reject(problem)
-      return addContent(encryption === null ? Promise.resolve(plain(path, [content], how.compression !== 'none')) : sealed(path, content, encryption))
-    },
-    addText: (path, pieces) => {
-      const problem = pathProblem(path)
-      if (problem !== null) return Promise.reject(problem)
-      return encryption === null ? markHandled(addPieces(path, pieces)) : addContent(sealed(path, Buffer.concat([...pieces()]), encryption))
-    },
-    addSegment: (path, pieces, { compression }) => {
-      const problem = pathProblem(path)
-      if (problem !== null) return Promise.reject(problem)
-      return addContent(encodeSegment(path, pieces, compression, encryption))
-    },
+    add: (path, content, { compression } = {}) =>
+      addEntry(path, () =>
+        writeContent(encryption === null ? plainContent(path, [content], compression !== 'none') : encryptContent(path, content, encryption)),
+      ),
+    addText: (path, pieces) => addEntry(path, () => writeText(path, pieces)),
+    addSegment: (path, pieces, { compression }) => addEntry(path, () => writeContent(encodeSegment(path, pieces, compression, encryption))),
     finish: async (manifest, check) => {
       try {
         return await finish(manifest, check)
@@ -224,8 +200,5 @@ export const openArchiveWriter = (
       return { parts: ended, entries: entries.list() }
     },
     abandon,
-    get written() {
-      return files.written
-    },
   }
 }

@@ -1,7 +1,8 @@
 // Archives of the runbook's old script, beside those of kdr. kdr lists, shows, verifies and restores them as LOSSY.
 import { isLegacyArchive } from '../../backup/legacy/read-legacy.ts'
-import { mapStoreRequests } from '../../backup/read/catalog.ts'
+import { STORE_READ_CONCURRENCY } from '../../backup/read/catalog.ts'
 import { classifyUnlistedArchives, type UnlistedArchive } from '../../backup/read/unlisted-archives.ts'
+import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { type BackupListRow, toBareListRow } from '../commands/backup/output.ts'
 
@@ -25,8 +26,9 @@ export interface ClassifiedArchives {
 export const classifyLooseArchives = async (store: BackupStoreReader, loose: readonly StoredObject[], signal: AbortSignal): Promise<ClassifiedArchives> => {
   const archives = await classifyUnlistedArchives(store, loose, signal)
   const others = archives.filter(({ kind }) => kind === 'foreign').flatMap(({ parts }) => parts)
-  const legacy = await mapStoreRequests(
+  const legacy = await mapConcurrently(
     others,
+    STORE_READ_CONCURRENCY,
     async ({ name }) => LEGACY_ARCHIVE_PATTERN.test(name) && (await isLegacyArchive(store, name.replace(/\.tar\.gz$/, ''), signal)),
   )
   return {

@@ -126,14 +126,14 @@ const inspectTargetPartition = async (
   const preserve = options.offsets === 'auto' && cut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
   const existing = contents.topics.get(name)
   const extent = existing?.partitions[stored.partition]
-  if (existing === undefined || !fits || extent?.known !== true) return { stored, records, preserve, standing: null }
+  if (existing === undefined || !fits || extent?.known !== true) return { stored, records, preserve, checkpoint: null }
   const loading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
   const at = { topic: name, partition: stored.partition }
   return {
     stored,
     records,
     preserve,
-    standing: await readRestoreCheckpoint(world.backup, at, extent.value, { stored, records, preserve, toTime }, loading, signal),
+    checkpoint: await readRestoreCheckpoint(world.backup, at, extent.value, { stored, records, preserve, toTime }, loading, signal),
   }
 }
 
@@ -155,9 +155,9 @@ const classifyPartition = async (
   seen: PartitionRestoreFacts,
   { topic, toTime, signal }: LastRecordCheck,
 ): Promise<PartitionRestoreState> => {
-  const { stored, records, preserve, standing } = seen
-  if (standing?.state === 'whole') return 'whole'
-  if (standing?.state === 'purged') return 'past'
+  const { stored, records, preserve, checkpoint } = seen
+  if (checkpoint?.state === 'whole') return 'whole'
+  if (checkpoint?.state === 'purged') return 'past'
   if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
   const expected = await readBackupRecord(stored, records - 1, toTime, signal)
   for (const base of new Set([preserve ?? 0n, 0n])) {

@@ -135,9 +135,9 @@ describe('in a cluster with racks', () => {
     const said: BackupEvent[] = []
     const tell = (event: BackupEvent) => void said.push(event)
     const began = simulation.clock.monotonic()
-    expect(await waitForRacks(ports, { word: 'job', of: 3 }, 'a', tell, signal)).toEqual(['a', null, 'zone/b.1'])
+    expect(await waitForRacks({ options: { rack: 'a' }, ports, report: tell, signal }, { jobToken: 'job', shard: 1, of: 3 })).toEqual(['a', null, 'zone/b.1'])
     expect(said).toMatchObject([{ type: 'note', text: expect.stringContaining('waiting up to 20 s for the zone of worker 2;') }])
     expect(simulation.clock.monotonic() - began).toBeLessThan(30_000)
-    expect(await waitForRacks(ports, { word: 'job', of: 3 }, null, tell, signal)).toEqual([null, null, null])
+    expect(await waitForRacks({ options: { rack: null }, ports, report: tell, signal }, { jobToken: 'job', shard: 1, of: 3 })).toEqual([null, null, null])
   })
 })

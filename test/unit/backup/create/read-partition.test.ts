@@ -5,7 +5,7 @@ import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '..
 import { GroupPositionCounter } from '../../../../src/backup/create/consumer-groups.ts'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
 import { createRateLimiter, FetchMemoryLimiter, FetchSizeEstimator } from '../../../../src/backup/create/fetcher.ts'
-import { BackupProgressTracker } from '../../../../src/backup/create/progress.ts'
+import { createProgressTracker } from '../../../../src/backup/create/progress.ts'
 import { PartitionBackupReader } from '../../../../src/backup/create/read-records.ts'
 import { SegmentSizePolicy } from '../../../../src/backup/create/segments.ts'
 import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
@@ -62,7 +62,7 @@ const read = async (
     kafka: cluster.kafka,
     clock,
     rack,
-    progress: new BackupProgressTracker([plan], clock, () => {}),
+    progress: createProgressTracker([plan], clock, () => {}),
     throttle: createRateLimiter(null, { fetchBytes: maxBytes, parallel: 1 }, clock),
     memory: new FetchMemoryLimiter(64 << 20),
     sizeEstimator: new FetchSizeEstimator(),

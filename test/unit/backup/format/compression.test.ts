@@ -9,9 +9,8 @@ const packed = { zst: execFileSync('zstd', ['-c', '-q'], { input: text, maxBuffe
 
 describe('auto', () => {
   it('stores batches that producers compressed, and deflates others', () => {
-    const batch = (codec: number, length: number) => ({ codec, bytes: Buffer.alloc(length) })
-    expect(chooseAutoCompression([batch(3, 100), batch(0, 10)])).toBe('none')
-    expect(chooseAutoCompression([batch(3, 10), batch(0, 100)])).toBe('gzip')
+    expect(chooseAutoCompression([10, undefined, undefined, 100])).toBe('none')
+    expect(chooseAutoCompression([100, undefined, undefined, 10])).toBe('gzip')
     expect(chooseAutoCompression([])).toBe('none')
   })
 })

@@ -32,7 +32,7 @@ const heldOf = (text: string, holes: Holes = {}): TopicCoverage => {
   const [topic = '', id = 'one'] = text.split('@')
   const lackOf = (ranges: Holes[number]): MissingOffsets =>
     ranges === 'all' ? { ranges: [[0n, BigInt(OFFSETS)]], all: true } : { ranges: ranges.map(([from, to]) => [BigInt(from), BigInt(to)]), all: false }
-  return { topic, id: id === 'none' ? null : id, partitions: 2, lacks: new Map(Object.entries(holes).map(([at, ranges]) => [Number(at), lackOf(ranges)])) }
+  return { topic, id: id === 'none' ? null : id, partitions: 2, missing: new Map(Object.entries(holes).map(([at, ranges]) => [Number(at), lackOf(ranges)])) }
 }
 const held = (topics: readonly string[], holes: Holes = {}): CoverageByTopic =>
   new Map(topics.map((text) => [toCoverageKey(heldOf(text)), heldOf(text, holes)]))
@@ -214,7 +214,7 @@ describe('planPrune', () => {
         ],
       }),
     ]
-    // a has the offsets 5 to 7, c has 50 to 60. b has no offsets that c lacks.
+    // a has the offsets 5 to 7, c has 50 to 60. b has no offsets that c missing.
     expect(going(last, { keepDays: 0 })).toEqual(['b'])
     expect(whyOf(last, { keepDays: 0 }, 'a')).toBe('the last copy of some offsets of orders-0')
   })
@@ -356,7 +356,7 @@ const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> 
     return (
       of.topics
         .get(key)
-        ?.lacks.get(partition)
+        ?.missing.get(partition)
         ?.ranges.some(([from, to]) => from <= offset && offset < to) === true
     )
   }
@@ -370,9 +370,9 @@ const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> 
       const name = `${one.backupManifest.cluster_id} ${key}`
       found.add(name)
       if (all) found.add(`${name} complete`)
-      if (line.every(({ topics }) => topics.get(key)?.lacks.size === 0)) found.add(`${name} whole`)
+      if (line.every(({ topics }) => topics.get(key)?.missing.size === 0)) found.add(`${name} whole`)
       for (const partition of [0, 1]) {
-        if (line.every(({ topics }) => !topics.get(key)?.lacks.has(partition))) found.add(`${name} ${partition} whole`)
+        if (line.every(({ topics }) => !topics.get(key)?.missing.has(partition))) found.add(`${name} ${partition} whole`)
         for (let at = 0; at < 7; at += 1) if (!lacking(line[0] as InventoriedBackup, key, partition, at)) found.add(`${name} ${partition} ${at}`)
       }
     }

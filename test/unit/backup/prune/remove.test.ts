@@ -9,7 +9,7 @@ import { openDirectoryStore } from '../../../../src/adapters/directory/open-dire
 import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../src/backup/prune/plan.ts'
 import { listBackupRemovals, type RemovalJournal, removeBackups } from '../../../../src/backup/prune/remove.ts'
-import { listBackups } from '../../../../src/backup/read/catalog.ts'
+import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import { KdrError } from '../../../../src/errors.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { listObjectNames, toSource } from '../../../contract/backup-store.contract.ts'
@@ -80,7 +80,7 @@ describe('prune', () => {
     const stopping = { ...record, gone: () => stop.abort() }
     const pruned = await removeBackups(store, listBackupRemovals(await planOf(store)), stopping, stop.signal)
     expect(pruned).toMatchObject({ removed: [{ name: A1 }], stopped: true })
-    expect((await listBackups(store, signal)).map(({ name }) => name)).toEqual([A, B])
+    expect((await scanBackupStore(store, signal)).backups.map(({ name }) => name)).toEqual([A, B])
   })
 
   it('keeps a locked backup and its parents usable', async () => {
@@ -97,7 +97,7 @@ describe('prune', () => {
     const pruned = await removeBackups(locking, listBackupRemovals(await planOf(store)), record, signal)
     expect(pruned).toMatchObject({ removed: [], locked: [{ name: A1, why: 'it is kept until next year' }, { name: A }] })
     expect(lines).toEqual([`delete ${A1}`, `stays ${A1}`])
-    expect((await listBackups(store, signal)).map(({ name }) => name)).toEqual([A, A1, B])
+    expect((await scanBackupStore(store, signal)).backups.map(({ name }) => name)).toEqual([A, A1, B])
   })
 })
 

@@ -6,7 +6,7 @@ import { afterAll, beforeEach, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
 import { toManifestFileName } from '../../../../src/backup/format/backup-manifest.ts'
 import type { BackupManifest } from '../../../../src/backup/format/manifest.ts'
-import { findBackup, listBackups, scanBackupStore } from '../../../../src/backup/read/catalog.ts'
+import { findBackup, scanBackupStore } from '../../../../src/backup/read/catalog.ts'
 import type { BackupStore } from '../../../../src/ports/backup-store.ts'
 import { toSource } from '../../../contract/backup-store.contract.ts'
 import { makeFullManifestFile, makeIncrementalManifestFile } from '../../../helpers/manifest-files.ts'
@@ -79,7 +79,7 @@ describe('scanStore', () => {
         return Buffer.from(texts.get(name) ?? '')
       },
     }
-    expect(await listBackups(counting, signal)).toEqual(many)
+    expect((await scanBackupStore(counting, signal)).backups).toEqual(many)
     expect(most).toBe(32)
   })
 })

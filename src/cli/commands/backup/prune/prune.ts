@@ -5,7 +5,7 @@ import { readStoreInventory } from '../../../../backup/prune/inventory.ts'
 import { type ForgottenTopic, type PrunePlan, planPrune } from '../../../../backup/prune/plan.ts'
 import { listBackupRemovals, type PruneResult, removeBackups } from '../../../../backup/prune/remove.ts'
 import type { PrunePolicy } from '../../../../backup/prune/retention-rules.ts'
-import { BACKUP_STORE_LOCK_KEY } from '../../../../backup/write/store-lock.ts'
+import { withStoreLock } from '../../../../backup/write/store-lock.ts'
 import { compact, omitUndefined, sumBy } from '../../../../collections.ts'
 import { createGrantApprover } from '../../../../engine/approval.ts'
 import type { Gate } from '../../../../engine/events.ts'
@@ -169,8 +169,7 @@ const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: 
 /** Takes the lock of the store, so that no backup writes there, and checks that the approved plan is still valid. Then deletes. */
 const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJournal): Promise<PruneResult> => {
   const { localState, store, signal } = task
-  const lock = await store.lock(BACKUP_STORE_LOCK_KEY, formatStoreLockHolder(localState.actor), signal)
-  try {
+  return withStoreLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async () => {
     const now = await makePrunePlan(task)
     if (computePruneDigest(now) !== computePruneDigest(approved))
       throw new KdrError(`the store ${store.location} has changed since kdr showed the plan`, {
@@ -178,10 +177,8 @@ const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJou
         exit: 'refused',
         hint: 'kdr deleted nothing; run kdr backup prune again',
       })
-    return await removeBackups(store, listBackupRemovals(now), run.record, signal)
-  } finally {
-    await lock.release()
-  }
+    return removeBackups(store, listBackupRemovals(now), run.record, signal)
+  })
 }
 
 /** Asks the operator, then deletes. The journal of a run records every part. */

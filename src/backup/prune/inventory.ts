@@ -125,7 +125,7 @@ export interface StoreInventory {
   /** Archives without a manifest file. */
   readonly loose: readonly UnlistedArchive[]
   /** Sharded backups in progress: some of their archives may be days older than the others. */
-  readonly shared: readonly PendingShardedBackup[]
+  readonly sharded: readonly PendingShardedBackup[]
 }
 
 /** Reads a backup as a restore would: the manifest file must match the archive. */
@@ -166,7 +166,7 @@ export const readStoreInventory = async (store: BackupStoreReader, signal: Abort
     backups: await mapConcurrently(backups, concurrency, (backupManifest) => inspectBackup(store, backupManifest, signal)),
     unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => ({ name, why, chain: await readChainId(store, name, signal) })),
     loose: await classifyUnlistedArchives(store, loose, signal),
-    shared: await listPendingShardedBackups(store, signal),
+    sharded: await listPendingShardedBackups(store, signal),
   }
 }
 

@@ -31,7 +31,7 @@ const ABANDONED_AFTER_MS = days(1)
 const planUnlistedArchive = (
   { name, parts, kind }: UnlistedArchive,
   child: string | undefined,
-  { shared }: StoreInventory,
+  { sharded }: StoreInventory,
   now: Instant,
 ): UnlistedArchivePlan => {
   const plan = { name: parts[0]?.name ?? name, objects: parts.map((part) => part.name), bytes: sumBy(parts, ({ bytes }) => bytes) }
@@ -41,7 +41,7 @@ const planUnlistedArchive = (
     return keep(`complete, but its backup manifest is missing; kdr backup verify ${shellQuote(name)} --relist writes it again, then the rules apply`)
   if (kind === 'unclear') return keep('it has no backup manifest and is cut off or damaged')
   if (child !== undefined) return keep('it has no backup manifest and is not complete')
-  if (shared.some((plan) => plan.name === name && !isShardedBackupAbandoned(plan, now)))
+  if (sharded.some((plan) => plan.name === name && !isShardedBackupAbandoned(plan, now)))
     return keep(`several kdr have begun it within a week; kdr backup seal ${shellQuote(name)} makes it a backup when all shards are stored`)
   if (parts.some(({ modified }) => modified >= now - ABANDONED_AFTER_MS))
     return keep('it is unfinished but younger than a day: its backup may still be running')

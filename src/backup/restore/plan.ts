@@ -88,7 +88,7 @@ interface RestorePlanInput {
   readonly replicas: ReadonlyMap<string, readonly number[]>
   readonly now: Instant
   /** Existing topics without any records, which kdr may delete. */
-  readonly worthless: ReadonlySet<string>
+  readonly emptyTopics: ReadonlySet<string>
   /** Old records must not expire before the operator agrees. */
   readonly keepOld: boolean
 }
@@ -140,7 +140,7 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
       refused: `the cluster lacks ${plural(missing.length, 'topic')}: ${missing.slice(0, 5).join(', ')}`,
       hint: 'first run kdr backup restore … metadata, or restore all',
     }
-  const occupied = comparisons.filter(({ was, selected }) => was === 'replace' && !input.worthless.has(selected.name))
+  const occupied = comparisons.filter(({ was, selected }) => was === 'replace' && !input.emptyTopics.has(selected.name))
   const lacking = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
   if (options.existing === 'recreate' && lacking.length > 0)
     return {

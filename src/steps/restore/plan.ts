@@ -283,7 +283,7 @@ export const resolveRestorePlan = async (
     disks: listBrokerDisks(now),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
-    worthless: rebuilt === null ? new Set() : findEmptySchemaTopics(now),
+    emptyTopics: rebuilt === null ? new Set() : findEmptySchemaTopics(now),
     keepOld: rebuilt !== null,
   })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }

@@ -48,5 +48,5 @@ it('an empty backup is not listed as complete, is verified with a warning, and i
   expect(mergeVerifyFindings([await checkBackupChain(task, await readChainLinks(store, sidecar.name, signal))], 'file').warnings).toMatchObject([
     { what: expect.stringContaining('no topic') },
   ])
-  expect(await listRebuildCandidates(store, signal)).toMatchObject([{ fault: { kind: 'incomplete', why: 'it has no topic' } }])
+  expect(await listRebuildCandidates(store, signal)).toMatchObject([{ defect: { kind: 'incomplete', why: 'it has no topic' } }])
 })

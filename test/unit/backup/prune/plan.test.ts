@@ -60,7 +60,7 @@ const store = (backups: readonly InventoriedBackup[], rest: Partial<StoreInvento
   backups,
   unreadable: [],
   loose: [],
-  shared: [],
+  sharded: [],
   ...rest,
 })
 const plan = (backups: readonly InventoriedBackup[], policy: PrunePolicy) => planPrune(store(backups), policy, NOW)

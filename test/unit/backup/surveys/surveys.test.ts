@@ -89,7 +89,7 @@ describe('a survey in a store', () => {
     ])
     expect(Array.from(iterateSavedPartitions(await readSavedSurvey(store, name, signal)))).toHaveLength(1)
     expect(await scanBackupStore(store, signal)).toEqual({ backups: [], damaged: [], loose: [] })
-    expect(await readStoreInventory(store, signal)).toEqual({ backups: [], unreadable: [], loose: [], shared: [] })
+    expect(await readStoreInventory(store, signal)).toEqual({ backups: [], unreadable: [], loose: [], sharded: [] })
     await expect(readSavedSurvey(store, 'survey_20260101_000000000_prod', signal)).rejects.toMatchObject({ code: 'no-such-survey', exit: 'noSuchStore' })
   })
 

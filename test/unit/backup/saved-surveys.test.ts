@@ -1,8 +1,8 @@
 // Saved surveys beside the backups: small, unchanged after reading, deleted in time, and ignored by listings of backups.
 import { gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
-import { readStoreInventory } from '../../../../src/backup/prune/inventory.ts'
-import { scanBackupStore } from '../../../../src/backup/read/catalog.ts'
+import { readStoreInventory } from '../../../src/backup/prune/inventory.ts'
+import { scanBackupStore } from '../../../src/backup/read/catalog.ts'
 import {
   canBelongToCluster,
   decodeSavedSurvey,
@@ -13,10 +13,10 @@ import {
   pruneSavedSurveys,
   readSavedSurvey,
   writeSavedSurvey,
-} from '../../../../src/backup/saved-surveys.ts'
-import { iterateSavedPartitions, type SavedSurvey, serializeSavedSurvey } from '../../../../src/model/saved-survey.ts'
-import { hours, minutes } from '../../../../src/units.ts'
-import { createMemoryStore } from '../../../helpers/memory-store.ts'
+} from '../../../src/backup/saved-surveys.ts'
+import { iterateSavedPartitions, type SavedSurvey, serializeSavedSurvey } from '../../../src/model/saved-survey.ts'
+import { hours, minutes } from '../../../src/units.ts'
+import { createMemoryStore } from '../../helpers/memory-store.ts'
 
 const signal = new AbortController().signal
 const AT = Date.UTC(2026, 10, 23, 3, 15)

@@ -1,12 +1,12 @@
 // Each worker gets partitions near to it, as long as none has much more than its share.
 import { beforeEach, describe, expect, it } from 'vitest'
-import type { BackupEvent, CreateBackupOptions, CreateBackupPorts } from '../../../src/backup/create/options.ts'
-import { assignShardsBySize, type RackAffinity } from '../../../src/backup/shards/balance.ts'
-import { planShardedBackup, readRackAffinity } from '../../../src/backup/shards/plan-shards.ts'
-import { publishRack, waitForRacks } from '../../../src/backup/shards/worker.ts'
-import { createMemoryStore, type MemoryStore } from '../../helpers/memory-store.ts'
-import { openSourceCluster, produceSampleRecords, signal } from '../../simulated/restore-setup.ts'
-import type { Simulation } from '../../simulated/simulation.ts'
+import type { BackupEvent, CreateBackupOptions, CreateBackupPorts } from '../../../../src/backup/create/options.ts'
+import { assignShardsBySize, type RackAffinity } from '../../../../src/backup/shards/balance.ts'
+import { planShardedBackup, readRackAffinity } from '../../../../src/backup/shards/plan-shards.ts'
+import { publishRack, waitForRacks } from '../../../../src/backup/shards/worker.ts'
+import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
+import { openSourceCluster, produceSampleRecords, signal } from '../../../simulated/restore-setup.ts'
+import type { Simulation } from '../../../simulated/simulation.ts'
 
 describe('200,000 partitions', () => {
   // As in large clusters: a fifth is empty, most have little, and a few have most of the bytes.

@@ -1,5 +1,11 @@
 // Small functions on lists and objects that Node 20 lacks.
 
+/** null without bytes, and for JSON that is neither an object nor a list. Throws SyntaxError. */
+export const parseJsonObject = (bytes: Buffer | null): Readonly<Record<string, unknown>> | null => {
+  const value: unknown = bytes === null ? null : JSON.parse(bytes.toString('utf8'))
+  return typeof value === 'object' ? (value as Record<string, unknown> | null) : null
+}
+
 /** Drops `undefined`, `null` and `false`, and keeps `''` and 0: `compact([title, failed && reason])`. */
 export const compact = <T>(items: readonly (T | undefined | null | false)[]): T[] =>
   items.filter((item): item is T => item !== undefined && item !== null && item !== false)

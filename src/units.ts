@@ -27,17 +27,9 @@ export const formatDuration = (length: Millis): string => {
   if (length < 1000) return `${Math.max(0, Math.round(length))} ms`
   if (length < 59_950) return `${formatTenths(length / 1000)} s`
   const whole = Math.round(length / 1000)
-  const parts =
-    whole < 3600
-      ? [
-          [Math.floor(whole / 60), 'min'],
-          [whole % 60, 's'],
-        ]
-      : [
-          [Math.floor(whole / 3600), 'h'],
-          [Math.floor((whole % 3600) / 60), 'min'],
-        ]
-  return parts.flatMap(([count, unit], at) => (at > 0 && count === 0 ? [] : [`${count} ${unit}`])).join(' ')
+  const wholeMinutes = Math.floor(whole / 60)
+  const [large, small] = whole < 3600 ? [`${wholeMinutes} min`, `${whole % 60} s`] : [`${Math.floor(whole / 3600)} h`, `${wholeMinutes % 60} min`]
+  return small.startsWith('0 ') ? large : `${large} ${small}`
 }
 
 const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB']

@@ -1,15 +1,15 @@
 // The settings for backups and the location of their store. Those of the cluster override the general ones.
 import { type KdrError, usageError } from '../errors.ts'
-import { type ConfigRequest, getConfigBaseDir, type LoadedConfig } from './load.ts'
-import { resolveConfigPath, resolveSecret } from './references.ts'
+import { type ConfigRequest, findClusterSection, getConfigBaseDir, type LoadedConfig } from './load.ts'
+import { createReferenceResolver, resolveConfigPath } from './references.ts'
 import type { BackupSection } from './section-schemas.ts'
-
-// Parses the location of a backup store, from the configuration or from a flag. A remote location that kdr cannot reach must not become a local
-// folder: the backups would be on the machine that the disaster takes.
 
 const S3_URL_PATTERN = /^s3:\/\/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:\/(.*))?$/
 
-/** As for git and scp, a colon before the first slash means a remote location. `s3//bucket` has lost its colon. */
+/**
+ * As for git and scp, a colon before the first slash means a remote location. `s3//bucket` has lost its colon. A remote location that kdr cannot reach
+ * must not become a local folder: the backups would be on the machine that the disaster takes.
+ */
 const REMOTE_PATTERN = /^[^/]*:|^s3\/\//i
 
 /** The first match gives the hint. */
@@ -69,11 +69,10 @@ export interface BackupSecrets {
 }
 
 /** The settings for a cluster; with null, the general ones. */
-const mergeBackupSections = ({ settings }: LoadedConfig, cluster: string | null): BackupSection => {
-  const { backup: general = {}, clusters } = settings
-  const own = (cluster === null || !Object.hasOwn(clusters ?? {}, cluster) ? undefined : clusters?.[cluster]?.backup) ?? {}
-  return { ...general, ...own }
-}
+const mergeBackupSections = (config: LoadedConfig, cluster: string | null): BackupSection => ({
+  ...config.settings.backup,
+  ...findClusterSection(config, cluster)?.backup,
+})
 
 /**
  * A folder's absolute path or `s3://bucket/prefix`; null if not configured. Throws as `resolveStoreLocation`. Only commands that need the store call it, so
@@ -97,16 +96,10 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
 /** Reads the keys. Call it only to encrypt or decrypt: a listing needs no key. Throws `bad-reference`. */
 export const readBackupSecrets = (config: LoadedConfig, cluster: string | null, request: ConfigRequest): BackupSecrets => {
   const { identity, passphrase } = mergeBackupSections(config, cluster).encryption ?? {}
-  const inCluster = cluster !== null && config.settings.clusters?.[cluster]?.backup?.encryption !== undefined
-  const at = `${inCluster ? `clusters.${cluster}.` : ''}backup.encryption`
-  const base = getConfigBaseDir(config, request.cwd)
+  const isOwn = findClusterSection(config, cluster)?.backup?.encryption !== undefined
+  const { secret } = createReferenceResolver(getConfigBaseDir(config, request.cwd), request)(`${isOwn ? `clusters.${cluster}.` : ''}backup.encryption`)
+  const keys = identity === undefined ? null : secret('identity', identity)
   // An identity file may have several lines; each is a secret of its own.
-  const registerIdentity = (text: string): string => {
-    request.registerSecrets(text.split(/\r?\n/).filter((line) => line.startsWith('AGE-SECRET-KEY-')))
-    return text
-  }
-  return {
-    identity: identity === undefined ? null : registerIdentity(resolveSecret(`${at}.identity`, identity, base, request)),
-    passphrase: passphrase === undefined ? null : resolveSecret(`${at}.passphrase`, passphrase, base, request),
-  }
+  if (keys !== null) request.registerSecrets(keys.split(/\r?\n/).filter((line) => line.startsWith('AGE-SECRET-KEY-')))
+  return { identity: keys, passphrase: passphrase === undefined ? null : secret('passphrase', passphrase) }
 }

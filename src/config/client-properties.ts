@@ -8,30 +8,26 @@ import { errorMessage, KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { decodeJavaProperties, parseJavaProperties } from '../model/java-properties.ts'
-import type { ClusterSettings } from './load.ts'
+import type { ClusterSettings, ConfigRequest } from './load.ts'
+import { protocolHasSasl, protocolHasTls, SECURITY_PROTOCOLS } from './schema.ts'
 
-interface ClientPropertiesReader {
+interface ClientPropertiesReader extends Pick<ConfigRequest, 'cwd' | 'registerSecrets'> {
   readonly path: string
-  readonly cwd: string
-  readonly registerSecrets: (secrets: readonly string[]) => void
   /** The trimmed value of a key, as Kafka takes it; undefined if it is missing or empty. */
   readonly get: (key: string) => string | undefined
   readonly has: (key: string) => boolean
+  /** The error for a mistake in the file. */
+  readonly invalid: (why: string, hint: string, cause?: unknown) => KdrError
 }
 
-const badClientConfigError = (path: string, why: string, hint: string, cause?: unknown): KdrError =>
-  new KdrError(`${path}: ${why}`, { code: 'bad-client-config', exit: 'usage', hint, cause })
+const clientConfigError = (message: string, hint: string, cause?: unknown): KdrError =>
+  new KdrError(message, { code: 'bad-client-config', exit: 'usage', hint, cause })
 
 const readClientFile = (path: string, what: string): Uint8Array => {
   try {
     return readFileSync(path)
   } catch (error) {
-    throw new KdrError(`cannot read ${what}: ${errorMessage(error)}`, {
-      code: 'bad-client-config',
-      exit: 'usage',
-      hint: 'check the path and its permissions',
-      cause: error,
-    })
+    throw clientConfigError(`cannot read ${what}: ${errorMessage(error)}`, 'check the path and its permissions', error)
   }
 }
 
@@ -74,7 +70,7 @@ const SUPPORTED_MECHANISMS = [...Object.keys(PASSWORD_MECHANISMS), 'OAUTHBEARER'
 const EXTENSION_PATTERN = /^extension_/
 
 /** Kafka's own keys, those of Kafka 4.1, and those of Strimzi's login module. */
-const readOAuthLogin = ({ path, get, registerSecrets }: ClientPropertiesReader, options: JaasConfig['options']): KafkaLogin => {
+const readOAuthLogin = ({ get, invalid, registerSecrets }: ClientPropertiesReader, options: JaasConfig['options']): KafkaLogin => {
   const url = get('sasl.oauthbearer.token.endpoint.url') ?? options.get('oauth.token.endpoint.uri')
   const clientId = get('sasl.oauthbearer.client.credentials.client.id') ?? options.get('clientId') ?? options.get('oauth.client.id')
   const clientSecret = get('sasl.oauthbearer.client.credentials.client.secret') ?? options.get('clientSecret') ?? options.get('oauth.client.secret')
@@ -85,18 +81,17 @@ const readOAuthLogin = ({ path, get, registerSecrets }: ClientPropertiesReader, 
   const token = options.get('oauth.access.token')
   if (token !== undefined) return { mechanism: 'oauthbearer', token: () => token, extensions }
   if (url === undefined || clientId === undefined || clientSecret === undefined)
-    throw badClientConfigError(
-      path,
+    throw invalid(
       'has no token server with a client id and secret',
       'set sasl.oauthbearer.token.endpoint.url, and clientId and clientSecret in sasl.jaas.config',
     )
-  if (!/^https?:/i.test(url)) throw badClientConfigError(path, 'sasl.oauthbearer.token.endpoint.url is not http', 'kdr asks a server for the token')
+  if (!/^https?:/i.test(url)) throw invalid('sasl.oauthbearer.token.endpoint.url is not http', 'kdr asks a server for the token')
   registerSecrets([clientSecret])
   return { mechanism: 'oauthbearer', server: { url, ca: null, clientId, clientSecret, scope }, extensions }
 }
 
 const readSaslLogin = (properties: ClientPropertiesReader): KafkaLogin => {
-  const { path, get, registerSecrets } = properties
+  const { get, invalid, registerSecrets } = properties
   const text = get('sasl.jaas.config')
   const jaas = text === undefined ? null : parseJaas(text)
   const secrets = [...(jaas?.options ?? [])].flatMap(([key, value]) => (/^(?:username|clientId|scope|awsProfileName)$/i.test(key) ? [] : [value]))
@@ -104,26 +99,20 @@ const readSaslLogin = (properties: ClientPropertiesReader): KafkaLogin => {
   // Kafka's own default is GSSAPI.
   const mechanismName = get('sasl.mechanism') ?? 'GSSAPI'
   if (!SUPPORTED_MECHANISMS.includes(mechanismName))
-    throw badClientConfigError(
-      path,
+    throw invalid(
       `sasl.mechanism ${mechanismName}${mechanismName === 'GSSAPI' ? ' (Kerberos)' : ''} is not supported`,
       `kdr knows ${SUPPORTED_MECHANISMS.join(', ')}`,
     )
   if (mechanismName === 'AWS_MSK_IAM') return { mechanism: 'aws-msk-iam', region: null, profile: jaas?.options.get('awsProfileName') ?? null }
   if (mechanismName === 'OAUTHBEARER') return readOAuthLogin(properties, jaas?.options ?? new Map())
   const mechanism = PASSWORD_MECHANISMS[mechanismName as keyof typeof PASSWORD_MECHANISMS]
-  if (text === undefined) throw badClientConfigError(path, 'sasl.jaas.config is missing', `it has the user and the password for ${mechanismName}`)
+  if (text === undefined) throw invalid('sasl.jaas.config is missing', `it has the user and the password for ${mechanismName}`)
   if (jaas === null)
-    throw badClientConfigError(
-      path,
-      'sasl.jaas.config is not valid',
-      'write it as org.apache.kafka.common.security.….LoginModule required username="…" password="…";',
-    )
+    throw invalid('sasl.jaas.config is not valid', 'write it as org.apache.kafka.common.security.….LoginModule required username="…" password="…";')
   const [username, password] = [jaas.options.get('username'), jaas.options.get('password')]
   if (username === undefined || password === undefined)
-    throw badClientConfigError(path, `sasl.jaas.config has no ${username === undefined ? 'username' : 'password'}`, `${mechanismName} needs both`)
-  if (jaas.options.get('tokenauth') === 'true')
-    throw badClientConfigError(path, 'delegation tokens (tokenauth) are not supported', 'log in with a user and a password')
+    throw invalid(`sasl.jaas.config has no ${username === undefined ? 'username' : 'password'}`, `${mechanismName} needs both`)
+  if (jaas.options.get('tokenauth') === 'true') throw invalid('delegation tokens (tokenauth) are not supported', 'log in with a user and a password')
   return { mechanism, username, password }
 }
 
@@ -137,33 +126,19 @@ const extractPemBlocks = (text: string, kind: RegExp): readonly string[] =>
     if (!kind.test(name)) return []
     // Headers such as `Proc-Type: 4,ENCRYPTED` come before an empty line.
     const headers = /^\s*((?:[A-Za-z0-9-]+: [^\n]*\n)+)\s*\n/.exec(body)?.[1] ?? ''
-    const lines =
-      body
-        .slice(headers === '' ? 0 : body.indexOf(headers) + headers.length)
-        .replaceAll(/\s+/g, '')
-        .match(/.{1,64}/g) ?? []
+    const base64 = body.slice(headers === '' ? 0 : body.indexOf(headers) + headers.length).replaceAll(/\s+/g, '')
+    const lines = base64.match(/.{1,64}/g) ?? []
     return [`-----BEGIN ${name}-----\n${headers === '' ? '' : `${headers}\n`}${lines.join('\n')}\n-----END ${name}-----\n`]
   })
 
 /** null if the text has none. */
 const extractCertificates = (text: string): string | null => extractPemBlocks(text, /CERTIFICATE$/).join('') || null
 
-/** The private key without its passphrase; null if the text has none. Throws the error of OpenSSL for a wrong passphrase. */
-const extractPrivateKey = (text: string, passphrase: string | undefined): string | null => {
-  const [key] = extractPemBlocks(text, /PRIVATE KEY$/)
-  if (key === undefined) return null
-  return createPrivateKey({ key, ...omitUndefined({ passphrase }) })
-    .export({ type: 'pkcs8', format: 'pem' })
-    .toString()
-}
-
 /** The kind of a binary store by its first bytes; null for text. */
 const detectKeystoreKind = (bytes: Uint8Array): 'JKS' | 'PKCS12' | null => {
   if (bytes[0] === 0xfe && bytes[1] === 0xed) return 'JKS'
   return bytes[0] === 0x30 && (bytes[1] ?? 0) >= 0x80 ? 'PKCS12' : null
 }
-
-// The TLS settings of a client.properties file: truststore and keystore as PEM, in files or in the file itself.
 
 /** How to write a Java store as PEM. `keytool` and `openssl` ask for the password. */
 const PEM_CONVERSIONS = {
@@ -175,43 +150,44 @@ const PEM_CONVERSIONS = {
 }
 
 /** The PEM text of a store file; null if the file names none. */
-const readPemStore = ({ path, cwd, get }: ClientPropertiesReader, name: 'truststore' | 'keystore'): string | null => {
+const readPemStore = ({ path, cwd, get, invalid }: ClientPropertiesReader, name: 'truststore' | 'keystore'): string | null => {
   const location = get(`ssl.${name}.location`)
   if (location === undefined) return null
   const store = resolve(cwd, location)
   const bytes = readClientFile(store, `ssl.${name}.location of ${path}`)
   const kind = detectKeystoreKind(bytes)
   if (kind === null) return Buffer.from(bytes).toString('utf8')
-  throw badClientConfigError(
-    path,
+  throw invalid(
     `ssl.${name}.location is a ${kind} file, which kdr does not read`,
     `write it as PEM: ${PEM_CONVERSIONS[name](store, kind)}. Then set ssl.${name}.type=PEM and ssl.${name}.location=${name}.pem; Kafka's tools read that, too`,
   )
 }
 
-const readKeystoreKey = ({ path, get, registerSecrets }: ClientPropertiesReader, text: string): string | null => {
+/** The private key without its passphrase; null if the text has none. */
+const readKeystoreKey = ({ get, invalid, registerSecrets }: ClientPropertiesReader, text: string): string | null => {
   const passphrase = get('ssl.key.password')
-  registerSecrets(passphrase === undefined ? [] : [passphrase])
+  registerSecrets(compact([passphrase]))
+  const [stored] = extractPemBlocks(text, /PRIVATE KEY$/)
+  if (stored === undefined) return null
   try {
-    const key = extractPrivateKey(text, passphrase)
-    registerSecrets(key === null ? [] : [key])
+    const key = String(createPrivateKey(omitUndefined({ key: stored, passphrase })).export({ type: 'pkcs8', format: 'pem' }))
+    registerSecrets([key])
     return key
   } catch (error) {
-    throw badClientConfigError(path, 'the private key of the keystore cannot be read', 'check ssl.key.password', error)
+    throw invalid('the private key of the keystore cannot be read', 'check ssl.key.password', error)
   }
 }
 
 const readTlsSettings = (properties: ClientPropertiesReader): NonNullable<ClusterSettings['tls']> => {
-  const { path, get, has } = properties
+  const { get, has, invalid } = properties
   const trusted = get('ssl.truststore.certificates') ?? readPemStore(properties, 'truststore')
   const ca = trusted === null ? null : extractCertificates(trusted)
-  if (trusted !== null && ca === null)
-    throw badClientConfigError(path, 'the truststore has no certificate', 'it must have lines such as -----BEGIN CERTIFICATE-----')
+  if (trusted !== null && ca === null) throw invalid('the truststore has no certificate', 'it must have lines such as -----BEGIN CERTIFICATE-----')
   const store = get('ssl.keystore.key') === undefined ? readPemStore(properties, 'keystore') : null
   const [chain, key] = store === null ? [get('ssl.keystore.certificate.chain'), get('ssl.keystore.key')] : [store, store]
   const keystore = { cert: chain === undefined ? null : extractCertificates(chain), key: key === undefined ? null : readKeystoreKey(properties, key) }
   if ((keystore.cert === null) !== (keystore.key === null) || (store !== null && keystore.key === null))
-    throw badClientConfigError(path, `the keystore has no ${keystore.key === null ? 'private key' : 'certificate'}`, 'it needs both, as PEM')
+    throw invalid(`the keystore has no ${keystore.key === null ? 'private key' : 'certificate'}`, 'it needs both, as PEM')
   const anyHost = has('ssl.endpoint.identification.algorithm') && get('ssl.endpoint.identification.algorithm') === undefined
   return { ca, ...keystore, ...(anyHost ? { anyHost } : {}) }
 }
@@ -224,35 +200,30 @@ export interface ClientProperties extends Pick<ClusterSettings, 'tls' | 'sasl'> 
   readonly bootstrap: string | null
 }
 
-const SECURITY_PROTOCOL_NAMES = ['PLAINTEXT', 'SSL', 'SASL_PLAINTEXT', 'SASL_SSL']
-
 /** `file` as the operator typed it. Throws `bad-client-config` (exit 2). */
-export const readClientProperties = (file: string, { cwd, registerSecrets }: Pick<ClientPropertiesReader, 'cwd' | 'registerSecrets'>): ClientProperties => {
+export const readClientProperties = (file: string, { cwd, registerSecrets }: Pick<ConfigRequest, 'cwd' | 'registerSecrets'>): ClientProperties => {
   const path = resolve(cwd, file)
+  const invalid: ClientPropertiesReader['invalid'] = (why, hint, cause) => clientConfigError(`${path}: ${why}`, hint, cause)
+  const bytes = readClientFile(path, path)
   let all: ReadonlyMap<string, string>
   try {
-    all = parseJavaProperties(decodeJavaProperties(readClientFile(path, path)))
+    all = parseJavaProperties(decodeJavaProperties(bytes))
   } catch (error) {
-    if (error instanceof KdrError) throw error
-    throw badClientConfigError(path, errorMessage(error), 'write \\\\ for a backslash, as in every properties file', error)
+    throw invalid(errorMessage(error), 'write \\\\ for a backslash, as in every properties file', error)
   }
   const get = (key: string): string | undefined => all.get(key)?.trim() || undefined
-  const properties: ClientPropertiesReader = { path, cwd, registerSecrets, get, has: (key) => all.has(key) }
+  const properties: ClientPropertiesReader = { path, cwd, registerSecrets, get, has: (key) => all.has(key), invalid }
   const variable = [...all].find(([, value]) => /\$\{[^}]+:[^}]*\}/.test(value))
   if (get('config.providers') !== undefined && variable !== undefined)
-    throw badClientConfigError(path, `${variable[0]} refers to a config provider, which kdr does not support`, 'write the value into the file')
+    throw invalid(`${variable[0]} refers to a config provider, which kdr does not support`, 'write the value into the file')
   const protocol = (get('security.protocol') ?? 'PLAINTEXT').toUpperCase()
-  if (!SECURITY_PROTOCOL_NAMES.includes(protocol))
-    throw badClientConfigError(
-      path,
-      `security.protocol is none of ${SECURITY_PROTOCOL_NAMES.join(', ')}`,
-      'the brokers have it in listener.security.protocol.map',
-    )
+  if (!SECURITY_PROTOCOLS.includes(protocol))
+    throw invalid(`security.protocol is none of ${SECURITY_PROTOCOLS.join(', ')}`, 'the brokers have it in listener.security.protocol.map')
   return {
     path,
     protocol,
     bootstrap: get('bootstrap.servers') ?? null,
-    tls: protocol.endsWith('SSL') ? readTlsSettings(properties) : null,
-    sasl: protocol.startsWith('SASL') ? readSaslLogin(properties) : null,
+    tls: protocolHasTls(protocol) ? readTlsSettings(properties) : null,
+    sasl: protocolHasSasl(protocol) ? readSaslLogin(properties) : null,
   }
 }

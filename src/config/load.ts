@@ -3,14 +3,14 @@
 // arguments.
 import { existsSync, readFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { errorMessage, KdrError, usageError } from '../errors.ts'
+import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import type { Known } from '../model/known.ts'
 import type { NodeRole } from '../model/node.ts'
 import { REGISTRY_DEFAULTS } from '../model/schema-registry.ts'
 import { type Millis, seconds } from '../units.ts'
 import { parseConfig } from './parse.ts'
-import type { TlsPem, UserCredentials } from './references.ts'
+import type { SecretSource, TlsPem, UserCredentials } from './references.ts'
 import type { ClusterSection, ConfigFileContent } from './schema.ts'
 
 // Editors, PowerShell and spreadsheets save the file as UTF-8 or UTF-16, with or without a byte-order mark. kdr does not guess any other encoding.
@@ -20,9 +20,7 @@ interface ConfigFileText {
   readonly text: string
 }
 
-/**
- * Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if the text begins with a plain character.
- */
+/** Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if the text begins with a plain character. */
 const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
   const [first, second] = bytes
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
@@ -30,10 +28,11 @@ const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' =>
   return 'utf-8'
 }
 
-/** Throws RangeError. */
-const decodeStrictly = (bytes: Uint8Array): string => {
+/** The text without its byte-order mark, with `\n` as line end and plain blanks instead of no-break spaces from web pages. Throws RangeError. */
+const decodeConfigText = (bytes: Uint8Array): string => {
   try {
-    return new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes)
+    const text = new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes)
+    return text.replace(/\r\n?/g, '\n').replaceAll('\u00a0', ' ')
   } catch (cause) {
     // Latin-1 has a character for every byte, so that the lines before the first wrong one can be counted.
     const lines = new TextDecoder('latin1').decode(bytes).split(/\r\n?|\n/)
@@ -42,17 +41,11 @@ const decodeStrictly = (bytes: Uint8Array): string => {
   }
 }
 
-/**
- * The text without its byte-order mark, with `\n` as line end and plain blanks instead of no-break spaces from web pages. Throws
- * RangeError for any other encoding.
- */
-const decodeConfigText = (bytes: Uint8Array): string => decodeStrictly(bytes).replace(/\r\n?/g, '\n').replaceAll('\u00a0', ' ')
-
 const readConfigIfExists = (path: string): string | null => {
   try {
     return decodeConfigText(readFileSync(path))
   } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return null
+    if (hasCode(error, 'ENOENT')) return null
     const hint = error instanceof RangeError ? 'save it as UTF-8' : 'fix its permissions, or name another file with --config'
     throw new KdrError(`cannot read the configuration ${path}: ${errorMessage(error)}`, { code: 'config-unreadable', exit: 'usage', hint, cause: error })
   }
@@ -60,9 +53,7 @@ const readConfigIfExists = (path: string): string | null => {
 
 const swapYamlExtension = (path: string): string => (path.endsWith('.yml') ? path.replace(/\.yml$/, '.yaml') : path.replace(/\.yaml$/, '.yml'))
 
-/**
- * Finds a file as .yaml or .yml. Throws `config-ambiguous` if both exist. A folder that this user may not enter counts as empty.
- */
+/** Finds a file as .yaml or .yml. Throws `config-ambiguous` if both exist. A folder that this user may not enter counts as empty. */
 const findConfigFile = (path: string): ConfigFileText | null => {
   const twin = swapYamlExtension(path)
   const tryRead = (file: string) => (existsSync(file) ? readConfigIfExists(file) : null)
@@ -78,22 +69,16 @@ const readNamedConfigFile = (file: string, cwd: string): ConfigFileText => {
   const text = readConfigIfExists(path)
   if (text !== null) return { path, text }
   const twin = swapYamlExtension(path)
-  throw usageError(
-    `there is no configuration file ${path}`,
-    twin !== path && existsSync(twin) ? `${twin} exists: name that file` : 'kdr config init writes a commented example',
-    'config-not-found',
-  )
+  const hint = twin !== path && existsSync(twin) ? `${twin} exists: name that file` : 'kdr config init writes a commented example'
+  throw usageError(`there is no configuration file ${path}`, hint, 'config-not-found')
 }
 
-type ConfigEnvironment = Readonly<Record<string, string | undefined>>
+type ConfigEnvironment = SecretSource['env']
 
-export interface ConfigRequest {
+export interface ConfigRequest extends SecretSource {
   /** `--config` */
   readonly file: string | undefined
-  readonly env: ConfigEnvironment
   readonly cwd: string
-  /** Receives every secret before kdr prints anything. */
-  readonly registerSecrets: (secrets: readonly string[]) => void
 }
 
 export interface LoadedConfig {
@@ -113,21 +98,20 @@ export const listConfigSearchPaths = (env: ConfigEnvironment, cwd: string): read
   join(env['XDG_CONFIG_HOME'] || join(env['HOME'] || '/', '.config'), 'kdr', 'config.yaml'),
 ]
 
-/**
- * Throws `config-not-found` if a named file does not exist, `bad-config` if a file is invalid. Without a file, the configuration
- * is empty.
- */
+/** Throws `config-not-found` if a named file does not exist, `bad-config` if a file is invalid. Without a file, the configuration is empty. */
 export const loadConfig = ({ file, env, cwd, registerSecrets }: ConfigRequest): LoadedConfig => {
   const home = env['HOME'] || null
   const namedFile = file ?? (env['KDR_CONFIG'] || undefined)
   const found =
     namedFile === undefined
-      ? listConfigSearchPaths(env, cwd).reduce<ReturnType<typeof findConfigFile>>((first, path) => first ?? findConfigFile(path), null)
+      ? listConfigSearchPaths(env, cwd).reduce<ConfigFileText | null>((first, path) => first ?? findConfigFile(path), null)
       : readNamedConfigFile(namedFile, cwd)
-  return found === null
-    ? { path: null, settings: {}, home }
-    : { path: found.path, settings: parseConfig(found.text, found.path, registerSecrets).settings, home }
+  return { path: found?.path ?? null, settings: found === null ? {} : parseConfig(found.text, found.path, registerSecrets), home }
 }
+
+/** undefined if the file has no such cluster, and for null. */
+export const findClusterSection = ({ settings: { clusters } }: LoadedConfig, name: string | null): ClusterSection | undefined =>
+  name !== null && Object.hasOwn(clusters ?? {}, name) ? clusters?.[name] : undefined
 
 /** The platform that runs the nodes, and how to reach it. Paths are absolute. */
 export type PlatformSettings =
@@ -214,10 +198,7 @@ export interface ClusterSettings {
   readonly stabilityInterval: Millis
   /** undefined if not configured. */
   readonly rebuild?: RebuildSettings
-  /**
-   * The password of a SCRAM user, to create that user in a rebuilt cluster. Read only when needed: few machines have all
-   * passwords.
-   */
+  /** The password of a SCRAM user, to create that user in a rebuilt cluster. Read only when needed: few machines have all passwords. */
   readonly scramPassword?: (user: string) => Known<string>
   readonly notes: string | null
 }

@@ -18,7 +18,7 @@ const loadYaml = (): typeof import('yaml') => requireModule('yaml')
 export interface ConfigProblem {
   readonly path: string
   readonly line: number | null
-  readonly says: string
+  readonly message: string
 }
 
 interface ParsedYaml {
@@ -26,6 +26,13 @@ interface ParsedYaml {
   /** The line of a key, or of the nearest parent that is in the file. */
   readonly lineOf: (path: readonly unknown[]) => number | null
 }
+
+/** A problem of the YAML itself, which belongs to no key. */
+const toYamlProblem = (counter: LineCounter, offset: number | null, message: string): ConfigProblem => ({
+  path: '',
+  line: offset === null ? null : counter.linePos(offset).line,
+  message,
+})
 
 const findKeyLine = (document: Document, counter: LineCounter, path: readonly unknown[]): number | null => {
   for (let depth = path.length; depth > 0; depth -= 1) {
@@ -42,10 +49,7 @@ const findKeyLine = (document: Document, counter: LineCounter, path: readonly un
 /** The parser compares every alias with all others: more would take minutes. */
 const MAX_ALIASES = 10_000
 
-/**
- * Finds aliases without an anchor, where the parser would throw, and aliases inside their own anchor, where it would loop
- * forever.
- */
+/** Finds aliases without an anchor, where the parser would throw, and aliases inside their own anchor, where it would loop forever. */
 const findBadAliases = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
   const found: ConfigProblem[] = []
   let count = 0
@@ -59,11 +63,11 @@ const findBadAliases = (document: Document, counter: LineCounter): readonly Conf
       count += 1
       const target = anchors.get(alias.source)
       if (target !== undefined && !ancestors.includes(target)) return
-      const says = 'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
-      found.push({ path: '', line: counter.linePos(alias.range?.[0] ?? 0).line, says })
+      const message = 'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
+      found.push(toYamlProblem(counter, alias.range?.[0] ?? 0, message))
     },
   })
-  return count > MAX_ALIASES ? [{ path: '', line: null, says: `has more than ${MAX_ALIASES} aliases: write some of them out` }] : found
+  return count > MAX_ALIASES ? [toYamlProblem(counter, null, `has more than ${MAX_ALIASES} aliases: write some of them out`)] : found
 }
 
 /** Finds duplicate keys. The parser's own check compares each key with every other, which takes minutes for a long file. */
@@ -74,7 +78,7 @@ const findDuplicateKeys = (document: Document, counter: LineCounter): readonly C
       const seen = new Set<unknown>()
       for (const { key } of map.items) {
         if (!loadYaml().isScalar(key) || key.value === '<<') continue
-        if (seen.has(key.value)) found.push({ path: '', line: counter.linePos(key.range?.[0] ?? 0).line, says: 'is not valid YAML (duplicate key)' })
+        if (seen.has(key.value)) found.push(toYamlProblem(counter, key.range?.[0] ?? 0, 'is not valid YAML (duplicate key)'))
         seen.add(key.value)
       }
     },
@@ -84,11 +88,8 @@ const findDuplicateKeys = (document: Document, counter: LineCounter): readonly C
 
 const isEmpty = (value: unknown): boolean => value === null || value === undefined || value === ''
 
-/**
- * Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates, except
- * below `clusters`, where every key is a name.
- */
-const normalizeObject = (value: object, path: readonly string[], cache: NormalizedYamlCache): unknown => {
+/** Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates, except as names of clusters. */
+const normalizeObject = (value: object, path: readonly string[], cache: Map<object, unknown>): unknown => {
   if (Array.isArray(value)) return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, ''], cache))
   const names = path.length === 1 && path[0] === 'clusters'
   const entries = Object.entries(value).map(([key, item]): [string, unknown] => [key, !names && key === 'tls' && isEmpty(item) ? {} : item])
@@ -96,10 +97,8 @@ const normalizeObject = (value: object, path: readonly string[], cache: Normaliz
   return Object.fromEntries(kept.map(([key, item]) => [key, normalizeValue(item, [...path, key], cache)]))
 }
 
-type NormalizedYamlCache = Map<object, unknown>
-
 /** Keeps aliased values as one shared object: a few lines of nested aliases could fill all memory if they were copied. */
-const normalizeValue = (value: unknown, path: readonly string[] = [], cache: NormalizedYamlCache = new Map()): unknown => {
+const normalizeValue = (value: unknown, path: readonly string[] = [], cache = new Map<object, unknown>()): unknown => {
   if (typeof value !== 'object' || value === null) return value
   if (path.length < 2) return normalizeObject(value, path, cache)
   const found = cache.get(value) ?? normalizeObject(value, path, cache)
@@ -116,7 +115,6 @@ const MARKDOWN_FENCE_PATTERN = /^\s*(?:```|~~~)/m
 /** The only non-empty document of the file, or the problems of the file. */
 const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] => {
   const counter = new (loadYaml().LineCounter)()
-  const at = (offset: number) => counter.linePos(offset).line
   const all = loadYaml().parseAllDocuments(text, { lineCounter: counter, prettyErrors: false, logLevel: 'silent', merge: true, uniqueKeys: false })
   const documents = Array.isArray(all)
     ? all.filter(({ contents, errors }) => errors.length > 0 || !(contents === null || (loadYaml().isScalar(contents) && contents.value === null)))
@@ -124,30 +122,24 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
   const errors = documents.flatMap((document) => document.errors)
   if (errors.length > 0) {
     const fence = MARKDOWN_FENCE_PATTERN.exec(text)
-    if (fence !== null) return [{ path: '', line: at(fence.index), says: 'is Markdown, not YAML: remove the lines with ```' }]
+    if (fence !== null) return [toYamlProblem(counter, fence.index, 'is Markdown, not YAML: remove the lines with ```')]
     // The parser's messages quote the file and could quote a secret, so kdr uses only the error code and the line.
-    return errors.map(({ pos, code }) => {
-      const line = at(pos[0])
-      return { path: '', line, says: `is not valid YAML (${explainSyntaxError(text, line) ?? code.toLowerCase().replaceAll('_', ' ')})` }
+    return errors.map(({ pos: [offset], code }) => {
+      const why = explainSyntaxError(text, counter.linePos(offset).line) ?? code.toLowerCase().replaceAll('_', ' ')
+      return toYamlProblem(counter, offset, `is not valid YAML (${why})`)
     })
   }
   const [document, second] = documents
   if (document === undefined) return { value: {}, lineOf: () => null }
-  if (second !== undefined) {
-    const says = 'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:'
-    return [{ path: '', line: at(second.range?.[0] ?? 0), says }]
-  }
+  if (second !== undefined)
+    return [toYamlProblem(counter, second.range?.[0] ?? 0, 'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:')]
   const problems = [...findDuplicateKeys(document, counter), ...findBadAliases(document, counter)]
   if (problems.length > 0) return problems
   try {
     return { value: normalizeValue(document.toJS({ maxAliasCount: -1 })), lineOf: (path) => findKeyLine(document, counter, path) }
   } catch {
-    return [{ path: '', line: null, says: 'has aliases that expand to too much data: write the values out' }]
+    return [toYamlProblem(counter, null, 'has aliases that expand to too much data: write the values out')]
   }
-}
-
-interface ParsedConfig {
-  readonly settings: ConfigFileContent
 }
 
 /** More do not help: the file is probably of another kind, or has one mistake near its top. */
@@ -155,19 +147,15 @@ const MAX_PROBLEMS = 20
 
 /** The file is not valid. Lists all problems at once, up to the limit. */
 export class ConfigError extends KdrError {
-  readonly complaints: readonly ConfigProblem[]
-  constructor(origin: string, complaints: readonly ConfigProblem[], more = Math.max(0, complaints.length - MAX_PROBLEMS)) {
-    const shown = complaints
+  readonly problems: readonly ConfigProblem[]
+
+  constructor(origin: string, problems: readonly ConfigProblem[], more = Math.max(0, problems.length - MAX_PROBLEMS)) {
+    const shown = problems
       .slice(0, MAX_PROBLEMS)
-      .map(({ path, line, says }) => `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${says}`)
+      .map(({ path, line, message }) => `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${message}`)
     const lines = compact([...shown, more > 0 && `and ${more} more`])
-    super(lines.join('\n     '), {
-      lines,
-      code: 'bad-config',
-      exit: 'usage',
-      hint: 'fix the file, then run kdr config check',
-    })
-    this.complaints = complaints
+    super(lines.join('\n     '), { lines, code: 'bad-config', exit: 'usage', hint: 'fix the file, then run kdr config check' })
+    this.problems = problems
   }
 }
 
@@ -197,20 +185,19 @@ const describeIssue = (issue: v.BaseIssue<unknown>, path: readonly string[]): st
   const key = path.at(-1) ?? ''
   const isObject = OBJECT_ISSUE_TYPES.has(issue.type)
   if (issue.type === 'never' || (isObject && issue.expected === 'never')) return `is not a known key${formatDidYouMean(key, listKnownKeys(path.slice(0, -1)))}`
-  if (isObject && issue.received === 'undefined') return 'is missing'
-  if (issue.received === 'undefined') return `is missing: ${issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message}`
-  if (isObject) return 'expected keys and values'
-  return issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message
+  const isMissing = issue.received === 'undefined'
+  if (isObject) return isMissing ? 'is missing' : 'expected keys and values'
+  return `${isMissing ? 'is missing: ' : ''}${issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message}`
 }
 
 const toProblem = (issue: v.BaseIssue<unknown>, { lineOf }: ParsedYaml): ConfigProblem => {
   const keys = (issue.path ?? []).map((item) => item.key)
   const path = keys.map(String)
-  return { path: path.join('.'), line: lineOf(keys), says: describeIssue(issue, path) }
+  return { path: path.join('.'), line: lineOf(keys), message: describeIssue(issue, path) }
 }
 
 /** Passes every literal secret to `registerSecrets` before it can throw. Throws `ConfigError`. */
-export const parseConfig = (text: string, origin: string, registerSecrets: (secrets: readonly string[]) => void): ParsedConfig => {
+export const parseConfig = (text: string, origin: string, registerSecrets: (secrets: readonly string[]) => void): ConfigFileContent => {
   const read = parseYamlDocument(text)
   if (!('value' in read)) throw new ConfigError(origin, read)
   registerSecrets(findLiteralSecrets(read.value))
@@ -221,8 +208,8 @@ export const parseConfig = (text: string, origin: string, registerSecrets: (secr
   }
   const settings = result.output
   if (settings.default !== undefined && !Object.hasOwn(settings.clusters ?? {}, settings.default)) {
-    const says = `is not a cluster in this file${formatDidYouMean(settings.default, Object.keys(settings.clusters ?? {}))}`
-    throw new ConfigError(origin, [{ path: 'default', line: read.lineOf(['default']), says }])
+    const message = `is not a cluster in this file${formatDidYouMean(settings.default, Object.keys(settings.clusters ?? {}))}`
+    throw new ConfigError(origin, [{ path: 'default', line: read.lineOf(['default']), message }])
   }
-  return { settings }
+  return settings
 }

@@ -5,9 +5,9 @@ import { join, resolve } from 'node:path'
 import { KdrError, usageError } from '../errors.ts'
 import type { SecretReference } from './schema.ts'
 
-/** The environment for the references, and a function that receives every secret before kdr prints anything. */
-interface SecretSource {
+export interface SecretSource {
   readonly env: Readonly<Record<string, string | undefined>>
+  /** Receives every secret before kdr prints anything. */
   readonly registerSecrets: (secrets: readonly string[]) => void
 }
 
@@ -39,38 +39,32 @@ const readReferencedFile = (path: string, file: string, base: string, { env }: S
 }
 
 /** Reads the secret of a reference, without its last line end, and registers it for redaction. */
-export const resolveSecret = (path: string, reference: SecretReference, base: string, request: SecretSource): string => {
+const resolveSecret = (path: string, reference: SecretReference, base: string, request: SecretSource): string => {
   const value = 'env' in reference ? request.env[reference.env] : readReferencedFile(path, reference.file, base, request).replace(/\r?\n$/, '')
   if (value === undefined || value === '') {
-    throw badReferenceError(
-      path,
-      'env' in reference ? `refers to $${reference.env}, which is not set` : `refers to ${reference.file}, which is empty`,
-      'set it, then run kdr config check',
-    )
+    const why = 'env' in reference ? `refers to $${reference.env}, which is not set` : `refers to ${reference.file}, which is empty`
+    throw badReferenceError(path, why, 'set it, then run kdr config check')
   }
   request.registerSecrets([value])
   return value
 }
 
-export type ReferenceResolver = (path: string) => {
-  readonly secret: (key: string, value: SecretReference) => string
-  readonly user: (value: { readonly username: string; readonly password: SecretReference }) => UserCredentials
-  readonly pem: (value: Readonly<Partial<Record<'ca' | 'cert' | 'key', string | undefined>>>) => TlsPem
-}
+export type ReferenceResolver = ReturnType<typeof createReferenceResolver>
 
-/** Reads the logins and PEM files that a part of the configuration refers to. */
-export const createReferenceResolver =
-  (base: string, request: SecretSource): ReferenceResolver =>
-  (path) => ({
-    secret: (key, value) => resolveSecret(`${path}.${key}`, value, base, request),
-    user: ({ username, password }) => ({ username, password: resolveSecret(`${path}.password`, password, base, request) }),
-    pem: (value) => {
-      const read = (key: 'ca' | 'cert' | 'key') => (value[key] === undefined ? null : readReferencedFile(`${path}.${key}`, value[key], base, request))
-      const key = read('key')
-      if (key !== null) request.registerSecrets([key])
-      return { ca: read('ca'), cert: read('cert'), key }
-    },
-  })
+/** Reads the secrets, logins and PEM files that the section at `path` refers to. */
+export const createReferenceResolver = (base: string, request: SecretSource) => (path: string) => ({
+  secret: (key: string, reference: SecretReference): string => resolveSecret(`${path}.${key}`, reference, base, request),
+  user: ({ username, password }: { readonly username: string; readonly password: SecretReference }): UserCredentials => ({
+    username,
+    password: resolveSecret(`${path}.password`, password, base, request),
+  }),
+  pem: (value: Readonly<Partial<Record<keyof TlsPem, string | undefined>>>): TlsPem => {
+    const read = (key: keyof TlsPem) => (value[key] === undefined ? null : readReferencedFile(`${path}.${key}`, value[key], base, request))
+    const key = read('key')
+    if (key !== null) request.registerSecrets([key])
+    return { ca: read('ca'), cert: read('cert'), key }
+  },
+})
 
 // Whether Node can use the certificates and the key of a configuration. It ignores a file of authorities that it cannot read, so only the first
 // connection would fail, with an error about the server.

@@ -5,13 +5,14 @@ import { errorMessage, KdrError } from '../errors.ts'
 import type { KafkaLogin } from '../model/connection.ts'
 import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { type Known, known, unknown } from '../model/known.ts'
+import { REGISTRY_DEFAULTS } from '../model/schema-registry.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import { type Millis, minutes } from '../units.ts'
 import {
   type ClusterSettings,
   type ConfigRequest,
-  DEFAULT_REGISTRY_SETTINGS,
   DEFAULT_STABILITY_WAIT_MS,
+  findClusterSection,
   getConfigBaseDir,
   type LoadedConfig,
   type PlatformSettings,
@@ -19,42 +20,24 @@ import {
   type RestServiceSettings,
   type SchemaRegistrySettings,
 } from './load.ts'
-import { createReferenceResolver, type ReferenceResolver, resolveConfigPath, resolveSecret } from './references.ts'
-import type { ClusterSection, SaslSection } from './schema.ts'
-import type { ChannelSection, EscalationSection } from './section-schemas.ts'
+import { createReferenceResolver, type ReferenceResolver, resolveConfigPath } from './references.ts'
+import type { ClusterSection, SaslSection, SecretReference } from './schema.ts'
+import type { ChannelSection } from './section-schemas.ts'
 
 /** Throws `bad-reference`. */
 const resolveKafkaLogin = (section: SaslSection, path: string, resolver: ReferenceResolver): KafkaLogin => {
-  const {
-    mechanism,
-    username = '',
-    password,
-    token,
-    tokenUrl,
-    clientId = '',
-    clientSecret,
-    scope = null,
-    ca,
-    extensions = {},
-    region = null,
-    profile = null,
-  } = section
+  const { mechanism, username = '', region = null, profile = null } = section
   const { secret, pem } = resolver(path)
+  const readSecret = (key: 'password' | 'clientSecret') => (section[key] === undefined ? '' : secret(key, section[key]))
   if (mechanism === 'aws-msk-iam') return { mechanism, region, profile }
-  if (mechanism !== 'oauthbearer') return { mechanism, username, password: password === undefined ? '' : secret('password', password) }
+  if (mechanism !== 'oauthbearer') return { mechanism, username, password: readSecret('password') }
+  const { token, tokenUrl: url = '', clientId = '', scope = null, ca, extensions = {} } = section
   if (token !== undefined) {
     // A missing file or variable is an error now, not when kdr connects.
     secret('token', token)
     return { mechanism, token: () => secret('token', token).trim(), extensions }
   }
-  const server = {
-    url: tokenUrl ?? '',
-    ca: pem({ ca }).ca,
-    clientId,
-    clientSecret: clientSecret === undefined ? '' : secret('clientSecret', clientSecret),
-    scope,
-  }
-  return { mechanism, server, extensions }
+  return { mechanism, server: { url, ca: pem({ ca }).ca, clientId, clientSecret: readSecret('clientSecret'), scope }, extensions }
 }
 
 const resolvePlatform = (
@@ -67,15 +50,9 @@ const resolvePlatform = (
     return { kind: 'docker', project, host, context, files: files.map(toAbsolute) }
   }
   if (kubernetes !== undefined) {
-    const { kubeconfig, context = null, namespace, selectors = {} } = kubernetes
-    const given = Object.entries(selectors).filter(([, selector]) => selector !== undefined)
-    return {
-      kind: 'kubernetes',
-      kubeconfig: kubeconfig === undefined ? null : toAbsolute(kubeconfig),
-      context,
-      namespace,
-      selectors: Object.fromEntries(given),
-    }
+    const { context = null, namespace, selectors = {} } = kubernetes
+    const kubeconfig = kubernetes.kubeconfig === undefined ? null : toAbsolute(kubernetes.kubeconfig)
+    return { kind: 'kubernetes', kubeconfig, context, namespace, selectors: omitUndefined(selectors) }
   }
   return process === undefined ? { kind: 'none' } : { kind: 'process', state: toAbsolute(process.state) }
 }
@@ -86,10 +63,9 @@ const resolveRestService = ({ urls, ca, auth }: NonNullable<ClusterSection['conn
   auth: auth === undefined ? null : resolver(`${path}.auth`).user(auth),
 })
 
-const resolveRegistry = (section: ClusterSection['schemaRegistry'], path: string, resolver: ReferenceResolver): SchemaRegistrySettings => {
-  if (section === undefined) return DEFAULT_REGISTRY_SETTINGS
-  const { urls = DEFAULT_REGISTRY_SETTINGS.urls, topic = DEFAULT_REGISTRY_SETTINGS.topic, group = DEFAULT_REGISTRY_SETTINGS.group, ...rest } = section
-  return { ...resolveRestService({ ...rest, urls: [...urls] }, path, resolver), topic, group }
+const resolveRegistry = (section: ClusterSection['schemaRegistry'] = {}, path: string, resolver: ReferenceResolver): SchemaRegistrySettings => {
+  const { urls = [], topic = REGISTRY_DEFAULTS.topic, group = REGISTRY_DEFAULTS.group } = section
+  return { ...resolveRestService({ ...section, urls }, path, resolver), topic, group }
 }
 
 const resolvePrometheus = ({ prometheus: section }: ClusterSection, path: string, resolver: ReferenceResolver): Pick<ClusterSettings, 'prometheus'> => {
@@ -99,7 +75,7 @@ const resolvePrometheus = ({ prometheus: section }: ClusterSection, path: string
 }
 
 const resolveZooKeeper = (
-  section: ClusterSection['zookeeper'],
+  { zookeeper: section }: ClusterSection,
   path: string,
   resolver: ReferenceResolver,
 ): Pick<ClusterSettings, 'zookeeper' | 'zookeeperAccess'> => {
@@ -136,13 +112,9 @@ const createScramPasswordLookup =
     }
   }
 
-/**
- * The settings of one cluster, with every reference resolved. Relative paths begin at the folder of the configuration file.
- * Throws `bad-reference`.
- */
+/** Relative paths begin at the folder of the configuration file. Throws `bad-reference`. */
 export const resolveClusterSettings = (config: LoadedConfig, name: string, request: ConfigRequest): ClusterSettings => {
-  const clusters = config.settings.clusters ?? {}
-  const cluster = Object.hasOwn(clusters, name) ? clusters[name] : undefined
+  const cluster = findClusterSection(config, name)
   if (cluster === undefined)
     throw new KdrError(`there is no cluster ${name} in ${config.path ?? 'the configuration'}`, { code: 'cluster-not-found', exit: 'usage' })
   const base = getConfigBaseDir(config, request.cwd)
@@ -156,7 +128,7 @@ export const resolveClusterSettings = (config: LoadedConfig, name: string, reque
     bootstrap,
     tls: tls === undefined ? null : resolver(`${path}.kafka.tls`).pem(tls),
     sasl: sasl === undefined ? null : resolveKafkaLogin(sasl, `${path}.kafka.sasl`, resolver),
-    ...resolveZooKeeper(cluster.zookeeper, `${path}.zookeeper`, resolver),
+    ...resolveZooKeeper(cluster, `${path}.zookeeper`, resolver),
     connect: cluster.connect === undefined ? null : resolveRestService(cluster.connect, `${path}.connect`, resolver),
     schemaRegistry: resolveRegistry(cluster.schemaRegistry, `${path}.schemaRegistry`, resolver),
     thresholds: cluster.thresholds ?? {},
@@ -197,9 +169,9 @@ const resolveLevelPercent = (at: string | undefined, levelIndex: number): Escala
   ESCALATION_PERCENTS.find((percent) => `${percent}%` === at) ?? ESCALATION_PERCENTS[levelIndex] ?? 100
 
 /** Throws `bad-reference` when a secret is read, not before. */
-const resolveChannel = (section: ChannelSection, path: string, base: string, request: ConfigRequest, home: string | null): EscalationChannel => {
+const resolveChannel = (section: ChannelSection, references: ReturnType<ReferenceResolver>, toAbsolute: (file: string) => string): EscalationChannel => {
   const { slack, pagerduty, opsgenie, webhook, email, command = [], url } = section
-  const secret = (key: string, reference: Parameters<typeof resolveSecret>[1]) => () => resolveSecret(`${path}.${key}`, reference, base, request).trim()
+  const secret = (key: string, reference: SecretReference) => () => references.secret(key, reference).trim()
   const at = url?.replace(/\/+$/, '')
   if (slack !== undefined) return { kind: 'slack', url: secret('slack', slack) }
   if (pagerduty !== undefined) return { kind: 'pagerduty', url: at ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }
@@ -207,16 +179,17 @@ const resolveChannel = (section: ChannelSection, path: string, base: string, req
   if (webhook !== undefined) return { kind: 'webhook', url: typeof webhook === 'string' ? () => webhook : secret('webhook', webhook) }
   if (email !== undefined) return { kind: 'email', to: email }
   const [program = '', ...args] = command
-  return { kind: 'command', command: [program.includes('/') ? resolveConfigPath(program, base, home) : program, ...args] }
+  return { kind: 'command', command: [program.includes('/') ? toAbsolute(program) : program, ...args] }
 }
 
 /** null: no escalation is configured. `cluster` null: the general levels. */
 export const resolveEscalation = (config: LoadedConfig, cluster: string | null, request: ConfigRequest): EscalationSettings | null => {
-  const { clusters, escalation: general } = config.settings
-  const own: EscalationSection | undefined = cluster === null || !Object.hasOwn(clusters ?? {}, cluster) ? undefined : clusters?.[cluster]?.escalation
-  const section = own ?? general
+  const own = findClusterSection(config, cluster)?.escalation
+  const section = own ?? config.settings.escalation
   if (section === undefined) return null
   const base = getConfigBaseDir(config, request.cwd)
+  const resolver = createReferenceResolver(base, request)
+  const toAbsolute = (file: string) => resolveConfigPath(file, base, config.home)
   const path = own === undefined ? 'escalation' : `clusters.${cluster}.escalation`
   return {
     patience: section.patience ?? DEFAULT_ANSWER_TIMEOUT_MS,
@@ -224,7 +197,7 @@ export const resolveEscalation = (config: LoadedConfig, cluster: string | null, 
       role,
       contacts,
       at: resolveLevelPercent(at, levelIndex),
-      channels: notify.map((each, index) => resolveChannel(each, `${path}.levels.${levelIndex}.notify.${index}`, base, request, config.home)),
+      channels: notify.map((each, index) => resolveChannel(each, resolver(`${path}.levels.${levelIndex}.notify.${index}`), toAbsolute)),
     })),
   }
 }

@@ -1,15 +1,8 @@
 // The schema of the configuration file. An unknown key is an error: otherwise the operator would notice a mistyped
 // threshold only during an incident.
 import * as v from 'valibot'
-import {
-  backupSectionSchema,
-  ESCALATION_KEYS,
-  escalationSectionSchema,
-  listBackupKeys,
-  PLATFORM_KEYS,
-  PLATFORM_MESSAGE,
-  platformSectionSchema,
-} from './section-schemas.ts'
+import { compact, unique } from '../collections.ts'
+import { backupSectionSchema, escalationSectionSchema, PLATFORM_MESSAGE, platformSectionSchema } from './section-schemas.ts'
 import {
   choiceSchema,
   commaListSchema,
@@ -32,18 +25,11 @@ import {
 // Broker addresses are often copied with their protocol: `SASL_SSL://kafka-1:9093`. The protocol says whether a connection needs
 // TLS and a login. If kdr ignored it, it could send a password over a plain connection.
 
-interface ListenerSecurity {
-  readonly tls: boolean
-  readonly sasl: boolean
-}
-
 /** Kafka's protocols (SecurityProtocol). Any other name is a listener's name, and only the brokers know its protocol. */
-const SECURITY_PROTOCOLS: ReadonlyMap<string, ListenerSecurity> = new Map([
-  ['PLAINTEXT', { tls: false, sasl: false }],
-  ['SSL', { tls: true, sasl: false }],
-  ['SASL_PLAINTEXT', { tls: false, sasl: true }],
-  ['SASL_SSL', { tls: true, sasl: true }],
-])
+export const SECURITY_PROTOCOLS = ['PLAINTEXT', 'SSL', 'SASL_PLAINTEXT', 'SASL_SSL']
+
+export const protocolHasTls = (protocol: string): boolean => protocol.endsWith('SSL')
+export const protocolHasSasl = (protocol: string): boolean => protocol.startsWith('SASL')
 
 interface BootstrapListener {
   /** `host:port` */
@@ -56,7 +42,7 @@ const listenerSchema = v.pipe(
   v.string('expected host:port'),
   v.transform((text): BootstrapListener => {
     const [, name = '', address = text] = /^([A-Z][A-Z0-9_]*):\/\/(.*)$/.exec(text) ?? []
-    return { address, protocol: SECURITY_PROTOCOLS.has(name) ? name : null }
+    return { address, protocol: SECURITY_PROTOCOLS.includes(name) ? name : null }
   }),
   v.check(({ address }) => isHostPort(address), 'expected host:port'),
 )
@@ -69,33 +55,39 @@ export const parseBootstrap = (text: string): readonly BootstrapListener[] | nul
   return parsed.success ? parsed.output : null
 }
 
-const listProtocols = (all: readonly BootstrapListener[]): readonly string[] => [...new Set(all.flatMap(({ protocol }) => protocol ?? []))]
+const listProtocols = (all: readonly BootstrapListener[]): readonly string[] => unique(all.flatMap(({ protocol }) => protocol ?? []))
 
-export const listenersNeedTls = (all: readonly BootstrapListener[]): boolean =>
-  listProtocols(all).some((protocol) => SECURITY_PROTOCOLS.get(protocol)?.tls === true)
+export const listenersNeedTls = (all: readonly BootstrapListener[]): boolean => listProtocols(all).some(protocolHasTls)
 
-/**
- * Why the protocols contradict the configuration, as text that follows the name of the setting; null if they fit. Missing TLS
- * settings are no contradiction.
- */
-export const findProtocolConflict = (all: readonly BootstrapListener[], configured: ListenerSecurity): string | null => {
+/** Why the protocols contradict the configuration, as text that follows the name of the setting; null if they fit. Missing TLS settings fit. */
+export const findProtocolConflict = (all: readonly BootstrapListener[], configured: { readonly tls: boolean; readonly sasl: boolean }): string | null => {
   const [protocol, other] = listProtocols(all)
-  const security = SECURITY_PROTOCOLS.get(protocol ?? '')
-  if (security === undefined) return null
+  if (protocol === undefined) return null
   if (other !== undefined) return `names both ${protocol} and ${other}: name the same listener of every broker`
-  if (security.sasl && !configured.sasl) return `names ${protocol}, which needs a login: kafka.sasl is missing (mechanism, username, password)`
-  if (!security.sasl && configured.sasl) return `names ${protocol}, which takes no login, but kafka.sasl is set: remove the protocol or kafka.sasl`
-  if (!security.tls && configured.tls) return `names ${protocol}, which has no TLS, but kafka.tls is set: remove the protocol or kafka.tls`
+  const needsLogin = protocolHasSasl(protocol)
+  if (needsLogin && !configured.sasl) return `names ${protocol}, which needs a login: kafka.sasl is missing (mechanism, username, password)`
+  if (!needsLogin && configured.sasl) return `names ${protocol}, which takes no login, but kafka.sasl is set: remove the protocol or kafka.sasl`
+  if (!protocolHasTls(protocol) && configured.tls) return `names ${protocol}, which has no TLS, but kafka.tls is set: remove the protocol or kafka.tls`
   return null
 }
 
+/** Fails with the text that `findProblem` returns. */
+const checkForProblem = <Section>(findProblem: (section: Section) => string | null) =>
+  v.check(
+    (section: Section) => findProblem(section) === null,
+    ({ input }) => findProblem(input) ?? '',
+  )
+
+const pemFileSchema = v.optional(pathSchema('the path of a PEM file'))
+const scopeSchema = v.pipe(
+  listOrSingleSchema(textSchema('a scope'), 'expected a scope'),
+  v.transform((all) => all.join(' ')),
+)
+
 // `kafka.sasl`: how kdr logs in to brokers. Each mechanism has keys of its own.
 
-const PASSWORD_MECHANISMS = ['plain', 'scram-sha-256', 'scram-sha-512'] as const
-const SASL_MECHANISMS = [...PASSWORD_MECHANISMS, 'oauthbearer', 'aws-msk-iam'] as const
-
 const saslKeysSchema = strictObjectSchema({
-  mechanism: choiceSchema(SASL_MECHANISMS),
+  mechanism: choiceSchema(['plain', 'scram-sha-256', 'scram-sha-512', 'oauthbearer', 'aws-msk-iam']),
   username: v.optional(textSchema('a user name')),
   password: v.optional(secretReferenceSchema),
   /** A token, or a file with one. */
@@ -103,13 +95,8 @@ const saslKeysSchema = strictObjectSchema({
   tokenUrl: v.optional(serviceUrlSchema),
   clientId: v.optional(textSchema('the id of a client')),
   clientSecret: v.optional(secretReferenceSchema),
-  scope: v.optional(
-    v.pipe(
-      listOrSingleSchema(textSchema('a scope'), 'expected a scope'),
-      v.transform((all) => all.join(' ')),
-    ),
-  ),
-  ca: v.optional(pathSchema('the path of a PEM file')),
+  scope: v.optional(scopeSchema),
+  ca: pemFileSchema,
   extensions: v.optional(v.record(v.string(), textSchema('text'), 'expected names and values')),
   region: v.optional(textSchema('a region of AWS')),
   profile: v.optional(textSchema('a profile of AWS')),
@@ -118,41 +105,28 @@ const saslKeysSchema = strictObjectSchema({
 export type SaslSection = v.InferOutput<typeof saslKeysSchema>
 type SaslSectionKey = Exclude<keyof SaslSection, 'mechanism'>
 
-const OAUTH_KEYS: readonly SaslSectionKey[] = ['token', 'tokenUrl', 'clientId', 'clientSecret', 'scope', 'ca', 'extensions']
-const listMechanismKeys = (mechanism: SaslSection['mechanism']): readonly SaslSectionKey[] =>
-  mechanism === 'oauthbearer' ? OAUTH_KEYS : mechanism === 'aws-msk-iam' ? ['region', 'profile'] : ['username', 'password']
+/** The keys that a mechanism has, and those of them that it needs. */
+const listMechanismKeys = ({ mechanism, token }: SaslSection): Readonly<Record<'own' | 'needed', readonly SaslSectionKey[]>> => {
+  if (mechanism === 'aws-msk-iam') return { own: ['region', 'profile'], needed: [] }
+  if (mechanism !== 'oauthbearer') return { own: ['username', 'password'], needed: ['username', 'password'] }
+  const server = ['tokenUrl', 'clientId', 'clientSecret'] as const
+  return { own: ['token', ...server, 'scope', 'ca', 'extensions'], needed: token === undefined ? server : [] }
+}
 
 /** What contradicts the mechanism, or is missing for it; null: nothing. */
 const findSaslProblem = (section: SaslSection): string | null => {
   const given = (Object.keys(section) as (keyof SaslSection)[]).filter((key): key is SaslSectionKey => key !== 'mechanism' && section[key] !== undefined)
-  const own = listMechanismKeys(section.mechanism)
+  const { own, needed } = listMechanismKeys(section)
   const foreign = given.find((key) => !own.includes(key))
   if (foreign !== undefined) return `has ${foreign}, which ${section.mechanism} does not use; it has ${own.join(', ')}`
-  const needed: readonly SaslSectionKey[] =
-    section.mechanism === 'oauthbearer'
-      ? section.token === undefined
-        ? ['tokenUrl', 'clientId', 'clientSecret']
-        : []
-      : own.filter((key) => key === 'username' || key === 'password')
   const missing = needed.filter((key) => section[key] === undefined)
   if (missing.length > 0) return `has no ${missing.join(', ')}${section.mechanism === 'oauthbearer' ? ', and no token' : ''}`
   return section.token !== undefined && section.tokenUrl !== undefined ? 'has both token and tokenUrl: remove one' : null
 }
 
-const saslSchema = v.pipe(
-  saslKeysSchema,
-  v.check(
-    (section) => findSaslProblem(section) === null,
-    ({ input }) => findSaslProblem(input as SaslSection) ?? '',
-  ),
-)
-const SASL_KEYS: readonly string[] = Object.keys(saslKeysSchema.entries)
+const saslSchema = v.pipe(saslKeysSchema, checkForProblem(findSaslProblem))
 
-const tlsSchema = strictObjectSchema({
-  ca: v.optional(pathSchema('the path of a PEM file')),
-  cert: v.optional(pathSchema('the path of a PEM file')),
-  key: v.optional(pathSchema('the path of a PEM file')),
-})
+const tlsSchema = strictObjectSchema({ ca: pemFileSchema, cert: pemFileSchema, key: pemFileSchema })
 
 const kafkaKeysSchema = strictObjectSchema({ bootstrap: v.optional(listenersSchema), tls: v.optional(tlsSchema), sasl: v.optional(saslSchema) })
 
@@ -161,13 +135,7 @@ const findBootstrapConflict = ({ bootstrap = [], tls, sasl }: v.InferOutput<type
 
 const kafkaSchema = v.pipe(
   kafkaKeysSchema,
-  v.forward(
-    v.check(
-      (all) => findBootstrapConflict(all) === null,
-      ({ input }) => findBootstrapConflict(input) ?? '',
-    ),
-    ['bootstrap'],
-  ),
+  v.forward(checkForProblem(findBootstrapConflict), ['bootstrap']),
   v.transform(({ bootstrap, ...rest }) => ({
     ...(bootstrap === undefined ? {} : { bootstrap: bootstrap.map(({ address }) => address) }),
     // Means the same as `tls: {}`: TLS with the system's authorities.
@@ -181,7 +149,7 @@ const userSchema = strictObjectSchema({ username: textSchema('a user name'), pas
 /** A REST service beside Kafka. */
 const restServiceSchema = strictObjectSchema({
   urls: commaListSchema(serviceUrlSchema, 'expected a list of http://host:port'),
-  ca: v.optional(pathSchema('the path of a PEM file')),
+  ca: pemFileSchema,
   auth: v.optional(userSchema),
 })
 
@@ -206,7 +174,7 @@ const thresholdsSchema = strictObjectSchema({
 /** The server that has the metrics of the cluster. `labels` choose the cluster if it has several. */
 const prometheusSchema = strictObjectSchema({
   url: serviceUrlSchema,
-  ca: v.optional(pathSchema('the path of a PEM file')),
+  ca: pemFileSchema,
   auth: v.optional(userSchema),
   labels: v.optional(v.record(v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/, 'expected the name of a label')), textSchema('the value of a label'))),
 })
@@ -291,42 +259,21 @@ export type ConfigFileContent = v.InferOutput<typeof configFileSchema>
 export type ClusterSection = v.InferOutput<typeof clusterSchema>
 export type SecretReference = v.InferOutput<typeof secretReferenceSchema>
 
-const listEscalationKeys = (at: string): Readonly<Record<string, readonly string[]>> =>
-  Object.fromEntries(Object.entries(ESCALATION_KEYS).map(([path, keys]) => [`${at}${path}`, keys]))
-
-/** The allowed keys of each path, for "did you mean". An asterisk means any cluster name. */
-export const KNOWN_CONFIG_KEYS: Readonly<Record<string, readonly string[]>> = {
-  '': Object.keys(configFileSchema.entries),
-  'clusters.*': Object.keys(clusterKeysSchema.entries),
-  ...Object.fromEntries(Object.entries(PLATFORM_KEYS).map(([path, keys]) => [`clusters.*.platform${path}`, keys])),
-  'clusters.*.kafka': Object.keys(kafkaKeysSchema.entries),
-  'clusters.*.kafka.tls': Object.keys(tlsSchema.entries),
-  'clusters.*.kafka.sasl': SASL_KEYS,
-  ...Object.fromEntries(['password', 'token', 'clientSecret'].map((key) => [`clusters.*.kafka.sasl.${key}`, ['env', 'file']])),
-  'clusters.*.zookeeper': Object.keys(zooKeeperSchema.entries),
-  'clusters.*.zookeeper.tls': Object.keys(tlsSchema.entries),
-  'clusters.*.zookeeper.sasl': ['mechanism', 'username', 'password'],
-  'clusters.*.zookeeper.sasl.password': ['env', 'file'],
-  'clusters.*.zookeeper.digest': ['username', 'password'],
-  'clusters.*.zookeeper.digest.password': ['env', 'file'],
-  'clusters.*.scramUsers.*': ['username', 'password'],
-  'clusters.*.scramUsers.*.password': ['env', 'file'],
-  'clusters.*.connect': Object.keys(restServiceSchema.entries),
-  'clusters.*.connect.auth': ['username', 'password'],
-  'clusters.*.connect.auth.password': ['env', 'file'],
-  'clusters.*.schemaRegistry': Object.keys(registrySchema.entries),
-  'clusters.*.schemaRegistry.auth': ['username', 'password'],
-  'clusters.*.schemaRegistry.auth.password': ['env', 'file'],
-  'clusters.*.thresholds': Object.keys(thresholdsSchema.entries),
-  'clusters.*.readiness': Object.keys(readinessSchema.entries),
-  'clusters.*.prometheus': Object.keys(prometheusSchema.entries),
-  'clusters.*.prometheus.auth': ['username', 'password'],
-  'clusters.*.prometheus.auth.password': ['env', 'file'],
-  'clusters.*.stability': ['interval'],
-  'clusters.*.applications.*': Object.keys(applicationSchema.entries),
-  'clusters.*.event': Object.keys(eventSchema.entries),
-  ...listBackupKeys('backup'),
-  ...listBackupKeys('clusters.*.backup'),
-  ...listEscalationKeys('escalation'),
-  ...listEscalationKeys('clusters.*.escalation'),
+/** The fields in which valibot's schemas have other schemas. */
+interface NestedSchemas {
+  readonly pipe?: readonly NestedSchemas[]
+  readonly wrapped?: NestedSchemas
+  readonly item?: NestedSchemas
+  readonly value?: NestedSchemas
+  readonly entries?: Readonly<Record<string, NestedSchemas>>
 }
+
+const listKeysByPath = ({ pipe, wrapped, item, value, entries }: NestedSchemas, path: readonly string[]): (readonly [string, readonly string[]])[] => {
+  if (pipe !== undefined) return pipe.flatMap((part) => listKeysByPath(part, path))
+  if (wrapped !== undefined) return listKeysByPath(wrapped, path)
+  if (entries === undefined) return compact([item, value]).flatMap((each) => listKeysByPath(each, [...path, '*']))
+  return [[path.join('.'), Object.keys(entries)], ...Object.entries(entries).flatMap(([key, each]) => listKeysByPath(each, [...path, key]))]
+}
+
+/** The allowed keys of each path, for "did you mean". An asterisk means any cluster name, or any item of a list. */
+export const KNOWN_CONFIG_KEYS = Object.fromEntries(listKeysByPath(configFileSchema as NestedSchemas, []))

@@ -1,5 +1,6 @@
 // The schemas of three sections of the configuration file: `platform`, `backup` and `escalation`.
 import * as v from 'valibot'
+import { ESCALATION_PERCENTS } from '../model/escalation.ts'
 import {
   booleanSchema,
   choiceSchema,
@@ -9,12 +10,13 @@ import {
   listOrSingleSchema,
   minIntegerSchema,
   pathSchema,
+  patternSchema,
   secretReferenceSchema,
   strictObjectSchema,
   textSchema,
 } from './value-schemas.ts'
 
-// The part `platformSectionSchema` of a cluster in the configuration: what runs its nodes, and how to reach that.
+// `platform`: what runs the nodes of a cluster, and how to reach that.
 
 const dockerSchema = strictObjectSchema({
   project: textSchema('a compose project'),
@@ -43,17 +45,12 @@ const kubernetesSchema = strictObjectSchema({
 
 const processSchema = strictObjectSchema({ state: pathSchema('the path of a state file') })
 
-const SSH_HOST_MESSAGE = 'expected a host as ssh takes it, as kafka-1 or admin@kafka-1'
+const hostSchema = patternSchema(/^[^\s-]\S*$/, 'expected a host as ssh takes it, as kafka-1 or admin@kafka-1', (text) => text.trim())
 
 /** Services of systemd, reached with the operator's own ssh. */
 const hostsSchema = strictObjectSchema({
-  ssh: listOrSingleSchema(v.pipe(v.string(SSH_HOST_MESSAGE), v.trim(), v.regex(/^[^\s-]\S*$/, SSH_HOST_MESSAGE)), 'expected a list of hosts'),
-  unit: v.optional(
-    listOrSingleSchema(
-      v.pipe(v.string('expected a service of systemd'), v.regex(/^[\w@:.\\-]+$/, 'expected a service of systemd')),
-      'expected a list of services',
-    ),
-  ),
+  ssh: listOrSingleSchema(hostSchema, 'expected a list of hosts'),
+  unit: v.optional(listOrSingleSchema(patternSchema(/^[\w@:.\\-]+$/, 'expected a service of systemd'), 'expected a list of services')),
 })
 
 export const PLATFORM_MESSAGE = 'expected one of process, docker, kubernetes, hosts'
@@ -68,32 +65,14 @@ export const platformSectionSchema = v.pipe(
   v.check((all) => countPlatforms(all) < 2, `${PLATFORM_MESSAGE}, and only one of them`),
 )
 
-/** The allowed keys, by the path below `platformSectionSchema`. */
-export const PLATFORM_KEYS: Readonly<Record<string, readonly string[]>> = {
-  '': ['process', 'docker', 'kubernetes', 'hosts'],
-  '.process': Object.keys(processSchema.entries),
-  '.docker': Object.keys(dockerSchema.entries),
-  '.hosts': Object.keys(hostsSchema.entries),
-  '.kubernetes': Object.keys(kubernetesSchema.entries),
-  '.kubernetes.selectors': Object.keys(kubernetesSchema.entries.selectors.wrapped.entries),
-}
-
-// The part `backupSectionSchema` of the configuration: the store of the backups, their encryption and their retention.
-
-const STORAGE_CLASS_MESSAGE = 'expected a storage class such as STANDARD_IA'
+// `backup`: the store of the backups, their encryption and their retention.
 
 /** The settings for an S3 server. Credentials come from the usual AWS sources, never from this file. */
 const s3Schema = strictObjectSchema({
-  endpoint: v.optional(v.pipe(v.string('expected https://host:port'), v.regex(/^https?:\/\/[^\s/@]+\/?$/, 'expected https://host:port'))),
+  endpoint: v.optional(patternSchema(/^https?:\/\/[^\s/@]+\/?$/, 'expected https://host:port')),
   region: v.optional(textSchema('a region')),
   pathStyle: v.optional(booleanSchema),
-  storageClass: v.optional(
-    v.pipe(
-      v.string(STORAGE_CLASS_MESSAGE),
-      v.transform((text) => text.trim().toUpperCase()),
-      v.regex(/^[A-Z][A-Z0-9_]*$/, STORAGE_CLASS_MESSAGE),
-    ),
-  ),
+  storageClass: v.optional(patternSchema(/^[A-Z][A-Z0-9_]*$/, 'expected a storage class such as STANDARD_IA', (text) => text.trim().toUpperCase())),
   sse: v.optional(
     strictObjectSchema({ kind: choiceSchema(['AES256', 'aws:kms'], 'expected AES256 or aws:kms'), keyId: v.optional(textSchema('the id of a KMS key')) }),
   ),
@@ -102,11 +81,9 @@ const s3Schema = strictObjectSchema({
   ),
 })
 
-const RECIPIENT_MESSAGE = 'expected an age recipient, age1…'
-
 const encryptionSchema = strictObjectSchema({
   recipients: v.optional(
-    commaListSchema(v.pipe(v.string(RECIPIENT_MESSAGE), v.regex(/^age1[02-9ac-hj-np-z]{50,}$/, RECIPIENT_MESSAGE)), 'expected a list of age1… recipients'),
+    commaListSchema(patternSchema(/^age1[02-9ac-hj-np-z]{50,}$/, 'expected an age recipient, age1…'), 'expected a list of age1… recipients'),
   ),
   identity: v.optional(secretReferenceSchema),
   passphrase: v.optional(secretReferenceSchema),
@@ -120,21 +97,10 @@ export const backupSectionSchema = strictObjectSchema({
 })
 export type BackupSection = v.InferOutput<typeof backupSectionSchema>
 
-export const listBackupKeys = (at: string): Readonly<Record<string, readonly string[]>> => ({
-  [at]: Object.keys(backupSectionSchema.entries),
-  [`${at}.s3`]: Object.keys(s3Schema.entries),
-  [`${at}.s3.sse`]: ['kind', 'keyId'],
-  [`${at}.s3.objectLock`]: ['mode', 'days'],
-  [`${at}.encryption`]: Object.keys(encryptionSchema.entries),
-  [`${at}.encryption.identity`]: ['env', 'file'],
-  [`${at}.encryption.passphrase`]: ['env', 'file'],
-  [`${at}.keep`]: ['days', 'full'],
-})
-
-// The part `escalationSectionSchema` of the configuration: who is called during an incident, when, and how.
+// `escalation`: who is called during an incident, when, and how.
 
 const EMAIL_MESSAGE = 'expected an email address'
-const emailSchema = v.pipe(v.string(EMAIL_MESSAGE), v.trim(), v.regex(/^[^\s@,<>-][^\s@,<>]*@[^\s@,<>]+$/, EMAIL_MESSAGE))
+const emailSchema = patternSchema(/^[^\s@,<>-][^\s@,<>]*@[^\s@,<>]+$/, EMAIL_MESSAGE, (text) => text.trim())
 const WEBHOOK_MESSAGE = 'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }'
 
 const CHANNEL_KINDS = ['slack', 'pagerduty', 'opsgenie', 'webhook', 'email', 'command'] as const
@@ -162,7 +128,7 @@ const channelSchema = v.pipe(
   v.check((all) => all.url === undefined || all.pagerduty !== undefined || all.opsgenie !== undefined, 'has a url that only pagerduty and opsgenie use'),
 )
 
-const LEVEL_PERCENTS = ['50%', '80%', '100%'] as const
+const LEVEL_PERCENTS = ESCALATION_PERCENTS.map((percent) => `${percent}%`)
 const percentSchema = v.pipe(
   v.unknown(),
   v.transform((value) => (typeof value === 'number' || typeof value === 'bigint' ? `${value > 1 ? value : Number(value) * 100}%` : value)),
@@ -184,12 +150,4 @@ export const escalationSectionSchema = strictObjectSchema({
   ),
 })
 
-export type EscalationSection = v.InferOutput<typeof escalationSectionSchema>
 export type ChannelSection = v.InferOutput<typeof channelSchema>
-
-/** The allowed keys by path, below `escalationSectionSchema`. */
-export const ESCALATION_KEYS: Readonly<Record<string, readonly string[]>> = {
-  '': Object.keys(escalationSectionSchema.entries),
-  '.levels.*': Object.keys(levelSchema.entries),
-  '.levels.*.notify.*': [...CHANNEL_KINDS, 'url'],
-}

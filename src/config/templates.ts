@@ -204,8 +204,8 @@ const sanitizeName = (text: string): string => text.replaceAll(/[^\w.-]+/g, '-')
 /** Short names, and longer ones where two clusters would have the same. */
 const chooseClusterNames = (discovered: readonly DiscoveredPlatform[]): readonly string[] => {
   const short = discovered.map(({ platform }) => sanitizeName(platform.kind === 'docker' ? platform.project : platform.namespace) || 'kafka')
-  return short.map((name, at) => {
-    const { platform } = discovered[at] as DiscoveredPlatform
+  return discovered.map(({ platform }, at) => {
+    const name = short[at] ?? ''
     if (short.filter((other) => other === name).length === 1) return name
     return `${name}-${platform.kind === 'docker' ? 'docker' : sanitizeName(platform.context ?? 'kubernetes')}`
   })

@@ -7,8 +7,12 @@ import { type Millis, parseDuration } from '../units.ts'
 export const strictObjectSchema = <const Entries extends v.ObjectEntries>(entries: Entries, message?: string): v.StrictObjectSchema<Entries, undefined> =>
   v.objectWithRest(entries, v.never(), message) as unknown as v.StrictObjectSchema<Entries, undefined>
 
-/** Changes a value before the check. `change` must return unknown values as they are. */
-const preprocess = (change: (value: unknown) => unknown) => v.pipe(v.unknown(), v.transform(change))
+/** Changes a text before the check. `change` must return unknown texts as they are. */
+const preprocessText = (change: (text: string) => unknown) =>
+  v.pipe(
+    v.unknown(),
+    v.transform((value) => (typeof value === 'string' ? change(value) : value)),
+  )
 
 const isNumber = (value: unknown): boolean => typeof value === 'number' || typeof value === 'bigint'
 
@@ -21,6 +25,9 @@ export const textSchema = (what: string) =>
     v.check((text) => !text.includes('\0'), `expected ${what}, without \\0`),
   )
 
+export const patternSchema = (pattern: RegExp, message: string, normalize = (text: string) => text) =>
+  v.pipe(v.string(message), v.transform(normalize), v.regex(pattern, message))
+
 /** A path. It may begin with `~`; kdr does not replace variables. */
 export const pathSchema = (what: string) =>
   v.pipe(textSchema(what), v.regex(/^(?!.*\$[A-Za-z{])/, `expected ${what} without variables: kdr replaces only a ~ at the start`))
@@ -29,34 +36,25 @@ export const pathSchema = (what: string) =>
 export const choiceSchema = <const Options extends readonly string[]>(options: Options, message = `expected one of ${options.join(', ')}`) => {
   const normalize = (text: string) => text.trim().toLowerCase().replaceAll('_', '-')
   return v.pipe(
-    preprocess((value) => (typeof value === 'string' ? (options.find((option) => normalize(option) === normalize(value)) ?? value) : value)),
+    preprocessText((text) => options.find((option) => normalize(option) === normalize(text)) ?? text),
     v.picklist(options, message),
   )
 }
 
-const splitCommas = (text: string): unknown[] =>
-  text
-    .split(',')
-    .map((part) => part.trim())
-    .filter((part) => part !== '')
+const splitCommas = (value: unknown): unknown => (typeof value === 'string' ? value.split(',').flatMap((part) => part.trim() || []) : value)
 
 /** A list, or one text with commas, as in client.properties. */
 export const commaListSchema = <const Item extends v.GenericSchema<unknown, unknown>>(item: Item, message: string) =>
   v.pipe(
-    preprocess((value) =>
-      Array.isArray(value)
-        ? value.flatMap((each: unknown) => (typeof each === 'string' ? splitCommas(each) : [each]))
-        : typeof value === 'string'
-          ? splitCommas(value)
-          : value,
-    ),
+    v.unknown(),
+    v.transform((value) => (Array.isArray(value) ? value.flatMap((each) => (typeof each === 'string' ? splitCommas(each) : [each])) : splitCommas(value))),
     v.array(item, message),
   )
 
 /** A list, or a single text, which may contain commas. */
 export const listOrSingleSchema = <const Item extends v.GenericSchema<unknown, unknown>>(item: Item, message: string) =>
   v.pipe(
-    preprocess((value) => (typeof value === 'string' ? [value] : value)),
+    preprocessText((text) => [text]),
     v.array(item, message),
   )
 
@@ -90,13 +88,10 @@ export const zooKeeperServersSchema = v.pipe(
 )
 
 const DURATION_MESSAGE = 'expected a duration such as 60s or 5m'
-const parseLenientDuration = (text: string): Millis | undefined =>
-  parseDuration(
-    text
-      .toLowerCase()
-      .replace(/\s+/g, '')
-      .replace(/(?<=\d)(s|m)(?:ec|in)s?$/, '$1'),
-  )
+const parseLenientDuration = (text: string): Millis | undefined => {
+  const joined = text.toLowerCase().replace(/\s+/g, '')
+  return parseDuration(joined.replace(/(?<=\d)(s|m)(?:ec|in)s?$/, '$1'))
+}
 
 export const durationSchema = v.pipe(
   v.string(DURATION_MESSAGE),
@@ -104,12 +99,12 @@ export const durationSchema = v.pipe(
   v.transform((text): Millis => parseLenientDuration(text) ?? 0),
 )
 
-const numericSchema = preprocess((value) => (typeof value === 'string' && /^\d+(?:\.\d+)?$/.test(value.trim()) ? Number(value) : value))
+const numericSchema = preprocessText((text) => (/^\d+(?:\.\d+)?$/.test(text.trim()) ? Number(text) : text))
 
 const RATIO_MESSAGE = 'expected a number from 0 to 1'
 
 export const ratioSchema = v.pipe(
-  preprocess((value) => (typeof value === 'string' && /^\d+(?:\.\d+)?\s*%$/.test(value.trim()) ? Number.parseFloat(value) / 100 : value)),
+  preprocessText((text) => (/^\d+(?:\.\d+)?\s*%$/.test(text.trim()) ? Number.parseFloat(text) / 100 : text)),
   numericSchema,
   v.number(RATIO_MESSAGE),
   v.minValue(0, RATIO_MESSAGE),
@@ -128,7 +123,7 @@ export const minIntegerSchema = (min: number) => {
 const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = { true: true, yes: true, on: true, false: false, no: false, off: false }
 
 export const booleanSchema = v.pipe(
-  preprocess((value) => (typeof value === 'string' && Object.hasOwn(BOOLEAN_WORDS, value.toLowerCase()) ? BOOLEAN_WORDS[value.toLowerCase()] : value)),
+  preprocessText((text) => (Object.hasOwn(BOOLEAN_WORDS, text.toLowerCase()) ? BOOLEAN_WORDS[text.toLowerCase()] : text)),
   v.boolean('expected true or false'),
 )
 
@@ -153,7 +148,7 @@ export const endpointUrlSchema = v.pipe(
 /** Keys and values. A plain text counts as the value of `key`. */
 export const shorthandSchema = <const Schema extends v.GenericSchema<unknown, unknown>>(key: string, schema: Schema) =>
   v.pipe(
-    preprocess((value) => (typeof value === 'string' ? { [key]: value } : value)),
+    preprocessText((text) => ({ [key]: text })),
     schema,
   )
 

@@ -7,8 +7,10 @@ import { startRun } from '../engine/runner.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { RestoredPartitionReport } from '../judgement/loss/partition.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { type Diagnosis, STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
+import { type Diagnosis, listSurveyedBrokerIds, STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import type { FaultInjector } from '../ports/faults.ts'
+import { poll } from '../ports/retry.ts'
+import type { ReadPorts } from '../ports/world.ts'
 import { assessLosses, findRestoresInEvents } from '../steps/checks/assess-loss.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Instant, type Millis, minutes, seconds } from '../units.ts'
@@ -20,10 +22,7 @@ export interface DrillRequest<Options> extends DrillSetup<Options> {
   readonly faults: FaultInjector
   /** Prepares the cluster before the fault, and returns the run that can recover it. Undefined if nothing has to be prepared. */
   readonly prepare?: (healthy: Survey) => Promise<PreparedDrill<Options>>
-  /**
-   * Backs up the ledger during its writes, then stops it, for a recovery from backups only. The records after the last backup are
-   * lost. Undefined if the drill needs no backups.
-   */
+  /** Backs up the ledger during its writes, then stops it: the records after the last backup are lost. Undefined if the drill needs no backups. */
   readonly save?: (ledger: DrillLedger, healthy: Survey) => Promise<BackedUpDrill<Options>>
   /** Reports the beginning of each phase. */
   readonly onPhase: (line: string) => void
@@ -40,9 +39,9 @@ const WARM_UP_MS: Millis = seconds(3)
 
 /** Throws `not-healthy` (exit 5) if the cluster is not healthy before the fault. */
 export const runDrill = async <Options>(request: DrillRequest<Options>): Promise<DrillReport> => {
-  const { deps, onPhase } = request
+  const { deps, onPhase, prepare, save } = request
   const { clock } = deps.ports
-  const signal = deps.interrupt.signal
+  const { signal } = deps.interrupt
   const phases = [...request.before]
   // Scripts read these names in the JSON report, so released ones must not change.
   const timed = async <T>(name: string, work: () => Promise<T>): Promise<T> => {
@@ -53,38 +52,30 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     return result
   }
   const ports = { clock, kafka: deps.ports.kafka, probe: deps.write.probe }
-  const healthy = await timed('check that it is healthy', () => waitUntilHealthy(deps, signal))
+  const healthy = await timed('check that it is healthy', () => waitUntilHealthy(deps))
   await removeOldLedgers(ports, signal, onPhase)
-  const { prepare } = request
   const prepared = prepare === undefined ? null : await timed('prepare', () => prepare(healthy))
-  const brokers = healthy.brokers.known ? healthy.brokers.value.map(({ id }) => id) : []
-  const { save } = request
-  const ledger = await openLedger(ports, brokers, signal)
+  const ledger = await openLedger(ports, listSurveyedBrokerIds(healthy), signal)
   const settled: RunEvent[] = []
   let saved: BackedUpDrill<Options> | null = null
   let recovered = false
-  /**
-   * Scales nodes up again after a failed recovery. Otherwise kdr could not read the ledger, and the next drill could not begin. A
-   * second call changes nothing.
-   */
-  const scaleUp = async (): Promise<void> => {
-    const told = (error: unknown) => onPhase(`kdr could not scale everything up again: ${errorMessage(error)}`)
-    await request.faults.restore?.(clock.deadline(minutes(5))).catch(told)
-  }
+  /** Scales nodes up again after a failed recovery, or kdr could not read the ledger, and the next drill could not begin. A second call changes nothing. */
+  const scaleUp = async (): Promise<void> =>
+    request.faults.restore?.(clock.deadline(minutes(5))).catch((error: unknown) => onPhase(`kdr could not scale everything up again: ${errorMessage(error)}`))
   try {
     await timed('write a ledger of acknowledged records', () => clock.sleep(WARM_UP_MS, signal))
     if (save !== undefined) saved = await timed('make a full and an incremental backup', () => save(ledger, healthy))
     const before = saved?.before ?? (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
     const broken = await timed(`break it: ${request.fault}`, () => request.faults.inject(request.fault, {}, signal))
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
-    const run = await runTimedRecovery({ ...request, deps: saved?.deps ?? prepared?.deps ?? deps }, phases, settled)
+    onPhase('recover')
+    const run = await startRunWithPhases((saved ?? prepared)?.deps ?? deps, phases, settled)
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
     await timed('stop writing', () => ledger.stop())
-    const readTimeout = run.outcome === 'recovered' ? minutes(2) : seconds(30)
-    const score = await timed('read the ledger back', () => ledger.score(clock.deadline(readTimeout, signal)))
+    const score = await timed('read the ledger back', () => ledger.score(clock.deadline(recovered ? minutes(2) : seconds(30), signal)))
     const restored = findRestoresInEvents(settled, before.takenAt)
-    const lost = await timed('assess the losses', () => assessLedgerLoss(deps, { before, restored, topic: ledger.topic }, signal))
+    const lost = await timed('assess the losses', () => assessLedgerLoss(deps.ports, ledger.topic, before, restored, signal))
     const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases })
     recordScore(deps, report)
     return report
@@ -108,19 +99,12 @@ const recordScore = <Options>({ store, ports, redact }: RunDeps<Options>, { run,
   }
 }
 
-interface LossBaseline {
-  readonly before: SavedSurvey
-  readonly restored: readonly RestoredPartitionReport[]
-  readonly topic: string
-}
-
-/**
- * The losses in the ledger's topic only: applications write to other topics, and the drill does not count their records. null if
- * unknown.
- */
-const assessLedgerLoss = async <Options>(
-  { ports }: RunDeps<Options>,
-  { before, restored, topic }: LossBaseline,
+/** The losses in the ledger's topic only: applications write to other topics, and the drill does not count their records. null if unknown. */
+const assessLedgerLoss = async (
+  ports: ReadPorts,
+  topic: string,
+  before: SavedSurvey,
+  restored: readonly RestoredPartitionReport[],
   signal: AbortSignal,
 ): Promise<number | null> => {
   try {
@@ -134,12 +118,8 @@ const assessLedgerLoss = async <Options>(
   }
 }
 
-const runTimedRecovery = async <Options>(
-  { deps, onPhase }: DrillRequest<Options>,
-  phases: { name: string; seconds: number }[],
-  settled: RunEvent[],
-): Promise<RunResult> => {
-  onPhase('recover')
+/** Adds the phases of the run to `phases`, and its settled steps to `settled`. */
+const startRunWithPhases = <Options>(deps: RunDeps<Options>, phases: { name: string; seconds: number }[], settled: RunEvent[]): Promise<RunResult> => {
   const events = (event: RunEvent): void => {
     if (event.type === 'phase.finished') phases.push({ name: `recover: ${event.phase}`, seconds: event.seconds })
     if (event.type === 'step.settled') settled.push(event)
@@ -148,23 +128,25 @@ const runTimedRecovery = async <Options>(
   return startRun({ ...deps, events })
 }
 
-const waitUntilHealthy = async ({ observe, ports, diagnose }: Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose'>, signal: AbortSignal): Promise<Survey> => {
-  const { clock } = ports
-  const { kind } = ports.platform
-  const deadline = clock.monotonic() + DIAGNOSIS_TIMEOUT_MS
-  for (;;) {
+type DiagnosisDeps = Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose' | 'interrupt'>
+
+/** The last survey with its diagnosis, also after the timeout. */
+const pollDiagnosis = ({ observe, ports, diagnose, interrupt: { signal } }: DiagnosisDeps, isFinal: (diagnosis: Diagnosis) => boolean) => {
+  const read = async () => {
     const survey = await observe(STANDARD_ASPECTS, null, signal)
-    const { verdict, because } = diagnose(survey)
-    if (verdict === 'healthy') return survey
-    if (clock.monotonic() > deadline) {
-      throw new KdrError(`the cluster is not healthy, so the drill does not break it: ${verdict}, ${because}`, {
-        code: 'not-healthy',
-        exit: 'refused',
-        hint: `kdr diagnose says how to repair it${kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'}`,
-      })
-    }
-    await clock.sleep(seconds(1), signal)
+    return { survey, diagnosis: diagnose(survey) }
   }
+  return poll(ports.clock, read, { until: ({ diagnosis }) => isFinal(diagnosis), every: seconds(1), timeout: DIAGNOSIS_TIMEOUT_MS, signal })
+}
+
+const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<Survey> => {
+  const { survey, diagnosis } = await pollDiagnosis(deps, ({ verdict }) => verdict === 'healthy')
+  if (diagnosis.verdict === 'healthy') return survey
+  throw new KdrError(`the cluster is not healthy, so the drill does not break it: ${diagnosis.verdict}, ${diagnosis.because}`, {
+    code: 'not-healthy',
+    exit: 'refused',
+    hint: `kdr diagnose says how to repair it${deps.ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'}`,
+  })
 }
 
 /**
@@ -173,24 +155,16 @@ const waitUntilHealthy = async ({ observe, ports, diagnose }: Pick<RunDeps<never
  */
 const waitForVerdict = async <Options>({ deps, expects }: DrillRequest<Options>): Promise<DrillDiagnoses> => {
   const { clock } = deps.ports
-  const signal = deps.interrupt.signal
   const expected = expects?.verdict ?? deps.scenario.verdict
-  const since = clock.now()
-  let first: Diagnosis | null = null
+  let first: Diagnosis | undefined
   let seenAt: Instant | null = null
-  for (;;) {
-    const now = deps.diagnose(await deps.observe(STANDARD_ASPECTS, null, signal))
-    // This fault must not change the verdict, so the cluster must stay healthy for a while.
-    if (expected === 'healthy') {
-      first ??= now
-      seenAt = now.verdict === 'healthy' ? (seenAt ?? clock.now()) : null
-      if (seenAt !== null && clock.now() - seenAt > VERDICT_SETTLE_MS) return { first, got: now }
-    } else if (now.verdict !== 'healthy' && now.verdict !== 'unknown') {
-      first ??= now
-      seenAt ??= clock.now()
-      if (now.verdict === expected || clock.now() - seenAt > VERDICT_SETTLE_MS) return { first, got: now }
-    }
-    if (clock.now() - since > DIAGNOSIS_TIMEOUT_MS) return { first: first ?? now, got: now }
-    await clock.sleep(seconds(1), signal)
-  }
+  const { diagnosis: got } = await pollDiagnosis(deps, (now) => {
+    if (expected !== 'healthy' && (now.verdict === 'healthy' || now.verdict === 'unknown')) return false
+    first ??= now
+    if (expected !== 'healthy' && now.verdict === expected) return true
+    // After a fault that must not change the verdict, the cluster must stay healthy for a while.
+    seenAt = expected === 'healthy' && now.verdict !== 'healthy' ? null : (seenAt ?? clock.now())
+    return seenAt !== null && clock.now() - seenAt > VERDICT_SETTLE_MS
+  })
+  return { first: first ?? got, got }
 }

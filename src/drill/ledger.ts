@@ -1,10 +1,12 @@
 // The ledger of a drill: records with unique ids, written in the background during the fault and the recovery, and read
 // back afterwards. All acknowledged records must exist then. Only this proves that the recovery lost nothing.
+import { groupBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { unknown } from '../model/known.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { KafkaProbe, KafkaReader } from '../ports/kafka.ts'
-import { type Millis, seconds } from '../units.ts'
+import { poll } from '../ports/retry.ts'
+import { MIB, type Millis, seconds } from '../units.ts'
 
 export interface LedgerPorts {
   readonly clock: Clock
@@ -36,91 +38,60 @@ interface LedgerReadPosition {
 
 const isFullyRead = ({ next, end }: LedgerReadPosition): boolean => end !== null && next >= end
 
-/**
- * Reads until every partition is complete or the time is up. Retries, because a partition without a leader soon gets a new one.
- */
-const readAllPartitions = async (
-  ports: LedgerPorts,
-  topic: string,
-  positions: readonly LedgerReadPosition[],
-  copies: Map<string, number>,
-  signal: AbortSignal,
-): Promise<void> => {
-  const { clock, kafka } = ports
-  for (;;) {
+const MAX_STALLED_FETCHES = 20
+const READ_RETRY_MS: Millis = seconds(1)
+
+/** Reads until every partition is complete or the time is up. `copies` counts how often each record exists. */
+const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitions: number, signal: AbortSignal) => {
+  const copies = new Map<string, number>()
+  const positions = Array.from({ length: partitions }, (): LedgerReadPosition => ({ next: 0n, end: null, why: '' }))
+
+  const readPartition = async (partition: number, position: LedgerReadPosition, end: bigint): Promise<void> => {
+    position.end = end
+    for (let stalled = 0; !isFullyRead(position); ) {
+      const page = await kafka.fetch({ topic, partition }, position.next, { maxBytes: 4 * MIB, maxWait: 500 }, signal)
+      for (const { key } of page.records) {
+        const id = key?.toString() ?? ''
+        copies.set(id, (copies.get(id) ?? 0) + 1)
+      }
+      stalled = page.next > position.next ? 0 : stalled + 1
+      if (stalled > MAX_STALLED_FETCHES) throw new Error(`${topic}-${partition} is not readable after offset ${position.next} of ${position.end}`)
+      position.next = page.next
+    }
+  }
+
+  const readOpenPartitions = async (): Promise<void> => {
     const open = positions.flatMap((position, partition) => (isFullyRead(position) ? [] : [{ topic, partition }]))
     if (open.length === 0 || signal.aborted) return
     const toUnknownOffsets = (error: unknown) => open.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
     for (const { partition, offset } of await kafka.offsets({ ask: 'high-watermark' }, open, signal).catch(toUnknownOffsets)) {
       const position = positions[partition]
       if (position === undefined) continue
-      if (offset.known) position.end = offset.value
+      const why = offset.known ? await readPartition(partition, position, offset.value).catch(errorMessage) : offset.why
       // When the time is up, every request fails with the same error. An earlier error says more.
-      else if (!signal.aborted || position.why === '') position.why = offset.why
-      if (offset.known) await readLedgerPartition(ports, { topic, partition }, position, copies, signal)
+      if (why !== undefined && (!signal.aborted || position.why === '')) position.why = why
     }
-    if (positions.every(isFullyRead)) return
-    await clock.sleep(READ_RETRY_MS, signal).catch(() => {})
   }
+
+  // A partition without a leader soon gets a new one. If the time is up first, the positions say what is missing.
+  await poll(clock, readOpenPartitions, { until: () => positions.every(isFullyRead), every: READ_RETRY_MS, signal }).catch(() => {})
+  return { copies, positions }
 }
 
-interface LedgerTopic {
-  readonly topic: string
-  /** The number of partitions. */
-  readonly count: number
-}
-
-interface WrittenLedger extends LedgerTopic {
-  readonly acknowledged: ReadonlySet<string>
-  /** The acknowledged records that a backup has. */
-  readonly saved: ReadonlySet<string> | null
-}
-
-/** `seen` has the number of copies of each record. */
-const readLedger = async (ports: LedgerPorts, { topic, count }: LedgerTopic, signal: AbortSignal) => {
-  const seen = new Map<string, number>()
-  const readings = Array.from({ length: count }, (): LedgerReadPosition => ({ next: 0n, end: null, why: '' }))
-  await readAllPartitions(ports, topic, readings, seen, signal)
-  return { seen, readings }
-}
-
-const scoreLedger = async (ports: LedgerPorts, { topic, count, acknowledged, saved }: WrittenLedger, signal: AbortSignal): Promise<LedgerScore> => {
-  const { seen, readings } = await readLedger(ports, { topic, count }, signal)
-  const unread = Object.fromEntries(readings.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])))
-  const lost = [...acknowledged].map((id) => ({ id, name: `${topic}-${id.split('-')[0]}` })).filter(({ id, name }) => !seen.has(id) && !(name in unread))
-  const lostIn: Record<string, number> = {}
-  for (const { name } of lost) lostIn[name] = (lostIn[name] ?? 0) + 1
-  const duplicated = [...seen.values()].filter((times) => times > 1).length
-  const backedUp = saved
-  const lostSaved = backedUp === null ? {} : { lostSaved: lost.filter(({ id }) => backedUp.has(id)).length }
+/** `saved`: the acknowledged records that a backup has. */
+const scoreLedger = (
+  topic: string,
+  { copies, positions }: Awaited<ReturnType<typeof readLedger>>,
+  acknowledged: ReadonlySet<string>,
+  saved: ReadonlySet<string> | null,
+): LedgerScore => {
+  const unread = Object.fromEntries(positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])))
+  const toPartitionName = (id: string) => `${topic}-${id.split('-')[0]}`
+  const lost = [...acknowledged].filter((id) => !copies.has(id) && !(toPartitionName(id) in unread))
+  const lostIn = Object.fromEntries([...groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))
+  const duplicated = [...copies.values()].filter((times) => times > 1).length
+  const lostSaved = saved === null ? {} : { lostSaved: lost.filter((id) => saved.has(id)).length }
   return { acknowledged: acknowledged.size, lost: lost.length, ...lostSaved, lostIn, unread, duplicated }
-}
-
-const MAX_STALLED_FETCHES = 20
-const READ_RETRY_MS: Millis = seconds(1)
-
-/** Reads a partition from the last position on. Notes an error in `position` and does not throw it. */
-const readLedgerPartition = async (
-  { kafka }: LedgerPorts,
-  at: { topic: string; partition: number },
-  position: LedgerReadPosition,
-  copies: Map<string, number>,
-  signal: AbortSignal,
-): Promise<void> => {
-  try {
-    for (let stalled = 0; !isFullyRead(position); ) {
-      const page = await kafka.fetch(at, position.next, { maxBytes: 4_194_304, maxWait: 500 }, signal)
-      for (const { key } of page.records) {
-        const id = key?.toString() ?? ''
-        copies.set(id, (copies.get(id) ?? 0) + 1)
-      }
-      stalled = page.next > position.next ? 0 : stalled + 1
-      if (stalled > MAX_STALLED_FETCHES) throw new Error(`${at.topic}-${at.partition} is not readable after offset ${position.next} of ${position.end}`)
-      position.next = page.next
-    }
-  } catch (error) {
-    if (!signal.aborted || position.why === '') position.why = errorMessage(error)
-  }
 }
 
 export interface DrillLedger {
@@ -133,9 +104,7 @@ export interface DrillLedger {
   stop(): Promise<void>
   /** Reads the topic and counts stored records without an acknowledgement as acknowledged. Call it before the fault. */
   settle(signal: AbortSignal): Promise<void>
-  /**
-   * Reads all records back and compares them with the acknowledged ones. Does not throw: unreadable partitions are in `unread`.
-   */
+  /** Reads all records back and compares them with the acknowledged ones. Does not throw: unreadable partitions are in `unread`. */
   score(signal: AbortSignal): Promise<LedgerScore>
   remove(signal: AbortSignal): Promise<void>
 }
@@ -162,8 +131,23 @@ export const openLedger = async (ports: LedgerPorts, brokers: readonly number[],
   const acknowledged = new Set<string>()
   let saved: ReadonlySet<string> | null = null
   const unanswered = new Set<string>()
-  const state = { stopped: false }
-  const writers = assignments.map((_, partition) => writeUntilStopped(ports, { topic, partition }, { acknowledged, unanswered }, state))
+  let stopped = false
+
+  // After an error, the record may be stored or not. So the next try has a new id, and no id is written twice.
+  const writers = assignments.map(async (_, partition) => {
+    for (let sent = 0; !stopped; sent += 1) {
+      const id = `${partition}-${sent}-${clock.randomHex(4)}`
+      try {
+        await probe.produce({ topic, partition }, [{ key: Buffer.from(id), value: Buffer.from(id) }], clock.deadline(PRODUCE_TIMEOUT_MS))
+        acknowledged.add(id)
+        await clock.sleep(WRITE_INTERVAL_MS)
+      } catch {
+        unanswered.add(id)
+        await clock.sleep(ERROR_BACKOFF_MS)
+      }
+    }
+  })
+
   return {
     topic,
     acknowledged: () => acknowledged.size,
@@ -171,46 +155,16 @@ export const openLedger = async (ports: LedgerPorts, brokers: readonly number[],
       saved = new Set(acknowledged)
     },
     stop: async () => {
-      state.stopped = true
+      stopped = true
       await Promise.all(writers)
     },
     settle: async (inTime) => {
       if (unanswered.size === 0) return
-      const { seen } = await readLedger(ports, { topic, count }, inTime)
-      for (const id of unanswered) if (seen.has(id)) acknowledged.add(id)
+      const { copies } = await readLedger(ports, topic, count, inTime)
+      for (const id of unanswered) if (copies.has(id)) acknowledged.add(id)
     },
-    score: (inTime) => scoreLedger(ports, { topic, count, acknowledged, saved }, inTime),
+    score: async (inTime) => scoreLedger(topic, await readLedger(ports, topic, count, inTime), acknowledged, saved),
     remove: (inTime) => probe.deleteTopic(topic, inTime),
-  }
-}
-
-/** The ids of sent records. */
-interface SentRecordIds {
-  readonly acknowledged: Set<string>
-  readonly unanswered: Set<string>
-}
-
-/**
- * Writes one record at a time. After an error, the record may be stored or not. So the next try has a new id, and no id is
- * written twice.
- */
-const writeUntilStopped = async (
-  { clock, probe }: LedgerPorts,
-  at: { topic: string; partition: number },
-  { acknowledged, unanswered }: SentRecordIds,
-  state: { readonly stopped: boolean },
-): Promise<void> => {
-  for (let count = 0; !state.stopped; count += 1) {
-    const id = `${at.partition}-${count}-${clock.randomHex(4)}`
-    const record = { key: Buffer.from(id), value: Buffer.from(id) }
-    try {
-      await probe.produce(at, [record], clock.deadline(PRODUCE_TIMEOUT_MS))
-      acknowledged.add(id)
-      await clock.sleep(WRITE_INTERVAL_MS)
-    } catch {
-      unanswered.add(id)
-      await clock.sleep(ERROR_BACKOFF_MS)
-    }
   }
 }
 

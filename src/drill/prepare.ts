@@ -11,8 +11,9 @@ import { joinTruncated } from '../judgement/findings.ts'
 import { isKnownTrue, valueOr } from '../model/known.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
 import { isCanarySubject, type RegistryView, type SchemaManifest, type SchemaVersion } from '../model/schema-registry.ts'
-import type { Survey } from '../model/survey.ts'
+import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
+import { poll } from '../ports/retry.ts'
 import type { RebuildOptions, RecoveryOptions } from '../scenarios/scenario.ts'
 import { exportSchemas } from '../survey/export-schemas.ts'
 import { takeSavedSurvey } from '../survey/saved-survey.ts'
@@ -23,9 +24,7 @@ import { DRILL_TOPIC, type DrillLedger } from './ledger.ts'
 // with their schema ids, and exports the manifest that an operator would have.
 
 const ORDERS_SUBJECT = `${DRILL_TOPIC}-value`
-/**
- * Time for all instances to have the same schemas: followers read them from the topic a moment after the leader has written them.
- */
+/** Time for all instances to have the same schemas: followers read them from the topic a moment after the leader has written them. */
 const SCHEMA_SYNC_TIMEOUT_MS: Millis = seconds(60)
 
 const buildAvroSchema = (name: string, ...fields: readonly object[]): string => JSON.stringify({ type: 'record', name, fields })
@@ -42,10 +41,7 @@ const buildVersion = (subject: string, number: number, id: number, schema: strin
 
 const ORDER_FIELDS = [{ name: 'id', type: 'string' }] as const
 const CUSTOMER_REFERENCE = { name: 'DrillCustomer', subject: 'kdr-drill-customer', version: 1 }
-/**
- * The versions, in an order in which they can be registered. The ids have gaps, so that the drill notices if a recovery assigns
- * new ids.
- */
+/** In an order in which they can be registered. The ids have gaps, so that the drill notices if a recovery assigns new ids. */
 const DRILL_SCHEMA_VERSIONS: readonly SchemaVersion[] = [
   buildVersion(ORDERS_SUBJECT, 1, 107, buildAvroSchema('DrillOrder', ...ORDER_FIELDS)),
   buildVersion(ORDERS_SUBJECT, 2, 109, buildAvroSchema('DrillOrder', ...ORDER_FIELDS, { name: 'note', type: 'string', default: '' })),
@@ -73,7 +69,7 @@ const registerDrillSchemas = async ({ ports, write: { registry } }: RunDeps<Reco
 }
 
 const sendRecords = async ({ ports, write: { probe } }: RunDeps<RecoveryOptions>, healthy: Survey, signal: AbortSignal): Promise<void> => {
-  const brokers = healthy.brokers.known ? healthy.brokers.value.map(({ id }) => id) : []
+  const brokers = listSurveyedBrokerIds(healthy)
   const { partitions } = await ports.kafka.metadata(signal)
   if (partitions.topic(DRILL_TOPIC) !== undefined) return
   await probe.createTopic(DRILL_TOPIC, [brokers.slice(0, 3)], { 'min.insync.replicas': String(Math.min(2, brokers.length)) }, signal)
@@ -83,13 +79,10 @@ const sendRecords = async ({ ports, write: { probe } }: RunDeps<RecoveryOptions>
 
 /** Exports the manifest like `kdr schemas export`, when every instance has all schemas. Throws `not-exported`. */
 const exportWhenComplete = async ({ ports }: RunDeps<RecoveryOptions>, view: RegistryView, healthy: Survey, signal: AbortSignal): Promise<SchemaManifest> => {
-  const clusterId = valueOr(healthy.clusterId, null)
-  for (const end = ports.clock.monotonic() + SCHEMA_SYNC_TIMEOUT_MS; ; await ports.clock.sleep(seconds(0.5), signal)) {
-    const manifest = await exportSchemas(ports, view, clusterId, signal)
-    if (manifest.missing.length === 0) return manifest
-    if (ports.clock.monotonic() > end)
-      throw new KdrError(`the schema manifest is still incomplete: ${joinTruncated(manifest.missing, 3)}`, { code: 'not-exported' })
-  }
+  const read = () => exportSchemas(ports, view, valueOr(healthy.clusterId, null), signal)
+  const manifest = await poll(ports.clock, read, { until: ({ missing }) => missing.length === 0, every: seconds(0.5), timeout: SCHEMA_SYNC_TIMEOUT_MS, signal })
+  if (manifest.missing.length === 0) return manifest
+  throw new KdrError(`the schema manifest is still incomplete: ${joinTruncated(manifest.missing, 3)}`, { code: 'not-exported' })
 }
 
 export interface PreparedDrill<O> {
@@ -111,10 +104,7 @@ export const prepareDrillSchemas =
     await sendRecords(deps, healthy, signal)
     const text = serializeSchemaManifest(await exportWhenComplete(deps, view, healthy, signal))
     const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }
-    return {
-      deps: { ...deps, options: { ...deps.options, schemas } },
-      clear: (inTime) => deps.write.probe.deleteTopic(DRILL_TOPIC, inTime),
-    }
+    return { deps: { ...deps, options: { ...deps.options, schemas } }, clear: (inTime) => deps.write.probe.deleteTopic(DRILL_TOPIC, inTime) }
   }
 
 // Makes the backups of a drill before the cluster loses everything: a full and an incremental backup, while the ledger is still
@@ -144,13 +134,11 @@ export interface DrillBackups {
   remove(): Promise<void>
 }
 
-const toRebuildOptions = (application: DrillApplication | null): Pick<RebuildOptions, 'applications' | 'event'> =>
-  application === null
-    ? { applications: [], event: null }
-    : {
-        applications: [{ name: application.name, health: [`${application.url}/health`] }],
-        event: { url: `${application.url}/events`, topic: application.topic },
-      }
+const toRebuildOptions = (application: DrillApplication | null): Pick<RebuildOptions, 'applications' | 'event'> => {
+  if (application === null) return { applications: [], event: null }
+  const { name, url, topic } = application
+  return { applications: [{ name, health: [`${url}/health`] }], event: { url: `${url}/events`, topic } }
+}
 
 export interface BackedUpDrill<O> extends PreparedDrill<O> {
   /** The survey right after the last write, as a scheduled `kdr assess --save` would take it. */

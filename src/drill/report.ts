@@ -2,9 +2,11 @@
 import { putSmallObject, removeIfPermitted } from '../backup/small-objects.ts'
 import { compact } from '../collections.ts'
 import { ALL_PARTITIONS, listGateLosses } from '../engine/accepted-loss.ts'
+import type { Gate } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../model/evidence.ts'
-import type { Diagnosis, Survey, Verdict } from '../model/survey.ts'
+import { listKnownValues } from '../model/known.ts'
+import { type Diagnosis, findBrokerById, type Survey, type Verdict } from '../model/survey.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import type { Fault } from '../ports/faults.ts'
 import { formatInstant, type Instant, parseInstant } from '../units.ts'
@@ -48,33 +50,21 @@ export interface DrillSetup<Options> {
   readonly expects?: { readonly verdict?: Verdict; readonly outcome?: 'refused' }
 }
 
-interface DrillResults {
+interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
   readonly healthy: Survey
-  readonly broken: readonly string[]
   readonly diagnoses: DrillDiagnoses
   readonly run: RunResult
   readonly score: LedgerScore
   readonly lost: number | null
-  readonly phases: DrillReport['phases']
 }
 
-/**
- * The accepted losses: each partition with the number of records that was typed at its gate, or null without a number. `all`
- * means every partition.
- */
-const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> =>
-  new Map(
-    gates.flatMap((gate) =>
-      listGateLosses(gate).map((name): [string, number | null] => [
-        name,
-        name !== ALL_PARTITIONS && /^\d+$/.test(gate.challenge) ? Number(gate.challenge) : null,
-      ]),
-    ),
-  )
+/** Each partition with the number of records that was typed at its gate, or null without a number. `all` means every partition. */
+const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> => {
+  const getAcceptedCount = (name: string, { challenge }: Gate) => (name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null)
+  return new Map(gates.flatMap((gate) => listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const)))
+}
 
-/**
- * The losses that fail a drill: in partitions without an accepted loss, beyond the accepted number, and in unreadable partitions.
- */
+/** The losses that fail a drill: in partitions without an accepted loss, beyond the accepted number, and in unreadable partitions. */
 const listLossProblems = (
   { acknowledged, lost, lostSaved = 0, lostIn, unread }: LedgerScore,
   accepted: ReadonlyMap<string, number | null>,
@@ -98,7 +88,7 @@ export const buildDrillReport = <Options>(
 ): DrillReport => {
   const expected = expects?.verdict ?? deps.scenario.verdict
   const expectedOutcome = expects?.outcome ?? 'recovered'
-  const named = listBrokerNodeNames(healthy, got.brokers)
+  const named = listKnownValues(got.brokers.flatMap((id) => findBrokerById(healthy, id)?.member ?? []))
   const right = got.verdict === expected && named.every((node) => broken.includes(node))
   const accepted = listAcceptedLosses(run)
   const records = toEvidence(score.acknowledged, 'acknowledged record')
@@ -128,11 +118,6 @@ export const buildDrillReport = <Options>(
     problems,
   }
 }
-
-const listBrokerNodeNames = ({ brokers }: Survey, ids: readonly number[]): readonly string[] =>
-  ids
-    .map((id) => (brokers.known ? brokers.value.find((broker) => broker.id === id)?.member : undefined))
-    .flatMap((node) => (node?.known === true ? [node.value] : []))
 
 // Keeps the last successful drill of each scenario beside the backups, so that kdr readiness finds it from any machine. The name says what
 // was drilled and when, so that nothing has to be read. Listings of backups ignore the folder.

@@ -1,4 +1,5 @@
 // Losses as `--accept-loss` names them: by partition, or `all` if a loss affects every partition of a backup.
+import { groupBy, unique } from '../collections.ts'
 import type { Gate } from './events.ts'
 
 /** Means every partition of the backup. */
@@ -9,11 +10,12 @@ const ACCEPT_LOSS_FLAG = '--accept-loss '
 /** `orders-3` becomes `--accept-loss orders:3`. */
 export const formatAcceptLossFlag = (name: string): string => `${ACCEPT_LOSS_FLAG}${name.replace(/-(\d+)$/, ':$1')}`
 
+/** `orders:3` becomes `orders-3`. */
+export const parseAcceptedLoss = (value: string): string => value.replace(/:(\d+)$/, '-$1')
+
 /** Partitions whose loss this gate's approval accepts: `orders-3`, or `all`. */
 export const listGateLosses = ({ effect, flags }: Pick<Gate, 'effect' | 'flags'>): readonly string[] =>
-  effect === 'lose-data'
-    ? flags.flatMap((flag) => (flag.startsWith(ACCEPT_LOSS_FLAG) ? [flag.slice(ACCEPT_LOSS_FLAG.length).replace(/:(\d+)$/, '-$1')] : []))
-    : []
+  effect === 'lose-data' ? flags.filter((flag) => flag.startsWith(ACCEPT_LOSS_FLAG)).map((flag) => parseAcceptedLoss(flag.slice(ACCEPT_LOSS_FLAG.length))) : []
 
 /** `orders:0-2,5` → orders-0, orders-1, orders-2, orders-5; null if it names no partitions. */
 export const parsePartitionRanges = (text: string): readonly string[] | null => {
@@ -30,17 +32,11 @@ export const parsePartitionRanges = (text: string): readonly string[] | null => 
 }
 
 /** The reverse of `parsePartitionRanges`, with one text for each topic, so that thousands of partitions stay short. */
-export const formatPartitionRanges = (partitions: readonly string[]): readonly string[] => {
-  const topics = new Map<string, number[]>()
-  for (const name of partitions) {
-    const dash = name.lastIndexOf('-')
-    const topic = name.slice(0, dash)
-    const ids = topics.get(topic) ?? []
-    ids.push(Number(name.slice(dash + 1)))
-    topics.set(topic, ids)
-  }
-  return [...topics].map(([topic, ids]) => `${topic}:${formatIdRanges([...new Set(ids)].sort((a, b) => a - b)).join(',')}`)
-}
+export const formatPartitionRanges = (partitions: readonly string[]): readonly string[] =>
+  [...groupBy(partitions, (name) => name.slice(0, name.lastIndexOf('-')))].map(([topic, names]) => {
+    const ids = unique(names.map((name) => Number(name.slice(name.lastIndexOf('-') + 1))))
+    return `${topic}:${formatIdRanges(ids.sort((a, b) => a - b)).join(',')}`
+  })
 
 export const formatIdRanges = (ids: readonly number[]): readonly string[] => {
   const ranges: { from: number; to: number }[] = []

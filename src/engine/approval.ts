@@ -1,12 +1,13 @@
 // Turns a target into a permission: guards, preview, gate, then all of it again with a fresh survey. An approval is
 // valid only for the facts that it was given for.
-import { compact } from '../collections.ts'
+import { compact, omitUndefined, unique } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { getGuardName } from '../model/guards.ts'
 import type { Survey } from '../model/survey.ts'
+import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
-import { ALL_PARTITIONS, formatAcceptLossFlag, formatPartitionRanges, listGateLosses, parsePartitionRanges } from './accepted-loss.ts'
+import { ALL_PARTITIONS, formatAcceptLossFlag, formatPartitionRanges, listGateLosses, parseAcceptedLoss, parsePartitionRanges } from './accepted-loss.ts'
 import type { RunContext } from './context.ts'
 import type { Gate } from './events.ts'
 import type { ApprovalGrants, Approver } from './interaction.ts'
@@ -43,10 +44,12 @@ export const DOCTOR_HINT = 'kdr doctor shows what kdr cannot reach'
 
 /** What to do instead, or how to make missing information readable, and what a forced step would risk. */
 export const formatRefusalHint = ({ guard, force, lacksData, instead = lacksData === true ? DOCTOR_HINT : undefined }: GuardRefusal): string | null => {
-  const forceEffect = force === null ? null : force.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force.partitions.join(', ')}`
-  const hints = compact([instead, forceEffect !== null && `--force=${getGuardName(guard)} ${forceEffect}`])
+  const forceEffect = force?.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force?.partitions.join(', ')}`
+  const hints = compact([instead, force !== null && `--force=${getGuardName(guard)} ${forceEffect}`])
   return hints.length === 0 ? null : hints.join('; ')
 }
+
+export const toRefusalFailure = (refusal: GuardRefusal): StepFailure => new StepFailure('refused', describeRefusal(refusal), formatRefusalHint(refusal))
 
 // Gates by risk: the question before an effect, the text to type, and the flags that grant it when there is no terminal. A missing
 // terminal never means yes.
@@ -76,10 +79,10 @@ export const buildGate = ({ step, target, preview, forced, cluster }: GateReques
   const stepLosses = step.losses?.(target)
   const byForce = forced.flatMap((refusal) => refusal.force?.partitions ?? [])
   const losses = [...(stepLosses?.partitions ?? []), ...byForce]
-  const every = effect === 'lose-data' && stepLosses?.allPartitions === true
+  const losesAll = effect === 'lose-data' && stepLosses?.allPartitions === true
   const flags = [`--allow ${effect}`]
   if (isDestructiveEffect(effect)) flags.push(`--confirm ${shellQuote(cluster)}`)
-  if (effect === 'lose-data') flags.push(...(every ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
+  if (effect === 'lose-data') flags.push(...(losesAll ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes, ...(stepLosses?.statement ?? [])]
   for (const refusal of forced)
     text.push(
@@ -87,19 +90,11 @@ export const buildGate = ({ step, target, preview, forced, cluster }: GateReques
       ...(refusal.force?.partitions ?? []).map((name) => `  may lose records: ${name}`),
     )
   const passed = step.guards.filter(({ name }) => !forced.some(({ guard }) => guard === name)).map(({ name }) => getGuardName(name))
-  const details = { commands: preview.commands, passed: [...new Set(passed)] }
-  if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', text, flags, ...details }
-  const challenge = effect === 'lose-data' ? (stepLosses?.challenge ?? `${losses.length}`) : (step.challenge?.(target) ?? cluster)
-  return {
-    effect,
-    ask: 'type',
-    challenge,
-    text,
-    flags,
-    ...details,
-    ...(every ? { losses: formatPartitionRanges(stepLosses.partitions) } : {}),
-    ...(effect === 'lose-data' && step.optional === true ? { optional: true as const } : {}),
-  }
+  const details = { text, flags, commands: preview.commands, passed: unique(passed) }
+  if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', ...details }
+  if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
+  const lossDetails = omitUndefined({ losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined, optional: step.optional || undefined })
+  return { effect, ask: 'type', challenge: stepLosses?.challenge ?? `${losses.length}`, ...details, ...lossDetails }
 }
 
 /** Flags that a gate needs and these grants lack. */
@@ -109,7 +104,7 @@ const listMissingFlags = (gate: Gate, grants: ApprovalGrants, cluster: string): 
     if (name === '--allow') return !grants.allow.some((effect) => effect === value)
     if (name === '--confirm') return grants.confirm !== cluster
     if (value === ALL_PARTITIONS) return !acceptsAllLosses(gate, grants)
-    return !grants.acceptLoss.includes(value.replace(/:(\d+)$/, '-$1'))
+    return !grants.acceptLoss.includes(parseAcceptedLoss(value))
   })
 
 /** Granted by `all`, or by the name of every partition. */
@@ -123,7 +118,7 @@ const acceptsAllLosses = ({ losses = [] }: Gate, { acceptLoss }: ApprovalGrants)
 export const approvalMissingError = (flags: readonly string[]): KdrError => {
   const allow = flags.filter((flag) => flag.startsWith('--allow ')).map((flag) => flag.slice('--allow '.length))
   const others = flags.filter((flag) => !flag.startsWith('--allow '))
-  const all = [...(allow.length > 0 ? [`--allow ${[...new Set(allow)].join(',')}`] : []), ...new Set(others)].join(' ')
+  const all = compact([allow.length > 0 && `--allow ${unique(allow).join(',')}`, ...unique(others)]).join(' ')
   return new KdrError(`approval is missing, and there is no terminal to ask for it: ${all}`, {
     code: 'approval-missing',
     exit: 'approvalMissing',
@@ -132,11 +127,8 @@ export const approvalMissingError = (flags: readonly string[]): KdrError => {
 }
 
 /** Approves exactly what the flags grant. Throws `approval-missing` for everything else. */
-export const createGrantApprover = (
-  grants: ApprovalGrants,
-  cluster: string,
-): Approver & { readonly missingFlags: (gates: readonly Gate[]) => readonly string[] } => ({
-  missingFlags: (gates) => [...new Set(gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster)))],
+export const createGrantApprover = (grants: ApprovalGrants, cluster: string): Approver & Required<Pick<Approver, 'missingFlags'>> => ({
+  missingFlags: (gates) => unique(gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster))),
   ask: async (gate) => {
     const missing = listMissingFlags(gate, grants, cluster)
     if (missing.length > 0 && gate.optional === true) return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
@@ -184,7 +176,7 @@ export const approveStep = async (
       // The operator typed an answer to this exact statement. Other losses need another gate.
       if (isSameTarget(buildGate({ step, target, preview, forced: forcedAgain, cluster: context.cluster }), gate)) return { target, preview, effect }
     }
-    context.journal.record({ type: 'note', text: `${step.title}: the facts changed during the approval; checking again` })
+    context.journal.note(`${step.title}: the facts changed during the approval; checking again`)
     target = fresh.value
   }
   throw new StepFailure('unknown', `${step.title}: the target changed ${MAX_TARGET_CHANGES} times during the approval`)
@@ -195,44 +187,42 @@ export const GUARD_RETRY_TIMEOUT_MS: Millis = seconds(30)
 
 /** Runs the guards on fresh surveys while one of them only lacks information. Returns the forced refusals. */
 const runGuardsWithRetry = async (context: RunContext, step: WriteStep<unknown>, key: string, target: unknown): Promise<readonly GuardRefusal[]> => {
-  const { clock } = context.deps.ports
-  const deadline = clock.monotonic() + GUARD_RETRY_TIMEOUT_MS
+  const { ports, force, pace, interrupt } = context.deps
   // Without guards, only the identity of the target matters. A quick survey keeps the last one while the platform is silent: that is
   // not enough to destroy anything.
   const quick = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
-  for (let attempts = 0; ; attempts += 1) {
+  const check = async (attempt: number) => {
     const now = await context.world.survey(quick ? [] : undefined)
-    const identityFailure = checkTargetIdentity(context, now)
-    const result = runGuards(step, now, target, context.deps.force)
-    // A refusal for missing information may disappear with the next survey, and then needs no force.
-    const blind = result.refused?.lacksData === true || result.forced.some((each) => each.lacksData === true)
-    if (identityFailure === null && !blind) return enforceGuards(context, step, key, result)
-    if (clock.monotonic() >= deadline) {
-      if (identityFailure !== null) throw identityFailure
-      return enforceGuards(context, step, key, result)
-    }
-    const why = identityFailure?.message ?? (result.refused === null ? 'the forced guards lack information' : describeRefusal(result.refused))
-    if (attempts === 0) context.journal.record({ type: 'note', text: `${step.title}: ${why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s` })
-    await clock.sleep(context.deps.pace.poll, context.deps.interrupt.signal)
+    return { attempt, identityFailure: checkTargetIdentity(context, now), ...runGuards(step, now, target, force) }
   }
+  const result = await poll(ports.clock, check, {
+    // A refusal for missing information may disappear with the next survey, and then needs no force.
+    until: ({ identityFailure, refused, forced }) => identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
+    every: pace.poll,
+    timeout: GUARD_RETRY_TIMEOUT_MS,
+    signal: interrupt.signal,
+    onWait: ({ attempt, identityFailure, refused }) => {
+      const why = identityFailure?.message ?? (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
+      if (attempt === 1) context.journal.note(`${step.title}: ${why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
+    },
+  })
+  if (result.identityFailure !== null) throw result.identityFailure
+  return enforceGuards(context, step, key, result)
 }
 
 /** The plan is for one target. Another kubectl context or a recreated namespace is another target. Returns a failure if the target could not be read. */
 const checkTargetIdentity = ({ past }: RunContext, { target }: Survey): StepFailure | null => {
   if (target.identity === past.identity) return null
   if (target.identity === '') return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
-  throw new StepFailure(
-    'refused',
-    `this run belongs to ${past.identity}, but the target is now ${target.identity}`,
-    'switch back to the old target, or start a new run for the new one',
-  )
+  const hint = 'switch back to the old target, or start a new run for the new one'
+  throw new StepFailure('refused', `this run belongs to ${past.identity}, but the target is now ${target.identity}`, hint)
 }
 
 const enforceGuards = (context: RunContext, step: WriteStep<unknown>, key: string, { refused, forced }: GuardResults): readonly GuardRefusal[] => {
   for (const { guard: name, because, protects } of refused === null ? forced : [...forced, refused]) {
     context.journal.record({ type: 'guard.refused', step: step.id, key, guard: name, because, protects, forced: name !== refused?.guard })
   }
-  if (refused !== null) throw new StepFailure('refused', describeRefusal(refused), formatRefusalHint(refused))
+  if (refused !== null) throw toRefusalFailure(refused)
   return forced
 }
 

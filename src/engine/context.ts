@@ -1,20 +1,22 @@
 // The state of one process of a run: its world, its journal, and the changes that it knows of.
 import { createHash, type Hash } from 'node:crypto'
-import { KdrError } from '../errors.ts'
+import { pick } from '../collections.ts'
+import { errorMessage, hasCode } from '../errors.ts'
 import type { AccessAndGroups, ClusterContents } from '../model/contents.ts'
 import type { Evidence } from '../model/evidence.ts'
 import { type Known, known, unknown } from '../model/known.ts'
-import type { PartitionTable } from '../model/partitions.ts'
+import type { TargetIdentity } from '../model/node.ts'
+import { isUnderReplicated, type PartitionTable } from '../model/partitions.ts'
 import { type ProbeResults, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import type { ReadWorld, WriteWorld } from '../ports/world.ts'
 import { type Instant, type Millis, seconds } from '../units.ts'
-import type { Gate, JournalEntry } from './events.ts'
+import type { Gate, JournalEntry, RunStarted } from './events.ts'
 import type { RehearsalDeps, RunDeps } from './interaction.ts'
 import type { Journal } from './journal.ts'
 import type { RunState } from './run-state.ts'
-import type { Step, StepPreview } from './step.ts'
+import { type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
 // Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run shows other numbers.
 // It asks the cluster for nothing. A report draws these numbers over the time of the run.
@@ -29,9 +31,9 @@ const countUnhealthyPartitions = (partitions: Known<PartitionTable>): Omit<Clust
   if (!partitions.known || partitions.value.size === 0) return { partitions: null, underReplicated: null, leaderless: null }
   let underReplicated = 0
   let leaderless = 0
-  for (const { replicas, isr, leader } of partitions.value.rows()) {
-    if (leader < 0) leaderless += 1
-    if (replicas.some((id) => !isr.includes(id))) underReplicated += 1
+  for (const row of partitions.value.rows()) {
+    if (row.leader < 0) leaderless += 1
+    if (isUnderReplicated(row)) underReplicated += 1
   }
   return { partitions: partitions.value.size, underReplicated, leaderless }
 }
@@ -51,13 +53,9 @@ const sumConsumerLag = (rights: Known<AccessAndGroups>, contents: Known<ClusterC
   return lag === null ? null : Number(lag)
 }
 
-export interface ClusterSampler {
-  readonly take: (survey: Survey) => void
-  /** Journals numbers that came too soon after the last line. Call it once, at the end of the run. */
-  readonly flush: () => void
-}
+export type ClusterSampler = ReturnType<typeof createSampler>
 
-export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void): ClusterSampler => {
+export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: JournalEntry) => void) => {
   let previous: Pick<Survey, 'partitions' | 'rights' | 'contents'> | null = null
   let now: ClusterSample = { partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
   let recorded = JSON.stringify(now)
@@ -73,7 +71,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
     }
   }
   return {
-    take: ({ partitions, rights, contents }) => {
+    take: ({ partitions, rights, contents }: Survey): void => {
       // A survey that did not read a part has the same object as the one before.
       const counted = previous?.partitions === partitions ? now : countUnhealthyPartitions(partitions)
       const consumerLag = previous?.rights === rights && previous.contents === contents ? now.consumerLag : sumConsumerLag(rights, contents)
@@ -85,22 +83,41 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       flush()
       if (recorded !== before) next = at + Math.max(SAMPLE_INTERVAL.least, (at - startedAt) * SAMPLE_INTERVAL.share)
     },
+    /** Journals numbers that came too soon after the last line. Call it once, at the end of the run. */
     flush,
   }
 }
 
+type RunStartDetails = Pick<RunStarted, 'run' | 'options' | 'mode' | 'pastRunsSeconds' | 'fence' | 'planDigest' | 'config' | 'clusterFlags'>
+
+export const buildRunStarted = (
+  { scenario, actor }: RehearsalDeps<never>,
+  target: TargetIdentity,
+  { run, options, mode, ...rest }: RunStartDetails,
+): RunStarted => ({
+  type: 'run.started',
+  schema: 'kdr/events/1',
+  run,
+  scenario: scenario.id,
+  title: scenario.title,
+  ...pick(target, ['cluster', 'platform', 'identity']),
+  options,
+  mode,
+  actor,
+  rtoTargetSeconds: scenario.objectives.rto / 1000,
+  ...toRpoTargets(scenario.objectives),
+  ...rest,
+})
+
+/** The last survey of a run, and the results of its probes. */
+export interface SurveyMemory {
+  finding: ProbeResults
+  last: Survey | null
+}
+
 /** A read world over `observe`. Every survey includes the results of probes. */
-export const createReadWorld = (
-  deps: RehearsalDeps<never>,
-  notes: { finding: ProbeResults; last: Survey | null },
-  savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>,
-): ReadWorld => ({
-  clock: deps.ports.clock,
-  platform: deps.ports.platform,
-  kafka: deps.ports.kafka,
-  backup: deps.ports.backup,
-  coordination: deps.ports.coordination,
-  files: deps.ports.files,
+export const createReadWorld = (deps: RehearsalDeps<never>, notes: SurveyMemory, savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>): ReadWorld => ({
+  ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
@@ -127,16 +144,24 @@ const restoreLossWindow = (lossSeconds: RunState['lossSeconds']): Known<Millis> 
   return lossSeconds === null ? unknown('it was not known before the resume', 'journal') : known(lossSeconds * 1000, 'journal')
 }
 
+/** The list's own steps, in order. Steps that repeat for each item are known only while there are items. */
+const listOwnSteps = (parts: readonly RunbookPart[]): readonly Step[] =>
+  parts.flatMap((part) => {
+    if (part.kind === 'step') return [part]
+    if (part.kind === 'phase') return listOwnSteps(part.parts)
+    return part.kind === 'choose' ? part.branches.flatMap((branch) => listOwnSteps(branch.parts)) : []
+  })
+
 export class RunContext {
   readonly deps: RunDeps<never>
   readonly journal: Journal
   readonly past: RunState
-  /** Ids of the list's own steps, in order, without steps that repeat for each item. */
+  /** Ids of the list's own steps. */
   readonly order: readonly string[]
-  /** The step that stops the RTO clock; null: the first one that proves the recovery. */
+  /** The step that stops the RTO clock: restored data is proven before the applications start, but only the last proof counts. null: the first proof. */
   readonly lastProof: string | null
   readonly world: WriteWorld
-  readonly notes: { finding: ProbeResults; last: Survey | null } = { finding: {}, last: null }
+  readonly notes: SurveyMemory = { finding: {}, last: null }
   /** Intents of this or an earlier process that are not settled, by step key. */
   readonly open = new Map<string, unknown>()
   /** Decisions of an earlier process that later steps read, by step key. */
@@ -171,19 +196,20 @@ export class RunContext {
   /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
   readonly lossAccepted: Set<string>
 
-  constructor(deps: RunDeps<never>, parts: { folder: RunFolder; journal: Journal; past: RunState; order: readonly string[]; lastProof: string | null }) {
+  constructor(deps: RunDeps<never>, folder: RunFolder, journal: Journal, past: RunState, parts: readonly RunbookPart[]) {
     this.deps = deps
-    this.journal = parts.journal
-    this.past = parts.past
-    this.order = parts.order
-    this.lastProof = parts.lastProof
-    this.changed = parts.past.changed
-    this.proved = new Map(parts.past.proved)
-    this.clockStopped = parts.lastProof !== null && this.proved.has(parts.lastProof)
-    this.skipped = new Map(parts.past.skipped)
-    this.lossAccepted = new Set(parts.past.lossAccepted)
-    this.lostWindow = restoreLossWindow(parts.past.lossSeconds)
-    for (const [key, step] of parts.past.steps) if (step.status === 'intent') this.open.set(key, step.target)
+    this.journal = journal
+    this.past = past
+    const steps = listOwnSteps(parts)
+    this.order = steps.map(({ id }) => id)
+    this.lastProof = steps.findLast(({ proves }) => proves === 'recovery')?.id ?? null
+    this.changed = past.changed
+    this.proved = new Map(past.proved)
+    this.clockStopped = this.lastProof !== null && this.proved.has(this.lastProof)
+    this.skipped = new Map(past.skipped)
+    this.lossAccepted = new Set(past.lossAccepted)
+    this.lostWindow = restoreLossWindow(past.lossSeconds)
+    for (const [key, step] of past.steps) if (step.status === 'intent') this.open.set(key, step.target)
     const recordEvidence = (file: string, sha256: string): string => {
       this.journal.record({ type: 'evidence.kept', file, sha256 })
       return file
@@ -191,20 +217,20 @@ export class RunContext {
     const saveEvidence: ReadWorld['saveEvidence'] = (name, content) => {
       const clean = deps.redact(typeof content === 'string' ? content : content())
       try {
-        return recordEvidence(parts.folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
+        return recordEvidence(folder.evidence(name, clean), createHash('sha256').update(clean).digest('hex'))
       } catch (error) {
         // Evidence explains what happened. The recovery can continue without it.
-        if (!(error instanceof KdrError && error.code === 'no-room')) throw error
-        this.journal.record({ type: 'note', text: `${name} could not be saved: ${error.message}` })
+        if (!hasCode(error, 'no-room')) throw error
+        journal.note(`${name} could not be saved: ${errorMessage(error)}`)
         return `${name} (no room for it)`
       }
     }
     const saveFile = async (name: string, source: AsyncIterable<Uint8Array>): Promise<string> => {
       const hash = createHash('sha256')
-      const file = await parts.folder.keep(name, hashChunks(source, hash))
+      const file = await folder.keep(name, hashChunks(source, hash))
       return recordEvidence(file, hash.digest('hex'))
     }
-    this.samples = createSampler(deps.ports.clock, parts.past.startedAt, (entry) => void this.journal.record(entry))
+    this.samples = createSampler(deps.ports.clock, past.startedAt, (entry) => journal.record(entry))
     const readOnlyWorld = createReadWorld(deps, this.notes, { saveEvidence, saveFile })
     this.world = {
       ...readOnlyWorld,
@@ -213,7 +239,7 @@ export class RunContext {
         this.samples.take(now)
         return now
       },
-      run: parts.folder.id,
+      run: folder.id,
       kafka: deps.ports.kafka,
       registry: deps.ports.registry,
       change: deps.write,

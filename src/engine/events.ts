@@ -1,6 +1,6 @@
 // The events of a run as one stream: the journal stores the durable ones, renderers show all of them, and every report is derived from
 // them. `docs/json.md` documents what scripts may rely on.
-import type { PageCause } from '../model/escalation.ts'
+import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/node.ts'
 import type { Effect, StepPreview } from './step.ts'
@@ -37,9 +37,6 @@ export interface Gate {
   readonly losses?: readonly string[]
 }
 
-/** Percent of the RTO objective. */
-export type RtoMark = 50 | 80 | 100
-
 interface StepEventFields {
   readonly step: string
   /** The step id, with the key of the forEach item if there is one: unique within a run. */
@@ -57,6 +54,8 @@ interface PageEventFields {
 
 /** Entries that are written, fsynced and hash-chained before the event that they announce. */
 export type JournalEntry = DurableEntry<JournalOutcome>
+
+export type RunStarted = Extract<JournalEntry, { readonly type: 'run.started' }>
 
 /** An entry as it is read back or shown: its outcome is only a word. */
 export type StoredJournalEntry = DurableEntry<PlainWord<JournalOutcome>>
@@ -150,7 +149,7 @@ type DurableEntry<Word> =
   /** Once for each mark, measured like `rtoSeconds`. */
   | {
       readonly type: 'rto.used'
-      readonly percent: RtoMark
+      readonly percent: EscalationPercent
       readonly elapsedSeconds: number
       readonly rtoTargetSeconds: number
       /** The length of the period whose records are lost, as far as a step has reported it; null: none has. */

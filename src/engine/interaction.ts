@@ -1,11 +1,11 @@
 // The interfaces between a run and its operator: questions, failures, interrupts and results. The cli implements them with a terminal, with
 // flags, or not at all. The engine does not know which.
 import type { ExitName } from '../errors.ts'
-import type { RebuildQuery } from '../model/rebuild.ts'
-import type { Diagnosis, ProbeResults, Survey, SurveyAspect } from '../model/survey.ts'
+import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { RunLock, RunStore } from '../ports/run-store.ts'
 import type { Notifier } from '../ports/services.ts'
 import type { ReadPorts, WritePorts } from '../ports/world.ts'
+import type { createSurveyTaker } from '../survey/observe.ts'
 import type { Millis } from '../units.ts'
 import type { EventSink, Gate, RunActor, RunMode, RunOutcome } from './events.ts'
 import type { Effect, Runbook } from './step.ts'
@@ -32,7 +32,7 @@ export interface FailurePrompt {
   readonly why: string
   readonly hint: string | null
   /** Choices that make sense here, in the order in which to offer them. */
-  readonly choices: readonly ('retry' | 'look' | 'skip' | 'stop')[]
+  readonly choices: readonly FailureChoice['choice'][]
 }
 
 export type FailureChoice = { readonly choice: 'retry' | 'look' | 'stop' } | { readonly choice: 'skip'; readonly reason: string }
@@ -59,17 +59,8 @@ export interface ApprovalGrants {
   readonly acceptLoss: readonly string[]
 }
 
-/**
- * Takes a survey through the read ports; see `createSurveyTaker`. `base` has the aspects that are not read again. `topics`: those whose contents are read;
- * otherwise all.
- */
-export type SurveyTaker = (
-  aspects: readonly SurveyAspect[],
-  base: Survey | null,
-  signal: AbortSignal,
-  rebuildQuery?: RebuildQuery,
-  topics?: readonly string[] | null,
-) => Promise<Survey>
+/** Takes a survey through the read ports. `base` has the aspects that are not read again. `topics`: those whose contents are read; otherwise all. */
+export type SurveyTaker = ReturnType<typeof createSurveyTaker>
 
 export interface RehearsalDeps<Options> {
   readonly scenario: Runbook<Options>

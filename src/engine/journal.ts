@@ -1,6 +1,7 @@
 // The journal: append-only, fsynced, hash-chained. An intent is on disk before its effect, and the state of a run is
 // rebuilt from these lines. The chain makes edits visible, not impossible.
 import { createHash } from 'node:crypto'
+import { isPlainObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import type { Clock } from '../ports/clock.ts'
 import type { JournalFile, RunFolder } from '../ports/run-store.ts'
@@ -14,8 +15,6 @@ import { REDACTED } from './redact.ts'
 
 type FieldCheck = (value: unknown) => boolean
 type FieldChecks = Readonly<Record<string, FieldCheck>>
-
-const isObject = (value: unknown): value is Readonly<Record<string, unknown>> => typeof value === 'object' && value !== null && !Array.isArray(value)
 
 const isString: FieldCheck = (value) => typeof value === 'string'
 const isNumber: FieldCheck = (value) => Number.isFinite(value)
@@ -37,7 +36,7 @@ const optional =
 const objectWith =
   (fields: FieldChecks): FieldCheck =>
   (value) =>
-    isObject(value) && Object.entries(fields).every(([name, check]) => check(value[name]))
+    isPlainObject(value) && Object.entries(fields).every(([name, check]) => check(value[name]))
 
 const isStringArray = arrayOf(isString)
 const isActor = objectWith({ user: isString, host: isString, pid: isNumber })
@@ -126,7 +125,7 @@ const isShallow = (value: unknown, left = MAX_NESTING_DEPTH): boolean => {
 
 /** For types that only a newer kdr has, checks just the fields that all lines have. */
 const isJournalLine = (value: unknown): boolean =>
-  isObject(value) &&
+  isPlainObject(value) &&
   typeof value['type'] === 'string' &&
   typeof value['seq'] === 'number' &&
   typeof value['at'] === 'string' &&
@@ -142,30 +141,10 @@ export type JournalLine = StoredJournalEntry & {
   readonly at: string
 }
 
+const RUN_NAME_FIELDS = ['type', 'schema', 'run', 'scenario', 'cluster', 'platform', 'identity', 'planDigest', 'config', 'clusterFlags']
+const STEP_NAME_FIELDS = ['step', 'key', 'phase', 'choose', 'branch', 'effect']
 /** Names that a resume needs: a variable KAFKA_PASSWORD with the value `kafka` must not make a run impossible to resume. */
-const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([
-  'type',
-  'schema',
-  'run',
-  'scenario',
-  'cluster',
-  'platform',
-  'identity',
-  'planDigest',
-  'config',
-  'clusterFlags',
-  'step',
-  'key',
-  'phase',
-  'choose',
-  'branch',
-  'effect',
-  'member',
-  'uid',
-  'topic',
-  'alert',
-  'resolves',
-])
+const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([...RUN_NAME_FIELDS, ...STEP_NAME_FIELDS, 'member', 'uid', 'topic', 'alert', 'resolves'])
 
 /** The same for a run's options. A URL may have a token, so URLs are not in this list: a resume takes them from the configuration. */
 const UNREDACTED_OPTIONS: ReadonlySet<string> = new Set([
@@ -252,10 +231,7 @@ export class Journal {
   readonly #file: JournalFile
   /** The path that error messages show. */
   readonly #path: string
-  readonly #clock: Clock
-  readonly #redact: (text: string) => string
-  readonly #events: EventSink
-  readonly #check: () => void
+  readonly #deps: JournalDeps
   #listener: EventSink = () => {}
   #seq: number
   #prev: string
@@ -267,17 +243,14 @@ export class Journal {
     this.#prev = last === undefined ? INITIAL_HASH : hashLine(last)
     this.#file = folder.open()
     this.#path = folder.path
-    this.#clock = deps.clock
-    this.#redact = deps.redact
-    this.#events = deps.events
-    this.#check = deps.check
+    this.#deps = deps
   }
 
   /** Returns when the entry is on disk. Throws `journal-failed`: then the announced action must not happen. */
-  record(entry: JournalEntry): JournalEntry {
-    this.#check()
-    const at = formatInstant(this.#clock.now())
-    const clean = redactEntry(entry, this.#redact) as JournalEntry
+  record(entry: JournalEntry): void {
+    this.#deps.check()
+    const at = formatInstant(this.#deps.clock.now())
+    const clean = redactEntry(entry, this.#deps.redact) as JournalEntry
     const text = JSON.stringify({ v: 1, seq: this.#seq, prev: this.#prev, at, ...clean })
     try {
       this.#file.append(text)
@@ -292,9 +265,22 @@ export class Journal {
     this.#seq += 1
     this.#prev = hashLine(text)
     const event = { at, ...clean } as RunEvent
-    this.#events(event)
+    this.#deps.events(event)
     this.#listener(event)
-    return clean
+  }
+
+  /** For work in the background. A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it. */
+  tryRecord(entry: JournalEntry): boolean {
+    try {
+      this.record(entry)
+      return true
+    } catch {
+      return false
+    }
+  }
+
+  note(text: string): void {
+    this.record({ type: 'note', text })
   }
 
   /** Also gives every new entry to this sink, which may record entries of its own. */
@@ -304,7 +290,8 @@ export class Journal {
 
   /** Shows an entry that is not journalled. */
   show(entry: TransientEntry | JournalEntry): void {
-    this.#events({ at: formatInstant(this.#clock.now()), ...(redactEntry(entry, this.#redact) as TransientEntry) } as RunEvent)
+    const { events, clock, redact } = this.#deps
+    events({ at: formatInstant(clock.now()), ...(redactEntry(entry, redact) as TransientEntry) } as RunEvent)
   }
 
   close(): void {

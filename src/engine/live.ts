@@ -8,15 +8,15 @@ import type { RunContext } from './context.ts'
 import { encodeJournalValue, MissingFieldError } from './journal-values.ts'
 import {
   buildOperatorHalt,
-  getErrorExit,
-  getErrorHint,
   isFatalRunError,
   listFailureChoices,
   RunHalt,
   StepFailure,
   throwIfInterrupted,
+  toResolutionFailure,
   toRunHalt,
   toStepFailure,
+  wrapStepError,
 } from './outcome.ts'
 import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
 import { callWithJournalledTarget, findSettledStep, restoreDecision, retakeUnusableDecisions } from './step-migration.ts'
@@ -112,10 +112,10 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
   if (past === undefined || step.effect === 'probe') return attemptStep(context, step, key)
   if (step.recheckOnResume !== true) return
   const now = await takeFullSurvey(context, step)
-  const progress = callWithJournalledTarget(step, key, past.target, (target) => step.done(now, target))
+  const progress = callWithJournalledTarget(key, past.target, (target) => step.done(now, target))
   if (progress?.state === 'done' || progress?.state === 'under-way') return
   const why = progress === undefined ? 'another version of kdr settled it, so kdr checks it again' : `no longer true: ${progress.detail}`
-  context.journal.record({ type: 'note', text: `${step.title}: done before; ${why}` })
+  context.journal.note(`${step.title}: done before; ${why}`)
   return attemptStep(context, step, key)
 }
 
@@ -126,24 +126,17 @@ const takeFullSurvey = (context: RunContext, step: Step): Promise<Survey> => con
 const resumeOpenIntent = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, offerAgain: boolean): Promise<void> => {
   const target = context.open.get(key)
   const now = await takeFullSurvey(context, step)
-  const progress = callWithJournalledTarget(step, key, target, (each) => step.done(now, each))
-  if (progress === undefined) return restartStep(context, step, key)
-  if (progress.state === 'unknown')
+  const progress = callWithJournalledTarget(key, target, (each) => step.done(now, each))
+  if (progress === undefined) {
+    // The target that another version of kdr wrote is not sufficient. Only a fresh survey shows what is left, and the gate asks again.
+    context.journal.note(`${step.title}: another version of kdr began this step, and its target no longer fits; checking what is left to do`)
+  } else if (progress.state === 'unknown') {
     throw new StepFailure('unknown', `${step.title}: this step has begun, and kdr cannot tell whether it worked: ${progress.detail}`)
-  if (progress.state === 'not-started' || progress.fatalReason !== undefined) {
-    if (!offerAgain) throw new StepFailure('failed', `${step.title}: ${progress.fatalReason ?? progress.detail}`)
-    context.open.delete(key)
-    return attemptStep(context, step, key)
+  } else if (progress.state !== 'not-started' && progress.fatalReason === undefined) {
+    return settleStep(context, step, key, target, context.deps.ports.clock.monotonic())
+  } else if (!offerAgain) {
+    throw new StepFailure('failed', `${step.title}: ${progress.fatalReason ?? progress.detail}`)
   }
-  await settleStep(context, step, key, target, context.deps.ports.clock.monotonic())
-}
-
-/** The target that another version of kdr wrote is not sufficient. Only a fresh survey shows what is left, and the gate asks again. */
-const restartStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
-  context.journal.record({
-    type: 'note',
-    text: `${step.title}: another version of kdr began this step, and its target no longer fits; checking what is left to do`,
-  })
   context.open.delete(key)
   await attemptStep(context, step, key)
 }
@@ -176,8 +169,7 @@ const resolveStep = async (context: RunContext, step: Step, key: string): Promis
     context.skipped.delete(key)
     return undefined
   }
-  if ('blocked' in resolution) throw new StepFailure('blocked', resolution.blocked, resolution.hint ?? null)
-  throw new StepFailure('unknown', resolution.unknown, resolution.hint ?? null)
+  throw toResolutionFailure(resolution)
 }
 
 const performWrite = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, { target, preview, effect }: ApprovedAction): Promise<void> => {
@@ -208,14 +200,9 @@ const actOnce = async (context: RunContext, step: WriteStep<unknown> & Step, key
     const { state, detail, fatalReason } = step.done(await takeFullSurvey(context, step), target)
     const worked = fatalReason === undefined && (state === 'done' || state === 'under-way')
     const message = `${step.title}: ${errorMessage(error)}`
-    if (!worked)
-      throw new StepFailure(
-        state === 'not-started' && !limit.aborted ? 'failed' : 'unknown',
-        `${message}; ${fatalReason ?? detail}`,
-        getErrorHint(error),
-        getErrorExit(error),
-      )
-    journal.record({ type: 'note', text: `${message}; but the live system shows the state ${state}: ${detail}` })
+    const kind = state === 'not-started' && !limit.aborted ? 'failed' : 'unknown'
+    if (!worked) throw wrapStepError(kind, `${message}; ${fatalReason ?? detail}`, error)
+    journal.note(`${message}; but the live system shows the state ${state}: ${detail}`)
   }
   journal.record({ type: 'step.acted', step: step.id, key })
 }

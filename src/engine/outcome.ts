@@ -1,14 +1,14 @@
 // How a run ends: what it proved, what was lost compared with the objectives, and whether there is something to resume.
 // One exception type, `RunHalt`, carries the outcome of an early end, so that every way out is journalled and mapped
 // to an exit code in one place.
-import { type ExitName, errorMessage, KdrError } from '../errors.ts'
+import { type ExitName, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { claimGoodNews, type Evidence } from '../model/evidence.ts'
 import type { Known } from '../model/known.ts'
 import { formatDuration, type Millis } from '../units.ts'
 import type { RunContext } from './context.ts'
-import type { BadOutcome, RunOutcome } from './events.ts'
-import type { FailurePrompt } from './interaction.ts'
-import { isWriteStep, type Step } from './step.ts'
+import type { BadOutcome, JournalEntry } from './events.ts'
+import type { FailurePrompt, RunResult } from './interaction.ts'
+import { isWriteStep, type Step, type StepResolution } from './step.ts'
 
 export class RunHalt extends Error {
   readonly outcome: BadOutcome
@@ -25,7 +25,7 @@ export class RunHalt extends Error {
 
 /** A step that failed. The operator or a policy decides what to do next. */
 export class StepFailure extends Error {
-  readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
+  readonly kind: Extract<JournalEntry, { readonly type: 'step.failed' }>['kind']
   readonly hint: string | null
   /** The exit code of the error behind it, if that has its own: a corrupt archive is more than a failure. */
   readonly exit: ExitName | null
@@ -38,6 +38,13 @@ export class StepFailure extends Error {
   }
 }
 
+export const toResolutionFailure = (resolution: Extract<StepResolution<unknown>, { blocked: string } | { unknown: string }>): StepFailure =>
+  'blocked' in resolution ? new StepFailure('blocked', resolution.blocked, resolution.hint) : new StepFailure('unknown', resolution.unknown, resolution.hint)
+
+/** A failure with the hint and the exit code of the error behind it. */
+export const wrapStepError = (kind: StepFailure['kind'], why: string, error: unknown): StepFailure =>
+  error instanceof KdrError ? new StepFailure(kind, why, error.hint, error.exit === 'failed' ? null : error.exit) : new StepFailure(kind, why)
+
 const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set(['usage', 'declined', 'approvalMissing', 'refused', 'locked'])
 
 /** How this failure ends a run. `changed`: the run may have changed the target. */
@@ -45,14 +52,13 @@ export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
   const { message, hint } = failure
   if (failure.kind === 'unknown') return new RunHalt(message, 'unknown', 'unknown', hint)
   if (failure.kind === 'blocked' || failure.kind === 'refused') {
-    if (changed)
-      return new RunHalt(
-        message,
-        'stopped',
-        'stopped',
-        hint ?? 'the cluster has changed since the run began: run kdr diagnose, repair what it shows, then resume',
-      )
-    return new RunHalt(message, 'refused', 'refused', hint)
+    if (!changed) return new RunHalt(message, 'refused', 'refused', hint)
+    return new RunHalt(
+      message,
+      'stopped',
+      'stopped',
+      hint ?? 'the cluster has changed since the run began: run kdr diagnose, repair what it shows, then resume',
+    )
   }
   // The exit code of a step's error may mean that nothing was changed. After earlier changes this is not true of the run.
   if (changed && failure.exit !== null && NOTHING_CHANGED_EXITS.has(failure.exit)) return new RunHalt(message, 'stopped', 'stopped', hint)
@@ -85,31 +91,16 @@ const buildInterruptHalt = (context: RunContext): RunHalt => {
 export const toStepFailure = (error: unknown, hasOpenIntent: boolean): StepFailure => {
   if (error instanceof StepFailure) return error
   if (isFatalRunError(error)) throw error
-  return new StepFailure(hasOpenIntent ? 'unknown' : 'failed', errorMessage(error), getErrorHint(error), getErrorExit(error))
+  return wrapStepError(hasOpenIntent ? 'unknown' : 'failed', errorMessage(error), error)
 }
 
-const FATAL_ERROR_CODES: ReadonlySet<unknown> = new Set(['approval-missing', 'journal-failed', 'lock-lost'])
+export const isFatalRunError = (error: unknown): boolean => error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')
 
-export const isFatalRunError = (error: unknown): boolean => error instanceof RunHalt || (error instanceof KdrError && FATAL_ERROR_CODES.has(error.code))
+type RunEnd = Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>
 
-export const getErrorExit = (error: unknown): ExitName | null => (error instanceof KdrError && error.exit !== 'failed' ? error.exit : null)
-
-export const getErrorHint = (error: unknown): string | null => (error instanceof KdrError ? (error.hint ?? null) : null)
-
-interface RunEnd {
-  readonly outcome: RunOutcome
-  readonly exit: ExitName
-  readonly why: string
-  readonly hint: string | null
-}
-
-interface MeasuredRunEnd extends RunEnd {
+interface MeasuredRunEnd extends RunEnd, Pick<RunResult, 'rtoSeconds' | 'rpoRecords' | 'rpoSeconds' | 'lossAccepted'> {
   /** What the outcome `recovered` rests on; null for any other. */
   readonly examined: Evidence | null
-  readonly rtoSeconds: number | null
-  readonly rpoRecords: number | null
-  readonly rpoSeconds: number | null
-  readonly lossAccepted: readonly string[]
 }
 
 export const runToEnd = async (context: RunContext, body: () => Promise<void>): Promise<MeasuredRunEnd> => {
@@ -167,15 +158,13 @@ const describeLossWindow = (context: RunContext): string => {
 /** Every step has run or had nothing to do. */
 const judgeCompletedRun = (context: RunContext): RunEnd => {
   const { skipped, recoveredAt, examined, declinedSteps } = context
-  if (skipped.size > 0) {
-    const skippedText = [...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')
-    return { outcome: 'unverified', exit: 'failed', why: `the recovery is not verified: skipped ${skippedText}`, hint: null }
-  }
-  if (recoveredAt === null) return { outcome: 'unverified', exit: 'failed', why: 'no step proved the recovery', hint: null }
-  if (examined === null) return { outcome: 'unverified', exit: 'failed', why: 'the verification found nothing to examine', hint: null }
+  const unverified = (why: string, exit: ExitName = 'failed'): RunEnd => ({ outcome: 'unverified', exit, why, hint: null })
+  if (skipped.size > 0) return unverified(`the recovery is not verified: skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`)
+  if (recoveredAt === null) return unverified('no step proved the recovery')
+  if (examined === null) return unverified('the verification found nothing to examine')
   // The cluster works, and another check could not tell more. An objective that is not shown to be met counts as missed, and there is nothing to resume.
   const unknownLoss = explainUnknownLoss(context)
-  if (unknownLoss !== null) return { outcome: 'unverified', exit: 'breached', why: `kdr cannot tell whether records were lost: ${unknownLoss}`, hint: null }
+  if (unknownLoss !== null) return unverified(`kdr cannot tell whether records were lost: ${unknownLoss}`, 'breached')
   const verified = `recovered and verified${describeLossWindow(context)}`
   const outcome = claimGoodNews('recovered', examined)
   if (declinedSteps.length === 0) return { outcome, exit: 'ok', why: verified, hint: null }

@@ -7,7 +7,7 @@ import type { Clock } from '../ports/clock.ts'
 import type { Notifier } from '../ports/services.ts'
 import { formatDuration, formatInstant, type Millis, minutes, plural, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
-import type { JournalEntry, RunEvent } from './events.ts'
+import type { RunEvent } from './events.ts'
 
 // Delivers one message to one channel. PagerDuty, Opsgenie and Slack all ask for a retry after 429, 5xx and network errors.
 
@@ -91,13 +91,6 @@ const CLOSE_TIMEOUT_MS: Millis = seconds(15)
 /** After this time the operator learns why kdr has not ended yet. */
 const CLOSE_NOTICE_MS: Millis = seconds(2)
 
-interface PagingHandle {
-  /** Gives messages that are under way a moment, then ends them. */
-  close(): Promise<void>
-}
-
-const NO_PAGING: PagingHandle = { close: async () => {} }
-
 type PageDraft = Pick<PageMessage, 'cause' | 'text'> & Partial<Pick<PageMessage, 'percent' | 'outcome'>>
 
 /** One channel of one level, by their indexes in the notifier's lists. */
@@ -108,20 +101,20 @@ interface PageRecipient {
   readonly by: string
 }
 
-class RunPager implements PagingHandle {
+class RunPager {
   readonly #context: RunContext
   readonly #notifier: Notifier
-  readonly #deliveries: RetryingPageSender
+  readonly #sender: RetryingPageSender
   /** The alerts of this run, also those of earlier processes. */
   readonly #alerts: OpenedAlert[]
   /** Messages under way, with the key of the alert that each one opens. */
   readonly #pending = new Map<Promise<void>, PageRecipient & { readonly alert: string | null }>()
-  #waiting: AbortController | null = null
+  #answerTimer: AbortController | null = null
 
   constructor(context: RunContext, notifier: Notifier) {
     this.#context = context
     this.#notifier = notifier
-    this.#deliveries = new RetryingPageSender(context.deps.ports.clock)
+    this.#sender = new RetryingPageSender(context.deps.ports.clock)
     this.#alerts = [...context.past.alerts]
   }
 
@@ -131,45 +124,49 @@ class RunPager implements PagingHandle {
       const time = formatDuration(rtoTargetSeconds * 1000)
       const text = percent < 100 ? `has used ${percent} % of its ${time}` : `has missed its time target of ${time} and goes on`
       this.#trigger(({ at }) => at === percent, { cause: 'time', text: this.#sentence(text), percent })
-    } else if (event.type === 'gate.asked') this.#wait(`waits for an answer: ${event.gate.text[0] ?? event.key}`)
-    else if (event.type === 'step.failed' && this.#context.deps.failureHandler.by === 'operator') this.#wait(`waits for a decision: ${event.why}`)
-    else if (event.type === 'gate.answered' || event.type === 'failure.answered') this.#answered()
-    else if (event.type === 'run.finished') this.#ended(event)
+    } else if (event.type === 'gate.asked') this.#startAnswerTimer(`waits for an answer: ${event.gate.text[0] ?? event.key}`)
+    else if (event.type === 'step.failed' && this.#context.deps.failureHandler.by === 'operator') this.#startAnswerTimer(`waits for a decision: ${event.why}`)
+    else if (event.type === 'gate.answered' || event.type === 'failure.answered') this.#stopAnswerTimer()
+    else if (event.type === 'run.finished') this.#onRunFinished(event)
   }
 
+  /** Gives messages that are under way a moment, then ends them. */
   async close(): Promise<void> {
-    this.#answered()
+    this.#stopAnswerTimer()
     if (this.#pending.size === 0) return
-    const { ports, interrupt } = this.#context.deps
+    const { interrupt } = this.#context.deps
     // The Ctrl-C that stopped the run must not also stop the message about it.
-    this.#deliveries.endWithin(CLOSE_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
-    const done = new AbortController()
-    ports.clock.sleep(CLOSE_NOTICE_MS, done.signal).then(
-      () => this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ${plural(this.#pending.size, 'message')}`),
-      () => {},
+    this.#sender.endWithin(CLOSE_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
+    const done = this.#schedule(CLOSE_NOTICE_MS, () =>
+      this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ${plural(this.#pending.size, 'message')}`),
     )
     await Promise.allSettled(this.#pending.keys())
     done.abort()
-    this.#deliveries.stop()
+    this.#sender.stop()
+  }
+
+  /** Aborting the result cancels the action. */
+  #schedule(delay: Millis, action: () => void): AbortController {
+    const timer = new AbortController()
+    this.#context.deps.ports.clock.sleep(delay, timer.signal).then(action, () => {})
+    return timer
   }
 
   #sentence(rest: string): string {
     return `${this.#context.deps.scenario.title} on ${this.#context.cluster} ${rest}`
   }
 
-  #ended({ outcome, why }: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
-    this.#answered()
+  #onRunFinished({ outcome, why }: Extract<RunEvent, { readonly type: 'run.finished' }>): void {
+    this.#stopAnswerTimer()
     if (outcome === 'recovered') {
       this.#resolve({ cause: 'over', text: this.#sentence(`has ended: ${why}`), outcome })
       return
     }
-    if (outcome === 'unknown') this.#trigger(this.#isReached(), { cause: 'unknown', text: this.#sentence(`has an unknown outcome: ${why}`), outcome })
-    else
-      this.#trigger((level) => this.#alertsOf(level).length > 0, {
-        cause: 'unresolved',
-        text: this.#sentence(`has ended without a verified recovery (${outcome}): ${why}`),
-        outcome,
-      })
+    if (outcome === 'unknown') this.#trigger(this.#selectReachedLevels(), { cause: 'unknown', text: this.#sentence(`has an unknown outcome: ${why}`), outcome })
+    else {
+      const text = this.#sentence(`has ended without a verified recovery (${outcome}): ${why}`)
+      this.#trigger((level) => this.#alertsOf(level).length > 0, { cause: 'unresolved', text, outcome })
+    }
     if (this.#alerts.length > 0 && this.#context.deps.mode !== 'drill')
       this.#note(`the incident stays open: the outcome is ${outcome}, and only a verified recovery of this run resolves its alerts`)
   }
@@ -180,27 +177,23 @@ class RunPager implements PagingHandle {
   }
 
   /** The levels that know of the incident already; otherwise the first one that kdr can call. */
-  #isReached(): (level: EscalationLevel) => boolean {
+  #selectReachedLevels(): (level: EscalationLevel) => boolean {
     const callable = this.#notifier.levels.filter(({ channels }) => channels.length > 0)
     const called = callable.filter((level) => this.#alertsOf(level).length > 0)
     const reached = called.length > 0 ? called : callable.slice(0, 1)
     return (level) => reached.includes(level)
   }
 
-  #wait(text: string): void {
-    this.#answered()
-    const waiting = new AbortController()
-    this.#waiting = waiting
+  #startAnswerTimer(text: string): void {
+    this.#stopAnswerTimer()
     const { answerTimeout } = this.#notifier
-    this.#context.deps.ports.clock.sleep(answerTimeout, waiting.signal).then(
-      () => this.#trigger(this.#isReached(), { cause: 'waiting', text: this.#sentence(`${text} (for ${formatDuration(answerTimeout)})`) }),
-      () => {},
-    )
+    const message = { cause: 'waiting', text: this.#sentence(`${text} (for ${formatDuration(answerTimeout)})`) } as const
+    this.#answerTimer = this.#schedule(answerTimeout, () => this.#trigger(this.#selectReachedLevels(), message))
   }
 
-  #answered(): void {
-    this.#waiting?.abort()
-    this.#waiting = null
+  #stopAnswerTimer(): void {
+    this.#answerTimer?.abort()
+    this.#answerTimer = null
   }
 
   #recipientsOf(level: EscalationLevel): readonly PageRecipient[] {
@@ -212,8 +205,8 @@ class RunPager implements PagingHandle {
       if (level.channels.length === 0) continue
       const key = formatAlertKey(this.#context.past.run, this.#alerts.length + 1)
       this.#alerts.push({ key, role: level.role })
-      const page = this.#page(message, key, [])
-      for (const to of this.#recipientsOf(level)) this.#begin(to, page, () => this.#deliver(to, page))
+      const page = this.#buildPage(message, key, [])
+      for (const to of this.#recipientsOf(level)) this.#send(to, page, () => this.#deliver(to, page))
     }
   }
 
@@ -224,8 +217,8 @@ class RunPager implements PagingHandle {
       if (alerts.length === 0 || level.channels.length === 0) continue
       for (const alert of alerts) left.delete(alert)
       const keys = alerts.map(({ key }) => key)
-      const page = this.#page(message, null, keys)
-      for (const to of this.#recipientsOf(level)) this.#begin(to, page, () => this.#deliverResolve(to, page))
+      const page = this.#buildPage(message, null, keys)
+      for (const to of this.#recipientsOf(level)) this.#send(to, page, () => this.#deliverResolve(to, page))
     }
     for (const { key, role } of left) this.#note(`the alert ${key} stays open: the configuration no longer says how to call ${role}`)
   }
@@ -244,52 +237,44 @@ class RunPager implements PagingHandle {
   }
 
   #deliver({ level, channel, role, by }: PageRecipient, page: PageMessage): Promise<string | null> {
-    return this.#deliveries.deliver(
+    return this.#sender.deliver(
       (signal) => this.#notifier.send(level, channel, page, signal),
       (error) => this.#note(`a message to ${role}, ${by} is not delivered yet, and kdr tries again: ${error}`),
     )
   }
 
-  #page({ cause, text, percent = null, outcome = null }: PageDraft, alert: string | null, resolves: readonly string[]): PageMessage {
+  #buildPage({ cause, text, percent = null, outcome = null }: PageDraft, alert: string | null, resolves: readonly string[]): PageMessage {
     const { deps, past, cluster } = this.#context
     const origin = { by: `${deps.actor.user}@${deps.actor.host}`, at: formatInstant(deps.ports.clock.now()) }
     return { schema: 'kdr/page/1', cause, text, cluster, run: past.run, title: deps.scenario.title, percent, outcome, alert, resolves, ...origin }
   }
 
   /** Journals the message, then sends it in the background. */
-  #begin(to: PageRecipient, { cause, text, alert, resolves }: PageMessage, send: () => Promise<string | null>): void {
+  #send(to: PageRecipient, { cause, text, alert, resolves }: PageMessage, send: () => Promise<string | null>): void {
     const { role, by } = to
     if (this.#context.deps.mode === 'drill') {
       this.#note(`not sent in a drill: to ${role}, ${by}: ${text}`)
       return
     }
     const about = { role, by, cause, ...(alert === null ? { resolves } : { alert }) }
-    if (!this.#record({ type: 'page.begun', ...about, text })) return
+    // Without an entry, kdr sends no message.
+    if (!this.#context.journal.tryRecord({ type: 'page.begun', ...about, text })) return
     const sending = send().then((why) => {
       this.#pending.delete(sending)
-      this.#record({ type: 'page.ended', ...about, delivered: why === null, why })
+      this.#context.journal.tryRecord({ type: 'page.ended', ...about, delivered: why === null, why })
     })
     this.#pending.set(sending, { ...to, alert })
   }
 
   #note(text: string): void {
-    this.#record({ type: 'note', text })
-  }
-
-  /** A journal that cannot be written ends the run at its next step, which reports it. Without an entry, kdr sends no message. */
-  #record(entry: JournalEntry): boolean {
-    try {
-      this.#context.journal.record(entry)
-      return true
-    } catch {
-      return false
-    }
+    this.#context.journal.tryRecord({ type: 'note', text })
   }
 }
 
-export const startPaging = (context: RunContext): PagingHandle => {
-  const { notifier } = context.deps
-  if (notifier === undefined || notifier === null || notifier.levels.length === 0) return NO_PAGING
+/** null: no escalation is configured. */
+export const startPaging = (context: RunContext): RunPager | null => {
+  const { notifier = null } = context.deps
+  if (notifier === null || notifier.levels.length === 0) return null
   const pager = new RunPager(context, notifier)
   context.journal.listen((event) => pager.onEvent(event))
   return pager

@@ -1,5 +1,6 @@
 // Hides secrets in all text that leaves kdr: known secret values in every encoding, and values whose name shows that they are secret.
 // Pure. This is the last protection, never the only one.
+import { unique } from '../collections.ts'
 
 export const REDACTED = '‹redacted›'
 
@@ -141,10 +142,8 @@ const REDACTION_RULES: readonly RedactionRule[] = [
 
 /** Values with fewer than 4 characters are not hidden: half of every line would disappear, and the values could still be guessed. */
 export const createRedactor = (secrets: readonly string[]): ((text: string) => string) => {
-  const values = [...new Set(secrets.filter((secret) => secret.length >= MIN_SECRET_CHARS).flatMap((secret) => [secret, secret.trim()]))].filter(
-    (secret) => secret.length >= MIN_SECRET_CHARS,
-  )
-  const encodings = [...new Set(values.flatMap(listEncodings))].sort((a, b) => b.length - a.length)
+  const values = secrets.flatMap((secret) => [secret, secret.trim()]).filter((secret) => secret.length >= MIN_SECRET_CHARS)
+  const encodings = unique(values.flatMap(listEncodings)).sort((a, b) => b.length - a.length)
   return (text) => {
     let result = redactPrivateKeys(redactKnownValues(text, encodings))
     for (const [pattern, replace] of REDACTION_RULES) result = result.replace(pattern, replace)

@@ -6,13 +6,13 @@ import type { Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
 import type { ReadWorld } from '../ports/world.ts'
 import { formatInstant } from '../units.ts'
-import { buildGate, computeStepEffect, describeRefusal, formatRefusalHint, runGuards } from './approval.ts'
-import { createReadWorld } from './context.ts'
+import { buildGate, computeStepEffect, runGuards, toRefusalFailure } from './approval.ts'
+import { buildRunStarted, createReadWorld, type SurveyMemory } from './context.ts'
 import type { Gate, JournalEntry, RunEvent, TransientEntry } from './events.ts'
 import type { RehearsalDeps, RunResult } from './interaction.ts'
 import { mapStrings } from './journal-values.ts'
-import { type RunHalt, StepFailure, toRunHalt } from './outcome.ts'
-import { isWriteStep, type Step, type StepInterpreter, toRpoTargets, UndecidedError, type WriteStep, walkRunbook } from './step.ts'
+import { type RunHalt, type StepFailure, toResolutionFailure, toRunHalt } from './outcome.ts'
+import { isWriteStep, type Step, type StepInterpreter, UndecidedError, type WriteStep, walkRunbook } from './step.ts'
 import { createProgressReporter } from './wait.ts'
 
 interface RehearsalState {
@@ -36,14 +36,15 @@ export interface RehearsalResult extends RunResult {
   readonly lacksData: boolean
 }
 
-/** A plan loses nothing. */
-const NO_LOSS = { rpoRecords: null, rpoSeconds: null, lossAccepted: [] } as const
+/** A plan takes no time and loses nothing. */
+const NOT_MEASURED = { rtoSeconds: null, rpoRecords: null, rpoSeconds: null, lossAccepted: [] } as const
+const REHEARSED = { outcome: 'unverified', exit: 'ok', message: 'dry run: kdr changed nothing and did not evaluate the verification', hint: null } as const
 
 /** Previews a run: exit 0 if it could begin, 5 if something refuses, 7 if something important is unknown. */
 export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<RehearsalResult> => {
   const deps = given as unknown as RehearsalDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
-  const notes: Parameters<typeof createReadWorld>[1] = { finding: {}, last: null }
+  const notes: SurveyMemory = { finding: {}, last: null }
   const savedFiles: string[] = []
   const keep = (name: string): string => {
     savedFiles.push(name)
@@ -64,42 +65,12 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
     // One survey for the whole walk, so that the preview shows a single moment, even if a hung broker makes each survey slow.
     world: { ...live, survey: async (aspects) => rehearsal.projected ?? notes.last ?? live.survey(aspects) },
   }
-  const { objectives, title, id } = deps.scenario
-  show({
-    type: 'run.started',
-    schema: 'kdr/events/1',
-    run: 'dry-run',
-    scenario: id,
-    title,
-    cluster: target.cluster,
-    platform: target.platform,
-    identity: target.identity,
-    options: null,
-    mode: 'dry-run',
-    actor: deps.actor,
-    rtoTargetSeconds: objectives.rto / 1000,
-    ...toRpoTargets(objectives),
-    pastRunsSeconds: [],
-    fence: 0,
-    planDigest: '',
-  })
+  show(buildRunStarted(deps, target, { run: 'dry-run', options: null, mode: 'dry-run', pastRunsSeconds: [], fence: 0, planDigest: '' }))
   await walkRunbook(deps.scenario.steps(deps.options as never), createDryRunInterpreter(rehearsal))
   const { halt, lacksData, gates } = rehearsal
-  const result =
-    halt === null
-      ? { outcome: 'unverified' as const, exit: 'ok' as const, why: 'dry run: kdr changed nothing and did not evaluate the verification', hint: null }
-      : { outcome: halt.outcome, exit: halt.exit, why: halt.message, hint: halt.hint }
-  show({
-    type: 'run.finished',
-    run: 'dry-run',
-    outcome: result.outcome,
-    exitCode: EXIT_CODES[result.exit].code,
-    rtoSeconds: null,
-    ...NO_LOSS,
-    why: result.why,
-    hint: result.hint,
-  })
-  return { run: 'dry-run', ...result, rtoSeconds: null, ...NO_LOSS, survey: notes.last, finding: {}, gates, lacksData }
+  const { outcome, exit, message: why, hint } = halt ?? REHEARSED
+  show({ type: 'run.finished', run: 'dry-run', outcome, exitCode: EXIT_CODES[exit].code, ...NOT_MEASURED, why, hint })
+  return { run: 'dry-run', outcome, exit, why, hint, ...NOT_MEASURED, survey: notes.last, finding: {}, gates, lacksData }
 }
 
 const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => ({
@@ -134,33 +105,31 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
 })
 
 const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string): Promise<void> => {
-  const { show, world } = rehearsal
-  show({ type: 'step.started', step: step.id, key, title: step.title, why: step.why, effect: step.effect })
-  rehearsal.deps.interrupt.signal.throwIfAborted()
+  const { deps, show, world } = rehearsal
+  const at = { step: step.id, key }
+  const withhold = (why: string, evaluated = true) => show({ type: 'step.withheld', ...at, gate: null, evaluated, why })
+  show({ type: 'step.started', ...at, title: step.title, why: step.why, effect: step.effect })
+  deps.interrupt.signal.throwIfAborted()
   const before = rehearsal.savedFiles.length
+  const reportProgress = createProgressReporter(deps.ports.clock, show, step, key, () => step.budget.deadline)
   // Resolving may take hours, for example when it reads a whole backup.
-  const resolution = await raceAbort(
-    step.resolve({ ...world, reportProgress: createProgressReporter(rehearsal.deps.ports.clock, show, step, key, () => step.budget.deadline) }),
-    rehearsal.deps.interrupt.signal,
-  )
+  const resolution = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
   const wouldSave = rehearsal.savedFiles.slice(before)
-  if ('nothing' in resolution) return show({ type: 'step.nothing', step: step.id, key, why: resolution.nothing })
-  if ('blocked' in resolution) return recordFailure(rehearsal, step, key, new StepFailure('blocked', resolution.blocked, resolution.hint ?? null))
-  if ('unknown' in resolution) return recordFailure(rehearsal, step, key, new StepFailure('unknown', resolution.unknown, resolution.hint ?? null))
+  if ('nothing' in resolution) return show({ type: 'step.nothing', ...at, why: resolution.nothing })
+  if ('blocked' in resolution || 'unknown' in resolution) return recordFailure(rehearsal, step, key, toResolutionFailure(resolution))
   const { target } = resolution
   const now = await world.survey()
-  if (!isWriteStep(step)) {
-    const preview = step.preview(target, rehearsal.deps.ports.platform.commands)
-    show({ type: 'step.preview', step: step.id, key, preview, effect: 'read', projected: rehearsal.projected !== null })
-  }
   if (isWriteStep(step)) previewWriteStep(rehearsal, step, key, target, now)
-  else if (step.proves !== undefined)
-    show({ type: 'step.withheld', step: step.id, key, gate: null, evaluated: false, why: 'not evaluated: a dry run cannot verify' })
-  else if (wouldSave.length > 0) show({ type: 'step.withheld', step: step.id, key, gate: null, evaluated: true, why: `would save ${wouldSave.join(', ')}` })
-  else if (step.done(now, target).state === 'done') {
-    step.onDecided?.(target)
-    return show({ type: 'step.settled', step: step.id, key, effect: 'read', target: null, detail: step.done(now, target).detail, seconds: 0, proves: null })
-  } else show({ type: 'step.withheld', step: step.id, key, gate: null, evaluated: true, why: `would wait: ${step.done(now, target).detail}` })
+  else {
+    show({ type: 'step.preview', ...at, preview: step.preview(target, deps.ports.platform.commands), effect: 'read', projected: rehearsal.projected !== null })
+    if (step.proves !== undefined) withhold('not evaluated: a dry run cannot verify', false)
+    else if (wouldSave.length > 0) withhold(`would save ${wouldSave.join(', ')}`)
+    else if (step.done(now, target).state !== 'done') withhold(`would wait: ${step.done(now, target).detail}`)
+    else {
+      step.onDecided?.(target)
+      return show({ type: 'step.settled', ...at, effect: 'read', target: null, detail: step.done(now, target).detail, seconds: 0, proves: null })
+    }
+  }
   step.onDecided?.(target)
   const expected = step.expect(now, target)
   // A step that changes nothing leaves the survey as it is.
@@ -170,31 +139,24 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
 const previewWriteStep = (rehearsal: RehearsalState, step: WriteStep<unknown> & Step, key: string, target: unknown, now: Survey): void => {
   const { refused, forced } = runGuards(step, now, target, rehearsal.deps.force)
   const preview = step.preview(target, rehearsal.deps.ports.platform.commands)
-  rehearsal.show({
-    type: 'step.preview',
-    step: step.id,
-    key,
-    preview,
-    effect: computeStepEffect(step, target, forced),
-    projected: rehearsal.projected !== null,
-  })
+  const effect = computeStepEffect(step, target, forced)
+  rehearsal.show({ type: 'step.preview', step: step.id, key, preview, effect, projected: rehearsal.projected !== null })
   if (refused !== null) {
     const { guard, because, protects } = refused
     rehearsal.show({ type: 'guard.refused', step: step.id, key, guard, because, protects, forced: false })
     // On a projected survey a guard without information has no result yet. It runs again before the step acts.
-    const blind = refused.lacksData === true
-    if (!blind || rehearsal.projected === null)
-      recordFailure(rehearsal, step, key, new StepFailure('refused', describeRefusal(refused), formatRefusalHint(refused)), blind)
+    const lacksData = refused.lacksData === true
+    if (!lacksData || rehearsal.projected === null) recordFailure(rehearsal, step, key, toRefusalFailure(refused), lacksData)
   }
   const gate = buildGate({ step, target, preview, forced, cluster: rehearsal.cluster })
   if (gate !== null) rehearsal.gates.push(gate)
   rehearsal.show({ type: 'step.withheld', step: step.id, key, gate, evaluated: true, why: 'withheld' })
 }
 
-const recordFailure = (rehearsal: RehearsalState, step: Step, key: string, failure: StepFailure, unseen = failure.kind === 'unknown'): void => {
+const recordFailure = (rehearsal: RehearsalState, step: Step, key: string, failure: StepFailure, lacksData = failure.kind === 'unknown'): void => {
   if (rehearsal.halt === null) {
     rehearsal.halt = toRunHalt(failure, false)
-    rehearsal.lacksData = unseen
+    rehearsal.lacksData = lacksData
   }
   rehearsal.show({ type: 'step.failed', step: step.id, key, why: failure.message, hint: failure.hint, kind: failure.kind })
 }

@@ -3,7 +3,7 @@ import { EXIT_CODES } from '../errors.ts'
 import type { OpenedAlert } from '../model/escalation.ts'
 import { type Instant, parseInstant } from '../units.ts'
 import { listGateLosses } from './accepted-loss.ts'
-import type { Gate } from './events.ts'
+import type { Gate, RunStarted } from './events.ts'
 import type { JournalLine } from './journal.ts'
 import { decodeJournalValue } from './journal-values.ts'
 import { type Effect, isHarmlessEffect, type StepPreview } from './step.ts'
@@ -19,13 +19,7 @@ export interface PastStep {
   readonly settledAt?: { readonly first: number; readonly last: number }
 }
 
-export interface RunState {
-  readonly run: string
-  readonly scenario: string
-  readonly identity: string
-  readonly cluster: string
-  readonly options: unknown
-  readonly planDigest: string
+export interface RunState extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest'> {
   readonly startedAt: number
   readonly steps: ReadonlyMap<string, PastStep>
   readonly choices: ReadonlyMap<string, string>
@@ -48,21 +42,22 @@ export interface RunState {
   readonly finished: { readonly outcome: string; readonly exitCode: number } | null
 }
 
-interface RunStateDraft {
-  steps: Map<string, PastStep>
-  choices: Map<string, string>
-  skipped: Map<string, string>
-  changed: boolean
-  changedAt: number | null
-  lossAccepted: Set<string>
-  lossSeconds: RunState['lossSeconds']
-  asked: Gate | null
-  rtoMarks: Set<number>
-  proved: Map<string, Instant>
+const createRunStateDraft = () => ({
+  steps: new Map<string, PastStep>(),
+  choices: new Map<string, string>(),
+  skipped: new Map<string, string>(),
+  changed: false,
+  changedAt: null as RunState['changedAt'],
+  lossAccepted: new Set<string>(),
+  lossSeconds: undefined as RunState['lossSeconds'],
+  asked: null as Gate | null,
+  rtoMarks: new Set<number>(),
+  proved: new Map<string, Instant>(),
   /** Proofs from before the last resume that kdr has not repeated yet. */
-  unrepeated: Set<string>
-  finished: RunState['finished']
-}
+  unrepeated: new Set<string>(),
+  finished: null as RunState['finished'],
+})
+type RunStateDraft = ReturnType<typeof createRunStateDraft>
 
 /** There is nothing left to do. An objective that was missed stays missed. */
 export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; readonly exitCode: number }): boolean =>
@@ -72,20 +67,7 @@ export const isRunFinal = ({ outcome, exitCode }: { readonly outcome: string; re
 export const replayJournal = (lines: readonly JournalLine[]): RunState | null => {
   const [first] = lines
   if (first?.type !== 'run.started') return null
-  const draft: RunStateDraft = {
-    steps: new Map(),
-    choices: new Map(),
-    skipped: new Map(),
-    changed: false,
-    changedAt: null,
-    lossAccepted: new Set(),
-    lossSeconds: undefined,
-    asked: null,
-    rtoMarks: new Set(),
-    proved: new Map(),
-    unrepeated: new Set(),
-    finished: null,
-  }
+  const draft = createRunStateDraft()
   for (const line of lines) applyJournalLine(draft, line)
   const { run, scenario, identity, cluster, options, planDigest } = first
   return { run, scenario, identity, cluster, options, planDigest, startedAt: parseInstant(first.at), alerts: listOpenedAlerts(lines, run), ...draft }
@@ -93,13 +75,8 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
 
 /** A message counts from its first attempt: it may have arrived without an answer. An older kdr used one key for the whole run. */
 const listOpenedAlerts = (lines: readonly JournalLine[], run: string): readonly OpenedAlert[] => {
-  const alerts = new Map<string, OpenedAlert>()
-  for (const line of lines) {
-    if (line.type !== 'page.begun' || line.cause === 'over') continue
-    const key = line.alert ?? `kdr-${run}`
-    alerts.set(`${key} ${line.role}`, { key, role: line.role })
-  }
-  return [...alerts.values()]
+  const alerts = lines.flatMap((line) => (line.type === 'page.begun' && line.cause !== 'over' ? [{ key: line.alert ?? `kdr-${run}`, role: line.role }] : []))
+  return [...new Map(alerts.map((alert) => [`${alert.key} ${alert.role}`, alert])).values()]
 }
 
 /** The same as `invalidateProofs` of the run's context. */

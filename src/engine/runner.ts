@@ -2,16 +2,18 @@
 // `resumeRun` differ only in their initial state.
 import { createHash } from 'node:crypto'
 import { omitUndefined } from '../collections.ts'
-import { EXIT_CODES, errorMessage, KdrError } from '../errors.ts'
+import { EXIT_CODES, errorMessage, hasCode, KdrError } from '../errors.ts'
 import { splitChecksum, withChecksum } from '../model/checksum.ts'
+import { ESCALATION_PERCENTS, type EscalationPercent } from '../model/escalation.ts'
 import { shellQuote } from '../model/escaping.ts'
 import { SAVED_SURVEY_FILE } from '../model/saved-survey.ts'
 import { raceAbort } from '../ports/async.ts'
+import { poll } from '../ports/retry.ts'
 import type { RunFolder } from '../ports/run-store.ts'
 import { formatDuration, formatInstant, type Millis } from '../units.ts'
 import { approvalMissingError, GUARD_RETRY_TIMEOUT_MS } from './approval.ts'
-import { RunContext } from './context.ts'
-import type { JournalEntry, RtoMark } from './events.ts'
+import { buildRunStarted, RunContext } from './context.ts'
+import type { JournalEntry } from './events.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
 import { Journal, readJournal } from './journal.ts'
 import { decodeJournalValue, encodeJournalValue, fillMissingOptions, mapStrings, restoreRedactedOptions } from './journal-values.ts'
@@ -20,25 +22,11 @@ import { RunHalt, runToEnd } from './outcome.ts'
 import { startPaging } from './paging.ts'
 import { type RehearsalResult, rehearse } from './rehearsal.ts'
 import { isRunFinal, replayJournal } from './run-state.ts'
-import { type RunbookPart, toRpoTargets, walkRunbook } from './step.ts'
-import { listStepIds, noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
+import { type RunbookPart, walkRunbook } from './step.ts'
+import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 
 // Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run does not repeat marks
 // that were already reported.
-
-const RTO_MARKS: readonly RtoMark[] = [50, 80, 100]
-
-const toSecondsOrNull = (length: Millis | undefined): number | null => (length === undefined ? null : length / 1000)
-
-const listProofStepIds = (parts: readonly RunbookPart[]): readonly string[] =>
-  parts.flatMap((part) => {
-    if (part.kind === 'step') return part.proves === 'recovery' ? [part.id] : []
-    if (part.kind === 'phase') return listProofStepIds(part.parts)
-    return part.kind === 'choose' ? part.branches.flatMap((branch) => listProofStepIds(branch.parts)) : []
-  })
-
-/** Restored data is proven before the applications start, but the cluster counts as recovered only with the last proof. */
-const findLastProofId = (parts: readonly RunbookPart[]): string | null => listProofStepIds(parts).at(-1) ?? null
 
 /** Starts to watch and returns a function that stops it. The watch also ends with the last proof of the recovery, like the RTO clock. */
 const watchRto = (context: RunContext): (() => void) => {
@@ -46,16 +34,14 @@ const watchRto = (context: RunContext): (() => void) => {
   const { clock } = deps.ports
   const { rto, rpoWindow } = deps.scenario.objectives
   const stopped = new AbortController()
-  const left = RTO_MARKS.filter((percent) => !past.rtoMarks.has(percent))
-  const recordMark = (percent: RtoMark, elapsed: number): void => {
+  const left = ESCALATION_PERCENTS.filter((percent) => !past.rtoMarks.has(percent))
+  const recordMark = (percent: EscalationPercent, elapsed: Millis): void => {
     const { lostWindow } = context
-    const loss = { rpoSeconds: lostWindow?.known === true ? lostWindow.value / 1000 : null, rpoTargetSeconds: toSecondsOrNull(rpoWindow) }
-    try {
-      journal.record({ type: 'rto.used', percent, elapsedSeconds: elapsed / 1000, rtoTargetSeconds: rto / 1000, ...loss })
-    } catch {
-      // A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it.
-      stopped.abort()
+    const loss = {
+      rpoSeconds: lostWindow?.known === true ? lostWindow.value / 1000 : null,
+      rpoTargetSeconds: rpoWindow === undefined ? null : rpoWindow / 1000,
     }
+    if (!journal.tryRecord({ type: 'rto.used', percent, elapsedSeconds: elapsed / 1000, rtoTargetSeconds: rto / 1000, ...loss })) stopped.abort()
   }
   const next = (): void => {
     while (!stopped.signal.aborted && !context.clockStopped) {
@@ -92,10 +78,8 @@ async function* streamText(text: string): AsyncGenerator<Uint8Array> {
 const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise<void> => {
   const { baseline, interrupt, redact, timeout } = deps
   if (baseline === undefined) return
-  const noteMissingSurvey = (why: unknown): void => {
-    journal.record({ type: 'note', text: `no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}` })
-  }
-  if (timeout !== undefined) journal.record({ type: 'note', text: `kdr saves a survey before the first step: this may take ${formatDuration(timeout)}` })
+  const noteMissingSurvey = (why: unknown) => journal.note(`no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}`)
+  if (timeout !== undefined) journal.note(`kdr saves a survey before the first step: this may take ${formatDuration(timeout)}`)
   // The survey has its own deadline, which depends on the size of the cluster and on --timeout.
   const taken = await raceAbort(baseline(interrupt.signal), interrupt.signal)
     .then((text) => ({ text: redactSavedSurvey(text, redact) }))
@@ -105,7 +89,7 @@ const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise
   try {
     await world.saveFile(SAVED_SURVEY_FILE, streamText(taken.text))
   } catch (error) {
-    if (!(error instanceof KdrError && error.code === 'no-room')) throw error
+    if (!hasCode(error, 'no-room')) throw error
     noteMissingSurvey(error)
   }
 }
@@ -117,10 +101,8 @@ const computePlanDigest = (parts: readonly RunbookPart[]): string => {
     if (part.kind === 'phase') return [part.id, part.parts.map(shape)]
     return part.kind === 'choose' ? [part.id, part.branches.map((branch) => [branch.id, branch.parts.map(shape)])] : [part.id]
   }
-  return createHash('sha256')
-    .update(JSON.stringify(parts.map(shape)))
-    .digest('hex')
-    .slice(0, 16)
+  const text = JSON.stringify(parts.map(shape))
+  return createHash('sha256').update(text).digest('hex').slice(0, 16)
 }
 
 /** `20261122-171530-single-broker-3f2a`: sorts by time and is unique enough for a folder. */
@@ -139,28 +121,10 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
     const folder = deps.store.create(run)
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const parts = deps.scenario.steps(deps.options)
-    const { objectives, title, id } = deps.scenario
-    journal.record({
-      type: 'run.started',
-      schema: 'kdr/events/1',
-      run,
-      scenario: id,
-      title,
-      cluster: target.cluster,
-      platform: target.platform,
-      identity: target.identity,
-      options: encodeJournalValue(deps.options),
-      mode: deps.mode,
-      actor: deps.actor,
-      rtoTargetSeconds: objectives.rto / 1000,
-      ...toRpoTargets(objectives),
-      pastRunsSeconds: deps.pastRunsSeconds,
-      fence: lock.holder.fence,
-      planDigest: computePlanDigest(parts),
-      ...(deps.config ? { config: deps.config } : {}),
-      ...omitUndefined({ clusterFlags: deps.clusterFlags }),
-    })
-    if (deps.reason) journal.record({ type: 'note', text: `reason: ${deps.reason}` })
+    const { mode, pastRunsSeconds, config, clusterFlags } = deps
+    const plan = { run, options: encodeJournalValue(deps.options), mode, pastRunsSeconds, fence: lock.holder.fence, planDigest: computePlanDigest(parts) }
+    journal.record(buildRunStarted(deps, target, { ...plan, ...omitUndefined({ config: config || undefined, clusterFlags }) }))
+    if (deps.reason) journal.note(`reason: ${deps.reason}`)
     return await executeRun(deps, folder, journal, parts, true)
   } finally {
     await lock.release()
@@ -174,10 +138,8 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
 export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): Promise<RunResult> => {
   const folder = given.store.find(run)
   const past = loadRunState(folder)
-  const deps = {
-    ...given,
-    options: restoreRedactedOptions(fillMissingOptions(decodeJournalValue(past.options), given.options), given.options),
-  } as unknown as RunDeps<never>
+  const options = restoreRedactedOptions(fillMissingOptions(decodeJournalValue(past.options), given.options), given.options)
+  const deps = { ...given, options } as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (target.identity !== past.identity) {
     throw new KdrError(`run ${run} belongs to ${past.identity}, but ${target.cluster} is now ${target.identity}`, {
@@ -193,8 +155,7 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
   try {
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     journal.record({ type: 'run.resumed', mode: deps.mode, actor: deps.actor, fence: lock.holder.fence, reason: deps.reason ?? null })
-    if (computePlanDigest(parts) !== past.planDigest)
-      journal.record({ type: 'note', text: 'another version of kdr began this run: kdr runs new steps and skips removed ones' })
+    if (computePlanDigest(parts) !== past.planDigest) journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
     return await executeRun(deps, folder, journal, parts, false)
   } finally {
     await lock.release()
@@ -205,23 +166,21 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
 export const loadRunState = (folder: RunFolder) => {
   const contents = readJournal(folder)
   const past = contents.broken === null ? replayJournal(contents.lines) : null
-  if (past === null) {
-    throw new KdrError(`the journal of ${folder.id} is damaged: ${contents.broken ?? 'it does not begin with a run'}`, {
-      code: 'journal-corrupt',
-      exit: 'corrupt',
-      hint: `inspect ${folder.path}; start a new run with --take-over ${shellQuote(folder.id)}`,
-    })
-  }
-  return past
+  if (past !== null) return past
+  throw new KdrError(`the journal of ${folder.id} is damaged: ${contents.broken ?? 'it does not begin with a run'}`, {
+    code: 'journal-corrupt',
+    exit: 'corrupt',
+    hint: `inspect ${folder.path}; start a new run with --take-over ${shellQuote(folder.id)}`,
+  })
 }
 
 const executeRun = async (deps: RunDeps<never>, folder: RunFolder, journal: Journal, parts: readonly RunbookPart[], fresh: boolean): Promise<RunResult> => {
-  const context = new RunContext(deps, { folder, journal, past: loadRunState(folder), order: listStepIds(parts), lastProof: findLastProofId(parts) })
-  const pages = startPaging(context)
+  const context = new RunContext(deps, folder, journal, loadRunState(folder), parts)
+  const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
   const ending = await runToEnd(context, async () => {
     if (fresh) {
-      await runPreflight(deps, (text) => journal.record({ type: 'note', text }))
+      await runPreflight(deps, journal)
       await saveBaselineSurvey(context)
     } else skipRemovedSteps(context)
     await walkRunbook(parts, createLiveInterpreter(context))
@@ -229,23 +188,12 @@ const executeRun = async (deps: RunDeps<never>, folder: RunFolder, journal: Jour
   }).finally(stopRtoWatch)
   context.samples.flush()
   const { outcome, examined, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
-  const loss = { rpoRecords, rpoSeconds, lossAccepted }
+  const measured = { rtoSeconds, rpoRecords, rpoSeconds, lossAccepted }
   const hint = ending.hint ?? (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellQuote(folder.id)}` : null)
-  recordRunFinished(journal, { type: 'run.finished', run: folder.id, outcome, examined, exitCode: EXIT_CODES[exit].code, rtoSeconds, ...loss, why, hint })
-  await pages.close()
+  recordRunFinished(journal, { type: 'run.finished', run: folder.id, outcome, examined, exitCode: EXIT_CODES[exit].code, ...measured, why, hint })
+  await pager?.close()
   journal.close()
-  return {
-    run: folder.id,
-    outcome,
-    exit,
-    rtoSeconds,
-    ...loss,
-    why,
-    hint,
-    survey: context.notes.last,
-    finding: context.notes.finding,
-    gates: context.gates,
-  }
+  return { run: folder.id, outcome, exit, ...measured, why, hint, survey: context.notes.last, finding: context.notes.finding, gates: context.gates }
 }
 
 /** Shows how a run ended, even if the journal can no longer be written. */
@@ -259,40 +207,31 @@ const recordRunFinished = (journal: Journal, entry: JournalEntry): void => {
 }
 
 /** The operator did not ask for a plan, so only its progress messages are shown. */
-const withProgressOnly = (deps: RunDeps<never>): RunDeps<never> => ({
-  ...deps,
-  events: (event) => (event.type === 'step.progress' ? deps.events(event) : undefined),
-})
+const rehearseQuietly = (deps: RunDeps<never>): Promise<RehearsalResult> =>
+  rehearse({ ...deps, events: (event) => (event.type === 'step.progress' ? deps.events(event) : undefined) })
 
-/** At a terminal: shows the questions to come. A rehearsal that fails must not hold up the recovery, which can wait, ask and try again. */
-const previewGates = async (deps: RunDeps<never>, note: (text: string) => void): Promise<void> => {
-  if (deps.approver.previewGates === undefined) return
+const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<void> => {
+  const { approver, interrupt } = deps
+  // At a terminal, kdr shows the questions to come. A rehearsal that fails must not hold up the recovery, which can wait, ask and try again.
   try {
-    deps.approver.previewGates((await rehearse(withProgressOnly(deps))).gates)
+    if (approver.previewGates !== undefined) approver.previewGates((await rehearseQuietly(deps)).gates)
   } catch (error) {
-    deps.interrupt.signal.throwIfAborted()
-    note(`kdr cannot list its questions beforehand: ${errorMessage(error)}`)
+    interrupt.signal.throwIfAborted()
+    journal.note(`kdr cannot list its questions beforehand: ${errorMessage(error)}`)
   }
-}
-
-/** Without a terminal kdr first rehearses the whole list, so that a missing flag or a refusal shows before any change. */
-const runPreflight = async (deps: RunDeps<never>, note: (text: string) => void): Promise<void> => {
-  await previewGates(deps, note)
-  if (deps.approver.missingFlags === undefined) return
-  const plan = await rehearseWithRetry(deps, note)
+  // Without a terminal, kdr first rehearses the whole list, so that a missing flag or a refusal shows before any change.
+  if (approver.missingFlags === undefined) return
+  const plan = await rehearseWithRetry(deps, journal)
   if (plan.outcome === 'refused' || plan.outcome === 'unknown') throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint)
-  const missing = deps.approver.missingFlags(plan.gates)
+  const missing = approver.missingFlags(plan.gates)
   if (missing.length > 0) throw approvalMissingError(missing)
 }
 
 /** A rehearsal uses a single survey. If that lacks information, kdr takes new ones, for as long as a guard would wait. */
-const rehearseWithRetry = async (deps: RunDeps<never>, note: (text: string) => void): Promise<RehearsalResult> => {
-  const { clock } = deps.ports
-  let plan = await rehearse(withProgressOnly(deps))
-  if (plan.lacksData) note(`${plan.why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
-  for (const end = clock.monotonic() + GUARD_RETRY_TIMEOUT_MS; plan.lacksData && clock.monotonic() < end; ) {
-    await clock.sleep(deps.pace.poll, deps.interrupt.signal)
-    plan = await rehearse(withProgressOnly(deps))
-  }
-  return plan
+const rehearseWithRetry = async (deps: RunDeps<never>, journal: Journal): Promise<RehearsalResult> => {
+  // The first one may take hours, so the timeout counts from its end.
+  const first = await rehearseQuietly(deps)
+  if (first.lacksData) journal.note(`${first.why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
+  const schedule = { every: deps.pace.poll, timeout: GUARD_RETRY_TIMEOUT_MS, signal: deps.interrupt.signal }
+  return poll(deps.ports.clock, (attempt) => (attempt === 1 ? first : rehearseQuietly(deps)), { until: ({ lacksData }) => !lacksData, ...schedule })
 }

@@ -6,7 +6,7 @@ import type { RunContext } from './context.ts'
 import { MissingFieldError, throwOnMissingField, trackReads } from './journal-values.ts'
 import { RunHalt } from './outcome.ts'
 import type { PastStep } from './run-state.ts'
-import { isHarmlessEffect, isWriteStep, type RunbookPart, type Step } from './step.ts'
+import { isHarmlessEffect, type Step } from './step.ts'
 
 /** What this step settled in an earlier process; undefined if it must run again, for example because its effect has changed. */
 export const findSettledStep = (context: RunContext, step: Step, key: string): PastStep | undefined => {
@@ -38,7 +38,7 @@ const discardDecision = (context: RunContext, step: Step, key: string): void => 
   context.restoredDecisions.delete(key)
   context.stale.add(key)
   step.resetDecision?.()
-  context.journal.record({ type: 'note', text: `${step.title}: another version of kdr took this decision, and it no longer fits; deciding again` })
+  context.journal.note(`${step.title}: another version of kdr took this decision, and it no longer fits; deciding again`)
 }
 
 /** The decision was taken again after a change, so it does not show the state before the run. `past`: its journal entry; null: decided now. */
@@ -79,14 +79,6 @@ export const retakeUnusableDecisions = async (context: RunContext, error: unknow
   return keys.length > 0
 }
 
-/** Ids of the list's own steps. Steps that repeat for each item are known only while there are items. */
-export const listStepIds = (parts: readonly RunbookPart[]): readonly string[] =>
-  parts.flatMap((part) => {
-    if (part.kind === 'step') return [part.id]
-    if (part.kind === 'phase') return listStepIds(part.parts)
-    return part.kind === 'choose' ? part.branches.flatMap((branch) => listStepIds(branch.parts)) : []
-  })
-
 const isForEachKey = (key: string): boolean => key.includes('[')
 
 /**
@@ -121,13 +113,12 @@ export const noteOpenIntents = (context: RunContext): void => {
   for (const key of context.open.keys()) {
     const sentence = context.past.steps.get(key)?.preview?.sentence
     const what = sentence === undefined ? key : `"${sentence}" (${key})`
-    context.journal.record({ type: 'note', text: `${what} was begun before the resume, and its end is not recorded; nothing is left to do for it` })
+    context.journal.note(`${what} was begun before the resume, and its end is not recorded; nothing is left to do for it`)
   }
 }
 
 /** undefined if the step cannot read the target as the journal has it. */
-export const callWithJournalledTarget = <T>(step: Step, key: string, target: unknown, callback: (target: unknown) => T): T | undefined => {
-  if (!isWriteStep(step)) return undefined
+export const callWithJournalledTarget = <T>(key: string, target: unknown, callback: (target: unknown) => T): T | undefined => {
   try {
     return callback(throwOnMissingField(target, key))
   } catch (error) {

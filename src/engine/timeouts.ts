@@ -1,6 +1,6 @@
 // How long the engine waits. A deadline counts from the last progress, so that copying terabytes may take days, but a
 // stalled copy times out. Work without measurable progress must finish within its deadline.
-import { setMaxListeners } from 'node:events'
+import { type ExtendableTimeout, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { formatDuration, type Millis, seconds } from '../units.ts'
 import type { RunContext } from './context.ts'
@@ -30,44 +30,29 @@ export const createProgressDetector = (): ((progress: ProgressMeasure) => boolea
   }
 }
 
-export interface StallTimeout {
-  /** Aborted when the deadline has passed since the last progress, or as soon as `parent` is aborted. */
-  readonly signal: AbortSignal
+/** `signal` is aborted when the deadline has passed since the last progress. */
+export interface StallTimeout extends Pick<ExtendableTimeout, 'signal' | 'end'> {
   /** Returns when the wait will end, as a time from its beginning. */
   readonly onProgress: (progress: ProgressMeasure) => Millis
   /** The time of this work does not count, because it has its own deadline. */
   readonly exclude: <T>(work: Promise<T>) => Promise<T>
-  /** The work is over: stops the timers. */
-  readonly end: () => void
 }
 
 /** For work that reports progress while it runs. */
 export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: AbortSignal): StallTimeout => {
-  const controller = new AbortController()
-  setMaxListeners(0, controller.signal)
   const start = clock.monotonic()
   const hasAdvanced = createProgressDetector()
   let lastProgressAt = start
   let measured = false
-  let removeListener = () => {}
-  let ended = false
   const paused = { by: 0, since: start }
-  /** Names the whole deadline, because the last timer ran only for the rest of it. */
-  const timeoutError = () => new DOMException(`${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`, 'TimeoutError')
-  const watch = (length: Millis): void => {
-    const limit = clock.deadline(length, parent)
-    const onTimeout = () => {
-      const rest = paused.by > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()
-      if (rest > 0 && parent?.aborted !== true) watch(rest)
-      else controller.abort(parent?.aborted === true ? limit.reason : timeoutError())
-    }
-    removeListener = () => limit.removeEventListener('abort', onTimeout)
-    if (limit.aborted) onTimeout()
-    else limit.addEventListener('abort', onTimeout, { once: true })
-  }
-  watch(deadline)
+  const timeout = startExtendableTimeout(clock, deadline, parent, {
+    extend: () => (paused.by > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()),
+    // Names the whole deadline, because the last timer ran only for the rest of it.
+    buildError: () => new DOMException(`${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`, 'TimeoutError'),
+  })
   return {
-    signal: controller.signal,
+    signal: timeout.signal,
+    end: timeout.end,
     onProgress: (progress) => {
       measured ||= hasProgressMeasure(progress)
       if (hasAdvanced(progress)) lastProgressAt = clock.monotonic()
@@ -79,15 +64,10 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
       return work.finally(() => {
         paused.by -= 1
         const now = clock.monotonic()
-        if (paused.by > 0 || ended || now === paused.since) return
+        if (paused.by > 0 || now === paused.since) return
         lastProgressAt = Math.min(now, lastProgressAt + now - paused.since)
-        removeListener()
-        watch(Math.max(0, lastProgressAt + deadline - now))
+        timeout.restart(Math.max(0, lastProgressAt + deadline - now))
       })
-    },
-    end: () => {
-      ended = true
-      removeListener()
     },
   }
 }

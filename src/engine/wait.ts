@@ -102,39 +102,25 @@ const createEtaEstimator = (start: Millis) => {
 
 const PROGRESS_INTERVAL_MS: Millis = 1000
 
-type TransientEntrySink = (entry: TransientEntry) => void
-
-const showProgress = (
-  show: TransientEntrySink,
-  { id }: Step,
-  key: string,
-  { detail, measure }: Pick<StepProgress, 'detail' | 'measure'>,
-  elapsed: Millis,
-  remaining: Millis | null,
-  limit: Millis,
-): void =>
-  show({
-    type: 'step.progress',
-    step: id,
-    key,
-    detail,
-    done: measure?.done ?? null,
-    total: measure?.total ?? null,
-    unit: measure?.unit ?? null,
-    elapsedSeconds: elapsed / 1000,
-    remainingSeconds: remaining === null ? null : remaining / 1000,
-    deadlineSeconds: limit / 1000,
-  })
+/** Shows the progress of one step. */
+const createProgressSink =
+  (show: (entry: TransientEntry) => void, { id }: Step, key: string) =>
+  ({ detail, measure }: ProgressUpdate, elapsed: Millis, remaining: Millis | null, limit: Millis): void => {
+    const { done = null, total = null, unit = null } = measure ?? {}
+    const times = { elapsedSeconds: elapsed / 1000, remainingSeconds: remaining === null ? null : remaining / 1000, deadlineSeconds: limit / 1000 }
+    show({ type: 'step.progress', step: id, key, detail, done, total, unit, ...times })
+  }
 
 /** Shows progress with an estimate, at a rate that a person can read. `onProgress` returns when the wait will end without further progress. */
 export const createProgressReporter = (
   clock: Clock,
-  show: TransientEntrySink,
+  show: (entry: TransientEntry) => void,
   step: Step,
   key: string,
   onProgress: (update: ProgressUpdate) => Millis,
 ): ((update: ProgressUpdate) => void) => {
   const since = clock.monotonic()
+  const showProgress = createProgressSink(show, step, key)
   const estimate = createEtaEstimator(since)
   let shown = Number.NEGATIVE_INFINITY
   return (update) => {
@@ -144,7 +130,7 @@ export const createProgressReporter = (
     // A message without a count is always shown.
     if (update.measure !== undefined && now - shown < PROGRESS_INTERVAL_MS) return
     shown = now
-    showProgress(show, step, key, update, now - since, remaining, limit)
+    showProgress(update, now - since, remaining, limit)
   }
 }
 
@@ -164,13 +150,11 @@ export const settleStep = async (context: RunContext, step: Step, key: string, t
   const { journal, deps, world } = context
   const { clock } = deps.ports
   const deadline = Math.max(computeStepTimeout(context, step), step.minTimeout?.(target) ?? 0)
-  const show = (progress: StepProgress, elapsed: Millis, remaining: Millis | null, limit: Millis) =>
-    showProgress((entry) => journal.show(entry), step, key, progress, elapsed, remaining, limit)
   const result = await waitUntilDone({
     clock,
     deadline,
     ...deps.pace,
-    show,
+    show: createProgressSink((entry) => journal.show(entry), step, key),
     signal: deps.interrupt.signal,
     fullSurvey: () => world.survey(step.aspects),
     partialSurvey: createPartialSurvey(world, step),

@@ -3,7 +3,7 @@
 import { toEvidence } from '../model/evidence.ts'
 import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
-import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
+import { formatPartition, getEffectiveMinIsr, isUnderReplicated, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
 import { getBrokerStatus } from './brokers/status.ts'
@@ -225,8 +225,6 @@ const buildPartitionCheck =
     if (unreadable.length > 0) return withPreexisting(withSource(partitions.by, unknownCheck(`min.insync.replicas of ${names(unreadable)}`)), text)
     return withPreexisting(withSource(partitions.by, passCheck(toEvidence(count, 'partition'), `${before.length} of ${count} ${what}`, none)), text)
   }
-
-const isUnderReplicated = (row: PartitionRow): boolean => row.replicas.some((id) => !row.isr.includes(id))
 
 const isUnderMinIsr = (row: PartitionRow, table: PartitionTable): boolean | null => {
   const minIsr = getEffectiveMinIsr(table, row)

@@ -1,13 +1,12 @@
 // The checksum of the JSON files that a later command relies on. It is the first field of the file and covers the values, not the text: a file
 // that was indented, sorted or given other line ends reads alike. Files of an older kdr have none.
 import { createHash } from 'node:crypto'
+import { isPlainObject } from '../collections.ts'
 
 const CHECKSUM_PREFIX = 'sha256:'
 
-const isObject = (value: unknown): value is Readonly<Record<string, unknown>> => typeof value === 'object' && value !== null && !Array.isArray(value)
-
 const sortKeys = (_: string, value: unknown): unknown =>
-  isObject(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value
+  isPlainObject(value) ? Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1))) : value
 
 /** The same text for equal JSON values, with keys in any order. */
 export const toCanonicalJson = (value: unknown): string => JSON.stringify(value, sortKeys) ?? 'null'
@@ -47,12 +46,10 @@ export interface ChecksummedJson {
 
 /** Finds the checksum also by its prefix: damage to the name of its field must not turn the file into one of an older kdr. */
 export const splitChecksum = (json: unknown): ChecksummedJson => {
-  if (!isObject(json)) return { content: json, checksum: undefined }
+  if (!isPlainObject(json)) return { content: json, checksum: undefined }
   const { checksum, ...content } = json
-  return {
-    content,
-    checksum: 'checksum' in json ? checksum : Object.values(json).find((value) => typeof value === 'string' && value.startsWith(CHECKSUM_PREFIX)),
-  }
+  const isChecksum = (value: unknown) => typeof value === 'string' && value.startsWith(CHECKSUM_PREFIX)
+  return { content, checksum: 'checksum' in json ? checksum : Object.values(json).find(isChecksum) }
 }
 
 /** true also for a file without a checksum. */

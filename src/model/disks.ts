@@ -1,6 +1,6 @@
 // What the disks of a node hold: whether they have data, whether they are full, and which replicas are on them.
 import { omitUndefined } from '../collections.ts'
-import type { Instant } from '../units.ts'
+import { GIB, type Instant } from '../units.ts'
 import { type Known, known, unknown, valueOr } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
 import { isProbeTopic } from './partitions.ts'
@@ -136,7 +136,7 @@ export const classifyKafkaDirs = (
 }
 
 /** Enough free space for a broker to start and write for a while, on a disk of any size. */
-export const ENOUGH_FREE_BYTES = 1 << 30
+export const ENOUGH_FREE_BYTES = GIB
 /**
  * A broker that starts or writes on a full disk dies. A disk with less than this share free counts as full, unless a segment still fits (log.segment.bytes is 1
  * GiB): 1 % of 16 TB is a lot.

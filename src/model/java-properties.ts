@@ -53,3 +53,13 @@ export const parseJavaProperties = (text: string): ReadonlyMap<string, string> =
       return [unescapeProperty(key), unescapeProperty(value)]
     }),
   )
+
+// The files that Kafka and ZooKeeper write have one `key=value` in a line. They are read leniently: a damaged line is ignored and never throws.
+
+/** One entry, or none. */
+export const parsePropertyLine = (line: string): readonly [string, string][] => {
+  const [, key, value] = /^\s*([^#!\s=:][^\s=:]*)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? []
+  return key === undefined || value === undefined ? [] : [[key, value.replace(/\\([:=#!\\])/g, '$1')]]
+}
+
+export const parseServerProperties = (text: string): ReadonlyMap<string, string> => new Map(text.split(/\r?\n/).flatMap(parsePropertyLine))

@@ -10,12 +10,8 @@ export type Known<T> =
 
 export const known = <T>(value: T, by: ValueSource): Known<T> => ({ known: true, value, by })
 
-export const unknown = <T = never>(why: string, by: ValueSource, hint?: string): Known<T> => ({
-  known: false,
-  why,
-  by,
-  ...(hint === undefined ? {} : { hint }),
-})
+export const unknown = <T = never>(why: string, by: ValueSource, hint?: string): Known<T> =>
+  hint === undefined ? { known: false, why, by } : { known: false, why, by, hint }
 
 export const mapKnown = <T, U>(observed: Known<T>, change: (value: T) => U): Known<U> =>
   observed.known ? known(change(observed.value), observed.by) : observed

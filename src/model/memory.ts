@@ -1,6 +1,7 @@
 // Memory for large input: pools of reusable buffers, and limits for the growth of V8's heap.
 import v8 from 'node:v8'
 import { MessageChannel } from 'node:worker_threads'
+import { KIB, MIB } from '../units.ts'
 
 // Reusable memory for reading and writing megabytes at a time: leaving Buffers of that size to the garbage collector costs more than all the
 // copying. The memory is shared, so a worker thread can hash its content without a copy.
@@ -16,7 +17,7 @@ closedPortPeer.close()
 closedPort.unref()
 
 /** Node cuts small Buffers from a pool, which cannot be moved. In Node 24 this pool has 64 KiB. */
-const NODE_POOL_BYTES = Math.max(64 * 1024, Buffer.poolSize)
+const NODE_POOL_BYTES = Math.max(64 * KIB, Buffer.poolSize)
 
 /**
  * Frees memory at once that is no longer used, by moving it to a closed port. A garbage collector would let 64 MiB of it pile up. Every view of
@@ -40,7 +41,7 @@ export const copyIntoShared = (memory: Buffer, at: number, bytes: Uint8Array): v
 }
 
 /** The unit of memory in WebAssembly. Node has WebAssembly, but Node's types do not. */
-const WASM_PAGE_BYTES = 64 * 1024
+const WASM_PAGE_BYTES = 64 * KIB
 const { WebAssembly } = globalThis as unknown as {
   WebAssembly: { readonly Memory: new (size: { initial: number; maximum: number; shared: true }) => { readonly buffer: SharedArrayBuffer } }
 }
@@ -58,25 +59,24 @@ export const allocatePageAligned = (bytes: number): Buffer => {
   }
 }
 
-const MIB = 1024 * 1024
 /** Sizes are rounded up to a multiple of this, so that returned memory fits the next request. */
 const SLAB_STEP_BYTES = MIB
 
 export class SlabPool {
   readonly #free = new Map<number, Buffer[]>()
-  readonly #keep: number
-  #kept = 0
+  readonly #maxIdleBytes: number
+  #idleBytes = 0
 
   /** `maxIdleBytes`: how much to keep for reuse. Memory beyond that is dropped when it is released. */
   constructor(maxIdleBytes: number) {
-    this.#keep = maxIdleBytes
+    this.#maxIdleBytes = maxIdleBytes
   }
 
   /** At least this many bytes, with their old content. */
   take(bytes: number): Slab {
     const size = Math.max(1, Math.ceil(bytes / SLAB_STEP_BYTES)) * SLAB_STEP_BYTES
     const memory = this.#free.get(size)?.pop()
-    if (memory !== undefined) this.#kept -= size
+    if (memory !== undefined) this.#idleBytes -= size
     return this.#lend(memory ?? Buffer.from(new SharedArrayBuffer(size)), size)
   }
 
@@ -85,8 +85,8 @@ export class SlabPool {
     const release = (): void => {
       if (!lent) return
       lent = false
-      if (this.#kept + size > this.#keep) return
-      this.#kept += size
+      if (this.#idleBytes + size > this.#maxIdleBytes) return
+      this.#idleBytes += size
       const free = this.#free.get(size)
       if (free === undefined) this.#free.set(size, [bytes])
       else free.push(bytes)
@@ -97,31 +97,31 @@ export class SlabPool {
 
 /** A few page-aligned buffers that are reused, because dropped ones may stay allocated for long. */
 export class AlignedBufferPool {
-  readonly #least: number
+  readonly #minBytes: number
   readonly #free: Buffer[] = []
   readonly #waiting: (() => void)[] = []
-  #left: number
+  #available: number
 
   /** `minBytes`: the size of a buffer. One that is too small is replaced by a larger one. */
   constructor(count: number, minBytes: number) {
-    this.#left = count
-    this.#least = minBytes
+    this.#available = count
+    this.#minBytes = minBytes
   }
 
   /** Calls `work` with at least this much memory, which others may use afterwards. */
   async withBuffer<T>(bytes: number, work: (memory: Buffer) => Promise<T>): Promise<T> {
-    while (this.#left === 0) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    this.#left -= 1
+    while (this.#available === 0) await new Promise<void>((resolve) => this.#waiting.push(resolve))
+    this.#available -= 1
     let buffer = this.#free.pop() ?? null
     try {
       if (buffer === null || buffer.length < bytes) {
         buffer = null
-        buffer = allocatePageAligned(Math.max(2 ** Math.ceil(Math.log2(bytes)), this.#least))
+        buffer = allocatePageAligned(Math.max(2 ** Math.ceil(Math.log2(bytes)), this.#minBytes))
       }
       return await work(buffer)
     } finally {
       if (buffer !== null) this.#free.push(buffer)
-      this.#left += 1
+      this.#available += 1
       this.#waiting.shift()?.()
     }
   }

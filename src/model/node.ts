@@ -1,7 +1,8 @@
 // The nodes that a platform runs (brokers, controllers, ZooKeeper servers and services): the state that only the
 // platform knows, their configuration, and their place in a StatefulSet.
+import { omitUndefined } from '../collections.ts'
 import type { Instant, Millis } from '../units.ts'
-import { type Known, known, unknown, valueOr } from './known.ts'
+import { isKnownAs, type Known, known, unknown, valueOr } from './known.ts'
 
 export type PlatformKind = 'process' | 'docker' | 'kubernetes' | 'hosts' | 'simulated'
 
@@ -120,7 +121,10 @@ interface WaitingReason {
 
 /** A volume claim that an old scale-down left behind: nothing uses it, and the id of its broker is not known. */
 export const isScaleDownLeftover = ({ state, waiting, id }: ClusterNode): boolean =>
-  !id.known && state.known && state.value === 'stopped' && waiting.known && waiting.value?.reason === 'ScaledDown'
+  !id.known && isKnownAs(state, 'stopped') && valueOr(waiting, null)?.reason === 'ScaledDown'
+
+/** The platform proves that the node does not run. An unknown state is not down. */
+export const isNodeDown = ({ state }: ClusterNode): boolean => state.known && state.value !== 'running'
 
 export interface ClusterNode {
   /** The name on the platform: `kafka1`, container `kafka-2`, pod `kafka-2`. */
@@ -164,7 +168,7 @@ export const filterNodesByRole = (nodes: Known<readonly ClusterNode[]>, role: No
 
 /** The node is stopped and its volume claim exists, but kdr has not inspected its disk: only a pod that mounts it can read it. */
 export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boolean =>
-  state.known && state.value === 'stopped' && uid.known && uid.value === null && volumes.length > 0 && volumes.every(isUninspectedVolume)
+  isKnownAs(state, 'stopped') && isKnownAs(uid, null) && volumes.length > 0 && volumes.every(isUninspectedVolume)
 
 const isUninspectedVolume = ({ state, backing }: NodeVolume): boolean => !state.known && backing?.phase === 'Bound'
 
@@ -227,14 +231,11 @@ const REGISTRY_SETTING_KEYS = [
   'schema.registry.group.id',
 ]
 
-const listSettingKeys = (roles: readonly NodeRole[]): readonly string[] =>
-  roles.includes('broker') || roles.includes('controller')
-    ? KAFKA_SETTING_KEYS
-    : roles.includes('schema-registry')
-      ? REGISTRY_SETTING_KEYS
-      : roles.includes('zookeeper')
-        ? ZOOKEEPER_SETTING_KEYS
-        : []
+const listSettingKeys = (roles: readonly NodeRole[]): readonly string[] => {
+  if (roles.includes('broker') || roles.includes('controller')) return KAFKA_SETTING_KEYS
+  if (roles.includes('schema-registry')) return REGISTRY_SETTING_KEYS
+  return roles.includes('zookeeper') ? ZOOKEEPER_SETTING_KEYS : []
+}
 
 /** Environment variables for a key in the images of Confluent and Apache. Bitnami's begin with KAFKA_CFG_ instead of KAFKA_. */
 const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[] => {
@@ -244,12 +245,7 @@ const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[
 }
 
 export const collectNodeSettings = (roles: readonly NodeRole[], get: (key: string) => string | undefined): NodeSettings =>
-  Object.fromEntries(
-    listSettingKeys(roles).flatMap((key) => {
-      const value = get(key)
-      return value === undefined ? [] : [[key, value]]
-    }),
-  )
+  omitUndefined(Object.fromEntries(listSettingKeys(roles).map((key) => [key, get(key)]))) as NodeSettings
 
 /** Sources, in addition to its variables, from which the program in a container may read its configuration. */
 interface ContainerConfigSources {
@@ -274,20 +270,14 @@ export const readContainerSettings = (roles: readonly NodeRole[], { variable, mo
   const envNames = listSettingKeys(roles).flatMap((key) => listEnvNames(key, roles))
   const hidden = unread.find((name) => name === '*' || envNames.includes(name))
   if (hidden !== undefined) return unknown('some variables of the container have other sources', by)
-  return known(
-    collectNodeSettings(roles, (key) =>
-      listEnvNames(key, roles)
-        .map(variable)
-        .find((value) => value),
-    ),
-    by,
-  )
+  const get = (key: string) => listEnvNames(key, roles).map(variable).find(Boolean)
+  return known(collectNodeSettings(roles, get), by)
 }
 
 /** The common value of all nodes with a role; `fallback` (Kafka's default) if none of them sets it. Unknown if one of them could not be read or differs. */
 export const findCommonSetting = (nodes: Known<readonly ClusterNode[]>, role: NodeRole, key: string, fallback: string): Known<string> => {
   if (!nodes.known) return unknown(nodes.why, nodes.by)
-  const own = nodes.value.filter(({ roles }) => roles.includes(role))
+  const own = filterNodesByRole(nodes, role)
   if (own.length === 0) return unknown(`kdr found no ${role}`, nodes.by)
   const values = new Set<string>()
   for (const { name, configured } of own) {
@@ -338,9 +328,8 @@ export const listNodesStartedWith = (node: ClusterNode, all: readonly ClusterNod
 }
 
 /** Earlier pods of an ordered StatefulSet that are not healthy. Each one blocks every later pod that does not exist. */
-export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] =>
-  getNodeStatefulSet(node)?.ordered !== true
-    ? []
-    : all
-        .filter((other) => isSameStatefulSet(node, other) && parsePodOrdinal(other.name) < parsePodOrdinal(node.name))
-        .filter(({ state, waiting }) => !state.known || state.value !== 'running' || !waiting.known || waiting.value !== null)
+export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] => {
+  if (getNodeStatefulSet(node)?.ordered !== true) return []
+  const earlier = all.filter((other) => isSameStatefulSet(node, other) && parsePodOrdinal(other.name) < parsePodOrdinal(node.name))
+  return earlier.filter(({ state, waiting }) => !isKnownAs(state, 'running') || !isKnownAs(waiting, null))
+}

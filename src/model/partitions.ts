@@ -51,9 +51,7 @@ export interface TopicInfo {
 }
 
 /** A view of one partition. `leader` is -1 if it has none. */
-export interface PartitionRow {
-  readonly topic: string
-  readonly partition: number
+export interface PartitionRow extends PartitionMapKey {
   readonly leader: number
   readonly leaderEpoch: number
   readonly replicas: readonly number[]
@@ -65,9 +63,7 @@ export interface PartitionRow {
 }
 
 /** A partition that is moving (KIP-455). `replicas` are all current ones, including those that are added and removed. */
-export interface OngoingReassignment {
-  readonly topic: string
-  readonly partition: number
+export interface OngoingReassignment extends PartitionMapKey {
   readonly replicas: readonly number[]
   readonly adding: readonly number[]
   readonly removing: readonly number[]
@@ -220,6 +216,8 @@ export const getEffectiveMinIsr = (table: PartitionTable, { topic, replicas }: P
 
 /** `orders-3`, as in Kafka's own tools and log directories. */
 export const formatPartition = (row: { topic: string; partition: number }): string => `${row.topic}-${row.partition}`
+
+export const isUnderReplicated = ({ replicas, isr }: PartitionRow): boolean => replicas.some((id) => !isr.includes(id))
 
 /** kdr's probes create and delete such topics all the time. */
 export const isProbeTopic = (name: string): boolean => name.startsWith('__kdr_')

@@ -1,7 +1,9 @@
 // The metadata quorum in a survey: the controllers of KRaft, or a ZooKeeper ensemble with the answer of each server.
 import { type Millis, seconds } from '../units.ts'
-import { isKnownTrue, type Known, known, unknown, valueOr } from './known.ts'
+import { isKnownAs, isKnownTrue, type Known, known, unknown, valueOr } from './known.ts'
 import { type ClusterNode, findCommonSetting } from './node.ts'
+
+export const countMajority = (votes: number): number => Math.floor(votes / 2) + 1
 
 interface QuorumVoterListener {
   readonly name: string
@@ -49,7 +51,7 @@ export const MAX_VOTER_SILENCE_MS: Millis = seconds(10)
  * fetch (LeaderState.ReplicaState). `neverFetched` means that there was enough time for one.
  */
 export const isVoterActive = ({ leaderId }: Pick<KraftView, 'leaderId'>, { id, lastFetchAgo, neverFetched }: QuorumVoter): boolean | null => {
-  if (leaderId.known && leaderId.value === id) return true
+  if (isKnownAs(leaderId, id)) return true
   if (lastFetchAgo !== null) return lastFetchAgo <= MAX_VOTER_SILENCE_MS
   return neverFetched === true ? false : null
 }
@@ -89,6 +91,8 @@ export interface ZooKeeperView {
   readonly migrating: Known<boolean>
 }
 
+export const hasServerMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean => mode.known && modes.includes(mode.value)
+
 /** The upper half counts elections. */
 const getZxidEpoch = (zxid: bigint): bigint => zxid >> 32n
 
@@ -97,7 +101,7 @@ const getZxidEpoch = (zxid: bigint): bigint => zxid >> 32n
  * mode only after the leader has told it that it is up to date (Learner.syncWithLeader).
  */
 export const isEnsembleInSync = ({ servers, quorum }: Pick<ZooKeeperView, 'servers' | 'quorum'>): Known<boolean> => {
-  const withMode = (...modes: readonly string[]) => servers.filter(({ mode }) => mode.known && modes.includes(mode.value))
+  const withMode = (...modes: readonly string[]) => servers.filter((server) => hasServerMode(server, ...modes))
   const [leader, other] = withMode('leader', 'standalone')
   if (!isKnownTrue(quorum)) return unknown('there may be no quorum', quorum.by)
   if (other !== undefined) return unknown(`${leader?.member} and ${other.member} both lead`, 'srvr')

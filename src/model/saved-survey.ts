@@ -26,14 +26,14 @@ export interface SavedTopic {
   readonly partitions: number
 }
 
-/** One value for each partition; null: not known. */
-interface SavedColumns {
-  readonly logStart: readonly (bigint | null)[]
-  readonly highWatermark: readonly (bigint | null)[]
-  readonly lastStable: readonly (bigint | null)[]
-  readonly leaderEpoch: readonly (number | null)[]
+/** What is saved of each partition; null: not known. */
+interface SavedValues {
+  readonly logStart: bigint | null
+  readonly highWatermark: bigint | null
+  readonly lastStable: bigint | null
+  readonly leaderEpoch: number | null
   /** The latest timestamp of the records. */
-  readonly lastTimestamp: readonly (Instant | null)[]
+  readonly lastTimestamp: Instant | null
 }
 
 export interface SavedOffset {
@@ -57,7 +57,8 @@ export interface SavedSurvey {
   /** Whether producers have used transactions, whose markers also take offsets. null: not known. */
   readonly transactions: boolean | null
   readonly topics: readonly SavedTopic[]
-  readonly columns: SavedColumns
+  /** One value for each partition. */
+  readonly columns: { readonly [Column in keyof SavedValues]: readonly SavedValues[Column][] }
   /** null: the groups could not be read. */
   readonly groups: readonly SavedGroup[] | null
   /** What could not be read, as text. */
@@ -65,14 +66,9 @@ export interface SavedSurvey {
 }
 
 /** A view of one partition. */
-export interface SavedPartition {
+export interface SavedPartition extends SavedValues {
   readonly topic: SavedTopic
   readonly partition: number
-  readonly logStart: bigint | null
-  readonly highWatermark: bigint | null
-  readonly lastStable: bigint | null
-  readonly leaderEpoch: number | null
-  readonly lastTimestamp: Instant | null
 }
 
 export function* iterateSavedPartitions({ topics, columns }: SavedSurvey): IterableIterator<SavedPartition> {

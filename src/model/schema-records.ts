@@ -1,19 +1,17 @@
 // Computes the current schemas from the records of `_schemas`, in the format of Confluent's registry (io.confluent.kafka.schemaregistry.storage:
 // SchemaKey, SchemaValue, ConfigKey, ModeKey, DeleteSubjectKey, NoopKey).
-import { GLOBAL_SUBJECT, getSubjectContext, type SchemaReference, type SchemaSet, type SchemaVersion, type SettingsBySubject } from './schema-registry.ts'
-
-interface SchemasTopicRecord {
-  readonly key: Buffer | null
-  readonly value: Buffer | null
-}
+import { parseJsonObject } from '../collections.ts'
+import {
+  compareSchemaVersions,
+  GLOBAL_SUBJECT,
+  getSubjectContext,
+  type SchemaReference,
+  type SchemaSet,
+  type SchemaVersion,
+  type SettingsBySubject,
+} from './schema-registry.ts'
 
 type SchemaRecordJson = Readonly<Record<string, unknown>>
-
-const parseRecordJson = (bytes: Buffer | null): SchemaRecordJson | null => {
-  if (bytes === null) return null
-  const value: unknown = JSON.parse(bytes.toString('utf8'))
-  return typeof value === 'object' && value !== null ? (value as SchemaRecordJson) : null
-}
 
 const stringOr = (value: unknown, fallback: string): string => (typeof value === 'string' ? value : fallback)
 const numberOr = (value: unknown, fallback: number): number => (typeof value === 'number' ? value : fallback)
@@ -44,19 +42,19 @@ export class SchemasTopicState {
   highestId = 0
 
   /** Throws if a record is not valid JSON. */
-  apply(record: SchemasTopicRecord): void {
-    const key = parseRecordJson(record.key)
+  apply(record: Readonly<Record<'key' | 'value', Buffer | null>>): void {
+    const key = parseJsonObject(record.key)
     if (key === null) return
-    const value = parseRecordJson(record.value)
+    const value = parseJsonObject(record.value)
     const subject = stringOr(key['subject'], GLOBAL_SUBJECT)
-    if (key['keytype'] === 'SCHEMA') this.#schema(subject, numberOr(key['version'], -1), value)
+    if (key['keytype'] === 'SCHEMA') this.#applySchema(subject, numberOr(key['version'], -1), value)
     if (key['keytype'] === 'CONFIG') setOrDelete(this.#configs, subject, value?.['compatibilityLevel'])
     if (key['keytype'] === 'MODE') setOrDelete(this.#modes, subject, value?.['mode'])
     if (key['keytype'] === 'DELETE_SUBJECT' && value !== null) this.#deleteUpTo(subject, numberOr(value['version'], -1))
     if (key['keytype'] === 'CLEAR_SUBJECT' && value !== null) this.#clear(subject)
   }
 
-  #schema(subject: string, version: number, value: SchemaRecordJson | null): void {
+  #applySchema(subject: string, version: number, value: SchemaRecordJson | null): void {
     const versions = this.#versions.get(subject) ?? new Map<number, SchemaVersion>()
     if (value === null) versions.delete(version)
     else {
@@ -85,7 +83,7 @@ export class SchemasTopicState {
   /** Sorted by subject and version. */
   toSchemaSet(): SchemaSet {
     const versions = [...this.#versions.values()].flatMap((each) => [...each.values()])
-    versions.sort((a, b) => (a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1))
+    versions.sort(compareSchemaVersions)
     return { versions, configs: toSortedRecord(this.#configs), modes: toSortedRecord(this.#modes) }
   }
 }

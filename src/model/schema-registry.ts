@@ -77,6 +77,11 @@ export const describeSchemaVersion = ({ subject, version, id }: Pick<SchemaKey, 
 /** Equal for the same subject, version, id and deletion. */
 export const toSchemaIdentity = ({ subject, version, id, deleted }: SchemaKey): string => JSON.stringify([subject, version, id, deleted])
 
+export const compareSchemaVersions = (a: SchemaKey, b: SchemaKey): number => {
+  if (a.subject === b.subject) return a.version - b.version
+  return a.subject < b.subject ? -1 : 1
+}
+
 export const toSchemaKey = ({ subject, version, id, deleted }: SchemaKey): SchemaKey => ({ subject, version, id, deleted })
 
 // The Schema Registry in a survey: the answers of each instance, the group that elects their leader, and the contents of `_schemas`. HTTP 200
@@ -113,11 +118,9 @@ export interface RegistryLeader {
 }
 
 /** The contents of `_schemas`, read record by record. */
-interface SchemasTopicContents {
+interface SchemasTopicContents extends Pick<SchemaSet, 'configs' | 'modes'> {
   readonly records: number
   readonly keys: readonly SchemaKey[]
-  readonly configs: SettingsBySubject
-  readonly modes: SettingsBySubject
 }
 
 export interface RegistryView {

@@ -1,8 +1,9 @@
 // ZooKeeper's data: the chroot of a Kafka cluster, and a reader for the snapshots and transaction logs in a copy of a
 // data directory.
 import { gunzipSync } from 'node:zlib'
+import { parseJsonObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
-import { formatBytes, type Instant } from '../units.ts'
+import { formatBytes, type Instant, MIB } from '../units.ts'
 
 // A chroot is the znode under which one Kafka cluster stores everything, so that several clusters can share an ensemble
 // (zookeeper.connect=zk-1:2181,zk-2:2181/kafka). '' is the root.
@@ -16,12 +17,7 @@ interface ZooKeeperConnect {
 const ZOOKEEPER_CLIENT_PORT = 2181
 
 /** `/kafka/` and `//kafka` become `/kafka`; `/` is the root. */
-const normalizeChroot = (path: string): string =>
-  path
-    .split('/')
-    .filter((part) => part !== '')
-    .map((part) => `/${part}`)
-    .join('')
+const normalizeChroot = (path: string): string => path.replace(/\/+/g, '/').replace(/\/$/, '')
 
 /** In the same way as ZooKeeper's own client (ConnectStringParser): the path comes once, at the end, and applies to all servers. */
 export const parseZooKeeperConnect = (text: string): ZooKeeperConnect => {
@@ -46,8 +42,7 @@ export const CLUSTER_ID_ZNODE = '/cluster/id'
 /** The id in /cluster/id; null if that is not from a Kafka cluster. */
 export const parseClusterIdZnode = (data: Buffer): string | null => {
   try {
-    const value: unknown = JSON.parse(data.toString('utf8'))
-    const id = typeof value === 'object' && value !== null && 'id' in value ? value.id : null
+    const id = parseJsonObject(data)?.['id']
     return typeof id === 'string' ? id : null
   } catch {
     return null
@@ -92,45 +87,41 @@ export interface ZooKeeperFile {
 }
 
 /** After unpacking. A snapshot of 200,000 partitions has 100 MB. */
-export const MAX_ZK_SNAPSHOT_BYTES = 256 << 20
+export const MAX_ZK_SNAPSHOT_BYTES = 256 * MIB
 /** For all files of a copy together. */
-export const MAX_ZK_COPY_BYTES = 512 << 20
+export const MAX_ZK_COPY_BYTES = 512 * MIB
 
 /** Reads the binary format of ZooKeeper's files (jute's BinaryOutputArchive): big-endian. Throws RangeError after the end. */
 class JuteFileReader {
   readonly #body: Buffer
-  #at = 0
+  at = 0
 
   constructor(body: Buffer) {
     this.#body = body
   }
 
-  get at(): number {
-    return this.#at
-  }
-
   get left(): number {
-    return this.#body.length - this.#at
+    return this.#body.length - this.at
   }
 
   int32(): number {
     this.skip(4)
-    return this.#body.readInt32BE(this.#at - 4)
+    return this.#body.readInt32BE(this.at - 4)
   }
 
   int64(): bigint {
     this.skip(8)
-    return this.#body.readBigInt64BE(this.#at - 8)
+    return this.#body.readBigInt64BE(this.at - 8)
   }
 
   skip(length: number): void {
     if (length < 0 || length > this.left) throw new RangeError('the file is incomplete')
-    this.#at += length
+    this.at += length
   }
 
   bytes(length: number): Buffer {
     this.skip(length)
-    return this.#body.subarray(this.#at - length, this.#at)
+    return this.#body.subarray(this.at - length, this.at)
   }
 
   /** Reads a null buffer as an empty one. */
@@ -157,11 +148,14 @@ const skipFileHeader = (content: Buffer, kind: keyof typeof FILE_MAGIC): JuteFil
 // server at its start (FileTxnSnapLog.restore). Transactions that a server would ignore do not count. Formats of ZooKeeper 3.4 to 3.9: FileSnap,
 // SnapStream, FileTxnLog, SerializeUtils, zookeeper.jute.
 
-interface ReplayedZnodes {
+interface ReplayPosition {
   /** The last transaction in the tree. */
   readonly zxid: bigint
   /** The time of that transaction; null: no log has it. */
   readonly at: Instant | null
+}
+
+interface ReplayedZnodes extends ReplayPosition {
   /** Data by path. It may include ephemeral nodes of sessions that have ended since. */
   readonly data: ReadonlyMap<string, Buffer>
 }
@@ -228,15 +222,10 @@ const applyTransaction = (data: Map<string, Buffer>, type: number, record: JuteF
   else for (let count = record.int32(); count > 0; count -= 1) applyOperation(data, record.int32(), new JuteFileReader(record.buffer()))
 }
 
-interface ReplayPosition {
-  readonly zxid: bigint
-  readonly at: Instant | null
-}
-
 /** The byte after every entry ('B'). */
 const END_OF_ENTRY = 0x42
 /** No server accepts a longer entry: jute.maxbuffer is 1 MiB by default. */
-const MAX_ENTRY_BYTES = 64 << 20
+const MAX_ENTRY_BYTES = 64 * MIB
 
 /**
  * The next entry; null at the end of the log: the file is preallocated with zeros, and a crash may have left its last entry incomplete. Throws
@@ -277,7 +266,7 @@ const listByZxid = (files: readonly ZooKeeperFile[], pattern: RegExp) =>
   files
     .flatMap(({ name, content }) => {
       const [, hex, compression = null] = pattern.exec(name) ?? []
-      return hex === undefined ? [] : [{ name, content, packed: compression, zxid: BigInt(`0x${hex}`) }]
+      return hex === undefined ? [] : [{ name, content, compression, zxid: BigInt(`0x${hex}`) }]
     })
     .sort((a, b) => (a.zxid < b.zxid ? -1 : 1))
 
@@ -294,7 +283,7 @@ const decompressSnapshot = (content: Buffer, compression: string | null): Buffer
 /** The newest complete snapshot. A server also uses an older one if it crashed while it wrote the newest. */
 const readNewestSnapshot = (files: readonly ZooKeeperFile[]): { readonly zxid: bigint; readonly data: Map<string, Buffer> } => {
   let why = 'this is not a copy of a ZooKeeper data directory: there is no snapshot'
-  for (const { name, content, packed: compression, zxid } of listByZxid(files, SNAPSHOT_NAME_PATTERN).reverse()) {
+  for (const { name, content, compression, zxid } of listByZxid(files, SNAPSHOT_NAME_PATTERN).reverse()) {
     try {
       return { zxid, data: readSnapshot(decompressSnapshot(content, compression)) }
     } catch (error) {
@@ -307,12 +296,8 @@ const readNewestSnapshot = (files: readonly ZooKeeperFile[]): { readonly zxid: b
 /** The logs that a server reads after `zxid`: the last one that begins before the next transaction, and all later ones. */
 const listLogsAfter = (files: readonly ZooKeeperFile[], zxid: bigint) => {
   const logs = listByZxid(files, LOG_NAME_PATTERN)
-  return logs.slice(
-    Math.max(
-      0,
-      logs.findLastIndex((log) => log.zxid <= zxid + 1n),
-    ),
-  )
+  const first = logs.findLastIndex((log) => log.zxid <= zxid + 1n)
+  return logs.slice(Math.max(0, first))
 }
 
 /** Throws `bad-snapshot`, exit usage. */

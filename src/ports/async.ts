@@ -1,5 +1,7 @@
 // Waiting for promises: against a signal, several at a time, or later than they begin.
 import { setMaxListeners } from 'node:events'
+import type { Millis } from '../units.ts'
+import type { Clock } from './clock.ts'
 
 /** Marks a promise that is awaited later, or never: its rejection before that must not end the process. */
 export const awaitedLater = <T>(work: Promise<T>): Promise<T> => {
@@ -24,6 +26,55 @@ export const forEachConcurrently = async <T>(items: Iterable<T>, concurrency: nu
     for (let next = queue.next(); next.done !== true; next = queue.next()) await work(next.value, at++)
   }
   await Promise.all(Array.from({ length: concurrency }, worker))
+}
+
+export interface ExtendableTimeout {
+  /** Aborted when the time is up, or as soon as the parent signal is. */
+  readonly signal: AbortSignal
+  /** The next timeout comes after this time, even if that is earlier. */
+  readonly restart: (length: Millis) => void
+  /** The work is over: the signal is never aborted after this. */
+  readonly end: () => void
+}
+
+interface TimeoutExtension {
+  /** Asked at each timeout: how much more time the work gets; 0 or less: none. */
+  readonly extend: () => Millis | Promise<Millis>
+  /** The reason of the signal after the last timeout. Default: that of the clock. */
+  readonly buildError?: () => Error
+}
+
+export const startExtendableTimeout = (
+  clock: Clock,
+  first: Millis,
+  parent: AbortSignal | undefined,
+  { extend, buildError }: TimeoutExtension,
+): ExtendableTimeout => {
+  const controller = new AbortController()
+  setMaxListeners(0, controller.signal)
+  let timer: AbortSignal | undefined
+  let ended = false
+  const onTimeout = async (): Promise<void> => {
+    const granted = parent?.aborted ? 0 : extend()
+    const more = typeof granted === 'number' ? granted : await granted
+    if (ended) return
+    if (parent?.aborted) controller.abort(parent.reason)
+    else if (more > 0) restart(more)
+    else controller.abort(buildError?.() ?? timer?.reason)
+  }
+  const restart = (length: Millis): void => {
+    if (ended) return
+    timer?.removeEventListener('abort', onTimeout)
+    timer = clock.deadline(length, parent)
+    if (timer.aborted) void onTimeout()
+    else timer.addEventListener('abort', onTimeout, { once: true })
+  }
+  const end = (): void => {
+    ended = true
+    timer?.removeEventListener('abort', onTimeout)
+  }
+  restart(first)
+  return { signal: controller.signal, restart, end }
 }
 
 /** The results in the order of the items. A thousand requests must not be open at once. */

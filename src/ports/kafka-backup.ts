@@ -2,36 +2,25 @@
 // to them.
 import type { AclBinding, ClientQuota } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
-import type { Millis } from '../units.ts'
-import type { ConfigValues, TopicPartition } from './kafka.ts'
+import type { PartitionRow } from '../model/partitions.ts'
+import { MIB, type Millis } from '../units.ts'
+import type { ConfigValues, MetadataView, TopicPartition } from './kafka.ts'
 
 /** The limit for fetched batches that a backup holds at once. */
-export const MAX_FETCHED_BYTES = 112 << 20
-
-interface PartitionMetadata {
-  readonly partition: number
-  readonly replicas: readonly number[]
-  /** -1: there is none. */
-  readonly leader: number
-  readonly leaderEpoch: number
-}
+export const MAX_FETCHED_BYTES = 112 * MIB
 
 export interface TopicMetadata {
   readonly name: string
   /** Topic id as Kafka prints it (base64); null: the cluster has none. */
   readonly id: string | null
   readonly internal: boolean
-  readonly partitions: readonly PartitionMetadata[]
+  readonly partitions: readonly Pick<PartitionRow, 'partition' | 'replicas' | 'leader' | 'leaderEpoch'>[]
 }
 
-export interface TopicListing {
-  readonly clusterId: string | null
-  readonly brokers: readonly { readonly id: number; readonly endpoint: string; readonly rack: string | null }[]
+export interface TopicListing extends Pick<MetadataView, 'clusterId' | 'brokers' | 'complete'> {
   readonly topics: readonly TopicMetadata[]
   /** Requested topics that the cluster does not have or does not show, with Kafka's error name. */
   readonly missing: readonly { readonly topic: string; readonly error: string }[]
-  /** True if it is proven that no topic is hidden from this principal. */
-  readonly complete: Known<true>
 }
 
 /** Without a password, because Kafka does not reveal it (KIP-554). */

@@ -74,16 +74,14 @@ export interface EpochEndResult extends TopicPartition {
   readonly epoch: number | null
 }
 
-export interface KafkaRecord {
-  readonly offset: bigint
-  readonly timestamp: number
+export interface RecordInput {
   readonly key: Buffer | null
   readonly value: Buffer | null
 }
 
-export interface RecordInput {
-  readonly key: Buffer | null
-  readonly value: Buffer | null
+export interface KafkaRecord extends RecordInput {
+  readonly offset: bigint
+  readonly timestamp: number
 }
 
 export interface QuorumState {

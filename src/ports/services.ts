@@ -1,7 +1,7 @@
 // The services around Kafka: ZooKeeper, Kafka Connect, the Schema Registry, applications, monitoring and paging.
 import type { EscalationLevel, PageMessage } from '../model/escalation.ts'
 import type { Known } from '../model/known.ts'
-import type { SchemaReference, SchemaVersion } from '../model/schema-registry.ts'
+import type { SchemaVersion } from '../model/schema-registry.ts'
 import type { Connector } from '../model/survey.ts'
 import type { Millis } from '../units.ts'
 
@@ -52,11 +52,7 @@ export interface ConnectReader {
 // nothing about it.
 
 /** The schema with a given id. */
-export interface SchemaText {
-  readonly type: string
-  readonly schema: string
-  readonly references: readonly SchemaReference[]
-}
+export type SchemaText = Pick<SchemaVersion, 'type' | 'schema' | 'references'>
 
 /**
  * `url` is the instance, `http://host:port`. Errors: `registry-unreachable` (nothing listens there), `registry-silent`, `registry-failed` (TLS, an incomplete

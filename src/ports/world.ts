@@ -37,15 +37,9 @@ export interface ProgressUpdate {
   readonly measure?: { readonly done: number; readonly total: number; readonly unit: string }
 }
 
-export interface ReadWorld {
-  readonly clock: Clock
-  readonly platform: PlatformReader
+export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backup' | 'coordination' | 'files'> {
   /** The only request to brokers that depends on what a step has read before. */
   readonly kafka: Pick<KafkaReader, 'endOfEpoch'>
-  readonly backup: KafkaRestoreReader
-  /** null: the cluster has no ZooKeeper. */
-  readonly coordination: ZooKeeperReader | null
-  readonly files: InputFileReader
   /** The diagnosis of a survey, from the same table as `kdr diagnose`. Pure. */
   readonly diagnose: (now: Survey) => Diagnosis
   /** A fresh survey, or only these aspects, with the rest from the last one. */

@@ -1,11 +1,13 @@
 // What the next shift needs to know about a run: what happened, what stands now, what is under way, what comes next, and what not to do.
 import { compact } from '../collections.ts'
+import type { RunActor } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
 import { isHarmlessEffect } from '../engine/step.ts'
 import {
   capitalizeSentence,
   describeRunResult,
   describeStepFailure,
+  findNextLine,
   formatSeconds,
   formatStepName,
   getRunKind,
@@ -27,11 +29,8 @@ export interface HandoverDiagnosis {
   readonly doNot: readonly string[]
 }
 
-export interface HandoverLock {
+export interface HandoverLock extends RunActor {
   readonly run: string
-  readonly user: string
-  readonly host: string
-  readonly pid: number
   readonly since: string
   readonly alive: boolean | 'unknown'
 }
@@ -83,7 +82,7 @@ const isWorking = ({ run, lock }: HandoverRequest): boolean => lock !== null && 
 
 const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean => hasRunSucceeded(finished) || hasVerifiedRecovery(finished)
 
-const isChangeLine = ({ effect }: JournalLineOf<'step.settled'> | JournalLineOf<'step.intent'>): boolean => !isHarmlessEffect(effect)
+const isChangeLine = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean => !isHarmlessEffect(effect)
 
 /** The step at which a run ended early. */
 const describeLastStep = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): string => {
@@ -107,14 +106,11 @@ const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): read
   ])
 }
 
-const closesIntent = isLineType('step.settled', 'step.nothing', 'step.skipped')
-
 /** A change that was not seen to work. After an error or a timeout it may still be going on. */
 const findOpenIntent = (lines: readonly JournalLine[]): JournalLineOf<'step.intent'> | undefined =>
-  lines.findLast(
-    (line): line is JournalLineOf<'step.intent'> =>
-      line.type === 'step.intent' && isChangeLine(line) && !lines.slice(line.seq + 1).some((later) => closesIntent(later) && later.key === line.key),
-  )
+  lines
+    .filter(isLineType('step.intent'))
+    .findLast((line) => isChangeLine(line) && findNextLine(lines, line, 'step.settled', 'step.nothing', 'step.skipped') === undefined)
 
 const describeCurrentWork = (request: HandoverRequest): string | null => {
   const { lines, finished, at } = request
@@ -166,11 +162,10 @@ export const buildHandover = (request: HandoverRequest): Handover => {
   const started = lines.find(isLineType('run.started'))
   const sample = lines.findLast(isLineType('cluster.sampled'))
   const happened = describeHistory(request)
-  const current = typeof now === 'string' ? [`kdr cannot look at the cluster: ${now}`] : [`${now.verdict}: ${now.because}`]
+  const current = typeof now === 'string' ? `kdr cannot look at the cluster: ${now}` : `${now.verdict}: ${now.because}`
+  const showsSample = typeof now === 'string' && sample !== undefined && sample.underReplicated !== null
   const before =
-    typeof now !== 'string' || sample === undefined || sample.underReplicated === null
-      ? []
-      : [`At ${sample.at.slice(11, 16)} UTC, ${sample.underReplicated} partitions lacked replicas and ${sample.leaderless ?? 0} had no leader`]
+    showsSample && `At ${sample.at.slice(11, 16)} UTC, ${sample.underReplicated} partitions lacked replicas and ${sample.leaderless ?? 0} had no leader`
   return {
     schema: 'kdr/handover/1',
     run,
@@ -184,7 +179,7 @@ export const buildHandover = (request: HandoverRequest): Handover => {
     elapsedSeconds: started === undefined ? null : computeElapsedSeconds(request, started),
     rtoTargetSeconds: started !== undefined && hasObjectives(getRunKind(started)) ? started.rtoTargetSeconds : null,
     happened: happened.length === 0 ? ['The journal does not say what was wrong'] : happened,
-    now: [...current, ...before],
+    now: compact([current, before]),
     underWay: describeCurrentWork(request),
     next: findNextAction(request),
     doNot: listDoNots(request),

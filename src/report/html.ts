@@ -2,8 +2,17 @@
 // journal says.
 import { escapeHtml } from '../model/escaping.ts'
 import { formatElapsed, formatSeconds, hasObjectives, hasRunSucceeded } from './journal-summary.ts'
-import { buildReportBlocks, findPeakSample, formatReportTitle, formatUtcTimestamp, isEmptySample, type ReportBlock, type ReportTable } from './page.ts'
-import type { IncidentReport, ReportSample } from './report-data.ts'
+import {
+  buildReportBlocks,
+  findPeakSample,
+  formatReportTitle,
+  formatUtcTimestamp,
+  isEmptySample,
+  type ReportBlock,
+  type ReportTable,
+  type SampleMeasure,
+} from './page.ts'
+import { type IncidentReport, type ReportSample, sumSpanSeconds } from './report-data.ts'
 
 // HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup: nothing from a journal
 // can become an element by mistake.
@@ -159,7 +168,7 @@ const renderPhasesChart = (report: IncidentReport): HtmlMarkup => {
       const { x, width } = computeSpan(scale, from, to)
       return html`<rect x="${x}" width="${width}" height="12"/>`
     })
-    const took = formatSeconds(spans.reduce((sum, { from, to }) => sum + to - from, 0))
+    const took = formatSeconds(sumSpanSeconds(spans))
     return html`<li><span>${title}</span> <b>${took}</b><svg class="phase" height="12" aria-hidden="true"><line x1="0" x2="100%" y1="6" y2="6"/>${bars}</svg></li>`
   }
   return html`<figure><ol class="phases">${report.phases.map(row)}</ol>${renderAxis(scale)}<figcaption>Time since the start of the run.</figcaption></figure>`
@@ -167,10 +176,8 @@ const renderPhasesChart = (report: IncidentReport): HtmlMarkup => {
 
 const CHART_HEIGHT_PX = 120
 
-type ChartMeasure = 'underReplicated' | 'leaderless' | 'consumerLag'
-
 /** Each number holds until the next one. Where nothing was seen, the picture says so with a pattern of its own. */
-const renderSampleBars = (samples: readonly ReportSample[], measure: ChartMeasure, scale: ChartScale, peak: number): readonly HtmlMarkup[] =>
+const renderSampleBars = (samples: readonly ReportSample[], measure: SampleMeasure, scale: ChartScale, peak: number): readonly HtmlMarkup[] =>
   samples.map((sample, at) => {
     const { x, width } = computeSpan(scale, sample.seconds, samples[at + 1]?.seconds ?? scale.length)
     const value = sample[measure]
@@ -184,7 +191,7 @@ const renderSampleBars = (samples: readonly ReportSample[], measure: ChartMeasur
 interface SampleChart {
   readonly title: string
   /** What is drawn, the largest first, with its name in the legend. */
-  readonly measures: readonly (readonly [measure: ChartMeasure, name: string])[]
+  readonly measures: readonly (readonly [measure: SampleMeasure, name: string])[]
 }
 
 const renderSampleChart = (samples: readonly ReportSample[], scale: ChartScale, { title, measures }: SampleChart): HtmlMarkup => {
@@ -201,7 +208,7 @@ ${measures.flatMap(([measure]) => renderSampleBars(samples, measure, scale, peak
 const renderPartitionsChart = (report: IncidentReport): HtmlMarkup => {
   const { samples } = report
   const scale = createScale(computeRunSeconds(report))
-  const peak = (measure: ChartMeasure): number => findPeakSample(samples, measure)?.[measure] ?? 0
+  const peak = (measure: SampleMeasure): number => findPeakSample(samples, measure)?.[measure] ?? 0
   const leaderless = peak('leaderless') > 0 ? ([['leaderless', 'Partitions without a leader']] as const) : []
   const partitions: SampleChart = { title: 'Partitions that lack replicas', measures: [['underReplicated', 'Partitions that lack replicas'], ...leaderless] }
   const lag: SampleChart = { title: 'Consumer lag in records', measures: [['consumerLag', 'Records that consumer groups have not read']] }
@@ -254,8 +261,8 @@ const renderBlock = (block: ReportBlock, report: IncidentReport): HtmlMarkup => 
       return renderTable(block)
     case 'actions':
       return renderActions(block)
-    case 'room':
-      return html`<p class="room"><b>${block.for}</b>${renderEditableField(block.for)}</p>`
+    case 'blank':
+      return html`<p class="room"><b>${block.question}</b>${renderEditableField(block.question)}</p>`
     case 'picture':
       return renderPicture(block, report)
   }

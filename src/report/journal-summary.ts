@@ -14,6 +14,23 @@ export const isLineType =
   (line: JournalLine): line is JournalLineOf<T> =>
     types.some((type) => type === line.type)
 
+export type StepResultLine = JournalLineOf<'step.settled' | 'step.failed'>
+export const isStepResult = isLineType('step.settled', 'step.failed')
+
+type StepLine = { readonly seq: number; readonly key: string }
+
+/** The next line of one of these types about the same step. */
+export const findNextLine = <T extends JournalLine['type']>(lines: readonly JournalLine[], { seq, key }: StepLine, ...types: readonly T[]) =>
+  lines.slice(seq + 1).find(isAboutStep(key, types))
+
+export const findPreviousLine = <T extends JournalLine['type']>(lines: readonly JournalLine[], { seq, key }: StepLine, ...types: readonly T[]) =>
+  lines.slice(0, seq).findLast(isAboutStep(key, types))
+
+const isAboutStep =
+  <T extends JournalLine['type']>(key: string, types: readonly T[]) =>
+  (line: JournalLine): line is JournalLineOf<T> =>
+    'key' in line && line.key === key && types.some((type) => type === line.type)
+
 export const formatSeconds = (seconds: number): string => formatDuration(seconds * 1000)
 
 /** The time since the start of the run, in whole seconds; before it, with a minus. */
@@ -31,22 +48,15 @@ export const capitalizeSentence = (text: string): string => (/^[a-z]+[ ,:]/.test
 
 export const secondsBetween = (from: string, to: string): number => Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)
 
-const formatActor = ({ actor }: JournalLineOf<'run.started'> | JournalLineOf<'run.resumed'>): string => `${actor.user}@${actor.host}`
-
 /** Who ran kdr when it wrote this line. */
 export const findActorAt = (lines: readonly JournalLine[], line: JournalLine): string => {
-  const last = lines.findLast(
-    (each): each is JournalLineOf<'run.started'> | JournalLineOf<'run.resumed'> => each.seq <= line.seq && isLineType('run.started', 'run.resumed')(each),
-  )
-  return last === undefined ? 'unknown' : formatActor(last)
+  const last = lines.filter(isLineType('run.started', 'run.resumed')).findLast(({ seq }) => seq <= line.seq)
+  return last === undefined ? 'unknown' : `${last.actor.user}@${last.actor.host}`
 }
 
 /** The step as a person reads it. Journals of older versions have only ids, which are words, too. */
 export const formatStepName = (lines: readonly JournalLine[], { step, key }: { readonly step: string; readonly key: string }): string => {
-  const titled = lines.find(
-    (line): line is JournalLineOf<'step.settled' | 'step.failed'> =>
-      isLineType('step.settled', 'step.failed')(line) && line.step === step && line.title !== undefined,
-  )
+  const titled = lines.find((line): line is StepResultLine => isStepResult(line) && line.step === step && line.title !== undefined)
   return `${titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()}${key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')}`
 }
 
@@ -117,10 +127,8 @@ const isIncompleteRestore = (lines: readonly JournalLine[]): boolean => {
 }
 
 /** What spoils the good outcome of a run; empty: nothing. */
-export const listRunCaveats = (
-  lines: readonly JournalLine[],
-  { rpoRecords, rpoSeconds, rtoSeconds, exitCode }: JournalLineOf<'run.finished'>,
-): readonly string[] => {
+export const listRunCaveats = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): readonly string[] => {
+  const { rpoRecords, rpoSeconds, rtoSeconds, exitCode } = finished
   const target = lines.find(isLineType('run.started'))?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY
   const caveats = compact([
     findDrillFailure(lines) !== null && 'the drill failed',

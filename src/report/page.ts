@@ -5,11 +5,11 @@ import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
 import { plural } from '../units.ts'
 import { formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
-import type { IncidentReport, ReportLoss, ReportSample, RtoUsage } from './report-data.ts'
+import { type IncidentReport, type ReportLoss, type ReportSample, type RtoUsage, sumSpanSeconds } from './report-data.ts'
 
 // The numbers of partitions and consumers over the run, as text. What the run did not read is named, never shown as zero.
 
-type SampleMeasure = 'partitions' | 'underReplicated' | 'leaderless' | 'consumerLag'
+export type SampleMeasure = Exclude<keyof ReportSample, 'at' | 'seconds'>
 
 /** The highest value of a number; null: it was never seen. */
 export const findPeakSample = (samples: readonly ReportSample[], measure: SampleMeasure): ReportSample | null =>
@@ -18,13 +18,13 @@ export const findPeakSample = (samples: readonly ReportSample[], measure: Sample
 export const isEmptySample = ({ underReplicated }: ReportSample): boolean => underReplicated === null
 
 /** The first time in which the run saw no partition. In a total outage that is the outage. */
-const describeBlindPeriod = (samples: readonly ReportSample[]): readonly string[] => {
+const describeBlindPeriod = (samples: readonly ReportSample[]): string | null => {
   const first = samples.findIndex(isEmptySample)
   const from = samples[first]
-  if (from === undefined) return []
+  if (from === undefined) return null
   const until = samples.slice(first).find((sample) => !isEmptySample(sample))
   const end = until === undefined ? 'its end' : `${formatElapsed(until.seconds)} after the start`
-  return [`The run saw no partition from ${first === 0 ? 'its start' : formatElapsed(from.seconds)} until ${end}: they may all have been offline.`]
+  return `The run saw no partition from ${first === 0 ? 'its start' : formatElapsed(from.seconds)} until ${end}: they may all have been offline.`
 }
 
 const describeUnderReplication = (samples: readonly ReportSample[], peak: ReportSample): string => {
@@ -43,7 +43,7 @@ const describePartitionHealth = (samples: readonly ReportSample[]): string => {
   if (peak === null) return 'The run could not see the partitions.'
   const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
   return compact([
-    ...describeBlindPeriod(samples),
+    describeBlindPeriod(samples),
     describeUnderReplication(samples, peak),
     leaderless !== 0 && `Up to ${plural(leaderless, 'partition')} had no leader.`,
   ]).join(' ')
@@ -68,19 +68,7 @@ const thinSamples = (samples: readonly ReportSample[]): readonly ReportSample[] 
   return samples.filter((sample, at) => sample === peak || Math.floor(at / step) !== Math.floor((at - 1) / step))
 }
 
-const formatSampleValue = (value: number | null): string => (value === null ? 'not seen' : `${value}`)
-
-const buildSampleRows = (samples: readonly ReportSample[]): readonly (readonly string[])[] =>
-  thinSamples(samples).map(({ seconds, underReplicated, leaderless, consumerLag }) => [
-    formatElapsed(seconds),
-    formatSampleValue(underReplicated),
-    formatSampleValue(leaderless),
-    formatSampleValue(consumerLag),
-  ])
-
 type ReportCells = readonly string[]
-
-type ReportChartKind = 'budget' | 'phases' | 'partitions'
 
 export interface ReportTable {
   readonly title: string
@@ -95,11 +83,11 @@ export type ReportBlock =
   | { readonly kind: 'notice' | 'list'; readonly items: ReportCells }
   | ({ readonly kind: 'table' } & ReportTable)
   /** HTML draws it. The table says the same, for Markdown and for people who cannot see the picture. */
-  | { readonly kind: 'picture'; readonly picture: ReportChartKind; readonly table: ReportTable }
+  | { readonly kind: 'picture'; readonly picture: 'budget' | 'phases' | 'partitions'; readonly table: ReportTable }
   /** Action items, with blanks for an owner, a date, and more items. */
   | { readonly kind: 'actions'; readonly title: string; readonly items: ReportCells }
   /** A blank for what only people know. */
-  | { readonly kind: 'room'; readonly for: string }
+  | { readonly kind: 'blank'; readonly question: string }
 
 const buildHeading = (level: 2 | 3, text: string): ReportBlock => ({ kind: 'heading', level, text })
 
@@ -147,35 +135,26 @@ const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
     detectedAt !== null && resolvedAt !== null && ['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))],
     budget !== null && ['Recovery time (RTO)', `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`],
     loss !== null && ['Records lost (RPO)', describeRpo(loss)],
-    ...(earlier === null
-      ? []
-      : [
-          ['Earlier runs', describeEarlierRuns(earlier.runs, 'run')],
-          ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
-        ]),
+    earlier !== null && ['Earlier runs', describeEarlierRuns(earlier.runs, 'run')],
+    earlier !== null && ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
     ['Run', report.run],
   ])
 }
 
 const describeIdleTime = ({ budget }: IncidentReport): string => {
   if (budget === null) return ''
-  const parts = compact([
+  return compact([
     budget.answersSeconds >= 1 && `kdr waited ${formatSeconds(budget.answersSeconds)} for answers.`,
     budget.interruptedSeconds >= 1 && `kdr did not run for ${formatSeconds(budget.interruptedSeconds)}.`,
-  ])
-  return parts.join(' ')
+  ]).join(' ')
 }
-
-const buildPhaseRows = ({ phases }: IncidentReport): readonly ReportCells[] =>
-  phases.map(({ title, spans }) => [title, formatSeconds(spans.reduce((sum, { from, to }) => sum + to - from, 0))])
 
 const buildSampleTable = ({ samples }: IncidentReport): ReportTable => {
   const columns = findPeakSample(samples, 'consumerLag') === null ? 3 : 4
-  return {
-    title: 'Partitions and consumers over the run',
-    head: ['After', 'Lack replicas', 'Without a leader', 'Consumer lag'].slice(0, columns),
-    rows: buildSampleRows(samples).map((cells) => cells.slice(0, columns)),
-  }
+  const toCells = ({ seconds, underReplicated, leaderless, consumerLag }: ReportSample) =>
+    [formatElapsed(seconds), underReplicated, leaderless, consumerLag].slice(0, columns).map((value) => `${value ?? 'not seen'}`)
+  const head = ['After', 'Lack replicas', 'Without a leader', 'Consumer lag'].slice(0, columns)
+  return { title: 'Partitions and consumers over the run', head, rows: thinSamples(samples).map(toCells) }
 }
 
 /** What happened, and what the run has seen. */
@@ -187,9 +166,10 @@ const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] =>
 const buildPhasesSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.phases.length === 0) return []
   const time = describeIdleTime(report)
+  const rows = report.phases.map(({ title, spans }) => [title, formatSeconds(sumSpanSeconds(spans))])
   return compact([
     buildHeading(3, 'Where the time went'),
-    { kind: 'picture', picture: 'phases', table: { title: 'Time of each phase', head: ['Phase', 'Time'], rows: buildPhaseRows(report) } },
+    { kind: 'picture', picture: 'phases', table: { title: 'Time of each phase', head: ['Phase', 'Time'], rows } },
     time !== '' && ({ kind: 'text', text: time } as const),
   ])
 }
@@ -208,7 +188,7 @@ const buildDecisionsSection = (report: IncidentReport): readonly ReportBlock[] =
 }
 
 const buildListWithBlank = (items: ReportCells, question: string): readonly ReportBlock[] =>
-  compact([items.length > 0 && ({ kind: 'list', items } as const), { kind: 'room', for: question }])
+  compact([items.length > 0 && ({ kind: 'list', items } as const), { kind: 'blank', question }])
 
 /** A run that was refused, for example, ends before it finds a cause. */
 const describeCause = ({ cause, why }: IncidentReport): string => {
@@ -224,7 +204,7 @@ const buildAnalysisSection = (report: IncidentReport): readonly ReportBlock[] =>
     { kind: 'text', text: describeCause(report) },
     cause.evidence.length > 0 && ({ kind: 'list', items: cause.evidence } as const),
     cause.files.length > 0 && ({ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const),
-    { kind: 'room', for: 'Why did it happen?' },
+    { kind: 'blank', question: 'Why did it happen?' },
     buildHeading(3, 'Contributing factors'),
     ...buildListWithBlank(factors, 'What else contributed?'),
     buildHeading(3, 'Detection gaps'),
@@ -260,16 +240,10 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
 
 // The page as Markdown. Every text from the journal is escaped here, so that a topic named `**x**` stays a name.
 
-const renderRow = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`
-
-const renderTableLines = (head: readonly string[], rows: readonly (readonly string[])[]): readonly string[] => [
-  renderRow(head),
-  renderRow(head.map(() => '---')),
-  ...rows.map((cells) => renderRow(cells.map(escapeMarkdown))),
-]
-
-const renderTable = ({ head, rows }: { readonly head: readonly string[] | null; readonly rows: readonly (readonly string[])[] }): readonly string[] =>
-  renderTableLines(head ?? ['', ''], rows)
+const renderTable = (head: ReportTable['head'], rows: ReportTable['rows']): readonly string[] => {
+  const names = head ?? ['', '']
+  return [names, names.map(() => '---'), ...rows.map((cells) => cells.map(escapeMarkdown))].map((cells) => `| ${cells.join(' | ')} |`)
+}
 
 const renderBlock = (block: ReportBlock): readonly string[] => {
   switch (block.kind) {
@@ -282,13 +256,13 @@ const renderBlock = (block: ReportBlock): readonly string[] => {
     case 'list':
       return block.items.map((item) => `- ${escapeMarkdown(item)}`)
     case 'table':
-      return renderTable(block)
+      return renderTable(block.head, block.rows)
     case 'picture':
-      return renderTable(block.table)
+      return renderTable(block.table.head, block.table.rows)
     case 'actions':
-      return [`### ${block.title}`, '', ...renderTableLines(['Action', 'Owner', 'Due'], [...block.items.map((item) => [item, '', '']), ['', '', '']])]
-    case 'room':
-      return [`**${block.for}** ____________`]
+      return [`### ${block.title}`, '', ...renderTable(['Action', 'Owner', 'Due'], [...block.items.map((item) => [item, '', '']), ['', '', '']])]
+    case 'blank':
+      return [`**${block.question}** ____________`]
   }
 }
 

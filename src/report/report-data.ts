@@ -24,9 +24,9 @@ export interface PhaseTime {
   readonly spans: readonly { readonly from: number; readonly to: number }[]
 }
 
-export interface ReportSample {
-  readonly at: string
-  readonly seconds: number
+export const sumSpanSeconds = (spans: PhaseTime['spans']): number => spans.reduce((sum, { from, to }) => sum + to - from, 0)
+
+export interface ReportSample extends Omit<TimelineEntry, 'text'> {
   /** How many partitions the run saw; null: none, or an older kdr has not counted them. */
   readonly partitions: number | null
   readonly underReplicated: number | null

@@ -2,7 +2,6 @@
 // says what is missing.
 import { compact, unique } from '../collections.ts'
 import type { JournalContents, JournalLine } from '../engine/journal.ts'
-import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { getGuardName } from '../model/guards.ts'
 import { formatInstant, type Instant, parseInstant } from '../units.ts'
 import {
@@ -20,7 +19,7 @@ import {
   listRunCaveats,
   secondsBetween,
 } from './journal-summary.ts'
-import type { IncidentReport, ReportLoss, RtoUsage, TimelineEntry } from './report-data.ts'
+import { type IncidentReport, type ReportLoss, type RtoUsage, sumSpanSeconds, type TimelineEntry } from './report-data.ts'
 import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions, listSamples } from './timeline.ts'
 
 // First drafts of what to learn from a run: contributing factors, detection gaps, action items and prevention. Each one follows from the journal. People know
@@ -76,7 +75,7 @@ const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportD
 }
 
 const findLongestPhase = ({ phases }: IncidentReportDraft): { readonly title: string; readonly seconds: number } | undefined =>
-  phases.map(({ title, spans }) => ({ title, seconds: spans.reduce((sum, { from, to }) => sum + to - from, 0) })).sort((a, b) => b.seconds - a.seconds)[0]
+  phases.map(({ title, spans }) => ({ title, seconds: sumSpanSeconds(spans) })).sort((a, b) => b.seconds - a.seconds)[0]
 
 const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
   const { budget, loss } = draft
@@ -111,14 +110,8 @@ const listActionItems = (lines: readonly JournalLine[], draft: IncidentReportDra
 
 const listPreventionMeasures = ({ earlier, scenario, kind }: IncidentReportDraft): IncidentReport['prevention'] => {
   const drills = earlier?.drills.runs ?? 0
-  return {
-    infrastructure: [],
-    automation: [],
-    training:
-      kind === 'recovery'
-        ? [`Practise this recovery every month: kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`]
-        : [],
-  }
+  const practice = `Practise this recovery every month: kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`
+  return { infrastructure: [], automation: [], training: kind === 'recovery' ? [practice] : [] }
 }
 
 interface ReportRequest extends JournalContents {
@@ -128,7 +121,7 @@ interface ReportRequest extends JournalContents {
   readonly finished: JournalLineOf<'run.finished'> | null
   /** The time of the first alert, which only people know. */
   readonly detected: Instant | null
-  readonly earlier: { readonly runs: AchievedObjectives; readonly drills: AchievedObjectives } | null
+  readonly earlier: IncidentReport['earlier']
   /** What to do now, with its command; null: nothing. */
   readonly next: string | null
 }
@@ -178,14 +171,10 @@ const formatSummary = ({ finished, unreadable, lines }: ReportRequest, budget: R
 }
 
 /** The timeline begins with the first alert, if people gave its time. */
-const insertFirstAlert = (
-  moments: readonly TimelineEntry[],
-  detected: Instant | null,
-  started: JournalLineOf<'run.started'> | undefined,
-): readonly TimelineEntry[] => {
-  if (detected === null || started === undefined) return moments
-  const alert = { at: formatInstant(detected), seconds: (detected - parseInstant(started.at)) / 1000, text: 'The first alert came' }
-  return [...moments, alert].sort((one, other) => one.seconds - other.seconds)
+const insertFirstAlert = (entries: readonly TimelineEntry[], detected: Instant | null, startedAt: string | undefined): readonly TimelineEntry[] => {
+  if (detected === null || startedAt === undefined) return entries
+  const alert = { at: formatInstant(detected), seconds: (detected - parseInstant(startedAt)) / 1000, text: 'The first alert came' }
+  return [...entries, alert].sort((one, other) => one.seconds - other.seconds)
 }
 
 /** A resume repeats the proof. The one that counts is nearest to the end of the recovery time. */
@@ -223,7 +212,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     budget,
     loss: started === undefined ? null : computeLoss(lines, started, finished),
     earlier,
-    timeline: insertFirstAlert(buildTimeline(lines), detected, started),
+    timeline: insertFirstAlert(buildTimeline(lines), detected, started?.at),
     phases: computePhaseTimes(lines),
     samples: listSamples(lines),
     cause: findIncidentCause(lines),

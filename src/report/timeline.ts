@@ -8,12 +8,16 @@ import {
   describePageDelivery,
   describeStepFailure,
   findActorAt,
+  findNextLine,
+  findPreviousLine,
   formatDetailWithTime,
   formatSeconds,
   formatStepName,
   hasVerifiedRecovery,
   isLineType,
+  isStepResult,
   type JournalLineOf,
+  type StepResultLine,
   secondsBetween,
 } from './journal-summary.ts'
 import type { IncidentReport, PhaseTime, ReportDecision, ReportSample, RtoUsage, TimelineEntry } from './report-data.ts'
@@ -23,15 +27,9 @@ import type { IncidentReport, PhaseTime, ReportDecision, ReportSample, RtoUsage,
 /** Steps that say what was wrong. The first of them in this list is the cause, the others are evidence. */
 const DIAGNOSTIC_STEP_IDS = ['classify-failure', 'measure-disk', 'check-loss', 'check-quorum', 'check-outage', 'prove-loss', 'check-registry', 'check-status']
 
-type StepResultLine = JournalLineOf<'step.settled' | 'step.failed'>
-
 /** The first answer of each step: a resumed run finds the cluster already half repaired. */
-const collectFindings = (lines: readonly JournalLine[]): ReadonlyMap<string, StepResultLine> => {
-  const found = new Map<string, StepResultLine>()
-  for (const line of lines.filter(isLineType('step.settled', 'step.failed')))
-    if (DIAGNOSTIC_STEP_IDS.includes(line.step) && !found.has(line.step)) found.set(line.step, line)
-  return found
-}
+const findFirstResult = (lines: readonly JournalLine[], step: string): StepResultLine | undefined =>
+  lines.filter(isStepResult).find((line) => line.step === step)
 
 /** The classification begins with its own word for the failure: `killed: kafka3 was killed`. */
 export const getStepDetail = (line: StepResultLine): string => {
@@ -40,8 +38,7 @@ export const getStepDetail = (line: StepResultLine): string => {
 }
 
 export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport['cause'] => {
-  const findings = collectFindings(lines)
-  const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findings.get(step) ?? [])
+  const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
   const changed = lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
   return {
     text: cause === undefined ? null : capitalizeSentence(getStepDetail(cause)),
@@ -58,53 +55,45 @@ const LONG_STEP = { share: 0.05, seconds: 5 }
 const MODE_SUFFIXES: Readonly<Record<string, string>> = { interactive: '', scripted: ' unattended', drill: ' as a drill' }
 
 /** `ada@laptop resumed the run unattended` */
-const describeActorAction = ({ actor, mode }: JournalLineOf<'run.started'> | JournalLineOf<'run.resumed'>, action: string): string =>
+const describeActorAction = ({ actor, mode }: JournalLineOf<'run.started' | 'run.resumed'>, action: string): string =>
   `${actor.user}@${actor.host} ${action}${MODE_SUFFIXES[mode] ?? `, ${mode}`}`
 
 const isLongStep = (lines: readonly JournalLine[], seconds: number): boolean =>
   seconds >= Math.max(LONG_STEP.seconds, LONG_STEP.share * secondsBetween(lines[0]?.at ?? '', lines.at(-1)?.at ?? ''))
 
 /** What became of a change: the next line that says so about the same step. */
-const describeIntentResult = (lines: readonly JournalLine[], { seq, key }: JournalLineOf<'step.intent'>): string => {
-  const next = lines
-    .slice(seq + 1)
-    .find((line): line is JournalLineOf<'step.settled' | 'step.failed'> => isLineType('step.settled', 'step.failed')(line) && line.key === key)
+const describeIntentResult = (lines: readonly JournalLine[], intent: JournalLineOf<'step.intent'>): string => {
+  const next = findNextLine(lines, intent, 'step.settled', 'step.failed')
   if (next === undefined) return 'the journal does not say whether it worked'
   return next.type === 'step.settled' ? formatDetailWithTime(next) : `failed: ${next.why}`
 }
 
 /** Tests that touch only what kdr made for them. */
-const isProbeOrNotify = ({ effect }: JournalLineOf<'step.settled'> | JournalLineOf<'step.intent'>): boolean => effect !== 'read' && isHarmlessEffect(effect)
+const isProbeOrNotify = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean => effect !== 'read' && isHarmlessEffect(effect)
 
 /** The line of the change itself already shows its first result. */
-const isReportedByIntent = (lines: readonly JournalLine[], { seq, key }: JournalLineOf<'step.settled' | 'step.failed'>): boolean => {
-  const before = lines
-    .slice(0, seq)
-    .findLast((each): each is JournalLineOf<'step.intent' | 'step.failed'> => isLineType('step.intent', 'step.failed')(each) && each.key === key)
+const isReportedByIntent = (lines: readonly JournalLine[], line: StepResultLine): boolean => {
+  const before = findPreviousLine(lines, line, 'step.intent', 'step.failed')
   return before?.type === 'step.intent' && !isProbeOrNotify(before)
 }
 
 /** Some findings begin with a word of their own: `down: broker 2`. */
 const describeFinding = (detail: string): string => (/^[a-z ]+: /.test(detail) ? capitalizeSentence(detail) : `Found: ${detail}`)
 
-const describeSettled = (lines: readonly JournalLine[], findings: ReturnType<typeof collectFindings>, line: JournalLineOf<'step.settled'>): string | null => {
+const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'step.settled'>): string | null => {
   if (isProbeOrNotify(line)) return null
   if (line.effect !== 'read') return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
-  if (findings.get(line.step)?.seq === line.seq) return describeFinding(getStepDetail(line))
+  if (DIAGNOSTIC_STEP_IDS.includes(line.step) && findFirstResult(lines, line.step) === line) return describeFinding(getStepDetail(line))
   const name = formatStepName(lines, line)
   return line.proves !== null || isLongStep(lines, line.seconds) ? `${name}: ${formatDetailWithTime(line)}` : null
 }
-
-/** Every failure, except one that the line of its change already shows. */
-const describeFailed = (lines: readonly JournalLine[], line: JournalLineOf<'step.failed'>): string | null =>
-  isReportedByIntent(lines, line) ? null : `Failed: ${describeStepFailure(lines, line)}`
 
 /** The reason, unless a step has just given it. */
 const describeEnd = (lines: readonly JournalLine[], { seq, why, outcome }: JournalLineOf<'run.finished'>): string =>
   lines.slice(0, seq).some((line) => line.type === 'step.failed' && line.why === why) ? outcome : why
 
 /** null: the page needs no line for it. */
-const describeLine = (lines: readonly JournalLine[], findings: ReturnType<typeof collectFindings>, line: JournalLine): string | null => {
+const describeLine = (lines: readonly JournalLine[], line: JournalLine): string | null => {
   switch (line.type) {
     case 'run.started':
       return `${describeActorAction(line, 'started kdr')}: ${line.title}`
@@ -113,11 +102,11 @@ const describeLine = (lines: readonly JournalLine[], findings: ReturnType<typeof
     case 'step.intent':
       return isProbeOrNotify(line) ? null : `${capitalizeSentence(line.preview.sentence)}: ${describeIntentResult(lines, line)}`
     case 'step.settled':
-      return describeSettled(lines, findings, line)
+      return describeSettled(lines, line)
     case 'step.failed':
-      return describeFailed(lines, line)
+      return isReportedByIntent(lines, line) ? null : `Failed: ${describeStepFailure(lines, line)}`
     case 'step.skipped':
-      return `${formatStepName(lines, { step: line.step, key: line.key })} was skipped: ${line.reason}`
+      return `${formatStepName(lines, line)} was skipped: ${line.reason}`
     case 'gate.answered':
       return line.approved ? null : `${formatStepName(lines, line)} was declined`
     case 'guard.refused':
@@ -137,13 +126,11 @@ const describeLine = (lines: readonly JournalLine[], findings: ReturnType<typeof
   }
 }
 
-export const buildTimeline = (lines: readonly JournalLine[]): readonly TimelineEntry[] => {
-  const findings = collectFindings(lines)
-  return lines.flatMap((line) => {
-    const text = describeLine(lines, findings, line)
+export const buildTimeline = (lines: readonly JournalLine[]): readonly TimelineEntry[] =>
+  lines.flatMap((line) => {
+    const text = describeLine(lines, line)
     return text === null ? [] : [{ at: line.at, seconds: secondsBetween(lines[0]?.at ?? line.at, line.at), text }]
   })
-}
 
 // Who decided what, and why: answers at questions, flags that stood for an answer, overridden guards, and choices that kdr made itself.
 
@@ -157,8 +144,7 @@ const describeApprover = (lines: readonly JournalLine[], line: JournalLineOf<'ga
 }
 
 const toGateDecision = (lines: readonly JournalLine[], line: JournalLineOf<'gate.answered'>): Omit<ReportDecision, 'at'> => {
-  const asked = lines.slice(0, line.seq).findLast((each): each is JournalLineOf<'gate.asked'> => each.type === 'gate.asked' && each.key === line.key)
-  const [sentence = formatStepName(lines, line), ...changes] = asked?.gate.text ?? []
+  const [sentence = formatStepName(lines, line), ...changes] = findPreviousLine(lines, line, 'gate.asked')?.gate.text ?? []
   return {
     who: describeApprover(lines, line),
     what: `${line.approved ? '' : 'Declined: '}${stripGateSuffix(sentence)}`,
@@ -169,13 +155,11 @@ const toGateDecision = (lines: readonly JournalLine[], line: JournalLineOf<'gate
 const FAILURE_CHOICE_LABELS: Readonly<Record<string, string>> = { retry: 'Try again', look: 'Look at the cluster again', skip: 'Skip', stop: 'Stop' }
 
 const toFailureDecision = (lines: readonly JournalLine[], line: JournalLineOf<'failure.answered'>): Omit<ReportDecision, 'at'> => {
-  const failed = lines.slice(0, line.seq).findLast((each): each is JournalLineOf<'step.failed'> => each.type === 'step.failed' && each.key === line.key)
   const next = lines[line.seq + 1]
-  const reason = next?.type === 'step.skipped' ? next.reason : (failed?.why ?? null)
   return {
     who: line.by === 'operator' ? findActorAt(lines, line) : 'kdr, unattended',
     what: `${FAILURE_CHOICE_LABELS[line.choice] ?? line.choice}: ${formatStepName(lines, line)}`,
-    why: reason,
+    why: next?.type === 'step.skipped' ? next.reason : (findPreviousLine(lines, line, 'step.failed')?.why ?? null),
   }
 }
 

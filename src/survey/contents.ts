@@ -1,9 +1,11 @@
 // The contents of a cluster for a restore or a verification: topics with their settings and offsets, ACLs and quotas as
 // keys that can be compared, and how far the consumer groups have read.
+import { inChunks, sumBy } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import {
   type AccessAndGroups,
   type ClusterContents,
+  type GroupContents,
   type GroupProgress,
   type OffsetExtent,
   type TopicContents,
@@ -12,7 +14,7 @@ import {
   toQuotaKeys,
   toScramUserKey,
 } from '../model/contents.ts'
-import { type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { formatPartition, PartitionMap } from '../model/partitions.ts'
 import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -50,8 +52,7 @@ const readExtents = async ({ kafka }: ContentsPorts, topics: readonly TopicMetad
   const all = topics.flatMap(({ name, partitions }) => partitions.map(({ partition, leader }) => ({ topic: name, partition, leader })))
   const listOffsets = createLeaderOffsetReader(kafka, signal)
   const extents: Known<OffsetExtent>[] = []
-  for (let from = 0; from < all.length; from += LIST_OFFSETS_CHUNK_SIZE) {
-    const at = all.slice(from, from + LIST_OFFSETS_CHUNK_SIZE)
+  for (const at of inChunks(all, LIST_OFFSETS_CHUNK_SIZE)) {
     const [starts, ends] = await Promise.all([listOffsets('log-start', at), listOffsets('high-watermark', at)])
     for (const index of at.keys()) extents.push(toExtent(starts[index]?.offset, ends[index]?.offset))
   }
@@ -66,65 +67,52 @@ export const readClusterContents = async (
   onPartitionCount: (partitions: number) => void,
 ): Promise<ClusterContents> => {
   const { topics, brokers, complete } = await ports.backup.topics(topicNames, signal)
-  onPartitionCount(topics.reduce((sum, { partitions }) => sum + partitions.length, 0))
+  onPartitionCount(sumBy(topics, ({ partitions }) => partitions.length))
   const names = topics.map(({ name }) => name)
+  const brokerNames = brokers.slice(0, MAX_BROKERS_ASKED).map(({ id }) => String(id))
   const [extents, overrides, defaults] = await Promise.all([
     readExtents(ports, topics, signal),
     ports.backup.topicOverrides(names, signal),
-    ports.kafka.configs(
-      'broker',
-      brokers.slice(0, MAX_BROKERS_ASKED).map(({ id }) => String(id)),
-      BROKER_DEFAULT_KEYS,
-      signal,
-    ),
+    ports.kafka.configs('broker', brokerNames, BROKER_DEFAULT_KEYS, signal),
   ])
   const contents = new Map<string, TopicContents>()
   let next = 0
   for (const { name, partitions } of topics) {
-    const [{ replicas } = { replicas: [] }] = partitions
     contents.set(name, {
       partitions: extents.slice(next, next + partitions.length),
-      replicationFactor: replicas.length,
+      replicationFactor: partitions[0]?.replicas.length ?? 0,
       overrides: overrides.get(name) ?? unknown('no answer', 'DescribeConfigs'),
     })
     next += partitions.length
   }
-  return {
-    brokers: brokers.length,
-    topics: contents,
-    complete,
-    defaults: [...defaults.values()].find(({ known: seen }) => seen) ?? [...defaults.values()][0] ?? unknown('no broker answers', 'DescribeConfigs'),
-  }
+  const answers = [...defaults.values()]
+  const readable = answers.find((answer) => answer.known) ?? answers[0] ?? unknown('no broker answers', 'DescribeConfigs')
+  return { brokers: brokers.length, topics: contents, complete, defaults: readable }
 }
 
-const toGroupContents = (groups: readonly GroupOffsets[]) =>
-  new Map(
-    groups.map(({ group, state, offsets }) => [
-      group,
-      { state, offsets: new PartitionMap(offsets.map((row) => [row, { offset: row.offset, metadata: row.metadata }])) },
-    ]),
-  )
+const toGroupContents = ({ state, offsets }: GroupOffsets): GroupContents => ({
+  state,
+  offsets: new PartitionMap(offsets.map((row) => [row, { offset: row.offset, metadata: row.metadata }])),
+})
+
+const toKeySet = <T>(items: Known<readonly T[]>, toKeys: (item: T) => string | readonly string[]): Known<ReadonlySet<string>> =>
+  mapKnown(items, (all) => new Set(all.flatMap(toKeys)))
 
 export const readAccessAndGroups = async ({ backup }: Pick<ReadPorts, 'backup'>, signal: AbortSignal): Promise<AccessAndGroups> => {
   const orUnknown = async <T>(read: Promise<Known<T>>, by: string): Promise<Known<T>> => read.catch((error: unknown) => unknown(errorMessage(error), by))
+  const readGroups = async () => known(new Map((await backup.groupOffsets(null, signal)).map((each) => [each.group, toGroupContents(each)])), 'OffsetFetch')
   const [acls, quotas, users, settings, groups] = await Promise.all([
     backup.acls(signal),
     backup.quotas(signal),
     orUnknown(backup.scramUsers(signal), 'DescribeUserScramCredentials'),
     orUnknown(backup.brokerSettings(signal), 'DescribeConfigs'),
-    backup.groupOffsets(null, signal).then(
-      (all): AccessAndGroups['groups'] => known(toGroupContents(all), 'OffsetFetch'),
-      (error): AccessAndGroups['groups'] => unknown(errorMessage(error), 'OffsetFetch'),
-    ),
+    orUnknown(readGroups(), 'OffsetFetch'),
   ])
   return {
-    acls: mapKnown(acls, (all) => new Set(all.map(toAclKey))),
-    quotas: mapKnown(quotas, (all) => new Set(all.flatMap(toQuotaKeys))),
-    users: mapKnown(users, (all) => new Set(all.flatMap(({ user, mechanisms }) => mechanisms.map((each) => toScramUserKey(user, each))))),
-    settings: mapKnown(
-      settings,
-      (all) => new Set(all.flatMap(({ broker, configs }) => Object.entries(configs).map(([key, value]) => toBrokerSettingKey(broker, key, value)))),
-    ),
+    acls: toKeySet(acls, toAclKey),
+    quotas: toKeySet(quotas, toQuotaKeys),
+    users: toKeySet(users, ({ user, mechanisms }) => mechanisms.map((each) => toScramUserKey(user, each))),
+    settings: toKeySet(settings, ({ broker, configs }) => Object.entries(configs).map(([key, value]) => toBrokerSettingKey(broker, key, value))),
     groups,
   }
 }
@@ -136,13 +124,10 @@ export const readGroupProgress = async ({ backup, kafka }: Pick<ReadPorts, 'back
     groups.flatMap(({ offsets }) => offsets.map(({ topic, partition }) => [formatPartition({ topic, partition }), { topic, partition }])),
   )
   const answers = partitions.size === 0 ? [] : await kafka.offsets({ ask: 'high-watermark' }, [...partitions.values()], signal)
-  const ends = new Map(answers.map((answer) => [formatPartition(answer), answer.offset]))
+  const ends = new PartitionMap(answers.map((answer) => [answer, valueOr(answer.offset, null)]))
   return groups.map(({ group, state, offsets }) => ({
     group,
     state,
-    partitions: offsets.map(({ topic, partition, offset }) => {
-      const end = ends.get(formatPartition({ topic, partition }))
-      return { topic, partition, committed: offset, end: end?.known === true ? end.value : null }
-    }),
+    partitions: offsets.map(({ topic, partition, offset }) => ({ topic, partition, committed: offset, end: ends.get({ topic, partition }) ?? null })),
   }))
 }

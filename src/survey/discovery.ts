@@ -1,70 +1,50 @@
 // What a survey reads first: the platform, Metadata, the quorum and Connect. These answers decide what kdr asks next
 // about brokers and partitions, and what it may trust.
 import { isKnownFalse, isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
-import type { ClusterNode, TargetIdentity } from '../model/node.ts'
-import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown, type TargetIdentity } from '../model/node.ts'
 import { type ConnectWorker, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
-import { mapConcurrently } from '../ports/async.ts'
+import { awaitedLater, mapConcurrently } from '../ports/async.ts'
 import type { BrokerPing, ControllerMetadata, MetadataView } from '../ports/kafka.ts'
 import { type BrokerSources, buildSurveyedBrokers, hasUnlistedLiveBroker, listAdvertisedEndpoints, listBrokerNodeAddresses } from './brokers.ts'
 import { readControllerLog, readKraft } from './kraft.ts'
 import { buildPartitionTable, readFullMetadata, readLeaderlessStates, readZnodePartitionTable, toControllerPartitionTable } from './partitions.ts'
 import { checkZooKeeperConsistency } from './quorum-consistency.ts'
-import { type RequestWave, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
+import { type RequestWave, readAspect, readInWave, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
 import { buildZooKeeperView, readZooKeeper, resolveZooKeeperAddresses } from './zookeeper.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
-// Reads Connect from every worker, so that a worker which does not answer shows up next to the others.
+/** The configured addresses, otherwise those of the platform's workers. kdr does not ask a worker that does not run. `url` null: not known. */
+const listConnectWorkers = (urls: readonly string[] | null, nodes: Known<readonly ClusterNode[]>): readonly { member: string; url: string | null }[] =>
+  urls?.map((url) => ({ member: url, url })) ??
+  filterNodesByRole(nodes, 'connect')
+    .filter((node) => !isNodeDown(node))
+    .map(({ name, addresses: [address] }) => ({ member: name, url: address === undefined ? null : `http://${address}` }))
 
-interface ConnectWorkerAddress {
-  readonly member: string
-  /** null: its address is not known. */
-  readonly url: string | null
-}
-
-/** The configured addresses, otherwise those of the platform's workers. kdr does not ask a worker that does not run. */
-const listConnectWorkers = (urls: readonly string[] | null, nodes: readonly ClusterNode[]): readonly ConnectWorkerAddress[] => {
-  if (urls !== null) return urls.map((url) => ({ member: url, url }))
-  return nodes.flatMap(({ name, roles, state, addresses }) => {
-    const [address] = addresses
-    const runs = !state.known || state.value === 'running'
-    return roles.includes('connect') && runs ? [{ member: name, url: address === undefined ? null : `http://${address}` }] : []
-  })
-}
-
-/** null: no Connect is configured. Without nodes and addresses it is not known whether there is one. */
+/** Asks every worker, so that one which does not answer shows up. Without nodes and addresses it is not known whether there is a Connect. */
 const readConnect = async (context: SurveyContext, listing: Promise<Known<readonly ClusterNode[]>>): Promise<Survey['connect']> => {
   const { connect } = context.ports
-  if (!context.wants('connect')) return context.base?.connect ?? unknownNotAsked('Connect')
   if (connect === null) return known(null, 'configuration')
   const nodes = await listing
   const urls = context.settings.connect ?? null
   if (urls === null && !nodes.known) return nodes
   const timeout = context.timeLeft('second')
-  const workers = await mapConcurrently(listConnectWorkers(urls, valueOr(nodes, [])), 8, async ({ member: node, url }): Promise<ConnectWorker> => {
-    if (url === null) return { member: node, connectors: unknown('its address is not known', 'platform') }
-    const by = `GET ${url}/connectors`
-    return { member: node, connectors: await readKnown(context, timeout, by, (signal) => connect.connectors(url, signal)) }
+  const workers = await mapConcurrently(listConnectWorkers(urls, nodes), 8, async ({ member, url }): Promise<ConnectWorker> => {
+    if (url === null) return { member, connectors: unknown('its address is not known', 'platform') }
+    return { member, connectors: await readKnown(context, timeout, `GET ${url}/connectors`, (signal) => connect.connectors(url, signal)) }
   })
   return known(workers, 'Connect')
 }
 
-export interface DiscoveryResult {
-  readonly target: TargetIdentity
-  readonly members: Known<readonly ClusterNode[]>
+export interface DiscoveryResult extends Pick<Survey, 'target' | 'members' | 'coordination' | 'reassigning' | 'groups' | 'connect'> {
   readonly metadata: Known<MetadataView>
-  readonly coordination: Known<ZooKeeperView | KraftView>
   readonly zookeeper: ZooKeeperResponses | null
-  readonly reassigning: Survey['reassigning']
-  readonly groups: Survey['groups']
-  readonly connect: Survey['connect']
-  readonly early: Promise<readonly BrokerPing[]>
+  readonly earlyPings: Promise<readonly BrokerPing[]>
   readonly logDirs: Promise<BrokerSources['logDirs']>
 }
 
 const readNodes = async (context: SurveyContext): Promise<Known<readonly ClusterNode[]>> => {
   if (!context.wants('members', 'signals')) return context.base?.members ?? unknownNotAsked('platform')
-  return readKnown(context, context.timeLeft('first'), 'platform', (signal) => context.ports.platform.members(signal))
+  return readInWave(context, 'first', 'platform', (signal) => context.ports.platform.members(signal))
 }
 
 const readCoordination = async (
@@ -76,32 +56,28 @@ const readCoordination = async (
   // Registrations and partitions are only reliable with a quorum, so the quorum is read again with each of them.
   if (!context.wants('coordination', 'brokers', 'partitions'))
     return { coordination: context.base?.coordination ?? unknownNotAsked('coordination'), zookeeper: null }
-  if (zk !== null) {
-    const addresses = resolveZooKeeperAddresses(context.settings.zookeeper, await nodes)
-    // Several clusters may share an ensemble. The brokers or an earlier survey show whose znodes are wanted.
-    const before = context.base?.clusterId.known === true ? context.base.clusterId.value : null
-    const clusterId = metadata.then((result) => (result.known ? result.value.clusterId : null) ?? before)
-    const read = await readZooKeeper(context, zk, addresses, context.timeLeft('first'), { members: await nodes, clusterId })
-    const view = buildZooKeeperView(read, addresses, await nodes)
-    const served = isKnownTrue(view.quorum) ? await metadata : null
-    return {
-      coordination: known(served?.known === true ? await checkZooKeeperConsistency(context, zk, view, read.topics, served.value) : view, 'ZooKeeper'),
-      zookeeper: read,
-    }
-  }
-  return { coordination: await readKraft(context, nodes, metadata), zookeeper: null }
+  if (zk === null) return { coordination: await readKraft(context, nodes, metadata), zookeeper: null }
+  const members = await nodes
+  const addresses = resolveZooKeeperAddresses(context.settings.zookeeper, members)
+  // Several clusters may share an ensemble. The brokers or an earlier survey show whose znodes are wanted.
+  const before = context.base === null ? null : valueOr(context.base.clusterId, null)
+  const clusterId = metadata.then((result) => valueOr(result, null)?.clusterId ?? before)
+  const zookeeper = await readZooKeeper(context, zk, addresses, context.timeLeft('first'), { members, clusterId })
+  const view = buildZooKeeperView(zookeeper, addresses, members)
+  const served = isKnownTrue(view.quorum) ? valueOr(await metadata, null) : null
+  return { coordination: known(served === null ? view : await checkZooKeeperConsistency(context, zk, view, zookeeper.topics, served), 'ZooKeeper'), zookeeper }
 }
 
 const readTargetIdentity = async (context: SurveyContext): Promise<TargetIdentity> => {
   const { platform } = context.ports
-  const result = await readKnown(context, context.timeLeft('first'), 'platform', (signal) => platform.identity(signal))
+  const result = await readInWave(context, 'first', 'platform', (signal) => platform.identity(signal))
   // An empty identity means unknown: a run that belongs to a target must refuse it.
   return result.known ? result.value : (context.base?.target ?? { platform: platform.kind, cluster: '', identity: '' })
 }
 
 const readPings = async (context: SurveyContext, endpoints: readonly string[], wave: RequestWave): Promise<readonly BrokerPing[]> => {
   if (endpoints.length === 0 || !context.wants('brokers')) return []
-  const pings = await readKnown(context, context.timeLeft(wave), 'ApiVersions', (signal) => context.ports.kafka.ping(endpoints, signal))
+  const pings = await readInWave(context, wave, 'ApiVersions', (signal) => context.ports.kafka.ping(endpoints, signal))
   if (pings.known) return pings.value
   return endpoints.map((endpoint): BrokerPing => ({ endpoint, answer: 'silent', id: null, detail: pings.why }))
 }
@@ -112,7 +88,7 @@ const readLogDirs = async (context: SurveyContext, pendingMetadata: Promise<Know
   const metadata = await pendingMetadata
   const ids = metadata.known ? metadata.value.brokers.map((broker) => broker.id) : []
   if (ids.length === 0) return new Map()
-  const result = await readKnown(context, context.timeLeft('second'), 'DescribeLogDirs', (signal) => context.ports.kafka.logDirs(ids, signal))
+  const result = await readInWave(context, 'second', 'DescribeLogDirs', (signal) => context.ports.kafka.logDirs(ids, signal))
   return result.known ? result.value : new Map(ids.map((id): [number, Known<readonly LogDir[]>] => [id, result]))
 }
 
@@ -122,7 +98,6 @@ const listUnconfiguredEndpoints = ({ settings }: SurveyContext, endpoints: reado
 
 /** If there can be no controller, brokers wait for one in vain. kdr then does not wait for the brokers. */
 const skipIfQuorumLost = <T>(request: Promise<Known<T>>, coordination: Promise<Pick<DiscoveryResult, 'coordination'>>): Promise<Known<T>> => {
-  request.catch(() => {})
   const lost = coordination.then(({ coordination: result }) =>
     result.known && isKnownFalse(result.value.quorum) ? unknown<T>('the quorum is lost', result.value.quorum.by) : request,
   )
@@ -135,59 +110,48 @@ export const discoverCluster = async (context: SurveyContext, pendingMetadata: P
   const timeout = context.timeLeft('first')
   const nodes = readNodes(context)
   // kdr waits for a hung broker in parallel with the second group of requests, and brokers that answer do not wait for it.
-  const early = Promise.all([
+  const earlyPings = Promise.all([
     readPings(context, context.settings.endpoints, 'first'),
     nodes.then((result) => readPings(context, listUnconfiguredEndpoints(context, listBrokerNodeAddresses(result)), 'second')),
   ]).then((pings) => pings.flat())
-  early.catch(() => {})
-  const logDirs = readLogDirs(context, pendingMetadata)
-  logDirs.catch(() => {})
+  void awaitedLater(earlyPings)
+  const logDirs = awaitedLater(readLogDirs(context, pendingMetadata))
   const quorum = readCoordination(context, nodes, pendingMetadata)
-  const [target, result, metadata, coordination, reassigning, groups, connect] = await Promise.all([
+  const readReassignments = () => readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))
+  const [target, members, metadata, coordination, reassigning, groups, connect] = await Promise.all([
     readTargetIdentity(context),
     nodes,
     pendingMetadata,
     quorum,
-    context.wants('reassigning')
-      ? skipIfQuorumLost(
-          readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal)),
-          quorum,
-        )
-      : (context.base?.reassigning ?? unknownNotAsked('ListPartitionReassignments')),
-    context.wants('groups')
-      ? readKnown(context, timeout, 'ListGroups', (signal) => kafka.groups(signal))
-      : (context.base?.groups ?? unknownNotAsked('ListGroups')),
-    readConnect(context, nodes),
+    readAspect(context, 'reassigning', 'ListPartitionReassignments', () => skipIfQuorumLost(readReassignments(), quorum)),
+    readAspect(context, 'groups', 'ListGroups', () => readKnown(context, timeout, 'ListGroups', (signal) => kafka.groups(signal))),
+    readAspect(context, 'connect', 'Connect', () => readConnect(context, nodes)),
   ])
-  return { target, members: result, metadata, ...coordination, reassigning, groups, connect, early, logDirs }
+  return { target, members, metadata, ...coordination, reassigning, groups, connect, earlyPings, logDirs }
 }
 
 const getDiscoveredQuorum = (first: DiscoveryResult): Known<boolean> =>
   first.coordination.known ? first.coordination.value.quorum : unknown(first.coordination.why, first.coordination.by)
 
-/** The ids of ZooKeeper and Metadata must match. If they differ, the reason names both. */
-export const resolveClusterId = (context: SurveyContext, first: DiscoveryResult): Known<string> => {
-  const { metadata, coordination } = first
-  if (!context.wants('brokers', 'partitions', 'coordination') && context.base !== null) return context.base.clusterId
-  const fromMetadata: Known<string> = metadata.known
-    ? metadata.value.clusterId === null
-      ? unknown('Metadata has none', metadata.by)
-      : known(metadata.value.clusterId, `Metadata from ${metadata.value.by}`)
-    : metadata
-  const fromZooKeeper = coordination.known && coordination.value.kind === 'zookeeper' ? coordination.value.clusterId : null
-  if (fromZooKeeper === null) return fromMetadata.known ? fromMetadata : carryOverClusterId(context, fromMetadata)
-  if (fromZooKeeper.known && fromMetadata.known && fromZooKeeper.value !== fromMetadata.value)
-    return unknown(
-      `ZooKeeper ${fromZooKeeper.value === null ? 'has none' : `says ${fromZooKeeper.value}`}, Metadata says ${fromMetadata.value}`,
-      `${fromZooKeeper.by}, ${fromMetadata.by}`,
-    )
-  if (!fromZooKeeper.known) return fromMetadata
-  return fromZooKeeper.value === null ? unknown('ZooKeeper has none', fromZooKeeper.by) : known(fromZooKeeper.value, fromZooKeeper.by)
+const getMetadataClusterId = (metadata: Known<MetadataView>): Known<string> => {
+  if (!metadata.known) return metadata
+  const { clusterId, by } = metadata.value
+  return clusterId === null ? unknown('Metadata has none', metadata.by) : known(clusterId, `Metadata from ${by}`)
 }
 
-/** If a wait did not ask for Metadata, the cluster id of the previous survey still counts. */
-const carryOverClusterId = (context: SurveyContext, fromMetadata: Known<string>): Known<string> =>
-  !fromMetadata.known && fromMetadata.why === NOT_ASKED_REASON ? (context.base?.clusterId ?? fromMetadata) : fromMetadata
+/** The ids of ZooKeeper and Metadata must match. If they differ, the reason names both. */
+export const resolveClusterId = ({ wants, base }: SurveyContext, { metadata, coordination }: DiscoveryResult): Known<string> => {
+  if (!wants('brokers', 'partitions', 'coordination') && base !== null) return base.clusterId
+  const fromMetadata = getMetadataClusterId(metadata)
+  // If a wait did not ask for Metadata, the cluster id of the previous survey still counts.
+  if (!coordination.known || coordination.value.kind !== 'zookeeper')
+    return !metadata.known && metadata.why === NOT_ASKED_REASON ? (base?.clusterId ?? metadata) : fromMetadata
+  if (!coordination.value.clusterId.known) return fromMetadata
+  const { value: id, by } = coordination.value.clusterId
+  if (fromMetadata.known && id !== fromMetadata.value)
+    return unknown(`ZooKeeper ${id === null ? 'has none' : `says ${id}`}, Metadata says ${fromMetadata.value}`, `${by}, ${fromMetadata.by}`)
+  return id === null ? unknown('ZooKeeper has none', by) : known(id, by)
+}
 
 // Reads brokers and partitions from the best source that answers: live brokers, else the znodes or the log of the controllers.
 
@@ -195,7 +159,7 @@ const carryOverClusterId = (context: SurveyContext, fromMetadata: Known<string>)
 const readControllerFallback = async (context: SurveyContext, first: DiscoveryResult): Promise<Known<ControllerMetadata> | null> => {
   const kraft = first.coordination.known && first.coordination.value.kind === 'kraft'
   if (first.metadata.known || !kraft || !isKnownTrue(getDiscoveredQuorum(first)) || !context.wants('brokers', 'partitions')) return null
-  return readControllerLog(context, context.ports.kafka, first.members, context.timeLeft('second'))
+  return readControllerLog(context, first.members)
 }
 
 const readBrokers = async (
@@ -207,10 +171,9 @@ const readBrokers = async (
   if (!context.wants('brokers', 'log-dirs')) return context.base?.brokers ?? unknownNotAsked('brokers')
   const registrations = first.zookeeper?.registrations ?? null
   const nodeEndpoints = listBrokerNodeAddresses(first.members)
-  const late = listUnconfiguredEndpoints(context, listAdvertisedEndpoints({ metadata: first.metadata, registrations })).filter(
-    (endpoint) => !nodeEndpoints.includes(endpoint),
-  )
-  const [early, latest, logDirs] = await Promise.all([first.early, readPings(context, late, 'second'), first.logDirs])
+  const advertised = listAdvertisedEndpoints({ metadata: first.metadata, registrations })
+  const late = listUnconfiguredEndpoints(context, advertised).filter((endpoint) => !nodeEndpoints.includes(endpoint))
+  const [early, latest, logDirs] = await Promise.all([first.earlyPings, readPings(context, late, 'second'), first.logDirs])
   const pings = [...early, ...latest]
   const unlisted = context.quick && registrations === null && first.metadata.known && hasUnlistedLiveBroker(first.members, first.metadata.value, pings)
   const brokers = buildSurveyedBrokers({
@@ -221,7 +184,7 @@ const readBrokers = async (
     quorum: getDiscoveredQuorum(first),
     pings,
     logDirs,
-    unfenced: toUnfencedBrokers(await controllerLog),
+    unfenced: await controllerLog.then((log) => log && mapKnown(log, ({ registered }) => registered)),
     // A broker that answers Metadata has already listed them.
     recorded: first.metadata.known ? unknownNotAsked('replica lists on record') : await table,
   })
@@ -231,9 +194,6 @@ const readBrokers = async (
     all.map((broker) => ({ ...broker, logDirs: logDirs.get(broker.id) ?? unknown('the broker is not listed in Metadata', 'DescribeLogDirs') })),
   )
 }
-
-const toUnfencedBrokers = (controllerLog: Known<ControllerMetadata> | null): BrokerSources['unfenced'] =>
-  controllerLog === null ? null : mapKnown(controllerLog, ({ registered }) => registered)
 
 const readPartitions = async (
   context: SurveyContext,
@@ -251,10 +211,10 @@ const readPartitions = async (
   const { registrations } = zookeeper
   // Without any broker the recorded partitions are the only source. They decide the start order of the brokers.
   if (!metadata.known && isKnownTrue(quorum) && registrations.known && registrations.value.length === 0) {
-    const table = await readZnodePartitionTable(context, zk, zookeeper, first.members, context.timeLeft('second'))
+    const table = await readZnodePartitionTable(context, zk, zookeeper, first.members)
     return table.known ? table : unknown(`${metadata.why}; recorded partitions: ${table.why}`, table.by)
   }
-  const persisted = metadata.known ? await readLeaderlessStates(context, zk, metadata.value.partitions, context.timeLeft('second')) : new Map()
+  const persisted = metadata.known ? await readLeaderlessStates(context, zk, metadata.value.partitions) : new Map()
   return buildPartitionTable({ metadata, quorum, zookeeper: { topics: zookeeper.topics, persisted } })
 }
 

@@ -1,5 +1,6 @@
 // Exports every schema of a registry as a manifest: from an instance that answers, compared with the topic. The manifest names what could
 // not be read, so that an incomplete one never counts as complete.
+import { unique } from '../collections.ts'
 import { errorMessage } from '../errors.ts'
 import { describeSchemaVersion, isCanarySubject, type RegistryView, type SchemaManifest, type SchemaSet, toSchemaIdentity } from '../model/schema-registry.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -15,22 +16,15 @@ import {
 
 const EMPTY_SCHEMA_SET: SchemaSet = { versions: [], configs: {}, modes: {} }
 
-/** Compares instance and topic: a version that only one of them has means that something is missing. */
-const listDifferences = (view: RegistryView, served: SchemaSet, stored: SchemaSet): readonly string[] => {
-  const [servedIds, storedIds] = [served, stored].map(({ versions }) => new Set(versions.map(toSchemaIdentity)))
-  return [
-    ...served.versions
-      .filter((version) => storedIds?.has(toSchemaIdentity(version)) !== true)
-      .map((version) => `${describeSchemaVersion(version)} is not in ${view.topic}`),
-    ...stored.versions
-      .filter((version) => servedIds?.has(toSchemaIdentity(version)) !== true)
-      .map((version) => `${describeSchemaVersion(version)} is not served by the instance`),
-  ]
+/** The versions that `other` lacks, as text. */
+const listMissingVersions = ({ versions }: SchemaSet, other: SchemaSet, why: string): readonly string[] => {
+  const identities = new Set(other.versions.map(toSchemaIdentity))
+  return versions.filter((version) => !identities.has(toSchemaIdentity(version))).map((version) => `${describeSchemaVersion(version)} ${why}`)
 }
 
 const readServedSchemas = async ({ registry }: ReadPorts, url: string, signal: AbortSignal): Promise<SchemaSet> => {
   const versions = await readSchemaVersions(registry, url, signal)
-  return { versions, ...(await readSubjectSettings(registry, url, [...new Set(versions.map(({ subject }) => subject))], signal)) }
+  return { versions, ...(await readSubjectSettings(registry, url, unique(versions.map(({ subject }) => subject)), signal)) }
 }
 
 /** Asks the instances one after the other until one answers completely. Throws only the signal's reason. */
@@ -61,7 +55,10 @@ export const exportSchemas = async (ports: ReadPorts, view: RegistryView, cluste
     signal.throwIfAborted()
     missing.push(`records of ${view.topic}: ${errorMessage(error)}`)
   }
-  const mismatches = served !== null && stored !== null ? listDifferences(view, served, stored) : []
+  const mismatches =
+    served === null || stored === null
+      ? []
+      : [...listMissingVersions(served, stored, `is not in ${view.topic}`), ...listMissingVersions(stored, served, 'is not served by the instance')]
   missing.push(...mismatches)
   // A topic that lacks served schemas must not be replayed. If no instance serves any, the topic is all there is.
   if (mismatches.length > 0) raw = null

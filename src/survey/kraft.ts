@@ -1,63 +1,52 @@
 // The controller quorum of KRaft. The answer to DescribeQuorum counts as long as a majority of the voters is there. A missing answer proves
 // nothing by itself: the platform must confirm it.
-import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
-import { type ClusterNode, isScaleDownLeftover } from '../model/node.ts'
-import { countConfiguredVotes, isVoterActive, type KraftView, type QuorumVoter } from '../model/quorum.ts'
-import type { Survey } from '../model/survey.ts'
-import type { ControllerMetadata, KafkaReader, MetadataView, QuorumState } from '../ports/kafka.ts'
-import { type Millis, seconds } from '../units.ts'
-import { checkKraftConsistency } from './quorum-consistency.ts'
-import { type RequestScope, type RequestWave, readKnown, type SurveyContext } from './requests.ts'
-
-const listControllers = (nodes: Known<readonly ClusterNode[]>) => {
-  const controllers = nodes.known ? nodes.value.filter((node) => node.roles.includes('controller')) : []
-  const notRunning = controllers.filter((node) => node.state.known && node.state.value !== 'running')
-  return { controllers, notRunning }
-}
+import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
+import { countConfiguredVotes, countMajority, isVoterActive, type KraftView, type QuorumVoter } from '../model/quorum.ts'
+import { awaitedLater } from '../ports/async.ts'
+import type { ControllerMetadata, MetadataView, QuorumState } from '../ports/kafka.ts'
+import { poll } from '../ports/retry.ts'
+import { seconds } from '../units.ts'
+import { checkKraftConsistency, computeLeaderAge } from './quorum-consistency.ts'
+import { type RequestWave, readInWave, type SurveyContext } from './requests.ts'
 
 const isFetching = ({ leaderId }: Pick<QuorumState, 'leaderId'>, voter: QuorumVoter): boolean | null =>
   isVoterActive({ leaderId: known(leaderId, 'DescribeQuorum') }, voter)
 
-const computeMajority = (total: number): number => Math.floor(total / 2) + 1
-
 /** Addresses of dedicated controllers. A combined node is asked as a broker. */
 const listControllerAddresses = (nodes: Known<readonly ClusterNode[]>): readonly string[] =>
-  listControllers(nodes)
-    .controllers.filter(({ roles }) => !roles.includes('broker'))
+  filterNodesByRole(nodes, 'controller')
+    .filter(({ roles }) => !roles.includes('broker'))
     .flatMap(({ addresses }) => addresses.slice(0, 1))
 
 /** If no broker answers Metadata, the log of the controllers is the only source. Otherwise kdr does not read it. */
-export const readControllerLog = async (
-  scope: RequestScope,
-  kafka: KafkaReader,
-  nodes: Known<readonly ClusterNode[]>,
-  timeout: Millis,
-): Promise<Known<ControllerMetadata>> => {
+export const readControllerLog = async (context: SurveyContext, nodes: Known<readonly ClusterNode[]>): Promise<Known<ControllerMetadata>> => {
   const addresses = listControllerAddresses(nodes)
   if (addresses.length === 0) return unknown('there is no dedicated controller to ask', nodes.by)
-  return readKnown(scope, timeout, 'the log of the controllers', (signal) => kafka.controllerMetadata(addresses, signal))
+  return readInWave(context, 'second', 'the log of the controllers', (signal) => context.ports.kafka.controllerMetadata(addresses, signal))
 }
 
 const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly ClusterNode[]>): Known<boolean> => {
-  const { controllers, notRunning } = listControllers(nodes)
+  const controllers = filterNodesByRole(nodes, 'controller')
+  const notRunning = controllers.filter(isNodeDown)
   const voting = state.known ? state.value.voters.length : 0
   const total = voting > 0 ? voting : Math.min(countConfiguredVotes(nodes, 'kraft') ?? controllers.length, controllers.length)
   // Standby controllers, and volume claims that an old scale-down left behind, have no vote, so it does not matter that they do not run.
   const down = notRunning.length - Math.max(0, controllers.length - total)
   const names = notRunning.map((node) => node.name).join(', ')
-  if (controllers.length > 0 && total - down < computeMajority(total)) return known(false, `${nodes.by}: ${names} not running`)
+  if (controllers.length > 0 && total - down < countMajority(total)) return known(false, `${nodes.by}: ${names} not running`)
   if (!state.known) return state
   const { voters, leaderId } = state.value
   if (leaderId < 0) return unknown('no controller leads', state.by)
   // A leader that has lost its followers may still answer as leader (KAFKA-15489, fixed in 3.7). Their fetches show the truth.
   const present = voters.filter((voter) => isFetching({ leaderId }, voter) !== false)
-  if (present.length < computeMajority(voters.length)) return unknown(`only ${present.length} of ${voters.length} voters have fetched recently`, state.by)
+  if (present.length < countMajority(voters.length)) return unknown(`only ${present.length} of ${voters.length} voters have fetched recently`, state.by)
   return known(true, state.by)
 }
 
 export const buildKraftView = (state: Known<QuorumState>, nodes: Known<readonly ClusterNode[]>): KraftView => {
-  const { controllers } = listControllers(nodes)
-  const ids = controllers.flatMap((node) => (node.id.known ? [node.id.value] : []))
+  const controllers = filterNodesByRole(nodes, 'controller')
+  const ids = listKnownValues(controllers.map(({ id }) => id))
   return {
     kind: 'kraft',
     quorum: checkKraftQuorum(state, nodes),
@@ -75,14 +64,11 @@ const FETCH_TIMEOUT_MS = seconds(2)
 const LOST_QUORUM_TIMEOUT_MS = seconds(0.5)
 const POLL_INTERVAL_MS = seconds(0.25)
 
-/** Running voters from which their leader has not heard yet. */
-const listUnheardVoters = ({ leaderId, voters }: QuorumState, nodes: Known<readonly ClusterNode[]>): readonly QuorumVoter[] => {
-  const down = new Set(listControllers(nodes).notRunning.flatMap(({ id }) => (id.known ? [id.value] : [])))
-  return voters.filter((voter) => isFetching({ leaderId }, voter) === null && !down.has(voter.id))
+/** Whether the leader has not heard yet from a voter that may run. */
+const hasUnheardVoter = (state: QuorumState, nodes: Known<readonly ClusterNode[]>): boolean => {
+  const down = filterNodesByRole(nodes, 'controller').filter(isNodeDown)
+  return state.voters.some((voter) => isFetching(state, voter) === null && !down.some(({ id }) => isKnownAs(id, voter.id)))
 }
-
-const isSameEpoch = (before: Survey | null, { leaderEpoch }: QuorumState): boolean =>
-  before?.coordination.known === true && before.coordination.value.kind === 'kraft' && before.coordination.value.epoch === leaderEpoch
 
 const markNeverFetched = (state: QuorumState): QuorumState => ({
   ...state,
@@ -94,44 +80,38 @@ const waitForVoterFetches = async (
   context: SurveyContext,
   nodes: Known<readonly ClusterNode[]>,
   first: Known<QuorumState>,
-  describeQuorum: DescribeQuorumCall,
+  describeQuorum: () => QuorumAnswer,
 ): Promise<Known<QuorumState>> => {
-  const { base, clock } = context
+  if (!first.known) return first
+  const { clock } = context
   let state = first
-  let since = clock.monotonic() - (state.known && base !== null && isSameEpoch(base, state.value) ? clock.now() - base.takenAt : 0)
-  while (state.known && state.value.leaderId >= 0) {
-    if (listUnheardVoters(state.value, nodes).length === 0 || clock.monotonic() - since >= FETCH_TIMEOUT_MS)
-      return known(markNeverFetched(state.value), state.by)
-    if (context.timeLeft('first') <= POLL_INTERVAL_MS) return state
-    await clock.sleep(POLL_INTERVAL_MS, context.surveySignal)
-    const next = await describeQuorum()
+  let since = clock.monotonic() - computeLeaderAge(context, first.value.leaderEpoch)
+  const check = async (attempt: number): Promise<Known<QuorumState> | null> => {
+    const next = attempt === 1 ? first : await describeQuorum()
     if (!next.known || next.value === null) return state
     if (next.value.leaderEpoch !== state.value.leaderEpoch) since = clock.monotonic()
-    state = known(next.value, next.by)
+    state = { ...next, value: next.value }
+    if (state.value.leaderId < 0) return state
+    if (!hasUnheardVoter(state.value, nodes) || clock.monotonic() - since >= FETCH_TIMEOUT_MS) return known(markNeverFetched(state.value), state.by)
+    return context.timeLeft('first') <= POLL_INTERVAL_MS ? state : null
   }
-  return state
+  return (await poll(clock, check, { until: (result) => result !== null, every: POLL_INTERVAL_MS, signal: context.surveySignal })) ?? state
 }
 
 const KRAFT_SOURCE = 'DescribeQuorum, platform'
 
-type DescribeQuorumCall = () => Promise<Known<QuorumState | null>>
+/** null: the cluster does not use KRaft. */
+type QuorumAnswer = Promise<Known<QuorumState | null>>
 
 /** Volume claims that an old scale-down left behind are ignored at first. They count only if no leader answers in the end. */
 const dropLeftovers = (nodes: Known<readonly ClusterNode[]>): Known<readonly ClusterNode[]> =>
-  listControllers(nodes).controllers.every(isScaleDownLeftover) ? nodes : mapKnown(nodes, (all) => all.filter((node) => !isScaleDownLeftover(node)))
+  filterNodesByRole(nodes, 'controller').every(isScaleDownLeftover) ? nodes : mapKnown(nodes, (all) => all.filter((node) => !isScaleDownLeftover(node)))
 
 /** Brokers forward the request, and would wait in vain for a leader if the platform already shows that there is none. */
-const limitIfQuorumLost = async (
-  context: SurveyContext,
-  nodes: Known<readonly ClusterNode[]>,
-  request: ReturnType<DescribeQuorumCall>,
-): ReturnType<DescribeQuorumCall> => {
+const limitIfQuorumLost = async ({ clock, surveySignal }: SurveyContext, nodes: Known<readonly ClusterNode[]>, request: QuorumAnswer): QuorumAnswer => {
   const lost = checkKraftQuorum(unknown('not asked yet', 'DescribeQuorum'), dropLeftovers(nodes))
   if (!lost.known) return request
-  const late = context.clock
-    .sleep(LOST_QUORUM_TIMEOUT_MS, context.surveySignal)
-    .then(() => unknown('no leader of the controller quorum answered', 'DescribeQuorum'))
-  late.catch(() => undefined)
+  const late = clock.sleep(LOST_QUORUM_TIMEOUT_MS, surveySignal).then(() => unknown('no leader of the controller quorum answered', 'DescribeQuorum'))
   return Promise.race([request, late])
 }
 
@@ -140,17 +120,12 @@ const CONTROLLERS_SOURCE = 'DescribeQuorum of the controllers'
 const FORWARD_TIMEOUT_MS = seconds(1)
 
 /** The first answer; `direct` is asked only if `forwarded` fails or is late. Without any answer, the reason of `forwarded`. */
-const raceForwardedAndDirect = async (
-  { clock, surveySignal }: SurveyContext,
-  forwarded: ReturnType<DescribeQuorumCall>,
-  direct: DescribeQuorumCall,
-): ReturnType<DescribeQuorumCall> => {
+const raceForwardedAndDirect = async ({ clock, surveySignal }: SurveyContext, forwarded: QuorumAnswer, direct: () => QuorumAnswer): QuorumAnswer => {
   const timer = new AbortController()
   const late = clock.sleep(FORWARD_TIMEOUT_MS, AbortSignal.any([surveySignal, timer.signal])).catch(() => undefined)
   const early = await Promise.race([forwarded, late]).finally(() => timer.abort())
   if (early?.known === true) return early
   const own = direct()
-  own.catch(() => undefined)
   const first = await Promise.race([forwarded, own])
   if (first.known) return first
   const [forwardedResult, directResult] = await Promise.all([forwarded, own])
@@ -164,10 +139,9 @@ export const readKraft = async (
   metadata: Promise<Known<MetadataView>>,
 ): Promise<Known<KraftView>> => {
   const { kafka } = context.ports
-  const describeQuorum = (controllers: readonly string[] | null, wave: RequestWave = 'first'): ReturnType<DescribeQuorumCall> =>
-    readKnown(context, context.timeLeft(wave), controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE, (signal) => kafka.quorum(controllers, signal))
-  const request = describeQuorum(null)
-  request.catch(() => undefined)
+  const describeQuorum = (controllers: readonly string[] | null, wave: RequestWave = 'first'): QuorumAnswer =>
+    readInWave(context, wave, controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE, (signal) => kafka.quorum(controllers, signal))
+  const request = awaitedLater(describeQuorum(null))
   const nodes = await listing
   const addresses = listControllerAddresses(nodes)
   const forwarded = limitIfQuorumLost(context, nodes, request)
@@ -175,8 +149,7 @@ export const readKraft = async (
   const state = addresses.length === 0 ? await forwarded : await raceForwardedAndDirect(context, forwarded, direct)
   const via = state.by === CONTROLLERS_SOURCE ? addresses : null
   if (state.known && state.value === null) return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
-  const first = state.known && state.value !== null ? known(state.value, state.by) : (state as Known<never>)
-  const quorum = await waitForVoterFetches(context, nodes, first, () => describeQuorum(via))
+  const quorum = await waitForVoterFetches(context, nodes, state as Known<QuorumState>, () => describeQuorum(via))
   const view = buildKraftView(quorum, nodes)
   const served = isKnownTrue(view.quorum) ? await metadata : null
   if (served?.known !== true) return known(view, KRAFT_SOURCE)
@@ -185,6 +158,6 @@ export const readKraft = async (
     if (!next.known || next.value === null) return null
     return buildKraftView(known(next.value.leaderEpoch === view.epoch ? markNeverFetched(next.value) : next.value, next.by), nodes)
   }
-  const readLog = () => readControllerLog(context, kafka, nodes, context.timeLeft('second'))
+  const readLog = () => readControllerLog(context, nodes)
   return known(await checkKraftConsistency(context, view, { members: nodes, metadata: served.value, describeAgain, readLog }), KRAFT_SOURCE)
 }

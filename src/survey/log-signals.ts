@@ -1,10 +1,10 @@
 // Log lines of Kafka, ZooKeeper and the JVM that matter for a recovery, and how a survey reads them. The patterns come
 // from brokers 3.5.2 and 4.3.1 that were made to fail on purpose.
-import { type Known, known, mapKnown, valueOr } from '../model/known.ts'
+import { isKnownAs, isKnownTrue, type Known, known, mapKnown, valueOr } from '../model/known.ts'
 import type { ClusterNode, LogSignal } from '../model/node.ts'
 import type { Survey } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
-import { readKnown, type SurveyContext } from './requests.ts'
+import { readInWave, type SurveyContext } from './requests.ts'
 
 type LogSignalKind = LogSignal['kind']
 
@@ -97,17 +97,10 @@ export const readLogSignals = async (
 ): Promise<Known<readonly ClusterNode[]>> => {
   if (!nodes.known) return nodes
   const before = context.base?.members.known ? context.base.members.value : []
-  const findPrevious = (node: ClusterNode) =>
-    before.find((old) => old.name === node.name && old.uid.known && node.uid.known && old.uid.value === node.uid.value)
+  const findPrevious = ({ name, uid }: ClusterNode) => before.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
   if (!context.wants('signals')) return mapKnown(nodes, (all) => all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })))
-  const up = new Set(
-    valueOr(brokers, []).flatMap((broker) =>
-      broker.member.known && broker.registered.known && broker.registered.value && broker.reachable.known && broker.reachable.value
-        ? [broker.member.value]
-        : [],
-    ),
-  )
-  const isCertainlyUp = (node: ClusterNode) => up.has(node.name) && node.state.known && node.state.value === 'running'
+  const serving = valueOr(brokers, []).filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
+  const isCertainlyUp = ({ name, state }: ClusterNode) => isKnownAs(state, 'running') && serving.some(({ member }) => isKnownAs(member, name))
   const read = await mapConcurrently(nodes.value, 8, async (node) =>
     !node.roles.includes('broker') || isCertainlyUp(node) ? node : { ...node, signals: await readNodeSignals(context, node) },
   )
@@ -117,8 +110,8 @@ export const readLogSignals = async (
 /** The last lines of the latest incarnation, or of the one before it if there are none yet. */
 const readNodeSignals = async (context: SurveyContext, node: ClusterNode): Promise<ClusterNode['signals']> => {
   const { platform } = context.ports
-  const tail = node.state.known && node.state.value === 'running' ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
-  const lines = await readKnown(context, context.timeLeft('last'), `log of ${node.name}`, async (signal) => {
+  const tail = isKnownAs(node.state, 'running') ? RUNNING_TAIL_LINES : STOPPED_TAIL_LINES
+  const lines = await readInWave(context, 'last', `log of ${node.name}`, async (signal) => {
     const current = await platform.logs(node.name, { tail, previous: false }, signal)
     return current.length > 0 ? current : platform.logs(node.name, { tail, previous: true }, signal)
   })

@@ -1,51 +1,52 @@
 // Takes a survey: all ports in parallel, each request with its own deadline. A value that fails or comes late is
 // unknown, with the reason. A hung broker, a partition without a leader or a dead server never delays or fails the
 // whole survey.
+import { pick } from '../collections.ts'
 import { type Known, unknown } from '../model/known.ts'
 import type { RebuildQuery } from '../model/rebuild.ts'
 import { PARTIAL_ASPECTS, type Survey, type SurveyAspect } from '../model/survey.ts'
-import type { MetadataView } from '../ports/kafka.ts'
+import { awaitedLater } from '../ports/async.ts'
+import type { KafkaReader, MetadataView } from '../ports/kafka.ts'
 import type { RebuildReader } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { readAccessAndGroups, readClusterContents, readGroupProgress } from './contents.ts'
-import { type DiscoveryResult, discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
+import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
 import { readLogSignals } from './log-signals.ts'
 import { isPartialSurvey, readSurveyMetadata } from './partitions.ts'
 import { readLaggingReplicas, readLogEndOffsets, readOpenTransactions, readReplicationThrottles } from './replica-details.ts'
-import { createTimeBudget, readKnown, type SurveyContext, type SurveySettings, type SurveyTimeBudget, unknownNotAsked } from './requests.ts'
+import {
+  createTimeBudget,
+  readAspect,
+  readInWave,
+  readKnown,
+  type SurveyContext,
+  type SurveySettings,
+  type SurveyTimeBudget,
+  unknownNotAsked,
+} from './requests.ts'
 import { DEFAULT_REGISTRY_SURVEY, readRegistryView } from './schema-registry.ts'
-
-// What the platform knows apart from the cluster: applications that use it, volumes that no node uses, and its deployment.
-
-type RebuildAspects = Pick<Survey, 'applications' | 'volumes' | 'deployment'>
 
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
 const EMPTY_REBUILD_QUERY: RebuildQuery = { applications: [], deployment: [] }
 
-const readRebuildAspects = async (context: SurveyContext, { applications, deployment } = EMPTY_REBUILD_QUERY): Promise<RebuildAspects> => {
+/** What the platform knows apart from the cluster: applications that use it, volumes that no node uses, and its deployment. */
+const readRebuildAspects = async (context: SurveyContext, query = EMPTY_REBUILD_QUERY): Promise<Pick<Survey, 'applications' | 'volumes' | 'deployment'>> => {
   const { rebuild } = context.ports.platform
-  const readAspect = async <T>(
-    aspect: SurveyAspect & keyof RebuildAspects,
-    read: (reader: RebuildReader, signal: AbortSignal) => Promise<T>,
-  ): Promise<Known<T>> => {
-    if (!context.wants(aspect)) return (context.base?.[aspect] as Known<T> | undefined) ?? unknownNotAsked('platform')
-    return rebuild === null ? REBUILD_UNSUPPORTED : readKnown(context, context.timeLeft('last'), `${aspect} of the platform`, (signal) => read(rebuild, signal))
-  }
-  const [users, volumes, plan] = await Promise.all([
-    readAspect('applications', (reader, signal) => reader.applications(applications, signal)),
-    readAspect('volumes', (reader, signal) => reader.looseVolumes(signal)),
-    readAspect('deployment', (reader, signal) => reader.plan(deployment, signal)),
+  const ask = async <T>(what: string, read: (reader: RebuildReader, signal: AbortSignal) => Promise<T>): Promise<Known<T>> =>
+    rebuild === null ? REBUILD_UNSUPPORTED : readInWave(context, 'last', `${what} of the platform`, (signal) => read(rebuild, signal))
+  const [applications, volumes, deployment] = await Promise.all([
+    readAspect(context, 'applications', 'platform', () => ask('applications', (reader, signal) => reader.applications(query.applications, signal))),
+    readAspect(context, 'volumes', 'platform', () => ask('volumes', (reader, signal) => reader.looseVolumes(signal))),
+    readAspect(context, 'deployment', 'platform', () => ask('deployment', (reader, signal) => reader.plan(query.deployment, signal))),
   ])
-  return { applications: users, volumes, deployment: plan }
+  return { applications, volumes, deployment }
 }
 
-const readRegistryAspect = async (
-  { clock, surveySignal, ports, settings, wants, timeLeft, base }: SurveyContext,
-  nodes: DiscoveryResult['members'],
-): Promise<Survey['registry']> => {
+const readRegistryAspect = async (context: SurveyContext, nodes: Survey['members']): Promise<Survey['registry']> => {
+  const { settings, wants, timeLeft, base } = context
   if (!wants('registry', 'schemas')) return base?.registry ?? unknownNotAsked('Schema Registry')
   return readRegistryView(
-    { clock, surveySignal, ports, settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY, timeout: timeLeft('second'), readsSchemas: wants('schemas') },
+    { ...context, settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY, timeout: timeLeft('second'), readsSchemas: wants('schemas') },
     nodes,
   )
 }
@@ -55,38 +56,28 @@ const readReplicaDetails = async (
   context: SurveyContext,
   pendingMetadata: Promise<Known<MetadataView>>,
 ): Promise<Pick<Survey, 'logs' | 'lagging' | 'throttles' | 'transactions'>> => {
-  const { kafka } = context.ports
-  const readAspect = async <T>(
-    aspect: 'logs' | 'lagging' | 'throttles' | 'transactions',
-    by: string,
-    read: (view: MetadataView, signal: AbortSignal) => Promise<T>,
-  ) => {
-    if (!context.wants(aspect)) return (context.base?.[aspect] as Known<T> | undefined) ?? unknownNotAsked(by)
-    const metadata = await pendingMetadata
-    return metadata.known ? readKnown(context, context.timeLeft('last'), by, (signal) => read(metadata.value, signal)) : metadata
-  }
+  const readDetail = <T>(aspect: SurveyAspect & keyof Survey, by: string, read: (kafka: KafkaReader, view: MetadataView, signal: AbortSignal) => Promise<T>) =>
+    readAspect<T>(context, aspect, by, async () => {
+      const metadata = await pendingMetadata
+      return metadata.known ? readInWave(context, 'last', by, (signal) => read(context.ports.kafka, metadata.value, signal)) : metadata
+    })
   const [logs, lagging, throttles, transactions] = await Promise.all([
-    readAspect('logs', 'ListOffsets', (view, signal) => readLogEndOffsets(kafka, view, signal)),
-    readAspect('lagging', 'ListOffsets', (view, signal) => readLaggingReplicas(kafka, view, signal)),
-    readAspect('throttles', 'DescribeConfigs', (view, signal) => readReplicationThrottles(kafka, view, signal)),
-    readAspect('transactions', 'DescribeProducers, ListTransactions', (view, signal) => readOpenTransactions(kafka, view, context.clock, signal)),
+    readDetail('logs', 'ListOffsets', readLogEndOffsets),
+    readDetail('lagging', 'ListOffsets', readLaggingReplicas),
+    readDetail('throttles', 'DescribeConfigs', readReplicationThrottles),
+    readDetail('transactions', 'DescribeProducers, ListTransactions', (kafka, view, signal) => readOpenTransactions(kafka, view, context.clock, signal)),
   ])
   return { logs, lagging, throttles, transactions }
 }
 
 /** Values that only a restore or a verification needs. */
 const readContentAspects = async (context: SurveyContext): Promise<Pick<Survey, 'contents' | 'rights' | 'progress'>> => {
-  const { wants, base, ports, topics = null } = context
-  const readInTime = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) =>
-    readKnown(context, context.timeLeft('last'), by, read, context.extension('last'))
+  const { ports, topics = null, setPartitionCount } = context
+  const ask = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) => readKnown(context, context.timeLeft('last'), by, read, context.extension('last'))
   const [contents, rights, progress] = await Promise.all([
-    wants('contents')
-      ? readInTime('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, context.setPartitionCount))
-      : (base?.contents ?? unknownNotAsked('contents')),
-    wants('rights') ? readInTime('ACLs, quotas, groups', (signal) => readAccessAndGroups(ports, signal)) : (base?.rights ?? unknownNotAsked('rights')),
-    wants('progress')
-      ? readInTime('OffsetFetch, ListOffsets', (signal) => readGroupProgress(ports, signal))
-      : (base?.progress ?? unknownNotAsked('OffsetFetch')),
+    readAspect(context, 'contents', 'contents', () => ask('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, setPartitionCount))),
+    readAspect(context, 'rights', 'rights', () => ask('ACLs, quotas, groups', (signal) => readAccessAndGroups(ports, signal))),
+    readAspect(context, 'progress', 'OffsetFetch', () => ask('OffsetFetch, ListOffsets', (signal) => readGroupProgress(ports, signal))),
   ])
   return { contents, rights, progress }
 }
@@ -126,18 +117,13 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       candidates.some((aspect) => aspects.includes(aspect) || aspects.includes(PARTIAL_ASPECTS[aspect] ?? aspect))
     const quick = isPartialSurvey(aspects, base)
     const context: SurveyContext = { clock: ports.clock, surveySignal: signal, ports, settings, wants, quick, base, topics, ...budget }
-    const metadata = readSurveyMetadata(context)
-    metadata.catch(() => {})
-    const pendingDetails = readReplicaDetails(context, metadata)
-    pendingDetails.catch(() => {})
+    const metadata = awaitedLater(readSurveyMetadata(context))
+    const pendingDetails = awaitedLater(readReplicaDetails(context, metadata))
     const first = await discoverCluster(context, metadata)
     // Only this part waits for all schemas.
-    const schemas = readRegistryAspect(context, first.members)
-    schemas.catch(() => {})
-    const contents = readContentAspects(context)
-    contents.catch(() => {})
-    const rebuilding = readRebuildAspects(context, rebuildQuery)
-    rebuilding.catch(() => {})
+    const schemas = awaitedLater(readRegistryAspect(context, first.members))
+    const contents = awaitedLater(readContentAspects(context))
+    const rebuilding = awaitedLater(readRebuildAspects(context, rebuildQuery))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
     const [nodes, details, registry] = await Promise.all([readLogSignals(context, first.members, brokers), pendingDetails, schemas])
     return {
@@ -148,9 +134,7 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
       brokers,
       coordination: first.coordination,
       partitions,
-      reassigning: first.reassigning,
-      groups: first.groups,
-      connect: first.connect,
+      ...pick(first, ['reassigning', 'groups', 'connect']),
       ...details,
       ...(await contents),
       ...(await rebuilding),

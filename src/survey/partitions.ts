@@ -1,15 +1,16 @@
 // The partition table, as far as it is reliable. Without a quorum brokers answer Metadata from a frozen cache, Metadata
 // hides topics that a principal may not see, and it has no ISR for partitions without a leader.
-import { errorMessage, KdrError } from '../errors.ts'
+import { parseJsonObject } from '../collections.ts'
+import { errorMessage, hasCode } from '../errors.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, findCommonSetting } from '../model/node.ts'
-import { formatPartition, type PartitionRow, PartitionTable, type TopicInfo } from '../model/partitions.ts'
+import { formatPartition, isUnderReplicated, type PartitionRow, PartitionTable, type TopicInfo } from '../model/partitions.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView, PartialMetadata } from '../ports/kafka.ts'
 import type { ZNode, ZooKeeperReader } from '../ports/services.ts'
 import { type Millis, minutes } from '../units.ts'
-import { type RequestScope, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
+import { readInWave, readKnown, type SurveyContext, unknownNotAsked, type WaveScope } from './requests.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
 // Metadata is read in full, or only for what a wait is about. In a large cluster all of it takes seconds, even if every broker is healthy.
@@ -40,20 +41,16 @@ export const readFullMetadata = async (context: SurveyContext): Promise<Known<Me
   return result
 }
 
-const lacksLeaderOrReplica = ({ leader, replicas, isr }: PartitionRow): boolean => leader < 0 || replicas.some((id) => !isr.includes(id))
-
 const listUnhealthyTopics = (table: PartitionTable): readonly string[] => {
   const names = new Set<string>()
-  for (const row of table.rows()) if (lacksLeaderOrReplica(row)) names.add(row.topic)
+  for (const row of table.rows()) if (row.leader < 0 || isUnderReplicated(row)) names.add(row.topic)
   return [...names]
 }
 
 /** Partitions without a leader keep their last known ISR, which partial Metadata does not have. */
 const mergePartialMetadata = (table: PartitionTable, { rows }: PartialMetadata): PartitionTable => {
-  const now = PartitionTable.of(
-    table.topics,
-    rows.filter(({ leader }) => leader >= 0),
-  )
+  const led = rows.filter(({ leader }) => leader >= 0)
+  const now = PartitionTable.of(table.topics, led)
   return table.map((row) => now.find(row) ?? row)
 }
 
@@ -64,16 +61,12 @@ export const readSurveyMetadata = async (context: SurveyContext): Promise<Known<
   if (base?.partitions.known !== true || !context.quick) return readFullMetadata(context)
   const { value: table, by } = base.partitions
   const topics = wants('partitions') ? listUnhealthyTopics(table) : []
-  const result = await readKnown(context, context.timeLeft('first'), 'Metadata', (signal) => ports.kafka.partialMetadata(topics, signal))
+  const result = await readInWave(context, 'first', 'Metadata', (signal) => ports.kafka.partialMetadata(topics, signal))
   return mapKnown(result, (partial) => ({ ...partial, partitions: mergePartialMetadata(table, partial), complete: { known: true, value: true, by } }))
 }
 
 /** /brokers/topics/T/partitions/P/state, kafka.zk.TopicPartitionStateZNode. */
-interface PartitionStateZnode {
-  readonly leader: number
-  readonly leaderEpoch: number
-  readonly isr: readonly number[]
-}
+type PartitionStateZnode = Pick<PartitionRow, 'leader' | 'leaderEpoch' | 'isr'>
 
 export const parsePartitionState = (data: Buffer): PartitionStateZnode | null => {
   const value = JSON.parse(data.toString('utf8')) as { leader?: unknown; leader_epoch?: unknown; isr?: unknown }
@@ -82,20 +75,23 @@ export const parsePartitionState = (data: Buffer): PartitionStateZnode | null =>
   return { leader, leaderEpoch, isr: isr.filter((id): id is number => typeof id === 'number') }
 }
 
+const readPartitionState = async (zk: ZooKeeperReader, topic: string, partition: number | string, signal: AbortSignal): Promise<PartitionStateZnode | null> => {
+  const node = await zk.get(`/brokers/topics/${topic}/partitions/${partition}/state`, signal)
+  return node === null ? null : parsePartitionState(node.data)
+}
+
 /** ZooKeeper's state of the partitions that Metadata shows without a leader. Unreadable ones are omitted. */
 export const readLeaderlessStates = async (
-  scope: RequestScope,
+  context: WaveScope,
   zk: ZooKeeperReader,
   table: PartitionTable,
-  timeout: Millis,
 ): Promise<ReadonlyMap<string, PartitionStateZnode>> => {
+  const timeout = context.timeLeft('second')
   const found = new Map<string, PartitionStateZnode>()
   const leaderless = Array.from(table.rows()).filter((row) => row.leader < 0)
-  await readKnown(scope, timeout, 'znodes', (signal) =>
-    mapConcurrently(leaderless, 32, async (row) => {
-      if (signal.aborted) return
-      const node = await zk.get(`/brokers/topics/${row.topic}/partitions/${row.partition}/state`, signal)
-      const state = node === null ? null : parsePartitionState(node.data)
+  await readKnown(context, timeout, 'znodes', (signal) =>
+    mapConcurrently(leaderless, ZNODE_CONCURRENCY, async (row) => {
+      const state = signal.aborted ? null : await readPartitionState(zk, row.topic, row.partition, signal)
       if (state !== null) found.set(formatPartition(row), state)
     }),
   )
@@ -106,9 +102,7 @@ export const readLeaderlessStates = async (
 const applyZnodeState = (row: PartitionRow, persisted: ReadonlyMap<string, PartitionStateZnode>): PartitionRow => {
   if (row.leader >= 0) return row
   const state = persisted.get(formatPartition(row))
-  return state === undefined
-    ? { ...row, elr: null }
-    : { ...row, leader: state.leader, leaderEpoch: state.leaderEpoch, isr: state.isr, elr: [], lastKnownElr: [] }
+  return state === undefined ? { ...row, elr: null } : { ...row, ...state, elr: [], lastKnownElr: [] }
 }
 
 /** A broker that the controllers still consider alive may still lead its partitions, so the table is unknown until its session ends. */
@@ -143,10 +137,8 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
   const why = explainHiddenTopics(sources, metadata.value)
   if (why !== null) return unknown(`topics may be hidden: ${why}`, by)
   if (zookeeper === null) return known(metadata.value.partitions, by)
-  return known(
-    metadata.value.partitions.map((row) => applyZnodeState(row, zookeeper.persisted)),
-    `${by}, znodes for partitions without a leader`,
-  )
+  const table = metadata.value.partitions.map((row) => applyZnodeState(row, zookeeper.persisted))
+  return known(table, `${by}, znodes for partitions without a leader`)
 }
 
 // The partition table in ZooKeeper, for a cluster without any live broker: replica assignments, the persisted leader and ISR, and the settings
@@ -155,13 +147,13 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
 const ZNODE_SOURCE = 'znodes; no broker answers'
 const ZNODE_CONCURRENCY = 32
 
-const parseRequiredZnode = (node: ZNode | null, path: string): Record<string, unknown> => {
-  const value: unknown = node === null ? null : JSON.parse(node.data.toString('utf8'))
-  if (typeof value !== 'object' || value === null) throw new Error(`${path} does not exist`)
-  return value as Record<string, unknown>
-}
-
 type ZnodeConfig = Readonly<Record<string, unknown>>
+
+const parseRequiredZnode = (node: ZNode | null, path: string): ZnodeConfig => {
+  const value = parseJsonObject(node?.data ?? null)
+  if (value === null) throw new Error(`${path} does not exist`)
+  return value
+}
 
 const readZnodeConfig = async (zk: ZooKeeperReader, path: string, signal: AbortSignal): Promise<ZnodeConfig> => {
   const node = await zk.get(path, signal)
@@ -198,33 +190,18 @@ const resolveTopicSetting = (key: string, own: ZnodeConfig, { dynamic, members: 
   return file.known ? file : unknown(`${key} is not set in ZooKeeper, no broker answers, and ${file.why}`, ZNODE_SOURCE)
 }
 
-interface ZnodeTopic {
-  readonly info: TopicInfo
-  readonly rows: readonly PartitionRow[]
-}
-
-const readZnodeTopic = async (
-  zk: ZooKeeperReader,
-  name: string,
-  defaults: TopicConfigDefaults,
-  live: ReadonlySet<number>,
-  signal: AbortSignal,
-): Promise<ZnodeTopic> => {
+const readZnodeTopic = async (zk: ZooKeeperReader, name: string, defaults: TopicConfigDefaults, live: ReadonlySet<number>, signal: AbortSignal) => {
   const path = `/brokers/topics/${name}`
   const [node, own] = await Promise.all([zk.get(path, signal), readZnodeConfig(zk, `/config/topics/${name}`, signal)])
   const { partitions, topic_id: id } = parseRequiredZnode(node, path)
-  const rows = await mapConcurrently(
-    Object.entries((partitions ?? {}) as Record<string, readonly number[]>),
-    ZNODE_CONCURRENCY,
-    async ([index, replicas]): Promise<PartitionRow> => {
-      const found = await zk.get(`${path}/partitions/${index}/state`, signal)
-      const state = found === null ? null : parsePartitionState(found.data)
-      const row = { topic: name, partition: Number(index), replicas }
-      if (state === null) return { ...row, leader: -1, leaderEpoch: -1, isr: [], elr: null, lastKnownElr: null }
-      // The leader at the time of the last controller's death stays recorded.
-      return { ...row, leader: live.has(state.leader) ? state.leader : -1, leaderEpoch: state.leaderEpoch, isr: state.isr, elr: [], lastKnownElr: [] }
-    },
-  )
+  const assignments = Object.entries((partitions ?? {}) as Record<string, readonly number[]>)
+  const rows = await mapConcurrently(assignments, ZNODE_CONCURRENCY, async ([index, replicas]): Promise<PartitionRow> => {
+    const state = await readPartitionState(zk, name, index, signal)
+    const row = { topic: name, partition: Number(index), replicas }
+    if (state === null) return { ...row, leader: -1, leaderEpoch: -1, isr: [], elr: null, lastKnownElr: null }
+    // The leader at the time of the last controller's death stays recorded.
+    return { ...row, ...state, leader: live.has(state.leader) ? state.leader : -1, elr: [], lastKnownElr: [] }
+  })
   const info: TopicInfo = {
     name,
     id: typeof id === 'string' ? id : null,
@@ -245,20 +222,19 @@ const readDynamicBrokerConfigs = async (zk: ZooKeeperReader, signal: AbortSignal
     const [defaults, ...single] = await Promise.all([DEFAULT_BROKER_ZNODE, ...names].map((name) => readZnodeConfig(zk, `/config/brokers/${name}`, signal)))
     return known({ defaults: defaults ?? {}, single: new Set(single.flatMap((own) => Object.keys(own))) }, ZNODE_SOURCE)
   } catch (error) {
-    if (error instanceof KdrError && error.code === 'zookeeper-no-auth') return unknown(errorMessage(error), ZNODE_SOURCE)
+    if (hasCode(error, 'zookeeper-no-auth')) return unknown(errorMessage(error), ZNODE_SOURCE)
     throw error
   }
 }
 
 /** Unknown as a whole if a part of it could not be read, except for the dynamic defaults of the brokers. */
 export const readZnodePartitionTable = (
-  scope: RequestScope,
+  context: WaveScope,
   zk: ZooKeeperReader,
   read: ZooKeeperResponses,
-  nodes: Known<readonly ClusterNode[]>,
-  timeout: Millis,
+  nodes: Survey['members'],
 ): Promise<Known<PartitionTable>> =>
-  readKnown(scope, timeout, ZNODE_SOURCE, async (signal) => {
+  readInWave(context, 'second', ZNODE_SOURCE, async (signal) => {
     if (!read.topics.known) throw new Error(read.topics.why)
     if (!read.registrations.known) throw new Error(read.registrations.why)
     const live = new Set(read.registrations.value.map(({ id }) => id))

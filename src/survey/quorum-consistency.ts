@@ -1,21 +1,24 @@
 // Compares what serving brokers know with what their quorum knows. Brokers answer from memory, so they seem healthy beside a quorum that came back empty. In a
 // healthy cluster the first answers agree, and kdr sends no further request.
-import { isKnownTrue, type Known } from '../model/known.ts'
-import type { ClusterNode } from '../model/node.ts'
+import { unique } from '../collections.ts'
+import { isKnownAs, isKnownTrue, type Known } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown } from '../model/node.ts'
 import { isProbeTopic } from '../model/partitions.ts'
 import { isFollowingLeader, type KraftView, type ZooKeeperView } from '../model/quorum.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView } from '../ports/kafka.ts'
+import { poll } from '../ports/retry.ts'
 import type { ZooKeeperReader } from '../ports/services.ts'
-import { plural, seconds } from '../units.ts'
-import { readKnown, type SurveyContext } from './requests.ts'
+import { type Millis, plural, seconds } from '../units.ts'
+import { readInWave, readKnown, type SurveyContext } from './requests.ts'
 
 /** After an election, a broker asks for the new leader when its fetch times out (controller.quorum.fetch.timeout.ms is 2 s). */
 const FOLLOW_TIMEOUT_MS = seconds(3)
 const OFFSET_TIMEOUT_MS = seconds(1)
 const POLL_INTERVAL_MS = seconds(0.25)
 
-const listServedTopics = ({ partitions }: MetadataView): readonly string[] => partitions.topics.map(({ name }) => name).filter((name) => !isProbeTopic(name))
+const listServedTopics = ({ partitions }: Pick<MetadataView, 'partitions'>): readonly string[] =>
+  partitions.topics.map(({ name }) => name).filter((name) => !isProbeTopic(name))
 
 const subtractNames = (names: readonly string[], others: readonly string[]): readonly string[] => {
   const there = new Set(others)
@@ -53,11 +56,10 @@ const describeBrokerAhead = (view: KraftView, brokers: readonly AppliedMetadataO
 }
 
 const isBrokerStopped = (nodes: Known<readonly ClusterNode[]>, broker: number): boolean =>
-  nodes.known &&
-  nodes.value.some(({ roles, id, state }) => roles.includes('broker') && id.known && id.value === broker && state.known && state.value !== 'running')
+  filterNodesByRole(nodes, 'broker').some((node) => isKnownAs(node.id, broker) && isNodeDown(node))
 
-/** How long this leader is known to lead. */
-const computeLeaderAge = ({ base, clock }: SurveyContext, { epoch }: KraftView): number =>
+/** How long the leader of this epoch is known to lead. */
+export const computeLeaderAge = ({ base, clock }: SurveyContext, epoch: number | undefined): Millis =>
   base?.coordination.known === true && base.coordination.value.kind === 'kraft' && base.coordination.value.epoch === epoch ? clock.now() - base.takenAt : 0
 
 interface ConsistencySources {
@@ -74,10 +76,7 @@ const compareWithControllerLog = async (view: KraftView, { metadata, readLog }: 
   const record = await readLog()
   const served = listServedTopics(metadata)
   if (!record.known || served.length === 0) return { ...view, detached }
-  const missing = subtractNames(
-    served,
-    record.value.partitions.topics.map(({ name }) => name),
-  )
+  const missing = subtractNames(served, listServedTopics(record.value))
   return isMostlyMissing(missing, served) ? { ...view, forgot: describeMissingTopics(missing) } : view
 }
 
@@ -87,19 +86,19 @@ export const checkKraftConsistency = async (context: SurveyContext, first: Kraft
   const listed = sources.metadata.brokers.filter(({ id }) => !isBrokerStopped(sources.members, id))
   const absent = listed.filter(({ id }) => !isFollowingLeader(first, id))
   if (!isKnownTrue(first.quorum) || absent.length === 0) return first
-  const deadline = clock.monotonic() + FOLLOW_TIMEOUT_MS - computeLeaderAge(context, first)
+  const deadline = clock.monotonic() + FOLLOW_TIMEOUT_MS - computeLeaderAge(context, first.epoch)
   const answering = await readMetadataOffsets(context, absent)
   let view = first
-  while (answering.some(({ id }) => !isFollowingLeader(view, id))) {
+  const allFollow = () => answering.every(({ id }) => isFollowingLeader(view, id))
+  const isDecided = async (): Promise<boolean> => {
     const next = await sources.describeAgain()
-    if (next === null) break
-    view = next
-    const forgot = describeBrokerAhead(view, answering)
-    if (forgot !== null) return { ...view, forgot }
-    if (answering.every(({ id }) => isFollowingLeader(next, id)) || clock.monotonic() >= deadline || context.timeLeft('first') <= POLL_INTERVAL_MS) break
-    await clock.sleep(POLL_INTERVAL_MS, context.surveySignal)
+    if (next === null) return true
+    const forgot = describeBrokerAhead(next, answering)
+    view = forgot === null ? next : { ...next, forgot }
+    return forgot !== null || allFollow() || clock.monotonic() >= deadline || context.timeLeft('first') <= POLL_INTERVAL_MS
   }
-  if (answering.length === 0 || listed.some(({ id }) => isFollowingLeader(view, id))) return view
+  if (!allFollow()) await poll(clock, isDecided, { until: Boolean, every: POLL_INTERVAL_MS, signal: context.surveySignal })
+  if (view.forgot !== undefined || answering.length === 0 || listed.some(({ id }) => isFollowingLeader(view, id))) return view
   const detached = answering.map(({ id }) => id)
   return compareWithControllerLog(view, sources, detached)
 }
@@ -113,12 +112,12 @@ export const checkZooKeeperConsistency = async (
   metadata: MetadataView,
 ): Promise<ZooKeeperView> => {
   const served = listServedTopics(metadata)
-  const isOwn = isKnownTrue(view.quorum) && view.clusterId.known && view.clusterId.value === metadata.clusterId
+  const isOwn = isKnownTrue(view.quorum) && isKnownAs(view.clusterId, metadata.clusterId)
   if (!isOwn || !topics.known || !isMostlyMissing(subtractNames(served, topics.value), served)) return view
-  const confirmed = await readKnown(context, context.timeLeft('second'), '/brokers/topics, Metadata', async (signal) => {
+  const confirmed = await readInWave(context, 'second', '/brokers/topics, Metadata', async (signal) => {
     const missing = subtractNames(served, (await zk.children('/brokers/topics', signal)) ?? [])
     const { rows } = await context.ports.kafka.partialMetadata(missing, signal)
-    return [...new Set(rows.map(({ topic }) => topic))]
+    return unique(rows.map(({ topic }) => topic))
   })
   if (!confirmed.known)
     return { ...view, quorum: { ...confirmed, why: `${describeMissingTopics(subtractNames(served, topics.value))}; a second look failed: ${confirmed.why}` } }

@@ -1,7 +1,8 @@
 // Details that only some recoveries need: the log end offset and the lag of every replica, replication throttles, and
 // open transactions.
-import { KdrError } from '../errors.ts'
-import type { Known } from '../model/known.ts'
+import { sumBy } from '../collections.ts'
+import { onCode } from '../errors.ts'
+import { type Known, valueOr } from '../model/known.ts'
 import { formatPartition, PartitionMap, type PartitionRow } from '../model/partitions.ts'
 import type { LaggingReplica, LogEndOffsets, OpenTransaction, ReplicationThrottle, Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
@@ -12,35 +13,24 @@ import { minutes } from '../units.ts'
 export const readLogEndOffsets = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<ReadonlyMap<string, LogEndOffsets>> => {
   const rows = [...view.partitions.rows()]
   const high = await kafka.offsets({ ask: 'high-watermark' }, rows, signal)
-  const hostedBy = (id: number) => rows.filter(({ replicas }) => replicas.includes(id))
-  const copies = await Promise.all(view.brokers.map(({ id }) => readBrokerLogEnds(kafka, id, hostedBy(id), signal)))
-  const local = new PartitionMap<ReplicaLogEnd[]>(rows.map((row) => [row, []]))
-  for (const [at, copy] of copies.flat()) local.get(at)?.push(copy)
+  const readCopies = async (broker: number) => {
+    const hosted = rows.filter(({ replicas }) => replicas.includes(broker))
+    if (hosted.length === 0) return []
+    const ask = (kind: 'local-end' | 'local-epoch') => kafka.offsets({ ask: kind, broker }, hosted, signal)
+    const [ends, epochs] = await Promise.all([ask('local-end'), ask('local-epoch')])
+    return ends.flatMap((at, index) =>
+      at.offset.known ? [{ at, copy: { broker, end: Number(at.offset.value), epoch: epochs[index]?.leaderEpoch ?? null } }] : [],
+    )
+  }
+  const copies = await Promise.all(view.brokers.map(({ id }) => readCopies(id)))
+  const local = new PartitionMap<LogEndOffsets['local'][number][]>(rows.map((row) => [row, []]))
+  for (const { at, copy } of copies.flat()) local.get(at)?.push(copy)
   return new Map(
     rows.map((row, at) => {
       const offset = high[at]?.offset
       const highWatermark = offset?.known === true ? Number(offset.value) : null
       return [formatPartition(row), { highWatermark, leaderEpoch: row.leaderEpoch, local: local.get(row) ?? [] }]
     }),
-  )
-}
-
-type ReplicaLogEnd = LogEndOffsets['local'][number]
-type HostedLogEnd = readonly [at: TopicPartition, copy: ReplicaLogEnd]
-
-const readBrokerLogEnds = async (
-  kafka: KafkaReader,
-  broker: number,
-  hosted: readonly TopicPartition[],
-  signal: AbortSignal,
-): Promise<readonly HostedLogEnd[]> => {
-  if (hosted.length === 0) return []
-  const [ends, epochs] = await Promise.all([
-    kafka.offsets({ ask: 'local-end', broker }, hosted, signal),
-    kafka.offsets({ ask: 'local-epoch', broker }, hosted, signal),
-  ])
-  return ends.flatMap((answer, at): HostedLogEnd[] =>
-    answer.offset.known ? [[answer, { broker, end: Number(answer.offset.value), epoch: epochs[at]?.leaderEpoch ?? null }]] : [],
   )
 }
 
@@ -102,33 +92,11 @@ const seesAllTransactions = async (kafka: KafkaReader, view: MetadataView, signa
   return authorizer !== undefined && (authorizer ?? '') === ''
 }
 
-/** Transactions by producer; null before Kafka 3.0, where coordinators do not list transactions (KIP-664). */
-const readCoordinatorStates = async (kafka: KafkaReader, signal: AbortSignal): Promise<ReadonlyMap<bigint, TransactionState> | null> => {
-  try {
-    return new Map((await kafka.transactions(signal)).map((each) => [each.producerId, each]))
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'api-not-offered') return null
-    throw error
-  }
-}
-
 const classifyTransaction = (open: OpenProducer, coordinated: TransactionState | undefined, hidden: boolean): OpenTransaction => {
   const partition = formatPartition(open)
   const one = { partition, producerId: open.producerId, openSince: open.openSince, state: coordinated?.state ?? null }
   if (coordinated === undefined) return { ...one, hangs: hidden ? 'unclear' : true }
   return coordinated.partitions === undefined ? one : { ...one, hangs: !coordinated.partitions.includes(partition) }
-}
-
-/** Without coordinators to ask: a transaction younger than the longest allowed one does not hang. An old time proves nothing, because the producer sets it. */
-const classifyByAge = async (
-  kafka: KafkaReader,
-  view: MetadataView,
-  now: number,
-  stillOpen: readonly OpenProducer[],
-  signal: AbortSignal,
-): Promise<readonly OpenTransaction[]> => {
-  const longest = Number((await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.otherwise)
-  return stillOpen.map((each) => ({ ...classifyTransaction(each, undefined, true), hangs: now - each.lastTimestamp < longest ? false : 'unclear' }))
 }
 
 /**
@@ -144,11 +112,18 @@ export const readOpenTransactions = async (
   const led = [...view.partitions.rows()].filter(({ leader }) => leader >= 0)
   const first = await readOpenProducers(kafka, await findUnstablePartitions(kafka, led, signal), signal)
   if (first.length === 0) return []
-  const coordinated = await readCoordinatorStates(kafka, signal)
+  // Before Kafka 3.0, coordinators do not list transactions (KIP-664).
+  const listed = await kafka.transactions(signal).catch(onCode(null, 'api-not-offered'))
   const key = (each: OpenProducer) => `${formatPartition(each)} ${each.producerId} ${each.openSince}`
   const still = new Set((await readOpenProducers(kafka, first, signal)).map(key))
   const stillOpen = first.filter((each) => still.has(key(each)))
-  if (coordinated === null) return classifyByAge(kafka, view, clock.now(), stillOpen, signal)
+  if (listed === null) {
+    // A transaction younger than the longest allowed one does not hang. An old time proves nothing, because the producer sets it.
+    const now = clock.now()
+    const longest = Number((await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.otherwise)
+    return stillOpen.map((each) => ({ ...classifyTransaction(each, undefined, true), hangs: now - each.lastTimestamp < longest ? false : 'unclear' }))
+  }
+  const coordinated = new Map(listed.map((each) => [each.producerId, each]))
   const hidden = stillOpen.some(({ producerId }) => !coordinated.has(producerId)) && !(await seesAllTransactions(kafka, view, signal))
   return stillOpen.map((each) => classifyTransaction(each, coordinated.get(each.producerId), hidden))
 }
@@ -184,9 +159,10 @@ export const readLaggingReplicas = async (kafka: KafkaReader, view: MetadataView
 
 /** The total number of records that these replicas still have to copy; empty if one of them is not known. */
 export const countRecordsToCopy = ({ lagging }: Survey, isIncluded: (one: LaggingReplica) => boolean): { readonly left?: number } => {
-  const behind = lagging.known ? lagging.value.filter(isIncluded).map((one) => one.behind) : []
-  const left = behind.reduce<number | null>((sum, each) => (sum === null || each === null ? null : sum + each), 0)
-  return behind.length === 0 || left === null ? {} : { left }
+  const behind = valueOr(lagging, [])
+    .filter(isIncluded)
+    .map((one) => one.behind)
+  return behind.length === 0 || behind.includes(null) ? {} : { left: sumBy(behind, Number) }
 }
 
 // kdr asks for the offsets of a large cluster in parts. Without a memory of silent brokers, each part would wait for them again.

@@ -1,11 +1,10 @@
 // What every part of a survey uses: the ports, the requested aspects, the previous survey, the time budget, and
 // requests with a deadline of their own. An error becomes an unknown value with the reason. A port that ignores its
 // signal cannot delay a survey either.
-import { setMaxListeners } from 'node:events'
 import { errorMessage, KdrError } from '../errors.ts'
 import { type Known, known, unknown, type ValueSource } from '../model/known.ts'
 import { NOT_ASKED_REASON, type Survey, type SurveyAspect } from '../model/survey.ts'
-import { raceAbort } from '../ports/async.ts'
+import { raceAbort, startExtendableTimeout } from '../ports/async.ts'
 import type { Clock } from '../ports/clock.ts'
 import { getPendingReason } from '../ports/platform.ts'
 import type { ReadPorts } from '../ports/world.ts'
@@ -26,87 +25,53 @@ export interface RequestScope {
   readonly surveySignal: AbortSignal
 }
 
-interface RequestTimeout {
-  readonly signal: AbortSignal
-  /** The total time that the request has been granted. */
-  readonly length: () => Millis
-  /** The request has ended. */
-  readonly end: () => void
+type SurveyRequest<T> = (signal: AbortSignal) => Promise<T>
+
+/** `extend`: how much more time the request gets when it times out. Throws the error of the request, or that of `buildTimeoutError`. */
+export const readOrThrow = async <T>(
+  { clock, surveySignal }: RequestScope,
+  timeout: Millis,
+  read: SurveyRequest<T>,
+  extend: (() => Promise<Millis>) | null,
+  buildTimeoutError = (message: string, _signal: AbortSignal): Error => new DOMException(message, 'TimeoutError'),
+): Promise<T> => {
+  let granted = timeout
+  const grant = (more: Millis): Millis => {
+    granted += Math.max(0, more)
+    return more
+  }
+  const extendable = extend && startExtendableTimeout(clock, timeout, surveySignal, { extend: () => extend().then(grant) })
+  const signal = extendable?.signal ?? clock.deadline(timeout, surveySignal)
+  try {
+    return await raceAbort(read(signal), signal)
+  } catch (error) {
+    surveySignal.throwIfAborted()
+    throw signal.aborted ? buildTimeoutError(`no answer within ${formatDuration(granted)}`, signal) : error
+  } finally {
+    extendable?.end()
+  }
 }
 
-const describeTimeout = ({ length }: RequestTimeout): string => `no answer within ${formatDuration(length())}`
-
-const startFixedTimeout = ({ clock, surveySignal }: RequestScope, timeout: Millis): RequestTimeout => ({
-  signal: clock.deadline(timeout, surveySignal),
-  length: () => timeout,
-  end: () => {},
-})
-
-/** At each timeout the request gets as much more time as `extend` returns; 0: none. */
-const startExtendableTimeout = ({ clock, surveySignal }: RequestScope, first: Millis, extend: () => Promise<Millis>): RequestTimeout => {
-  const controller = new AbortController()
-  setMaxListeners(0, controller.signal)
-  let length = 0
-  let ended = false
-  const grant = (part: Millis): void => {
-    length += part
-    const limit = clock.deadline(part, surveySignal)
-    const onTimeout = async (): Promise<void> => {
-      const more = ended || surveySignal.aborted ? 0 : await extend()
-      if (ended) return
-      if (more > 0 && !surveySignal.aborted) grant(more)
-      else controller.abort(surveySignal.aborted ? surveySignal.reason : limit.reason)
-    }
-    if (limit.aborted) void onTimeout()
-    else limit.addEventListener('abort', onTimeout, { once: true })
-  }
-  grant(first)
-  const end = () => {
-    ended = true
-  }
-  return { signal: controller.signal, length: () => length, end }
+/** Adds what the port still waited for. */
+const explainTimeout = (message: string, signal: AbortSignal): Error => {
+  const pending = getPendingReason(signal)
+  return pending === null ? new Error(message) : new KdrError(`${message}: ${pending.what}`, { code: 'timeout', hint: pending.hint })
 }
 
-/** `extend`: how much more time the request gets when it times out. Throws only the reason of the survey's signal. */
+/** Like `readOrThrow`, but throws only the reason of the survey's signal. */
 export const readKnown = async <T>(
   scope: RequestScope,
   timeout: Millis,
   by: ValueSource,
-  read: (signal: AbortSignal) => Promise<T>,
+  read: SurveyRequest<T>,
   extend: (() => Promise<Millis>) | null = null,
 ): Promise<Known<T>> => {
   scope.surveySignal.throwIfAborted()
-  const limit = extend === null ? startFixedTimeout(scope, Math.max(1, timeout)) : startExtendableTimeout(scope, Math.max(1, timeout), extend)
-  const { signal } = limit
   try {
-    return known(await raceAbort(read(signal), signal), by)
+    return known(await readOrThrow(scope, Math.max(1, timeout), read, extend, explainTimeout), by)
   } catch (error) {
     scope.surveySignal.throwIfAborted()
-    if (signal.aborted) {
-      const pending = getPendingReason(signal)
-      return unknown(pending === null ? describeTimeout(limit) : `${describeTimeout(limit)}: ${pending.what}`, by, pending?.hint)
-    }
     return unknown(errorMessage(error), by, error instanceof KdrError ? error.hint : undefined)
-  } finally {
-    limit.end()
-  }
-}
-
-/** Like `readKnown`, for work that is useless without an answer: throws its error, or a timeout. */
-export const readOrThrow = async <T>(
-  scope: RequestScope,
-  timeout: Millis,
-  read: (signal: AbortSignal) => Promise<T>,
-  extend: () => Promise<Millis>,
-): Promise<T> => {
-  const limit = startExtendableTimeout(scope, timeout, extend)
-  try {
-    return await raceAbort(read(limit.signal), limit.signal)
-  } catch (error) {
-    scope.surveySignal.throwIfAborted()
-    throw limit.signal.aborted ? new DOMException(describeTimeout(limit), 'TimeoutError') : error
-  } finally {
-    limit.end()
   }
 }
 
@@ -175,3 +140,17 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
 }
 
 export const unknownNotAsked = (by: string): Known<never> => unknown(NOT_ASKED_REASON, by)
+
+export type WaveScope = RequestScope & Pick<SurveyTimeBudget, 'timeLeft'>
+
+/** A request that must end with its group of requests. */
+export const readInWave = <T>(context: WaveScope, wave: RequestWave, by: ValueSource, read: SurveyRequest<T>): Promise<Known<T>> =>
+  readKnown(context, context.timeLeft(wave), by, read)
+
+/** Calls `read` if the aspect is requested. Otherwise the value is that of the previous survey. */
+export const readAspect = <T>(
+  { wants, base }: SurveyContext,
+  aspect: SurveyAspect & keyof Survey,
+  by: ValueSource,
+  read: () => Promise<Known<T>>,
+): Promise<Known<T>> | Known<T> => (wants(aspect) ? read() : ((base?.[aspect] as Known<T> | undefined) ?? unknownNotAsked(by)))

@@ -1,11 +1,12 @@
 // Takes the survey that `kdr assess` compares with, and finds where logs have diverged since. Taking it needs only a
 // few requests to each broker, for any number of partitions.
-import { compact } from '../collections.ts'
+import { compact, sumBy } from '../collections.ts'
+import { unlessAborted } from '../errors.ts'
 import { type Known, valueOr } from '../model/known.ts'
-import { formatPartition } from '../model/partitions.ts'
+import { formatPartition, PartitionMap } from '../model/partitions.ts'
 import { isLogRecreated, iterateSavedPartitions, type SavedGroup, type SavedPartition, type SavedSurvey, type SavedTopic } from '../model/saved-survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
-import type { EpochEndResult, KafkaReader, OffsetQuery, OffsetResult, TopicPartition } from '../ports/kafka.ts'
+import type { KafkaReader, OffsetQuery, OffsetResult, TopicPartition } from '../ports/kafka.ts'
 import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Instant, type Millis, minutes, plural, seconds } from '../units.ts'
@@ -33,14 +34,12 @@ const toSavedGroup = ({ group, offsets }: GroupOffsets): SavedGroup => ({
   offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset })),
 })
 
-const describeUnanswered = (rows: readonly TopicPartition[], ends: readonly (bigint | null)[]): readonly string[] => {
-  const unanswered = rows.filter((_, at) => ends[at] === null)
-  const [first] = unanswered
-  return first === undefined ? [] : [`${plural(unanswered.length, 'partition')} without an answer, the first is ${formatPartition(first)}`]
-}
-
-const describeGaps = (rows: readonly TopicPartition[], ends: readonly (bigint | null)[], complete: Known<true>, groups: Known<unknown>): readonly string[] =>
-  compact([...describeUnanswered(rows, ends), !complete.known && `topics may be hidden: ${complete.why}`, !groups.known && `consumer groups: ${groups.why}`])
+const describeGaps = (unanswered: readonly TopicPartition[], complete: Known<true>, groups: Known<unknown>): readonly string[] =>
+  compact([
+    unanswered[0] && `${plural(unanswered.length, 'partition')} without an answer, the first is ${formatPartition(unanswered[0])}`,
+    !complete.known && `topics may be hidden: ${complete.why}`,
+    !groups.known && `consumer groups: ${groups.why}`,
+  ])
 
 /** Reads committed offsets before log end offsets, so that none looks higher than the log end. */
 const collectSavedSurvey = async (
@@ -50,20 +49,16 @@ const collectSavedSurvey = async (
   signal: AbortSignal,
 ): Promise<SavedSurvey> => {
   const takenAt = clock.now()
+  const readGroups = (inTime: AbortSignal) => backup.groupOffsets(null, inTime)
   const [listing, groups] = await Promise.all([
     backup.topics(null, signal).then((all) => {
-      budget.setPartitionCount(all.topics.reduce((sum, { partitions }) => sum + partitions.length, 0))
+      budget.setPartitionCount(sumBy(all.topics, ({ partitions }) => partitions.length))
       return all
     }),
-    readKnown(
-      { clock, surveySignal: signal },
-      budget.timeLeft('first'),
-      'OffsetFetch',
-      (requestSignal) => backup.groupOffsets(null, requestSignal),
-      budget.extension('first'),
-    ),
+    readKnown({ clock, surveySignal: signal }, budget.timeLeft('first'), 'OffsetFetch', readGroups, budget.extension('first')),
   ])
   const topics = [...listing.topics].sort((a, b) => (a.name < b.name ? -1 : 1))
+  const names = topics.map(({ name }) => name)
   const rows = topics.flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
   const ask = (query: OffsetQuery) => kafka.offsets(query, rows, signal)
   // The high watermark comes first: a lower last stable offset then means an open transaction, and the latest record covers every record before it.
@@ -72,18 +67,14 @@ const collectSavedSurvey = async (
     ask({ ask: 'log-start' }),
     ask({ ask: 'last-stable' }),
     ask({ ask: 'latest-time' }),
-    kafka.configs(
-      'topic',
-      topics.map(({ name }) => name),
-      [CLEANUP_POLICY_KEY],
-      signal,
-    ),
+    kafka.configs('topic', names, [CLEANUP_POLICY_KEY], signal),
   ])
   const toSavedTopic = ({ name, id, partitions }: TopicMetadata): SavedTopic => {
     const configs = policies.get(name)
     return { name, id, cleanupPolicy: configs?.known === true ? (configs.value.get(CLEANUP_POLICY_KEY) ?? null) : null, partitions: partitions.length }
   }
   const highWatermark = ends.map(toOffsetOrNull)
+  const unanswered = rows.filter((_, at) => highWatermark[at] === null)
   return {
     takenAt,
     cluster,
@@ -99,7 +90,7 @@ const collectSavedSurvey = async (
       lastTimestamp: latest.map(({ timestamp }) => timestamp ?? null),
     },
     groups: valueOr(groups, null)?.map(toSavedGroup) ?? null,
-    missing: describeGaps(rows, highWatermark, listing.complete, groups),
+    missing: describeGaps(unanswered, listing.complete, groups),
   }
 }
 
@@ -134,6 +125,8 @@ interface PartitionThenAndNow extends TopicPartition {
   readonly now: SavedPartition
 }
 
+type Divergence = Omit<DivergencePoint, 'until'> & { readonly pair: PartitionThenAndNow }
+
 /** With the same leader epoch, a log that is not shorter has lost nothing. */
 export const isLogUnbroken = ({ was, now }: Pick<PartitionThenAndNow, 'was' | 'now'>): boolean =>
   was.leaderEpoch !== null && was.leaderEpoch === now.leaderEpoch && (now.highWatermark ?? -1n) >= (was.highWatermark ?? 0n)
@@ -151,23 +144,17 @@ const pairPartitions = (was: SavedSurvey, now: SavedSurvey): readonly PartitionT
  * OffsetForLeaderEpoch returns the earlier epoch, or the next lower one, with its end offset. Records that a later leader lacked were deleted
  * there, even if the log has grown past that offset since (KIP-101).
  */
-const findDivergenceByEpoch = async (kafka: KafkaReader, pairs: readonly PartitionThenAndNow[], signal: AbortSignal): Promise<readonly DivergencePoint[]> => {
-  const asked = pairs.filter(({ was }) => was.leaderEpoch !== null)
-  const answers =
-    asked.length === 0
-      ? []
-      : await kafka.endOfEpoch(
-          asked.map(({ topic, partition, was }) => ({ topic, partition, epoch: was.leaderEpoch ?? 0 })),
-          signal,
-        )
-  const found = new Map(answers.map((answer): [string, EpochEndResult] => [formatPartition(answer), answer]))
+const findDivergenceByEpoch = async (kafka: KafkaReader, pairs: readonly PartitionThenAndNow[], signal: AbortSignal): Promise<readonly Divergence[]> => {
+  const asked = pairs.flatMap(({ topic, partition, was }) => (was.leaderEpoch === null ? [] : [{ topic, partition, epoch: was.leaderEpoch }]))
+  const answers = asked.length === 0 ? [] : await kafka.endOfEpoch(asked, signal)
+  const found = new PartitionMap(answers.map((answer) => [answer, answer]))
   return pairs.map((pair) => {
-    const { endOffset: end, epoch = null } = found.get(formatPartition(pair)) ?? {}
+    const { endOffset: end, epoch = null } = found.get(pair) ?? {}
+    if (end?.known !== true) return { pair, end: null, why: end?.why ?? 'the leader epoch could not be read' }
     // A lower epoch ended at or before the earlier log end. If it reaches further in this log, its last records are other ones.
-    if (end?.known === true && epoch !== null && epoch < (pair.was.leaderEpoch ?? 0) && end.value > (pair.was.highWatermark ?? 0n))
-      return { end: null, until: null, why: `the log has no record of leader epoch ${pair.was.leaderEpoch}, and more records of epoch ${epoch} than it had` }
-    if (end?.known === true) return { end: end.value, until: null, why: null }
-    return { end: null, until: null, why: end?.why ?? 'the leader epoch could not be read' }
+    if (epoch !== null && epoch < (pair.was.leaderEpoch ?? 0) && end.value > (pair.was.highWatermark ?? 0n))
+      return { pair, end: null, why: `the log has no record of leader epoch ${pair.was.leaderEpoch}, and more records of epoch ${epoch} than it had` }
+    return { pair, end: end.value, why: null }
   })
 }
 
@@ -183,29 +170,25 @@ const findDivergenceByTime = async (
   pairs: readonly PartitionThenAndNow[],
   last: Instant,
   signal: AbortSignal,
-): Promise<readonly DivergencePoint[]> => {
+): Promise<readonly Divergence[]> => {
   const answers = pairs.length === 0 ? [] : await kafka.offsets({ ask: 'since', time: last + 1 }, pairs, signal)
-  return pairs.map(({ now }, at) => {
+  return pairs.map((pair, at) => {
     const offset = answers[at]?.offset
-    if (offset?.known !== true) return { end: null, until: null, why: offset?.why ?? 'no answer' }
-    return { end: offset.value < 0n ? now.highWatermark : offset.value, until: null, why: null }
+    if (offset?.known !== true) return { pair, end: null, why: offset?.why ?? 'no answer' }
+    return { pair, end: offset.value < 0n ? pair.now.highWatermark : offset.value, why: null }
   })
 }
 
 const readLastKeptTimestamp = async (
   kafka: KafkaReader,
-  { topic, partition, now }: PartitionThenAndNow,
-  end: bigint,
+  { pair: { topic, partition, now }, end }: Divergence,
   signal: AbortSignal,
 ): Promise<Instant | null> => {
-  if (end <= (now.logStart ?? 0n)) return null
+  if (end === null || end <= (now.logStart ?? 0n)) return null
   if (end === now.highWatermark) return now.lastTimestamp
-  const { records } = await kafka.fetch({ topic, partition }, end - 1n, { maxBytes: 1, maxWait: seconds(1) }, signal).catch(() => {
-    // If the time cannot be read, it stays unknown. Nothing else depends on it.
-    signal.throwIfAborted()
-    return { records: [] }
-  })
-  return records.find(({ offset }) => offset === end - 1n)?.timestamp ?? null
+  // If the time cannot be read, it stays unknown. Nothing else depends on it.
+  const page = await kafka.fetch({ topic, partition }, end - 1n, { maxBytes: 1, maxWait: seconds(1) }, signal).catch(unlessAborted(signal, () => null))
+  return page?.records.find(({ offset }) => offset === end - 1n)?.timestamp ?? null
 }
 
 /** By partition name. Partitions that cannot have lost anything have none. Throws `no-broker-answered`. */
@@ -219,13 +202,11 @@ export const readDivergencePoints = async (
   const recreated = pairs.filter((pair) => isLogRecreated(pair.was, pair.now))
   const led = pairs.filter((pair) => !isLogRecreated(pair.was, pair.now) && !isLogUnbroken(pair))
   const [ends, times] = await Promise.all([findDivergenceByEpoch(kafka, led, signal), findDivergenceByTime(kafka, recreated, findLatestTimestamp(was), signal)])
-  const all = [...led.map((pair, at) => ({ pair, trace: ends[at] })), ...recreated.map((pair, at) => ({ pair, trace: times[at] }))]
-  const short = all.filter(({ pair, trace }) => trace?.end != null && (trace.end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)))
+  const all = [...ends, ...times]
+  const short = all.filter(({ pair, end }) => end !== null && (end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)))
   const until = new Map<PartitionThenAndNow, Instant | null>()
-  await mapConcurrently(short.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async ({ pair, trace }) => {
-    until.set(pair, await readLastKeptTimestamp(kafka, pair, trace?.end ?? 0n, signal))
-  })
-  return new Map(
-    all.flatMap(({ pair, trace }) => (trace === undefined ? [] : [[formatPartition(pair), { ...trace, until: until.get(pair) ?? null }] as const])),
+  await mapConcurrently(short.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async (each) =>
+    until.set(each.pair, await readLastKeptTimestamp(kafka, each, signal)),
   )
+  return new Map(all.map(({ pair, end, why }) => [formatPartition(pair), { end, until: until.get(pair) ?? null, why }]))
 }

@@ -1,12 +1,14 @@
 // The Schema Registry. kdr asks each instance, and finds the leader through the registry's Kafka group. An instance
 // that does not answer is unknown. One that refuses the connection or answers with an error is known to fail.
+import { parseJsonObject } from '../collections.ts'
 import { errorMessage, KdrError } from '../errors.ts'
 import { formatHostPort, isSameAddress, urlToHostPort } from '../model/connection.ts'
 import type { GroupDescription, OffsetExtent } from '../model/contents.ts'
-import { type Known, known, mapKnown, unknown } from '../model/known.ts'
-import type { ClusterNode } from '../model/node.ts'
+import { isKnownAs, isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
 import { SchemasTopicState } from '../model/schema-records.ts'
 import {
+  compareSchemaVersions,
   isCanarySubject,
   type RawSchemaRecord,
   REGISTRY_DEFAULTS,
@@ -24,15 +26,15 @@ import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaReader, KafkaRecord, TopicPartition } from '../ports/kafka.ts'
 import type { SchemaRegistryReader } from '../ports/services.ts'
 import type { ReadPorts } from '../ports/world.ts'
-import { type Millis, minutes } from '../units.ts'
-import { type RegistrySurveySettings, type RequestScope, readKnown } from './requests.ts'
+import { MIB, type Millis, minutes } from '../units.ts'
+import { type RegistrySurveySettings, type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
 
 // All schemas of a registry, read version by version from an instance, and record by record from `_schemas`. Both must match. If one lacks a
 // schema, this shows where it was lost.
 
 /** Parallel requests to one instance. */
 const REGISTRY_CONCURRENCY = 8
-const FETCH_LIMITS = { maxBytes: 4 * 1024 * 1024, maxWait: 500 } as const
+const FETCH_LIMITS = { maxBytes: 4 * MIB, maxWait: 500 } as const
 
 const readSubjectVersions = async (registry: SchemaRegistryReader, at: string, subject: string, signal: AbortSignal): Promise<readonly SchemaVersion[]> => {
   const all = await registry.versions(at, subject, { deleted: true }, signal)
@@ -40,15 +42,13 @@ const readSubjectVersions = async (registry: SchemaRegistryReader, at: string, s
   return mapConcurrently(all, 2, async (version) => ({ ...(await registry.schema(at, subject, version, signal)), deleted: !listed.has(version) }))
 }
 
-const compareVersions = (a: SchemaVersion, b: SchemaVersion): number => (a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1)
-
 /** Few requests for any number of versions; null if the registry is too old for that. */
 const listVersionsInBulk = async (registry: SchemaRegistryReader, at: string, signal: AbortSignal): Promise<readonly SchemaVersion[] | null> => {
   const all = await registry.list(at, { deleted: true }, signal)
   const live = all === null ? null : await registry.list(at, { deleted: false }, signal)
   if (all === null || live === null) return null
   const liveIdentities = new Set(live.map((version) => toSchemaIdentity({ ...version, deleted: false })))
-  return all.map((version) => ({ ...version, deleted: !liveIdentities.has(toSchemaIdentity({ ...version, deleted: false })) })).sort(compareVersions)
+  return all.map((version) => ({ ...version, deleted: !liveIdentities.has(toSchemaIdentity({ ...version, deleted: false })) })).sort(compareSchemaVersions)
 }
 
 /** Every version that one instance serves, by subject and version, without kdr's own canaries. */
@@ -61,12 +61,7 @@ export const readSchemaVersions = async (registry: SchemaRegistryReader, at: str
 }
 
 /** The configured compatibility levels and modes, and the global ones that are in effect. */
-export const readSubjectSettings = async (
-  registry: SchemaRegistryReader,
-  at: string,
-  subjects: readonly string[],
-  signal: AbortSignal,
-): Promise<Pick<SchemaSet, 'configs' | 'modes'>> => {
+export const readSubjectSettings = async (registry: SchemaRegistryReader, at: string, subjects: readonly string[], signal: AbortSignal) => {
   const configs: Record<string, string> = {}
   const modes: Record<string, string> = {}
   await mapConcurrently([null, ...subjects], REGISTRY_CONCURRENCY, async (subject) => {
@@ -89,12 +84,7 @@ export const readPartitionExtent = async (kafka: KafkaReader, at: TopicPartition
 }
 
 /** Every record of the topic's only partition up to its high watermark. Throws if the leader does not answer. */
-export const readPartitionRecords = async (
-  kafka: KafkaReader,
-  at: TopicPartition,
-  { start, end }: OffsetExtent,
-  signal: AbortSignal,
-): Promise<readonly KafkaRecord[]> => {
+export const readPartitionRecords = async (kafka: KafkaReader, at: TopicPartition, { start, end }: OffsetExtent, signal: AbortSignal) => {
   const records: KafkaRecord[] = []
   for (let next = start; next < end; ) {
     const page = await kafka.fetch(at, next, FETCH_LIMITS, signal)
@@ -143,7 +133,7 @@ interface RegistryEndpoint {
 }
 
 const listEndpoints = ({ settings }: RegistrySurveyContext, nodes: Known<readonly ClusterNode[]>): readonly RegistryEndpoint[] => {
-  const all = nodes.known ? nodes.value.filter(({ roles }) => roles.includes('schema-registry')) : []
+  const all = filterNodesByRole(nodes, 'schema-registry')
   const at = (url: string) => all.find((node) => isListeningAt(node, url)) ?? null
   const named = settings.urls.map((url) => ({ url, member: at(url) }))
   const scheme = settings.urls[0]?.startsWith('https:') === true ? 'https' : 'http'
@@ -170,11 +160,9 @@ const checkInstance = async (context: RegistrySurveyContext, url: string): Promi
   return result.known ? result.value : { reads: result }
 }
 
-const unknownNotRead = (url: string): Known<never> => unknown('not asked', url)
-
 /** Only instances that answer are asked for their schemas. Others would cause another time-out. */
 const readInstanceSchemas = (context: RegistrySurveyContext, url: string, reads: Known<boolean>): Promise<Known<readonly SchemaKey[]>> | Known<never> => {
-  if (!context.readsSchemas) return unknownNotRead(url)
+  if (!context.readsSchemas) return unknownNotAsked(url)
   if (!reads.known) return reads
   if (!reads.value) return unknown('the instance does not answer', reads.by)
   return readKnown(context, ALL_SCHEMAS_TIMEOUT_MS, `schemas of ${url}`, async (signal) =>
@@ -182,15 +170,12 @@ const readInstanceSchemas = (context: RegistrySurveyContext, url: string, reads:
   )
 }
 
-/** An instance that the platform has stopped cannot answer, so kdr does not wait for it. */
-const checkStopped = (node: ClusterNode | null): Known<false> | null =>
-  node?.state.known === true && node.state.value === 'stopped' ? known(false, `${node.name} is stopped`) : null
-
 const readInstance = async (context: RegistrySurveyContext, { url, member: node }: RegistryEndpoint): Promise<RegistryInstance> => {
-  const stopped = checkStopped(node)
-  if (stopped !== null) {
-    const nothing = unknown('the instance does not run', stopped.by)
-    return { url, member: node?.name ?? null, reads: stopped, mode: nothing, held: nothing }
+  // An instance that the platform has stopped cannot answer, so kdr does not wait for it.
+  if (node !== null && isKnownAs(node.state, 'stopped')) {
+    const by = `${node.name} is stopped`
+    const nothing = unknown('the instance does not run', by)
+    return { url, member: node.name, reads: known(false, by), mode: nothing, held: nothing }
   }
   const health = checkInstance(context, url)
   const [answered, mode, held] = await Promise.all([
@@ -201,36 +186,24 @@ const readInstance = async (context: RegistrySurveyContext, { url, member: node 
   return { url, member: node?.name ?? null, ...answered, mode, held }
 }
 
-interface RegistryGroupState {
-  readonly identities: readonly RegistryIdentity[]
-  readonly leader: RegistryIdentity | null
-}
-
-interface RegistryIdentityJson {
-  readonly scheme?: unknown
-  readonly host?: unknown
-  readonly port?: unknown
-  readonly master_eligibility?: unknown
-}
-
-const parseIdentity = (json: RegistryIdentityJson): RegistryIdentity => ({
-  url: `${typeof json.scheme === 'string' ? json.scheme : 'http'}://${formatHostPort(String(json.host), String(json.port))}`,
-  eligible: json.master_eligibility === true,
+const parseIdentity = ({ scheme, host, port, master_eligibility: eligible }: Readonly<Record<string, unknown>>): RegistryIdentity => ({
+  url: `${typeof scheme === 'string' ? scheme : 'http'}://${formatHostPort(String(host), String(port))}`,
+  eligible: eligible === true,
 })
 
-const parseJsonObject = (bytes: Buffer): Record<string, unknown> => {
-  const value: unknown = bytes.length === 0 ? {} : JSON.parse(bytes.toString('utf8'))
-  return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : {}
-}
+const parseProtocolJson = (bytes: Buffer) => (bytes.length === 0 ? null : parseJsonObject(bytes)) ?? {}
 
 /** SchemaRegistryProtocol: the metadata is the identity, the assignment names the leader. Error 1 means that two instances advertise the same URL. */
-const parseRegistryGroup = ({ state, members: nodes }: GroupDescription): RegistryGroupState => {
-  const identities = nodes.map(({ metadata }) => parseIdentity(parseJsonObject(metadata)))
+const parseRegistryGroup = ({
+  state,
+  members,
+}: GroupDescription): { readonly identities: readonly RegistryIdentity[]; readonly leader: RegistryIdentity | null } => {
+  const identities = members.map(({ metadata }) => parseIdentity(parseProtocolJson(metadata)))
   if (state === 'Empty' || state === 'Dead') return { identities: [], leader: null }
   if (state !== 'Stable') throw new Error(`the group is rebalancing (${state})`)
-  for (const { assignment } of nodes) {
-    const { error, master_identity: master } = parseJsonObject(assignment)
-    if (error === 0 && typeof master === 'object' && master !== null) return { identities, leader: parseIdentity(master) }
+  for (const { assignment } of members) {
+    const { error, master_identity: master } = parseProtocolJson(assignment)
+    if (error === 0 && typeof master === 'object' && master !== null) return { identities, leader: parseIdentity({ ...master }) }
   }
   return { identities, leader: null }
 }
@@ -254,7 +227,7 @@ const checkLeader = async (
 const readSchemasTopicContents = async (context: RegistrySurveyContext): Promise<RegistryView['stored']> => {
   const { topic } = context.settings
   const { kafka } = context.ports
-  if (!context.readsSchemas) return unknownNotRead(topic)
+  if (!context.readsSchemas) return unknownNotAsked(topic)
   const at = { topic, partition: 0 }
   const extent = await readKnown(context, context.timeout, `records of ${topic}`, (signal) => readPartitionExtent(kafka, at, signal))
   if (!extent.known) return extent
@@ -267,8 +240,8 @@ const readSchemasTopicContents = async (context: RegistrySurveyContext): Promise
 
 /** The value that all instances are configured with, if kdr's own configuration does not set another one. */
 const resolveNodeSetting = (nodes: Known<readonly ClusterNode[]>, key: string, named: string, defaultValue: string): string => {
-  if (named !== defaultValue || !nodes.known) return named
-  const registries = nodes.value.filter(({ roles }) => roles.includes('schema-registry'))
+  if (named !== defaultValue) return named
+  const registries = filterNodesByRole(nodes, 'schema-registry')
   const [own, ...others] = new Set(registries.flatMap(({ configured }) => (configured?.known === true ? (configured.value[key] ?? []) : [])))
   return own === undefined || others.length > 0 ? named : own
 }
@@ -285,7 +258,7 @@ const APICURIO_PATH_PATTERN = /\/apis\/ccompat(?:\/|$)/
 /** This registry has no Kafka group that elects a leader: every instance that answers can also write. */
 const buildStandaloneView = ({ topic, group }: RegistrySurveySettings, instances: readonly RegistryInstance[]): RegistryView => {
   const by = "Apicurio's API"
-  const one = instances.find(({ reads }) => reads.known && reads.value) ?? instances[0]
+  const one = instances.find(({ reads }) => isKnownTrue(reads)) ?? instances[0]
   const leader = one === undefined ? null : { url: one.url, answers: one.reads }
   const stored = unknown('this registry stores its schemas in its own way', by)
   return { topic, group, instances, identities: known([], by), leader: known(leader, by), stored, standalone: true }
@@ -297,13 +270,14 @@ export const readRegistryView = async (given: RegistrySurveyContext, nodes: Know
   const { topic, group } = context.settings
   const endpoints = listEndpoints(context, nodes)
   if (endpoints.length === 0) return nodes.known ? known(null, nodes.by) : unknown(nodes.why, nodes.by)
+  const readInstances = () => Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
   if (endpoints.every(({ url }) => APICURIO_PATH_PATTERN.test(url)))
-    return known(buildStandaloneView(context.settings, await Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))), 'Schema Registry')
+    return known(buildStandaloneView(context.settings, await readInstances()), 'Schema Registry')
   const described = readKnown(context, context.timeout, `DescribeGroups of ${group}`, async (signal) =>
     parseRegistryGroup(await context.ports.kafka.describeGroup(group, signal)),
   )
   const stored = readSchemasTopicContents(context)
-  const instances = await Promise.all(endpoints.map((endpoint) => readInstance(context, endpoint)))
+  const instances = await readInstances()
   const result = await described
   const leader = result.known ? known(await checkLeader(context, result.value.leader, endpoints, instances), result.by) : result
   return known({ topic, group, instances, identities: mapKnown(result, ({ identities }) => identities), leader, stored: await stored }, 'Schema Registry')

@@ -1,14 +1,13 @@
 // Reads what ZooKeeper has of the cluster: registrations, cluster id, controller and topics. Paths and JSON as in
 // kafka.zk.ZkData.
-import { compact } from '../collections.ts'
+import { compact, parseJsonObject, unique } from '../collections.ts'
+import { errorMessage } from '../errors.ts'
 import { formatHostPort } from '../model/connection.ts'
-import { type Known, unknown } from '../model/known.ts'
-import type { ClusterNode } from '../model/node.ts'
+import { type Known, unknown, valueOr } from '../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
 import { CLUSTER_ID_ZNODE, type KafkaChroot, parseClusterIdZnode, parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
-
-export type FourLetterReplies = ReadonlyMap<string, Known<string>>
 
 /** The voting servers, from the ensemble's own configuration. */
 export interface EnsembleVotes {
@@ -28,11 +27,8 @@ export interface ClusterHints {
   readonly clusterId: Promise<string | null>
 }
 
-const listHintedBrokers = ({ members: nodes }: ClusterHints): readonly ClusterNode[] =>
-  nodes.known ? nodes.value.filter(({ roles }) => roles.includes('broker')) : []
-
-const listZooKeeperConnects = (hints: ClusterHints) =>
-  listHintedBrokers(hints).flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : [parseZooKeeperConnect(zookeeperConnect)]))
+const listZooKeeperConnects = ({ members }: ClusterHints) =>
+  filterNodesByRole(members, 'broker').flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : [parseZooKeeperConnect(zookeeperConnect)]))
 
 /** From zookeeper.connect of the brokers; null: none could be read, or they differ. */
 const findConfiguredChroot = (hints: ClusterHints): string | null => {
@@ -41,12 +37,12 @@ const findConfiguredChroot = (hints: ClusterHints): string | null => {
 }
 
 /** The cluster.ids on the brokers' disks. */
-const listClusterIdsOnDisk = (hints: ClusterHints): readonly string[] =>
-  listHintedBrokers(hints).flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => (clusterId.known && clusterId.value !== null ? [clusterId.value] : [])))
+const listClusterIdsOnDisk = ({ members }: ClusterHints): readonly string[] =>
+  filterNodesByRole(members, 'broker').flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []))
 
 /** Whether one of these servers certainly belongs to this cluster: the platform runs it, or a broker is configured to use it. */
 const isOwnEnsemble = (servers: readonly string[], hints: ClusterHints): boolean => {
-  const own = hints.members.known ? hints.members.value.filter(({ roles }) => roles.includes('zookeeper')).flatMap(({ addresses }) => addresses) : []
+  const own = filterNodesByRole(hints.members, 'zookeeper').flatMap(({ addresses }) => addresses)
   const used = listZooKeeperConnects(hints).flatMap((connect) => connect.servers)
   return servers.some((server) => own.includes(server) || used.includes(server))
 }
@@ -66,8 +62,6 @@ const SEARCH_CONCURRENCY = 32
 const KAFKA_ZNODE_PATTERN =
   /^(?:admin|brokers|cluster|config|consumers|controller|controller_epoch|delegation_token|feature|isr_change_notification|kafka-acl.*|latest_producer_id_block|log_dir_event_notification|migration)$/
 
-const describeSearchError = (error: unknown): string => (error instanceof Error ? error.message : String(error))
-
 /** Every Kafka cluster of the ensemble, level by level. Throws only if aborted. */
 const searchChroots = async (zk: ZNodeReader, signal: AbortSignal): Promise<ChrootSearch> => {
   const trees: KafkaChroot[] = []
@@ -83,7 +77,7 @@ const searchChroots = async (zk: ZNodeReader, signal: AbortSignal): Promise<Chro
       return others.map((name) => `${folder}/${name}`)
     } catch (error) {
       signal.throwIfAborted()
-      incompleteReason ??= describeSearchError(error)
+      incompleteReason ??= errorMessage(error)
       return []
     }
   }
@@ -128,7 +122,7 @@ export interface BrokerRegistration {
 }
 
 export interface ZooKeeperResponses {
-  readonly words: Known<{ readonly srvr: FourLetterReplies; readonly mntr: FourLetterReplies }>
+  readonly words: Known<Readonly<Record<'srvr' | 'mntr', ReadonlyMap<string, Known<string>>>>>
   /** Omitted or null: the ensemble does not report which servers vote. */
   readonly votes?: Known<EnsembleVotes | null>
   /** The chroot of these values; omitted: the root. */
@@ -141,10 +135,10 @@ export interface ZooKeeperResponses {
   readonly topics: Known<readonly string[]>
 }
 
-const parseZnodeJson = (node: ZNode): Record<string, unknown> => {
-  const value: unknown = JSON.parse(node.data.toString('utf8'))
-  if (typeof value !== 'object' || value === null) throw new Error('the znode has no JSON object')
-  return value as Record<string, unknown>
+const parseZnodeJson = ({ data }: ZNode): Readonly<Record<string, unknown>> => {
+  const value = parseJsonObject(data)
+  if (value === null) throw new Error('the znode has no JSON object')
+  return value
 }
 
 const LISTENER_PATTERN = /^[^:]*:\/\/(.+):(\d+)$/
@@ -165,7 +159,7 @@ const readRegistrations = async (zk: ZooKeeperReader, signal: AbortSignal): Prom
     const node = await zk.get(`/brokers/ids/${id}`, signal)
     return node === null ? null : parseRegistration(id, node)
   })
-  return found.filter((registration) => registration !== null)
+  return compact(found)
 }
 
 const readClusterId = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<string | null> => {
@@ -227,17 +221,15 @@ export const findAndReadClusterZnodes = async (
   const { clusterId } = found
   const disks = listClusterIdsOnDisk(hints)
   if (!clusterId.known || (clusterId.value !== null && disks.includes(clusterId.value))) return found
-  const searching = clusterId.value === null ? request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal)) : null
-  const answered = await hints.clusterId
-  const ids = [...new Set(compact([answered, ...disks]))]
+  const searchEnsemble = () => request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal))
+  const earlySearch = clusterId.value === null ? searchEnsemble() : null
+  const ids = unique(compact([await hints.clusterId, ...disks]))
   if (clusterId.value !== null && (ids.length === 0 || ids.includes(clusterId.value))) return found
-  const search = await (searching ?? request('every chroot', (signal) => searchChroots(ensemble ?? zk, signal)))
+  const search = await (earlySearch ?? searchEnsemble())
   const choice = chooseChroot(search.known ? search.value : { trees: [], incompleteReason: search.why }, ids, isOwnEnsemble(servers, hints))
   if ('nowhere' in choice) return found
-  if ('unsure' in choice)
-    return buildUnknownZnodes(
-      `${clusterId.value === null ? `ZooKeeper has no ${CLUSTER_ID_ZNODE}` : `ZooKeeper has cluster ${clusterId.value}`}: ${choice.unsure}`,
-    )
+  const content = clusterId.value === null ? `no ${CLUSTER_ID_ZNODE}` : `cluster ${clusterId.value}`
+  if ('unsure' in choice) return buildUnknownZnodes(`ZooKeeper has ${content}: ${choice.unsure}`)
   if (ensemble === undefined) return buildUnknownZnodes(`the znodes of the cluster are below ${choice.chroot}`)
   ensemble.setChroot(choice.chroot)
   return readClusterZnodes(request, zk)

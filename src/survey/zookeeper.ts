@@ -1,16 +1,16 @@
 // Asks ZooKeeper for everything at once, and judges whether its servers have quorum and what their answers are worth
 // without one. `srvr` shows a quorum. `ruok` never does, because it only proves that a process runs.
+import { unique } from '../collections.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
-import { type ClusterNode, isScaleDownLeftover } from '../model/node.ts'
-import { countConfiguredVotes, type ZooKeeperServer, type ZooKeeperView } from '../model/quorum.ts'
+import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
+import { countConfiguredVotes, countMajority, hasServerMode, type ZooKeeperServer, type ZooKeeperView } from '../model/quorum.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import type { ZooKeeperReader } from '../ports/services.ts'
 import type { Millis } from '../units.ts'
-import { type RequestScope, readKnown } from './requests.ts'
+import { type RequestScope, readKnown, unknownNotAsked } from './requests.ts'
 import {
   type ClusterHints,
   type EnsembleVotes,
-  type FourLetterReplies,
   findAndReadClusterZnodes,
   ZOOKEEPER_SOURCE,
   type ZooKeeperRequester,
@@ -37,7 +37,7 @@ const parseServerMode = (answer: Known<string>, node: ClusterNode | undefined): 
     return unknown('srvr shows no mode', answer.by)
   }
   // After a refused connection or without an answer, the platform is the second witness.
-  if (node?.state.known === true && node.state.value !== 'running') return known('not-serving', node.state.by)
+  if (node !== undefined && isNodeDown(node)) return known('not-serving', node.state.by)
   return answer
 }
 
@@ -45,28 +45,23 @@ const stripPort = (address: string): string => address.slice(0, address.lastInde
 
 /** The node at an address. The platform does not list secure ports: then only one node may have that host. */
 const findZooKeeperNode = (address: string, nodes: Known<readonly ClusterNode[]>): ClusterNode | undefined => {
-  const own = nodes.known ? nodes.value.filter(({ roles }) => roles.includes('zookeeper')) : []
+  const own = filterNodesByRole(nodes, 'zookeeper')
   const exact = own.find(({ addresses }) => addresses.includes(address))
   if (exact !== undefined) return exact
   const [near, ...more] = own.filter(({ addresses }) => addresses.some((each) => stripPort(each) === stripPort(address)))
   return more.length === 0 ? near : undefined
 }
 
-const buildZooKeeperServer = (
-  address: string,
-  replies: Known<{ readonly srvr: FourLetterReplies; readonly mntr: FourLetterReplies }>,
-  nodes: Known<readonly ClusterNode[]>,
-): ZooKeeperServer => {
+const buildZooKeeperServer = (address: string, replies: ZooKeeperResponses['words'], nodes: Known<readonly ClusterNode[]>): ZooKeeperServer => {
   const node = findZooKeeperNode(address, nodes)
-  const none = unknown('not asked', address)
-  const srvr = replies.known ? (replies.value.srvr.get(address) ?? none) : replies
-  const mntr = replies.known ? (replies.value.mntr.get(address) ?? none) : replies
+  const getReply = (word: 'srvr' | 'mntr') => (replies.known ? (replies.value[word].get(address) ?? unknownNotAsked(address)) : replies)
+  const srvr = getReply('srvr')
   const zxid = srvr.known ? /^Zxid: (0x[0-9a-f]+)\s*$/m.exec(srvr.value)?.[1] : undefined
   return {
     member: node?.name ?? address,
     id: node?.id ?? unknown('not matched to a node', address),
     mode: parseServerMode(srvr, node),
-    syncedFollowers: mapKnown(mntr, (text) => {
+    syncedFollowers: mapKnown(getReply('mntr'), (text) => {
       const count = /^zk_synced_followers\s+([\d.]+)/m.exec(text)?.[1]
       return count === undefined ? null : Math.trunc(Number(count))
     }),
@@ -74,26 +69,23 @@ const buildZooKeeperServer = (
   }
 }
 
-const hasMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean => mode.known && modes.includes(mode.value)
-
 /** Voting servers, from the ensemble's configuration, or else all servers that do not report to be observers. */
 const listVoters = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null): readonly ZooKeeperServer[] =>
-  servers.filter((server) => !hasMode(server, 'observer') && (votes === null || !server.id.known || votes.voters.includes(server.id.value)))
+  servers.filter((server) => !hasServerMode(server, 'observer') && (votes === null || !server.id.known || votes.voters.includes(server.id.value)))
 
 /** The number of votes, from the ensemble's configuration or else from that of all its servers (`configured`): before 3.5, and without a quorum, the ensemble does not report it. */
 const countEnsembleVotes = (votes: EnsembleVotes | null, configured: number | null): Known<number> => {
   if (votes?.weighted === true) return unknown('the votes have weights or groups', CONFIG_ZNODE)
   if (votes !== null) return known(votes.voters.length, CONFIG_ZNODE)
-  return configured === null
-    ? unknown('neither the ensemble nor its servers show which servers vote', CONFIG_ZNODE)
-    : known(configured, 'configuration of its servers')
+  if (configured !== null) return known(configured, 'configuration of its servers')
+  return unknown('neither the ensemble nor its servers show which servers vote', CONFIG_ZNODE)
 }
 
-const computeEnsembleMajority = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null, configured: number | null = null): Known<number> => {
+const computeEnsembleMajority = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null, configured: number | null): Known<number> => {
   const count = countEnsembleVotes(votes, configured)
   if (!count.known && votes !== null) return count
   const { value, by } = count.known ? count : { value: listVoters(servers, votes).length, by: 'srvr' }
-  return known(Math.floor(value / 2) + 1, by)
+  return known(countMajority(value), by)
 }
 
 /**
@@ -104,11 +96,11 @@ const checkZooKeeperQuorum = (
   servers: readonly ZooKeeperServer[],
   votes: EnsembleVotes | null,
   served: Known<unknown>,
-  configured: number | null = null,
+  configured: number | null,
 ): Known<boolean> => {
   const by = `srvr of ${servers.length} servers`
   const voters = listVoters(servers, votes)
-  const withMode = (...modes: readonly string[]) => voters.filter((server) => hasMode(server, ...modes))
+  const withMode = (...modes: readonly string[]) => voters.filter((server) => hasServerMode(server, ...modes))
   const [leader, second] = withMode('leader', 'standalone')
   const majority = computeEnsembleMajority(servers, votes, configured)
   const out = withMode('not-serving').length
@@ -126,9 +118,7 @@ const checkZooKeeperQuorum = (
   return unknown(unanswered.length > 0 ? `${unanswered.join(', ')} did not answer` : `there are ${withMode('follower').length} followers and no leader`, by)
 }
 
-/**
- * Reads everything in parallel. Each part that fails is unknown by itself. Without `hints`, the tree at the configured chroot counts as that of the cluster.
- */
+/** Reads everything in parallel. Each part that fails is unknown by itself. Without `hints`, the tree at the configured chroot counts as that of the cluster. */
 export const readZooKeeper = async (
   scope: RequestScope,
   zk: ZooKeeperReader,
@@ -144,7 +134,7 @@ export const readZooKeeper = async (
       const [srvr, mntr] = await Promise.all([zk.fourLetterWord('srvr', servers, signal), zk.fourLetterWord('mntr', servers, signal)])
       return { srvr, mntr }
     }),
-    request('/zookeeper/config', async (signal) => parseEnsembleVotes((await (ensemble ?? zk).get('/zookeeper/config', signal))?.data.toString('utf8') ?? '')),
+    request(CONFIG_ZNODE, async (signal) => parseEnsembleVotes((await (ensemble ?? zk).get(CONFIG_ZNODE, signal))?.data.toString('utf8') ?? '')),
     findAndReadClusterZnodes(request, zk, servers, hints),
   ])
   return { words, votes, chroot: ensemble?.chroot ?? '', ...tree }
@@ -154,7 +144,7 @@ export const buildZooKeeperView = (read: ZooKeeperResponses, addresses: readonly
   const servers = addresses.map((address) => buildZooKeeperServer(address, read.words, nodes))
   const votes = read.votes?.known === true ? read.votes.value : null
   const configured = countConfiguredVotes(nodes, 'zookeeper')
-  const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknown('not asked', '/zookeeper/config'), configured)
+  const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknownNotAsked(CONFIG_ZNODE), configured)
   // Without a quorum the tree is not reliable: a single server may have old data.
   const tree = <T>(value: Known<T>): Known<T> => (isKnownTrue(quorum) || !value.known ? value : unknown('there may be no quorum', value.by))
   return {
@@ -171,16 +161,14 @@ export const buildZooKeeperView = (read: ZooKeeperResponses, addresses: readonly
   }
 }
 
-const getWorkloadName = ({ workload }: ClusterNode): string | null => (workload.known && workload.value !== null ? workload.value.name : null)
+const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
 
 /** One server is enough to find an ensemble but does not report about the others. So kdr also asks the other servers of the same StatefulSet, on the configured port. */
 const listPeerAddresses = (named: readonly ClusterNode[], all: readonly ClusterNode[], [first = '']: readonly string[]): readonly string[] => {
   const statefulSets = new Set(named.flatMap((node) => getWorkloadName(node) ?? []))
-  const others = all.filter(
-    (node) => statefulSets.has(getWorkloadName(node) ?? '') && !named.includes(node) && node.roles.includes('zookeeper') && !isScaleDownLeftover(node),
-  )
+  const others = all.filter((node) => statefulSets.has(getWorkloadName(node) ?? '') && !named.includes(node) && !isScaleDownLeftover(node))
   const port = first.slice(first.lastIndexOf(':'))
-  return others.flatMap(({ addresses }) => addresses.slice(0, 1).map((address) => `${address.slice(0, address.lastIndexOf(':'))}${port}`))
+  return others.flatMap(({ addresses }) => addresses.slice(0, 1).map((address) => `${stripPort(address)}${port}`))
 }
 
 /**
@@ -188,11 +176,11 @@ const listPeerAddresses = (named: readonly ClusterNode[], all: readonly ClusterN
  * could not match its answers to a node, and the platform could not be the second witness.
  */
 export const resolveZooKeeperAddresses = (configured: readonly string[], nodes: Known<readonly ClusterNode[]>): readonly string[] => {
-  const all = valueOr(nodes, [])
-  const own = all.flatMap(({ roles, addresses }) => (roles.includes('zookeeper') ? addresses.slice(0, 1) : []))
+  const servers = filterNodesByRole(nodes, 'zookeeper')
+  const own = servers.flatMap(({ addresses }) => addresses.slice(0, 1))
   const named = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
-  if (named.length > 0) return [...configured, ...listPeerAddresses(named, all, configured)]
+  if (named.length > 0) return [...configured, ...listPeerAddresses(named, servers, configured)]
   if (own.length > 0) return own
   if (configured.length > 0) return configured
-  return [...new Set(all.flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : parseZooKeeperConnect(zookeeperConnect).servers)))]
+  return unique(valueOr(nodes, []).flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : parseZooKeeperConnect(zookeeperConnect).servers)))
 }

@@ -2,8 +2,8 @@
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Consumer, Kafka, type LogEntry, logLevel } from 'kafkajs'
-import { parseServerProperties } from '../../../src/adapters/process/volumes.ts'
 import { errorMessage, KdrError } from '../../../src/errors.ts'
+import { parseServerProperties } from '../../../src/model/java-properties.ts'
 import type { Millis } from '../../../src/units.ts'
 
 // The application's properties file. Where Kafka's clients have a name for a setting, it uses that name.

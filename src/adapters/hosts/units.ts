@@ -1,8 +1,8 @@
 // Reads the Kafka services of one host from systemd and /proc: their state, their process and their settings.
+import { parseServerProperties } from '../../model/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeRole, type NodeSettings } from '../../model/node.ts'
 import { detectNodeRoles, hasKafkaRole, type NodeEnvironment } from '../nodes/environment.ts'
-import { parseServerProperties } from '../process/volumes.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
 
 /** A service of systemd, with its file of settings. */

@@ -3,10 +3,11 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { usageError } from '../../errors.ts'
+import { parseServerProperties } from '../../model/java-properties.ts'
 import { deriveKafkaUuid } from '../system/cluster-id.ts'
 import type { StorageFormat } from './start-script.ts'
 import { hasFolderDisks, type ProcessNode, type ProcessState } from './state-file.ts'
-import { getMyidPath, parseServerProperties, readKafkaDir, readMetaProperties, readNodeProperties, resolveLogDirs, WILDCARD_LISTENER_HOSTS } from './volumes.ts'
+import { getMyidPath, readKafkaDir, readMetaProperties, readNodeProperties, resolveLogDirs, WILDCARD_LISTENER_HOSTS } from './volumes.ts'
 
 const IGNORE_FORMATTED_FLAG = '--ignore-formatted'
 

@@ -16,6 +16,7 @@ import {
   type ZooKeeperContent,
 } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
+import { parseServerProperties } from '../../model/java-properties.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import { collectNodeSettings, type NodeSettings, type NodeVolume } from '../../model/node.ts'
 import type { UnusedVolume } from '../../model/rebuild.ts'
@@ -69,15 +70,6 @@ export const findUnwritableReason = async (path: string): Promise<'read-only' | 
     if (hasCode(error, 'EROFS')) return 'read-only'
     return hasCode(error, 'EACCES', 'EPERM') ? 'forbidden' : null
   }
-}
-
-/** `key=value` lines of a Java properties file, in the forms that Kafka and ZooKeeper write. */
-export const parseServerProperties = (text: string): ReadonlyMap<string, string> => {
-  const pairs = text.split(/\r?\n/).flatMap((line): [string, string][] => {
-    const [, key, value] = /^\s*([^#!\s=:][^\s=:]*)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? []
-    return key === undefined || value === undefined ? [] : [[key, value.replace(/\\([:=#!\\])/g, '$1')]]
-  })
-  return new Map(pairs)
 }
 
 const readPropertiesFile = async (file: string): Promise<ReadonlyMap<string, string>> => parseServerProperties(await readFile(file, 'utf8'))

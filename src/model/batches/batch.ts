@@ -7,16 +7,16 @@ import { MAX_INSTANT } from '../../units.ts'
 // CRC-32C, the checksum of record batches, and CRC-32, that of gzip members. In JavaScript they would take longer than everything else that
 // kdr does to a batch, and zlib takes twice as long as this native library, which is loaded on first use.
 
-type CrcFunction = (bytes: Uint8Array, before?: number) => number
+type NativeCrc = Readonly<Record<'crc32' | 'crc32c', (bytes: Uint8Array, before?: number) => number>>
 
 /** Castagnoli's polynomial, with the lowest power in the highest bit. */
 const CRC32C_POLYNOMIAL = 0x82f63b78
 const POLYNOMIAL_ONE = 0x80000000
 
-let nativeCrc: { readonly crc32: CrcFunction; readonly crc32c: CrcFunction } | undefined
+let nativeCrc: NativeCrc | undefined
 
-const loadNativeCrc = (): { readonly crc32: CrcFunction; readonly crc32c: CrcFunction } => {
-  nativeCrc ??= createRequire(import.meta.url)('@node-rs/crc32') as { crc32: CrcFunction; crc32c: CrcFunction }
+const loadNativeCrc = (): NativeCrc => {
+  nativeCrc ??= createRequire(import.meta.url)('@node-rs/crc32') as NativeCrc
   return nativeCrc
 }
 

@@ -3,7 +3,9 @@
 // allocates any memory.
 import { createRequire } from 'node:module'
 import { gunzipSync, gzipSync } from 'node:zlib'
+import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
+import { KIB, MIB } from '../../units.ts'
 
 /** In snappy, 3 bytes can copy 64 bytes: blocks never expand more than this. */
 const MAX_SNAPPY_RATIO = 22
@@ -120,7 +122,7 @@ export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
  * The limit for the records of one batch. Producers apply batch.size and max.request.size (16 KiB and 1 MiB by default) before compression, so
  * a batch exceeds them by one record at most.
  */
-export const MAX_UNCOMPRESSED_BYTES = 256 << 20
+export const MAX_UNCOMPRESSED_BYTES = 256 * MIB
 
 type BufferTransform = (data: Buffer) => Buffer
 
@@ -137,7 +139,7 @@ export const CODEC_ZSTD = 4
 const XERIAL_MAGIC = Buffer.from([0x82, 0x53, 0x4e, 0x41, 0x50, 0x50, 0x59, 0x00])
 const XERIAL_HEADER_BYTES = 16
 /** The block size of snappy-java. */
-const XERIAL_BLOCK_BYTES = 32 * 1024
+const XERIAL_BLOCK_BYTES = 32 * KIB
 
 /** Java clients write frames of snappy-java: a header with two version numbers, then blocks with their lengths. Other clients write one raw block. */
 const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
@@ -171,20 +173,20 @@ const wrapXerial = (data: Buffer, block: BufferTransform): Buffer => {
   return Buffer.concat(parts)
 }
 
-const loadSnappy = (require: NodeJS.Require): BatchCodec => {
-  const snappy = require('snappy') as { uncompressSync: BufferTransform; compressSync: BufferTransform }
+const loadSnappy = (): BatchCodec => {
+  const snappy = requireModule('snappy') as { uncompressSync: BufferTransform; compressSync: BufferTransform }
   return {
     decompress: (data) => {
       const blocks = splitSnappyBlocks(data)
-      checkClaimedSize(blocks.reduce((sum, block) => sum + readSnappyLength(block), 0))
+      checkClaimedSize(sumBy(blocks, readSnappyLength))
       return blocks.length === 1 ? snappy.uncompressSync(blocks[0] as Buffer) : Buffer.concat(blocks.map((block) => snappy.uncompressSync(block)))
     },
     compress: (data) => wrapXerial(data, (block) => snappy.compressSync(block)),
   }
 }
 
-const loadLz4 = (require: NodeJS.Require): BatchCodec => {
-  const lz4 = require('lz4-napi') as { decompressFrameSync: BufferTransform; compressFrameSync: BufferTransform }
+const loadLz4 = (): BatchCodec => {
+  const lz4 = requireModule('lz4-napi') as { decompressFrameSync: BufferTransform; compressFrameSync: BufferTransform }
   const decompress = (data: Buffer): Buffer => {
     checkClaimedSize(computeLz4MaxSize(data))
     return lz4.decompressFrameSync(data)
@@ -194,15 +196,15 @@ const loadLz4 = (require: NodeJS.Require): BatchCodec => {
 
 const ZLIB_LIMITS = { maxOutputLength: MAX_UNCOMPRESSED_BYTES }
 
-const loadZstd = (require: NodeJS.Require): BatchCodec => {
+const loadZstd = (): BatchCodec => {
   // Part of node:zlib since 22.15 and 23.8.
-  const zlib = require('node:zlib') as { zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer; zstdCompressSync?: BufferTransform }
+  const zlib = requireModule('node:zlib') as { zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer; zstdCompressSync?: BufferTransform }
   const { zstdDecompressSync, zstdCompressSync } = zlib
   if (zstdDecompressSync === undefined) return { decompress: (data) => decompressZstdInJs(data, MAX_UNCOMPRESSED_BYTES), compress: null }
   return { decompress: (data) => zstdDecompressSync(data, ZLIB_LIMITS), compress: zstdCompressSync ?? null }
 }
 
-const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly load: (require: NodeJS.Require) => BatchCodec }>> = {
+const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly load: () => BatchCodec }>> = {
   [CODEC_GZIP]: { name: 'gzip', load: () => ({ decompress: (data) => gunzipSync(data, ZLIB_LIMITS), compress: (data) => gzipSync(data) }) },
   2: { name: 'snappy', load: loadSnappy },
   [CODEC_LZ4]: { name: 'lz4', load: loadLz4 },
@@ -214,7 +216,7 @@ const loadedCodecs = new Map<number, BatchCodec>()
 const getCodec = (number: number): BatchCodec & { readonly name: string } => {
   const entry = CODEC_LOADERS[number]
   if (entry === undefined) throw new KdrError(`a record batch is compressed with codec ${number}, which kdr does not support`, { code: 'codec-unknown' })
-  const codec = loadedCodecs.get(number) ?? entry.load(createRequire(import.meta.url))
+  const codec = loadedCodecs.get(number) ?? entry.load()
   loadedCodecs.set(number, codec)
   return { ...codec, name: entry.name }
 }

@@ -1,6 +1,7 @@
 // Reads and writes the records of a batch one by one: for batches that cannot be stored again as they are (gaps, log
 // append time, too large or too small), for showing backups, and for comparing. Nothing is lost: null differs from
 // empty, and headers keep their order and duplicates.
+import { KIB } from '../../units.ts'
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, corruptBatchError, crc32c } from './batch.ts'
 import { compressRecords, decompressRecords } from './compression.ts'
 
@@ -60,10 +61,10 @@ class RecordReader {
       scale *= 0x80
     }
     this.at = from
-    return this.#long()
+    return this.#readBigVarint()
   }
 
-  #long(): Long {
+  #readBigVarint(): Long {
     let value = 0n
     for (let count = 0; count < MAX_VARINT_BYTES; count += 1) {
       const byte = this.#bytes[this.at]
@@ -103,11 +104,11 @@ export class RecordWriter {
   #bytes: Buffer
   length = 0
 
-  constructor(capacity = 64 * 1024) {
+  constructor(capacity = 64 * KIB) {
     this.#bytes = Buffer.allocUnsafe(capacity)
   }
 
-  #room(count: number): void {
+  #reserve(count: number): void {
     if (this.length + count <= this.#bytes.length) return
     const larger = Buffer.allocUnsafe(Math.max(this.#bytes.length * 2, this.length + count))
     this.#bytes.copy(larger, 0, 0, this.length)
@@ -115,13 +116,13 @@ export class RecordWriter {
   }
 
   zero(): this {
-    this.#room(1)
+    this.#reserve(1)
     this.#bytes[this.length++] = 0
     return this
   }
 
   number(value: Long): this {
-    this.#room(MAX_VARINT_BYTES)
+    this.#reserve(MAX_VARINT_BYTES)
     if (isInt32(value)) {
       let rest = zigzag32(value)
       for (; rest >= 0x80; rest >>>= 7) this.#bytes[this.length++] = (rest & 0x7f) | 0x80
@@ -137,7 +138,7 @@ export class RecordWriter {
   bytes(value: Buffer | null): this {
     if (value === null) return this.number(-1)
     this.number(value.length)
-    this.#room(value.length)
+    this.#reserve(value.length)
     value.copy(this.#bytes, this.length)
     this.length += value.length
     return this
@@ -236,26 +237,30 @@ const writeRecord = (writer: RecordWriter, record: DecodedRecord, length: number
   for (const header of record.headers) writer.bytes(header.key).bytes(header.value)
 }
 
-interface BatchContent {
+interface BatchHeader {
   readonly codec: number
   readonly count: number
   readonly firstTimestamp: Long
   readonly maxTimestamp: Long
-  readonly payload: Buffer
 }
 
-/** A batch without a producer id, with consecutive offsets and a correct checksum. */
-export const buildRecordBatch = ({ codec, count, firstTimestamp, maxTimestamp, payload }: BatchContent): Buffer => {
-  const packed = compressRecords(codec, payload)
+export const buildRecordBatch = ({ payload, ...header }: BatchHeader & { readonly payload: Buffer }): Buffer => {
+  const packed = compressRecords(header.codec, payload)
   // Data that compression would enlarge is stored uncompressed.
   const plain = packed.length >= payload.length
   const body = plain ? payload : packed
   const batch = Buffer.allocUnsafe(BATCH_FIELD_OFFSET.records + body.length)
+  body.copy(batch, BATCH_FIELD_OFFSET.records)
+  return writeBatchHeader(batch, plain ? { ...header, codec: 0 } : header)
+}
+
+/** Completes a batch that has its records: without a producer id, with consecutive offsets and a correct checksum. */
+export const writeBatchHeader = (batch: Buffer, { codec, count, firstTimestamp, maxTimestamp }: BatchHeader): Buffer => {
   batch.writeBigInt64BE(0n, BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt32BE(batch.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
   batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.leaderEpoch)
   batch.writeInt8(BATCH_MAGIC, BATCH_FIELD_OFFSET.magic)
-  batch.writeInt16BE(plain ? 0 : codec & BATCH_ATTRIBUTE.codec, BATCH_FIELD_OFFSET.attributes)
+  batch.writeInt16BE(codec & BATCH_ATTRIBUTE.codec, BATCH_FIELD_OFFSET.attributes)
   batch.writeInt32BE(count - 1, BATCH_FIELD_OFFSET.lastOffsetDelta)
   batch.writeBigInt64BE(BigInt(firstTimestamp), BATCH_FIELD_OFFSET.firstTimestamp)
   batch.writeBigInt64BE(BigInt(maxTimestamp), BATCH_FIELD_OFFSET.maxTimestamp)
@@ -263,7 +268,6 @@ export const buildRecordBatch = ({ codec, count, firstTimestamp, maxTimestamp, p
   batch.writeInt16BE(-1, BATCH_FIELD_OFFSET.producerEpoch)
   batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.baseSequence)
   batch.writeInt32BE(count, BATCH_FIELD_OFFSET.count)
-  body.copy(batch, BATCH_FIELD_OFFSET.records)
   batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
   return batch
 }

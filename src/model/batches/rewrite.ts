@@ -1,16 +1,11 @@
 // Prepares batches for a restore: patches a stored batch for Produce, merges small batches, and builds filler batches.
 import type { KdrError } from '../../errors.ts'
-import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, computeCrcDelta, corruptBatchError, crc32c, hasOffsetGaps } from './batch.ts'
+import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, type BatchView, computeCrcDelta, corruptBatchError, hasOffsetGaps } from './batch.ts'
 import { CODEC_GZIP, CODEC_ZSTD, canCompressWith, viewIfUncompressed } from './compression.ts'
-import { buildRecordBatch, decodeRecords, INT32_LIMIT, RecordWriter, sizeOfVarint } from './records.ts'
+import { buildRecordBatch, decodeRecords, INT32_LIMIT, RecordWriter, sizeOfVarint, writeBatchHeader } from './records.ts'
 
 // Changes a stored batch so that Kafka accepts it from a producer, without touching its records. The checksum is adjusted and not computed
 // again, so the target still detects damage that happened on the way from the source's disk.
-
-interface BatchProducer {
-  readonly id: bigint
-  readonly epoch: number
-}
 
 /** Kafka rejects any other base offset (INVALID_RECORD). */
 const PRODUCE_BASE_OFFSET = 0n
@@ -19,16 +14,14 @@ const NO_LEADER_EPOCH = -1
 const PATCHED_RANGE = { from: BATCH_FIELD_OFFSET.attributes, to: BATCH_FIELD_OFFSET.count }
 
 /** Changes the batch in place. Not for batches with gaps or log append time: Kafka would refuse them or store wrong values, so those are written again. */
-export const patchForProduce = (batch: Buffer, producer: BatchProducer, sequence: number): void => {
+export const patchForProduce = (batch: Buffer, producer: { readonly id: bigint; readonly epoch: number }, sequence: number): void => {
   const patched = batch.subarray(PATCHED_RANGE.from, PATCHED_RANGE.to)
   const before = Buffer.from(patched)
   batch.writeBigInt64BE(PRODUCE_BASE_OFFSET, BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt32BE(NO_LEADER_EPOCH, BATCH_FIELD_OFFSET.leaderEpoch)
   // Record times stay correct without the delete horizon: they are relative to the first timestamp in both cases.
-  batch.writeInt16BE(
-    batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) & ~(BATCH_ATTRIBUTE.transactional | BATCH_ATTRIBUTE.deleteHorizon),
-    BATCH_FIELD_OFFSET.attributes,
-  )
+  const attributes = batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) & ~(BATCH_ATTRIBUTE.transactional | BATCH_ATTRIBUTE.deleteHorizon)
+  batch.writeInt16BE(attributes, BATCH_FIELD_OFFSET.attributes)
   batch.writeBigInt64BE(producer.id, BATCH_FIELD_OFFSET.producerId)
   batch.writeInt16BE(producer.epoch, BATCH_FIELD_OFFSET.producerEpoch)
   batch.writeInt32BE(sequence, BATCH_FIELD_OFFSET.baseSequence)
@@ -62,12 +55,12 @@ const recordOrderError = (baseOffset: bigint): KdrError => corruptBatchError('th
 /** Writes one batch into `memory` from mergeable ones, as many as fit. It keeps nothing outside that memory. */
 export class BatchMerger {
   readonly #memory: Buffer
-  #at: number = BATCH_FIELD_OFFSET.records
+  #writeAt: number = BATCH_FIELD_OFFSET.records
   #firstTimestamp = 0
   #maxTimestamp = 0
   #count = 0
   /** The position after the last number that was read. */
-  #read = 0
+  #readAt = 0
 
   constructor(memory: Buffer) {
     this.#memory = memory
@@ -82,17 +75,17 @@ export class BatchMerger {
   add(batch: BatchView): boolean {
     const { count } = batch
     const records = viewUncompressedRecords(batch)
-    if (records === null || this.#at + records.length + count * MAX_RECORD_GROWTH_BYTES > this.#memory.length) return false
+    if (records === null || this.#writeAt + records.length + count * MAX_RECORD_GROWTH_BYTES > this.#memory.length) return false
     if (this.#count === 0) this.#firstTimestamp = batch.firstTimestamp
     const shift = batch.firstTimestamp - this.#firstTimestamp
-    const before = { at: this.#at, count: this.#count }
+    const before = { at: this.#writeAt, count: this.#count }
     let from = 0
     for (let taken = 0; taken < count; taken += 1) {
-      from = this.#move(batch, records, taken, from, shift)
+      from = this.#copyRecord(batch, records, taken, from, shift)
       if (from === DELTA_OVERFLOW) {
-        this.#at = before.at
+        this.#writeAt = before.at
         this.#count = before.count
-        return before.count === 0 ? this.#whole(batch, records) : false
+        return before.count === 0 ? this.#copyWholeBatch(batch, records) : false
       }
     }
     if (from !== records.length) throw corruptBatchError('the length of the records does not match the batch', batch.baseOffset)
@@ -101,57 +94,57 @@ export class BatchMerger {
   }
 
   /** Copies a first batch as it is, because no delta changes. */
-  #whole(batch: BatchView, records: Buffer): boolean {
+  #copyWholeBatch(batch: BatchView, records: Buffer): boolean {
     const { baseOffset, count, maxTimestamp } = batch
     // Not all of its records have been checked yet.
     if (!decodeRecords(batch).every(({ offset }, at) => offset === baseOffset + BigInt(at))) throw recordOrderError(baseOffset)
     records.copy(this.#memory, BATCH_FIELD_OFFSET.records)
-    this.#at = BATCH_FIELD_OFFSET.records + records.length
+    this.#writeAt = BATCH_FIELD_OFFSET.records + records.length
     this.#count = count
     this.#maxTimestamp = maxTimestamp
     return true
   }
 
   /** Copies the record at `from`: length, attributes, timestamp delta, offset delta, then the unchanged rest. Returns the position of the next record. */
-  #move({ baseOffset }: BatchView, bytes: Buffer, index: number, from: number, shift: number): number {
-    const length = this.#number(bytes, from)
+  #copyRecord({ baseOffset }: BatchView, bytes: Buffer, index: number, from: number, shift: number): number {
+    const length = this.#readVarint(bytes, from)
     if (Number.isNaN(length)) throw recordLengthError(baseOffset)
-    const body = this.#read
+    const body = this.#readAt
     const end = body + length
-    const timestampDelta = this.#number(bytes, body + 1) + shift
+    const timestampDelta = this.#readVarint(bytes, body + 1) + shift
     if (!(timestampDelta >= -INT32_LIMIT && timestampDelta < INT32_LIMIT)) return DELTA_OVERFLOW
-    if (this.#number(bytes, this.#read) !== index) throw recordOrderError(baseOffset)
-    const rest = this.#read
-    if (!(length >= 0 && end <= bytes.length && this.#endOf(bytes, rest) === end)) throw recordLengthError(baseOffset)
+    if (this.#readVarint(bytes, this.#readAt) !== index) throw recordOrderError(baseOffset)
+    const rest = this.#readAt
+    if (!(length >= 0 && end <= bytes.length && this.#findRecordEnd(bytes, rest) === end)) throw recordLengthError(baseOffset)
     const deltas = sizeOfVarint32(timestampDelta) + sizeOfVarint32(this.#count)
-    this.#write(1 + deltas + end - rest)
-    this.#memory[this.#at] = bytes[body] as number
-    this.#at += 1
-    this.#write(timestampDelta)
-    this.#write(this.#count)
-    bytes.copy(this.#memory, this.#at, rest, end)
-    this.#at += end - rest
+    this.#writeVarint(1 + deltas + end - rest)
+    this.#memory[this.#writeAt] = bytes[body] as number
+    this.#writeAt += 1
+    this.#writeVarint(timestampDelta)
+    this.#writeVarint(this.#count)
+    bytes.copy(this.#memory, this.#writeAt, rest, end)
+    this.#writeAt += end - rest
     this.#count += 1
     return end
   }
 
   /** The end of the record whose key begins at `from`, from the lengths in it; NaN if one of them is invalid. */
-  #endOf(bytes: Buffer, from: number): number {
-    const headers = this.#number(bytes, this.#over(bytes, this.#over(bytes, from, -1), -1))
+  #findRecordEnd(bytes: Buffer, from: number): number {
+    const headers = this.#readVarint(bytes, this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, from, -1), -1))
     if (!(headers >= 0)) return Number.NaN
-    let at = this.#read
-    for (let left = headers; left > 0 && at <= bytes.length; left -= 1) at = this.#over(bytes, this.#over(bytes, at, 0), -1)
+    let at = this.#readAt
+    for (let left = headers; left > 0 && at <= bytes.length; left -= 1) at = this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, at, 0), -1)
     return at
   }
 
   /** The position after the bytes whose length is at `from`. A length of -1 means null, if `least` permits it. */
-  #over(bytes: Buffer, from: number, least: number): number {
-    const length = this.#number(bytes, from)
-    return length >= least ? this.#read + Math.max(0, length) : Number.NaN
+  #skipVarBytes(bytes: Buffer, from: number, least: number): number {
+    const length = this.#readVarint(bytes, from)
+    return length >= least ? this.#readAt + Math.max(0, length) : Number.NaN
   }
 
   /** NaN if the value is incomplete, or takes more than 7 bytes: a number holds 49 bits exactly. */
-  #number(bytes: Buffer, from: number): number {
+  #readVarint(bytes: Buffer, from: number): number {
     let value = 0
     let scale = 1
     for (let at = from; at < from + 7; at += 1) {
@@ -159,7 +152,7 @@ export class BatchMerger {
       if (byte === undefined) return Number.NaN
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
-        this.#read = at + 1
+        this.#readAt = at + 1
         return value % 2 === 0 ? value / 2 : -(value + 1) / 2
       }
       scale *= 0x80
@@ -167,29 +160,16 @@ export class BatchMerger {
     return Number.NaN
   }
 
-  #write(value: number): void {
+  #writeVarint(value: number): void {
     let rest = ((value << 1) ^ (value >> 31)) >>> 0
-    for (; rest >= 0x80; rest >>>= 7) this.#memory[this.#at++] = (rest & 0x7f) | 0x80
-    this.#memory[this.#at++] = rest
+    for (; rest >= 0x80; rest >>>= 7) this.#memory[this.#writeAt++] = (rest & 0x7f) | 0x80
+    this.#memory[this.#writeAt++] = rest
   }
 
   /** The finished batch, without a producer id and with a correct checksum, as a view of the memory. */
   finish(): Buffer {
-    const batch = this.#memory.subarray(0, this.#at)
-    batch.writeBigInt64BE(0n, BATCH_FIELD_OFFSET.baseOffset)
-    batch.writeInt32BE(batch.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
-    batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.leaderEpoch)
-    batch.writeInt8(BATCH_MAGIC, BATCH_FIELD_OFFSET.magic)
-    batch.writeInt16BE(0, BATCH_FIELD_OFFSET.attributes)
-    batch.writeInt32BE(this.#count - 1, BATCH_FIELD_OFFSET.lastOffsetDelta)
-    batch.writeBigInt64BE(BigInt(this.#firstTimestamp), BATCH_FIELD_OFFSET.firstTimestamp)
-    batch.writeBigInt64BE(BigInt(this.#maxTimestamp), BATCH_FIELD_OFFSET.maxTimestamp)
-    batch.writeBigInt64BE(-1n, BATCH_FIELD_OFFSET.producerId)
-    batch.writeInt16BE(-1, BATCH_FIELD_OFFSET.producerEpoch)
-    batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.baseSequence)
-    batch.writeInt32BE(this.#count, BATCH_FIELD_OFFSET.count)
-    batch.writeUInt32BE(crc32c(batch.subarray(BATCH_FIELD_OFFSET.attributes)), BATCH_FIELD_OFFSET.crc)
-    return batch
+    const header = { codec: 0, count: this.#count, firstTimestamp: this.#firstTimestamp, maxTimestamp: this.#maxTimestamp }
+    return writeBatchHeader(this.#memory.subarray(0, this.#writeAt), header)
   }
 }
 
@@ -213,14 +193,8 @@ const FILLER_FIXED_BYTES = 5
 export const buildFillerBatch = (count: number): Buffer => {
   const writer = new RecordWriter(count * 10)
   for (let delta = 0; delta < count; delta += 1) {
-    writer
-      .number(FILLER_FIXED_BYTES + sizeOfVarint(delta))
-      .zero()
-      .zero()
-      .number(delta)
-      .bytes(null)
-      .bytes(null)
-      .zero()
+    const length = FILLER_FIXED_BYTES + sizeOfVarint(delta)
+    writer.number(length).zero().zero().number(delta).bytes(null).bytes(null).zero()
   }
   const codec = canCompressWith(CODEC_ZSTD) ? CODEC_ZSTD : CODEC_GZIP
   return buildRecordBatch({ codec, count, firstTimestamp: NO_TIMESTAMP, maxTimestamp: NO_TIMESTAMP, payload: writer.finish() })

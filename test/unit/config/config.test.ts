@@ -20,7 +20,7 @@ beforeEach(() => {
 afterEach(() => rmSync(folder, { recursive: true }))
 
 const learn = (secrets: readonly string[]) => void learned.push(...secrets)
-const parse = (text: string) => parseConfig(text, 'kdr.yaml', learn).settings
+const parse = (text: string) => parseConfig(text, 'kdr.yaml', learn)
 const request = (env: Record<string, string>, file?: string): ConfigRequest => ({ file, env, cwd: folder, registerSecrets: learn })
 
 const thrown = (work: () => unknown): KdrError => {

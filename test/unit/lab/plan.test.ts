@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import { parseServerProperties } from '../../../src/adapters/process/volumes.ts'
 import { parseJavaVersion } from '../../../src/lab/kafka-runtime.ts'
 import { resolveLabFolder } from '../../../src/lab/labs.ts'
 import { isLabProcess } from '../../../src/lab/lifecycle.ts'
 import { type ProcessLabPlan, planProcessLab } from '../../../src/lab/plan.ts'
 import { type LabControllerMode, type LabServiceFlags, listLabPortOffsets } from '../../../src/lab/properties.ts'
 import { getKafkaRelease, getToolClasses, KAFKA_RELEASES, LAB_PROFILE_SPECS } from '../../../src/lab/versions.ts'
+import { parseServerProperties } from '../../../src/model/java-properties.ts'
 import type { LabProfile, LabVersion } from '../../../src/model/lab.ts'
 
 const ALL = { registries: true, application: true }

@@ -95,11 +95,11 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'zookeeper', brokers: [] })
   })
 
-  const METHODS = ['identity', 'members', 'logs', 'metadata', 'ping', 'quorum', 'logDirs', 'reassigning', 'word', 'get', 'children'] as const
+  const METHODS = ['identity', 'members', 'logs', 'metadata', 'ping', 'quorum', 'logDirs', 'reassigning', 'fourLetterWord', 'get', 'children'] as const
   it.each(METHODS)('survives a %s that fails, and never calls unread values healthy', async (method) => {
     const simulation = open(mode)
     const survey = await look(simulation, broken(simulation.ports, [method], 'fail'))
-    const needed = ['members', 'metadata', 'ping', 'logDirs', ...(mode === 'zookeeper' ? ['word', 'get', 'children'] : ['quorum'])]
+    const needed = ['members', 'metadata', 'ping', 'logDirs', ...(mode === 'zookeeper' ? ['fourLetterWord', 'get', 'children'] : ['quorum'])]
     expect(diagnoseCluster(survey).verdict).toBe(needed.includes(method) ? 'unknown' : 'healthy')
   })
 

@@ -2,6 +2,7 @@
 // as tar archives, what they hold of each partition, and what fills them.
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { classifyZooKeeperFiles, findLastZxid, METADATA_LOG_DIR, type ReplicaOnDisk } from '../../../model/disks.ts'
+import { parsePropertyLine } from '../../../model/java-properties.ts'
 import type { ClusterNode } from '../../../model/node.ts'
 import type { BrokerDiskUsage, DataDirArchive, DiskUsageReader } from '../../../ports/platform.ts'
 import { measureDiskUsageByShell } from '../../log-dir/disk-usage-by-shell.ts'
@@ -60,11 +61,6 @@ done
 
 /** The same for volumes that are mounted whole. Each path is the volume's root, two slashes, and the folder in it. */
 export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', FOLDER_OR_ROOT_SCRIPT + DISK_SCRIPT, 'kdr', ...paths]
-
-const parsePropertyLine = (line: string): readonly [string, string][] => {
-  const [, key, value] = /^\s*([^#!\s=:][^\s=:]*)\s*[=:]\s*(.*?)\s*$/.exec(line) ?? []
-  return key === undefined || value === undefined ? [] : [[key, value.replace(/\\([:=#!\\])/g, '$1')]]
-}
 
 const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
   const linesWith = (mark: string) => lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1))

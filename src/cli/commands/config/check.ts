@@ -27,7 +27,7 @@ const runConfigCheck = async ({ path, check }: ConfigCheck): Promise<readonly Co
     return []
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
-    return [{ path, line: null, says: error.message }]
+    return [{ path, line: null, message: error.message }]
   }
 }
 
@@ -101,7 +101,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { path, clusters, complaints, warnings } = await checkConfiguration(invocation)
   if (path === null) throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
   if (complaints.length > 0) throw new ConfigError(path, complaints)
-  const warningTexts = warnings.map((warning) => `${warning.path === '' ? '' : `${warning.path} `}${warning.says}`)
+  const warningTexts = warnings.map((warning) => `${warning.path === '' ? '' : `${warning.path} `}${warning.message}`)
   for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
   else terminal.out(`${path} is valid${clusters.length === 0 ? ', but has no cluster yet: remove the # from its example' : `: ${clusters.join(', ')}`}`)

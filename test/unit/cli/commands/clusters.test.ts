@@ -53,7 +53,7 @@ it('names with signs of YAML are written as text', () => {
   const kubernetes = (context: string, namespace: string) => ({ what: 'Kubernetes, 1 pod', platform: { kind: 'kubernetes' as const, context, namespace } })
   const text = renderDiscoveredConfig([kubernetes('arn:aws:eks:eu: #1', '123'), { what: 'Docker', platform: { kind: 'docker', project: '123' } }])
   writeFileSync(join(around.home, 'odd.yaml'), text)
-  expect(parseConfig(text, 'odd.yaml', () => {}).settings.clusters).toMatchObject({
+  expect(parseConfig(text, 'odd.yaml', () => {}).clusters).toMatchObject({
     '123-arn-aws-eks-eu-1': { platform: { kubernetes: { context: 'arn:aws:eks:eu: #1', namespace: '123' } } },
     '123-docker': { platform: { docker: { project: '123' } } },
   })

@@ -208,7 +208,7 @@ describe('the record of a cluster with zookeeper.set.acl', () => {
   it("lacks the brokers' dynamic defaults, and nothing else", async () => {
     const members = asKnown([...zookeepers, broker({ configured: asKnown({}) })])
     const read = await readZooKeeper(stage, secured, SERVERS, 1000, { members, clusterId: Promise.resolve('mine') })
-    const table = await readZnodePartitionTable(stage, secured, read, members, 1000)
+    const table = await readZnodePartitionTable({ ...stage, timeLeft: () => 1000 }, secured, read, members)
     expect(table.known && [...table.value.rows()]).toMatchObject([{ topic: 'orders', isr: [1], leader: 1 }])
     expect(table.known && table.value.topics[0]?.uncleanElection).toMatchObject({ known: false, why: expect.stringContaining('/config/brokers') })
   })

@@ -52,5 +52,5 @@ it('are rejected with a zero byte in a path', () => {
 it('may share one anchor between 1,000 clusters', () => {
   const clusters = Array.from({ length: 1000 }, (_, at) => `  c${at}: { platform: *p, thresholds: *t }`)
   const text = `x-p: &p { docker: { project: kafka } }\nx-t: &t { diskUsed: 0.8 }\nclusters:\n${clusters.join('\n')}\n`
-  expect(Object.keys(parseConfig(text, 'kdr.yaml', () => {}).settings.clusters ?? {})).toHaveLength(1000)
+  expect(Object.keys(parseConfig(text, 'kdr.yaml', () => {}).clusters ?? {})).toHaveLength(1000)
 })

@@ -14,7 +14,7 @@ beforeEach(() => {
 })
 afterEach(() => rmSync(folder, { recursive: true }))
 
-const parse = (text: string) => parseConfig(text, 'kdr.yaml', () => {}).settings
+const parse = (text: string) => parseConfig(text, 'kdr.yaml', () => {})
 const says = (text: string): string => {
   try {
     parse(text)
@@ -145,7 +145,7 @@ describe('a value', () => {
 
 it('an empty tls: means TLS, not a plain connection that would expose a password', () => {
   const text = 'clusters:\n  prod:\n    kafka:\n      bootstrap: a:9093\n      tls:\n        # ca: ca.pem\n    zookeeper:\n      tls:\n'
-  const config = { path: '/etc/kdr.yaml', home: null, settings: parseConfig(text, 'kdr.yaml', () => {}).settings }
+  const config = { path: '/etc/kdr.yaml', home: null, settings: parseConfig(text, 'kdr.yaml', () => {}) }
   const system = { ca: null, cert: null, key: null }
   expect(resolveClusterSettings(config, 'prod', request)).toMatchObject({ tls: system, zookeeperAccess: { tls: system } })
 })

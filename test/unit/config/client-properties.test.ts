@@ -5,8 +5,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { type ClientProperties, readClientProperties } from '../../../../src/config/client-properties.ts'
-import { KdrError } from '../../../../src/errors.ts'
+import { type ClientProperties, readClientProperties } from '../../../src/config/client-properties.ts'
+import { KdrError } from '../../../src/errors.ts'
 
 let folder = ''
 beforeAll(() => {

@@ -1,12 +1,11 @@
 // How much garbage V8 lets pile up before it collects it.
 import { execFileSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import path from 'node:path'
-import { transformSync } from 'esbuild'
+import { buildSync } from 'esbuild'
 import { expect, test } from 'vitest'
 
-const FILE = path.join(import.meta.dirname, '..', '..', '..', 'src', 'model', 'heap-growth.ts')
-const { code } = transformSync(readFileSync(FILE, 'utf8'), { loader: 'ts' })
+const FILE = path.join(import.meta.dirname, '..', '..', '..', 'src', 'model', 'memory.ts')
+const code = buildSync({ entryPoints: [FILE], bundle: true, write: false, format: 'esm', platform: 'node' }).outputFiles[0]?.text
 
 /** Objects that are used for a while make the young generation grow. Prints its MiB after that. */
 const YOUNG = `
@@ -29,10 +28,10 @@ const sizeAfter = (first: string, use: string) =>
   Number(execFileSync(process.execPath, ['--input-type=module', '-e', `${code}\n${first}\n${use}`], { encoding: 'utf8' }))
 
 test('the young generation does not grow any more once it is held', () => {
-  expect(sizeAfter('holdHeap()', YOUNG)).toBeLessThan(sizeAfter('', YOUNG) / 3)
+  expect(sizeAfter('limitHeapGrowth()', YOUNG)).toBeLessThan(sizeAfter('', YOUNG) / 3)
 })
 
 test('garbage in the old generation is collected earlier', () => {
-  const [held, young] = [sizeAfter('holdHeap()', OLD), sizeAfter("v8.setFlagsFromString('--semi-space-growth-factor=1')", OLD)]
+  const [held, young] = [sizeAfter('limitHeapGrowth()', OLD), sizeAfter("v8.setFlagsFromString('--semi-space-growth-factor=1')", OLD)]
   expect(held, `${held} MiB instead of ${young}`).toBeLessThan(young * 0.85)
 })

@@ -132,7 +132,10 @@ export const buildManifestIndex = ({ partitions, entries }: ArchiveManifest, vis
       reportMissing(cursor)
       advance(at, cursor)
     }
-    if (cursor?.next?.path !== entry.path) return problems.add(`${entry.path} belongs to no partition`)
+    if (cursor?.next?.path !== entry.path) {
+      problems.add(`${entry.path} belongs to no partition`)
+      return
+    }
     visitor.segment(cursor.next, entry, at)
     segmentEntries.set((before[at] as number) + (connected[at] as number), { entry: index })
     advance(at, cursor)

@@ -1,16 +1,14 @@
-// Disk faults on this machine: fills the disk of one node, empties it, or removes the disks of all.
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync, rmdirSync, rmSync, writeSync } from 'node:fs'
+// Disk faults on this machine: fills the disk of one node, or empties it.
+import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync, rmSync, writeSync } from 'node:fs'
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { parsePartitionDirName } from '../adapters/log-dir/replicas.ts'
-import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
-import { hasFolderDisks, type ProcessNode, type ProcessState } from '../adapters/process/state-file.ts'
-import { isMountRoot, listNodeDataDirs, parseMountPoints } from '../adapters/process/volumes.ts'
+import { isMountRoot, parseMountPoints } from '../adapters/process/volumes.ts'
 import { isInsideFolder } from '../adapters/system/platforms.ts'
 import { runProgramOrThrow } from '../adapters/system/programs.ts'
 import { sumBy } from '../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../errors.ts'
-import { MIB, minutes } from '../units.ts'
+import { MIB } from '../units.ts'
 import { waitForFaultEffect } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
 
@@ -79,7 +77,7 @@ const chooseFillerFile = (folder: string): string => {
 }
 
 /** Writes until the file system has no byte left. */
-export const fillFileSystem = (folder: string): void => {
+const fillFileSystem = (folder: string): void => {
   const file = openSync(chooseFillerFile(folder), 'a')
   try {
     for (let size = MIB; size >= 1; ) {
@@ -95,39 +93,16 @@ export const fillFileSystem = (folder: string): void => {
   }
 }
 
-const emptyFolder = (path: string, kept: readonly string[] = []): void => {
+export const emptyLabFolder = (path: string, kept: readonly string[] = []): void => {
   for (const name of readdirSync(path)) if (!kept.includes(name)) rmSync(join(path, name), { recursive: true, force: true })
 }
 
-export const wipeProcessNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
-  await killNodeProcess(node, signal)
-  // Keeps a ZooKeeper server's id: containers write it again at every start, but nothing does so here.
-  for (const path of node.dataDirs) emptyFolder(path, ['myid'])
-}
+/** For a broker that was started again after `mountLabDisks`. Throws `not-broken`. */
+export const waitForBrokerReturn = (name: string, address: string, signal: AbortSignal): Promise<void> =>
+  waitForFaultEffect(`the return of ${name} on its own disk`, async () => (await probeBrokerIds(address)) !== null, signal)
 
-/** Kills all nodes before it removes disks: a node that still ran would write again. Applications run on and fail. */
-export const destroyProcessCluster = async (state: ProcessState, signal: AbortSignal): Promise<readonly ProcessNode[]> => {
-  const nodes = state.nodes.filter(({ roles }) => roles.some((role) => role !== 'service'))
-  await Promise.all(nodes.map((node) => killNodeProcess(node, signal)))
-  const paths = (await Promise.all(nodes.map(listNodeDataDirs))).flat()
-  for (const path of paths) {
-    // A disk that a fault has filled is lost as a whole.
-    await unmountLabDisks(path)
-    emptyFolder(path)
-    // A lost disk leaves its mount point behind.
-    if (hasFolderDisks(state)) rmdirSync(path)
-  }
-  return nodes
-}
-
-/** Throws `not-broken`. */
-export const fillProcessDisk = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
-  const folders = await listNodeDataDirs(node)
-  const running = await readNodeProcess(node)
-  await stopNodeProcess(node, { name: node.name, uid: running?.uid ?? null }, minutes(2), signal)
-  await mountLabDisks(node.name, folders)
-  await startNodeProcess(node, { name: node.name, uid: null }, signal)
-  await waitForFaultEffect(`the return of ${node.name} on its own disk`, async () => (await probeBrokerIds(node.listeners[0] ?? '')) !== null, signal)
+/** Resolves when the broker has died of it. Throws `not-broken`. */
+export const fillLabDisks = async (name: string, folders: readonly string[], hasEnded: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
   for (const folder of folders) fillFileSystem(folder)
-  await waitForFaultEffect(`the end of ${node.name} on its full disk`, async () => (await readNodeProcess(node)) === null, signal)
+  await waitForFaultEffect(`the end of ${name} on its full disk`, hasEnded, signal)
 }

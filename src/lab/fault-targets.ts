@@ -1,81 +1,99 @@
-// For the faults of every platform: chooses the nodes that a fault hits, and waits for its effect. A fault hits the
-// broker that was asked for, or the running one with the highest id.
-import { setTimeout as sleep } from 'node:timers/promises'
+// What the faults of every lab share: the primitives that a platform supplies, the choice of brokers, and the wait for an effect.
+import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
-import { KdrError } from '../errors.ts'
-import type { ClusterNode, NodeState } from '../model/node.ts'
-import { ALL_FAULTS, type Fault, impossibleFaultError } from '../ports/faults.ts'
+import { KdrError, usageError } from '../errors.ts'
+import { valueOr } from '../model/known.ts'
+import type { ClusterNode, NodeRole, NodeState } from '../model/node.ts'
+import { ALL_FAULTS, type Fault, impossibleFaultError, type NodeFaultAction } from '../ports/faults.ts'
+import type { PlatformReader } from '../ports/platform.ts'
 import { formatDuration, type Millis, minutes } from '../units.ts'
 
 export interface FaultCandidate<Target> {
   readonly id: number
   readonly state: NodeState | 'unknown'
+  /** `host:port` for clients. */
+  readonly address: string
   readonly target: Target
 }
 
-export const ALIVE_NODE_STATES: readonly FaultCandidate<unknown>['state'][] = ['running', 'paused', 'pending']
+export type LabKafkaAccess = { readonly bootstrap: readonly string[]; readonly dial?: PlatformReader['dial'] }
 
-export const requireNodeId = (node: ClusterNode): number => {
-  if (node.id.known) return node.id.value
-  throw new KdrError(`cannot find out the id of ${node.name}: ${node.id.why}`, { code: 'member-unknown' })
+/** The primitives of one platform for one injection. A target is a process, a container or a pod. */
+export interface FaultPlatform<Target> {
+  readonly cluster: string
+  readonly signal: AbortSignal
+  /** `address` is that of a broker, and empty for other nodes. */
+  readonly actions: Partial<Record<NodeFaultAction | 'start', (target: Target, address: string) => Promise<unknown>>>
+  /** Whether the action is impossible here in a state that the fault table allows. */
+  readonly refuses?: (action: NodeFaultAction, state: NodeState) => boolean
+  readonly listBrokers: () => Promise<readonly FaultCandidate<Target>[]>
+  /** These three throw `no-such-role`. The nodes of the last two stay down. */
+  readonly listRunning: (role: NodeRole) => Promise<readonly Target[]>
+  readonly killQuorum: (role: NodeRole) => Promise<readonly Target[]>
+  readonly stopRegistries: () => Promise<readonly Target[]>
+  readonly wipeStopped: (targets: readonly Target[]) => Promise<unknown>
+  readonly startRegistries: (targets: readonly Target[]) => Promise<unknown>
+  readonly getKafkaAccess: () => LabKafkaAccess | Promise<LabKafkaAccess>
+  /** Faults that this platform composes in a way of its own. */
+  readonly own: Partial<Record<Fault, (broker: number | undefined) => Promise<readonly Target[]>>>
 }
 
-interface FaultTargetRequest {
-  readonly count?: number
-  readonly broker: number | undefined
-  /** States in which the named broker can be broken in this way. Without a name, kdr takes a running broker. */
-  readonly from: readonly FaultCandidate<unknown>['state'][]
+export const toFaultCandidate = <Target>(node: ClusterNode, target: Target): FaultCandidate<Target> => {
+  if (!node.id.known) throw new KdrError(`cannot find out the id of ${node.name}: ${node.id.why}`, { code: 'member-unknown' })
+  return { id: node.id.value, state: valueOr(node.state, 'unknown' as const), address: node.addresses[0] ?? '', target }
 }
 
-/** The named broker first, then running ones, the highest id first. Throws `no-such-broker`, `nothing-to-break` (exit usage). */
+export const nothingToBreakError = (message: string): KdrError => impossibleFaultError(message, 'nothing-to-break')
+
+/** The named broker first, which must be in a state of `from`, then running ones, the highest id first. Throws `no-such-broker`, `nothing-to-break`. */
 export const chooseFaultTargets = <Target>(
   cluster: string,
   all: readonly FaultCandidate<Target>[],
-  { count = 1, broker: requestedId, from }: FaultTargetRequest,
-): readonly Target[] => {
-  const brokers = [...all].sort((a, b) => b.id - a.id)
-  const requested = brokers.find((broker) => broker.id === requestedId)
-  if (requestedId !== undefined && requested === undefined) {
-    throw impossibleFaultError(`${cluster} has no broker ${requestedId}: it has ${brokers.map((broker) => broker.id).join(', ')}`, 'no-such-broker')
-  }
-  if (requested !== undefined && !from.includes(requested.state))
-    throw impossibleFaultError(`broker ${requested.id} of ${cluster} is ${requested.state}`, 'nothing-to-break')
+  { count, broker: requestedId, from }: { readonly count: number; readonly broker: number | undefined; readonly from: readonly string[] },
+): readonly FaultCandidate<Target>[] => {
+  const brokers = all.toSorted((a, b) => b.id - a.id)
+  const requested = brokers.find(({ id }) => id === requestedId)
+  if (requestedId !== undefined && requested === undefined)
+    throw impossibleFaultError(`${cluster} has no broker ${requestedId}: it has ${brokers.map(({ id }) => id).join(', ')}`, 'no-such-broker')
+  if (requested !== undefined && !from.includes(requested.state)) throw nothingToBreakError(`broker ${requested.id} of ${cluster} is ${requested.state}`)
   const others = brokers.filter((broker) => broker.state === 'running' && broker !== requested)
   const chosen = compact([requested, ...others]).slice(0, count)
-  if (chosen.length < count) throw impossibleFaultError(`only ${chosen.length} brokers of ${cluster} run; ${count} are needed`, 'nothing-to-break')
-  return chosen.map((broker) => broker.target)
-}
-
-/** Acts on all targets at the same time, as in a real disaster. */
-export const applyToTargets = async <Target>(targets: Promise<readonly Target[]>, act: (target: Target) => Promise<void>): Promise<readonly Target[]> => {
-  const chosen = await targets
-  await Promise.all(chosen.map(act))
+  if (chosen.length < count) throw nothingToBreakError(`only ${chosen.length} brokers of ${cluster} run; ${count} are needed`)
   return chosen
 }
 
-export const noSuchRoleError = (cluster: string, role: string, zookeeper: boolean): KdrError => {
+/** Returns the nodes. Throws `no-such-role` if there are none. */
+export const requireRoleNodes = <Nodes extends readonly unknown[]>(nodes: Nodes, cluster: string, role: NodeRole, zookeeper: boolean): Nodes => {
+  if (nodes.length > 0) return nodes
   const why = role === 'schema-registry' ? 'start the lab with one (kdr lab up --with schema-registry)' : `it runs with ${zookeeper ? 'ZooKeeper' : 'KRaft'}`
-  return impossibleFaultError(`${cluster} has no separate ${role}: ${why}`, 'no-such-role')
+  throw impossibleFaultError(`${cluster} has no separate ${role}: ${why}`, 'no-such-role')
 }
 
-export const unsupportedFaultError = (fault: Fault, platform: string, supported: readonly Fault[]): KdrError =>
-  new KdrError(`a lab of ${platform} does not support the fault ${fault}`, {
-    code: 'not-on-this-platform',
-    exit: 'usage',
-    hint: `It supports ${ALL_FAULTS.filter((each) => supported.includes(each)).join(', ')}`,
-  })
-
-/** The last running node of a quorum. Throws `nothing-to-break` when none runs. */
-export const pickLastRunning = <Target>(all: readonly Target[], runs: (target: Target) => boolean, role: string): readonly Target[] => {
-  const last = all.findLast(runs)
-  if (last === undefined) throw impossibleFaultError(`no ${role} runs`, 'nothing-to-break')
-  return [last]
+/** Throws `not-on-this-platform`, exit usage. */
+export const requireSupportedFault = (fault: Fault, platform: string, supported: readonly Fault[]): void => {
+  if (supported.includes(fault)) return
+  const hint = `It supports ${ALL_FAULTS.filter((each) => supported.includes(each)).join(', ')}`
+  throw usageError(`a lab of ${platform} does not support the fault ${fault}`, hint, 'not-on-this-platform')
 }
 
-const FAULT_TIMEOUT_MS: Millis = minutes(2)
-
-/** Throws `not-broken` if the condition is not true within two minutes. */
-export const waitForFaultEffect = async (what: string, condition: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
-  for (const deadline = performance.now() + FAULT_TIMEOUT_MS; !(await condition()); await sleep(300, undefined, { signal }))
-    if (performance.now() > deadline) throw new KdrError(`${what} did not happen within ${formatDuration(FAULT_TIMEOUT_MS)}`, { code: 'not-broken' })
+/** The last running node of a role. Throws `nothing-to-break` when none runs. */
+export const pickLastRunning = async <Target>({ listRunning }: FaultPlatform<Target>, role: NodeRole): Promise<Target> => {
+  const last = (await listRunning(role)).at(-1)
+  if (last === undefined) throw nothingToBreakError(`no ${role} runs`)
+  return last
 }
+
+export const FAULT_TIMEOUT_MS: Millis = minutes(2)
+export const FAULT_POLL_INTERVAL_MS: Millis = 300
+
+/** Throws `not-broken` with this message if the condition is not true in time. */
+export const requireFaultEffect = async (message: string, condition: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+  const happened = await pollUntilTrue(condition, { every: FAULT_POLL_INTERVAL_MS, timeout: FAULT_TIMEOUT_MS, signal })
+  if (!happened) throw new KdrError(message, { code: 'not-broken' })
+}
+
+export const waitForFaultEffect = (what: string, condition: () => Promise<boolean>, signal: AbortSignal): Promise<void> =>
+  requireFaultEffect(`${what} did not happen within ${formatDuration(FAULT_TIMEOUT_MS)}`, condition, signal)
+
+/** A controlled shutdown tries three times, up to about 30 s each. */
+export const LAB_STOP_GRACE_MS: Millis = minutes(2)

@@ -1,74 +1,89 @@
-// Breaks a disposable cluster on purpose. For labs only.
+// Breaks a disposable cluster on purpose: the table of all faults, and the port that injects them. For labs only.
 import { KdrError } from '../errors.ts'
-import type { PlatformKind } from '../model/node.ts'
+import type { NodeRole, NodeState, PlatformKind } from '../model/node.ts'
 
-/** Faults for every kind of cluster, with what happens. */
-const COMMON_FAULT_TEXTS = {
-  'kill-broker': 'one broker is killed',
-  'hang-broker': 'one broker runs but does not answer',
-  'wipe-broker': 'one broker is killed and its disk emptied',
-  'stop-broker': 'one broker is shut down',
-  'kill-two': 'two brokers are killed at once',
-  'stop-zookeeper': 'every ZooKeeper node is killed',
-  'stop-controllers': 'every controller is killed; of combined nodes, a majority',
-  'kill-zookeeper': 'one ZooKeeper node is killed, the others still serve',
-  'kill-controller': 'one controller is killed, the others still serve',
-  'wipe-controller': 'one controller is killed and its disk emptied',
-  'wipe-zookeeper-majority': 'every ZooKeeper node is killed, and every disk except the first is emptied',
-  'wipe-controller-majority': 'every controller is killed, and every disk except the first is emptied',
-  'lose-zookeeper': 'every ZooKeeper node is killed, and every disk is emptied',
-  'lose-isr': 'the ISR shrinks to one broker, whose disk is then lost',
-  'isr-apart': 'one broker falls behind, the others are killed, and only the first comes back',
+/** What a platform can do to one node. `wipe` kills it first if it runs; the last four are for containers only. */
+export type NodeFaultAction = 'kill' | 'stop' | 'freeze' | 'wipe' | 'fill' | 'pause' | 'disconnect' | 'remove' | 'oom'
+
+/** Which nodes a fault hits, and how. */
+export type FaultRecipe =
+  /** `from`: the states in which a named broker can be hit. Other brokers must run. */
+  | { readonly hits: 'brokers'; readonly action: NodeFaultAction; readonly from: readonly NodeState[]; readonly count: number }
+  /** The last running node of the role. */
+  | { readonly hits: 'one'; readonly role: NodeRole; readonly action: 'kill' | 'wipe' }
+  /** Kills all nodes of a quorum, then wipes all disks but the first `keptDisks`: a node that still ran would give its data to the others. */
+  | { readonly hits: 'quorum'; readonly role: NodeRole; readonly keptDisks: number }
+  /** Several steps, with waits between them. */
+  | { readonly hits: 'sequence' }
+
+const ALIVE: readonly NodeState[] = ['running', 'paused', 'pending']
+const ANY_STATE: readonly NodeState[] = [...ALIVE, 'stopped']
+
+const brokers = (action: NodeFaultAction, from: readonly NodeState[] = ['running'], count = 1): FaultRecipe => ({ hits: 'brokers', action, from, count })
+const one = (role: NodeRole, action: 'kill' | 'wipe'): FaultRecipe => ({ hits: 'one', role, action })
+const quorum = (role: NodeRole, keptDisks = Number.POSITIVE_INFINITY): FaultRecipe => ({ hits: 'quorum', role, keptDisks })
+const SEQUENCE: FaultRecipe = { hits: 'sequence' }
+
+/** Faults for every kind of cluster. */
+const COMMON_TABLE = {
+  'kill-broker': [brokers('kill', ALIVE), 'one broker is killed'],
+  'hang-broker': [brokers('freeze'), 'one broker runs but does not answer'],
+  'wipe-broker': [brokers('wipe', ANY_STATE), 'one broker is killed and its disk emptied'],
+  'stop-broker': [brokers('stop'), 'one broker is shut down'],
+  'kill-two': [brokers('kill', ALIVE, 2), 'two brokers are killed at once'],
+  'stop-zookeeper': [quorum('zookeeper'), 'every ZooKeeper node is killed'],
+  'stop-controllers': [quorum('controller'), 'every controller is killed; of combined nodes, a majority'],
+  'kill-zookeeper': [one('zookeeper', 'kill'), 'one ZooKeeper node is killed, the others still serve'],
+  'kill-controller': [one('controller', 'kill'), 'one controller is killed, the others still serve'],
+  'wipe-controller': [one('controller', 'wipe'), 'one controller is killed and its disk emptied'],
+  'wipe-zookeeper-majority': [quorum('zookeeper', 1), 'every ZooKeeper node is killed, and every disk except the first is emptied'],
+  'wipe-controller-majority': [quorum('controller', 1), 'every controller is killed, and every disk except the first is emptied'],
+  'lose-zookeeper': [quorum('zookeeper', 0), 'every ZooKeeper node is killed, and every disk is emptied'],
+  'lose-isr': [SEQUENCE, 'the ISR shrinks to one broker, whose disk is then lost'],
+  'isr-apart': [SEQUENCE, 'one broker falls behind, the others are killed, and only the first comes back'],
 } as const
-const REGISTRY_FAULT_TEXTS = {
-  'stop-registry': 'every Schema Registry is stopped',
-  'kill-registry': 'one Schema Registry is killed',
-  'lose-schemas': 'the topic with the schemas is deleted',
-  'schemas-leaderless': 'the topic with the schemas has one replica, and its broker is killed',
+const TOTAL_LOSS_TABLE = {
+  'lose-everything': [SEQUENCE, 'every broker, controller, ZooKeeper node and Schema Registry is killed, and every disk is lost'],
 } as const
-const TOTAL_LOSS_FAULT_TEXTS = { 'lose-everything': 'every broker, controller, ZooKeeper node and Schema Registry is killed, and every disk is lost' } as const
+const REGISTRY_TABLE = {
+  'stop-registry': [SEQUENCE, 'every Schema Registry is stopped'],
+  'kill-registry': [one('schema-registry', 'kill'), 'one Schema Registry is killed'],
+  'lose-schemas': [SEQUENCE, 'the topic with the schemas is deleted'],
+  'schemas-leaderless': [SEQUENCE, 'the topic with the schemas has one replica, and its broker is killed'],
+} as const
 /** Only for brokers that can get a separate disk, which is then really full. */
-const DISK_FAULT_TEXTS = { 'fill-disk': 'the disk of one broker is full, and the broker dies of it' } as const
-/** Only for nodes of a StatefulSet. */
-const STATEFULSET_FAULT_TEXTS = { 'scale-to-zero': 'all brokers except one are killed, then the StatefulSet is scaled to 0' } as const
-/** Only for containers. */
-const CONTAINER_FAULT_TEXTS = {
-  'pause-broker': 'one container is paused',
-  'disconnect-broker': 'one container loses its networks',
-  'remove-broker': 'one container is removed with its volumes',
-  'oom-broker': 'the kernel kills one broker because memory runs out',
+const DISK_TABLE = { 'fill-disk': [brokers('fill'), 'the disk of one broker is full, and the broker dies of it'] } as const
+const STATEFULSET_TABLE = { 'scale-to-zero': [SEQUENCE, 'all brokers except one are killed, then the StatefulSet is scaled to 0'] } as const
+const CONTAINER_TABLE = {
+  'pause-broker': [brokers('pause'), 'one container is paused'],
+  'disconnect-broker': [brokers('disconnect'), 'one container loses its networks'],
+  'remove-broker': [brokers('remove', ANY_STATE), 'one container is removed with its volumes'],
+  'oom-broker': [brokers('oom'), 'the kernel kills one broker because memory runs out'],
 } as const
 
-export const FAULT_DESCRIPTIONS = {
-  ...COMMON_FAULT_TEXTS,
-  ...TOTAL_LOSS_FAULT_TEXTS,
-  ...REGISTRY_FAULT_TEXTS,
-  ...DISK_FAULT_TEXTS,
-  ...STATEFULSET_FAULT_TEXTS,
-  ...CONTAINER_FAULT_TEXTS,
-} as const
-export type Fault = keyof typeof FAULT_DESCRIPTIONS
+const FAULT_TABLE = { ...COMMON_TABLE, ...TOTAL_LOSS_TABLE, ...REGISTRY_TABLE, ...DISK_TABLE, ...STATEFULSET_TABLE, ...CONTAINER_TABLE }
+export type Fault = keyof typeof FAULT_TABLE
 
-const listFaultNames = <Name extends Fault>(faults: Readonly<Record<Name, string>>): readonly Name[] => Object.keys(faults) as Name[]
-export const COMMON_FAULTS = listFaultNames(COMMON_FAULT_TEXTS)
-export const REGISTRY_FAULTS = listFaultNames(REGISTRY_FAULT_TEXTS)
-export const DISK_FAULTS = listFaultNames(DISK_FAULT_TEXTS)
-export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_FAULT_TEXTS)
-export const ALL_FAULTS = listFaultNames(FAULT_DESCRIPTIONS)
+export const getFaultRecipe = (fault: Fault): FaultRecipe => FAULT_TABLE[fault][0]
+
+const listFaultNames = <Name extends Fault>(table: Readonly<Record<Name, unknown>>): readonly Name[] => Object.keys(table) as Name[]
+export const COMMON_FAULTS = listFaultNames(COMMON_TABLE)
+export const REGISTRY_FAULTS = listFaultNames(REGISTRY_TABLE)
+export const DISK_FAULTS = listFaultNames(DISK_TABLE)
+export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
+export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
+
+export const FAULT_DESCRIPTIONS = Object.fromEntries(ALL_FAULTS.map((fault) => [fault, FAULT_TABLE[fault][1]])) as Readonly<Record<Fault, string>>
 
 /** The first process of a pod ignores SIGSTOP from inside, and a StatefulSet restarts a killed pod before the next action. */
 const FAULTS_IMPOSSIBLE_IN_PODS: readonly Fault[] = ['hang-broker', 'lose-isr', 'isr-apart']
 
+const LAB_FAULTS = [...COMMON_FAULTS, ...listFaultNames(TOTAL_LOSS_TABLE), ...REGISTRY_FAULTS, ...DISK_FAULTS]
+
 export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulated' | 'hosts'>, readonly Fault[]>> = {
-  process: [...COMMON_FAULTS, ...listFaultNames(TOTAL_LOSS_FAULT_TEXTS), ...REGISTRY_FAULTS, ...DISK_FAULTS],
-  docker: [...COMMON_FAULTS, ...listFaultNames(TOTAL_LOSS_FAULT_TEXTS), ...REGISTRY_FAULTS, ...DISK_FAULTS, ...listFaultNames(CONTAINER_FAULT_TEXTS)],
-  kubernetes: [
-    ...COMMON_FAULTS.filter((fault) => !FAULTS_IMPOSSIBLE_IN_PODS.includes(fault)),
-    ...listFaultNames(TOTAL_LOSS_FAULT_TEXTS),
-    ...REGISTRY_FAULTS,
-    ...DISK_FAULTS,
-    ...STATEFULSET_FAULTS,
-  ],
+  process: LAB_FAULTS,
+  docker: [...LAB_FAULTS, ...listFaultNames(CONTAINER_TABLE)],
+  kubernetes: [...LAB_FAULTS.filter((fault) => !FAULTS_IMPOSSIBLE_IN_PODS.includes(fault)), ...STATEFULSET_FAULTS],
 }
 
 /** This cluster cannot have the fault, or not now: nothing was broken. */

@@ -1,6 +1,6 @@
 // The Schema Registry suite from outside Kubernetes, with only the shipped role. All connections use port-forwards.
 import { describe, expect, it } from 'vitest'
-import { deleteLabSchemasTopic } from '../../src/lab/fault-sequences.ts'
+import { deleteLabSchemasTopic } from '../../src/lab/inject-fault.ts'
 import { registerSampleSchemas, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
 import { openRegistryClient, type RegistryScope, type RegistryTestLab, testRegistryRecovery } from '../lab/schema-registry.suite.ts'
 import { stopQuorum, useLab } from '../lab/test-lab.ts'

@@ -1,10 +1,11 @@
 // The lab's application: its settings, its Kafka traffic and its HTTP interface.
 import { createServer, type IncomingMessage, type Server } from 'node:http'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { type Consumer, Kafka, type LogEntry, logLevel } from 'kafkajs'
-import { errorMessage, KdrError } from '../../../src/errors.ts'
 import { parseServerProperties } from '../../../src/model/java-properties.ts'
-import type { Millis } from '../../../src/units.ts'
+import { systemClock } from '../../../src/adapters/system/clock.ts'
+import { errorMessage, KdrError } from '../../../src/errors.ts'
+import { retry } from '../../../src/ports/retry.ts'
+import { MIB, type Millis } from '../../../src/units.ts'
 
 // The application's properties file. Where Kafka's clients have a name for a setting, it uses that name.
 
@@ -91,15 +92,8 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
 
   /** Repeats until the work succeeds or the application ends. */
   const retryForever = async (what: string, work: () => Promise<unknown>): Promise<void> => {
-    while (!signal.aborted) {
-      try {
-        await work()
-        return
-      } catch (error) {
-        warnOnce(`WARN ${what}: ${errorMessage(error)}`)
-        await sleep(SEND_INTERVAL_MS, undefined, { signal }).catch(() => {})
-      }
-    }
+    const onWait = (error: unknown) => warnOnce(`WARN ${what}: ${errorMessage(error)}`)
+    if (!signal.aborted) await retry(systemClock, work, { every: SEND_INTERVAL_MS, signal, onWait }).catch(() => {})
   }
 
   /** Only at the application's start: a topic created in an empty, rebuilt cluster would be in the way of the restored one. */
@@ -135,7 +129,7 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
         counters.failing = errorMessage(error)
         warnOnce(`WARN Writing to ${topic}: ${counters.failing}`)
       }
-      await sleep(SEND_INTERVAL_MS, undefined, { signal }).catch(() => {})
+      await systemClock.sleep(SEND_INTERVAL_MS, signal).catch(() => {})
     }
   }
 
@@ -167,7 +161,7 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
     const reading = (async () => {
       while (!signal.aborted) {
         await retryForever(`Reading ${topic}`, consume)
-        await sleep(SEND_INTERVAL_MS, undefined, { signal }).catch(() => {})
+        await systemClock.sleep(SEND_INTERVAL_MS, signal).catch(() => {})
       }
     })()
     await Promise.all([produce(), reading])
@@ -187,7 +181,7 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
 
 // The application over HTTP: `GET /health`, and `POST /events`, which writes the JSON body to its topic.
 
-const MAX_BODY_BYTES = 1 << 20
+const MAX_BODY_BYTES = MIB
 
 interface LabAppResponse {
   readonly status: number

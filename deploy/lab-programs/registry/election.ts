@@ -5,7 +5,7 @@ import { BrokerLink, type LinkSettings } from '../../../src/adapters/kafka/conne
 import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
 import type { WireMessage } from '../../../src/adapters/kafka/protocol/message.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
-import { errorMessage, KdrError } from '../../../src/errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../../src/errors.ts'
 import type { Millis } from '../../../src/units.ts'
 import type { LabRegistrySettings, RegistryIdentity } from './settings.ts'
 
@@ -167,12 +167,12 @@ interface ElectionDependencies {
 }
 
 export class RegistryElection {
-  readonly #parts: ElectionDependencies
+  readonly #dependencies: ElectionDependencies
   #link: BrokerLink | null = null
   #memberId = ''
 
   constructor(dependencies: ElectionDependencies) {
-    this.#parts = dependencies
+    this.#dependencies = dependencies
   }
 
   /** Takes part until the signal aborts. Calls `joined` after the first assignment. Throws `duplicate-urls`. */
@@ -183,12 +183,12 @@ export class RegistryElection {
         const membership = await this.#join(signal)
         joined()
         lastMessage = ''
-        await this.#stay(membership, signal)
+        await this.#heartbeatUntilRejoin(membership, signal)
       } catch (error) {
         if (signal.aborted) return
-        if (error instanceof KdrError && error.code === 'duplicate-urls') throw error
+        if (hasCode(error, 'duplicate-urls')) throw error
         const message = errorMessage(error)
-        if (message !== lastMessage) this.#parts.log(`WARN Group ${this.#parts.settings.group}: ${message}`)
+        if (message !== lastMessage) this.#dependencies.log(`WARN Group ${this.#dependencies.settings.group}: ${message}`)
         lastMessage = message
         this.#link?.destroy(new KdrError('looking for the coordinator again', { code: 'rejoining' }))
         this.#link = null
@@ -198,7 +198,7 @@ export class RegistryElection {
   }
 
   async #coordinator(signal: AbortSignal): Promise<BrokerLink> {
-    const { cluster, link, settings } = this.#parts
+    const { cluster, link, settings } = this.#dependencies
     if (this.#link !== null && !this.#link.broken) return this.#link
     const { by } = await cluster.metadata([], signal)
     const { error, endpoint } = await cluster.request(by, 'controller', FindCoordinator, { group: settings.group }, signal)
@@ -208,10 +208,10 @@ export class RegistryElection {
   }
 
   async #join(signal: AbortSignal): Promise<GroupMembership> {
-    const { settings } = this.#parts
+    const { settings } = this.#dependencies
     const { group, identity } = settings
     const link = await this.#coordinator(signal)
-    if (this.#memberId !== '') this.#parts.onLeader(null)
+    if (this.#memberId !== '') this.#dependencies.onLeader(null)
     const request = { group, memberId: this.#memberId, session: SESSION_TIMEOUT_MS, rebalance: REBALANCE_TIMEOUT_MS, metadata: encodeIdentity(identity) }
     const joined = await link.request(JoinGroup, request, signal, REBALANCE_TIMEOUT_MS)
     if (joined.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
@@ -225,27 +225,27 @@ export class RegistryElection {
     if (synced.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
     throwOnKafkaError(`SyncGroup of ${group}`, synced.error)
     try {
-      this.#assigned(decodeAssignment(synced.assignment))
+      this.#applyAssignment(decodeAssignment(synced.assignment))
     } catch (error) {
-      this.#linger(membership, signal).catch(() => {})
+      this.#heartbeatUntilExcluded(membership, signal).catch(() => {})
       throw error
     }
     return membership
   }
 
-  #assigned({ error, identity }: LeaderAssignment): void {
+  #applyAssignment({ error, identity }: LeaderAssignment): void {
     if (error === DUPLICATE_URLS) {
-      this.#parts.onLeader(null)
+      this.#dependencies.onLeader(null)
       throw new KdrError('The schema registry group contained multiple members advertising the same URL. Set host.name of each to its own.', {
         code: 'duplicate-urls',
       })
     }
-    if (identity === null) this.#parts.log('ERROR No leader eligible schema registry instances joined the schema registry group')
-    this.#parts.onLeader(identity)
+    if (identity === null) this.#dependencies.log('ERROR No leader eligible schema registry instances joined the schema registry group')
+    this.#dependencies.onLeader(identity)
   }
 
   /** No longer takes part, but sends heartbeats for the poll interval, like Confluent's registry (max.poll.interval.ms). */
-  async #linger(membership: GroupMembership, signal: AbortSignal): Promise<void> {
+  async #heartbeatUntilExcluded(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (let beats = 0; beats * HEARTBEAT_INTERVAL_MS < MAX_POLL_INTERVAL_MS; beats += 1) {
       await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)
       const error = await (await this.#coordinator(signal)).request(Heartbeat, membership, signal)
@@ -255,14 +255,14 @@ export class RegistryElection {
   }
 
   /** Resolves when the registry must join the group again. */
-  async #stay(membership: GroupMembership, signal: AbortSignal): Promise<void> {
+  async #heartbeatUntilRejoin(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (;;) {
       await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)
       const error = await (await this.#coordinator(signal)).request(Heartbeat, membership, signal)
       if (error === REBALANCE_IN_PROGRESS) return
       if (error === ILLEGAL_GENERATION || error === UNKNOWN_MEMBER_ID) {
         this.#memberId = ''
-        this.#parts.onLeader(null)
+        this.#dependencies.onLeader(null)
         return
       }
       throwOnKafkaError(`Heartbeat to ${membership.group}`, error)
@@ -272,11 +272,7 @@ export class RegistryElection {
   /** Leaves the group, so that the others need not wait for the end of the session. */
   async leave(signal: AbortSignal): Promise<void> {
     if (this.#memberId === '') return
-    const { group } = this.#parts.settings
+    const { group } = this.#dependencies.settings
     await (await this.#coordinator(signal)).request(LeaveGroup, { group, memberId: this.#memberId }, signal)
-  }
-
-  close(): void {
-    this.#link?.destroy(new KdrError('the registry stops', { code: 'closed' }))
   }
 }

@@ -109,21 +109,21 @@ export interface SubmittedSchema extends AvroSource {
 type WriteStoreEntry = (entry: StoreEntry) => Promise<void>
 
 export class LabRegistry {
-  readonly #memory: SchemaStore
+  readonly #store: SchemaStore
   readonly #put: WriteStoreEntry
 
   constructor(store: SchemaStore, put: WriteStoreEntry) {
-    this.#memory = store
+    this.#store = store
     this.#put = put
   }
 
-  readonly #resolve: ResolveReference = ({ subject, version }: StoredReference) => this.#memory.version(subject, version, 'with')
+  readonly #resolve: ResolveReference = ({ subject, version }: StoredReference) => this.#store.version(subject, version, 'with')
 
   /** The schema as it is stored and compared. Throws 42201. */
   #content({ schema, schemaType, references: given }: AvroSource & { readonly schemaType: string }) {
     // -1 means the latest version at this moment.
     const references = given.map((each) =>
-      each.version < 0 ? { ...each, version: this.#memory.version(each.subject, 'latest', 'without')?.version ?? -1 } : each,
+      each.version < 0 ? { ...each, version: this.#store.version(each.subject, 'latest', 'without')?.version ?? -1 } : each,
     )
     if (schemaType !== AVRO_TYPE) throw invalidSchemaError(`Invalid schema type ${schemaType}: this lab's registry supports only AVRO`)
     if (schema.trim() === '') throw invalidSchemaError('Empty schema')
@@ -133,7 +133,7 @@ export class LabRegistry {
 
   /** Why this schema may not follow these versions (oldest first) of the subject. Throws 42201. */
   incompatibilities(subject: string, next: AvroSource, earlier: readonly StoredSchema[]): readonly string[] {
-    const level = this.#memory.effectiveLevel(subject)
+    const level = this.#store.effectiveLevel(subject)
     const type = parseAvro(next, this.#resolve)
     const types = earlier.filter(({ schemaType }) => schemaType === AVRO_TYPE).map((each) => parseAvro(each, this.#resolve))
     return findIncompatibilities(level, type, types)
@@ -142,39 +142,39 @@ export class LabRegistry {
   /** The version of the subject that has this schema, or null. */
   lookUp(subject: string, submitted: SubmittedSchema, deleted: 'with' | 'without'): StoredSchema | null {
     const content = this.#content(submitted)
-    return this.#memory.findByContent(content, deleted).find((each) => each.subject === subject) ?? null
+    return this.#store.findByContent(content, deleted).find((each) => each.subject === subject) ?? null
   }
 
   #mayRegister(subject: string, { id }: SubmittedSchema): void {
-    const mode = this.#memory.effectiveMode(subject)
+    const mode = this.#store.effectiveMode(subject)
     this.#mayWrite(subject)
     if (id !== null && mode !== 'IMPORT') throw notPermittedError(`Subject ${subject} is not in import mode`)
     if (id === null && mode !== 'READWRITE') throw notPermittedError(`Subject ${subject} is not in read-write mode`)
   }
 
   #mayWrite(subject: string | null): void {
-    if (this.#memory.effectiveMode(subject).startsWith('READONLY')) throw notPermittedError(`Subject ${subject} is in read-only mode`)
+    if (this.#store.effectiveMode(subject).startsWith('READONLY')) throw notPermittedError(`Subject ${subject} is in read-only mode`)
   }
 
   /** Returns the id. Throws 409, 42201, 42205. */
   async register(subject: string, submitted: SubmittedSchema): Promise<number> {
     this.#mayRegister(subject, submitted)
     const content = this.#content(submitted)
-    const same = this.#memory.findByContent(content, 'with')
+    const same = this.#store.findByContent(content, 'with')
     const shared = same[0]?.id ?? null
     const importing = submitted.id !== null
     const existing = same.find((each) => each.subject === subject && !each.deleted)
     if (existing !== undefined && (submitted.id ?? existing.id) === existing.id && (submitted.version ?? existing.version) === existing.version)
       return existing.id
-    const earlier = this.#memory.versions(subject, 'without')
-    const next = Math.max(0, ...this.#memory.versions(subject, 'with').map(({ version }) => version)) + 1
+    const earlier = this.#store.versions(subject, 'without')
+    const next = Math.max(0, ...this.#store.versions(subject, 'with').map(({ version }) => version)) + 1
     if (!importing) {
       const why = this.incompatibilities(subject, content, earlier)
       if (why.length > 0)
         throw new RestError(409, `Schema being registered is incompatible with an earlier schema for subject "${subject}", details: [${why.join('; ')}]`)
       if (submitted.version !== null && submitted.version !== next) throw invalidSchemaError('Version is not one more than previous version')
     }
-    const id = submitted.id ?? shared ?? this.#memory.maxId + 1
+    const id = submitted.id ?? shared ?? this.#store.maxId + 1
     this.#mustBeFree(id, content)
     const version = submitted.version ?? next
     await this.#put({ type: 'schema', subject, version, value: { subject, version, id, ...content, deleted: false } })
@@ -186,19 +186,19 @@ export class LabRegistry {
   }
 
   #mustBeFree(id: number, content: Pick<StoredSchema, 'schema'>): void {
-    if (this.#memory.findById(id).some((each) => each.schema !== content.schema))
+    if (this.#store.findById(id).some((each) => each.schema !== content.schema))
       throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
   }
 
   #mustBeUnreferenced({ subject, version }: StoredSchema): void {
-    if (this.#memory.referrers(subject, version).length > 0)
+    if (this.#store.referrers(subject, version).length > 0)
       throw new RestError(42206, `One or more references exist to the schema {magic=1,keytype=SCHEMA,subject=${subject},version=${version}}.`)
   }
 
   /** Returns the deleted versions. Throws 40401, 40404, 40405, 42205, 42206. */
   async deleteSubject(subject: string, permanent: boolean): Promise<readonly number[]> {
     this.#mayWrite(subject)
-    const [live, all] = [this.#memory.versions(subject, 'without'), this.#memory.versions(subject, 'with')]
+    const [live, all] = [this.#store.versions(subject, 'without'), this.#store.versions(subject, 'with')]
     if (all.length === 0) throw subjectNotFoundError(subject)
     if (!permanent && live.length === 0) throw new RestError(40404, `Subject '${subject}' was soft deleted.Set permanent=true to delete permanently`)
     if (permanent && live.length > 0) throw new RestError(40405, `Subject '${subject}' was not deleted first before being permanently deleted`)
@@ -215,22 +215,22 @@ export class LabRegistry {
   /** Throws 40401, 40402, 40406, 40407, 42205, 42206. */
   async deleteVersion(subject: string, requested: number | 'latest', permanent: boolean): Promise<number> {
     this.#mayWrite(subject)
-    if (this.#memory.versions(subject, 'with').length === 0) throw subjectNotFoundError(subject)
-    const found = this.#memory.version(subject, requested, requested === 'latest' && !permanent ? 'without' : 'with')
+    if (this.#store.versions(subject, 'with').length === 0) throw subjectNotFoundError(subject)
+    const found = this.#store.version(subject, requested, requested === 'latest' && !permanent ? 'without' : 'with')
     if (found === null) throw versionNotFoundError(requested)
     const name = `Subject '${subject}' Version ${found.version}`
     if (!permanent && found.deleted) throw new RestError(40406, `${name} was soft deleted.Set permanent=true to delete permanently`)
     if (permanent && !found.deleted) throw new RestError(40407, `${name} was not deleted first before being permanently deleted`)
     this.#mustBeUnreferenced(found)
     await this.#put({ type: 'schema', subject, version: found.version, value: permanent ? null : { ...found, deleted: true } })
-    if (!permanent && this.#memory.versions(subject, 'without').length === 0) await this.#forget(subject)
+    if (!permanent && this.#store.versions(subject, 'without').length === 0) await this.#forget(subject)
     return found.version
   }
 
   /** A subject that is soft-deleted loses its own settings. */
   async #forget(subject: string): Promise<void> {
-    if (this.#memory.mode(subject) !== null) await this.#put({ type: 'mode', subject, mode: null })
-    if (this.#memory.level(subject) !== null) await this.#put({ type: 'config', subject, level: null })
+    if (this.#store.mode(subject) !== null) await this.#put({ type: 'mode', subject, mode: null })
+    if (this.#store.level(subject) !== null) await this.#put({ type: 'config', subject, level: null })
   }
 
   async setLevel(subject: string | null, level: LabCompatibilityLevel | null): Promise<void> {
@@ -240,8 +240,8 @@ export class LabRegistry {
 
   /** Unless forced, IMPORT needs a registry or subject without schemas; soft-deleted ones are removed. Throws 42205. */
   async setMode(subject: string | null, mode: LabRegistryMode | null, force: boolean): Promise<void> {
-    if (mode === 'IMPORT' && this.#memory.mode(subject) !== 'IMPORT' && !force) {
-      const subjects = this.#memory.subjects('without').filter((each) => subject === null || each === subject)
+    if (mode === 'IMPORT' && this.#store.mode(subject) !== 'IMPORT' && !force) {
+      const subjects = this.#store.subjects('without').filter((each) => subject === null || each === subject)
       if (subjects.length > 0) throw notPermittedError('Cannot import since found existing subjects')
       await this.#put({ type: 'clear-subject', subject })
     }

@@ -7,13 +7,14 @@ import { fetchCommittedRecords, produceRecords, RecordLeaderCache } from '../../
 import { DescribeConfigs } from '../../../src/adapters/kafka/messages/configs.ts'
 import { throwOnKafkaError } from '../../../src/adapters/kafka/protocol/error-codes.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
-import { errorMessage, KdrError } from '../../../src/errors.ts'
-import type { Millis } from '../../../src/units.ts'
+import { errorMessage, hasCode, KdrError } from '../../../src/errors.ts'
+import { retry } from '../../../src/ports/retry.ts'
+import { MIB, type Millis } from '../../../src/units.ts'
 import type { LabRegistrySettings } from './settings.ts'
 import { decodeStoreEntry, encodeStoreEntry, type StoreEntry } from './store.ts'
 
 const CLEANUP_POLICY_KEY = 'cleanup.policy'
-const FETCH_LIMITS = { maxBytes: 1 << 20, maxWait: 500 }
+const FETCH_LIMITS = { maxBytes: MIB, maxWait: 500 }
 const RETRY_BACKOFF_MS: Millis = 500
 /** How long kdr's own requests wait for one answer. */
 const PRODUCE_TIMEOUT_MS: Millis = 3000
@@ -56,59 +57,60 @@ const createTopic = async ({ cluster, settings, log }: SchemasTopicDependencies,
 }
 
 export class SchemasTopicClient {
-  readonly #parts: SchemasTopicDependencies
+  readonly #dependencies: SchemasTopicDependencies
   readonly #leaders: RecordLeaderCache
   /** The next offset to read. */
-  #next = 0n
+  #nextOffset = 0n
   /** Offset of this registry's last write; null: another instance may have written since. */
-  #written: bigint | null = null
+  #lastWriteOffset: bigint | null = null
   #waiting: { readonly offset: bigint; readonly resolve: () => void }[] = []
 
   constructor(dependencies: SchemasTopicDependencies) {
-    this.#parts = dependencies
+    this.#dependencies = dependencies
     this.#leaders = new RecordLeaderCache(dependencies.cluster)
   }
 
-  get #at() {
-    return { topic: this.#parts.settings.topic, partition: 0 }
+  get #partition() {
+    return { topic: this.#dependencies.settings.topic, partition: 0 }
   }
 
   /** Throws `schemas-topic-unfit`, or Kafka's last error when the time is up. */
   async ready(signal: AbortSignal): Promise<void> {
-    const deadline = performance.now() + this.#parts.settings.initTimeout
-    for (;;) {
-      try {
-        if (!(await verifyTopic(this.#parts, signal))) await createTopic(this.#parts, signal)
-        return
-      } catch (error) {
-        signal.throwIfAborted()
-        if ((error instanceof KdrError && error.code === 'schemas-topic-unfit') || performance.now() > deadline) throw error
-        await systemClock.sleep(RETRY_BACKOFF_MS, signal)
-      }
+    const ensureTopic = async () => {
+      if (!(await verifyTopic(this.#dependencies, signal))) await createTopic(this.#dependencies, signal)
     }
+    const when = (error: unknown) => !hasCode(error, 'schemas-topic-unfit')
+    await retry(systemClock, ensureTopic, { when, every: RETRY_BACKOFF_MS, timeout: this.#dependencies.settings.initTimeout, signal })
   }
 
   /** Applies every record in order until the signal aborts. After any error, it tries again. */
   follow(signal: AbortSignal): void {
-    this.#read(signal).catch((error) => this.#parts.log(`ERROR Reading ${this.#at.topic} has ended: ${errorMessage(error)}`))
+    this.#read(signal).catch((error) => this.#dependencies.log(`ERROR Reading ${this.#partition.topic} has ended: ${errorMessage(error)}`))
   }
 
   async #read(signal: AbortSignal): Promise<void> {
     let lastMessage = ''
     while (!signal.aborted) {
       try {
-        const { records, next } = await fetchCommittedRecords(this.#parts.cluster, this.#leaders, this.#at, this.#next, FETCH_LIMITS, signal)
+        const { records, next } = await fetchCommittedRecords(
+          this.#dependencies.cluster,
+          this.#leaders,
+          this.#partition,
+          this.#nextOffset,
+          FETCH_LIMITS,
+          signal,
+        )
         for (const record of records) this.#apply(record)
-        this.#next = next
+        this.#nextOffset = next
         for (const each of this.#waiting.filter(({ offset }) => offset < next)) each.resolve()
         this.#waiting = this.#waiting.filter(({ offset }) => offset >= next)
         lastMessage = ''
       } catch (error) {
         if (signal.aborted) return
         const message = errorMessage(error)
-        if (message !== lastMessage) this.#parts.log(`WARN Reading ${this.#at.topic}: ${message}`)
+        if (message !== lastMessage) this.#dependencies.log(`WARN Reading ${this.#partition.topic}: ${message}`)
         lastMessage = message
-        if (error instanceof KdrError && error.code === 'kafka-offset-out-of-range') await this.#restart(signal)
+        if (hasCode(error, 'kafka-offset-out-of-range')) await this.#resetOffset(signal)
         await systemClock.sleep(RETRY_BACKOFF_MS, signal).catch(() => {})
       }
     }
@@ -116,49 +118,45 @@ export class SchemasTopicClient {
 
   #apply(record: Parameters<typeof decodeStoreEntry>[0]): void {
     const entry = decodeStoreEntry(record)
-    if (entry !== null) this.#parts.apply(entry)
+    if (entry !== null) this.#dependencies.apply(entry)
   }
 
   /** Like `auto.offset.reset=earliest`: the topic was deleted and recreated. The store keeps its schemas. */
-  async #restart(signal: AbortSignal): Promise<void> {
-    const [start] = await listPartitionOffsets(this.#parts.cluster, { ask: 'log-start' }, [this.#at], signal).catch(() => [])
-    if (start?.offset.known) this.#next = start.offset.value
+  async #resetOffset(signal: AbortSignal): Promise<void> {
+    const [start] = await listPartitionOffsets(this.#dependencies.cluster, { ask: 'log-start' }, [this.#partition], signal).catch(() => [])
+    if (start?.offset.known) this.#nextOffset = start.offset.value
   }
 
   /** Another instance may have written, so the registry must read everything before its next write. */
   markStale(): void {
-    this.#written = null
+    this.#lastWriteOffset = null
   }
 
   /** Reads up to the end of the topic, which it marks with a NOOP. Throws what `put` throws. */
   async sync(limit: Millis, signal: AbortSignal): Promise<void> {
-    if (this.#written === null) await this.put({ type: 'noop' }, limit, signal)
+    if (this.#lastWriteOffset === null) await this.put({ type: 'noop' }, limit, signal)
   }
 
   /** Writes with acks=all and waits until the record is read back, within `limit`. Throws `store-timeout`. */
   async put(entry: StoreEntry, limit: Millis, signal: AbortSignal): Promise<void> {
     const deadline = performance.now() + limit
-    this.#written = null
-    const base = await this.#produce(entry, deadline, signal)
-    await this.#until(base, deadline, signal)
-    this.#written = base
+    this.#lastWriteOffset = null
+    const base = await this.#produce(entry, limit, signal)
+    await this.#waitUntilRead(base, deadline, signal)
+    this.#lastWriteOffset = base
   }
 
   /** If the answer to a successful write is lost, the record is written twice, which changes nothing. */
-  async #produce(entry: StoreEntry, deadline: number, signal: AbortSignal): Promise<bigint> {
-    for (;;) {
-      try {
-        return await produceRecords(this.#parts.cluster, this.#leaders, this.#at, [encodeStoreEntry(entry)], PRODUCE_TIMEOUT_MS, signal)
-      } catch (error) {
-        signal.throwIfAborted()
-        if (performance.now() > deadline) throw new KdrError(`Kafka did not confirm the write: ${errorMessage(error)}`, { code: 'store-timeout', cause: error })
-        await systemClock.sleep(200, signal)
-      }
-    }
+  #produce(entry: StoreEntry, timeout: Millis, signal: AbortSignal): Promise<bigint> {
+    const produce = () => produceRecords(this.#dependencies.cluster, this.#leaders, this.#partition, [encodeStoreEntry(entry)], PRODUCE_TIMEOUT_MS, signal)
+    return retry(systemClock, produce, { every: 200, timeout, signal }).catch((cause: unknown) => {
+      signal.throwIfAborted()
+      throw new KdrError(`Kafka did not confirm the write: ${errorMessage(cause)}`, { code: 'store-timeout', cause })
+    })
   }
 
-  async #until(offset: bigint, deadline: number, signal: AbortSignal): Promise<void> {
-    if (offset < this.#next) return
+  async #waitUntilRead(offset: bigint, deadline: number, signal: AbortSignal): Promise<void> {
+    if (offset < this.#nextOffset) return
     const timeoutController = new AbortController()
     const timer = setTimeout(
       () => timeoutController.abort(new KdrError(`the registry did not read offset ${offset} back in time`, { code: 'store-timeout' })),

@@ -1,7 +1,19 @@
 // The Faults port over the simulated cluster: which nodes each fault hits and how, as in a lab of real processes.
 import { compact } from '../../collections.ts'
+import type { NodeState } from '../../model/node.ts'
 import { REGISTRY_DEFAULTS } from '../../model/schema-registry.ts'
-import { COMMON_FAULTS, DISK_FAULTS, type Fault, type FaultInjector, impossibleFaultError, REGISTRY_FAULTS, STATEFULSET_FAULTS } from '../../ports/faults.ts'
+import {
+  COMMON_FAULTS,
+  DISK_FAULTS,
+  type Fault,
+  type FaultInjector,
+  type FaultRecipe,
+  getFaultRecipe,
+  impossibleFaultError,
+  type NodeFaultAction,
+  REGISTRY_FAULTS,
+  STATEFULSET_FAULTS,
+} from '../../ports/faults.ts'
 import { minutes } from '../../units.ts'
 import type { SimCluster } from './cluster.ts'
 import { deleteSimTopic, formatSimUuid, reassignSimPartition } from './controller.ts'
@@ -41,36 +53,18 @@ const injectPause = (cluster: SimCluster, node: SimNode): void => {
   pauseSimNode(cluster, node)
 }
 
-interface SimQuorumFault {
-  readonly role: 'zookeeper' | 'controller'
-  /** How many nodes are hit; null: all. */
-  readonly count: number | null
-  /** Which disks are emptied. */
-  readonly wiped: 'none' | 'hit' | 'all but the first'
-}
-
-const QUORUM_FAULTS: Readonly<Partial<Record<Fault, SimQuorumFault>>> = {
-  'stop-zookeeper': { role: 'zookeeper', count: null, wiped: 'none' },
-  'stop-controllers': { role: 'controller', count: null, wiped: 'none' },
-  'kill-zookeeper': { role: 'zookeeper', count: 1, wiped: 'none' },
-  'kill-controller': { role: 'controller', count: 1, wiped: 'none' },
-  'wipe-zookeeper-majority': { role: 'zookeeper', count: null, wiped: 'all but the first' },
-  'wipe-controller-majority': { role: 'controller', count: null, wiped: 'all but the first' },
-  'wipe-controller': { role: 'controller', count: 1, wiped: 'hit' },
-  'lose-zookeeper': { role: 'zookeeper', count: null, wiped: 'hit' },
-}
-
-const injectQuorumFault = (cluster: SimCluster, { role, count, wiped }: SimQuorumFault): readonly SimNode[] => {
-  const all = cluster.nodesWithRole(role)
+const injectQuorumFault = (cluster: SimCluster, recipe: Extract<FaultRecipe, { hits: 'one' | 'quorum' }>): readonly SimNode[] => {
+  const { role } = recipe
+  const all = cluster.nodes.filter((node) => node.role === role)
   if (all.length === 0) throw impossibleFaultError(`${cluster.name} has no separate ${role}`, 'no-such-role')
   const running = all.filter(({ state }) => state === 'running')
-  const hit = count === null ? all : running.slice(-count)
+  const hit = recipe.hits === 'quorum' ? all : running.slice(-1)
   if (hit.length === 0) throw impossibleFaultError(`no ${role} of ${cluster.name} runs`, 'nothing-to-break')
   // Scales the StatefulSet to 0: otherwise it would recreate its nodes at once.
   const set = cluster.statefulSets.find((each) => each.role === role)
-  if (set !== undefined && count === null) Object.assign(set, { replicas: 0, version: set.version + 1 })
+  if (set !== undefined && recipe.hits === 'quorum') Object.assign(set, { replicas: 0, version: set.version + 1 })
   for (const node of hit) injectSimKill(cluster, node)
-  const emptied = wiped === 'hit' ? hit : wiped === 'none' ? [] : all.slice(1)
+  const emptied = recipe.hits === 'quorum' ? all.slice(recipe.keptDisks) : hit.filter(() => recipe.action === 'wipe')
   for (const node of emptied) {
     cluster.recordEffect('fault', 0, 'wipe', node.name)
     node.disk = 'blank'
@@ -81,24 +75,16 @@ const injectQuorumFault = (cluster: SimCluster, { role, count, wiped }: SimQuoru
   return hit
 }
 
-interface SimBrokerFault {
-  readonly count: number
-  /** States in which the named broker can be broken in this way. Without a name, a running broker is taken. */
-  readonly from: readonly SimNode['state'][]
-  readonly inject: (cluster: SimCluster, node: SimNode, signal: AbortSignal) => void | Promise<void>
-}
-
-const BROKER_FAULTS: Readonly<Partial<Record<Fault, SimBrokerFault>>> = {
-  'kill-broker': { count: 1, from: ['running', 'paused'], inject: injectSimKill },
-  'hang-broker': { count: 1, from: ['running'], inject: injectPause },
-  'wipe-broker': { count: 1, from: ['running', 'paused', 'stopped'], inject: injectWipe },
-  'stop-broker': { count: 1, from: ['running'], inject: injectStop },
-  'fill-disk': { count: 1, from: ['running'], inject: (cluster, node) => fillSimDisk(cluster, node) },
-  'kill-two': { count: 2, from: ['running', 'paused'], inject: injectSimKill },
+const BROKER_ACTIONS: Partial<Record<NodeFaultAction, (cluster: SimCluster, node: SimNode, signal: AbortSignal) => void | Promise<void>>> = {
+  kill: injectSimKill,
+  freeze: injectPause,
+  wipe: injectWipe,
+  stop: injectStop,
+  fill: (cluster, node) => fillSimDisk(cluster, node),
 }
 
 /** The named broker first, then running ones, the highest id first. */
-const chooseBrokers = (cluster: SimCluster, brokerId: number | undefined, count: number, from: SimBrokerFault['from'] = ['running']): readonly SimNode[] => {
+const chooseBrokers = (cluster: SimCluster, brokerId: number | undefined, count: number, from: readonly NodeState[] = ['running']): readonly SimNode[] => {
   const named = brokerId === undefined ? undefined : cluster.broker(brokerId)
   if (brokerId !== undefined && named === undefined) throw impossibleFaultError(`${cluster.name} has no broker ${brokerId}`, 'no-such-broker')
   if (named !== undefined && !from.includes(named.state))
@@ -218,11 +204,12 @@ const injectFault = async (cluster: SimCluster, fault: Fault, brokerId: number |
   if (fault === 'lose-everything') return injectSimTotalLoss(cluster)
   if (fault === 'lose-isr' || fault === 'isr-apart') return injectIsrFault(cluster, fault, brokerId, signal)
   if (fault === 'scale-to-zero') return injectScaleToZero(cluster, brokerId, signal)
-  const [ofQuorum, ofBrokers] = [QUORUM_FAULTS[fault], BROKER_FAULTS[fault]]
-  if (ofQuorum !== undefined) return injectQuorumFault(cluster, ofQuorum)
-  if (ofBrokers === undefined) throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
-  const nodes = chooseBrokers(cluster, brokerId, ofBrokers.count, ofBrokers.from)
-  for (const node of nodes) await ofBrokers.inject(cluster, node, signal)
+  const recipe = getFaultRecipe(fault)
+  if (recipe.hits === 'one' || recipe.hits === 'quorum') return injectQuorumFault(cluster, recipe)
+  const act = recipe.hits === 'brokers' ? BROKER_ACTIONS[recipe.action] : undefined
+  if (recipe.hits !== 'brokers' || act === undefined) throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
+  const nodes = chooseBrokers(cluster, brokerId, recipe.count, recipe.from)
+  for (const node of nodes) await act(cluster, node, signal)
   return nodes
 }
 

@@ -1,122 +1,145 @@
-// Breaks a Docker lab on purpose: which containers each fault hits.
-import type { DockerContainer } from '../../adapters/docker/containers.ts'
-import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector, impossibleFaultError } from '../../ports/faults.ts'
-import { canMountTmpfs } from '../disk-faults.ts'
-import { injectIsrApart, injectLoseIsr } from '../fault-sequences.ts'
-import { ALIVE_NODE_STATES, applyToTargets, chooseFaultTargets, type FaultCandidate, unsupportedFaultError } from '../fault-targets.ts'
-import { probeBrokerIds } from '../probe.ts'
-import {
-  type ContainerFaultAction,
-  chooseBrokerContainers,
-  type DockerFaultContext,
-  destroyDockerCluster,
-  disconnectContainer,
-  fillContainerDisk,
-  freezeContainer,
-  killAndWipeContainer,
-  killContainer,
-  listBrokerContainers,
-  loseDockerSchemas,
-  makeDockerSchemasLeaderless,
-  oomKillContainer,
-  pauseContainer,
-  pickRunningContainer,
-  removeContainerAndVolumes,
-  requireContainersWithRole,
-  SIGNALABLE_STATES,
-  stopDockerRegistries,
-  stopLabContainer,
-  wipeContainerVolumes,
-  wipeDockerQuorum,
-} from './fault-actions.ts'
-import { readDockerLab } from './lab-file.ts'
-import { openLabEngine } from './project.ts'
+// Breaks a Docker lab on purpose: the primitives for containers.
+import type Docker from 'dockerode'
+import { type DockerContainer, hasProcess, inspectContainer, listContainerNetworks, listProjectContainers } from '../../adapters/docker/containers.ts'
+import { resolveDataHostPaths } from '../../adapters/docker/data-dirs.ts'
+import type { DockerEngine } from '../../adapters/docker/engine.ts'
+import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
+import { valueOr } from '../../model/known.ts'
+import type { NodeRole } from '../../model/node.ts'
+import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
+import { canMountTmpfs, fillLabDisks, mountLabDisks, waitForBrokerReturn } from '../disk-faults.ts'
+import { type FaultPlatform, LAB_STOP_GRACE_MS, requireRoleNodes, requireSupportedFault, toFaultCandidate } from '../fault-targets.ts'
+import { injectLabFault } from '../inject-fault.ts'
+import { triggerOomKill, wipeContainerVolumes } from './fault-actions.ts'
+import { type DockerLabFile, readDockerLab } from './lab-file.ts'
+import { listDockerLabNodes, openLabEngine, unmountLabVolume } from './project.ts'
 
-type DockerFaultInjector = (context: DockerFaultContext, broker: number | undefined) => Promise<readonly DockerContainer[]>
+const MAX_FREEZE_POLLS = 50
+/** A health check that is already due starts within this time. */
+const HEALTH_CHECK_DELAY_MS = 250
 
-const ONLY_RUNNING: readonly FaultCandidate<unknown>['state'][] = ['running']
+const isRunning = ({ status }: DockerContainer): boolean => status === 'running'
 
-const toBrokerInjector =
-  (act: ContainerFaultAction, from: readonly FaultCandidate<unknown>['state'][]): DockerFaultInjector =>
-  (context, broker) =>
-    applyToTargets(chooseBrokerContainers(context, { broker, from }), (container) => act(context, container))
+const createDockerPlatform = (lab: DockerLabFile, stateFile: string, engine: DockerEngine, signal: AbortSignal): FaultPlatform<DockerContainer> => {
+  const { docker, call } = engine
+  const request = (verb: string, { id, name }: DockerContainer, ask: (handle: Docker.Container, abortSignal: AbortSignal) => Promise<unknown>) =>
+    call(`${verb} ${name}`, signal, (abortSignal) => ask(docker.getContainer(id), abortSignal))
+  /** The engine counts `docker kill` as a manual stop, so no restart policy starts the container again. */
+  const kill = (container: DockerContainer) => request('kill', container, (handle, abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal }))
+  const start = (container: DockerContainer) => request('start', container, (handle, abortSignal) => handle.start({ abortSignal }))
+  const stop = (container: DockerContainer) => request('stop', container, (handle, abortSignal) => handle.stop({ t: LAB_STOP_GRACE_MS / 1000, abortSignal }))
+  const killAll = (containers: readonly DockerContainer[]) => Promise.all(containers.filter(hasProcess).map(kill)).then(() => containers)
+  const wipeStopped = (containers: readonly DockerContainer[]) => Promise.all(containers.map((container) => wipeContainerVolumes(engine, container, signal)))
+  const wipe = (container: DockerContainer) => killAll([container]).then(wipeStopped)
+  const oom = (container: DockerContainer) => triggerOomKill(engine, container, signal)
 
-const injectFillDisk: DockerFaultInjector = async (context, requestedId) => {
-  const brokers = await listBrokerContainers(context)
-  const { lab, engine, signal } = context
-  return applyToTargets(Promise.resolve(chooseFaultTargets(lab.name, brokers, { broker: requestedId, from: ONLY_RUNNING })), (container) => {
-    const id = brokers.find(({ target }) => target === container)?.id ?? 0
-    return fillContainerDisk(engine, container, lab.bootstrap[id - 1] ?? '', signal)
-  })
-}
-
-const toSequenceInjector =
-  (sequence: typeof injectLoseIsr): DockerFaultInjector =>
-  async (context, broker) => {
-    const brokers = new Map((await listBrokerContainers(context)).filter(({ state }) => state === 'running').map(({ id, target }) => [id, target]))
-    const getContainer = (id: number): DockerContainer => {
-      const found = brokers.get(id)
-      if (found === undefined) throw impossibleFaultError(`broker ${id} of ${context.lab.name} does not run`, 'nothing-to-break')
-      return found
-    }
-    const { engine, signal } = context
-    const actions = {
-      kill: (id: number) => killContainer(context, getContainer(id)),
-      wipe: async (id: number) => {
-        await killContainer(context, getContainer(id))
-        await wipeContainerVolumes(engine, getContainer(id), signal)
-      },
-      start: (id: number) =>
-        engine.call(`start ${getContainer(id).name}`, signal, (abortSignal) => engine.docker.getContainer(getContainer(id).id).start({ abortSignal })),
-      listed: (id: number) => probeBrokerIds(context.lab.bootstrap[id - 1] ?? ''),
-    }
-    return (await sequence(actions, [...brokers.keys()], broker, signal)).map(getContainer)
+  const freeze = async (container: DockerContainer) => {
+    await request('freeze', container, (handle, abortSignal) => handle.kill({ signal: 'SIGSTOP', abortSignal }))
+    // The container may answer until every thread has stopped. On a remote engine, kdr cannot see when that is.
+    const isFrozen = async () =>
+      (await listDockerLabNodes(stateFile, signal)).some(({ name, state }) => name === container.name && valueOr(state, null) === 'paused')
+    if (engine.endpoint.kind === 'socket') await pollUntilTrue(isFrozen, { every: 100, attempts: MAX_FREEZE_POLLS, signal })
   }
 
-const INJECTORS: Readonly<Partial<Record<Fault, DockerFaultInjector>>> = {
-  'kill-broker': toBrokerInjector(killContainer, SIGNALABLE_STATES),
-  'hang-broker': toBrokerInjector(freezeContainer, ONLY_RUNNING),
-  'wipe-broker': toBrokerInjector(killAndWipeContainer, [...SIGNALABLE_STATES, 'stopped']),
-  'stop-broker': toBrokerInjector(stopLabContainer, ONLY_RUNNING),
-  'kill-two': (context, broker) =>
-    applyToTargets(chooseBrokerContainers(context, { count: 2, broker, from: SIGNALABLE_STATES }), (container) => killContainer(context, container)),
-  'lose-isr': toSequenceInjector(injectLoseIsr),
-  'isr-apart': toSequenceInjector(injectIsrApart),
-  'stop-zookeeper': (context) => applyToTargets(requireContainersWithRole(context, 'zookeeper'), (container) => killContainer(context, container)),
-  'stop-controllers': (context) => applyToTargets(requireContainersWithRole(context, 'controller'), (container) => killContainer(context, container)),
-  'kill-zookeeper': (context) => applyToTargets(pickRunningContainer(context, 'zookeeper'), (container) => killContainer(context, container)),
-  'kill-controller': (context) => applyToTargets(pickRunningContainer(context, 'controller'), (container) => killContainer(context, container)),
-  'wipe-controller': (context) => applyToTargets(pickRunningContainer(context, 'controller'), (container) => killAndWipeContainer(context, container)),
-  'wipe-zookeeper-majority': (context) => wipeDockerQuorum(context, 'zookeeper', 1),
-  'wipe-controller-majority': (context) => wipeDockerQuorum(context, 'controller', 1),
-  'lose-zookeeper': (context) => wipeDockerQuorum(context, 'zookeeper', 0),
-  'lose-everything': destroyDockerCluster,
-  'stop-registry': stopDockerRegistries,
-  'kill-registry': (context) => applyToTargets(pickRunningContainer(context, 'schema-registry'), (container) => killContainer(context, container)),
-  'lose-schemas': loseDockerSchemas,
-  'schemas-leaderless': makeDockerSchemasLeaderless,
-  'pause-broker': toBrokerInjector(pauseContainer, ONLY_RUNNING),
-  'disconnect-broker': toBrokerInjector(disconnectContainer, ONLY_RUNNING),
-  'remove-broker': toBrokerInjector(removeContainerAndVolumes, [...ALIVE_NODE_STATES, 'stopped']),
-  'oom-broker': toBrokerInjector(oomKillContainer, ONLY_RUNNING),
-  'fill-disk': injectFillDisk,
+  const pause = async (container: DockerContainer) => {
+    await request('pause', container, (handle, abortSignal) => handle.pause({ abortSignal }))
+    // A health check that was just starting freezes, too. Then `docker inspect` of the container hangs until the check's timeout.
+    await systemClock.sleep(HEALTH_CHECK_DELAY_MS, signal)
+    await inspectContainer(engine, container.id, signal)
+  }
+
+  const disconnect = async (container: DockerContainer) => {
+    for (const network of listContainerNetworks(container)) {
+      const ask = (abortSignal: AbortSignal) => docker.getNetwork(network).disconnect({ Container: container.id, Force: true, abortSignal } as object)
+      await call(`disconnect ${container.name} from ${network}`, signal, ask)
+    }
+  }
+
+  /** Removes the container and all its named volumes, as `docker compose rm -v` with a hasty `volume rm` does. */
+  const remove = async (container: DockerContainer) => {
+    await request('remove', container, (handle, abortSignal) => handle.remove({ force: true, abortSignal }))
+    for (const { Type, Name: volume } of container.inspected.Mounts) {
+      if (Type !== 'volume' || volume === undefined) continue
+      await unmountLabVolume(engine, volume, signal)
+      await call(`remove volume ${volume}`, signal, (abortSignal) => docker.getVolume(volume).remove({ abortSignal }))
+    }
+  }
+
+  /** The volume gets a file system of its own on this machine, while the container is stopped. Throws `data-unreachable` where it is elsewhere. */
+  const fill = async (container: DockerContainer, address: string) => {
+    const { id, name, inspected } = container
+    const folders = await resolveDataHostPaths(engine, container, signal)
+    await stop(container)
+    await mountLabDisks(name, folders).finally(() => start(container))
+    await waitForBrokerReturn(name, address, signal)
+    const setRestartPolicy = (RestartPolicy: object, callSignal: AbortSignal) =>
+      call(`set the restart policy of ${name}`, callSignal, (abortSignal) => docker.getContainer(id).update({ RestartPolicy, abortSignal }))
+    // The broker stays down: at a restart by its policy, Kafka might delete what the fault has written.
+    await setRestartPolicy({ Name: 'no' }, signal)
+    try {
+      await fillLabDisks(name, folders, async () => (await inspectContainer(engine, id, signal))?.status !== 'running', signal)
+    } finally {
+      await setRestartPolicy(inspected.HostConfig.RestartPolicy ?? { Name: 'no' }, AbortSignal.timeout(10_000))
+    }
+  }
+
+  const listContainers = () => listProjectContainers(engine, lab.project, signal)
+  /** Containers that have this role and no other. */
+  const listRole = async (role: NodeRole) => {
+    const found = (await listContainers()).filter(({ roles }) => roles.length === 1 && roles[0] === role)
+    return requireRoleNodes(found, lab.name, role, lab.mode === 'zookeeper')
+  }
+
+  /** Kills all nodes first: one that still ran would write again. Registries have no disk, so only their containers die. Applications run on and fail. */
+  const loseEverything = async () => {
+    const all = await killAll((await listContainers()).filter(({ roles }) => roles.some((role) => role !== 'service' && role !== 'connect')))
+    await Promise.all(all.filter(({ roles }) => !roles.includes('schema-registry')).map(remove))
+    return all
+  }
+
+  return {
+    cluster: lab.name,
+    signal,
+    actions: { kill, start, stop, wipe, freeze, fill, pause, disconnect, remove, oom },
+    // A container between two restarts has no process that could get a signal.
+    refuses: (action, state) => state === 'pending' && action !== 'remove',
+    listBrokers: async () => {
+      const [nodes, containers] = await Promise.all([listDockerLabNodes(stateFile, signal), listContainers()])
+      const brokers = nodes.flatMap((node) => {
+        const container = containers.find(({ name }) => name === node.name)
+        return container !== undefined && node.roles.includes('broker') ? [toFaultCandidate(node, container)] : []
+      })
+      return brokers.map((broker) => ({ ...broker, address: lab.bootstrap[broker.id - 1] ?? '' }))
+    },
+    listRunning: async (role) => (await listRole(role)).filter(isRunning),
+    killQuorum: async (role) => killAll(await listRole(role)),
+    stopRegistries: async () => {
+      const all = await listRole('schema-registry')
+      // The engine refuses to stop a registry that has ended.
+      await Promise.all(all.filter(isRunning).map(stop))
+      return all
+    },
+    wipeStopped,
+    startRegistries: async (registries) => {
+      for (const registry of registries) await start(registry)
+    },
+    getKafkaAccess: () => lab,
+    own: { 'lose-everything': loseEverything },
+  }
 }
 
-const SUPPORTED_FAULTS = FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs())
-
 /** Throws what `openLabFaults` throws, and what the engine refuses. */
-export const openDockerFaults = (stateFile: string): FaultInjector => ({
-  supported: SUPPORTED_FAULTS,
-  inject: async (fault, { broker }, signal) => {
-    signal.throwIfAborted()
-    const inject = SUPPORTED_FAULTS.includes(fault) ? INJECTORS[fault] : undefined
-    if (inject === undefined) throw unsupportedFaultError(fault, 'containers', SUPPORTED_FAULTS)
-    const lab = readDockerLab(stateFile)
-    const engine = openLabEngine(lab)
-    try {
-      return (await inject({ lab, stateFile, engine, signal }, broker)).map(({ name }) => name)
-    } finally {
-      engine.close()
-    }
-  },
-})
+export const openDockerFaults = (stateFile: string): FaultInjector => {
+  const supported = FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs())
+  return {
+    supported,
+    inject: async (fault, { broker }, signal) => {
+      signal.throwIfAborted()
+      requireSupportedFault(fault, 'containers', supported)
+      const lab = readDockerLab(stateFile)
+      const engine = openLabEngine(lab)
+      const hit = await injectLabFault(createDockerPlatform(lab, stateFile, engine, signal), fault, broker).finally(() => engine.close())
+      return hit.map(({ name }) => name)
+    },
+  }
+}

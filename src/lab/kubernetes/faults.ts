@@ -1,90 +1,120 @@
 // Breaks a disposable Kubernetes cluster on purpose, only through its API, and only in a namespace that is marked disposable.
 import { openKubeClient } from '../../adapters/kubernetes/client.ts'
 import { type KubernetesSettings, openKubernetes } from '../../adapters/kubernetes/open-kubernetes.ts'
+import { scaleKubeWorkload } from '../../adapters/kubernetes/workload-writes.ts'
 import { valueOr } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
-import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector } from '../../ports/faults.ts'
-import { type LabKafkaAccess, shrinkSchemasToOneReplica } from '../fault-sequences.ts'
-import { ALIVE_NODE_STATES, applyToTargets, chooseFaultTargets, type FaultCandidate, requireNodeId, unsupportedFaultError } from '../fault-targets.ts'
+import type { ClusterNode, NodeRole, NodeWorkload } from '../../model/node.ts'
+import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
+import {
+  chooseFaultTargets,
+  type FaultPlatform,
+  nothingToBreakError,
+  pickLastRunning,
+  requireRoleNodes,
+  requireSupportedFault,
+  toFaultCandidate,
+} from '../fault-targets.ts'
+import { injectLabFault, shrinkSchemasToOneReplica } from '../inject-fault.ts'
 import { requireDisposableNamespace } from './disposable.ts'
 import {
+  deleteLabClaim,
   destroyKubeCluster,
   type KubeFaultContext,
   killLabPod,
-  killOnePodOfRole,
-  loseKubeSchemas,
+  listNodeClaims,
   requireNodeStatefulSet,
-  requireRegistryPods,
   restoreScaledWorkloads,
   scaleDownLastPod,
-  scaleRoleToZero,
-  stopKubeRegistries,
-  wipeKubeQuorum,
-  wipeLastPodOfRole,
+  scaleLabWorkload,
+  waitForPodGone,
   wipePodClaims,
 } from './fault-actions.ts'
 import { fillPodDisk } from './fill-disk.ts'
 import { injectScaleToZero } from './scale-to-zero.ts'
 
-type KubeFaultInjector = (broker: number | undefined, signal: AbortSignal) => Promise<readonly ClusterNode[]>
+const filterByOnlyRole = (nodes: readonly ClusterNode[], role: NodeRole) => nodes.filter(({ roles }) => roles.length === 1 && roles[0] === role)
 
-const buildInjectors = (cluster: KubeFaultContext): Readonly<Partial<Record<Fault, KubeFaultInjector>>> => {
-  const brokers = async (signal: AbortSignal): Promise<readonly FaultCandidate<ClusterNode>[]> => {
-    const nodes = (await cluster.members(signal)).filter(({ roles }) => roles.includes('broker'))
-    return nodes.map((node) => ({ id: requireNodeId(node), target: node, state: valueOr(node.state, 'unknown' as const) }))
+/** The Deployments of these pods by name, with their replicas. */
+const getDeploymentReplicas = (registries: readonly ClusterNode[]): ReadonlyMap<string, number> =>
+  new Map(
+    registries.map(({ name, workload }) => {
+      if (workload.known && workload.value?.kind === 'Deployment') return [workload.value.name, workload.value.replicas]
+      throw nothingToBreakError(`${name} belongs to no Deployment`)
+    }),
+  )
+
+const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNode> => {
+  const { client, scaled, signal } = cluster
+  const listBrokers = async () => (await cluster.listNodes()).filter(({ roles }) => roles.includes('broker')).map((node) => toFaultCandidate(node, node))
+  const listRegistries = async () => {
+    const registries = (await cluster.listNodes()).filter(({ roles }) => roles.includes('schema-registry'))
+    return requireRoleNodes(registries, cluster.name, 'schema-registry', false)
   }
-  const chooseBrokers = async (signal: AbortSignal, request: Parameters<typeof chooseFaultTargets>[2]) =>
-    chooseFaultTargets(cluster.name, await brokers(signal), request)
-  const getKafkaAccess = async (signal: AbortSignal): Promise<LabKafkaAccess> => ({
-    bootstrap: (await brokers(signal)).flatMap(({ target }) => target.addresses.slice(0, 1)),
-    dial: cluster.dial,
-  })
-  /** Stops the last broker of the StatefulSet, unless another one is asked for: only the last one stays stopped. */
-  const leaderless: KubeFaultInjector = async (requestedId, signal) => {
-    await requireRegistryPods(cluster, signal)
-    const last = requestedId ?? Math.max(...(await brokers(signal)).map(({ id }) => id))
-    const broker = await shrinkSchemasToOneReplica(await getKafkaAccess(signal), last, signal)
-    return applyToTargets(chooseBrokers(signal, { broker, from: ['running'] }), (node) => scaleDownLastPod(cluster, node, signal))
+  const getKafkaAccess = async () => ({ bootstrap: (await listBrokers()).flatMap(({ address }) => address || []), dial: cluster.dial })
+  const wipeStopped = async (nodes: readonly ClusterNode[]) => {
+    scaled.clear()
+    for (const claim of listNodeClaims(nodes)) await deleteLabClaim(cluster, claim)
   }
-  const scaleAllToZero: KubeFaultInjector = async (requestedId, signal) => {
-    const all = await brokers(signal)
-    const [last, ...others] = chooseFaultTargets(cluster.name, all, { count: all.length, broker: requestedId, from: ['running'] })
-    if (last === undefined) return []
-    const id = requireNodeId(last)
-    cluster.scaled.set(requireNodeStatefulSet(last).name, requireNodeStatefulSet(last))
-    await injectScaleToZero(cluster, requireNodeStatefulSet(last), { last: { id, member: last }, others }, signal)
-    return [last, ...others]
-  }
-  return {
-    'kill-broker': (broker, signal) => applyToTargets(chooseBrokers(signal, { broker, from: ALIVE_NODE_STATES }), (node) => killLabPod(cluster, node, signal)),
-    'wipe-broker': (broker, signal) =>
-      applyToTargets(chooseBrokers(signal, { broker, from: ALIVE_NODE_STATES }), (node) => wipePodClaims(cluster, node, signal)),
-    'stop-broker': (broker, signal) => applyToTargets(chooseBrokers(signal, { broker, from: ['running'] }), (node) => scaleDownLastPod(cluster, node, signal)),
-    'fill-disk': (broker, signal) => applyToTargets(chooseBrokers(signal, { broker, from: ['running'] }), (node) => fillPodDisk(cluster, node, signal)),
-    'kill-two': (broker, signal) =>
-      applyToTargets(chooseBrokers(signal, { count: 2, broker, from: ALIVE_NODE_STATES }), (node) => killLabPod(cluster, node, signal)),
-    'scale-to-zero': scaleAllToZero,
-    'stop-zookeeper': (_, signal) => scaleRoleToZero(cluster, 'zookeeper', signal),
-    'stop-controllers': (_, signal) => scaleRoleToZero(cluster, 'controller', signal),
-    'stop-registry': (_, signal) => stopKubeRegistries(cluster, signal),
-    'kill-registry': (_, signal) =>
-      applyToTargets(
-        requireRegistryPods(cluster, signal).then((all) => all.slice(-1)),
-        (node) => killLabPod(cluster, node, signal),
-      ),
-    'lose-schemas': async (_, signal) => loseKubeSchemas(cluster, await getKafkaAccess(signal), signal),
-    'schemas-leaderless': leaderless,
-    'lose-everything': async (_, signal) => {
-      cluster.scaled.clear()
-      return destroyKubeCluster(cluster.client, await cluster.members(signal), signal)
+
+  const platform: FaultPlatform<ClusterNode> = {
+    cluster: cluster.name,
+    signal,
+    actions: {
+      kill: (node) => killLabPod(cluster, node),
+      wipe: (node) => wipePodClaims(cluster, node),
+      stop: (node) => scaleDownLastPod(cluster, node),
+      fill: (node) => fillPodDisk(cluster, node),
     },
-    'kill-zookeeper': (_, signal) => killOnePodOfRole(cluster, 'zookeeper', signal),
-    'kill-controller': (_, signal) => killOnePodOfRole(cluster, 'controller', signal),
-    'wipe-controller': (_, signal) => wipeLastPodOfRole(cluster, 'controller', signal),
-    'wipe-zookeeper-majority': (_, signal) => wipeKubeQuorum(cluster, 'zookeeper', 1, signal),
-    'wipe-controller-majority': (_, signal) => wipeKubeQuorum(cluster, 'controller', 1, signal),
-    'lose-zookeeper': (_, signal) => wipeKubeQuorum(cluster, 'zookeeper', 0, signal),
+    refuses: (_, state) => state === 'stopped',
+    listBrokers,
+    listRunning: async (role) =>
+      role === 'schema-registry'
+        ? listRegistries()
+        : filterByOnlyRole(await cluster.listNodes(), role).filter(({ state }) => valueOr(state, null) === 'running'),
+    // Scales to 0, so that Kubernetes recreates no node.
+    killQuorum: async (role) => {
+      const all = await cluster.listNodes()
+      const hasZooKeeper = all.some(({ roles }) => roles.includes('zookeeper'))
+      const nodes = requireRoleNodes(filterByOnlyRole(all, role), cluster.name, role, hasZooKeeper)
+      for (const statefulSet of new Map(nodes.map(requireNodeStatefulSet).map((each) => [each.name, each])).values()) {
+        scaled.set(statefulSet.name, statefulSet)
+        await scaleKubeWorkload(client, statefulSet, 0, signal)
+      }
+      await Promise.all(nodes.filter(({ state }) => valueOr(state, null) !== 'stopped').map(({ name }) => waitForPodGone(cluster, name)))
+      return nodes
+    },
+    stopRegistries: async () => {
+      const registries = await listRegistries()
+      for (const name of getDeploymentReplicas(registries).keys()) await scaleLabWorkload(cluster, { kind: 'Deployment', name }, 0)
+      for (const { name } of registries) await waitForPodGone(cluster, name)
+      return registries
+    },
+    wipeStopped,
+    startRegistries: async (registries) => {
+      for (const [name, replicas] of getDeploymentReplicas(registries)) await scaleLabWorkload(cluster, { kind: 'Deployment', name }, replicas)
+    },
+    getKafkaAccess,
+    // Only the last pod of a StatefulSet stays down, so the first two scale it down instead of killing it.
+    own: {
+      'wipe-controller': async () => {
+        const node = await pickLastRunning(platform, 'controller')
+        await scaleDownLastPod(cluster, node)
+        await wipeStopped([node])
+        return [node]
+      },
+      'schemas-leaderless': async (requestedId) => {
+        await listRegistries()
+        const last = requestedId ?? Math.max(...(await listBrokers()).map(({ id }) => id))
+        return injectLabFault(platform, 'stop-broker', await shrinkSchemasToOneReplica(await getKafkaAccess(), last, signal))
+      },
+      'scale-to-zero': async (broker) => {
+        const all = await listBrokers()
+        return injectScaleToZero(cluster, chooseFaultTargets(cluster.name, all, { count: all.length, broker, from: ['running'] }))
+      },
+      'lose-everything': () => destroyKubeCluster(cluster),
+    },
   }
+  return platform
 }
 
 /**
@@ -93,24 +123,17 @@ const buildInjectors = (cluster: KubeFaultContext): Readonly<Partial<Record<Faul
  * refused), `no-such-broker`, `nothing-to-break`, `no-such-role`, `not-on-this-platform` (exit usage).
  */
 export const openKubernetesFaults = (settings: KubernetesSettings): FaultInjector => {
-  const platform = openKubernetes(settings)
-  const cluster: KubeFaultContext = {
-    name: settings.cluster,
-    client: openKubeClient(settings),
-    members: (signal) => platform.members(signal),
-    scaled: new Map(),
-    dial: platform.dial,
-  }
-  const injectors = buildInjectors(cluster)
+  const reader = openKubernetes(settings)
+  const cluster = { name: settings.cluster, client: openKubeClient(settings), scaled: new Map<string, NodeWorkload>(), dial: reader.dial }
+  const withSignal = (signal: AbortSignal): KubeFaultContext => ({ ...cluster, signal, listNodes: () => reader.members(signal) })
   const supported = FAULTS_BY_PLATFORM.kubernetes
   return {
     supported,
-    restore: (signal) => restoreScaledWorkloads(cluster, signal),
+    restore: (signal) => restoreScaledWorkloads(withSignal(signal)),
     inject: async (fault, { broker }, signal) => {
-      const inject = injectors[fault]
-      if (inject === undefined) throw unsupportedFaultError(fault, 'Kubernetes', supported)
+      requireSupportedFault(fault, 'Kubernetes', supported)
       await requireDisposableNamespace(cluster, signal)
-      return (await inject(broker, signal)).map(({ name }) => name)
+      return (await injectLabFault(createKubePlatform(withSignal(signal)), fault, broker)).map(({ name }) => name)
     },
   }
 }

@@ -1,7 +1,6 @@
 // What a lab needs to run Kafka on this machine: Java, Maven, Kafka's jars, and a class archive for faster starts.
 import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { delimiter, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pollUntilTrue } from '../adapters/system/clock.ts'
@@ -9,7 +8,7 @@ import { generateClusterId } from '../adapters/system/cluster-id.ts'
 import { findProgram, runProgram, startProgram } from '../adapters/system/programs.ts'
 import { errorMessage, KdrError, usageError } from '../errors.ts'
 import { days, MIB } from '../units.ts'
-import { probeBrokerIds } from './probe.ts'
+import { probeBrokerIds, probeLoopbackPort } from './probe.ts'
 import { LAB_LOOPBACK, renderLabProperties } from './properties.ts'
 import type { KafkaRelease } from './versions.ts'
 
@@ -53,10 +52,8 @@ export const requireJava = async (): Promise<string> => {
 const requireMaven = (): string => {
   const maven = findMaven()
   if (maven !== null) return maven
-  throw new KdrError('kdr fetches Kafka with Maven, and there is no mvn on the PATH', {
-    code: 'maven-missing',
-    hint: 'Install it (apt-get install maven, brew install maven), or set KAFKA_HOME to an unpacked Kafka of the wanted version',
-  })
+  const hint = 'Install it (apt-get install maven, brew install maven), or set KAFKA_HOME to an unpacked Kafka of the wanted version'
+  throw new KdrError('kdr fetches Kafka with Maven, and there is no mvn on the PATH', { code: 'maven-missing', hint })
 }
 
 // Kafka's jars: from KAFKA_HOME, from the cache, or fetched once by Maven. The cache counts only while
@@ -124,11 +121,9 @@ const runMaven = async (folder: string, release: KafkaRelease, { progress, signa
   clearInterval(timer)
   signal.throwIfAborted()
   if (code === 0) return
-  throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${errors.join(' ') || (error?.message ?? `it ended with ${code}`)}`, {
-    code: 'download-failed',
-    hint: 'Check that Maven Central, or the mirror in ~/.m2/settings.xml, can be reached; or set KAFKA_HOME to an unpacked Kafka',
-    cause: error ?? undefined,
-  })
+  const why = errors.join(' ') || (error?.message ?? `it ended with ${code}`)
+  const hint = 'Check that Maven Central, or the mirror in ~/.m2/settings.xml, can be reached; or set KAFKA_HOME to an unpacked Kafka'
+  throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${why}`, { code: 'download-failed', hint, cause: error ?? undefined })
 }
 
 /** Removes folders of killed downloads after a day; before that, the download may still run. */
@@ -210,19 +205,9 @@ const computeArchiveName = ({ release, java, jars }: ClassArchiveInput): string 
   return `${release.version}-${createHash('sha256').update(parts.join('\n')).digest('hex').slice(0, 12)}.jsa`
 }
 
-const findFreePort = (): Promise<number> =>
-  new Promise((resolve, reject) => {
-    const server = createServer()
-    server.once('error', reject)
-    server.listen({ port: 0, host: LAB_LOOPBACK }, () => {
-      const address = server.address()
-      server.close(() => resolve(typeof address === 'object' && address !== null ? address.port : 0))
-    })
-  })
-
 /** Starts a combined broker and controller in any mode: most of a broker's classes are the same with ZooKeeper. */
 const recordClassArchive = async ({ java, jars }: ClassArchiveInput, folder: string, signal: AbortSignal): Promise<string> => {
-  const [client, quorum] = [await findFreePort(), await findFreePort()]
+  const [client, quorum] = [await probeLoopbackPort(0), await probeLoopbackPort(0)]
   const [properties, archive] = [join(folder, 'node.properties'), join(folder, 'classes.jsa')]
   const settings = {
     'node.id': 1,

@@ -74,15 +74,14 @@ export const listLabs = (home: string): readonly string[] => {
   return folders.map((entry) => entry.name).sort()
 }
 
-const toLabNodeState = (node: ClusterNode): LabStatus['members'][number]['state'] => {
-  const state = valueOr(node.state, 'unknown' as const)
-  return state === 'pending' ? 'unknown' : state
-}
-
-const getPid = (node: ClusterNode): number | null => {
-  const uid = valueOr(node.uid, null)
-  return uid === null ? null : Number.parseInt(uid, 10)
-}
+const toLabNode = ({ name, roles, id, uid, state, addresses }: ClusterNode, { platform }: LabInfo): LabStatus['members'][number] => ({
+  name,
+  role: roles[0] ?? 'broker',
+  id: valueOr(id, null),
+  pid: platform === 'process' && uid.known && uid.value !== null ? Number.parseInt(uid.value, 10) : null,
+  state: state.known && state.value !== 'pending' ? state.value : 'unknown',
+  address: addresses[0] ?? '',
+})
 
 /** Throws `lab-not-found` (exit usage), `state-file-invalid`. */
 export const readLabStatus = async (name: string, home: string): Promise<LabStatus> => {
@@ -92,20 +91,6 @@ export const readLabStatus = async (name: string, home: string): Promise<LabStat
     lab.platform === 'docker'
       ? await (await import('./docker/project.ts')).listDockerLabNodes(lab.stateFile)
       : await listProcessNodes(readProcessState(lab.stateFile))
-  return {
-    schema: 'kdr/lab/1',
-    name,
-    platform: lab.platform,
-    kafka: lab.kafka,
-    complete: lab.complete,
-    bootstrap: lab.bootstrap.join(','),
-    members: nodes.map((node) => ({
-      name: node.name,
-      role: node.roles[0] ?? 'broker',
-      id: valueOr(node.id, null),
-      pid: lab.platform === 'docker' ? null : getPid(node),
-      state: toLabNodeState(node),
-      address: node.addresses[0] ?? '',
-    })),
-  }
+  const { platform, kafka, complete, bootstrap } = lab
+  return { schema: 'kdr/lab/1', name, platform, kafka, complete, bootstrap: bootstrap.join(','), members: nodes.map((node) => toLabNode(node, lab)) }
 }

@@ -1,8 +1,9 @@
 // Checks whether a lab serves: every broker answers Metadata and lists all brokers, and every registry
 // lists its subjects. It asks each server directly, with small clients of its own.
 import { get } from 'node:http'
-import { connect } from 'node:net'
+import { type AddressInfo, connect, createServer } from 'node:net'
 import { KdrError } from '../errors.ts'
+import { LAB_LOOPBACK } from './properties.ts'
 
 const PROBE_TIMEOUT_MS = 3000
 
@@ -68,6 +69,16 @@ export const probeBrokerIds = async (address: string): Promise<readonly number[]
 /** Asks `srvr` for a mode: `ruok` would prove only that the process runs, not that it is in a quorum. */
 export const isZooKeeperServing = async (address: string): Promise<boolean> =>
   /^Mode: (leader|follower|standalone)$/m.test(String(await exchange(address, Buffer.from('srvr'), () => false)))
+
+/** Listens for a moment and returns the port; with 0, the system chooses a free one. Rejects if the port is in use. */
+export const probeLoopbackPort = (port: number): Promise<number> =>
+  new Promise((resolve, reject) => {
+    const server = createServer().once('error', reject)
+    server.listen({ port, host: LAB_LOOPBACK, exclusive: true }, () => {
+      const address = server.address() as AddressInfo
+      server.close(() => resolve(address.port))
+    })
+  })
 
 /** Uses http instead of fetch: fetch may wait forever when a published port closes the connection. */
 const isHttpOk = (url: string): Promise<boolean> =>

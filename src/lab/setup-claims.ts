@@ -1,6 +1,5 @@
 // What a kdr claims while it sets a lab up, on every platform: the lab itself, and a block of ports.
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
-import { createServer } from 'node:net'
 import { tmpdir, userInfo } from 'node:os'
 import { join } from 'node:path'
 import { readProcessTable } from '../adapters/process/process-table.ts'
@@ -8,6 +7,7 @@ import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { LabProfile, LabService, LabVersion } from '../model/lab.ts'
 import type { LabTask } from './kafka-runtime.ts'
 import { getLabStateFile } from './labs.ts'
+import { probeLoopbackPort } from './probe.ts'
 import type { LabControllerMode } from './properties.ts'
 
 export interface LabUpOptions extends LabTask {
@@ -93,15 +93,8 @@ const PORTS_PER_BLOCK = 50
 
 const getClaimsFolder = (): string => join(tmpdir(), `kdr-ports-${userInfo().uid}`)
 
-const isPortFree = (port: number): Promise<boolean> =>
-  new Promise((resolve) => {
-    const server = createServer()
-    server.once('error', () => resolve(false))
-    server.listen({ port, host: '127.0.0.1', exclusive: true }, () => server.close(() => resolve(true)))
-  })
-
 const arePortsFree = async (ports: readonly number[]): Promise<boolean> => {
-  for (const port of ports) if (!(await isPortFree(port))) return false
+  for (const port of ports) if ((await probeLoopbackPort(port).catch(() => null)) === null) return false
   return true
 }
 
@@ -145,10 +138,8 @@ export const claimLabPorts = async (lab: string, offsets: readonly number[]): Pr
     if (await arePortsFree(offsets.map((offset) => base + offset))) return base
     rmSync(join(getClaimsFolder(), String(base)), { force: true })
   }
-  throw new KdrError(`there is no block of free ports on 127.0.0.1 between ${FIRST_PORT} and ${LAST_PORT}`, {
-    code: 'no-free-ports',
-    hint: 'Take a lab down: kdr lab status, kdr lab down --name NAME',
-  })
+  const hint = 'Take a lab down: kdr lab status, kdr lab down --name NAME'
+  throw new KdrError(`there is no block of free ports on 127.0.0.1 between ${FIRST_PORT} and ${LAST_PORT}`, { code: 'no-free-ports', hint })
 }
 
 /** Releases all ports that the lab at `lab` has claimed. */

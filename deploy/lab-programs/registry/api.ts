@@ -88,11 +88,8 @@ const toContentJson = ({ schemaType, references, schema }: AvroSource & { readon
 })
 const toVersionJson = (stored: StoredSchema): object => ({ subject: stored.subject, version: stored.version, id: stored.id, ...toContentJson(stored) })
 
-const requireVersion = (
-  store: SchemaStore,
-  { params, query }: ApiRequest,
-  deleted: DeletedFilter = isQueryFlagSet(query, 'deleted') ? 'with' : 'without',
-): StoredSchema => {
+const requireVersion = (store: SchemaStore, { params, query }: ApiRequest): StoredSchema => {
+  const deleted = isQueryFlagSet(query, 'deleted') ? 'with' : 'without'
   const [subject = '', param] = params
   const version = parseVersion(param)
   const found = store.version(subject, version, deleted)

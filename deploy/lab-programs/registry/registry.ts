@@ -186,8 +186,7 @@ export class LabRegistry {
   }
 
   #mustBeFree(id: number, content: Pick<StoredSchema, 'schema'>): void {
-    if (this.#store.findById(id).some((each) => each.schema !== content.schema))
-      throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
+    if (this.#store.findById(id).some((each) => each.schema !== content.schema)) throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
   }
 
   #mustBeUnreferenced({ subject, version }: StoredSchema): void {

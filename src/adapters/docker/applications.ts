@@ -1,12 +1,12 @@
 // The compose services that use a cluster: finds them, stops them for a rebuild, and starts them again. Their
 // containers stay, and a marker on the engine stores how many ran.
-import { compact, groupBy } from '../../collections.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { seconds } from '../../units.ts'
 import { detectNodeRoles, listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
-import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication } from '../system/platforms.ts'
+import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication, toApplicationRole } from '../system/platforms.ts'
 import type { ComposeClient } from './compose.ts'
 import { type DockerContainer, getStopTimeoutSeconds, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, stopContainer } from './control.ts'
@@ -68,7 +68,7 @@ const listBrokerAddresses = (services: readonly ProjectService[]): readonly stri
     const ports = advertised.map((address) => address.slice(address.lastIndexOf(':')))
     return [...advertised, ...names.flatMap((name) => ports.map((port) => `${name}${port}`))]
   })
-  return [...new Set(all)]
+  return unique(all)
 }
 
 /** null: the service names no broker. Its own loopback address is no broker's, unless it shares the host's network. */
@@ -87,13 +87,6 @@ const findBrokerReference = ({ env, args, containers }: ProjectService, bootstra
 
 const ROLE_REASONS = { 'schema-registry': 'it is a Schema Registry', connect: 'it is Kafka Connect' } as const
 
-/** null: the service is part of the cluster. */
-const getApplicationRole = (env: NodeEnvironment): KafkaApplication['role'] | null => {
-  const [role] = detectNodeRoles(env)
-  if (role === 'schema-registry' || role === 'connect') return role
-  return role === 'service' ? 'application' : null
-}
-
 const explainSelection = (service: ProjectService, role: KafkaApplication['role'], bootstrap: readonly string[], isNamed: boolean): string | null => {
   if (role !== 'application') return ROLE_REASONS[role]
   return isNamed ? 'the configuration names it' : findBrokerReference(service, bootstrap)
@@ -108,14 +101,14 @@ export const findClientServices = async (
 ): Promise<ClientService[]> => {
   const own = listServices(snapshot, project)
   const bootstrap = listBrokerAddresses(own)
-  const projects = [...new Set(named.flatMap((name) => (name.includes('/') ? [name.slice(0, name.indexOf('/'))] : [])))]
+  const projects = unique(named.flatMap((name) => (name.includes('/') ? [name.slice(0, name.indexOf('/'))] : [])))
   const others = await Promise.all(projects.map(async (each) => groupByService(each, await listProjectContainers(snapshot.engine, each, signal))))
   const candidates = [
     ...own.map((service) => ({ service, name: service.service })),
     ...others.flat().map((service) => ({ service, name: `${service.project}/${service.service}` })),
   ]
   return candidates.flatMap(({ service, name }) => {
-    const role = getApplicationRole(service.env)
+    const role = toApplicationRole(detectNodeRoles(service.env))
     const isNamed = named.includes(name)
     const isForeign = name !== service.service
     if (role === null || (!isNamed && (isForeign || (role === 'application' && named.length > 0)))) return []
@@ -213,12 +206,11 @@ export const holdDockerApplication = async (context: DockerRebuild, application:
   const [first] = client.containers
   const restart = first === undefined ? (client.restart ?? '') : formatRestartPolicy(first)
   await writeHeldMarker(engine, project, { application: client.name, count: view.replicas, restart }, signal)
-  await Promise.all(
-    client.containers.map(async (container) => {
-      await setRestartPolicy(engine, container, 'no', signal)
-      await stopContainer(engine, container, seconds(getStopTimeoutSeconds(container) ?? DEFAULT_GRACE_SECONDS), signal)
-    }),
-  )
+  const stop = async (container: DockerContainer) => {
+    await setRestartPolicy(engine, container, 'no', signal)
+    await stopContainer(engine, container, seconds(getStopTimeoutSeconds(container) ?? DEFAULT_GRACE_SECONDS), signal)
+  }
+  await Promise.all(client.containers.map(stop))
 }
 
 export const releaseDockerApplication = async (

@@ -2,7 +2,7 @@
 // compose's own labels, never by name: another project may also have a container called kafka-4.
 import { readFile } from 'node:fs/promises'
 import type Docker from 'dockerode'
-import { compact, groupBy } from '../../collections.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRole } from '../../model/node.ts'
@@ -82,10 +82,8 @@ const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: n
   // If no container has answered, the engine itself may be slow.
   if (pending.length === 0 || pending.length === total) return null
   const names = pending.map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`).join(', ')
-  return {
-    what: `docker inspect of ${names} hangs`,
-    hint: `a health check or docker exec may be stuck in ${names}. Wait for the timeout of the health check, then run kdr again`,
-  }
+  const hint = `a health check or docker exec may be stuck in ${names}. Wait for the timeout of the health check, then run kdr again`
+  return { what: `docker inspect of ${names} hangs`, hint }
 }
 
 /** Every container of the project, running or not, by name. Throws what `Engine.call` throws. */
@@ -96,14 +94,12 @@ export const listProjectContainers = async (engine: DockerEngine, project: strin
   const ours = listed.filter((each) => each.Labels[COMPOSE_SERVICE_LABEL] !== undefined && !isOneOff(each))
   const pending = new Set(ours)
   setPendingReason(signal, () => describeHungInspects([...pending], ours.length))
-  const inspected = await Promise.all(
-    ours.map(async (each) => {
-      const container = await inspectContainer(engine, each.Id, signal)
-      pending.delete(each)
-      return container
-    }),
-  )
-  return compact(inspected).sort(compareNodeNames)
+  const inspect = async (each: Docker.ContainerInfo) => {
+    const container = await inspectContainer(engine, each.Id, signal)
+    pending.delete(each)
+    return container
+  }
+  return compact(await Promise.all(ours.map(inspect))).sort(compareNodeNames)
 }
 
 /** Containers with the same role; for a container whose role has no other, all other containers. */
@@ -122,7 +118,7 @@ export const findMissingNetworks = (container: DockerContainer, all: readonly Do
   if (NO_NETWORK_MODE_PATTERN.test(mode)) return []
   const peerNetworks = findPeers(container, all).flatMap(listContainerNetworks)
   const own = listContainerNetworks(container)
-  return [...new Set([mode, ...peerNetworks])].filter((name) => !NO_NETWORK_MODE_PATTERN.test(name) && !own.includes(name))
+  return unique([mode, ...peerNetworks]).filter((name) => !NO_NETWORK_MODE_PATTERN.test(name) && !own.includes(name))
 }
 
 /** The container is on none of its peers' networks: it runs, and no other container reaches it. */

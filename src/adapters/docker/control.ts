@@ -1,5 +1,6 @@
 // Stops, starts and reconnects containers, and waits until they serve. Right before each change, kdr checks that the
 // container has not restarted since the survey.
+import { unique } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import type { NodeRef } from '../../ports/platform.ts'
@@ -43,10 +44,8 @@ const waitForExit = async (engine: DockerEngine, container: DockerContainer, sig
     return now === null || getContainerUid(now) !== uid
   }
   if (await pollUntilTrue(hasExited, { every: POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
-  throw new KdrError(`${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`, {
-    code: 'not-stopped',
-    hint: `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`,
-  })
+  const hint = `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`
+  throw new KdrError(`${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`, { code: 'not-stopped', hint })
 }
 
 /**
@@ -91,7 +90,7 @@ export const reconnectContainer = async (
 ): Promise<void> => {
   for (const name of findMissingNetworks(container, all)) {
     const given = definition?.networks.get(name)
-    const aliases = [...new Set([container.service, container.name, ...(given?.aliases ?? [])])]
+    const aliases = unique([container.service, container.name, ...(given?.aliases ?? [])])
     const address = given?.address ?? null
     const EndpointConfig = { Aliases: aliases, ...(address === null ? {} : { IPAMConfig: { IPv4Address: address } }) }
     const connect = (abortSignal: AbortSignal) => engine.docker.getNetwork(name).connect({ Container: container.id, EndpointConfig, abortSignal } as object)
@@ -109,11 +108,6 @@ const EXIT_CHECK_INTERVAL_MS = seconds(3)
 const MAX_RESTARTS = 3
 const LOG_TAIL_LINES = 8
 
-interface ComposeProjectRef {
-  readonly engine: DockerEngine
-  readonly project: string
-}
-
 const formatLogTail = async (engine: DockerEngine, container: DockerContainer | undefined, signal: AbortSignal): Promise<string> => {
   if (container === undefined) return ''
   const lines = [true, false].map((previous) => readContainerLog(engine, container, { tail: LOG_TAIL_LINES, previous }, signal).catch(() => []))
@@ -125,7 +119,7 @@ const hasFailedToStart = ({ status, inspected }: DockerContainer): boolean => st
 
 /** Throws `start-failed`, with the last log lines of the first container that ended. */
 export const waitForComposeServices = async (
-  { engine, project }: ComposeProjectRef,
+  { engine, project }: { readonly engine: DockerEngine; readonly project: string },
   services: readonly string[],
   serves: () => Promise<boolean>,
   signal: AbortSignal,

@@ -16,8 +16,11 @@ import { type DockerContainer, execInContainer } from './containers.ts'
 import type { DockerEngine } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
-async function* streamArchive(engine: DockerEngine, { id, name }: DockerContainer, path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-  const stream = await engine.call(`copy ${path} of ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).getArchive({ path, abortSignal }))
+const openArchive = ({ docker, call }: DockerEngine, verb: string, { id, name }: DockerContainer, path: string, signal: AbortSignal) =>
+  call(`${verb} ${path} of ${name}`, signal, (abortSignal) => docker.getContainer(id).getArchive({ path, abortSignal }))
+
+async function* streamArchive(engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+  const stream = await openArchive(engine, 'copy', container, path, signal)
   const gzip = createGzip({ level: 1 })
   // When an archive breaks off, pipeline destroys gzip with its error, and the loop below throws it.
   pipeline(stream, gzip, () => undefined)
@@ -31,8 +34,7 @@ export const copyContainerData = (engine: DockerEngine, container: DockerContain
 const readArchiveReplicas = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
   const checkpoint = await (await openContainerReader(engine, container, path, signal)).text(`${path}/${HIGH_WATERMARK_FILE}`)
   const { reachesContainers: ownHost } = await engine.info(signal)
-  const { id, name } = container
-  const stream = await engine.call(`read ${path} of ${name}`, signal, (abortSignal) => engine.docker.getContainer(id).getArchive({ path, abortSignal }))
+  const stream = await openArchive(engine, 'read', container, path, signal)
   return readTarReplicas(addAbortSignal(signal, stream as Readable), checkpoint, ownHost ? Date.now() - uptime() * 1000 : null)
 }
 

@@ -38,11 +38,9 @@ const getConfigFolder = (env: ProgramEnv): string => env['DOCKER_CONFIG'] || joi
 const parseEndpoint = (host: string, certs: string | null, by: string): DockerEndpoint => {
   const [, scheme = 'tcp', rest = ''] = /^(?:([a-z]+):\/\/)?(.*)$/.exec(host) ?? []
   const hint = `${by} should be like unix:///var/run/docker.sock, tcp://host:2376 or ssh://user@host`
-  if (scheme === 'unix' || scheme === 'npipe') {
-    return { host, kind: 'socket', socket: rest || DEFAULT_SOCKET, hostname: '127.0.0.1', port: null, certs: null, context: null, by }
-  }
-  if (scheme !== 'tcp' && scheme !== 'http' && scheme !== 'https' && scheme !== 'ssh')
-    throw invalidEndpointError(`${host} names no Docker engine that kdr can reach`, hint)
+  const base = { host, socket: null, port: null, certs: null, context: null, by }
+  if (scheme === 'unix' || scheme === 'npipe') return { ...base, kind: 'socket', socket: rest || DEFAULT_SOCKET, hostname: '127.0.0.1' }
+  if (!['tcp', 'http', 'https', 'ssh'].includes(scheme)) throw invalidEndpointError(`${host} names no Docker engine that kdr can reach`, hint)
   let url: URL
   try {
     // URL keeps the port only for a scheme that it does not know.
@@ -53,9 +51,8 @@ const parseEndpoint = (host: string, certs: string | null, by: string): DockerEn
   if (url.hostname === '') throw invalidEndpointError(`${host} names no host`, hint)
   const hostname = url.hostname.replace(/^\[|\]$/g, '')
   const explicitPort = url.port === '' ? null : Number(url.port)
-  if (scheme === 'ssh') return { host, kind: 'ssh', socket: null, hostname, port: explicitPort, certs: null, context: null, by }
-  const port = explicitPort ?? (certs === null ? PLAIN_PORT : TLS_PORT)
-  return { host, kind: 'tcp', socket: null, hostname, port, certs, context: null, by }
+  if (scheme === 'ssh') return { ...base, kind: 'ssh', hostname, port: explicitPort }
+  return { ...base, kind: 'tcp', hostname, port: explicitPort ?? (certs === null ? PLAIN_PORT : TLS_PORT), certs }
 }
 
 /** Certificates for a host given by name: the docker command uses them when DOCKER_TLS_VERIFY is set. */

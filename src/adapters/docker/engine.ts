@@ -138,15 +138,12 @@ interface DockerInfoResponse {
 const requestInfo = (docker: Docker, abortSignal: AbortSignal): Promise<DockerInfoResponse> =>
   (docker.info.bind(docker) as unknown as (options: { readonly abortSignal: AbortSignal }) => Promise<DockerInfoResponse>)({ abortSignal })
 
-/** Podman invents a new id for every answer: there its name and its root folder identify it. */
-const computeEngineId = ({ ID, Name, DockerRootDir = '' }: DockerInfoResponse, second: DockerInfoResponse): string =>
-  ID && ID === second.ID ? ID : `${Name}:${DockerRootDir}`
-
 const toEngineInfo = (info: DockerInfoResponse, second: DockerInfoResponse, endpoint: DockerEndpoint): DockerEngineInfo => {
   const options = info.SecurityOptions ?? []
   const local = endpoint.kind === 'socket' && process.platform === 'linux' && info.OSType === 'linux'
   return {
-    id: computeEngineId(info, second),
+    // Podman invents a new id for every answer: there its name and its root folder identify it.
+    id: info.ID && info.ID === second.ID ? info.ID : `${info.Name}:${info.DockerRootDir ?? ''}`,
     name: info.Name,
     reachesContainers: local && !/Docker Desktop/i.test(info.OperatingSystem ?? '') && !options.some((option) => option.includes('rootless')),
   }
@@ -172,11 +169,8 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
     endpoint,
     call,
     info: async (signal) => {
-      if (info === null) {
-        const readInfo = () => call('read the id of the engine', signal, (abortSignal) => requestInfo(docker, abortSignal))
-        const [first, second] = await Promise.all([readInfo(), readInfo()])
-        info = toEngineInfo(first, second, endpoint)
-      }
+      const readInfo = () => call('read the id of the engine', signal, (abortSignal) => requestInfo(docker, abortSignal))
+      info ??= toEngineInfo(...(await Promise.all([readInfo(), readInfo()])), endpoint)
       return info
     },
     now: async (signal) => {
@@ -194,15 +188,8 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
 /** One byte for the stream (0 input, 1 output, 2 errors), three zeros, four of length, big-endian (ContainerAttach). */
 const FRAME_HEADER_BYTES = 8
 
-interface DemuxedOutput {
-  readonly stdout: Buffer
-  readonly stderr: Buffer
-  /** Both streams, in the order they were written. */
-  readonly both: Buffer
-}
-
-/** Of a last frame that was cut off, it returns the part that is there. */
-export const demuxFrames = (framed: Buffer): DemuxedOutput => {
+/** `both` has the two streams in the order they were written. Of a last frame that was cut off, it returns the part that is there. */
+export const demuxFrames = (framed: Buffer): Readonly<Record<'stdout' | 'stderr' | 'both', Buffer>> => {
   const out: Buffer[] = []
   const err: Buffer[] = []
   const both: Buffer[] = []
@@ -214,13 +201,6 @@ export const demuxFrames = (framed: Buffer): DemuxedOutput => {
     at += FRAME_HEADER_BYTES + length
   }
   return { stdout: Buffer.concat(out), stderr: Buffer.concat(err), both: Buffer.concat(both) }
-}
-
-/** Without the line ends, and without an empty last line. */
-export const splitOutputLines = (text: string): readonly string[] => {
-  const lines = text.split(/\r?\n/)
-  if (lines.at(-1) === '') lines.pop()
-  return lines
 }
 
 /** Reads the whole stream and returns its first `limit` bytes. */

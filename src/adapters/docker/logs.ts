@@ -4,22 +4,15 @@ import type { NodeExitStatus } from '../../model/node.ts'
 import type { PlatformReader } from '../../ports/platform.ts'
 import { type Instant, MIB } from '../../units.ts'
 import { type NodeLogRange, toNodeExitStatus } from '../system/platforms.ts'
+import { splitOutputLines } from '../system/programs.ts'
 import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess } from './containers.ts'
-import { type DockerEngine, demuxFrames, readStreamUpTo, splitOutputLines } from './engine.ts'
+import { type DockerEngine, demuxFrames, readStreamUpTo } from './engine.ts'
 import { type ComposeSnapshot, listServiceVolumes } from './volumes.ts'
 
 // The engine's past events. It keeps only the last 256 (moby, daemon/events), which health checks can
 // fill within a minute: a missing event may still have happened.
 
 type DockerPlatformEvents = Awaited<ReturnType<PlatformReader['events']>>
-
-interface EngineEvent {
-  readonly type: string
-  readonly action: string
-  readonly id: string
-  readonly attributes: Readonly<Record<string, string>>
-  readonly at: Instant
-}
 
 /** 256 events are some hundred KiB. */
 const MAX_EVENTS_BYTES = 8 * MIB
@@ -32,10 +25,12 @@ interface RawEngineEvent {
   readonly timeNano?: number
 }
 
-const parseEvent = (line: string): EngineEvent => {
+const parseEvent = (line: string) => {
   const { Type, Action, Actor, timeNano }: RawEngineEvent = JSON.parse(line) ?? {}
   return { type: String(Type), action: String(Action), id: Actor?.ID ?? '', attributes: Actor?.Attributes ?? {}, at: (timeNano ?? 0) / 1e6 }
 }
+
+type EngineEvent = ReturnType<typeof parseEvent>
 
 /** Filters by type, because a label filter drops events of networks and volumes. `until` makes the stream end. */
 const readEvents = async (engine: DockerEngine, since: Instant, filters: object, signal: AbortSignal): Promise<readonly EngineEvent[]> => {
@@ -80,6 +75,7 @@ export const listProjectEvents = async ({ engine, containers, services }: Compos
   })
 }
 
+/** When the container started or ended. */
 const listEventTimes = async (engine: DockerEngine, { id }: DockerContainer, eventAction: 'start' | 'die', signal: AbortSignal): Promise<readonly Instant[]> =>
   (await readContainerEvents(engine, id, signal)).filter(({ action }) => action === eventAction).map(({ at }) => at)
 

@@ -90,10 +90,6 @@ const buildDockerCommands = ({ project, host, context, files }: DockerSettings, 
   }
 }
 
-interface ContainerLookup extends LastContainerList {
-  readonly container: DockerContainer | null
-}
-
 /**
  * Opens one compose project, and connects to nothing until the first call. Throws
  * `docker-endpoint-invalid` (exit usage). Calls throw `docker-unreachable` (kdr saw nothing, which
@@ -131,7 +127,7 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose }
 
   /** Asks only the engine if it has the container: the compose command takes seconds, and the container may change meanwhile. */
-  const find = async (name: string, signal: AbortSignal): Promise<ContainerLookup> => {
+  const find = async (name: string, signal: AbortSignal): Promise<LastContainerList & { readonly container: DockerContainer | null }> => {
     const present = await listProjectContainers(engine, project, signal)
     const existing = present.find((each) => each.name === name)
     if (existing !== undefined) return { container: existing, all: present, absent: [] }

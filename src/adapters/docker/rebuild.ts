@@ -4,7 +4,7 @@
 import { createHash } from 'node:crypto'
 import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { classifyZooKeeperFiles, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -134,7 +134,7 @@ const listChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
   if (container !== null && isContainerUp(container)) return []
   const gone = view.volumes.filter(isGone).flatMap(({ backing }) => backing?.claim ?? [])
   return [
-    ...[...new Set(gone)].map((volume): DeploymentChange => ({ what: `volume ${volume}`, change: 'create', diff: [] })),
+    ...unique(gone).map((volume): DeploymentChange => ({ what: `volume ${volume}`, change: 'create', diff: [] })),
     { what: `node ${view.name}`, change: container === null ? 'create' : 'change', diff: diffContainer(node) },
   ]
 }

@@ -4,7 +4,7 @@
 import { readdir, readFile, statfs } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import type Docker from 'dockerode'
-import { KdrError, onCode } from '../../errors.ts'
+import { KdrError, onCode, unlessAborted } from '../../errors.ts'
 import { type Known, known, valueOr } from '../../model/known.ts'
 import type { NodeExitStatus, NodeVolume, VolumeBacking } from '../../model/node.ts'
 import { MIB, seconds } from '../../units.ts'
@@ -160,10 +160,8 @@ const isDedicatedDisk = async (engine: DockerEngine, container: DockerContainer,
   const mount = findContainerMount(container, path)
   if (mount?.Type === 'bind') return false
   if (mount?.Type !== 'volume' || mount.Name === undefined) return true
-  return inspectVolume(engine, mount.Name, signal).then(isLocalVolume, () => {
-    signal.throwIfAborted()
-    return false
-  })
+  const onError = unlessAborted(signal, () => false)
+  return inspectVolume(engine, mount.Name, signal).then(isLocalVolume, onError)
 }
 
 /** A disk fills over minutes, and each measurement may start a process in the container. */

@@ -1,7 +1,7 @@
 // Describes the nodes on all hosts from systemd, /proc and their disks. A host that does not answer keeps its nodes in
 // the list, with an unknown state: a failure of ssh says nothing about Kafka.
 import { sumBy } from '../../collections.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
 import type { ClusterNode, NodeExitStatus, NodePrecautions, NodeRole, NodeState, NodeVolume } from '../../model/node.ts'
 import { type Millis, seconds } from '../../units.ts'
@@ -217,18 +217,12 @@ const isKafkaService = ({ roles }: HostNode): boolean => !roles.includes('servic
 
 /** Every node. Throws when no host answers at all. */
 export const listHostNodes = async (ssh: SshClient, hosts: readonly string[], named: readonly string[], signal: AbortSignal): Promise<readonly HostNode[]> => {
-  const results = await Promise.all(
-    hosts.map(async (host) => {
-      try {
-        const all = await readHostUnits(ssh, host, named, signal)
-        return { host, nodes: await Promise.all(all.units.map((unit) => readUnitNode(ssh, all, unit, signal))) }
-      } catch (error) {
-        signal.throwIfAborted()
-        return { host, error }
-      }
-    }),
-  )
-  const reachable = results.flatMap(({ nodes }) => (nodes ?? []).filter((node) => named.length > 0 || isKafkaService(node)))
+  const readHost = async (host: string) => {
+    const all = await readHostUnits(ssh, host, named, signal)
+    return { host, nodes: await Promise.all(all.units.map((unit) => readUnitNode(ssh, all, unit, signal))) }
+  }
+  const results = await Promise.all(hosts.map((host) => readHost(host).catch(unlessAborted(signal, (error) => ({ host, nodes: [], error })))))
+  const reachable = results.flatMap(({ nodes }) => nodes.filter((node) => named.length > 0 || isKafkaService(node)))
   const failed = results.filter((result) => 'error' in result)
   if (failed.length > 0 && failed.length === hosts.length) throw failed[0]?.error
   const services = new Map(reachable.map(({ unit, roles }) => [unit?.name ?? '', roles]))

@@ -114,12 +114,8 @@ export const readHostFacts = async (ssh: SshClient, host: string, script: string
   const lines = stdout.toString('latin1').trimEnd().split('\n')
   if (lines.pop() !== 'done')
     throw new KdrError(`${host} gave no complete answer: ${stderr.trim().split('\n').at(-1) || 'its shell ended early'}`, { code: 'answer-incomplete' })
-  return new Map(
-    lines.map((line): [string, string] => {
-      const space = line.indexOf(' ')
-      return [line.slice(0, space), Buffer.from(line.slice(space + 1), 'base64').toString('utf8')]
-    }),
-  )
+  const facts = lines.map((line) => [line.slice(0, line.indexOf(' ')), line.slice(line.indexOf(' ') + 1)] as const)
+  return new Map(facts.map(([key, content]) => [key, Buffer.from(content, 'base64').toString('utf8')]))
 }
 
 export const splitFactLines = (text: string | undefined): readonly string[] => (text ?? '').split('\n').filter((line) => line !== '')

@@ -96,11 +96,8 @@ const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit =>
 export const readHostUnits = async (ssh: SshClient, host: string, named: readonly string[], signal: AbortSignal): Promise<HostUnits> => {
   const facts = await readHostFacts(ssh, host, READ_UNITS_SCRIPT, named, signal)
   const names = [...facts.keys()].flatMap((key) => (key.startsWith('show:') ? key.slice(5) : []))
-  return {
-    hostname: (facts.get('name') ?? '').trim() || (facts.get('name2') ?? '').trim() || host,
-    booted: Number(facts.get('booted') ?? 0),
-    units: names.map((name) => parseUnit(host, name, facts)),
-  }
+  const hostname = facts.get('name')?.trim() || facts.get('name2')?.trim() || host
+  return { hostname, booted: Number(facts.get('booted') ?? 0), units: names.map((name) => parseUnit(host, name, facts)) }
 }
 
 // All platforms judge settings in one form: as the environment variables that the images of Kafka, ZooKeeper and Schema Registry have for the same keys.

@@ -18,7 +18,7 @@ export interface HttpConnection {
   readonly timeout: Millis
 }
 
-interface HttpRequest {
+export interface HttpRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
   readonly path: string
   readonly accept: string

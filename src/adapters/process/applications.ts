@@ -6,7 +6,7 @@ import { KdrError } from '../../errors.ts'
 import { type Known, known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication } from '../system/platforms.ts'
+import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication, toApplicationRole } from '../system/platforms.ts'
 import { replaceFileAtomically } from '../system/state-folder.ts'
 import { readNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
 import { isPortListening } from './nodes.ts'
@@ -42,12 +42,6 @@ const countReady = async (node: ProcessNode, running: NodeProcess | null): Promi
   return known(answers.every(Boolean) ? 1 : 0, node.listeners.join(', ') || PROCESS_TABLE_SOURCE)
 }
 
-/** null: the node is part of the cluster. */
-const getApplicationRole = ({ roles: [role] }: ProcessNode): KafkaApplication['role'] | null => {
-  if (role === 'service') return 'application'
-  return role === 'schema-registry' ? role : null
-}
-
 const readApplication = async (state: ProcessState, node: ProcessNode, role: KafkaApplication['role']): Promise<KafkaApplication> => {
   const running = await readNodeProcess(node)
   const held = readHeldCount(node)
@@ -66,7 +60,7 @@ const readApplication = async (state: ProcessState, node: ProcessNode, role: Kaf
 /** Every Schema Registry, and the named services; with none named, all services. */
 export const listProcessApplications = async (state: ProcessState, named: readonly string[]): Promise<readonly KafkaApplication[]> => {
   const all = state.nodes.map(async (node) => {
-    const role = getApplicationRole(node)
+    const role = toApplicationRole(node.roles)
     const isSkipped = role === null || (role === 'application' && named.length > 0 && !named.includes(node.name))
     return isSkipped ? [] : [await readApplication(state, node, role)]
   })
@@ -75,7 +69,7 @@ export const listProcessApplications = async (state: ProcessState, named: readon
 
 const recheckApplication = async (state: ProcessState, application: SurveyedApplication) => {
   const { name } = application
-  const node = state.nodes.find((each) => each.name === name && getApplicationRole(each) !== null)
+  const node = state.nodes.find((each) => each.name === name && toApplicationRole(each.roles) !== null)
   if (node === undefined) throw new KdrError(`${state.cluster} has no application ${name}`, { code: 'no-such-application', exit: 'usage' })
   const running = await readNodeProcess(node)
   requireSameAppVersion(application, getVersion(running))

@@ -50,10 +50,8 @@ export const killNodeProcess = async (node: ProcessNode, signal: AbortSignal, ui
   if (running === null || (uid !== null && running.uid !== uid)) return
   sendSignal(running.pid, 'SIGKILL')
   if (await waitForExit(node, running.uid, SIGKILL_TIMEOUT_MS, signal)) return
-  throw new KdrError(`${node.name} (process ${running.pid}) still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after SIGKILL`, {
-    code: 'not-stopped',
-    hint: 'The process hangs in the kernel, most likely on its disk: look at dmesg',
-  })
+  const hint = 'The process hangs in the kernel, most likely on its disk: look at dmesg'
+  throw new KdrError(`${node.name} (process ${running.pid}) still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after SIGKILL`, { code: 'not-stopped', hint })
 }
 
 /**

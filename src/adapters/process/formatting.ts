@@ -2,6 +2,7 @@
 // only be unmounted.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
+import { unique } from '../../collections.ts'
 import { usageError } from '../../errors.ts'
 import { parseServerProperties } from '../../model/java-properties.ts'
 import { deriveKafkaUuid } from '../system/cluster-id.ts'
@@ -82,7 +83,7 @@ const readServerIds = async (node: ProcessNode): Promise<readonly string[]> => {
   const more = properties.get('dynamicConfigFile')
   const dynamic =
     more === undefined || !existsSync(resolve(node.home, more)) ? [] : [...parseServerProperties(readFileSync(resolve(node.home, more), 'utf8')).keys()]
-  return [...new Set([...properties.keys(), ...dynamic].flatMap((key) => /^server\.(\d+)$/.exec(key)?.[1] ?? []))]
+  return unique([...properties.keys(), ...dynamic].flatMap((key) => /^server\.(\d+)$/.exec(key)?.[1] ?? []))
 }
 
 /**

@@ -2,6 +2,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
+import { unique } from '../../collections.ts'
 import { known, unknown } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import type { Millis } from '../../units.ts'
@@ -33,7 +34,7 @@ const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, s
     const [, host, port] = /^\s*[^:]+:\/\/(.*):(\d+)\s*$/.exec(each) ?? []
     return host === undefined || port === undefined || port === '0' ? [] : [`${WILDCARD_LISTENER_HOSTS.has(host) ? '127.0.0.1' : host}:${port}`]
   })
-  return [...new Set(named.length > 0 ? named : node.listeners)]
+  return unique(named.length > 0 ? named : node.listeners)
 }
 
 /** Whether something on this machine accepts connections at `host:port`. */

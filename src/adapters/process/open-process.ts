@@ -1,7 +1,6 @@
 // The platform port over local Java processes, as in a lab.
 import { realpathSync } from 'node:fs'
 import { connect, Socket } from 'node:net'
-import { join } from 'node:path'
 import type { Duplex } from 'node:stream'
 import { usageError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -17,8 +16,8 @@ import { buildProcessCommands } from './commands.ts'
 import { recheckNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
 import { planStartFormat } from './formatting.ts'
 import { listProcessNodes } from './nodes.ts'
-import { deployProcessCluster, type ProcessRebuildContext, planProcessDeployment } from './rebuild.ts'
-import { NODE_LOG_FILE, readFileTail } from './start-script.ts'
+import { deployProcessCluster, planProcessDeployment } from './rebuild.ts'
+import { getNodeLogPath, readFileTail } from './start-script.ts'
 import { getDiskFolders, type ProcessNode, type ProcessState, readProcessState, writeProcessState } from './state-file.ts'
 import { findUnmountedDataDirs, listNodeDataDirs, readKafkaDir } from './volumes.ts'
 
@@ -27,6 +26,12 @@ const requireCompleteSetup = (state: ProcessState, file: string): ProcessState =
   if (state.settingUp === null) return state
   const hint = `Wait until it is ready, or remove it: kdr lab down --name ${shellQuote(state.cluster)} (${file})`
   throw usageError(`${state.cluster} is still being set up, or its setup was interrupted`, hint, 'lab-incomplete')
+}
+
+/** Reads of this machine are short, so they check the signal only before they begin. */
+const unlessCancelled = async <T>(signal: AbortSignal, read: () => Promise<T>): Promise<T> => {
+  signal.throwIfAborted()
+  return read()
 }
 
 const dialLocal = (host: string, port: number, intake?: ReceiveBuffer): Duplex => {
@@ -51,34 +56,23 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     if (node !== undefined) return node
     throw unknownNodeNameError(state.cluster, name, state.nodes)
   }
-  const rebuildContext: ProcessRebuildContext = {
-    stateFile,
-    state: () => state,
-    save: (next) => {
-      writeProcessState(stateFile, next)
-      state = next
-    },
+  const listDataDirs = (nodeName: string, signal: AbortSignal) => unlessCancelled(signal, () => listNodeDataDirs(getNode(nodeName)))
+  const save = (next: ProcessState) => {
+    writeProcessState(stateFile, next)
+    state = next
   }
   return {
     kind: 'process',
     commands: buildProcessCommands(state),
     identity: async () => ({ platform: 'process', cluster: state.cluster, identity: `${realpathSync(stateFile)}#${state.id}` }),
-    members: async (signal) => {
-      signal.throwIfAborted()
-      return listProcessNodes(state)
-    },
-    logs: async (nodeName, { tail, previous }, signal) => {
-      signal.throwIfAborted()
-      return readFileTail(join(getNode(nodeName).home, previous ? 'out.1.log' : NODE_LOG_FILE), tail)
-    },
+    members: (signal) => unlessCancelled(signal, () => listProcessNodes(state)),
+    logs: (nodeName, { tail, previous }, signal) => unlessCancelled(signal, () => readFileTail(getNodeLogPath(getNode(nodeName), previous), tail)),
     archiveDataDirs: async (nodeName, signal) => {
-      signal.throwIfAborted()
       const start = (args: readonly string[]) => startProgram('tar', args, { signal })
-      return archiveFoldersByTar(await listNodeDataDirs(getNode(nodeName)), { start, where: '', summarizeStderr: (stderr) => stderr.trim() }, signal)
+      return archiveFoldersByTar(await listDataDirs(nodeName, signal), { start, where: '', summarizeStderr: (stderr) => stderr.trim() }, signal)
     },
     replicas: async (nodeName, signal) => {
-      signal.throwIfAborted()
-      const dirs = await Promise.all((await listNodeDataDirs(getNode(nodeName))).map((path) => readKafkaDir(path, getDiskFolders(state))))
+      const dirs = await Promise.all((await listDataDirs(nodeName, signal)).map((path) => readKafkaDir(path, getDiskFolders(state))))
       // A lost disk holds no replicas. A disk that may only be unmounted is an error.
       return (await Promise.all(dirs.filter(({ names, own }) => names !== null || !own).map(({ path }) => readLogDirReplicas(path)))).flat()
     },
@@ -114,23 +108,14 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     },
     workloads: null,
     rebuild: {
-      applications: async (named, signal) => {
-        signal.throwIfAborted()
-        return listProcessApplications(state, named)
-      },
-      looseVolumes: async (signal) => {
-        signal.throwIfAborted()
-        return findUnmountedDataDirs(state)
-      },
-      plan: async (files, signal) => {
-        signal.throwIfAborted()
-        return planProcessDeployment(state, stateFile, files)
-      },
+      applications: (named, signal) => unlessCancelled(signal, () => listProcessApplications(state, named)),
+      looseVolumes: (signal) => unlessCancelled(signal, () => findUnmountedDataDirs(state)),
+      plan: (files, signal) => unlessCancelled(signal, () => planProcessDeployment(state, stateFile, files)),
     },
     builder: {
       hold: (application, signal) => holdProcessApplication(state, application, signal),
       release: (application, replicas, signal) => releaseProcessApplication(state, application, replicas, signal),
-      deploy: (files, plan, signal) => deployProcessCluster(rebuildContext, files, plan, signal),
+      deploy: (files, plan, signal) => deployProcessCluster({ stateFile, state: () => state, save }, files, plan, signal),
     },
   }
 }

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, realpathSync, rmSync, statSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { dirname, isAbsolute, join } from 'node:path'
+import { unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
 import { isDataFileName, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -165,7 +166,7 @@ export const planProcessDeployment = async (state: ProcessState, stateFile: stri
   }
 }
 
-export interface ProcessRebuildContext {
+interface ProcessRebuildContext {
   readonly stateFile: string
   readonly state: () => ProcessState
   /** Has written the file durably when it returns. */
@@ -194,7 +195,7 @@ const waitForQuorumLeader = (quorum: readonly ProcessNode[], signal: AbortSignal
 
 /** Throws `old-data`, `still-running`, both exit refused. From here on, data on the disks is known to be the new cluster's. */
 const beginRebuild = async ({ state, save }: ProcessRebuildContext, lost: readonly string[]): Promise<string> => {
-  const current = { ...state(), lost: [...new Set([...(state().lost ?? []), ...lost.filter(isAbsolute)])] }
+  const current = { ...state(), lost: unique([...(state().lost ?? []), ...lost.filter(isAbsolute)]) }
   const disks = await readDisks(current)
   refuseOldData(disks, current)
   await refuseSurvivors(disks, current)

@@ -9,6 +9,7 @@ import { type Known, known, unknown } from '../../model/known.ts'
 import type { NodeExitStatus } from '../../model/node.ts'
 import { KIB, MIB } from '../../units.ts'
 import { toNodeExitStatus } from '../system/platforms.ts'
+import { splitOutputLines } from '../system/programs.ts'
 import { replaceFileAtomically } from '../system/state-folder.ts'
 import { getStartScriptPath } from './process-table.ts'
 import type { ProcessNode } from './state-file.ts'
@@ -16,6 +17,8 @@ import type { ProcessNode } from './state-file.ts'
 export const NODE_LOG_FILE = 'out.log'
 /** How many logs of earlier starts are kept: `out.1.log` is the one before the current. */
 const ROTATED_LOG_COUNT = 3
+
+export const getNodeLogPath = ({ home }: ProcessNode, previous: boolean): string => join(home, previous ? 'out.1.log' : NODE_LOG_FILE)
 
 const CHUNK_BYTES = 64 * KIB
 /** A log that was truncated while a process wrote it begins with a hole: perhaps gigabytes of zeros without a line. */
@@ -45,9 +48,7 @@ export const readFileTail = async (path: string, count: number): Promise<readonl
     const read = Buffer.concat(parts)
     let hole = 0
     while (read[hole] === 0) hole += 1
-    const all = read.subarray(hole).toString('utf8').split(/\r?\n/)
-    if (all.at(-1) === '') all.pop()
-    return all.slice(-count)
+    return splitOutputLines(read.subarray(hole).toString('utf8')).slice(-count)
   } finally {
     await file.close()
   }
@@ -60,7 +61,7 @@ export const readFileTail = async (path: string, count: number): Promise<readonl
 export const readProcessLastExit = async (node: ProcessNode, running: boolean): Promise<Known<NodeExitStatus | null>> => {
   const path = join(node.home, running ? 'exit.1' : 'exit')
   const text = await readFile(path, 'utf8').catch(() => null)
-  const log = await readFileTail(join(node.home, running ? 'out.1.log' : NODE_LOG_FILE), 20)
+  const log = await readFileTail(getNodeLogPath(node, running), 20)
   // With -XX:+ExitOnOutOfMemoryError, Java's last line says so, and it exits with 3.
   const oomKilled = log.some((line) => line.includes('Terminating due to java.lang.OutOfMemoryError'))
   if (text !== null && /^\d+\s*$/.test(text)) return known(toNodeExitStatus(Number(text), oomKilled), path)

@@ -80,24 +80,16 @@ export const getMainClass = ({ argv, file }: ProcessNode): string => argv[argv.i
 export const listRoleAddresses = ({ nodes }: ProcessState, role: ProcessNode['roles'][number]): readonly string[] =>
   nodes.flatMap(({ roles, listeners }) => (roles.includes(role) ? listeners.slice(0, 1) : []))
 
-const readStateText = (file: string): string => {
-  try {
-    return readFileSync(file, 'utf8')
-  } catch (cause) {
-    throw new KdrError(`cannot read the cluster's state file ${file}: ${errorMessage(cause)}`, { code: 'state-file-unreadable', exit: 'usage', cause })
-  }
-}
-
 /** Reads and validates. Throws `state-file-unreadable` or `state-file-invalid`, both exit usage. */
 export const readProcessState = (file: string): ProcessState => {
-  const text = readStateText(file)
   const invalid = (why: string, cause?: unknown) =>
     new KdrError(`${file} does not describe a cluster of processes: ${why}`, { code: 'state-file-invalid', exit: 'usage', cause })
   let json: unknown
   try {
-    json = JSON.parse(text)
+    json = JSON.parse(readFileSync(file, 'utf8'))
   } catch (cause) {
-    throw invalid(errorMessage(cause), cause)
+    if (cause instanceof SyntaxError) throw invalid(errorMessage(cause), cause)
+    throw new KdrError(`cannot read the cluster's state file ${file}: ${errorMessage(cause)}`, { code: 'state-file-unreadable', exit: 'usage', cause })
   }
   const parsed = v.safeParse(ProcessStateSchema, json)
   if (parsed.success) return parsed.output

@@ -2,7 +2,7 @@
 // full their file system is. The node id comes from the disk; only if the disk has none, from the configuration.
 import { access, constants, readdir, readFile, realpath, stat, statfs } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { errorMessage, hasCode } from '../../errors.ts'
 import {
   classifyKafkaDirs,
@@ -43,7 +43,7 @@ export const resolveLogDirs = (properties: ReadonlyMap<string, string>, node: Pi
   const named = (properties.get('log.dirs') ?? properties.get('log.dir') ?? '').split(',').flatMap((path) => path.trim() || [])
   const own = named.length > 0 ? named.map((path) => resolve(node.home, path)) : node.dataDirs
   const metadata = properties.get('metadata.log.dir') ? resolve(node.home, properties.get('metadata.log.dir') ?? '') : null
-  return { paths: [...new Set(compact([...own, metadata]))], metadata }
+  return { paths: unique(compact([...own, metadata])), metadata }
 }
 
 /** Whether the path is the root of its own file system. Such a directory is an empty disk when empty, not an unmounted one. */

@@ -5,13 +5,9 @@ import { KdrError, onCode } from '../../errors.ts'
 import { pickSchemaExtras } from '../../model/schema-records.ts'
 import { CANARY_SUBJECT_PREFIX, type SchemaVersion } from '../../model/schema-registry.ts'
 import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/services.ts'
-import { type HttpConnection, parseResponseJson, sendHttpRequest } from '../http/client.ts'
+import { type HttpConnection, type HttpRequest, parseResponseJson, sendHttpRequest } from '../http/client.ts'
 
-interface RegistryRequest {
-  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
-  readonly path: string
-  readonly body?: unknown
-}
+type RegistryRequest = Pick<HttpRequest, 'method' | 'path'> & { readonly body?: unknown }
 
 /** The registry answers a change only once Kafka has stored it, and Kafka may be busy after a disaster. */
 const WRITE_TIMEOUT_MS = 15_000
@@ -56,9 +52,8 @@ const IdSchema = v.object({ id: v.number() })
 const validateResponse = <T extends v.GenericSchema>(what: string, schema: T, value: unknown): v.InferOutput<T> => {
   const parsed = v.safeParse(schema, value)
   if (parsed.success) return parsed.output
-  throw new KdrError(`the answer to ${what} has an unknown format: ${v.getDotPath(parsed.issues[0]) ?? ''} ${parsed.issues[0].message}`, {
-    code: 'registry-failed',
-  })
+  const [issue] = parsed.issues
+  throw new KdrError(`the answer to ${what} has an unknown format: ${v.getDotPath(issue) ?? ''} ${issue.message}`, { code: 'registry-failed' })
 }
 
 const getSubjectPath = (subject: string): string => `/subjects/${encodeURIComponent(subject)}`

@@ -48,11 +48,8 @@ const createLogCollector = (budget: CopyMemoryBudget): ChunkCollector => {
 }
 
 const createSnapshotCollector = (name: string, size: number, budget: CopyMemoryBudget): ChunkCollector => {
-  if (size > MAX_ZK_SNAPSHOT_BYTES)
-    throw new KdrError(`${name} has ${formatBytes(size)}, but a snapshot has at most ${formatBytes(MAX_ZK_SNAPSHOT_BYTES)}`, {
-      code: 'bad-snapshot',
-      exit: 'usage',
-    })
+  const tooLarge = `${name} has ${formatBytes(size)}, but a snapshot has at most ${formatBytes(MAX_ZK_SNAPSHOT_BYTES)}`
+  if (size > MAX_ZK_SNAPSHOT_BYTES) throw new KdrError(tooLarge, { code: 'bad-snapshot', exit: 'usage' })
   chargeBudget(budget, size)
   const content = Buffer.allocUnsafe(size)
   let at = 0
@@ -158,14 +155,10 @@ const readZooKeeperFiles = async (paths: readonly string[]): Promise<readonly Zo
   return readWantedFiles(paths, (name) => needed.has(name))
 }
 
-const findDuplicateName = (files: readonly ZooKeeperFile[]): string | undefined => {
-  const seen = new Set<string>()
-  return files.find(({ name }) => seen.size === seen.add(name).size)?.name
-}
-
 export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (paths) => {
   const files = await readZooKeeperFiles(paths)
-  const duplicate = findDuplicateName(files)
+  const seen = new Set<string>()
+  const duplicate = files.find(({ name }) => seen.size === seen.add(name).size)?.name
   if (duplicate !== undefined)
     throw usageError(`${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`, "name only one node's copy, the newest", 'bad-snapshot')
   const sorted = [...files].sort((a, b) => (a.name < b.name ? -1 : 1))

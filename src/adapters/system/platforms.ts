@@ -36,6 +36,12 @@ export const requireSameAppVersion = ({ name, version }: SurveyedApplication, no
   if (now !== version) throw refusedChangeError(formatChange(name, version, now), 'Look again: run the same command', 'application-changed')
 }
 
+/** null: the node is part of the cluster. */
+export const toApplicationRole = ([role]: readonly NodeRole[]): KafkaApplication['role'] | null => {
+  if (role === 'service') return 'application'
+  return role === 'schema-registry' || role === 'connect' ? role : null
+}
+
 /** Brokers, controllers and ZooKeeper servers: a complete loss is about their disks. */
 export const keepsClusterData = ({ roles }: { readonly roles: readonly NodeRole[] }): boolean =>
   roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')

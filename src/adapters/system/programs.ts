@@ -179,5 +179,12 @@ export const openProgramStream = (program: string, args: readonly string[], watc
   return stream
 }
 
+/** Without the line ends, and without an empty last line. */
+export const splitOutputLines = (text: string): readonly string[] => {
+  const lines = text.split(/\r?\n/)
+  if (lines.at(-1) === '') lines.pop()
+  return lines
+}
+
 /** The last line of standard error gives the reason; banners and warnings come before it. */
 export const getLastStderrLine = (stderr: string): string => stderr.trim().split('\n').at(-1)?.trim() ?? ''

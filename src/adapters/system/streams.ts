@@ -27,30 +27,30 @@ const CONNECT_TIMEOUT_MS: Millis = 30_000
 class DeferredSocket extends Duplex {
   connecting = true
   #socket: Duplex | null = null
-  #idle = false
-  readonly #search = new AbortController()
+  #unreferenced = false
+  readonly #lookup = new AbortController()
   /** Writes that wait for the connection. */
-  #waiting: (() => void)[] = []
+  #pendingWrites: (() => void)[] = []
 
   readonly #intake: ReceiveBuffer | undefined
 
   constructor(resolveTarget: (signal: AbortSignal) => Promise<SocketAddress | Duplex>, intake: ReceiveBuffer | undefined) {
     super({ allowHalfOpen: true })
     this.#intake = intake
-    resolveTarget(AbortSignal.any([this.#search.signal, AbortSignal.timeout(CONNECT_TIMEOUT_MS)])).then(
-      (target) => this.#use(target),
+    resolveTarget(AbortSignal.any([this.#lookup.signal, AbortSignal.timeout(CONNECT_TIMEOUT_MS)])).then(
+      (target) => this.#attach(target),
       (error: unknown) => this.destroy(error instanceof Error ? error : new Error(String(error))),
     )
   }
 
-  #use(target: SocketAddress | Duplex): void {
+  #attach(target: SocketAddress | Duplex): void {
     if (this.destroyed) return void (target instanceof Duplex && target.destroy())
     const socket = target instanceof Duplex ? target : connect({ ...target, ...buildOnReadOptions(this.#intake) })
     this.#socket = socket
     this.setNoDelay(true)
-    if (this.#idle) this.unref()
-    if (target instanceof Duplex) this.#opened()
-    else socket.once('connect', () => this.#opened())
+    if (this.#unreferenced) this.unref()
+    if (target instanceof Duplex) this.#onConnect()
+    else socket.once('connect', () => this.#onConnect())
     socket.on('data', (chunk: Buffer) => {
       if (!this.push(chunk)) socket.pause()
     })
@@ -59,16 +59,16 @@ class DeferredSocket extends Duplex {
     socket.once('close', () => this.destroy())
   }
 
-  #opened(): void {
+  #onConnect(): void {
     this.connecting = false
     this.emit('connect')
-    for (const write of this.#waiting.splice(0)) write()
+    for (const write of this.#pendingWrites.splice(0)) write()
   }
 
   #whenOpen(then: (socket: Duplex) => void): void {
     const socket = this.#socket
     if (socket !== null && !this.connecting) then(socket)
-    else this.#waiting.push(() => this.#whenOpen(then))
+    else this.#pendingWrites.push(() => this.#whenOpen(then))
   }
 
   override _read(): void {
@@ -84,7 +84,7 @@ class DeferredSocket extends Duplex {
   }
 
   override _destroy(error: Error | null, done: (error: Error | null) => void): void {
-    this.#search.abort()
+    this.#lookup.abort()
     this.#socket?.destroy()
     done(error)
   }
@@ -95,13 +95,13 @@ class DeferredSocket extends Duplex {
   }
 
   ref(): this {
-    this.#idle = false
+    this.#unreferenced = false
     if (this.#socket instanceof Socket) this.#socket.ref()
     return this
   }
 
   unref(): this {
-    this.#idle = true
+    this.#unreferenced = true
     if (this.#socket instanceof Socket) this.#socket.unref()
     return this
   }

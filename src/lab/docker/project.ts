@@ -23,11 +23,7 @@ const LIST_NODES_TIMEOUT_MS = seconds(60)
 export const listDockerLabNodes = async (stateFile: string, signal = AbortSignal.timeout(LIST_NODES_TIMEOUT_MS)): Promise<readonly ClusterNode[]> => {
   const { name, project, host, context, files } = readDockerLab(stateFile)
   const platform = openDocker({ cluster: name, project, host, context, files, env: process.env })
-  try {
-    return await platform.members(signal)
-  } finally {
-    await platform.close()
-  }
+  return platform.members(signal).finally(() => platform.close())
 }
 
 const REMOVE_TIMEOUT_MS = seconds(60)
@@ -36,11 +32,7 @@ const MAX_REMOVE_RETRIES = 50
 export const openLabEngine = ({ host, context }: Omit<DockerLabLocation, 'project'>): DockerEngine =>
   openDockerEngine(resolveDockerEndpoint({ host, context }, process.env))
 
-interface ComposeResources {
-  readonly containers: readonly string[]
-  readonly networks: readonly string[]
-  readonly volumes: readonly string[]
-}
+type ComposeResources = Readonly<Record<'containers' | 'networks' | 'volumes', readonly string[]>>
 
 /** Everything on the engine that carries the project's label. */
 export const listProjectResources = async ({ docker, call }: DockerEngine, project: string, signal: AbortSignal): Promise<ComposeResources> => {

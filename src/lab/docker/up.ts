@@ -36,10 +36,8 @@ import { listProjectResources, openLabEngine, removeDockerLab } from './project.
 const requireCompose = async (): Promise<readonly string[]> => {
   const found = await findComposeCommand(process.env)
   if (found !== null) return found
-  throw new KdrError('a Docker lab needs docker compose, and there is no such command', {
-    code: 'compose-missing',
-    hint: 'Install it (the docker-compose-plugin package, or Docker Desktop), or name the command in KDR_DOCKER_COMPOSE',
-  })
+  const hint = 'Install it (the docker-compose-plugin package, or Docker Desktop), or name the command in KDR_DOCKER_COMPOSE'
+  throw new KdrError('a Docker lab needs docker compose, and there is no such command', { code: 'compose-missing', hint })
 }
 
 interface DockerLabStartup {

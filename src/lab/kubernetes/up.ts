@@ -10,7 +10,8 @@ import { addLastApplied, createKubeObject, type KubeManifest } from '../../adapt
 import { findPodStartFailure } from '../../adapters/kubernetes/read/pods.ts'
 import { parseKubectlYaml } from '../../adapters/kubernetes/rebuild/manifests.ts'
 import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
-import { compact } from '../../collections.ts'
+import type { ProgramEnv } from '../../adapters/system/programs.ts'
+import { compact, isPlainObject } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError, onCode } from '../../errors.ts'
 import type { LabService, LabVersion } from '../../model/lab.ts'
 import { poll } from '../../ports/retry.ts'
@@ -31,11 +32,9 @@ interface LabManifestRequest {
   readonly services: readonly LabService[]
 }
 
-type ManifestMap = Readonly<Record<string, unknown>>
 type LabWorkloadManifest = V1StatefulSet | V1Deployment
 
-const isManifestMap = (value: unknown): value is ManifestMap => typeof value === 'object' && value !== null && !Array.isArray(value)
-const isNamed = (value: unknown): value is ManifestMap & { readonly name: string } => isManifestMap(value) && typeof value['name'] === 'string'
+const isNamed = (value: unknown): value is { readonly name: string } => isPlainObject(value) && typeof value['name'] === 'string'
 
 /** Merges like `kubectl patch`: lists of named items by name; everything else is replaced. */
 const mergePatch = (base: unknown, patch: unknown): unknown => {
@@ -43,7 +42,7 @@ const mergePatch = (base: unknown, patch: unknown): unknown => {
     const changed = base.map((each) => mergePatch(each, patch.find(({ name }) => name === each.name) ?? {}))
     return [...changed, ...patch.filter(({ name }) => base.every((each) => each.name !== name))]
   }
-  if (!isManifestMap(base) || !isManifestMap(patch)) return patch
+  if (!isPlainObject(base) || !isPlainObject(patch)) return patch
   return { ...base, ...Object.fromEntries(Object.entries(patch).map(([key, value]) => [key, key in base ? mergePatch(base[key], value) : value])) }
 }
 
@@ -111,11 +110,8 @@ const READY_TIMEOUT_MS: Millis = minutes(10)
 const DELETE_TIMEOUT_MS: Millis = minutes(3)
 const POLL_INTERVAL_MS: Millis = seconds(1)
 
-export interface NamespaceLabOptions extends LabTask {
-  readonly env: Readonly<Record<string, string | undefined>>
-  readonly kafka: LabVersion
-  readonly images: readonly string[]
-  readonly services: readonly LabService[]
+export interface NamespaceLabOptions extends LabTask, Omit<LabManifestRequest, 'namespace'> {
+  readonly env: ProgramEnv
 }
 
 export interface NamespaceLab {

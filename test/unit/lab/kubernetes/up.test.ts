@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { V1StatefulSet } from '@kubernetes/client-node'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { buildLabManifests, startNamespaceLab } from '../../../src/lab/kubernetes/up.ts'
+import { buildLabManifests, startNamespaceLab } from '../../../../src/lab/kubernetes/up.ts'
 
 describe('the namespace of a drill', () => {
   let folder = ''

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
-import { demuxFrames, readStreamUpTo, splitOutputLines } from '../../../../src/adapters/docker/engine.ts'
+import { demuxFrames, readStreamUpTo } from '../../../../src/adapters/docker/engine.ts'
+import { splitOutputLines } from '../../../../src/adapters/system/programs.ts'
 
 const frame = (stream: 1 | 2, text: string): Buffer => {
   const content = Buffer.from(text)

@@ -187,7 +187,7 @@ const startProcessLab = async (options: LabUpOptions): Promise<void> => {
   const controllers = options.controllers ?? (profile.name === 'messy' && release.mode === 'kraft' ? 'combined' : 'own')
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)
-  const existing = await findCompleteLab(folder, options, readProcessState, removeProcessLab)
+  const existing = await findCompleteLab(folder, options, () => readProcessState(getLabStateFile(folder)), removeProcessLab)
   if (existing !== null) return requireSameLab(existing, options)
   const java = await requireJava()
   const jars = await ensureKafkaJars(release, options.cache, options.kafkaHome, options)

@@ -6,7 +6,6 @@ import { readProcessTable } from '../adapters/process/process-table.ts'
 import { errorMessage, hasCode, KdrError, usageError } from '../errors.ts'
 import type { LabProfile, LabService, LabVersion } from '../model/lab.ts'
 import type { LabTask } from './kafka-runtime.ts'
-import { getLabStateFile } from './labs.ts'
 import { probeLoopbackPort } from './probe.ts'
 import type { LabControllerMode } from './properties.ts'
 
@@ -56,13 +55,13 @@ type RemoveLab = (folder: string) => Promise<unknown>
 export const findCompleteLab = async <State extends { readonly settingUp: LabSetupOwner | null }>(
   folder: string,
   { name, progress }: LabUpOptions,
-  readState: (stateFile: string) => State,
+  readState: () => State,
   remove: RemoveLab,
 ): Promise<State | null> => {
   if (!existsSync(folder)) return null
   let state: State | null = null
   try {
-    state = readState(getLabStateFile(folder))
+    state = readState()
   } catch {
     progress(`${name}: its state file is damaged; removing the rest of the lab`)
   }

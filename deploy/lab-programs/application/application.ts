@@ -1,9 +1,9 @@
 // The lab's application: its settings, its Kafka traffic and its HTTP interface.
 import { createServer, type IncomingMessage, type Server } from 'node:http'
 import { type Consumer, Kafka, type LogEntry, logLevel } from 'kafkajs'
-import { parseServerProperties } from '../../../src/model/java-properties.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { errorMessage, KdrError } from '../../../src/errors.ts'
+import { parseServerProperties } from '../../../src/model/java-properties.ts'
 import { retry } from '../../../src/ports/retry.ts'
 import { MIB, type Millis } from '../../../src/units.ts'
 

@@ -150,7 +150,7 @@ export const startDetachedProgram = async (program: string, args: readonly strin
 }
 
 /** Writes go to the program's input, reads come from its output. `watch` destroys the stream with a reason of its own when the program fails. */
-export const openProgramStream = (program: string, args: readonly string[], watch: (running: RunningProgram, stream: Duplex) => void): Duplex => {
+export const openProgramStream = (program: string, args: readonly string[], watch: (running: RunningProgram, stream: Duplex) => unknown): Duplex => {
   let child: ChildProcessWithoutNullStreams | undefined
   const attach = (running: RunningProgram): void => {
     child = running.child

@@ -129,7 +129,7 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
   const { name, home, signal, kafka } = options
   const folder = resolveLabFolder(name, home)
   const release = KAFKA_RELEASES[kafka]
-  const existing = await findCompleteLab(folder, options, readDockerLab, removeDockerLab)
+  const existing = await findCompleteLab(folder, options, () => readDockerLab(getLabStateFile(folder)), removeDockerLab)
   if (existing?.kafka === release.version) return
   if (existing !== null) throw labExistsError(name, `Kafka ${existing.kafka}`, release.version)
   const services = options.with ?? []

@@ -3,22 +3,23 @@ import { defineConfig } from 'vitest/config'
 
 const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({ test: { name, include, ...test } })
 
+// Tests without real servers share the modules of their worker: loading the source for each file took longer than the tests.
 export default defineConfig({
   test: {
     projects: [
       tier(
         'unit',
         ['unit', 'manual', 'released', 'bundle'].map((folder) => `test/${folder}/**/*.test.ts`),
-        { testTimeout: 60_000 },
+        { testTimeout: 60_000, isolate: false },
       ),
-      tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], { testTimeout: 120_000 }),
+      tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], { testTimeout: 120_000, isolate: false }),
       tier('contract', ['test/contract/real-*.test.ts'], { testTimeout: 180_000, hookTimeout: 300_000 }),
       tier('real', ['test/real/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('docker', ['test/docker/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('kubernetes', ['test/kubernetes/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('hosts', ['test/hosts/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 300_000 }),
       tier('pages', ['test/pages/**/*.test.ts'], { testTimeout: 60_000, hookTimeout: 120_000 }),
-      tier('long', ['test/long/**/*.test.ts'], { fileParallelism: false, testTimeout: 3_600_000, hookTimeout: 600_000 }),
+      tier('long', ['test/long/**/*.test.ts'], { testTimeout: 3_600_000, hookTimeout: 600_000 }),
     ],
   },
 })

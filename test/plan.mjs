@@ -1,84 +1,112 @@
-// Which tiers there are, what each needs, and which of them a command runs.
+// Which tests each command runs. A tier is one call of vitest: its files, what it needs of the machine, and its time on two cores.
+// Every test file is in exactly one tier: what the quick run and CI do not name is a long test.
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
-import { chromiumReason, dockerLab, dockerReason, hostsLab, hostsReason, kafkaReason, kubernetesLab, kubernetesLabReason, kubernetesReason } from './tiers.mjs'
+import { DOCKER, HOSTS, KUBERNETES, NEEDS_CHROMIUM, NEEDS_KAFKA } from './tiers.mjs'
 
-/** Real brokers in the quick run: a drill as a new user starts it, and every command that the manual shows. */
-const CORE = ['test/real/drill.test.ts', 'test/real/manual.test.ts']
-/** Each kills the recovery of one scenario around all its effects. The quick run kills that of a single broker: kill.test.ts. */
-const KILLS = readdirSync(path.join(import.meta.dirname, 'simulated'))
-  .filter((name) => name.endsWith('-kill.test.ts'))
-  .map((name) => `test/simulated/${name}`)
+const TEST_FILES = readdirSync(import.meta.dirname, { recursive: true })
+  .filter((file) => file.endsWith('.test.ts'))
+  .map((file) => path.join('test', file))
+  .sort()
 
-const filesOf = (folder, names) => names.map((name) => `test/${folder}/${name}.test.ts`)
-/** What an adapter does beyond whole recoveries, images and the shipped manifests. CI leaves these to `npm run test:long`. */
-const DOCKER_ADAPTER = filesOf('docker', ['adapter', 'engine', 'lab', 'rebuild'])
-const KUBERNETES_ADAPTER = filesOf('kubernetes', ['given-up', 'in-cluster', 'looks', 'obstacles', 'owner', 'reach', 'rebuild', 'tls', 'writes'])
+const assigned = new Set()
 
-// Tests of real clusters mostly wait for sessions to expire, so two labs run side by side; more of them would starve each
-// other, and what was not seen in time is unknown.
-const SIDE_BY_SIDE = ['--maxWorkers=2']
-const ALONE = ['--maxWorkers=1', '--no-file-parallelism']
-const without = (files) => files.flatMap((file) => ['--exclude', file])
+/** Takes the files that match a pattern, as `real/drill` or `unit/*`, unless an earlier call has taken them. */
+const take = (...patterns) =>
+  patterns.flatMap((pattern) => {
+    const matcher = new RegExp(`^test/${pattern.replaceAll('*', '.*')}\\.test\\.ts$`)
+    const files = TEST_FILES.filter((file) => matcher.test(file) && !assigned.has(file))
+    if (files.length === 0) throw new Error(`test/plan.mjs: no test file is left for ${pattern}`)
+    for (const file of files) assigned.add(file)
+    return files
+  })
 
+// Without real servers, but too slow for the quick run: every module through the bundle, and runs killed around all their effects.
+const SLOW_FILES = take('bundle/*', 'simulated/*kill')
+
+// Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
 const QUICK = [
-  { name: 'unit', minutes: 4, reason: () => null, args: SIDE_BY_SIDE },
-  { name: 'simulated', minutes: 3, reason: () => null, args: [...SIDE_BY_SIDE, ...without(KILLS)] },
-  { name: 'core', minutes: 1, reason: kafkaReason, args: ['--project', 'real', ...SIDE_BY_SIDE, ...CORE] },
-]
-const REST = [
-  { name: 'kills', minutes: 2, reason: () => null, args: ['--project', 'simulated', ...SIDE_BY_SIDE, ...KILLS] },
-  { name: 'real', minutes: 16, reason: kafkaReason, args: [...SIDE_BY_SIDE, ...without(CORE)] },
-]
-/** Lanes that run beside each other, one tier after another in each: these tests mostly wait, and Kubernetes takes the longest. */
-const BESIDE = [
-  [
-    { name: 'pages', minutes: 1, reason: chromiumReason, args: ALONE },
-    { name: 'docker', minutes: 13, reason: dockerReason, lab: dockerLab, args: [...ALONE, ...without(DOCKER_ADAPTER)] },
-    { name: 'contract', minutes: 7, reason: kafkaReason, args: ALONE },
-    { name: 'hosts', minutes: 4, reason: hostsReason, lab: hostsLab, args: ALONE },
-  ],
-  [{ name: 'kubernetes', minutes: 18, reason: kubernetesReason, lab: kubernetesLab, args: [...ALONE, ...without(KUBERNETES_ADAPTER)] }],
-]
-const ADAPTERS = [
-  { name: 'docker-adapter', minutes: 3, reason: dockerReason, lab: dockerLab, args: ['--project', 'docker', ...ALONE, ...DOCKER_ADAPTER] },
-  { name: 'kubernetes-adapter', minutes: 10, reason: kubernetesReason, lab: kubernetesLab, args: ['--project', 'kubernetes', ...ALONE, ...KUBERNETES_ADAPTER] },
+  { name: 'unit', minutes: 2, workers: 2, files: take('unit/*', 'manual/*', 'released/*') },
+  { name: 'simulated', minutes: 1, workers: 2, files: take('simulated/*', 'contract/simulated') },
+  { name: 'drill', minutes: 1, workers: 1, ...NEEDS_KAFKA, files: take('real/drill') },
 ]
 
-/** What has no lab here is left out. */
-const longReason = async () => {
-  const whys = { docker: dockerReason({}), kubernetes: await kubernetesLabReason({}) }
-  const out = Object.entries(whys).filter(([, why]) => why !== null)
-  const note = out.map(([lab, why]) => `those on ${lab} are left out: ${why}`).join('; ')
-  return kafkaReason() ?? (out.length === 0 ? null : { exclude: out.map(([lab]) => `**/*${lab}*`), note })
+const CI = [
+  { name: 'slow', minutes: 3, workers: 2, files: SLOW_FILES },
+  { name: 'real', minutes: 9, workers: 2, ...NEEDS_KAFKA, files: take('real/*') },
+]
+
+/** Two lanes beside each other: one real recovery on every platform, and every image and manifest. */
+const CI_LANES = [
+  [
+    { name: 'pages', minutes: 1, workers: 1, ...NEEDS_CHROMIUM, files: take('pages/*') },
+    { name: 'docker', minutes: 2, workers: 1, ...DOCKER, files: take('docker/recovery') },
+    { name: 'hosts', minutes: 3, workers: 1, ...HOSTS, files: take('hosts/*') },
+    {
+      name: 'contract',
+      minutes: 2,
+      workers: 1,
+      ...NEEDS_KAFKA,
+      files: take('contract/real-directory', 'contract/real-registry', 'contract/real-s3', 'contract/real-system'),
+    },
+  ],
+  [
+    {
+      name: 'kubernetes',
+      minutes: 9,
+      workers: 1,
+      ...KUBERNETES,
+      files: take('kubernetes/recovery', 'kubernetes/image', 'kubernetes/manifests', 'kubernetes/permissions', 'kubernetes/readiness'),
+    },
+  ],
+]
+
+const LONG = [
+  { name: 'long-docker', minutes: 60, workers: 1, ...DOCKER, files: take('*docker*') },
+  { name: 'long-kubernetes', minutes: 90, workers: 1, ...KUBERNETES, files: take('*kubernetes*') },
+  { name: 'long-process', minutes: 70, workers: 2, ...NEEDS_KAFKA, files: take('*') },
+]
+
+const TIERS = [...QUICK, ...CI, ...CI_LANES.flat(), ...LONG]
+
+/** The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node versions. */
+const planLongTests = (subjects) => {
+  if (subjects.length === 0) return { tiers: LONG, lanes: [], nodeVersions: ['22', '24'] }
+  const unknown = subjects.filter((subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))))
+  if (unknown.length > 0) throw new Error(`no long test has ${unknown.join(', ')} in its path:\n${LONG.flatMap(({ files }) => files).join('\n')}`)
+  const tiers = LONG.map((tier) => {
+    const files = tier.files.filter((file) => subjects.some((subject) => file.includes(subject)))
+    return { ...tier, files, minutes: Math.ceil((tier.minutes * files.length) / tier.files.length) }
+  })
+  return { tiers: tiers.filter(({ files }) => files.length > 0), lanes: [], nodeVersions: subjects.includes('node') ? ['22', '24'] : [] }
 }
-const LONG = [{ name: 'long', minutes: 150, reason: longReason, args: SIDE_BY_SIDE }]
 
 const RUNS = {
-  quick: { tiers: QUICK, beside: [] },
-  rest: { tiers: REST, beside: BESIDE },
-  all: { tiers: [...QUICK, ...REST], beside: BESIDE.map((lane, at) => [...lane, ADAPTERS[at]]) },
+  quick: { tiers: QUICK, lanes: [] },
+  rest: { tiers: CI, lanes: CI_LANES },
+  all: { tiers: [...QUICK, ...CI], lanes: CI_LANES },
 }
-const EVERY = [...QUICK, ...REST, ...BESIDE.flat(), ...ADAPTERS, ...LONG]
 
-/** `asked`: nothing (the quick run), `all`, `rest` (what CI adds to the quick run), or names of tiers. */
-export const planOf = (asked) => {
-  const [first = 'quick', ...more] = asked
+/** `args`: nothing (the quick run), `all`, `rest` (what CI adds to the quick run), `long` and subjects, or names of tiers. */
+export const planTests = (args) => {
+  const [first = 'quick', ...more] = args
+  if (first === 'long') return planLongTests(more)
   if (more.length === 0 && first in RUNS) return RUNS[first]
-  const unknown = asked.filter((name) => !EVERY.some((tier) => tier.name === name))
-  if (unknown.length > 0) throw new Error(`there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), ...EVERY.map(({ name }) => name)].join(', ')}`)
-  return { tiers: EVERY.filter(({ name }) => asked.includes(name)), beside: [] }
+  const unknown = args.filter((name) => !TIERS.some((tier) => tier.name === name))
+  if (unknown.length > 0)
+    throw new Error(`there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), 'long', ...TIERS.map(({ name }) => name)].join(', ')}`)
+  return { tiers: TIERS.filter(({ name }) => args.includes(name)), lanes: [] }
 }
 
 /** Says before anything runs what will, what will not and why, and about how long it takes. */
-export const announce = async ({ tiers, beside }, { required }) => {
-  const chosen = [...tiers, ...beside.flat()]
-  const whys = await Promise.all(chosen.map(async ({ reason, lab }) => (required && lab !== undefined ? null : await reason({}))))
-  const runs = chosen.filter((_, at) => whys[at] === null || whys[at].exclude !== undefined)
-  const minutes = (of) => of.filter((tier) => runs.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
-  const longest = Math.max(0, ...beside.map(minutes))
-  console.log(`runs: ${runs.map(({ name }) => name).join(', ')}; about ${minutes(tiers) + longest} min on two cores`)
-  for (const [at, { name }] of chosen.entries()) if (!runs.includes(chosen[at])) console.log(`cannot run: ${name}: ${whys[at]}`)
-  const left = [...REST, ...BESIDE.flat(), ...ADAPTERS].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
-  if (left.length > 0 && chosen.includes(QUICK[0])) console.log(`left out: ${left.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
+export const announcePlan = async ({ tiers, lanes }, { startsLabs }) => {
+  const chosen = [...tiers, ...lanes.flat()]
+  const obstacles = await Promise.all(chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))))
+  const runnable = chosen.filter((_, at) => obstacles[at] === null)
+  const sumMinutes = (list) => list.filter((tier) => runnable.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
+  console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${sumMinutes(tiers) + Math.max(0, ...lanes.map(sumMinutes))} min on two cores`)
+  for (const [at, { name }] of chosen.entries()) if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
+  const leftOut = [...CI, ...CI_LANES.flat()].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
+  if (leftOut.length > 0 && chosen.includes(QUICK[0]))
+    console.log(`left out: ${leftOut.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)
 }

@@ -1,20 +1,20 @@
-// A vitest reporter that writes what test/tally.mjs counts: $KDR_TEST_REPORT gets each file's time and numbers, and every
-// failure with its first words. Vitest's own JSON keeps quiet about a failed `beforeAll`, whose tests are only "skipped".
+// A vitest reporter that writes what test/summary.mjs counts: $KDR_TEST_REPORT gets each file's time and numbers, and every
+// failure with its message. Vitest's own JSON keeps quiet about a failed `beforeAll`, whose tests are only "skipped".
 import { writeFileSync } from 'node:fs'
 import { stripVTControlCharacters } from 'node:util'
 
 /** A failed comparison of objects says only how many fields they have. Its diff has the values. */
-const differing = ({ diff }) =>
+const listDiffLines = ({ diff }) =>
   stripVTControlCharacters(diff ?? '')
     .split('\n')
     .filter((line) => /^[+-] (?!Expected|Received)/.test(line))
 
-const wordsOf = (errors) => errors.map((error) => [String(error.message ?? error), ...differing(error)].join(' ')).join('; ')
+const describeErrors = (errors) => errors.map((error) => [String(error.message ?? error), ...listDiffLines(error)].join(' ')).join('; ')
 
-const fileOf = (module) => {
+const summarizeFile = (module) => {
   const failures = []
   const counts = { passed: 0, skipped: 0 }
-  const failed = (name, errors) => failures.push({ name, words: wordsOf(errors) })
+  const failed = (name, errors) => failures.push({ name, message: describeErrors(errors) })
   if (module.errors().length > 0) failed('the file', module.errors())
   for (const suite of module.children.allSuites()) if (suite.errors().length > 0) failed(`what prepares or ends "${suite.fullName}"`, suite.errors())
   for (const test of module.children.allTests()) {
@@ -27,8 +27,9 @@ const fileOf = (module) => {
 
 export default class Report {
   onTestRunEnd(modules, unhandled) {
-    const files = modules.map(fileOf)
-    if (unhandled.length > 0) files.push({ name: 'unhandled', seconds: 0, passed: 0, skipped: 0, failures: [{ name: 'errors', words: wordsOf(unhandled) }] })
+    const files = modules.map(summarizeFile)
+    if (unhandled.length > 0)
+      files.push({ name: 'unhandled', seconds: 0, passed: 0, skipped: 0, failures: [{ name: 'errors', message: describeErrors(unhandled) }] })
     writeFileSync(process.env.KDR_TEST_REPORT, JSON.stringify(files))
   }
 }

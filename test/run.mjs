@@ -1,26 +1,27 @@
-// `npm test`: a quick run of unit and simulated tests and a core on real brokers. `npm run test:all`: every tier that this
-// machine can run; test/plan.mjs has them. KDR_TIERS=all (CI) brings the labs up itself and makes a tier that cannot run a
-// failure; KDR_NODES="22 24" repeats the contract suites on those Node versions: all simulated ones, and of the real ones
-// this machine's own.
+// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, it starts and stops the labs itself, and a
+// tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { otherNode } from './other-node.mjs'
-import { announce, planOf } from './plan.mjs'
-import { conclude, count, problem } from './tally.mjs'
+import { announcePlan, planTests } from './plan.mjs'
+import { addProblem, addTierReport, printSummary } from './summary.mjs'
 
 const root = path.join(import.meta.dirname, '..')
 const vitest = path.join(root, 'node_modules', 'vitest', 'vitest.mjs')
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-tests-'))
-const required = process.env.KDR_TIERS === 'all'
+const startsLabs = process.env.KDR_TIERS === 'all'
 
-/** Of a tier that runs beside another, the output is kept until it has ended. */
-const vitestRun = (node, args, env, kept) =>
+const spawnVitest = (node, args, env, buffered) =>
   new Promise((resolve) => {
-    const child = spawn(node, [vitest, 'run', ...args], { stdio: kept ? ['ignore', 'pipe', 'pipe'] : 'inherit', cwd: root, env: { ...process.env, ...env } })
+    const child = spawn(node, [vitest, 'run', ...args], {
+      stdio: buffered ? ['ignore', 'pipe', 'pipe'] : 'inherit',
+      cwd: root,
+      env: { ...process.env, ...env },
+    })
     let output = ''
-    for (const stream of kept ? [child.stdout, child.stderr] : []) {
+    for (const stream of buffered ? [child.stdout, child.stderr] : []) {
       stream.setEncoding('utf8').on('data', (text) => {
         output += text
       })
@@ -28,53 +29,50 @@ const vitestRun = (node, args, env, kept) =>
     child.on('close', (status) => resolve({ status, output }))
   })
 
-const runTier = async (label, node, args, { env = {}, kept = false } = {}) => {
-  const version = spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()
-  console.log(`\n== ${label} (Node ${version})`)
-  const began = performance.now()
-  const report = path.join(folder, `${label.replaceAll(' ', '-')}.json`)
-  const { status, output } = await vitestRun(node, [...args, '--reporter=default', '--reporter=./test/report.mjs'], { ...env, KDR_TEST_REPORT: report }, kept)
-  if (kept) console.log(`\n== ${label}, its output\n${output}`)
-  count(label, report, status, (performance.now() - began) / 1000)
+/** `buffered`: the tier runs beside another, so its output is printed when it has ended. */
+const runFiles = async ({ name, files, workers }, { node = process.execPath, env = {}, buffered = false }) => {
+  console.log(`\n== ${name} (Node ${spawnSync(node, ['--version'], { encoding: 'utf8' }).stdout.trim()})`)
+  const start = performance.now()
+  const report = path.join(folder, `${name.replaceAll(' ', '-')}.json`)
+  const args = [...files, `--maxWorkers=${workers}`, '--reporter=default', '--reporter=./test/report.mjs']
+  const { status, output } = await spawnVitest(node, args, { ...env, KDR_TEST_REPORT: report }, buffered)
+  if (buffered) console.log(`\n== ${name}, its output\n${output}`)
+  addTierReport(name, report, status, (performance.now() - start) / 1000)
 }
 
-const unavailable = (label, why) => {
-  console.log(`\n${label}: not run, ${why}`)
-  if (required) problem(`${label} could not run: ${why}`)
+const reportNotRun = (name, why) => {
+  console.log(`\n${name}: not run, ${why}`)
+  if (startsLabs) addProblem(`${name} could not run: ${why}`)
 }
 
-/** With its lab around it, where one is to be brought up; `why` is what is missing even then. */
-const runOne = async ({ name, reason, lab, args }, kept = false) => {
-  const up = required && lab !== undefined ? await lab.up() : { env: {}, exclude: [] }
-  if (up.why !== undefined) return unavailable(name, up.why)
+const runTier = async (tier, buffered = false) => {
+  const lab = startsLabs ? tier.lab : undefined
+  const { env = {}, why } = (await lab?.up()) ?? {}
+  if (why !== undefined) return reportNotRun(tier.name, why)
   try {
-    const why = await reason(up.env)
-    if (why !== null && why.exclude === undefined) return unavailable(name, why)
-    const exclude = (why?.exclude ?? []).flatMap((pattern) => ['--exclude', pattern])
-    if (why?.note !== undefined) console.log(`\n${name}: ${why.note}`)
-    const project = args.includes('--project') ? [] : ['--project', name]
-    await runTier(name, process.execPath, [...project, ...args, ...exclude], { env: up.env, kept })
+    const obstacle = (await tier.findObstacle?.(env)) ?? null
+    if (obstacle !== null) return reportNotRun(tier.name, obstacle)
+    await runFiles(tier, { env, buffered })
   } finally {
-    if (required) await lab?.down()
+    await lab?.down()
   }
 }
 
-const repeatOn = async (major) => {
-  const label = `contract on Node ${major}`
+const runContractsOnNode = async (major) => {
+  const name = `contract on Node ${major}`
   const node = otherNode(major)
-  if (node === null) return unavailable(label, `the npm package node@${major} could not be installed`)
-  const files = ['simulated', 'real-system'].map((name) => `test/contract/${name}.test.ts`)
-  await runTier(label, node, ['--project', 'simulated', '--project', 'contract', '--maxWorkers=2', ...files])
+  if (node === null) return reportNotRun(name, `the npm package node@${major} could not be installed`)
+  await runFiles({ name, workers: 2, files: ['test/contract/simulated.test.ts', 'test/contract/real-system.test.ts'] }, { node })
 }
 
-const plan = planOf(process.argv.slice(2))
-await announce(plan, { required })
-for (const tier of plan.tiers) await runOne(tier)
+const plan = planTests(process.argv.slice(2))
+await announcePlan(plan, { startsLabs })
+for (const tier of plan.tiers) await runTier(tier)
 await Promise.all(
-  plan.beside.map(async (lane) => {
-    for (const tier of lane) await runOne(tier, true)
+  plan.lanes.map(async (lane) => {
+    for (const tier of lane) await runTier(tier, true)
   }),
 )
-for (const major of (process.env.KDR_NODES ?? '').split(/\s+/).filter(Boolean)) await repeatOn(major)
+for (const major of plan.nodeVersions ?? []) await runContractsOnNode(major)
 rmSync(folder, { recursive: true, force: true })
-process.exit(conclude())
+process.exit(printSummary())

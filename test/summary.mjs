@@ -1,4 +1,4 @@
-// What the tiers of a test run came to: counted from the reports of test/report.mjs, told at the end, and added to what an
+// The summary of a test run: counted from the reports of test/report.mjs, printed at the end, and added to what an
 // earlier run wrote to $KDR_TEST_TOTALS, so that CI ends with one line for all of its runs.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -15,38 +15,41 @@ const problems = earlier.problems ?? []
 const times = earlier.times ?? []
 const files = earlier.files ?? []
 
-export const problem = (words) => problems.push(words)
+export const addProblem = (message) => problems.push(message)
 
 const read = (report) => (existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')) : [])
-/** One line: a tail has room for what many failures say. */
-const firstOf = (words) => stripVTControlCharacters(words).replaceAll(/\s+/g, ' ').slice(0, 400)
+/** One short line, so that a log's tail has room for many failures. A long output has its cause at the beginning or at the end. */
+const shorten = (message) => {
+  const line = stripVTControlCharacters(message).replaceAll(/\s+/g, ' ')
+  return line.length <= 900 ? line : `${line.slice(0, 450)} … ${line.slice(-450)}`
+}
 
 /**
  * Adds one tier by its report. What prepares tests counts as a failure like a test does; a tier that ran nothing, or ended
  * badly without a failure, is one of its own.
  */
-export const count = (label, report, status, seconds) => {
+export const addTierReport = (label, report, status, seconds) => {
   const tier = read(report)
   const sum = (what) => tier.reduce((all, file) => all + file[what], 0)
-  const failed = tier.flatMap((file) => file.failures.map(({ name, words }) => `${label}: ${path.relative(root, file.name)}: ${name}: ${firstOf(words)}`))
+  const failed = tier.flatMap((file) => file.failures.map(({ name, message }) => `${label}: ${path.relative(root, file.name)}: ${name}: ${shorten(message)}`))
   for (const file of tier) files.push({ name: path.relative(root, file.name), seconds: file.seconds })
   failures.push(...failed)
   total.passed += sum('passed')
   total.failed += failed.length
   total.skipped += sum('skipped')
   times.push(`${label} ${Math.round(seconds)} s`)
-  if (sum('passed') + failed.length === 0) problem(`${label} ran no test`)
-  else if (status !== 0 && failed.length === 0) problem(`${label} ended with ${status}`)
+  if (sum('passed') + failed.length === 0) addProblem(`${label} ran no test`)
+  else if (status !== 0 && failed.length === 0) addProblem(`${label} ended with ${status}`)
 }
 
 /** Prints the end and returns the exit code. */
-export const conclude = () => {
+export const printSummary = () => {
   if (shared) writeFileSync(shared, JSON.stringify({ total, failures, problems, times, files }))
   const slowest = files.toSorted((a, b) => b.seconds - a.seconds).slice(0, 16)
   console.log(`\nslowest: ${slowest.map(({ name, seconds }) => `${name} ${seconds} s`).join(', ')}`)
   console.log(`took: ${times.join(', ')}`)
   for (const failure of failures) console.log(`failed: ${failure}`)
-  for (const words of problems) console.error(`FAILED: ${words}`)
+  for (const message of problems) console.error(`FAILED: ${message}`)
   const failed = total.failed + problems.length
   console.log(`tests: ${total.passed} passed, ${failed} failed, ${total.skipped} skipped`)
   return failed > 0 ? 1 : 0

@@ -47,6 +47,22 @@ export const sumBy = <T>(items: Iterable<T>, getNumber: (item: T) => number): nu
   return sum
 }
 
+/** The items in lists whose sizes add up to at most `maxSize`. A larger item gets a list of its own. */
+export function* inChunksBySize<T>(items: Iterable<T>, getSize: (item: T) => number, maxSize: number, maxItems = Number.POSITIVE_INFINITY): Generator<T[]> {
+  let chunk: T[] = []
+  let size = 0
+  for (const item of items) {
+    if (chunk.length > 0 && (chunk.length >= maxItems || size + getSize(item) > maxSize)) {
+      yield chunk
+      chunk = []
+      size = 0
+    }
+    chunk.push(item)
+    size += getSize(item)
+  }
+  if (chunk.length > 0) yield chunk
+}
+
 /** The items in lists of `size`; the last one may be shorter. Reads only as many items as the next list needs. */
 export function* inChunks<T>(items: Iterable<T>, size: number): Generator<T[]> {
   let chunk: T[] = []

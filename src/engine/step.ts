@@ -122,7 +122,7 @@ interface ReadStep<T> extends StepDefinition<T> {
 }
 
 /** `extraTimeout`: how much longer than usual to wait for brokers; none if omitted. */
-type ActWorld = WriteWorld & { readonly extraTimeout?: Millis }
+export type ActWorld = WriteWorld & { readonly extraTimeout?: Millis }
 
 export interface WriteStep<T> extends StepDefinition<T> {
   readonly effect: Exclude<Effect, 'read'>

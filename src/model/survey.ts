@@ -5,7 +5,7 @@ import type { AccessAndGroups, ClusterContents, GroupProgress } from './contents
 import type { GoodNews } from './evidence.ts'
 import { type Known, listKnownValues, type ValueSource, valueOr } from './known.ts'
 import { type ClusterNode, filterNodesByRole, isScaleDownLeftover, type TargetIdentity } from './node.ts'
-import type { OngoingReassignment, PartitionTable } from './partitions.ts'
+import type { OngoingReassignment, PartitionRow, PartitionTable } from './partitions.ts'
 import type { KraftView, ZooKeeperView } from './quorum.ts'
 import type { DeploymentPlan, KafkaApplication, UnusedVolume } from './rebuild.ts'
 import type { RegistryProbeResult, RegistryView } from './schema-registry.ts'
@@ -202,6 +202,9 @@ export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] =>
 export const findBrokerById = ({ brokers }: Survey, id: number): SurveyedBroker | undefined => valueOr(brokers, []).find((broker) => broker.id === id)
 
 export const findNodeByName = ({ members }: Survey, name: string): ClusterNode | undefined => valueOr(members, []).find((node) => node.name === name)
+
+/** Empty also if the partitions could not be read. */
+export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
 
 /** The node that runs broker `id`, as observed. */
 export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefined => {

@@ -49,7 +49,7 @@ export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources
     const coverage = checkBackupCoverage(options, open)
     const applications = discoverApplications(order.map(({ name }) => name))
     const built = recordNewBrokers()
-    const from = { options, open, chosen, plan: checkRestoreTarget(options, open, { getContents: (now) => now.contents }) }
+    const from = { options, open, chosen, plan: checkRestoreTarget(options, open, (now) => now.contents) }
     const groups = translateGroupOffsets(from)
     const troubles: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')

@@ -1,17 +1,17 @@
 // Saves evidence into the run's folder before kdr changes anything, and classifies the failure. The evidence is the
 // survey, and the logs of the dead incarnation and the one before it: a restart overwrites them, and the postmortem
 // needs them.
-import { compact } from '../../collections.ts'
-import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
+import { compact, unique } from '../../collections.ts'
+import { type Decision, decide, inspect, type ReadStepSpec, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { mapKnown } from '../../model/known.ts'
+import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { LogEndOffsets, Survey } from '../../model/survey.ts'
+import { type LogEndOffsets, listPartitionRows, type Survey } from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import type { FailedBroker } from './failed-broker.ts'
+import type { FailedBrokerInputs } from './failed-broker.ts'
 import type { BrokerOutage } from './outage.ts'
 
 export interface SavedEvidence {
@@ -23,17 +23,35 @@ const EVIDENCE_LOG_LINES = 5000
 /** Partitions listed one by one; the counts cover all of them. */
 const MAX_SAVED_ROWS = 2000
 
+interface EvidenceStepSpec extends Pick<ReadStepSpec<SavedEvidence>, 'id' | 'why' | 'budget'> {
+  readonly sentence: string
+  readonly listNodes: () => readonly string[]
+  /** Default: the survey, and the logs of these nodes. */
+  readonly save?: (world: ReadWorld) => Promise<SavedEvidence>
+  readonly verb?: 'saved' | 'kept'
+}
+
 /** A decision, so that a resumed run keeps the first evidence instead of overwriting it. */
-export const captureBrokerEvidence = ({ from }: { readonly from: Decision<FailedBroker> }): Decision<SavedEvidence> =>
+export const buildEvidenceStep = ({ sentence, listNodes, save, verb = 'saved', ...spec }: EvidenceStepSpec): Decision<SavedEvidence> =>
   decide<SavedEvidence>({
-    id: 'capture-evidence',
+    ...spec,
     title: 'Capture evidence',
+    resolve: async (world) => ({ target: await (save?.(world) ?? saveNodeEvidence(world, listNodes())) }),
+    preview: (_, commands) => ({ sentence, commands: listNodes().map((node) => commands.logs(node)) }),
+    summary: ({ files, missing }) => `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
+  })
+
+export const captureBrokerEvidence = ({ from }: FailedBrokerInputs): Decision<SavedEvidence> =>
+  buildEvidenceStep({
+    id: 'capture-evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves them, and the state of the cluster.',
     budget: { expected: seconds(5), deadline: minutes(1) },
-    resolve: async (world) => ({ target: await saveNodeEvidence(world, [from.value().member]) }),
-    preview: (_, commands) => ({ sentence: 'save logs and metadata in the folder of the run', commands: [commands.logs(from.value().member)] }),
-    summary: ({ files, missing }) => `kept ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
+    sentence: 'save logs and metadata in the folder of the run',
+    listNodes: () => [from.value().member],
+    verb: 'kept',
   })
+
+const toJsonText = (evidence: unknown): string => `${JSON.stringify(evidence, (_, value: unknown) => (typeof value === 'bigint' ? `${value}` : value), 1)}\n`
 
 /** Saves the survey and the logs of these nodes, of this incarnation and the one before it. */
 export const saveNodeEvidence = async (world: ReadWorld, nodes: readonly string[]): Promise<SavedEvidence> => {
@@ -45,12 +63,7 @@ export const saveNodeEvidence = async (world: ReadWorld, nodes: readonly string[
     else if (lines.length === 0) missing.push(`${name} (empty)`)
     else files.push(world.saveEvidence(name, `${lines.join('\n')}\n`))
   }
-  files.push(
-    world.saveEvidence(
-      'survey.json',
-      `${JSON.stringify(toJsonSurvey(await world.survey()), (_, value: unknown) => (typeof value === 'bigint' ? value.toString() : value), 1)}\n`,
-    ),
-  )
+  files.push(world.saveEvidence('survey.json', toJsonText(toJsonSurvey(await world.survey()))))
   return { files, missing }
 }
 
@@ -60,18 +73,10 @@ interface NodeLogRequest {
   readonly tail: number
 }
 
-interface NodeLogResult {
-  /** The name of the file that holds the log. */
-  readonly name: string
-  readonly lines: readonly string[]
-  /** Why the log could not be read; null: it could. */
-  readonly why: string | null
-}
-
 /** A dead disk or a node that is off may be why the broker died. All logs together get one time limit, so that the run goes on. */
-const readNodeLogs = ({ clock, platform }: ReadWorld, requests: readonly NodeLogRequest[]): Promise<readonly NodeLogResult[]> => {
+const readNodeLogs = ({ clock, platform }: ReadWorld, requests: readonly NodeLogRequest[]) => {
   const timeout = clock.deadline(seconds(30))
-  return mapConcurrently(requests, 16, async ({ member, ...options }): Promise<NodeLogResult> => {
+  return mapConcurrently(requests, 16, async ({ member, ...options }) => {
     const name = `${member}${options.previous ? '.previous' : ''}.log`
     try {
       return { name, lines: await raceAbort(platform.logs(member, options, timeout), timeout), why: null }
@@ -88,26 +93,13 @@ const toJsonSurvey = (survey: Survey): unknown => {
   const rows = Array.from(partitions.value.rows())
   const interesting = rows.filter(({ leader, isr, replicas }) => leader < 0 || isr.length < replicas.length)
   const kept = (interesting.length > 0 ? interesting : rows).slice(0, MAX_SAVED_ROWS)
-  return {
-    ...rest,
-    partitions: {
-      by: partitions.by,
-      topics: partitions.value.topics.length,
-      count: rows.length,
-      notInSync: interesting.length,
-      rows: kept.map((row) => ({ name: formatPartition(row), ...row })),
-    },
-  }
-}
-
-interface FailureClassTarget {
-  readonly kind: string
-  readonly because: string
+  const listed = kept.map((row) => ({ name: formatPartition(row), ...row }))
+  return { ...rest, partitions: { by: partitions.by, topics: partitions.value.topics.length, count: rows.length, notInSync: interesting.length, rows: listed } }
 }
 
 /** Stops the run when a restart cannot help or would do harm, and says what to do instead. */
-export const classifyBrokerFailure = ({ from }: { readonly from: Decision<FailedBroker> }): Step =>
-  inspect<FailureClassTarget>({
+export const classifyBrokerFailure = ({ from }: FailedBrokerInputs): Step =>
+  inspect<{ readonly kind: string; readonly because: string }>({
     id: 'classify-failure',
     title: 'Classify the failure',
     why: 'A restart does not repair a full disk, a wrong identity or a lost machine. It makes log recovery longer.',
@@ -137,12 +129,11 @@ export interface OutageSnapshot {
 const SNAPSHOT_LOG_LINES = 2000
 
 const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
-  Object.fromEntries(logs.known ? [...logs.value].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0) : [])
+  Object.fromEntries([...valueOr(logs, [])].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0))
 
 /** Settings and programs that would delete data or undo the recovery. */
 const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
-  if (!members.known) return []
-  const text = members.value.flatMap(({ workload, owner }) =>
+  const text = valueOr(members, []).flatMap(({ workload, owner }) =>
     compact([
       workload.known &&
         workload.value?.deletesClaims.whenScaled === true &&
@@ -152,15 +143,14 @@ const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
         `${owner.value.name} manages these nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`,
     ]),
   )
-  return [...new Set(text)]
+  return unique(text)
 }
 
 const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends']): string => {
-  const plain = (_: string, value: unknown) => (typeof value === 'bigint' ? value.toString() : value)
-  const rows = now.partitions.known ? [...now.partitions.value.rows()].map((row) => ({ name: formatPartition(row), ...row })) : []
+  const rows = listPartitionRows(now).map((row) => ({ name: formatPartition(row), ...row }))
   const { members, brokers, coordination } = now
   const reassigning = mapKnown(now.reassigning, (all) => all.map(formatPartition))
-  return `${JSON.stringify({ takenAt: now.takenAt, partitionsBy: now.partitions.by, partitions: rows, ends, members, brokers, coordination, reassigning }, plain, 1)}\n`
+  return toJsonText({ takenAt: now.takenAt, partitionsBy: now.partitions.by, partitions: rows, ends, members, brokers, coordination, reassigning })
 }
 
 const captureSnapshot = async (world: ReadWorld, outage: BrokerOutage): Promise<OutageSnapshot> => {

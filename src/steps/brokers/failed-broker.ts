@@ -1,14 +1,16 @@
 // Decides once, from a survey, which broker a single-broker recovery is about. Later steps get the decision with what they need
 // to tell the new incarnation from the failed one.
 import { describeRefusal } from '../../engine/approval.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { type Diagnosis, findBrokerNode, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { minutes, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../checks/retry-unknown.ts'
+import { observeNode } from '../nodes.ts'
+import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
+import { decideIncident, type IncidentDecision } from '../polling.ts'
 
 export interface FailedBroker {
   readonly broker: number
@@ -25,6 +27,10 @@ export interface FailedBroker {
   readonly verdict: string
 }
 
+export interface FailedBrokerInputs {
+  readonly from: Decision<FailedBroker>
+}
+
 export interface FailedBrokerCriteria {
   /** Broker id; null: the broker that is down. */
   readonly broker: number | null
@@ -33,8 +39,6 @@ export interface FailedBrokerCriteria {
   /** Brokers that serve and need the recovery anyway. They count if none is down. */
   readonly serving?: (now: Survey) => readonly number[]
 }
-
-const NO_BROKER_DOWN = 'no broker is down: there is nothing to recover'
 
 /** The broker that the operator named, or the only one that is not up. kdr never guesses. */
 const resolveFailedBroker = (now: Survey, diagnosis: Diagnosis, { broker: requested, serving }: FailedBrokerCriteria): StepResolution<FailedBroker> => {
@@ -50,35 +54,24 @@ const resolveFailedBroker = (now: Survey, diagnosis: Diagnosis, { broker: reques
   const down = runnable.length > 0 ? runnable : notUp
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: 'kdr diagnose' }
-  if (requested === null) {
-    const unreadable = down.find(({ status }) => status === 'unknown')
-    if (unreadable !== undefined)
-      return {
-        unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`,
-        hint: 'try again in a few seconds, or name the broker with --broker',
-      }
-    const unmatched = listUnmatchedBrokerNodes(now)
-    if (unmatched.length > 0)
-      return {
-        unknown: `kdr cannot tell which broker runs in ${unmatched.join(', ')}: it may be the one that is down`,
-        hint: 'try again in a few seconds, or name the broker with --broker',
-      }
-    const [only, ...others] = down.length === 0 ? (serving?.(now) ?? []) : []
-    if (only !== undefined && others.length === 0) return toFailedBroker(now, only, diagnosis.verdict)
-    if (only !== undefined) return { blocked: `brokers ${[only, ...others].join(' and ')} need it: name one of them`, hint: `--broker ${only}` }
-    if (down.length === 0) return { blocked: NO_BROKER_DOWN, hint: 'kdr diagnose' }
-    if (down.length > 1)
-      return {
-        blocked: `brokers ${down.map(({ id }) => id).join(' and ')} are down: single-broker recovers one broker only`,
-        hint: `kdr ${diagnosis.next.join(' ') || 'diagnose'}`,
-      }
-  }
-  const broker = requested ?? down[0]?.id ?? -1
-  return toFailedBroker(now, broker, diagnosis.verdict)
+  if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)
+  const hint = 'try again in a few seconds, or name the broker with --broker'
+  const unreadable = down.find(({ status }) => status === 'unknown')
+  if (unreadable !== undefined) return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint }
+  const unmatched = listUnmatchedBrokerNodes(now)
+  if (unmatched.length > 0) return { unknown: `kdr cannot tell which broker runs in ${unmatched.join(', ')}: it may be the one that is down`, hint }
+  const candidates = down.length > 0 ? down.map(({ id }) => id) : (serving?.(now) ?? [])
+  const [first, second] = candidates
+  if (first === undefined) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
+  if (second === undefined) return toFailedBroker(now, first, diagnosis.verdict)
+  if (down.length === 0) return { blocked: `brokers ${candidates.join(' and ')} need it: name one of them`, hint: `--broker ${first}` }
+  return { blocked: `brokers ${candidates.join(' and ')} are down: single-broker recovers one broker only`, hint: formatNextCommand(diagnosis) }
 }
 
+export const formatNextCommand = ({ next }: Diagnosis): string => `kdr ${next.join(' ') || 'diagnose'}`
+
 /** Without a quorum, registrations, ISRs and leaders may be stale. During a migration to KRaft neither quorum knows everything. */
-export const findCoordinationProblem = (now: Survey, _?: number | null): StepResolution<FailedBroker> | null => {
+export const findCoordinationProblem = (now: Survey): StepResolution<never> | null => {
   if (!now.coordination.known) return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: 'kdr doctor' }
   const { value: view } = now.coordination
   if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
@@ -90,8 +83,8 @@ export const findCoordinationProblem = (now: Survey, _?: number | null): StepRes
 
 /** The platform's own reason why it could not list something. */
 const describeUnreadableWorkload = ({ members }: Survey): string => {
-  const why = members.known ? members.value.flatMap(({ workload }) => (workload.known ? [] : [workload.why])) : []
-  return why[0] === undefined ? '' : ` (${why[0]})`
+  const [why] = valueOr(members, []).flatMap(({ workload }) => (workload.known ? [] : [workload.why]))
+  return why === undefined ? '' : ` (${why})`
 }
 
 /** Another node runs the broker now. What kdr decided for the old node must not be done to the new one. */
@@ -101,7 +94,7 @@ export const describeBrokerMove = (now: Survey, { broker, member }: FailedBroker
 }
 
 /** The broker as target of a recovery; unknown while kdr cannot see which node runs it. */
-export const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResolution<FailedBroker> => {
+const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResolution<FailedBroker> => {
   const node = findBrokerNode(now, broker)
   if (node === undefined && isBrokerWithoutNode(now, broker))
     return { blocked: `no node runs broker ${broker} any more, but topics still have replicas on it`, hint: `kdr recover multi-broker --gone ${broker}` }
@@ -112,60 +105,44 @@ export const toFailedBroker = (now: Survey, broker: number, verdict: string): St
     return { unknown: text, ...(instead === null ? {} : { hint: instead }) }
   }
   const { status, because } = getBrokerStatus(now, broker)
-  return {
-    target: {
-      broker,
-      member: node.name,
-      uid: node.uid.value,
-      restarts: valueOr(node.restarts, 0),
-      because,
-      healthy: status === 'up',
-      verdict,
-    },
+  return { target: { broker, member: node.name, uid: node.uid.value, restarts: valueOr(node.restarts, 0), because, healthy: status === 'up', verdict } }
+}
+
+/** The same for all brokers of an outage. */
+export const toFailedBrokers = (now: Survey, brokers: readonly number[]): StepResolution<readonly FailedBroker[]> => {
+  const failed: FailedBroker[] = []
+  for (const broker of brokers) {
+    const found = toFailedBroker(now, broker, 'multi-broker')
+    if (!('target' in found)) return found
+    failed.push(found.target)
   }
+  return { target: failed }
 }
 
-/** The decision, and the cluster as this process found it: the loss check compares against it. */
-export interface FailedBrokerDecision extends Decision<FailedBroker> {
-  /** null in a resumed run, which cannot see the state before the recovery any more. */
-  readonly before: () => Survey | null
-}
+export type FailedBrokerDecision = IncidentDecision<FailedBroker>
 
-export const identifyFailedBroker = (options: FailedBrokerCriteria): FailedBrokerDecision => {
-  let before: Survey | null = null
-  const decision = decide<FailedBroker>({
+export const identifyFailedBroker = (criteria: FailedBrokerCriteria): FailedBrokerDecision =>
+  decideIncident<FailedBroker>({
     id: 'check-status',
     title: 'Check cluster status',
     why: 'kdr asks the platform and the cluster which broker is down. Restarting the wrong broker would take down a second one.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    resolve: async (world) => {
-      const found = await retryWhileUnknown(world, (now) => {
-        before = now
-        return resolveFailedBroker(now, world.diagnose(now), options)
-      })
-      return options.leaveHealthy === true && 'target' in found ? { target: { ...found.target, healthy: false } } : found
+    judge: (now, world) => {
+      const found = resolveFailedBroker(now, world.diagnose(now), criteria)
+      return criteria.leaveHealthy === true && 'target' in found ? { target: { ...found.target, healthy: false } } : found
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `the node of broker ${broker} is ${member}`,
-      commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--under-replicated-partitions'])],
+      commands: [commands.list(), formatUnderReplicatedCommand(commands)],
     }),
     summary: ({ because, healthy }) => `${because}${healthy ? '; it looks up, so check whether it needs a recovery at all' : ''}`,
   })
-  return { ...decision, before: () => before }
-}
-
-/** The failed incarnation no longer runs: the node is stopped, or a new incarnation runs. */
-export const isIncarnationGone = (now: Survey, { member: name, uid }: FailedBroker): boolean | 'unknown' => {
-  if (!now.members.known) return 'unknown'
-  const node = now.members.value.find((candidate) => candidate.name === name)
-  if (node === undefined || !node.state.known || !node.uid.known) return 'unknown'
-  return node.state.value === 'stopped' || node.uid.value !== uid
-}
 
 /** A new incarnation runs, not the failed one. */
-export const hasNewIncarnation = (now: Survey, { member: name, uid }: FailedBroker): boolean =>
-  now.members.known &&
-  now.members.value.some((node) => node.name === name && node.state.known && node.state.value === 'running' && node.uid.known && node.uid.value !== uid)
+export const hasNewIncarnation = (now: Survey, { member, uid }: FailedBroker): boolean => {
+  const observed = observeNode(now, member)
+  return observed?.state === 'running' && observed.uid !== uid
+}
 
 export const isBrokerRegistered = (now: Survey, broker: number): boolean =>
-  now.brokers.known && now.brokers.value.some(({ id, registered }) => id === broker && isKnownTrue(registered))
+  valueOr(now.brokers, []).some(({ id, registered }) => id === broker && isKnownTrue(registered))

@@ -3,21 +3,20 @@
 // Each inspection needs a pod of kdr, which mostly waits, so several run in parallel. Hundreds of claims still take
 // long, so kdr reports each disk that it has read.
 import { act, type Step } from '../../engine/step.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
-import { getBrokerStatus } from '../../judgement/brokers/status.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { checkDiskBeforeStart } from '../../judgement/guards/partitions.ts'
-import { valueOr } from '../../model/known.ts'
-import { type ClusterNode, hasUninspectedDisks } from '../../model/node.ts'
-import { findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
+import { findBrokerNode, findNodeByName, listSurveyedBrokerIds, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectDisksInspected } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { isAutoRestarting, isBrokerUp } from '../nodes.ts'
 import { selectDisksToList } from '../partitions/replica-disks.ts'
+import { surveyUntil } from '../polling.ts'
+import type { FailedBroker, FailedBrokerInputs } from './failed-broker.ts'
 import { OUTAGE_ASPECTS } from './outage.ts'
-import { isAutoRestarting } from './start.ts'
-import type { BrokerStepInputs } from './stop.ts'
 
 /** A claim that hangs delays the others by at most this long. */
 const INSPECTION_TIMEOUT_MS = minutes(15)
@@ -47,7 +46,7 @@ export const inspectVolumeClaims = async (
     } catch (error) {
       if (signal.aborted || cancel.signal.aborted) return
       // The node has a pod by now, which shows the disk.
-      if (!(error instanceof KdrError && error.code === 'member-changed')) reportFailure(name, error)
+      if (!hasCode(error, 'member-changed')) reportFailure(name, error)
     }
     done += 1
   }
@@ -64,13 +63,16 @@ export const inspectVolumeClaims = async (
   cancel.signal.throwIfAborted()
 }
 
+export const previewInspection = ({ members }: { readonly members: readonly string[] }) => ({
+  sentence: `look at the disks of ${joinTruncated(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
+  changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
+})
+
 interface InspectBrokerDisksTarget {
   readonly members: readonly string[]
   /** kdr also lists the replicas on them. */
   readonly replicas: boolean
 }
-
-const INSPECTION_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions']
 
 /** A broker is down, and its node or its disk is not known. */
 const hasUninspectedDeadBroker = (now: Survey): boolean =>
@@ -78,28 +80,21 @@ const hasUninspectedDeadBroker = (now: Survey): boolean =>
   now.brokers.value.length === 0 ||
   listUnmatchedBrokerNodes(now).length > 0 ||
   now.brokers.value.some(({ id, member }) => {
-    if (getBrokerStatus(now, id).status === 'up') return false
+    if (isBrokerUp(now, id)) return false
     const node = member.known ? findNodeByName(now, member.value) : undefined
     return node === undefined || hasUninspectedDisks(node)
   })
 
 /** Once one disk matters, all are read: only together do they show which broker owns which. */
 const listUninspectedBrokers = (now: Survey): readonly ClusterNode[] =>
-  now.members.known && hasUninspectedDeadBroker(now) ? now.members.value.filter((node) => node.roles.includes('broker') && hasUninspectedDisks(node)) : []
+  hasUninspectedDeadBroker(now) ? filterNodesByRole(now.members, 'broker').filter(hasUninspectedDisks) : []
 
 /** The disk of one broker, if its start would be refused otherwise: it may have the last replica of a partition. */
-const selectLastReplicaNode =
-  ({ from }: BrokerStepInputs) =>
-  (now: Survey): readonly ClusterNode[] => {
-    const { broker } = from.value()
-    const node = findBrokerNode(now, broker)
-    return node !== undefined &&
-      hasUninspectedDisks(node) &&
-      !isAutoRestarting(node) &&
-      (checkDiskBeforeStart(now, { broker }) !== null || selectDisksToList(now, [broker]).includes(broker))
-      ? [node]
-      : []
-  }
+const selectLastReplicaNode = (now: Survey, { broker }: FailedBroker): readonly ClusterNode[] => {
+  const node = findBrokerNode(now, broker)
+  if (node === undefined || !hasUninspectedDisks(node) || isAutoRestarting(node)) return []
+  return checkDiskBeforeStart(now, { broker }) !== null || selectDisksToList(now, [broker]).includes(broker) ? [node] : []
+}
 
 const describeDisk = (node: ClusterNode | undefined, failure: string | undefined): string => {
   if (node === undefined) return 'not listed'
@@ -109,35 +104,23 @@ const describeDisk = (node: ClusterNode | undefined, failure: string | undefined
 }
 
 const needsReplicaListing = (now: Survey): boolean => {
-  const down = valueOr(now.brokers, [])
-    .map(({ id }) => id)
-    .filter((id) => getBrokerStatus(now, id).status !== 'up')
+  const down = listSurveyedBrokerIds(now).filter((id) => !isBrokerUp(now, id))
   return !now.partitions.known || selectDisksToList(now, down).length > 0
 }
 
-const MAX_SURVEY_RETRIES = 5
-
-/** One slow answer must not decide the diagnosis. A dry run has only one survey. */
-const surveyUntilDiagnosed = async (world: ReadWorld): Promise<Survey> => {
-  let before: Survey | null = null
-  for (let attempt = 1; ; attempt += 1) {
-    const now = await world.survey(OUTAGE_ASPECTS)
-    if (attempt > MAX_SURVEY_RETRIES || now === before || world.diagnose(now).verdict !== 'unknown') return now
-    before = now
-    await world.clock.sleep(seconds(2))
-  }
-}
+/** One slow answer must not decide the diagnosis. */
+const surveyUntilDiagnosed = (world: ReadWorld): Promise<Survey> =>
+  surveyUntil(world, (now) => world.diagnose(now).verdict !== 'unknown', { aspects: OUTAGE_ASPECTS, every: seconds(2), attempts: 6 })
 
 /** `single`: only the disk of this broker, and only if that decides about its start. If it cannot be read, the guard of the start decides. */
-export const inspectBrokerDisks = (single?: BrokerStepInputs): Step => {
-  const selectNodes = single === undefined ? listUninspectedBrokers : selectLastReplicaNode(single)
+export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
   const failures = new Map<string, string>()
   return act<InspectBrokerDisksTarget>({
     id: 'look-at-disks',
     title: 'Look at the disks of brokers that do not run',
     why: 'No running pod shows these disks. kdr mounts each volume claim read-only, to see whose disk it is and that it has its data.',
     effect: 'probe',
-    aspects: INSPECTION_ASPECTS,
+    aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(15), deadline: minutes(30) },
     guards: [],
     resolve: async (world) => {
@@ -146,26 +129,17 @@ export const inspectBrokerDisks = (single?: BrokerStepInputs): Step => {
       const { verdict } = world.diagnose(now)
       if (single === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
         return { nothing: `kdr starts no broker here while the diagnosis is ${verdict}` }
-      const members = selectNodes(now).map(({ name }) => name)
+      const members = (single === undefined ? listUninspectedBrokers(now) : selectLastReplicaNode(now, single.from.value())).map(({ name }) => name)
       return members.length === 0 ? { nothing: 'kdr has already seen every disk that it needs' } : { target: { members, replicas: needsReplicaListing(now) } }
     },
-    preview: ({ members }) => ({
-      sentence: `look at the disks of ${joinTruncated(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
-      changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
-    }),
+    preview: previewInspection,
     // A disk that cannot be read does not stop the other inspections: the guard refuses the start of its broker later.
     act: async (world, { members, replicas }, signal) => {
-      const inspectAll = (names: readonly string[], withReplicas: boolean, failed: (name: string, error: unknown) => void) =>
-        inspectVolumeClaims(
-          world,
-          names.map((name) => ({ name, replicas: withReplicas })),
-          signal,
-          failed,
-        )
+      const inspections = members.map((name) => ({ name, replicas }))
       // A disk whose replicas cannot be listed may still say whose it is.
-      const left: string[] = replicas ? [] : [...members]
-      if (replicas) await inspectAll(members, true, (name) => left.push(name))
-      await inspectAll(left, false, (name, error) => failures.set(name, errorMessage(error)))
+      const left: ClaimInspection[] = replicas ? [] : inspections
+      if (replicas) await inspectVolumeClaims(world, inspections, signal, (name) => left.push({ name, replicas: false }))
+      await inspectVolumeClaims(world, left, signal, (name, error) => failures.set(name, errorMessage(error)))
       if (single === undefined && failures.size === members.length) throw new Error([...failures.values()][0])
     },
     expect: (now, { members }) => projectDisksInspected(now, members),

@@ -1,15 +1,15 @@
 // Decides once, for a recovery of several brokers, which are down, which survive, and which have no node any more.
 // kdr never touches the survivors, and every later step is about one of the dead brokers.
 import { compact } from '../../collections.ts'
-import { type Decision, decide, type StepResolution } from '../../engine/step.ts'
+import type { Decision, StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
-import { type Diagnosis, listUnmatchedBrokerNodes, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import { type Diagnosis, listPartitionRows, listUnmatchedBrokerNodes, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { minutes, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../checks/retry-unknown.ts'
-import { type FailedBroker, findCoordinationProblem, toFailedBroker } from './failed-broker.ts'
+import { type Millis, minutes, seconds } from '../../units.ts'
+import { decideIncident, type IncidentDecision, surveyUntil } from '../polling.ts'
+import { type FailedBroker, findCoordinationProblem, formatNextCommand, toFailedBrokers } from './failed-broker.ts'
 
 export interface BrokerOutage {
   readonly dead: readonly FailedBroker[]
@@ -20,19 +20,8 @@ export interface BrokerOutage {
   readonly unrun: readonly number[]
 }
 
-const findQuorumProblem = (now: Survey, diagnosis: Diagnosis): StepResolution<never> | null => {
-  if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
-    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: `kdr ${diagnosis.next.join(' ') || 'diagnose'}` }
-  return findCoordinationProblem(now, null) as StepResolution<never> | null
-}
-
-/** Brokers by what the recovery does with them. */
-interface BrokersByFate {
-  readonly dead: readonly number[]
-  readonly survivors: readonly number[]
-  /** Brokers with replicas but without a node: they did not run before the outage, so they need not run after it. */
-  readonly unrun: readonly number[]
-}
+/** Brokers by what the recovery does with them. Those without a node did not run before the outage, so they need not run after it. */
+type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
 const RETRY_HINT = 'try again in a few seconds; kdr doctor shows what kdr cannot reach'
 
@@ -58,10 +47,13 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
 /** `unknown` when kdr could not read enough; `blocked`, with the right command, when it is another kind of outage. */
 const resolveBrokerOutage = (now: Survey, diagnosis: Diagnosis, gone: readonly number[]): StepResolution<BrokerOutage> => {
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
-  const coordination = findQuorumProblem(now, diagnosis)
-  if (coordination !== null) return coordination
-  const found = classifyBrokers(now, gone)
-  return 'target' in found ? buildOutage(now, found.target, gone) : found
+  if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
+    return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: formatNextCommand(diagnosis) }
+  const found = findCoordinationProblem(now) ?? classifyBrokers(now, gone)
+  if (!('target' in found)) return found
+  const { dead, survivors, unrun } = found.target
+  const failed = explainNotMultiBroker(now, found.target, gone) ?? toFailedBrokers(now, dead)
+  return 'target' in failed ? { target: { dead: failed.target, survivors, gone, unrun } } : failed
 }
 
 const formatGoneCommand = (ids: readonly number[]): string => `kdr recover multi-broker --gone ${ids.join(',')}`
@@ -75,24 +67,11 @@ const explainNotMultiBroker = (now: Survey, { dead, unrun }: BrokersByFate, gone
       hint: formatGoneCommand(unrun),
     }
   if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
-  const leaderless = now.partitions.known && [...now.partitions.value.rows()].some(({ leader }) => leader < 0)
+  const leaderless = listPartitionRows(now).some(({ leader }) => leader < 0)
   // One dead broker and one without a node are two, and this recovery handles both.
   return dead.length === 1 && unrun.length === 0 && !leaderless
     ? { blocked: `only broker ${dead[0]} is down, and every partition has a leader`, hint: `kdr recover single-broker --broker ${dead[0]}` }
     : null
-}
-
-const buildOutage = (now: Survey, found: BrokersByFate, gone: readonly number[]): StepResolution<BrokerOutage> => {
-  const other = explainNotMultiBroker(now, found, gone)
-  if (other !== null) return other
-  const { survivors, unrun } = found
-  const failed: FailedBroker[] = []
-  for (const id of found.dead) {
-    const one = toFailedBroker(now, id, 'multi-broker')
-    if (!('target' in one)) return one as StepResolution<never>
-    failed.push(one.target)
-  }
-  return { target: { dead: failed, survivors, gone, unrun } }
 }
 
 const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): string => {
@@ -105,11 +84,6 @@ const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): string 
   ]).join('; ')
 }
 
-interface BrokerOutageOptions {
-  /** Brokers that will not come back: kdr moves their replicas to others. */
-  readonly gone: readonly number[]
-}
-
 /** The first survey has every aspect that later steps need, because a dry run continues from it. */
 export const OUTAGE_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'logs', 'throttles']
 
@@ -120,57 +94,37 @@ export const selectDeadBroker = (outage: Decision<BrokerOutage>, broker: number)
     if (found === undefined) throw new Error(`broker ${broker} is not one of the dead brokers`)
     return found
   }
-  return {
-    step: outage.step,
-    value: () => find(outage.value()),
-    valueOrNull: () => {
-      const taken = outage.valueOrNull()
-      return taken === null ? null : find(taken)
-    },
-  }
+  return { step: outage.step, value: () => find(outage.value()), valueOrNull: () => (outage.valueOrNull() === null ? null : find(outage.value())) }
 }
 
 /** ZooKeeper sessions outlive the last broker for some time. Until they end, kdr cannot read the last known ISRs. */
-const surveyAfterSessionExpiry = async (world: ReadWorld): Promise<Survey> => {
+const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
   const start = world.clock.monotonic()
-  for (;;) {
-    const now = await world.survey(OUTAGE_ASPECTS)
-    const waited = world.clock.monotonic() - start
-    const session = computeSessionExpiryWait(now)
+  const isOver = (now: Survey): boolean => {
     const allDown = now.brokers.known && now.brokers.value.every(({ id }) => ['down', 'hung'].includes(getBrokerStatus(now, id).status))
-    if (now.partitions.known || !allDown || !hasQuorum(now) || waited >= session) return now
-    const measure = { done: Math.round(waited / 1000), total: Math.round(session / 1000), unit: 's' }
-    world.reportProgress({ detail: 'waiting for the ZooKeeper sessions of the last brokers to end', measure })
-    await world.clock.sleep(seconds(1))
+    return now.partitions.known || !allDown || !hasQuorum(now) || world.clock.monotonic() - start >= computeSessionExpiryWait(now)
   }
+  const onWait = (now: Survey, waited: Millis): void => {
+    const measure = { done: Math.round(waited / 1000), total: Math.round(computeSessionExpiryWait(now) / 1000), unit: 's' }
+    world.reportProgress({ detail: 'waiting for the ZooKeeper sessions of the last brokers to end', measure })
+  }
+  return surveyUntil(world, isOver, { aspects: OUTAGE_ASPECTS, onWait })
 }
 
-interface OutageDecision extends Decision<BrokerOutage> {
-  /** null in a resumed run. */
-  readonly before: () => Survey | null
-}
-
-export const identifyOutage = ({ gone }: BrokerOutageOptions): OutageDecision => {
-  let before: Survey | null = null
-  const decision = decide<BrokerOutage>({
+/** `gone`: brokers that will not come back. kdr moves their replicas to others. */
+export const identifyOutage = ({ gone }: Pick<BrokerOutage, 'gone'>): IncidentDecision<BrokerOutage> =>
+  decideIncident<BrokerOutage>({
     id: 'check-outage',
     title: 'Check which brokers are down and which survive',
     why: 'Surviving brokers may hold the last replicas in sync. They stay up.',
     budget: { expected: seconds(5), deadline: minutes(2) },
-    resolve: (world) => {
-      const judge = (now: Survey) => {
-        before = now
-        return resolveBrokerOutage(now, world.diagnose(now), gone)
-      }
-      return retryWhileUnknown(world, judge, { survey: () => surveyAfterSessionExpiry(world) })
-    },
+    survey: surveyAfterSessionExpiry,
+    judge: (now, world) => resolveBrokerOutage(now, world.diagnose(now), gone),
     preview: (outage, commands) => ({
       sentence: describeOutage(outage),
       commands: [commands.list(), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],
     }),
-    summary: (outage) => describeOutage(outage),
+    summary: describeOutage,
     // Journals of older runs have no `unrun`.
     migrate: (journalled) => ({ unrun: [], ...journalled }),
   })
-  return { ...decision, before: () => before }
-}

@@ -7,14 +7,15 @@ import { claimRetentionGuard, unmanagedStatefulSetGuard } from '../../judgement/
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
 import { checkBrokerStartOnNode, hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
-import { valueOr } from '../../model/known.ts'
-import { type ClusterNode, listBlockingPods, type NodeWorkload } from '../../model/node.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
+import { type ClusterNode, listBlockingPods } from '../../model/node.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
-import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
-import type { ReadWorld } from '../../ports/world.ts'
+import { findBrokerNode, findNodeByName, listPartitionRows, type Survey } from '../../model/survey.ts'
 import { projectPodOrdering } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { getNodeStatefulSet } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
+import { surveyUntil } from '../polling.ts'
 import type { BrokerOutage } from './outage.ts'
 
 interface BlockedStatefulSet {
@@ -29,31 +30,18 @@ interface PodOrderCheck {
   readonly blocked: readonly BlockedStatefulSet[]
 }
 
-export const getNodeStatefulSet = (node: ClusterNode | undefined): NodeWorkload | null =>
-  node?.workload.known === true && node.workload.value?.kind === 'StatefulSet' ? node.workload.value : null
-
 /** The node has no pod: the pod waits for lower ordinals, or the StatefulSet was scaled down. */
 const hasNoPod = ({ state, uid, waiting }: ClusterNode): boolean =>
-  state.known &&
-  state.value === 'stopped' &&
-  uid.known &&
-  uid.value === null &&
-  waiting.known &&
-  ['ScaledDown', 'NotCreated'].includes(waiting.value?.reason ?? '')
+  isKnownAs(state, 'stopped') && isKnownAs(uid, null) && ['ScaledDown', 'NotCreated'].includes(valueOr(waiting, null)?.reason ?? '')
 
 /** Partitions that only this broker can lead. */
 const listPartitionsAwaiting = (now: Survey, broker: number): readonly string[] =>
-  now.partitions.known
-    ? [...now.partitions.value.rows()].filter((row) => row.leader < 0 && listElectableReplicas(row)?.join() === String(broker)).map(formatPartition)
-    : []
+  listPartitionRows(now).flatMap((row) => (row.leader < 0 && listElectableReplicas(row)?.join() === String(broker) ? [formatPartition(row)] : []))
 
 const describeBlockedPod = (now: Survey, node: ClusterNode, broker: number, blockers: readonly ClusterNode[]): string => {
   const only = listPartitionsAwaiting(now, broker)
   const needed = only.length === 0 ? '' : `; only this broker is in the last known ISR of ${joinTruncated(only)}`
-  const states = blockers.map(({ name, state, waiting }) => {
-    const reason = waiting.known && waiting.value !== null ? waiting.value.reason : state.known ? state.value : 'state not known'
-    return `${name} (${reason})`
-  })
+  const states = blockers.map(({ name, state, waiting }) => `${name} (${valueOr(waiting, null)?.reason ?? valueOr(state, 'state not known')})`)
   return `${node.name} (broker ${broker}) waits until ${joinTruncated(states)} ${states.length === 1 ? 'is' : 'are'} ready (podManagementPolicy OrderedReady)${needed}`
 }
 
@@ -72,17 +60,13 @@ const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): reado
   return [...sets.values()]
 }
 
-const MAX_SURVEY_ATTEMPTS = 3
+const listBlockedNodes = (blocked: readonly BlockedStatefulSet[]): readonly string[] => blocked.flatMap(({ members }) => members.map(({ member }) => member))
 
-/** Reads again while last known ISRs are missing, so that the message names the partitions that wait for a blocked broker. */
-const surveyWithLastKnownIsr = async (world: ReadWorld): Promise<Survey> => {
-  for (let attempt = 1; ; attempt += 1) {
-    const now = await world.survey()
-    const complete = now.partitions.known && [...now.partitions.value.rows()].every((row) => row.leader >= 0 || listElectableReplicas(row) !== null)
-    if (complete || attempt === MAX_SURVEY_ATTEMPTS) return now
-    await world.clock.sleep(seconds(1))
-  }
-}
+/** With them, the message can name the partitions that wait for a blocked broker. */
+const hasLastKnownIsrs = (now: Survey): boolean =>
+  now.partitions.known && listPartitionRows(now).every((row) => row.leader >= 0 || listElectableReplicas(row) !== null)
+
+const NO_POD_WAITS = 'no pod waits for a lower ordinal'
 
 export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrderCheck> =>
   decide<PodOrderCheck>({
@@ -93,16 +77,13 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
     resolve: async (world) => {
       const { dead, gone } = outage.value()
       const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
-      return { target: { blocked: findBlockedStatefulSets(await surveyWithLastKnownIsr(world), brokers) } }
+      return { target: { blocked: findBlockedStatefulSets(await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 }), brokers) } }
     },
     preview: ({ blocked }) => ({
-      sentence:
-        blocked.length === 0
-          ? 'no pod waits for a lower ordinal'
-          : `lower ordinals block ${joinTruncated(blocked.flatMap(({ members }) => members.map(({ member }) => member)))}`,
+      sentence: blocked.length === 0 ? NO_POD_WAITS : `lower ordinals block ${joinTruncated(listBlockedNodes(blocked))}`,
       changes: blocked.flatMap(({ because }) => because),
     }),
-    summary: ({ blocked }) => (blocked.length === 0 ? 'no pod waits for a lower ordinal' : blocked.flatMap(({ because }) => because).join('; ')),
+    summary: ({ blocked }) => (blocked.length === 0 ? NO_POD_WAITS : blocked.flatMap(({ because }) => because).join('; ')),
   })
 
 interface RecreateSetsTarget {
@@ -133,37 +114,29 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => 
   },
 })
 
-type PodManagementPolicy = 'Parallel' | 'OrderedReady'
-
 const buildRecreateTarget = (now: Survey, { blocked }: PodOrderCheck, ordered: boolean): RecreateSetsTarget => {
   const own = blocked.flatMap(({ set, members }) => {
     const found = members.map(({ member }) => getNodeStatefulSet(findNodeByName(now, member))).find((each) => each?.name === set && each.ordered === ordered)
     return found == null ? [] : [{ name: found.name, version: found.version, replicas: found.replicas }]
   })
-  const names = new Set(own.map(({ name }) => name))
-  return { sets: own, members: blocked.flatMap(({ set, members }) => (names.has(set) ? members.map(({ member }) => member) : [])) }
+  return { sets: own, members: listBlockedNodes(blocked.filter(({ set }) => own.some(({ name }) => name === set))) }
 }
 
-interface PolicyChangeSpec {
-  readonly id: 'free-ordinals' | 'order-ordinals'
-  readonly title: string
-  readonly why: string
-  readonly policy: PodManagementPolicy
+interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+  readonly policy: 'Parallel' | 'OrderedReady'
   readonly nothing: string
 }
 
-const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, { id, title, why, policy, nothing }: PolicyChangeSpec): Step =>
+const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, { policy, nothing, ...spec }: PolicyChangeSpec): Step =>
   act<RecreateSetsTarget>({
-    id,
-    title,
-    why,
+    ...spec,
     effect: 'delete',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(5), deadline: minutes(5) },
     guards: [unmanagedStatefulSetGuard(), claimRetentionGuard(), missingPodsFitGuard(disks), hasQuorumGuard()],
     challenge: ({ sets }) => sets.map(({ name }) => name).join(','),
     resolve: async (world) => {
-      if (order.value().blocked.length === 0) return { nothing: 'no pod waits for a lower ordinal' }
+      if (order.value().blocked.length === 0) return { nothing: NO_POD_WAITS }
       const now = await world.survey()
       if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}` }
       const target = buildRecreateTarget(now, order.value(), policy === 'Parallel')
@@ -183,13 +156,10 @@ const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDis
     act: async (world, { sets }, signal) => {
       const { workloads } = world.change.platform
       if (workloads === null) throw new Error('this platform has no StatefulSets')
-      for (const { name, version, replicas } of sets)
-        await workloads.recreate(
-          { name, version },
-          { podManagementPolicy: policy, replicas },
-          (manifest) => world.saveEvidence(`${id}-${name}.json`, manifest),
-          signal,
-        )
+      for (const { name, version, replicas } of sets) {
+        const save = (manifest: string) => world.saveEvidence(`${spec.id}-${name}.json`, manifest)
+        await workloads.recreate({ name, version }, { podManagementPolicy: policy, replicas }, save, signal)
+      }
     },
     expect: (now, { sets }) => sets.reduce((after, { name }) => projectPodOrdering(after, name, policy === 'OrderedReady'), now),
     done: (now, { sets, members }) => {
@@ -198,13 +168,12 @@ const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDis
       if (missing !== undefined)
         return {
           state: 'unknown',
-          detail: `StatefulSet ${missing.name} could not be read; if it no longer exists, create it from ${id}-${missing.name}.json in the folder of the run`,
+          detail: `StatefulSet ${missing.name} could not be read; if it no longer exists, create it from ${spec.id}-${missing.name}.json in the folder of the run`,
         }
-      const left = seen.some((set) => set?.ordered === (policy === 'Parallel'))
-      return {
-        state: left ? 'not-started' : 'done',
-        detail: sets.map(({ name }) => `StatefulSet ${name} creates its pods ${left === (policy === 'Parallel') ? 'in order' : 'in any order'}`).join('; '),
-      }
+      const unchanged = seen.some((set) => set?.ordered === (policy === 'Parallel'))
+      const isOrdered = unchanged ? policy === 'Parallel' : policy === 'OrderedReady'
+      const detail = sets.map(({ name }) => `StatefulSet ${name} creates its pods ${isOrdered ? 'in order' : 'in any order'}`).join('; ')
+      return { state: unchanged ? 'not-started' : 'done', detail }
     },
   })
 

@@ -8,20 +8,24 @@ import { type BrokerStartOrder, type PlannedBrokerStart, planStartOrder } from '
 import { findBrokerNode, type Survey } from '../../model/survey.ts'
 import { isProjected, projectBrokerBack } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
+import { isBrokerUp } from '../nodes.ts'
 import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { disableUncleanElection, recordUncleanTopics, type UncleanElectionTopics } from '../partitions/unclean-election.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
-import { reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
+import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
-
-export type BrokerStartPlan = BrokerStartOrder
 
 const describeStart = ({ broker, because }: PlannedBrokerStart): string => `broker ${broker}: ${because}`
 
+const describeStartOrder = ({ order, held }: BrokerStartOrder): readonly string[] => [
+  ...order.map((each, at) => `${at + 1}. ${describeStart(each)}`),
+  ...held.map((each) => `not now: ${describeStart(each)}`),
+]
+
 /** `plan-starts` is the first plan. `plan-rest` follows after elections, when brokers on empty disks may start too. */
-export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-starts' | 'plan-rest', disks: ReplicaDisks): Decision<BrokerStartPlan> =>
-  decide<BrokerStartPlan>({
+export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-starts' | 'plan-rest', disks: ReplicaDisks): Decision<BrokerStartOrder> =>
+  decide<BrokerStartOrder>({
     id,
     title: id === 'plan-starts' ? 'Plan the start order of the brokers' : 'Plan which other brokers can start now',
     why: 'Only a live broker of the last known ISR may lead. The broker that most partitions wait for starts first, brokers on empty disks last.',
@@ -29,33 +33,24 @@ export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-start
     resolve: async (world) => {
       const now = await world.survey()
       const { dead, gone } = outage.value()
-      const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker) && getBrokerStatus(now, broker).status !== 'up')
+      const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
       return { target: planStartOrder(now, brokers, id === 'plan-starts' ? 'held' : 'too', compared) }
     },
     // Journals of older runs have no `atRisk`.
     migrate: (journalled) => ({ atRisk: [], ...journalled }),
-    preview: ({ order, held }) => ({
-      sentence: order.length === 0 ? 'start no broker' : `start ${order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
-      changes: [...order.map((each, at) => `${at + 1}. ${describeStart(each)}`), ...held.map((each) => `not now: ${describeStart(each)}`)],
+    preview: (plan) => ({
+      sentence: plan.order.length === 0 ? 'start no broker' : `start ${plan.order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
+      changes: describeStartOrder(plan),
     }),
-    done: (_, { order, held }) => {
-      const text = [...order.map((each, at) => `${at + 1}. ${describeStart(each)}`), ...held.map((each) => `not now: ${describeStart(each)}`)]
-      return { state: 'done', detail: text.join('; ') || 'no broker is left to start' }
-    },
+    summary: (plan) => describeStartOrder(plan).join('; ') || 'no broker is left to start',
   })
 
-const buildReviveSteps = (
-  outage: Decision<BrokerOutage>,
-  unclean: Decision<UncleanElectionTopics>,
-  broker: number,
-  disks: ReplicaDisks,
-): readonly RunbookPart[] => {
+const buildReviveSteps = (outage: Decision<BrokerOutage>, broker: number, disks: ReplicaDisks): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
   const guards = outageStartGuards()
   return [
-    unclean.step,
     disableUncleanElection(),
     ...electBeforeBrokerStart(disks, broker),
     reconnectBroker({ from, guards, disks }),
@@ -75,7 +70,7 @@ export interface BrokerRevival {
 /** The items depend on the plan only, so a resumed run has the same ones. */
 export const reviveEachBroker = (
   outage: Decision<BrokerOutage>,
-  plan: Decision<BrokerStartPlan>,
+  plan: Decision<BrokerStartOrder>,
   id: 'revive' | 'rest',
   disks: ReplicaDisks,
 ): BrokerRevival => {
@@ -92,32 +87,27 @@ export const reviveEachBroker = (
       (plan.valueOrNull()?.order ?? []).map(({ broker }) => ({
         key: id === 'revive' ? `${broker}` : `${id}-${broker}`,
         title: `broker ${broker}`,
-        parts: buildReviveSteps(outage, getUncleanCheck(broker), broker, disks),
+        parts: [getUncleanCheck(broker).step, ...buildReviveSteps(outage, broker, disks)],
       })),
   })
   return { each, uncleanSeen: () => [...uncleanChecks.values()].flatMap((check) => check.valueOrNull()?.on ?? []) }
 }
 
-interface MissingBrokersTarget {
-  readonly brokers: readonly string[]
-}
-
 /** The brokers that are not back, with the reason from the plan or their state now. */
-const listMissingBrokers = (now: Survey, { dead, gone }: BrokerOutage, { held }: BrokerStartPlan): readonly PlannedBrokerStart[] =>
+const listMissingBrokers = (now: Survey, { dead, gone }: BrokerOutage, { held }: BrokerStartOrder): readonly PlannedBrokerStart[] =>
   dead
-    .filter(({ broker }) => !gone.includes(broker) && getBrokerStatus(now, broker).status !== 'up')
+    .filter(({ broker }) => !gone.includes(broker) && !isBrokerUp(now, broker))
     .map(({ broker }) => held.find((each) => each.broker === broker) ?? { broker, because: describeBrokerState(now, broker) })
 
 const describeBrokerState = (now: Survey, broker: number): string => {
   const { because } = getBrokerStatus(now, broker)
-  const node = findBrokerNode(now, broker)
-  const line = node?.signals.known === true ? node.signals.value.at(-1)?.line : undefined
+  const line = getLastLogSignal(findBrokerNode(now, broker))
   return line === undefined ? because : `${because}: ${line}`
 }
 
 /** A recovery does not end while a broker that should be back is missing. */
-export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartPlan>): Step =>
-  inspect<MissingBrokersTarget>({
+export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
+  inspect<{ readonly brokers: readonly string[] }>({
     id: 'demand-rest',
     title: 'Check that every broker is back',
     why: 'This step names brokers that need a repair before they can start. The others already serve.',

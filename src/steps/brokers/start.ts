@@ -1,6 +1,7 @@
 // Brings a failed broker back: starts it unless its platform does, or reconnects a Docker container that runs without
 // its network. Then waits until the broker has rejoined the cluster.
-import { act, type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { omitUndefined } from '../../collections.ts'
+import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { checkForeignFolders, listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
@@ -8,26 +9,37 @@ import { brokerStartGuards } from '../../judgement/guards/start-stop.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
-import { projectBroker, projectBrokerLeading, projectNode } from '../../survey/projection.ts'
+import { projectBroker, projectBrokerLeading } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { describeBrokerMove, type FailedBroker, hasNewIncarnation, isBrokerRegistered } from './failed-broker.ts'
+import {
+  buildReconnectStep,
+  buildStartStep,
+  getNodeState,
+  isAutoRestarting,
+  isBrokerUp,
+  type NodeTarget,
+  observeNode,
+  unknownNodeState,
+  withNodeRunning,
+} from '../nodes.ts'
+import { describeBrokerMove, type FailedBroker, type FailedBrokerInputs, hasNewIncarnation, isBrokerRegistered } from './failed-broker.ts'
 import type { BrokerStartInputs } from './stop.ts'
 
 /** After this many exits of a new pod kdr stops waiting for it. */
 const MAX_EXITS = 3
 
+export const getLastLogSignal = (node: ClusterNode | undefined): string | undefined => node && valueOr(node.signals, []).at(-1)?.line
+
 /** After a crash a broker first recovers its logs, which may take hours. This is its newest log line about that: it changes while recovery goes on. */
-export const findLogRecoverySign = ({ signals }: ClusterNode): { readonly activity?: string } => {
-  const line = signals.known ? signals.value.findLast(({ kind }) => kind === 'log-recovery')?.line : undefined
-  return line === undefined ? {} : { activity: line }
-}
+export const findLogRecoverySign = ({ signals }: ClusterNode): { readonly activity?: string } =>
+  omitUndefined({ activity: valueOr(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
 
 /** The broker runs, is registered and answers. The old registration lasts until its session ends, so kdr also needs an answer. */
 export const checkBrokerRejoined = (now: Survey, { broker, member: name, restarts }: FailedBroker): StepProgress => {
   const node = findNodeByName(now, name)
   if (node === undefined || !node.state.known) return { state: 'unknown', detail: `${name} could not be read` }
   if (node.state.value !== 'running') {
-    const line = node.signals.known ? node.signals.value.at(-1)?.line : undefined
+    const line = getLastLogSignal(node)
     // The detail also says what the platform waits for, for example a lower ordinal.
     const waits = node.waiting.known && node.waiting.value !== null ? ` (${node.waiting.value.message})` : ''
     const detail = `${name} is ${node.state.value}${waits}${line === undefined ? '' : `: ${line}`}`
@@ -52,27 +64,23 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
 
 /** Stops waiting where waiting cannot help, or where the broker needs a repair: the other brokers must not wait for it. */
 const skipIfHopeless = (now: Survey, { broker, member: name }: FailedBroker, progress: StepProgress): StepProgress => {
-  const state = findNodeByName(now, name)?.state
-  const failure = progress.state === 'under-way' && state?.known === true && state.value === 'stopped' ? classifyFailure(now, broker) : null
+  const failure = progress.state === 'under-way' && getNodeState(findNodeByName(now, name)) === 'stopped' ? classifyFailure(now, broker) : null
   const why = progress.fatalReason ?? (failure?.restart === 'no' ? `${name} exited: ${failure.because}` : null)
   return why === null ? progress : { state: 'done', detail: `${why}; NOT BACK, the recovery continues without it` }
 }
 
 /** The survey as it will be when the broker runs, is registered and leads the partitions that waited for it. */
-const withBrokerRejoined = (now: Survey, broker: number, node: string): Survey =>
-  projectBrokerLeading(
-    broker,
-    projectBroker(
-      projectNode(now, node, { state: known('running', 'projected'), uid: known('projected', 'projected'), waiting: known(null, 'projected') }),
-      broker,
-      {
-        registered: known(true, 'projected'),
-        reachable: known(true, 'projected'),
-      },
-    ),
-  )
+const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 'broker' | 'member'>): Survey => {
+  const yes = known(true, 'projected')
+  return projectBrokerLeading(broker, projectBroker(withNodeRunning(now, member), broker, { registered: yes, reachable: yes }))
+}
 
-export const waitForBrokerRejoin = ({ from, continueOnFailure }: { readonly from: Decision<FailedBroker>; readonly continueOnFailure?: true }): Step =>
+interface ContinueOnFailureOption {
+  /** Other brokers start after this one. If it keeps exiting, the recovery continues and asks for it at the end. */
+  readonly continueOnFailure?: true
+}
+
+export const waitForBrokerRejoin = ({ from, continueOnFailure }: FailedBrokerInputs & ContinueOnFailureOption): Step =>
   inspect<FailedBroker>({
     id: 'await-rejoin',
     title: 'Wait until the broker has rejoined',
@@ -87,7 +95,7 @@ export const waitForBrokerRejoin = ({ from, continueOnFailure }: { readonly from
       sentence: `wait until ${member} runs and broker ${broker} is registered again`,
       commands: [commands.list()],
     }),
-    expect: (now, { broker, member }) => withBrokerRejoined(now, broker, member),
+    expect: withBrokerRejoined,
     done: (now, failed) => (continueOnFailure === true ? skipIfHopeless(now, failed, checkBrokerRejoined(now, failed)) : checkBrokerRejoined(now, failed)),
   })
 
@@ -127,31 +135,17 @@ const recordConfirmedRepair = ({ step }: Decision<unknown>, broker: number, { li
 /** kdr already started the broker on that answer, and it died of the same line. */
 const hasDiedOfSameCause = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): boolean => confirmedRepairs.get(step)?.get(broker) === line
 
-interface ContinueOnFailureOption {
-  /** Other brokers start after this one. If it keeps exiting, the recovery continues and asks for it at the end. */
-  readonly continueOnFailure?: true
-}
-
-interface StartBrokerTarget {
+interface StartBrokerTarget extends NodeTarget {
   readonly broker: number
-  readonly member: string
-  readonly uid: string | null
   readonly disk: 'intact' | 'blank' | 'unknown'
   readonly question: RepairQuestion | null
 }
 
 /** `blank`: the broker will copy everything. `intact` needs proof for every volume. */
 const classifyStartDisk = (node: ClusterNode): StartBrokerTarget['disk'] => {
-  const states = node.volumes.map(({ state }) => (state.known ? state.value : 'unknown'))
+  const states = node.volumes.map(({ state }) => valueOr(state, 'unknown'))
   if (states.some((state) => state === 'blank' || state === 'gone')) return 'blank'
   return states.length > 0 && states.every((state) => state === 'intact') ? 'intact' : 'unknown'
-}
-
-/** The platform is about to start the node itself. A start by kdr could only disturb that. */
-export const isAutoRestarting = ({ revives, state, waiting }: ClusterNode): boolean => {
-  if (revives === 'never' || !state.known || !waiting.known) return false
-  const heldBack = waiting.value !== null && ['CrashLoopBackOff', 'ScaledDown'].includes(waiting.value.reason)
-  return state.value === 'pending' || (revives === 'always' && state.value === 'stopped' && !heldBack)
 }
 
 const DISK_LABELS: Readonly<Record<StartBrokerTarget['disk'], string>> = {
@@ -163,11 +157,10 @@ const DISK_LABELS: Readonly<Record<StartBrokerTarget['disk'], string>> = {
 export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), continueOnFailure }: BrokerStartInputs & ContinueOnFailureOption): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the broker. */
   let tried = false
-  return act<StartBrokerTarget>({
+  return buildStartStep<StartBrokerTarget>({
     id: 'start-broker',
     title: 'Start the failed broker and wait until it has rejoined',
     why: 'The replicas of the broker are on its disk. If it starts there, it copies only what it missed.',
-    effect: 'restart',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(15) },
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
@@ -176,23 +169,22 @@ export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), c
       const { broker, member: name } = from.value()
       const moved = describeBrokerMove(now, from.value())
       if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
-      const member = findNodeByName(now, name)
-      if (member === undefined || !member.state.known || !member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs` }
-      if (isAutoRestarting(member)) return { nothing: `the platform is starting ${name}` }
-      if (member.state.value === 'stopped') {
+      const { node, state } = observeNode(now, name) ?? {}
+      if (node === undefined) return unknownNodeState(name)
+      if (isAutoRestarting(node)) return { nothing: `the platform is starting ${name}` }
+      if (state === 'stopped') {
         const question = findRepairQuestion(now, broker)
         if (continueOnFailure === true && question !== null && hasDiedOfSameCause(from, broker, question))
           return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }
         await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-        return checkForeignFolders(now, disks.facts(), broker) ?? { target: { broker, member: name, uid: null, disk: classifyStartDisk(member), question } }
+        return checkForeignFolders(now, disks.facts(), broker) ?? { target: { broker, member: name, uid: null, disk: classifyStartDisk(node), question } }
       }
-      if (getBrokerStatus(now, broker).status === 'up') return { nothing: `${name} runs and serves` }
+      if (isBrokerUp(now, broker)) return { nothing: `${name} runs and serves` }
       if (hasNewIncarnation(now, from.value()) || classifyFailure(now, broker).restart === 'wait') return { nothing: `${name} runs` }
-      return { blocked: `${name} is ${member.state.value}: stop it first, then start it` }
+      return { blocked: `${name} is ${state}: stop it first, then start it` }
     },
-    recheckOnResume: true,
     raiseEffect: ({ disk }) => (disk === 'intact' ? 'restart' : 'change'),
-    preview: ({ broker, member, disk, question }, commands) => ({
+    describe: ({ broker, member, disk, question }) => ({
       sentence: `start ${member} (broker ${broker}) on ${DISK_LABELS[disk]}${question === null ? '' : ': was it repaired?'}`,
       changes: [
         ...(question === null ? [] : formatRepairQuestion(question)),
@@ -200,33 +192,23 @@ export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), c
           ? `kdr formats the disk if necessary, and broker ${broker} copies all its replicas again from their leaders`
           : `broker ${broker} registers again and catches up`,
       ],
-      commands: [commands.start(member)],
     }),
-    act: async (world, { broker, member, uid, question }, signal) => {
+    onStart: ({ broker, question }) => {
       tried = true
       disks.expire([broker])
       if (question !== null) recordConfirmedRepair(from, broker, question)
-      await world.change.platform.start({ name: member, uid }, signal)
     },
-    expect: (now, { broker, member }) => withBrokerRejoined(now, broker, member),
+    expect: withBrokerRejoined,
     done: (now) =>
       tried && continueOnFailure === true ? skipIfHopeless(now, from.value(), checkBrokerRejoined(now, from.value())) : checkBrokerRejoined(now, from.value()),
   })
 }
 
-interface ReconnectBrokerTarget {
-  readonly broker: number
-  readonly member: string
-  readonly uid: string | null
-  readonly status: string
-}
-
 export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: BrokerStartInputs): Step =>
-  act<ReconnectBrokerTarget>({
+  buildReconnectStep<NodeTarget & { readonly broker: number; readonly status: string }>({
     id: 'reconnect-broker',
     title: 'Reconnect the broker to its network',
     why: 'A broker that was cut off has its data. Back on its network it registers again. A restart would only make the outage longer.',
-    effect: 'change',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
@@ -235,23 +217,16 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       const { broker, member: name } = from.value()
       const moved = describeBrokerMove(now, from.value())
       if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
-      const member = findNodeByName(now, name)
-      if (member === undefined || !member.waiting.known || !member.uid.known) return { unknown: `kdr cannot see whether ${name} is on its network` }
-      if (member.waiting.value?.reason !== 'NoNetwork') return { nothing: `${name} is connected to its network` }
+      const node = findNodeByName(now, name)
+      if (node === undefined || !node.waiting.known || !node.uid.known) return { unknown: `kdr cannot see whether ${name} is on its network` }
+      if (node.waiting.value?.reason !== 'NoNetwork') return { nothing: `${name} is connected to its network` }
       await disks.refresh(world, now, [broker])
-      return { target: { broker, member: name, uid: member.uid.value, status: getBrokerStatus(now, broker).status } }
+      return { target: { broker, member: name, uid: node.uid.value, status: getBrokerStatus(now, broker).status } }
     },
-    preview: ({ broker, member }, commands) => ({
+    describe: ({ broker, member }) => ({
       sentence: `connect ${member} (broker ${broker}) to the network of the other brokers`,
       changes: [`broker ${broker} registers again and catches up`],
-      commands: [commands.reconnect(member)],
     }),
-    act: (world, { member, uid }, signal) => world.change.platform.reconnect({ name: member, uid }, signal),
-    expect: (now, { broker, member }) => withBrokerRejoined(now, broker, member),
-    done: (now, { member: name }) => {
-      const member = findNodeByName(now, name)
-      if (member === undefined || !member.waiting.known) return { state: 'unknown', detail: `${name} could not be read` }
-      if (member.waiting.value?.reason === 'NoNetwork') return { state: 'not-started', detail: member.waiting.value.message }
-      return checkBrokerRejoined(now, from.value())
-    },
+    expect: withBrokerRejoined,
+    done: (now) => checkBrokerRejoined(now, from.value()),
   })

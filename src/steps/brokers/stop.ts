@@ -1,32 +1,28 @@
 // Stops the failed broker, and waits until its old registration has expired. An earlier step decided which broker that is.
 import { compact } from '../../collections.ts'
-import { act, type Decision, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
 import { getBrokerStatus, hasQuorum } from '../../judgement/brokers/status.ts'
 import { recordLossOnRestartGuard } from '../../judgement/guards/replicas.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
-import { known } from '../../model/known.ts'
+import { isKnownFalse, known, valueOr } from '../../model/known.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
-import { projectBroker, projectBrokerDown, projectNode } from '../../survey/projection.ts'
+import { projectBroker, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, seconds } from '../../units.ts'
+import { buildStopStep, getNodeState, isBrokerUp, type NodeTarget, observeNode, withNodeStopped } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { describeBrokerMove, type FailedBroker, hasNewIncarnation, isIncarnationGone } from './failed-broker.ts'
+import { describeBrokerMove, type FailedBrokerInputs, hasNewIncarnation } from './failed-broker.ts'
 
-export type BrokerStepInputs = {
-  readonly from: Decision<FailedBroker>
+/** For a step that may start the broker. */
+export interface BrokerStartInputs extends FailedBrokerInputs {
+  readonly disks: ReplicaDisks
   readonly guards?: readonly Guard<{ readonly broker: number }>[]
 }
 
-/** For a step that may start the broker. */
-export type BrokerStartInputs = BrokerStepInputs & { readonly disks: ReplicaDisks }
-
-/** The node as it is now. kdr refuses to stop or start it when it has another incarnation by then. */
-interface StopBrokerTarget {
+interface StopBrokerTarget extends NodeTarget {
   readonly broker: number
-  readonly member: string
-  readonly uid: string | null
   /** The broker's status now: approval for a hung broker does not cover one that works again. */
   readonly status: string
   /** The platform restarts the node after every exit. */
@@ -38,57 +34,53 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = {
   name: 'G2',
   check: (now, { broker }) => {
     const node = findBrokerById(now, broker)?.member
-    return node?.known === true && getBrokerStatus(now, broker).status === 'up' ? checkBrokerStartOnNode(now, node.value) : null
+    return node?.known === true && isBrokerUp(now, broker) ? checkBrokerStartOnNode(now, node.value) : null
   },
 }
 
 export const stopFailedBroker = ({ from, disks, guards = [...brokerStopGuards(), restartPossibleGuard] }: BrokerStartInputs): Step =>
-  act<StopBrokerTarget>({
+  buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the remains of the failed broker',
     why: 'A frozen or half-dead broker must stop before a new one starts on the same disk. A graceful stop takes up to 120 s.',
-    effect: 'stop',
     aspects: ['members'],
     // A pod's own terminationGracePeriodSeconds may be longer than 120 s.
     budget: { expected: seconds(30), deadline: minutes(10) },
     guards: [...guards, recordLossOnRestartGuard(disks.facts)],
-    challenge: ({ member }) => member,
+    stop: { grace: GRACEFUL_STOP_MS },
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member: name, healthy } = from.value()
       const moved = describeBrokerMove(now, from.value())
       if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
       if (hasNewIncarnation(now, from.value())) return { nothing: `${name} already runs again` }
-      const member = findNodeByName(now, name)
-      if (member === undefined || !member.state.known || !member.uid.known) return { unknown: `kdr cannot tell whether ${name} still runs` }
-      if (member.state.value === 'stopped') return { nothing: `${name} does not run` }
+      const observed = observeNode(now, name)
+      if (observed === null) return { unknown: `kdr cannot tell whether ${name} still runs` }
+      if (observed.state === 'stopped') return { nothing: `${name} does not run` }
       const { status, because } = getBrokerStatus(now, broker)
       if (status === 'up' && !healthy) return { nothing: `kdr leaves it running, because it serves again: ${because}` }
       const failure = classifyFailure(now, broker)
       if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
       if (failure.restart === 'no') return { blocked: `${failure.kind}: ${failure.because}`, ...(failure.instead === null ? {} : { hint: failure.instead }) }
-      if (member.revives === 'always') await disks.refresh(world, now, [broker])
-      return { target: { broker, member: name, uid: member.uid.value, status, revives: member.revives === 'always' } }
+      const revives = observed.node.revives === 'always'
+      if (revives) await disks.refresh(world, now, [broker])
+      return { target: { broker, member: name, uid: observed.uid, status, revives } }
     },
-    preview: ({ broker, member, status, revives }, commands) => ({
+    describe: ({ broker, member, status, revives }) => ({
       sentence: `stop ${member} (broker ${broker})${revives ? '; the platform then starts it again' : ''}`,
       changes: compact([
         revives ? `the platform starts ${member} again on the same disk` : `${member} stays stopped until kdr starts it`,
         status === 'up' && `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
       ]),
-      commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
-    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, { grace: GRACEFUL_STOP_MS }, signal),
     expect: (now, { broker, member, revives }) =>
-      projectBroker(projectNode(now, member, { state: known(revives ? 'pending' : 'stopped', 'projected'), uid: known(null, 'projected') }), broker, {
-        reachable: known(false, 'projected'),
-      }),
+      projectBroker(withNodeStopped(now, member, revives ? 'pending' : 'stopped'), broker, { reachable: known(false, 'projected') }),
     done: (now, { member, uid }) => {
-      const gone = isIncarnationGone(now, { ...from.value(), member, uid })
-      if (gone === 'unknown') return { state: 'unknown', detail: `${member} could not be read` }
-      const waiting = findNodeByName(now, member)?.waiting
-      if (!gone && waiting?.known === true && waiting.value?.reason === 'Terminating') return { state: 'under-way', detail: `${member} is shutting down` }
-      return gone ? { state: 'done', detail: `${member} no longer runs` } : { state: 'not-started', detail: `${member} still runs` }
+      const observed = observeNode(now, member)
+      if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
+      if (observed.state === 'stopped' || observed.uid !== uid) return { state: 'done', detail: `${member} no longer runs` }
+      if (valueOr(observed.node.waiting, null)?.reason === 'Terminating') return { state: 'under-way', detail: `${member} is shutting down` }
+      return { state: 'not-started', detail: `${member} still runs` }
     },
   })
 
@@ -103,7 +95,7 @@ interface RegistrationExpiryTarget {
 }
 
 /** In ZooKeeper mode the broker's ephemeral node outlives the process by its session. A start before that exits with NODEEXISTS. */
-export const waitForRegistrationExpiry = ({ from }: BrokerStepInputs): Step =>
+export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
   inspect<RegistrationExpiryTarget>({
     id: 'await-expiry',
     title: 'Wait until the old registration of the broker has expired',
@@ -113,8 +105,7 @@ export const waitForRegistrationExpiry = ({ from }: BrokerStepInputs): Step =>
     resolve: async (world) => {
       const now = await world.survey()
       if (hasNewIncarnation(now, from.value())) return { nothing: 'the broker already runs again' }
-      const node = findNodeByName(now, from.value().member)
-      if (node?.state.known === true && node.state.value === 'running') return { nothing: 'the broker runs, so the registration is its own' }
+      if (getNodeState(findNodeByName(now, from.value().member)) === 'running') return { nothing: 'the broker runs, so the registration is its own' }
       if (retriesRegistrationItself(now, from.value().broker))
         return { nothing: 'no broker answers to show registrations; with KRaft the starting broker itself waits for the old one to expire' }
       return { target: { broker: from.value().broker, session: computeSessionExpiryWait(now) } }
@@ -135,10 +126,8 @@ export const waitForRegistrationExpiry = ({ from }: BrokerStepInputs): Step =>
 
 const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {
   if (!now.brokers.known) return { state: 'unknown', detail: `the registrations could not be read: ${now.brokers.why}` }
-  const registered = now.brokers.value.find(({ id }) => id === broker)?.registered
-  if (registered === undefined) return { state: 'done', detail: `broker ${broker} is not registered` }
+  const registered = findBrokerById(now, broker)?.registered
+  if (registered === undefined || isKnownFalse(registered)) return { state: 'done', detail: `broker ${broker} is not registered` }
   if (!registered.known) return { state: 'unknown', detail: `kdr cannot tell whether broker ${broker} is registered: ${registered.why}` }
-  return registered.value
-    ? { state: 'under-way', detail: `broker ${broker} is still registered (${registered.by})` }
-    : { state: 'done', detail: `broker ${broker} is not registered` }
+  return { state: 'under-way', detail: `broker ${broker} is still registered (${registered.by})` }
 }

@@ -1,28 +1,30 @@
 // Checks that every application is back, and names what is left to do if one is not.
 import { act, type Decision, inspect, type Step } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { ApplicationRole } from '../../model/rebuild.ts'
+import type { KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { OffsetResult } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { minutes, plural, seconds } from '../../units.ts'
+import { MIB, minutes, plural, seconds } from '../../units.ts'
 import { type ApplicationHealthUrls, type FoundApplications, findApplicationProblem } from '../rebuild/applications.ts'
 
 /** Problems that this process has found, by the name of an application or of the test event. */
 export type ApplicationProblems = Map<string, string>
 export const TEST_EVENT_KEY = 'test event'
 
+const recordProblem = (problems: ApplicationProblems, name: string, problem: string | null): void => {
+  if (problem === null) problems.delete(name)
+  else problems.set(name, problem)
+}
+
 interface ApplicationNamesTarget {
   readonly names: readonly string[]
 }
 
-interface ApplicationNameAndRole {
-  readonly name: string
-  readonly role: ApplicationRole
-}
+type ApplicationNameAndRole = Pick<KafkaApplication, 'name' | 'role'>
 
 export const listExpectedApplications = ({ applications, missing }: FoundApplications): readonly ApplicationNameAndRole[] => [
   ...applications,
@@ -48,11 +50,8 @@ export const checkApplicationHealth = (
     },
     preview: ({ names }) => `ask ${joinTruncated(names, 10)}`,
     act: async (world, { names }, signal) => {
-      for (const { name, role } of listApplications(await world.survey(['applications'])).filter((each) => names.includes(each.name))) {
-        const problem = await findApplicationProblem(world, name, role, healthUrls, signal)
-        if (problem === null) problems.delete(name)
-        else problems.set(name, problem)
-      }
+      const selected = listApplications(await world.survey(['applications'])).filter(({ name }) => names.includes(name))
+      for (const { name, role } of selected) recordProblem(problems, name, await findApplicationProblem(world, name, role, healthUrls, signal))
       checked = true
     },
     expect: (now) => now,
@@ -84,64 +83,38 @@ export const requireApplicationsBack = (found: Decision<FoundApplications>, prob
 
 // Sends one event through an application and finds it in Kafka by its id. This proves that events are processed again.
 
-interface TestEventRoute {
+interface TestEventTarget {
   readonly url: string
   readonly topic: string
-}
-
-interface TestEventTarget extends TestEventRoute {
   readonly id: string
 }
 
 const ARRIVAL_TIMEOUT_MS = seconds(30)
-const FETCH_LIMITS = { maxBytes: 1_048_576, maxWait: 500 }
+const FETCH_LIMITS = { maxBytes: MIB, maxWait: 500 }
 const PARALLEL_FETCHES = 16
 
-const readTopicOffsets = async (
-  world: WriteWorld,
-  ask: 'high-watermark' | 'last-stable',
-  topic: string,
-  signal: AbortSignal,
-): Promise<readonly OffsetResult[]> => {
+const readTopicOffsets = async (world: WriteWorld, ask: 'high-watermark' | 'last-stable', topic: string, signal: AbortSignal) => {
   const { partitions } = await world.kafka.metadata(signal)
   const at = Array.from(partitions.rowsOf(topic), ({ partition }) => ({ topic, partition }))
   return world.kafka.offsets({ ask }, at, signal)
 }
 
-interface EventSearchResult {
-  readonly found: boolean
-  /** Why a partition could not be read; null: all of them could. */
-  readonly unread: string | null
-}
-
 /**
  * Continues to read each partition from `next`. It fetches only partitions with new records: a broker answers the fetches of a
- * connection one after another, and waits for records at every empty partition.
+ * connection one after another, and waits for records at every empty partition. `unread`: why a partition could not be read.
  */
-const searchForEvent = async (
-  world: WriteWorld,
-  { topic, id }: TestEventTarget,
-  next: Map<number, bigint>,
-  signal: AbortSignal,
-): Promise<EventSearchResult> => {
-  const results = await mapConcurrently(
-    await readTopicOffsets(world, 'last-stable', topic, signal),
-    PARALLEL_FETCHES,
-    async ({ partition, offset: end }): Promise<EventSearchResult> => {
-      const from = next.get(partition) ?? 0n
-      if (!end.known) return { found: false, unread: `${formatPartition({ topic, partition })}: ${end.why}` }
-      if (end.value <= from) return { found: false, unread: null }
-      try {
-        const page = await world.kafka.fetch({ topic, partition }, from, FETCH_LIMITS, signal)
-        next.set(partition, page.next)
-        return { found: page.records.some(({ key, value }) => value?.includes(id) === true || key?.includes(id) === true), unread: null }
-      } catch (error) {
-        signal.throwIfAborted()
-        return { found: false, unread: errorMessage(error) }
-      }
-    },
-  )
-  return { found: results.some(({ found }) => found), unread: results.find(({ unread }) => unread !== null)?.unread ?? null }
+const searchForEvent = async (world: WriteWorld, { topic, id }: TestEventTarget, next: Map<number, bigint>, signal: AbortSignal) => {
+  const ends = await readTopicOffsets(world, 'last-stable', topic, signal)
+  const results = await mapConcurrently(ends, PARALLEL_FETCHES, async ({ partition, offset: end }): Promise<boolean | string> => {
+    const from = next.get(partition) ?? 0n
+    if (!end.known) return `${formatPartition({ topic, partition })}: ${end.why}`
+    if (end.value <= from) return false
+    const page = await world.kafka.fetch({ topic, partition }, from, FETCH_LIMITS, signal).catch(unlessAborted(signal, errorMessage))
+    if (typeof page === 'string') return page
+    next.set(partition, page.next)
+    return page.records.some(({ key, value }) => value?.includes(id) === true || key?.includes(id) === true)
+  })
+  return { found: results.includes(true), unread: results.find((result) => typeof result === 'string') ?? null }
 }
 
 /** Why the event did not arrive; null: it did. */
@@ -150,17 +123,14 @@ const sendAndFindEvent = async (world: WriteWorld, sent: TestEventTarget, signal
   const next = new Map(before.flatMap(({ partition, offset }) => (offset.known ? [[partition, offset.value] as const] : [])))
   const status = await world.change.services.send(sent.url, { id: sent.id, test: 'recovery', sentBy: 'kdr' }, signal)
   if (status < 200 || status > 299) return `${sent.url} answers HTTP ${status}`
-  let unread: string | null = null
-  for (const deadline = world.clock.monotonic() + ARRIVAL_TIMEOUT_MS; world.clock.monotonic() < deadline; await world.clock.sleep(seconds(1), signal)) {
-    const result = await searchForEvent(world, sent, next, signal)
-    if (result.found) return null
-    unread = result.unread
-  }
+  const search = () => searchForEvent(world, sent, next, signal)
+  const { found, unread } = await poll(world.clock, search, { until: (result) => result.found, every: seconds(1), timeout: ARRIVAL_TIMEOUT_MS, signal })
+  if (found) return null
   const accepted = `${sent.url} accepted the event, but ${sent.topic}`
   return unread === null ? `${accepted} does not have it` : `${accepted} could not be read completely: ${unread}`
 }
 
-export const sendTestEvent = (event: TestEventRoute | null, problems: ApplicationProblems): Step => {
+export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problems: ApplicationProblems): Step => {
   let result: string | null = null
   return act<TestEventTarget>({
     id: 'send-event',
@@ -175,12 +145,8 @@ export const sendTestEvent = (event: TestEventRoute | null, problems: Applicatio
       changes: ['one more event in the topic'],
     }),
     act: async (world, sent, signal) => {
-      const problem = await sendAndFindEvent(world, sent, signal).catch((error: unknown) => {
-        signal.throwIfAborted()
-        return errorMessage(error)
-      })
-      if (problem === null) problems.delete(TEST_EVENT_KEY)
-      else problems.set(TEST_EVENT_KEY, problem)
+      const problem = await sendAndFindEvent(world, sent, signal).catch(unlessAborted(signal, errorMessage))
+      recordProblem(problems, TEST_EVENT_KEY, problem)
       result = problem ?? `${sent.topic} has the event ${sent.id}`
     },
     expect: (now) => now,

@@ -36,27 +36,11 @@ const isRestoreReport = (value: unknown): value is JournalledRestoreReport =>
 const toRestoredRows = (report: JournalledRestoreReport, restoredAt: Instant): readonly RestoredPartitionReport[] => {
   const backedUpAt = parseInstant(report.backedUpAt ?? '')
   if (Number.isNaN(backedUpAt)) return []
-  return report.partitions.flatMap(
-    ({ topic, partition, base, records, topicId, sourceTopicId, through, lacking = 0, until = -1 }): RestoredPartitionReport[] => {
-      if (topicId == null || sourceTopicId == null || through === undefined) return []
-      const end = BigInt(base) + BigInt(records)
-      return [
-        {
-          topic,
-          partition,
-          topicId,
-          sourceTopicId,
-          through: BigInt(through),
-          lacking,
-          end,
-          until: until < 0 ? null : until,
-          backup: report.name,
-          backedUpAt,
-          restoredAt,
-        },
-      ]
-    },
-  )
+  return report.partitions.flatMap(({ topic, partition, base, records, topicId, sourceTopicId, through, lacking = 0, until = -1 }) => {
+    if (topicId == null || sourceTopicId == null || through === undefined) return []
+    const extent = { through: BigInt(through), lacking, end: BigInt(base) + BigInt(records), until: until < 0 ? null : until }
+    return [{ topic, partition, topicId, sourceTopicId, ...extent, backup: report.name, backedUpAt, restoredAt }]
+  })
 }
 
 /** The restores reported in these events of a run that began at `restoredAt`. */

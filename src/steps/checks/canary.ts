@@ -2,16 +2,18 @@
 // them back by their ids. A broker that only looks healthy does not pass.
 // Right after a recovery brokers are busy: if all records come back, but late, kdr sends new rounds for a while.
 // An acknowledged record counts as lost only if it is still missing after one more round.
-import { compact } from '../../collections.ts'
-import { act, type Step } from '../../engine/step.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { compact, sumBy } from '../../collections.ts'
+import { type ActWorld, act, type Step } from '../../engine/step.ts'
+import { errorMessage, hasCode } from '../../errors.ts'
 import { type HealthThresholds, joinTruncated } from '../../judgement/findings.ts'
 import { isKnownFalse, isKnownTrue, known } from '../../model/known.ts'
 import type { CanaryResult, Survey, SurveyedBroker } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
+import { poll, retry } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { formatDuration, hours, type Millis, minutes, seconds } from '../../units.ts'
+import { formatDuration, hours, MIB, type Millis, minutes, seconds } from '../../units.ts'
 
 export interface CanaryTarget {
   readonly topic: string
@@ -29,25 +31,28 @@ const PARALLEL_PARTITIONS = 16
  */
 const STALL_TIMEOUT_MS = seconds(45)
 
-/** With the extra time that kdr waits in this cluster. */
-type CanaryWorld = WriteWorld & { readonly extraTimeout?: Millis }
-
 /** The acknowledged records of a partition that have not come back yet, and the offset to read them from. */
 interface PendingCanaryRecords {
   readonly ids: Set<string>
   from: bigint | null
 }
 
-const countPending = (pending: readonly PendingCanaryRecords[]): number => pending.reduce((sum, { ids }) => sum + ids.size, 0)
+const countPending = (pending: readonly PendingCanaryRecords[]): number => sumBy(pending, ({ ids }) => ids.size)
+
+/** One partition for each broker, which leads it. The next brokers have its other replicas. */
+export const assignCanaryReplicas = (brokers: readonly number[]): CanaryTarget['assignments'] =>
+  brokers.map((_, first) => [...brokers.slice(first), ...brokers.slice(0, first)].slice(0, 3))
+
+export const computeP99 = (latencies: readonly Millis[]): Millis => latencies.toSorted((a, b) => a - b)[Math.ceil(latencies.length * 0.99) - 1] ?? 0
 
 /** Counts the records that came back, and detects when no response has arrived for too long. */
 class CanaryProgress {
-  readonly #world: CanaryWorld
+  readonly #world: ActWorld
   readonly #total: number
   #done = 0
   #last: Millis
 
-  constructor(world: CanaryWorld, total: number) {
+  constructor(world: ActWorld, total: number) {
     this.#world = world
     this.#total = total
     this.#last = world.clock.monotonic()
@@ -67,29 +72,15 @@ class CanaryProgress {
   get isStalled(): boolean {
     return this.#world.clock.monotonic() - this.#last >= STALL_TIMEOUT_MS + (this.#world.extraTimeout ?? 0)
   }
-}
 
-type CanaryRound = Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99' | 'problem'>
-
-/** Repeats work that may fail while leaders move. */
-const retryUntilStalled = async <T>(world: WriteWorld, progress: CanaryProgress, pause: Millis, work: () => Promise<T>, signal: AbortSignal): Promise<T> => {
-  for (;;) {
-    try {
-      return await work()
-    } catch (error) {
-      if (progress.isStalled) throw error
-      await world.clock.sleep(pause, signal)
-    }
+  /** Repeats work that may fail while leaders move. */
+  retry<T>(every: Millis, work: () => Promise<T>, signal: AbortSignal): Promise<T> {
+    return retry(this.#world.clock, work, { every, when: () => !this.isStalled, signal })
   }
 }
 
 /** Records that the last round still waited for count as records of this one. */
-const sendRound = async (
-  world: CanaryWorld,
-  { topic, assignments }: CanaryTarget,
-  pending: readonly PendingCanaryRecords[],
-  signal: AbortSignal,
-): Promise<CanaryRound> => {
+const sendRound = async (world: ActWorld, { topic, assignments }: CanaryTarget, pending: readonly PendingCanaryRecords[], signal: AbortSignal) => {
   const sent = assignments.length * RECORDS_PER_PARTITION + countPending(pending)
   const progress = new CanaryProgress(world, sent)
   const latencies: Millis[] = []
@@ -100,12 +91,11 @@ const sendRound = async (
       return 0
     }),
   )
-  latencies.sort((a, b) => a - b)
   return {
     sent,
-    received: receivedCounts.reduce((sum, records) => sum + records, 0),
+    received: sumBy(receivedCounts, (records) => records),
     ledBy: assignments.flatMap(([leader = -1], partition) => (receivedCounts[partition] !== 0 && pending[partition]?.ids.size === 0 ? [leader] : [])),
-    p99: Math.round(latencies[Math.ceil(latencies.length * 0.99) - 1] ?? 0),
+    p99: Math.round(computeP99(latencies)),
     problem,
   }
 }
@@ -113,7 +103,7 @@ const sendRound = async (
 /** Returns the number of records that came back. Adds the write latencies to `latencies`. */
 const roundTripPartition = async (
   world: WriteWorld,
-  at: { readonly topic: string; readonly partition: number },
+  at: TopicPartition,
   pending: PendingCanaryRecords,
   latencies: Millis[],
   progress: CanaryProgress,
@@ -128,7 +118,7 @@ const roundTripPartition = async (
     const record = { key: Buffer.from(id), value: Buffer.from(id) }
     const start = clock.monotonic()
     // A retry sends the same id again, which counts once.
-    const base = await retryUntilStalled(world, progress, seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
+    const base = await progress.retry(seconds(0.5), () => change.probe.produce(at, [record], signal), signal)
     // The first record includes the time for connections and finding the leader. It counts, but its time does not.
     if (id !== ids[0]) latencies.push(clock.monotonic() - start)
     pending.from ??= base
@@ -138,7 +128,7 @@ const roundTripPartition = async (
   let next = pending.from ?? 0n
   while (missing.size > 0 && !progress.isStalled) {
     const from = next
-    const page = await retryUntilStalled(world, progress, seconds(0.5), () => kafka.fetch(at, from, { maxBytes: 1_048_576, maxWait: 500 }, signal), signal)
+    const page = await progress.retry(seconds(0.5), () => kafka.fetch(at, from, { maxBytes: MIB, maxWait: 500 }, signal), signal)
     const received = page.records.filter(({ value }) => missing.delete(value?.toString() ?? '')).length
     if (received > 0) progress.add(received)
     else await clock.sleep(seconds(0.1), signal)
@@ -162,25 +152,34 @@ export const generateCanaryTopicName = (clock: Clock, concurrent: boolean): stri
   `${CANARY_TOPIC_PREFIX}${concurrent ? `at${Math.floor(clock.now() / 1000)}_` : ''}${clock.randomHex(6)}`
 
 /** Stops after a round whose 99th percentile is below `p99Limit`. */
-const runCanary = async (world: CanaryWorld, target: CanaryTarget, p99Limit: Millis, signal: AbortSignal): Promise<CanaryResult> => {
+const runCanary = async (world: ActWorld, target: CanaryTarget, p99Limit: Millis, signal: AbortSignal): Promise<CanaryResult> => {
   const { topic, assignments } = target
   const pending = assignments.map((): PendingCanaryRecords => ({ ids: new Set(), from: null }))
-  let round: CanaryRound = { sent: assignments.length * RECORDS_PER_PARTITION, received: 0, ledBy: [], p99: 0, problem: null }
+  let round: Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99' | 'problem'> = {
+    sent: assignments.length * RECORDS_PER_PARTITION,
+    received: 0,
+    ledBy: [],
+    p99: 0,
+    problem: null,
+  }
   let rounds = 0
   let waited = false
   let left = false
+  let slowUntil = Number.POSITIVE_INFINITY
+  const sendNextRound = async (): Promise<boolean> => {
+    round = await sendRound(world, target, pending, signal)
+    rounds += 1
+    slowUntil = Math.min(slowUntil, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
+    if (countPending(pending) === 0) return round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= slowUntil
+    // Missing records get one more round.
+    const isLast = waited
+    waited = true
+    return isLast
+  }
   await deleteAbandonedCanaries(world, TIMED_TOPIC_PATTERN.test(topic), signal)
   try {
     await createCanaryTopic(world, target, signal)
-    for (let end = Number.POSITIVE_INFINITY; ; ) {
-      round = await sendRound(world, target, pending, signal)
-      rounds += 1
-      end = Math.min(end, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
-      const missing = countPending(pending) > 0
-      if (missing ? waited : round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= end) break
-      waited ||= missing
-      await world.clock.sleep(RETRY_INTERVAL_MS, signal)
-    }
+    await poll(world.clock, sendNextRound, { until: (isLast) => isLast, every: RETRY_INTERVAL_MS, signal })
   } catch (error) {
     round = { ...round, problem: errorMessage(error) }
   } finally {
@@ -193,21 +192,22 @@ const runCanary = async (world: CanaryWorld, target: CanaryTarget, p99Limit: Mil
 }
 
 /** delete.topic.enable=false: a topic that stays does not mean that a broker has failed. */
-const isDeletionDisabled = (error: unknown): boolean => error instanceof KdrError && error.code === 'kafka-topic-deletion-disabled'
+const isDeletionDisabled = (error: unknown): boolean => hasCode(error, 'kafka-topic-deletion-disabled')
+
+export const createProbeTopic = ({ change }: WriteWorld, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<void> =>
+  change.probe.createTopic(topic, assignments, { 'min.insync.replicas': String(Math.min(CANARY_MIN_ISR, assignments[0]?.length ?? 1)) }, signal)
 
 /**
  * After the ZooKeeper quorum was lost, a controller whose session ended answers UNKNOWN_SERVER_ERROR until it has a new one
  * (KeeperException, ZkAdminManager.createTopics). kdr then deletes what exists of the topic and tries again.
  */
-const createCanaryTopic = (world: CanaryWorld, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<void> => {
-  const { probe } = world.change
-  const configs = { 'min.insync.replicas': String(Math.min(CANARY_MIN_ISR, assignments[0]?.length ?? 1)) }
+const createCanaryTopic = (world: ActWorld, target: CanaryTarget, signal: AbortSignal): Promise<void> => {
   const createOnce = () =>
-    probe.createTopic(topic, assignments, configs, signal).catch(async (error: unknown) => {
-      await probe.deleteTopic(topic, signal).catch(() => undefined)
+    createProbeTopic(world, target, signal).catch(async (error: unknown) => {
+      await world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined)
       throw error
     })
-  return retryUntilStalled(world, new CanaryProgress(world, 0), RETRY_INTERVAL_MS, createOnce, signal)
+  return new CanaryProgress(world, 0).retry(RETRY_INTERVAL_MS, createOnce, signal)
 }
 
 /** Deletes canary topics that a killed run of kdr left. `concurrent`: only those that are too old to belong to a live run. */
@@ -238,7 +238,6 @@ interface CanaryStepOptions {
   /** Brokers that must be registered, otherwise the canary proves nothing. */
   readonly through: () => readonly number[]
   readonly thresholds: HealthThresholds
-  /** `canary` when left out. */
   readonly id?: 'canary' | 'canary-when-built'
   /** Other runs may go on at the same time. */
   readonly concurrent?: boolean
@@ -262,11 +261,9 @@ export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurre
       const isLive = ({ registered }: SurveyedBroker) => isKnownTrue(registered) || (concurrent && !registered.known)
       const live = now.brokers.value.filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker))).map(({ id }) => id)
       const missing = required.filter((id) => !live.includes(id))
-      if (missing.length > 0 || live.length === 0)
-        return { unknown: `${missing.length === 0 ? 'no broker' : `broker ${joinTruncated(missing)}`} is ${missing.length === 0 ? '' : 'not '}registered` }
-      const replicas = Math.min(3, live.length)
-      const assignments = live.map((_, first) => Array.from({ length: replicas }, (__, next) => live[(first + next) % live.length] ?? -1))
-      return { target: { topic: generateCanaryTopicName(world.clock, concurrent), assignments } }
+      if (missing.length > 0) return { unknown: `broker ${joinTruncated(missing)} is not registered` }
+      if (live.length === 0) return { unknown: 'no broker is registered' }
+      return { target: { topic: generateCanaryTopicName(world.clock, concurrent), assignments: assignCanaryReplicas(live) } }
     },
     preview: ({ topic, assignments }) => ({
       sentence: `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, read them back, then delete the topic`,
@@ -280,7 +277,7 @@ export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurre
       const p99Limit = thresholds.roundTripP99
       const detail = compact([
         `${received} of ${sent} canary records came back, p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
-        ...(p99 < p99Limit ? [] : [`slower than ${formatDuration(p99Limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`]),
+        p99 >= p99Limit && `slower than ${formatDuration(p99Limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`,
         waited === true && lost === 0 && 'some could be read only after a second wait',
         left === true && `topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`,
       ]).join('; ')

@@ -1,12 +1,13 @@
 // Measures the loss of a recovery at its verification: asks the leaders where the epochs of the baselines end, and
 // subtracts.
+import { sumBy, unique } from '../../collections.ts'
 import type { Decision } from '../../engine/step.ts'
 import { type HealthCheck, joinTruncated, passCheck } from '../../judgement/findings.ts'
 import { type LeaderEpochEnds, measureRecordLoss } from '../../judgement/loss/measure.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { type Known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import { listPartitionRows, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { plural } from '../../units.ts'
@@ -26,7 +27,7 @@ const MAX_EPOCH_ATTEMPTS = 8
 
 /** The doubt about partitions or topics that may have elected a replica outside the ISR; null: there are none. */
 export const describeStaleLeaderRisk = (names: readonly string[]): string | null =>
-  names.length === 0 ? null : `a stale replica may have led ${joinTruncated([...new Set(names)], 3)}`
+  names.length === 0 ? null : `a stale replica may have led ${joinTruncated(unique(names), 3)}`
 
 /** What a scenario knows that the baselines do not. */
 interface ScenarioLossHints {
@@ -48,7 +49,7 @@ export const createLossMeter = (disks: ReplicaDisks, { doubt = () => null, atRis
       const baselines = disks.baselines().filter(({ ends }) => Object.keys(ends).length > 0)
       if (baselines.length === 0) return
       const now = await surveyWithPartitions(world)
-      const led = now.partitions.known && !isProjected(now) ? [...now.partitions.value.rows()].filter(({ leader }) => leader >= 0) : []
+      const led = isProjected(now) ? [] : listPartitionRows(now).filter(({ leader }) => leader >= 0)
       const queries = led.flatMap(({ topic, partition }) =>
         baselines.flatMap(({ ends }) => ends[formatPartition({ topic, partition })]?.marks ?? []).map(({ epoch }) => ({ topic, partition, epoch })),
       )
@@ -109,6 +110,6 @@ export const describeUnboundedLoss = (judged: Decision<LeaderlessVerdicts>): str
   const elections = judged.valueOrNull()?.elections ?? []
   const unbounded = elections.filter(({ acknowledged }) => acknowledged.atMost === null)
   if (unbounded.length === 0) return null
-  const least = elections.reduce((sum, { acknowledged }) => sum + acknowledged.atLeast, 0)
+  const least = sumBy(elections, ({ acknowledged }) => acknowledged.atLeast)
   return `at least ${least} acknowledged records, possibly more, of ${joinTruncated(unbounded.map(({ name }) => name))}: the operator accepted this loss`
 }

@@ -1,14 +1,14 @@
 // Probes of `kdr verify`: a short load test in a topic of its own, and a wrapper that makes a step report its failure.
 // A recovery stops where a probe fails. A verification reports it and goes on.
 import { act, isWriteStep, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import type { LoadTestResult } from '../../judgement/performance.ts'
 import { isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
 import type { SurveyedBroker } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
-import { formatBytes, formatDuration, type Millis, minutes, seconds } from '../../units.ts'
-import { type CanaryTarget, generateCanaryTopicName } from './canary.ts'
+import { formatBytes, formatDuration, KIB, MIB, type Millis, minutes, seconds } from '../../units.ts'
+import { assignCanaryReplicas, type CanaryTarget, computeP99, createProbeTopic, generateCanaryTopicName } from './canary.ts'
 
 /** The test ends at whichever limit comes first. */
 export interface LoadTestLimits {
@@ -16,9 +16,9 @@ export interface LoadTestLimits {
   readonly bytes: number
 }
 
-export const DEFAULT_LOAD_TEST_LIMITS: LoadTestLimits = { length: seconds(10), bytes: 256 * 1024 * 1024 }
+export const DEFAULT_LOAD_TEST_LIMITS: LoadTestLimits = { length: seconds(10), bytes: 256 * MIB }
 
-const RECORD_BYTES = 1024
+const RECORD_BYTES = KIB
 const RECORDS_PER_BATCH = 100
 const LOAD_TEST_SOURCE = 'load test'
 /** A disk must have at least this many times the test's bytes free. */
@@ -31,12 +31,7 @@ const listBrokersLowOnSpace = (brokers: readonly SurveyedBroker[], bytes: number
   )
 
 /** Writes to all partitions at once, to each one batch after another. The first batch of each opens connections, and does not count. */
-const measureThroughput = async (
-  world: WriteWorld,
-  { topic, assignments }: CanaryTarget,
-  { length, bytes }: LoadTestLimits,
-  signal: AbortSignal,
-): Promise<LoadTestResult> => {
+const measureThroughput = async (world: WriteWorld, { topic, assignments }: CanaryTarget, { length, bytes }: LoadTestLimits, signal: AbortSignal) => {
   const { clock, change } = world
   const value = Buffer.from(clock.randomHex(RECORD_BYTES / 2))
   const batch = Array.from({ length: RECORDS_PER_BATCH }, () => ({ key: null, value }))
@@ -44,21 +39,20 @@ const measureThroughput = async (
   await Promise.all(assignments.map((_, partition) => send(partition)))
   const latencies: Millis[] = []
   const start = clock.monotonic()
-  const isOver = () => clock.monotonic() - start >= length || latencies.length * RECORDS_PER_BATCH * RECORD_BYTES >= bytes || world.interruptSignal.aborted
+  const countBytes = () => latencies.length * RECORDS_PER_BATCH * RECORD_BYTES
+  const isOver = () => clock.monotonic() - start >= length || countBytes() >= bytes || world.interruptSignal.aborted
   await Promise.all(
     assignments.map(async (_, partition) => {
       while (!isOver()) {
         const since = clock.monotonic()
         await send(partition)
         latencies.push(clock.monotonic() - since)
-        world.reportProgress({ detail: `${formatBytes(latencies.length * RECORDS_PER_BATCH * RECORD_BYTES)} written` })
+        world.reportProgress({ detail: `${formatBytes(countBytes())} written` })
       }
     }),
   )
   const took = Math.max(1, clock.monotonic() - start)
-  latencies.sort((a, b) => a - b)
-  const p99 = latencies[Math.ceil(latencies.length * 0.99) - 1] ?? 0
-  return { at: clock.now(), bytesPerSecond: Math.round((latencies.length * RECORDS_PER_BATCH * RECORD_BYTES * 1000) / took), p99: Math.round(p99 * 10) / 10 }
+  return { at: clock.now(), bytesPerSecond: Math.round((countBytes() * 1000) / took), p99: Math.round(computeP99(latencies) * 10) / 10 }
 }
 
 /** `onResult` gets the result, or the reason why there is none. */
@@ -77,31 +71,21 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
       const live = brokers.value.filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
       const full = listBrokersLowOnSpace(live, limits.bytes)
       if (full.length > 0) return { blocked: `the disk of broker ${joinTruncated(full)} has too little room for a load test` }
-      const ids = live.map(({ id }) => id)
-      if (ids.length === 0) return { unknown: 'no broker answers' }
-      const assignments = ids.map((_, first) => Array.from({ length: Math.min(3, ids.length) }, (__, next) => ids[(first + next) % ids.length] ?? -1))
-      return { target: { topic: generateCanaryTopicName(world.clock, true), assignments } }
+      if (live.length === 0) return { unknown: 'no broker answers' }
+      return { target: { topic: generateCanaryTopicName(world.clock, true), assignments: assignCanaryReplicas(live.map(({ id }) => id)) } }
     },
     preview: ({ topic, assignments }) => ({
       sentence: `create ${topic}, write to it for ${formatDuration(limits.length)}, at most ${formatBytes(limits.bytes)}, then delete it`,
       changes: [`${assignments.length} partitions take records of kdr; other clients share the brokers with them meanwhile`],
     }),
     act: async (world, target, signal) => {
-      const { probe } = world.change
-      try {
-        const replicas = target.assignments[0]?.length ?? 1
-        await probe.createTopic(target.topic, target.assignments, { 'min.insync.replicas': String(Math.min(2, replicas)) }, signal)
-        const load = await measureThroughput(world, target, limits, signal)
-        detail = `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`
-        onResult(known(load, LOAD_TEST_SOURCE))
-      } catch (error) {
-        signal.throwIfAborted()
-        detail = errorMessage(error)
-        onResult(unknown(detail, LOAD_TEST_SOURCE))
-      } finally {
-        // The next canary deletes what is left.
-        await probe.deleteTopic(target.topic, signal).catch(() => undefined)
-      }
+      const measuring = createProbeTopic(world, target, signal)
+        .then(() => measureThroughput(world, target, limits, signal))
+        .catch(unlessAborted(signal, errorMessage))
+      // The next canary deletes what is left.
+      const load = await measuring.finally(() => world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined))
+      detail = typeof load === 'string' ? load : `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`
+      onResult(typeof load === 'string' ? unknown(load, LOAD_TEST_SOURCE) : known(load, LOAD_TEST_SOURCE))
     },
     expect: (now) => now,
     done: () => (detail === null ? { state: 'not-started', detail: 'no record was sent' } : { state: 'done', detail }),
@@ -128,17 +112,13 @@ export const reportInsteadOfFailing = (step: Step, failures: ProbeFailures): Ste
     },
   }
   if (!isWriteStep(step)) return tolerant as Step
-  const { act } = step
   return {
     ...tolerant,
     act: async (world, target, signal) => {
-      try {
-        return await act(world, target, signal)
-      } catch (error) {
-        signal.throwIfAborted()
-        failures.set(step.id, errorMessage(error))
-        return undefined
-      }
+      const result = await step.act(world, target, signal).catch(unlessAborted(signal, errorMessage))
+      if (typeof result !== 'string') return result
+      failures.set(step.id, result)
+      return undefined
     },
   } as Step
 }

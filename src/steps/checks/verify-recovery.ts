@@ -1,5 +1,5 @@
 // Verifies a recovery: the RTO clock stops here, and only here. Unknown never becomes PASS.
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { type HealthCheck, type HealthThresholds, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth } from '../../judgement/health.ts'
@@ -8,6 +8,8 @@ import { toEvidence } from '../../model/evidence.ts'
 import { findBrokerById, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural, seconds } from '../../units.ts'
+import { formatUnderReplicatedCommand } from '../partitions/tool-commands.ts'
+import { surveyUntil } from '../polling.ts'
 import { didCanaryPassBroker } from './canary.ts'
 import type { LossMeter } from './loss-meter.ts'
 
@@ -19,17 +21,7 @@ const LEADER_BALANCE_CHECK = 'leader-balance'
 const describeFailedChecks = (checks: readonly HealthCheck[]): readonly string[] =>
   checks.filter(isFailedOrUnknown).map(({ result, title, detail }) => `${title}: ${result}, ${detail}`)
 
-/** Problems that existed before the run. */
-const describePriorProblems = (checks: readonly HealthCheck[]): string => {
-  const text = [...new Set(checks.flatMap(({ before }) => before ?? []))]
-  return text.length === 0 ? '' : `; problems from before the run: ${text.join('; ')}`
-}
-
-/** Checks that had nothing to examine. They do not count as passed. */
-const describeSkippedChecks = (checks: readonly HealthCheck[]): string => {
-  const text = [...new Set(checks.flatMap(({ result, detail }) => (result === 'NOT_CHECKED' ? [detail] : [])))]
-  return text.length === 0 ? '' : `; not checked: ${text.join('; ')}`
-}
+const formatRemarks = (label: string, remarks: readonly string[]): string => (remarks.length === 0 ? '' : `; ${label}: ${remarks.join('; ')}`)
 
 /** What a recovery has to prove. */
 export interface RecoveryCriteria {
@@ -49,26 +41,20 @@ export interface RecoveryCriteria {
   readonly loss: LossMeter
 }
 
-interface VerifyRecoveryTarget {
-  readonly brokers: readonly number[]
-}
-
-const wholeSurvey = (survey: Survey): Survey => survey
-
 /** Runs every check against what the run changed. */
-const createHealthChecker = ({ through, before, priorProblems, thresholds, extraChecks, scope = wholeSurvey }: Omit<RecoveryCriteria, 'loss'>) => {
+const createHealthChecker = ({ through, before, priorProblems, thresholds, extraChecks, scope }: Omit<RecoveryCriteria, 'loss'>) => {
   let found: PreexistingProblems | null = null
   return (now: Survey): readonly HealthCheck[] => {
     const surveyBefore = before()
     found ??= priorProblems?.valueOrNull() ?? (surveyBefore === null ? NO_PREEXISTING_PROBLEMS : findPreexistingProblems(surveyBefore, through()))
-    return [...checkClusterHealth(scope(now), thresholds, found), ...(extraChecks?.(now) ?? [])]
+    return [...checkClusterHealth(scope?.(now) ?? now, thresholds, found), ...(extraChecks?.(now) ?? [])]
   }
 }
 
 export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
   const { through, extraAspects = [], loss } = criteria
   const checks = createHealthChecker(criteria)
-  return inspect<VerifyRecoveryTarget>({
+  return inspect<{ readonly brokers: readonly number[] }>({
     id: 'verify-recovery',
     title: 'Verify the recovery',
     why: 'Every broker must be up, and every partition must have a leader and its full ISR. Records must pass through each recovered broker.',
@@ -81,10 +67,7 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
     },
     preview: ({ brokers }, commands) => ({
       sentence: `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ${brokers.length === 0 ? 'is' : 'are'} healthy`,
-      commands: [
-        commands.kafka('kafka-topics', ['--describe', '--under-replicated-partitions']),
-        commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions']),
-      ],
+      commands: [formatUnderReplicatedCommand(commands), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],
     }),
     examined: (now) => toEvidence(checks(now).filter(({ id, result }) => !ADVISORY_CHECKS.has(id) && result === 'PASS').length, 'check'),
     done: (now, { brokers }) => {
@@ -103,13 +86,11 @@ const summarizeVerification = (now: Survey, brokers: readonly number[], all: rea
   const silent = brokers.filter((broker) => !didCanaryPassBroker(now, broker))
   const wrong = compact([...describeFailedChecks(checks), silent.length > 0 && `no canary record came back through broker ${joinTruncated(silent)}`])
   const measure = { done: checks.length + 1 - wrong.length, total: checks.length + 1, unit: 'checks' }
-  return wrong.length === 0
-    ? {
-        state: 'done',
-        detail: `${measure.total} checks passed${describeSkippedChecks(needed)}${advisory.length > 0 ? `; also: ${advisory.join('; ')}` : ''}${describePriorProblems(checks)}`,
-        measure,
-      }
-    : { state: 'under-way', detail: wrong.join('; '), measure }
+  if (wrong.length > 0) return { state: 'under-way', detail: wrong.join('; '), measure }
+  // Checks that had nothing to examine do not count as passed.
+  const skipped = formatRemarks('not checked', unique(needed.flatMap(({ result, detail }) => (result === 'NOT_CHECKED' ? [detail] : []))))
+  const prior = formatRemarks('problems from before the run', unique(checks.flatMap(({ before }) => before ?? [])))
+  return { state: 'done', detail: `${measure.total} checks passed${skipped}${formatRemarks('also', advisory)}${prior}`, measure }
 }
 
 interface StabilitySample {
@@ -117,9 +98,6 @@ interface StabilitySample {
   /** null: the incarnation could not be read. */
   readonly brokers: readonly { readonly id: number; readonly incarnation: string | null }[]
 }
-
-/** One slow answer must not decide whether a broker was restarted. */
-const MAX_SURVEY_ATTEMPTS = 10
 
 /** Compares two samples an interval apart, and every survey between them. The result is reported separately, outside the RTO. */
 export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { readonly interval: Millis }): Step => {
@@ -133,14 +111,12 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'reassigning', ...extraAspects],
     budget: { expected: interval, deadline: interval + minutes(2), scalesWithCluster: true },
     resolve: async (world) => {
-      for (let attempt = 1; ; attempt += 1) {
-        const now = await world.survey()
-        const brokers = through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) }))
-        const unreadable = brokers.filter(({ incarnation }) => incarnation === null).map(({ id }) => id)
-        if (unreadable.length === 0 || isProjected(now)) return { target: { since: now.takenAt, brokers } }
-        if (attempt === MAX_SURVEY_ATTEMPTS) return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: 'kdr doctor' }
-        await world.clock.sleep(seconds(1))
-      }
+      const listUnreadable = (now: Survey) => (isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null))
+      // One slow answer must not decide whether a broker was restarted.
+      const now = await surveyUntil(world, (each) => listUnreadable(each).length === 0, { attempts: 10 })
+      const unreadable = listUnreadable(now)
+      if (unreadable.length > 0) return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: 'kdr doctor' }
+      return { target: { since: now.takenAt, brokers: through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) })) } }
     },
     preview: () => `watch the cluster for ${formatDuration(interval)}`,
     done: (now, { since, brokers }) => {
@@ -148,10 +124,10 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
       const wrong = describeFailedChecks(checks.filter(({ id }) => !ADVISORY_CHECKS.has(id))).join('; ')
       const settled = wrong === '' && now.takenAt - since >= interval
       const skewed = describeFailedChecks(checks.filter(({ id }) => id === LEADER_BALANCE_CHECK)).map((text) => `; also: ${text}`)
-      const detail = settled ? `healthy for ${formatDuration(now.takenAt - since)}${skewed.join('')}` : wrong === '' ? 'healthy so far' : wrong
+      const detail = settled ? `healthy for ${formatDuration(now.takenAt - since)}${skewed.join('')}` : wrong || 'healthy so far'
       const restarted = brokers.filter(({ id, incarnation }) => ![null, incarnation].includes(getBrokerIncarnation(now, id))).map(({ id }) => id)
       if (restarted.length > 0) return { state: 'under-way', detail, fatalReason: `broker ${joinTruncated(restarted)} restarted during the check` }
-      return settled ? { state: 'done', detail } : { state: 'under-way', detail }
+      return { state: settled ? 'done' : 'under-way', detail }
     },
   })
 }

@@ -1,11 +1,11 @@
 // The first way to free disk space: delete what Kafka would delete itself if it could start. No client misses that.
 // kdr deletes nothing on the disk of a running broker. A broker that its platform starts again and again, or that goes
 // on without a full directory, has to stop first.
-import { compact } from '../../collections.ts'
-import { act, type Decision, type Guard, type Step } from '../../engine/step.ts'
-import { KdrError } from '../../errors.ts'
+import { compact, sumBy } from '../../collections.ts'
+import { act, type Guard, type Step } from '../../engine/step.ts'
+import { hasCode, KdrError } from '../../errors.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus, isOutOfService } from '../../judgement/brokers/status.ts'
+import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { brokerStopGuards, checkBrokerStartOnNode } from '../../judgement/guards/start-stop.ts'
@@ -13,16 +13,15 @@ import { known } from '../../model/known.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import { type DeletableFiles, GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
-import { isProjected, projectBroker, projectNode } from '../../survey/projection.ts'
+import { isProjected, projectBroker } from '../../survey/projection.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
-import type { FailedBroker } from '../brokers/failed-broker.ts'
-import { type DiskMeasurement, type LeftoverDeletion, listBoundClaims, readClaimSizes, readNodeDiskUsage } from './measure.ts'
+import type { FailedBroker, FailedBrokerInputs } from '../brokers/failed-broker.ts'
+import { getNodeState, isBrokerUp, withNodeStopped, withVolumesChanged } from '../nodes.ts'
+import { surveyUntil } from '../polling.ts'
+import { type LeftoverDeletion, type MeasuredDiskInputs, readBoundClaims, readNodeDiskUsage } from './measure.ts'
 
 /** Without its uid: a broker that crashes at every start has another one every few seconds. */
-interface StopForCleanupTarget {
-  readonly broker: number
-  readonly member: string
-}
+type StopForCleanupTarget = Pick<FailedBroker, 'broker' | 'member'>
 
 const restartPossibleGuard: Guard<StopForCleanupTarget> = { name: 'G2', check: (now, { member }) => checkBrokerStartOnNode(now, member) }
 
@@ -35,12 +34,12 @@ const stopCurrentIncarnation = async ({ survey, change }: WriteWorld, name: stri
     try {
       return await change.platform.stop({ name, uid: uid.value }, { grace: GRACEFUL_STOP_MS }, signal)
     } catch (error) {
-      if (attempt === MAX_STOP_ATTEMPTS || !(error instanceof KdrError && error.code === 'member-changed')) throw error
+      if (attempt === MAX_STOP_ATTEMPTS || !hasCode(error, 'member-changed')) throw error
     }
   }
 }
 
-export const stopBrokerForCleanup = ({ from, measured }: { readonly from: Decision<FailedBroker>; readonly measured: Decision<DiskMeasurement> }): Step =>
+export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): Step =>
   act<StopForCleanupTarget>({
     id: 'stop-to-clear',
     title: 'Stop the broker, so that its disk can be cleared',
@@ -53,12 +52,12 @@ export const stopBrokerForCleanup = ({ from, measured }: { readonly from: Decisi
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member: name } = from.value()
-      const member = findNodeByName(now, name)
-      if (member === undefined || !member.state.known) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
-      if (member.state.value === 'stopped') return { nothing: `${name} does not run` }
+      const node = findNodeByName(now, name)
+      if (node === undefined || !node.state.known) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
+      if (node.state.value === 'stopped') return { nothing: `${name} does not run` }
       // A broker that its platform restarts at once is never stopped for long enough.
-      const helps = member.revives !== 'always' && (measured.value().leftovers ?? 0) > 0 && describeFullDisk(now, broker) !== null
-      const serves = getBrokerStatus(now, broker).status === 'up' && !isServingWithoutLogDir(now, broker)
+      const helps = node.revives !== 'always' && (measured.value().leftovers ?? 0) > 0 && describeFullDisk(now, broker) !== null
+      const serves = isBrokerUp(now, broker) && !isServingWithoutLogDir(now, broker)
       return !helps || serves ? { nothing: 'it would make no room' } : { target: { broker, member: name } }
     },
     preview: ({ broker, member }, commands) => ({
@@ -67,20 +66,15 @@ export const stopBrokerForCleanup = ({ from, measured }: { readonly from: Decisi
       commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
     act: (world, { member }, signal) => stopCurrentIncarnation(world, member, signal),
-    expect: (now, { broker, member }) =>
-      projectBroker(projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }), broker, {
-        reachable: known(false, 'projected'),
-      }),
+    expect: (now, { broker, member }) => projectBroker(withNodeStopped(now, member), broker, { reachable: known(false, 'projected') }),
     done: (now, { member }) => {
-      const state = findNodeByName(now, member)?.state
-      if (state?.known !== true) return { state: 'unknown', detail: `${member} was not seen` }
-      return state.value === 'stopped' ? { state: 'done', detail: `${member} no longer runs` } : { state: 'not-started', detail: `${member} still runs` }
+      const state = getNodeState(findNodeByName(now, member))
+      if (state === null) return { state: 'unknown', detail: `${member} was not seen` }
+      return state === 'stopped' ? { state: 'done', detail: `${member} no longer runs` } : { state: 'not-started', detail: `${member} still runs` }
     },
   })
 
-interface DeleteLeftoversTarget {
-  readonly broker: number
-  readonly member: string
+interface DeleteLeftoversTarget extends StopForCleanupTarget {
   /** null: only a pod that mounts the disk can tell. */
   readonly leftovers: readonly DeletableFiles[] | null
 }
@@ -89,50 +83,36 @@ interface DeleteLeftoversTarget {
 const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = {
   name: 'RUNNING',
   check: (now, { broker, member: name }) => {
-    const state = findNodeByName(now, name)?.state
-    if (state?.known !== true) return buildUnknownRefusal('RUNNING', `whether ${name} runs was not seen`, [name])
-    if (state.value === 'stopped' && isOutOfService(now, broker)) return null
-    const because = `${name} is ${state.value}, and only Kafka itself deletes files of a running broker`
+    const state = getNodeState(findNodeByName(now, name))
+    if (state === null) return buildUnknownRefusal('RUNNING', `whether ${name} runs was not seen`, [name])
+    if (state === 'stopped' && isOutOfService(now, broker)) return null
     // A broker that crashes at every start will have ended in a moment.
-    return getBrokerStatus(now, broker).status === 'up'
-      ? buildRefusal('RUNNING', because, [name], 'kdr diagnose')
-      : buildUnknownRefusal('RUNNING', because, [name], 'kdr diagnose')
+    const refuse = isBrokerUp(now, broker) ? buildRefusal : buildUnknownRefusal
+    return refuse('RUNNING', `${name} is ${state}, and only Kafka itself deletes files of a running broker`, [name], 'kdr diagnose')
   },
 }
 
 const formatLeftoverSize = ({ leftovers }: DeleteLeftoversTarget): string | null =>
-  leftovers === null ? null : formatBytes(leftovers.reduce((sum, { bytes }) => sum + bytes, 0))
+  leftovers === null ? null : formatBytes(sumBy(leftovers, ({ bytes }) => bytes))
 
-const withLeftoversDeleted = (now: Survey, { member, leftovers }: DeleteLeftoversTarget): Survey => {
-  const volumes = (findNodeByName(now, member)?.volumes ?? []).map((volume) => {
+const withLeftoversDeleted = (now: Survey, { member, leftovers }: DeleteLeftoversTarget): Survey =>
+  withVolumesChanged(now, member, (volume) => {
     const freed = leftovers?.find(({ path }) => path === volume.path)?.bytes ?? 0
     return volume.usableBytes.known ? { ...volume, usableBytes: known(volume.usableBytes.value + freed, 'projected') } : volume
   })
-  return projectNode(now, member, { volumes })
-}
-
-/** Growing the volumes is simpler than starting a pod that mounts them, and gives more space. */
-const canGrowVolume = async (world: ReadWorld, now: Survey, node: string): Promise<boolean> => {
-  const claims = await readClaimSizes(world, listBoundClaims(now, node)).catch(() => [])
-  return claims.some(({ fixed }) => fixed === null)
-}
 
 /** A broker that its platform starts again and again ends within seconds, each time. */
-const CRASH_EXIT_TIMEOUT_MS = minutes(1)
-
-const waitForCrashExit = async (world: ReadWorld, { broker, member }: FailedBroker): Promise<Survey> => {
-  const { clock } = world
-  for (const deadline = clock.monotonic() + CRASH_EXIT_TIMEOUT_MS; ; await clock.sleep(seconds(2))) {
-    const now = await world.survey()
+const waitForCrashExit = (world: ReadWorld, { broker, member }: FailedBroker): Promise<Survey> => {
+  const isCrashing = (now: Survey): boolean => {
     const node = findNodeByName(now, member)
-    const crashes = node?.revives === 'always' && node.state.known && node.state.value !== 'stopped' && getBrokerStatus(now, broker).status !== 'up'
-    if (!crashes || isProjected(now) || clock.monotonic() >= deadline) return now
+    return node?.revives === 'always' && node.state.known && node.state.value !== 'stopped' && !isBrokerUp(now, broker)
   }
+  return surveyUntil(world, (now) => !isCrashing(now) || isProjected(now), { every: seconds(2), timeout: minutes(1) })
 }
 
-export const deleteBrokerLeftovers = ({ from }: { readonly from: Decision<FailedBroker> }): LeftoverDeletion => {
+export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDeletion => {
   /** Only in this process: a resumed run checks what is left to delete. */
-  let cleared: { readonly words: string; readonly enough: boolean | null } | null = null
+  let cleared: { readonly bytes: number; readonly enough: boolean | null } | null = null
   const step = act<DeleteLeftoversTarget>({
     id: 'clear-leftovers',
     title: 'Delete what Kafka would delete when it starts',
@@ -149,16 +129,17 @@ export const deleteBrokerLeftovers = ({ from }: { readonly from: Decision<Failed
       const { broker, member: name } = from.value()
       const now = await waitForCrashExit(world, from.value())
       if (getDiskSpaceStatus(now, broker).room === 'enough') return { nothing: 'no disk was seen to be full' }
-      const state = findNodeByName(now, name)?.state
-      if (state?.known !== true) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
-      if (state.value !== 'stopped') return { nothing: `${name} is ${state.value}: only Kafka itself deletes files there` }
-      const result = await readNodeDiskUsage(world, name)
-      if ('use' in result) {
-        const { leftovers } = result.use
+      const state = getNodeState(findNodeByName(now, name))
+      if (state === null) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
+      if (state !== 'stopped') return { nothing: `${name} is ${state}: only Kafka itself deletes files there` }
+      const usage = await readNodeDiskUsage(world, name)
+      if (usage.known) {
+        const { leftovers } = usage.value
         return leftovers.length === 0 ? { nothing: 'there is nothing that Kafka would delete' } : { target: { broker, member: name, leftovers } }
       }
-      if (world.platform.disks?.canClearUninspected !== true) return { nothing: `what could be deleted was not seen: ${result.unseen}` }
-      if (await canGrowVolume(world, now, name)) return { nothing: 'the volume can grow instead' }
+      if (world.platform.disks?.canClearUninspected !== true) return { nothing: `what could be deleted was not seen: ${usage.why}` }
+      // Growing the volumes is simpler than starting a pod that mounts them, and gives more space.
+      if ((await readBoundClaims(world, now, name)).some(({ fixed }) => fixed === null)) return { nothing: 'the volume can grow instead' }
       return { target: { broker, member: name, leftovers: null } }
     },
     preview: (target) => ({
@@ -171,12 +152,11 @@ export const deleteBrokerLeftovers = ({ from }: { readonly from: Decision<Failed
       ]),
     }),
     act: async (world, { member }, signal) => {
-      const done = await world.change.platform.diskSpace?.clear(member, signal)
-      if (done !== undefined) cleared = { words: `${formatBytes(done.bytes)} were deleted`, enough: done.enough }
+      cleared = (await world.change.platform.diskSpace?.clear(member, signal)) ?? cleared
     },
     expect: withLeftoversDeleted,
     done: (now, { broker }) => {
-      if (cleared !== null) return { state: 'done', detail: cleared.words }
+      if (cleared !== null) return { state: 'done', detail: `${formatBytes(cleared.bytes)} were deleted` }
       return describeFullDisk(now, broker) === null && getDiskSpaceStatus(now, broker).room === 'enough'
         ? { state: 'done', detail: 'the disk has room' }
         : { state: 'not-started', detail: 'the disk is still full' }

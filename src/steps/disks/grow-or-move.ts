@@ -2,9 +2,10 @@
 // - Grow the volume, where the platform can do that with the data on it.
 // - Once the broker runs again, move its largest replicas to other brokers. While it is down this frees nothing: at its
 //   start Kafka keeps what was moved away, under the name -stray (LogManager.loadLog).
+import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, isWriteStep, type Step, type WriteStep } from '../../engine/step.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { findOverfullDisks, formatReplicaMove, isInSyncElsewhere, needsDiskSpace, planMovesOffFullDisk } from '../../judgement/plans/reassignment.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -13,17 +14,18 @@ import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { VolumeClaimSize } from '../../ports/platform.ts'
-import { isProjected, projectNode } from '../../survey/projection.ts'
-import { formatBytes, minutes } from '../../units.ts'
+import { isProjected } from '../../survey/projection.ts'
+import { formatBytes, GIB, minutes } from '../../units.ts'
 import type { FailedBroker } from '../brokers/failed-broker.ts'
+import { listNodeVolumes, withVolumesChanged } from '../nodes.ts'
 import { moveReplicas, type ReplicaMovePlan } from '../partitions/reassign.ts'
 import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from '../partitions/throttle.ts'
 import {
-  type DiskMeasurement,
   type DiskStepInputs,
   describeFixedSizeClaims,
   listBoundClaims,
   listGrownClaims,
+  type MeasuredDiskInputs,
   type RetentionAdvice,
   rankTopicsBySize,
   readClaimSizes,
@@ -31,13 +33,10 @@ import {
   suggestShorterRetention,
 } from './measure.ts'
 
-interface GrowVolumeTarget {
-  readonly broker: number
-  readonly member: string
+interface GrowVolumeTarget extends Pick<FailedBroker, 'broker' | 'member'> {
   readonly claims: readonly { readonly seen: VolumeClaimSize; readonly to: number }[]
 }
 
-const GIB = 1024 ** 3
 /** Half as large again: a full disk is then two thirds full. */
 const GROWTH_FACTOR = 1.5
 
@@ -47,21 +46,22 @@ const computeGrownSize = ({ bytes, wanted }: VolumeClaimSize): number => (wanted
 /** The claims whose free space is not known, else the fullest one. */
 const selectClaimsToGrow = (now: Survey, name: string): readonly string[] => {
   const bound = listBoundClaims(now, name)
-  const volumes = (findNodeByName(now, name)?.volumes ?? []).filter(({ backing }) => backing !== null && bound.includes(backing.claim))
+  const volumes = listNodeVolumes(now, name).filter(({ backing }) => backing !== null && bound.includes(backing.claim))
   const usable = ({ usableBytes }: NodeVolume): number => valueOr(usableBytes, -1)
   const minUsable = Math.min(...volumes.map(usable))
-  return [...new Set(volumes.filter((volume) => usable(volume) === minUsable).flatMap(({ backing }) => backing?.claim ?? []))]
+  return unique(volumes.filter((volume) => usable(volume) === minUsable).flatMap(({ backing }) => backing?.claim ?? []))
 }
 
-const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Survey => {
-  const volumes = (findNodeByName(now, member)?.volumes ?? []).map((volume) => {
+const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Survey =>
+  withVolumesChanged(now, member, (volume) => {
     const growth = claims.find(({ seen }) => seen.claim === volume.backing?.claim)
     if (growth === undefined) return volume
     const before = valueOr(volume.usableBytes, 0)
     return { ...volume, usableBytes: known(before + growth.to - growth.seen.bytes, 'projected'), totalBytes: known(growth.to, 'projected') }
   })
-  return projectNode(now, member, { volumes })
-}
+
+const describeStaleTemplate = (set: string): string =>
+  `the template of StatefulSet ${set} keeps the old size: recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)`
 
 /** An operator that restarts nodes also sets the size of their volumes, and would set the old one again. */
 const describeSizeOwner = (now: Survey, node: string): string | null => {
@@ -69,14 +69,7 @@ const describeSizeOwner = (now: Survey, node: string): string | null => {
   return owner?.known === true && owner.value?.minds === 'restart' ? `${owner.value.name} sets the size of its volumes: raise it there` : null
 }
 
-interface GrowVolumeInputs {
-  readonly from: Decision<FailedBroker>
-  readonly measured: Decision<DiskMeasurement>
-  /** The used fraction from which a disk counts as nearly full. */
-  readonly diskUsed: number
-}
-
-export const growBrokerVolume = ({ from, measured, diskUsed }: GrowVolumeInputs): Step => {
+export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInputs & DiskStepInputs): Step => {
   /** Only in this process: a resumed run reads how large the claims are. */
   let grown = false
   return act<GrowVolumeTarget>({
@@ -110,13 +103,7 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: GrowVolumeInputs)
     },
     preview: ({ claims }) => ({
       sentence: `grow ${claims.map(({ seen, to }) => `${seen.claim} from ${formatBytes(seen.bytes)} to ${formatBytes(to)}`).join(', ')}`,
-      changes: [
-        'the larger volume costs more, and stays as large',
-        ...[...new Set(claims.flatMap(({ seen }) => seen.set ?? []))].map(
-          (set) =>
-            `the template of StatefulSet ${set} keeps the old size: recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)`,
-        ),
-      ],
+      changes: ['the larger volume costs more, and stays as large', ...unique(claims.flatMap(({ seen }) => seen.set ?? [])).map(describeStaleTemplate)],
       commands: claims.map(({ seen, to }) => {
         const patch = JSON.stringify({ spec: { resources: { requests: { storage: String(to) } } } })
         return `kubectl patch pvc ${shellQuote(seen.claim)} --patch ${shellQuote(patch)}`
@@ -154,21 +141,20 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
       const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', 'throttles'])
       const { broker, member } = from.value()
       if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
-      const result = await readNodeDiskUsage(world, member)
-      if ('unseen' in result || !(now.throttles.known || isProjected(now))) return { target: NO_MOVES }
-      const moves = planMovesOffFullDisk(now, broker, result.use.partitions, diskUsed)
-      if (moves.length === 0) return { target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(result.use)) } }
-      return { target: { ...NO_MOVES, moves, throttled: planThrottles(now, [...new Set(moves.map(({ topic }) => topic))]) } }
+      const usage = await readNodeDiskUsage(world, member)
+      if (!usage.known || !(now.throttles.known || isProjected(now))) return { target: NO_MOVES }
+      const moves = planMovesOffFullDisk(now, broker, usage.value.partitions, diskUsed)
+      if (moves.length === 0) return { target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(usage.value)) } }
+      return { target: { ...NO_MOVES, moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))) } }
     },
     preview: ({ moves }) => ({ sentence: `move ${moves.length} partitions`, changes: moves.slice(0, 50).map(formatReplicaMove) }),
     // The throttles can be read as soon as the broker runs.
     expect: (now) => (now.throttles.known ? now : { ...now, throttles: known([], 'projected') }),
-    summary: ({ moves, expiring }) =>
-      moves.length > 0
-        ? joinTruncated(moves.map(formatReplicaMove), 20)
-        : expiring === null
-          ? 'nothing is moved: the disk has room, or no broker can take a replica'
-          : `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. These records are lost then, so that is your decision: ${expiring.command}`,
+    summary: ({ moves, expiring }) => {
+      if (moves.length > 0) return joinTruncatedBy(moves, formatReplicaMove, 20)
+      if (expiring === null) return 'nothing is moved: the disk has room, or no broker can take a replica'
+      return `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. These records are lost then, so that is your decision: ${expiring.command}`
+    },
   })
 
 /** Kafka removes a replica only when the new one is in sync. Until then another broker has to have its records. */
@@ -182,9 +168,8 @@ const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskSte
     const moving = new Set(names)
     const rows = Array.from(table.rows()).filter((row) => moving.has(formatPartition(row)) && row.replicas.includes(broker))
     const alone = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
-    return alone.length === 0
-      ? null
-      : buildRefusal('G1', 'other brokers no longer have them in sync', alone, 'wait until their replicas are in sync, then resume')
+    if (alone.length === 0) return null
+    return buildRefusal('G1', 'other brokers no longer have them in sync', alone, 'wait until their replicas are in sync, then resume')
   },
 })
 

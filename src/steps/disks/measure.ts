@@ -1,22 +1,23 @@
 // Measures a broker's disks. Before the recovery: how full they are and what fills them, decided once, so that a
 // resumed run knows the state before it freed space. Before the start: whether there is enough free space now.
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { classifyFailure, getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
-import { getBrokerStatus } from '../../judgement/brokers/status.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isDiskFull } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { valueOr } from '../../model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { raceAbort } from '../../ports/async.ts'
+import type { Survey } from '../../model/survey.ts'
 import type { BrokerDiskUsage, PathSize, VolumeClaimSize } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
-import type { FailedBroker } from '../brokers/failed-broker.ts'
+import type { FailedBrokerInputs } from '../brokers/failed-broker.ts'
+import { isBrokerUp, listNodeVolumes } from '../nodes.ts'
+import { formatAlterConfigCommand } from '../partitions/tool-commands.ts'
+import { callWithin } from '../polling.ts'
 
 export interface LeftoverDeletion {
   readonly step: Step
@@ -27,35 +28,33 @@ export interface LeftoverDeletion {
 /** Thousands of partitions have as many folders to read. */
 const USAGE_TIMEOUT_MS = minutes(2)
 
-type DiskUsageResult = { readonly use: BrokerDiskUsage } | { readonly unseen: string }
-
 /** `includeForeign`: also files that are not Kafka's. */
-export const readNodeDiskUsage = async ({ clock, platform }: ReadWorld, node: string, includeForeign = false): Promise<DiskUsageResult> => {
-  if (platform.disks === undefined) return { unseen: 'kdr does not reach the disks of this platform' }
-  const timeout = clock.deadline(USAGE_TIMEOUT_MS)
-  try {
-    return { use: await raceAbort(platform.disks.usage(node, includeForeign, timeout), timeout) }
-  } catch (error) {
-    return { unseen: errorMessage(error) }
-  }
+export const readNodeDiskUsage = async ({ clock, platform: { disks } }: ReadWorld, node: string, includeForeign = false): Promise<Known<BrokerDiskUsage>> => {
+  if (disks === undefined) return unknown('kdr does not reach the disks of this platform', node)
+  return callWithin(clock, USAGE_TIMEOUT_MS, (signal) => disks.usage(node, includeForeign, signal)).then(
+    (usage) => known(usage, node),
+    (error: unknown) => unknown(errorMessage(error), node),
+  )
 }
 
 /** The current sizes of these volume claims. Throws the platform's errors. */
 export const readClaimSizes = async ({ clock, platform }: ReadWorld, names: readonly string[]): Promise<readonly VolumeClaimSize[]> => {
   const read = platform.disks?.claim ?? null
   if (read === null) return []
-  const timeout = clock.deadline(seconds(30))
-  return Promise.all(names.map((name) => raceAbort(read(name, timeout), timeout)))
+  return callWithin(clock, seconds(30), (signal) => Promise.all(names.map((name) => read(name, signal))))
 }
 
 export const listBoundClaims = (now: Survey, node: string): readonly string[] =>
-  (findNodeByName(now, node)?.volumes ?? []).flatMap(({ backing }) => (backing?.phase === 'Bound' ? [backing.claim] : []))
+  listNodeVolumes(now, node).flatMap(({ backing }) => (backing?.phase === 'Bound' ? [backing.claim] : []))
+
+/** Empty after an error: a missing permission is reported where the claims are to be grown. */
+export const readBoundClaims = (world: ReadWorld, now: Survey, node: string): Promise<readonly VolumeClaimSize[]> =>
+  readClaimSizes(world, listBoundClaims(now, node)).catch(() => [])
+
+type TopicSizes = readonly { readonly topic: string; readonly bytes: number }[]
 
 /** The largest first. `paths`: only on these disks; empty: on all. */
-export const rankTopicsBySize = (
-  { partitions }: BrokerDiskUsage,
-  paths: readonly string[] = [],
-): readonly { readonly topic: string; readonly bytes: number }[] => {
+export const rankTopicsBySize = ({ partitions }: BrokerDiskUsage, paths: readonly string[] = []): TopicSizes => {
   const sizes = new Map<string, number>()
   for (const { path, topic, bytes } of partitions) if (paths.length === 0 || paths.includes(path)) sizes.set(topic, (sizes.get(topic) ?? 0) + bytes)
   return [...sizes].map(([topic, bytes]) => ({ topic, bytes })).sort((one, other) => other.bytes - one.bytes)
@@ -73,8 +72,7 @@ const RETENTION_KEY = 'retention.ms'
 
 /** The topic's own override; null: it uses the brokers' default, or no broker answered. */
 const readTopicRetention = async ({ backup, clock }: ReadWorld, topic: string): Promise<number | null> => {
-  const timeout = clock.deadline(seconds(10))
-  const overrides = await raceAbort(backup.topicOverrides([topic], timeout), timeout).catch(() => new Map())
+  const overrides = await callWithin(clock, seconds(10), (signal) => backup.topicOverrides([topic], signal)).catch(() => new Map())
   const own = overrides.get(topic)
   const value = own?.known === true ? own.value.get(RETENTION_KEY) : undefined
   return value === undefined ? null : Number(value)
@@ -86,21 +84,16 @@ const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
 }
 
 /** `topics`: the largest first. null: no topic has records that expire. */
-export const suggestShorterRetention = async (
-  world: ReadWorld,
-  now: Survey,
-  topics: readonly { readonly topic: string; readonly bytes: number }[],
-): Promise<RetentionAdvice | null> => {
+export const suggestShorterRetention = async (world: ReadWorld, now: Survey, topics: TopicSizes): Promise<RetentionAdvice | null> => {
   const largest = topics.find(({ topic }) => hasDeletePolicy(now, topic))
   if (largest === undefined) return null
   const { topic, bytes } = largest
   const retention = await readTopicRetention(world, topic)
   const kept = retention === null ? 'as long as the brokers say' : retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
-  const change = ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', `${RETENTION_KEY}=${shorter}`]
   return {
     words: `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}`,
-    command: world.platform.commands.kafka('kafka-configs', change),
+    command: formatAlterConfigCommand(world.platform.commands, { type: 'topic', name: topic }, { [RETENTION_KEY]: `${shorter}` }),
   }
 }
 
@@ -116,7 +109,7 @@ export interface DiskMeasurement {
   readonly member: string
   readonly disks: readonly MeasuredVolume[]
   /** On its full disks, or on all if none was seen to be full; the largest first. */
-  readonly topics: readonly { readonly topic: string; readonly bytes: number }[]
+  readonly topics: TopicSizes
   /** What Kafka would delete itself when it starts; null: not seen. */
   readonly leftovers: number | null
   /** The largest files and folders that are not Kafka's. */
@@ -135,11 +128,7 @@ export interface DiskMeasurement {
 const MAX_LISTED_TOPICS = 10
 
 const listVolumeSpace = (now: Survey, node: string): readonly MeasuredVolume[] =>
-  (findNodeByName(now, node)?.volumes ?? []).map(({ path, usableBytes, totalBytes }) => ({
-    path,
-    usable: valueOr(usableBytes, null),
-    total: valueOr(totalBytes, null),
-  }))
+  listNodeVolumes(now, node).map(({ path, usableBytes, totalBytes }) => ({ path, usable: valueOr(usableBytes, null), total: valueOr(totalBytes, null) }))
 
 const listFullPaths = (disks: readonly MeasuredVolume[]): readonly string[] =>
   disks.filter(({ usable, total }) => isDiskFull(usable, total)).map(({ path }) => path)
@@ -160,11 +149,7 @@ const describeCopies = (copies: DiskMeasurement['copies']): string => {
   return alone.length === 0 ? text : `${text}, but not ${joinTruncated(alone)}`
 }
 
-const describeSizes = (all: readonly PathSize[]): string =>
-  joinTruncated(
-    all.map(({ path, bytes }) => `${path} ${formatBytes(bytes)}`),
-    MAX_LISTED_TOPICS,
-  )
+const describeSizes = (all: readonly PathSize[]): string => joinTruncatedBy(all, ({ path, bytes }) => `${path} ${formatBytes(bytes)}`, MAX_LISTED_TOPICS)
 
 const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
   compact([
@@ -174,12 +159,15 @@ const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
       : `what fills it was not seen: ${measurement.unseen}`,
     measurement.others.length > 0 && `not Kafka's, and never deleted by kdr: ${describeSizes(measurement.others)}`,
     measurement.leftovers !== null && `Kafka would delete ${formatBytes(measurement.leftovers)} itself when it starts`,
-    measurement.expiring !== null && measurement.expiring.words,
+    measurement.expiring?.words,
     describeCopies(measurement.copies),
   ])
 
-export interface DiskStepInputs {
-  readonly from: Decision<FailedBroker>
+export interface MeasuredDiskInputs extends FailedBrokerInputs {
+  readonly measured: Decision<DiskMeasurement>
+}
+
+export interface DiskStepInputs extends FailedBrokerInputs {
   /** The used fraction from which a disk counts as nearly full. */
   readonly diskUsed: number
 }
@@ -197,7 +185,7 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
       if (!needsDiskSpace(now, broker, diskUsed))
         return { blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`, hint: 'kdr diagnose' }
       const result = await readNodeDiskUsage(world, member, true)
-      const diskUsage = 'use' in result ? result.use : null
+      const diskUsage = valueOr(result, null)
       const disks = listVolumeSpace(now, member)
       const topics = diskUsage === null ? [] : rankTopicsBySize(diskUsage, listFullPaths(disks))
       return {
@@ -206,14 +194,13 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
           member,
           disks,
           topics: topics.slice(0, MAX_LISTED_TOPICS),
-          leftovers: diskUsage === null ? null : diskUsage.leftovers.reduce((sum, { bytes }) => sum + bytes, 0),
+          leftovers: diskUsage === null ? null : sumBy(diskUsage.leftovers, ({ bytes }) => bytes),
           others: diskUsage?.others ?? [],
           reserved: diskUsage?.reserved ?? [],
-          unseen: 'unseen' in result ? result.unseen : null,
+          unseen: result.known ? null : result.why,
           expiring: await suggestShorterRetention(world, now, topics),
           copies: countInSyncCopies(now, broker),
-          // A missing permission is reported where the claims are to be grown.
-          claims: (await readClaimSizes(world, listBoundClaims(now, member)).catch(() => [])).map(({ claim, bytes }) => ({ claim, bytes })),
+          claims: (await readBoundClaims(world, now, member)).map(({ claim, bytes }) => ({ claim, bytes })),
         },
       }
     },
@@ -258,12 +245,6 @@ const describeManualOptions = (measured: DiskMeasurement, claims: readonly Volum
   return `${ways.join('; or ')}. Then run this again. Once the broker runs, delete topics or lower their retention, else the disk fills up again${later}. These records are lost, so that is your decision`
 }
 
-interface FreeSpaceCheckInputs {
-  readonly from: Decision<FailedBroker>
-  readonly measured: Decision<DiskMeasurement>
-  readonly clearing: LeftoverDeletion
-}
-
 interface FreeSpaceCheck {
   readonly step: Step
   /** A broker that serves needs a restart all the same: for its failed directory, or for the file system of a grown volume. */
@@ -274,11 +255,11 @@ interface FreeSpaceCheck {
 export const listGrownClaims = ({ claims }: DiskMeasurement, now: readonly VolumeClaimSize[]): readonly string[] =>
   now.filter(({ claim, bytes }) => claims.some((before) => before.claim === claim && before.bytes < bytes)).map(({ claim }) => claim)
 
-export const checkSpaceToStart = ({ from, measured, clearing }: FreeSpaceCheckInputs): FreeSpaceCheck => {
+export const checkSpaceToStart = ({ from, measured, clearing }: MeasuredDiskInputs & { readonly clearing: LeftoverDeletion }): FreeSpaceCheck => {
   let restarts = false
   const describeSpace = (now: Survey, claims: readonly VolumeClaimSize[]): string | { readonly full: string } => {
     const { broker, member } = from.value()
-    if (getBrokerStatus(now, broker).status === 'up' && !restarts) return `${member} serves, and needs no restart`
+    if (isBrokerUp(now, broker) && !restarts) return `${member} serves, and needs no restart`
     const grown = listGrownClaims(measured.value(), claims)
     const { room, because } = getDiskSpaceStatus(now, broker)
     // A file system that grows with its pod still looks full.
@@ -290,7 +271,7 @@ export const checkSpaceToStart = ({ from, measured, clearing }: FreeSpaceCheckIn
     // The question before the start says what the broker died of, and asks whether there is free space now.
     return `kdr cannot see whether the disk of ${member} has room now: ${because}`
   }
-  const step = inspect<{ readonly words: string }>({
+  const step = inspect<{ readonly summary: string }>({
     id: 'check-room',
     title: 'Check that there is room to start',
     why: 'A broker writes when it starts. On a full disk it exits again.',
@@ -299,13 +280,13 @@ export const checkSpaceToStart = ({ from, measured, clearing }: FreeSpaceCheckIn
     resolve: async (world) => {
       const now = await world.survey()
       const { broker, member } = from.value()
-      const claims = await readClaimSizes(world, listBoundClaims(now, member)).catch(() => [])
+      const claims = await readBoundClaims(world, now, member)
       restarts = isServingWithoutLogDir(now, broker) || claims.some(({ pending }) => pending)
       const found = describeSpace(now, claims)
-      if (typeof found === 'string') return { target: { words: found } }
+      if (typeof found === 'string') return { target: { summary: found } }
       return { blocked: `kdr found no safe way to make enough room: ${found.full}`, hint: describeManualOptions(measured.value(), claims) }
     },
-    summary: (target) => target.words,
+    summary: ({ summary }) => summary,
   })
   return { step, needsRestart: () => restarts }
 }

@@ -1,11 +1,11 @@
 // Elects a replica that kdr has chosen, outside the last known ISR (KIP-460: a one-time election; the topic's setting
 // stays off). Kafka has no request for that: it elects the first live replica. So kdr puts the chosen one first, and
 // restores the order afterwards.
-import { compact } from '../../collections.ts'
-import { act, type Decision, forEach, type Guard, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
+import { compact, sumBy } from '../../collections.ts'
+import { act, forEach, type Guard, type RunbookPart, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { listCoStartedBrokers } from '../../judgement/guards/replicas.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { compareReplicas, describeIncompleteReplica } from '../../judgement/loss/compare-replicas.ts'
@@ -14,12 +14,15 @@ import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
+import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectElectedLeaders, projectReplicaOrders } from '../../survey/projection.ts'
-import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import { minutes, plural, seconds } from '../../units.ts'
+import type { BrokerStartInputs } from '../brokers/stop.ts'
+import { surveyUntil } from '../polling.ts'
 import { noReassignmentGuard } from './reassign.ts'
 import type { ReplicaDisks } from './replica-disks.ts'
-import { formatPartitionsCommand, formatReassignCommand } from './tool-commands.ts'
+import { describeRefused, formatElectionCommand, formatReassignCommand } from './tool-commands.ts'
 
 interface ChosenLeader extends TopicPartition {
   /** The same replicas with the chosen one first; null: the controller would elect it anyway. */
@@ -36,11 +39,6 @@ export const findPartitionRow = ({ partitions }: Survey, at: TopicPartition): Pa
 const listReorderings = (choices: readonly ChosenLeader[]): readonly ReplicaOrder[] =>
   choices.flatMap(({ topic, partition, reordered }) => (reordered === null ? [] : [{ topic, partition, replicas: reordered }]))
 
-const describeRefused = (refused: ReadonlyMap<string, string>): string => joinTruncated([...refused].map(([name, error]) => `${name}: ${error}`))
-
-const MAX_ORDER_POLLS = 50
-const ORDER_POLL_INTERVAL_MS: Millis = 200
-
 /**
  * A new order of the same replicas takes effect at once, without any ISR (KIP-455; ReplicationControlManager.changePartitionReassignment,
  * KafkaController.isReassignmentComplete).
@@ -48,36 +46,32 @@ const ORDER_POLL_INTERVAL_MS: Millis = 200
 const reorderReplicas = async (world: WriteWorld, orders: readonly ReplicaOrder[], signal: AbortSignal): Promise<void> => {
   const refused = await world.change.kafka.reassign(orders, signal)
   if (refused.size > 0) throw new KdrError(`Kafka refused the new replica order of ${describeRefused(refused)}`, { code: 'not-reordered' })
-  for (let attempt = 0; attempt < MAX_ORDER_POLLS; attempt += 1) {
+  const hasNewOrder = async (): Promise<boolean> => {
     const { partitions } = await world.kafka.metadata(signal)
-    if (orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())) return
-    await world.clock.sleep(ORDER_POLL_INTERVAL_MS, signal)
+    return orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())
   }
-  throw new KdrError(`the replicas of ${joinTruncated(orders.map(formatPartition))} did not get their new order: kdr has elected no leader`, {
-    code: 'not-reordered',
-  })
+  if (await poll(world.clock, hasNewOrder, { until: (yes) => yes, every: seconds(0.2), attempts: 50, signal })) return
+  const names = joinTruncatedBy(orders, formatPartition)
+  throw new KdrError(`the replicas of ${names} did not get their new order: kdr has elected no leader`, { code: 'not-reordered' })
 }
 
 /** Throws `not-reordered`, `not-elected`. */
-export const electChosenLeaders = async (world: WriteWorld, choices: readonly ChosenLeader[], signal: AbortSignal): Promise<undefined> => {
+export const electChosenLeaders = async (world: WriteWorld, choices: readonly ChosenLeader[], signal: AbortSignal): Promise<void> => {
   const orders = listReorderings(choices)
   if (orders.length > 0) await reorderReplicas(world, orders, signal)
   const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
   const refused = await world.change.kafka.electLeaders('unclean', partitions, signal)
   if (refused.size > 0) throw new KdrError(`Kafka elected no leader for ${describeRefused(refused)}`, { code: 'not-elected' })
-  return undefined
 }
 
 export const formatElectionCommands = (commands: PlatformCommands, choices: readonly ChosenLeader[]): readonly string[] => {
   const orders = listReorderings(choices)
-  const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
-  const [only, ...others] = partitions
-  const unclean = ['--election-type', 'unclean']
+  const [only, ...others] = choices
   return compact([
     orders.length > 0 && formatReassignCommand(commands, orders),
     only !== undefined && others.length === 0
-      ? commands.kafka('kafka-leader-election', [...unclean, '--topic', only.topic, '--partition', `${only.partition}`])
-      : formatPartitionsCommand(commands, 'kafka-leader-election', unclean, '--path-to-json-file', partitions),
+      ? commands.kafka('kafka-leader-election', ['--election-type', 'unclean', '--topic', only.topic, '--partition', `${only.partition}`])
+      : formatElectionCommand(commands, 'unclean', choices),
   ])
 }
 
@@ -179,26 +173,16 @@ const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
   },
 }
 
-/** Longer than the session of a dead leader. */
-const LEADER_EXPIRY_TIMEOUT_MS = minutes(1)
-
-/** A dead leader keeps its partitions until its session has expired. */
-const resolveElections = async (
-  world: ReadWorld,
-  disks: ReplicaDisks,
-  broker: number,
-  withLoss: boolean,
-): Promise<StepResolution<ProtectiveElectionsTarget>> => {
-  const deadline = world.clock.monotonic() + LEADER_EXPIRY_TIMEOUT_MS
-  for (let last: Survey | null = null; ; await world.clock.sleep(seconds(1))) {
-    const now = await world.survey()
+/** A dead leader keeps its partitions until its session has expired, which takes less than a minute. */
+const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: number, withLoss: boolean) => {
+  let elections: readonly ProtectiveElection[] = []
+  const areLeaderless = async (now: Survey): Promise<boolean> => {
     await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-    const elections = planProtectiveElections(now, disks, broker).filter(({ lost }) => (lost !== 0) === withLoss)
-    const settled = now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1)
-    if (settled || isProjected(now) || now === last || world.clock.monotonic() >= deadline)
-      return elections.length === 0 ? { nothing: 'no partition needs this election now' } : { target: { elections } }
-    last = now
+    elections = planProtectiveElections(now, disks, broker).filter(({ lost }) => (lost !== 0) === withLoss)
+    return isProjected(now) || (now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1))
   }
+  await surveyUntil(world, areLeaderless, { timeout: minutes(1) })
+  return elections.length === 0 ? { nothing: 'no partition needs this election now' } : { target: { elections } }
 }
 
 const describeLoss = ({ name, lost }: ProtectiveElection): string =>
@@ -209,7 +193,7 @@ const describeLoss = ({ name, lost }: ProtectiveElection): string =>
 const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
   partitions: elections.map(({ name }) => name),
   statement: elections.map(describeLoss),
-  challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${elections.reduce((sum, { lost }) => sum + (lost ?? 0), 0)}`,
+  challenge: elections.some(({ lost }) => lost === null) ? 'unknown' : `${sumBy(elections, ({ lost }) => lost ?? 0)}`,
 })
 
 const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boolean): Step =>
@@ -228,17 +212,8 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boo
     ...(withLoss ? { losses: summarizeElectionLoss } : {}),
     resolve: (world) => resolveElections(world, disks, broker, withLoss),
     preview: ({ elections }, commands) => ({
-      sentence: `elect ${joinTruncated(
-        elections.map(({ name, leader }) => `broker ${leader} for ${name}`),
-        3,
-      )}`,
-      changes: [
-        joinTruncated(
-          elections.map(({ because }) => because),
-          5,
-        ),
-        'the other replicas copy what they lack from the new leader',
-      ],
+      sentence: `elect ${joinTruncatedBy(elections, ({ name, leader }) => `broker ${leader} for ${name}`, 3)}`,
+      changes: [joinTruncatedBy(elections, ({ because }) => because), 'the other replicas copy what they lack from the new leader'],
       commands: formatElectionCommands(commands, elections),
     }),
     act: (world, { elections }, signal) => electChosenLeaders(world, elections, signal),
@@ -261,13 +236,7 @@ export const electBeforeBrokerStart = (disks: ReplicaDisks, broker: number): rea
 }
 
 /** The same for the one broker of a run, once it has stopped and its disk can be read. */
-export const compareReplicasAndElect = ({
-  from,
-  disks,
-}: {
-  readonly from: Decision<{ readonly broker: number }>
-  readonly disks: ReplicaDisks
-}): readonly RunbookPart[] => [
+export const compareReplicasAndElect = ({ from, disks }: BrokerStartInputs): readonly RunbookPart[] => [
   disks.record('compare-replicas').step,
   forEach({
     id: 'endangered',

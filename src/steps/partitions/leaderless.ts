@@ -5,7 +5,7 @@
 import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type ForEachPart, forEach, type Guard, inspect, type Step } from '../../engine/step.ts'
 import { listHangingTransactions } from '../../judgement/diagnosis/table.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { applyDiskEpochs } from '../../judgement/loss/compare-replicas.ts'
 import {
@@ -17,12 +17,13 @@ import {
   type UncleanElection,
 } from '../../judgement/plans/unclean-election.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
-import type { OpenTransaction, Survey, SurveyAspect } from '../../model/survey.ts'
+import { listPartitionRows, listSurveyedBrokerIds, type OpenTransaction, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectElectedLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
 import type { OutageSnapshot } from '../brokers/evidence.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
+import { surveyUntil } from '../polling.ts'
 import { electChosenLeaders, findPartitionRow, formatElectionCommands, restoreReplicaOrder } from './elect-replica.ts'
 import { electPreferredLeaders } from './preferred-leaders.ts'
 import { noReassignmentGuard } from './reassign.ts'
@@ -47,16 +48,15 @@ const judgePartitions = (now: Survey, { snapshot, outage, disks }: LeaderlessInp
   assessLeaderless(applyDiskEpochs(now, disks.facts()), (name) => snapshot.value().ends[name], outage.value().gone)
 
 /** A broker that has just started is asked again until it knows its partitions. */
-const surveyUntilLogsKnown = async (world: ReadWorld, inputs: LeaderlessInputs): Promise<Survey> => {
-  for (let attempt = 0; ; attempt += 1) {
-    const now = await world.survey(LEADERLESS_ASPECTS)
+const surveyUntilLogsKnown = (world: ReadWorld, inputs: LeaderlessInputs): Promise<Survey> => {
+  const areLogsKnown = async (now: Survey): Promise<boolean> => {
     await inputs.disks.refresh(world, now, [])
-    if (attempt >= MAX_SURVEY_RETRIES || isProjected(now) || judgePartitions(now, inputs).every(({ can }) => can !== 'nobody')) return now
-    await world.clock.sleep(seconds(1))
+    return isProjected(now) || judgePartitions(now, inputs).every(({ can }) => can !== 'nobody')
   }
+  return surveyUntil(world, areLogsKnown, { aspects: LEADERLESS_ASPECTS, attempts: 21 })
 }
 
-const MAX_SURVEY_RETRIES = 20
+const getVerdictName = (verdict: LeaderlessVerdict): string => (verdict.can === 'unclean' ? verdict.election.name : verdict.name)
 
 export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<LeaderlessVerdicts> =>
   decide<LeaderlessVerdicts>({
@@ -71,19 +71,13 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
       const all = judgePartitions(now, inputs)
       return { target: { elections: all.flatMap((each) => (each.can === 'unclean' ? [each.election] : [])), stuck: describeUnelectable(all) } }
     },
-    preview: ({ elections, stuck }) => ({
-      sentence:
-        elections.length + stuck.length === 0
-          ? 'every partition has a leader'
-          : elections.length === 0
-            ? 'no broker may be elected'
-            : `${elections.length} partitions can get a leader only by losing records: ${joinTruncated(elections.map(({ name }) => name))}`,
-      changes: stuck.map((each) => `no broker may be elected for ${each}`),
-    }),
-    done: (_, { elections, stuck }) => {
-      const all = [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)]
-      return { state: 'done', detail: all.length === 0 ? 'every partition has a leader' : all.join('; ') }
+    preview: ({ elections, stuck }) => {
+      const changes = stuck.map((each) => `no broker may be elected for ${each}`)
+      if (elections.length === 0) return { sentence: stuck.length === 0 ? 'every partition has a leader' : 'no broker may be elected', changes }
+      return { sentence: `${elections.length} partitions can get a leader only by losing records: ${joinTruncatedBy(elections, ({ name }) => name)}`, changes }
     },
+    summary: ({ elections, stuck }) =>
+      [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)].join('; ') || 'every partition has a leader',
   })
 
 const describeUnelectable = (all: readonly LeaderlessVerdict[]): readonly string[] =>
@@ -109,12 +103,8 @@ const REQUIRE_LEADER_TEXTS = {
 } as const
 
 /** Partitions without a leader that have no replica on any other broker. */
-const findPartitionsLostWith = ({ partitions }: Survey, gone: readonly number[]): ReadonlySet<string> =>
-  new Set(
-    partitions.known
-      ? [...partitions.value.rows()].filter((row) => row.leader < 0 && row.replicas.every((each) => gone.includes(each))).map(formatPartition)
-      : [],
-  )
+const findPartitionsLostWith = (now: Survey, gone: readonly number[]): ReadonlySet<string> =>
+  new Set(listPartitionRows(now).flatMap((row) => (row.leader < 0 && row.replicas.every((each) => gone.includes(each)) ? [formatPartition(row)] : [])))
 
 /** A run with lost partitions stops before its verification, and so before the election that follows it. */
 export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { outage }: LeaderlessInputs): Step =>
@@ -142,28 +132,19 @@ export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, in
       if (!now.partitions.known && isProjected(now)) return { nothing: 'kdr reads the leaders once the brokers answer' }
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       const lost = findPartitionsLostWith(now, inputs.outage.value().gone)
-      const all = judgePartitions(now, inputs).filter((each) => lost.has(each.can === 'unclean' ? each.election.name : each.name) === (id === 'demand-lost'))
+      const all = judgePartitions(now, inputs).filter((each) => lost.has(getVerdictName(each)) === (id === 'demand-lost'))
+      if (all.length === 0) return { nothing: 'all of them have a leader now' }
       const stuck = describeUnelectable(all)
-      const electable = all.flatMap((each) => (each.can === 'unclean' ? [each.election.name] : []))
-      if (stuck.length === 0 && electable.length === 0) return { nothing: 'all of them have a leader now' }
       if (isProjected(now)) return { target: { stuck } }
-      if (stuck.length === 0)
-        return {
-          blocked: `${joinTruncated(electable)} can get a leader only by losing records: decide that in a separate run`,
-          hint: 'kdr recover multi-broker',
-        }
-      return {
-        blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`,
-        hint: REQUIRE_LEADER_TEXTS[id].hint,
-      }
+      if (stuck.length > 0) return { blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`, hint: REQUIRE_LEADER_TEXTS[id].hint }
+      const names = joinTruncatedBy(all, getVerdictName)
+      return { blocked: `${names} can get a leader only by losing records: decide that in a separate run`, hint: 'kdr recover multi-broker' }
     },
     preview: ({ stuck }) => `these need attention first: ${joinTruncated(stuck, 3)}`,
     done: (now) => {
-      const left = now.partitions.known ? [...now.partitions.value.rows()].filter(({ leader }) => leader < 0).length : null
-      return {
-        state: left === 0 ? 'done' : 'under-way',
-        detail: left === null ? 'the partitions could not be read' : `${plural(left, 'partition')} without a leader`,
-      }
+      if (!now.partitions.known) return { state: 'under-way', detail: 'the partitions could not be read' }
+      const left = listPartitionRows(now).filter(({ leader }) => leader < 0).length
+      return { state: left === 0 ? 'done' : 'under-way', detail: `${plural(left, 'partition')} without a leader` }
     },
   })
 
@@ -201,7 +182,7 @@ const describeEpochRisk = (name: string, candidate: number, longer: readonly num
     : `${text}: broker ${joinTruncated(longer)} has a longer log, which seems to end in an earlier epoch than the log of broker ${candidate}. If that is wrong, its extra records are lost`
 }
 
-const electWithLoss = (election: () => UncleanElection, inputs: LeaderlessInputs): Step =>
+const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step =>
   act<UncleanElection>({
     id: 'elect-unclean',
     title: 'Elect a leader outside the last known ISR and lose the records it lacks',
@@ -222,11 +203,10 @@ const electWithLoss = (election: () => UncleanElection, inputs: LeaderlessInputs
       challenge: acknowledged.atMost === null ? 'unknown' : `${acknowledged.atMost}`,
     }),
     resolve: async (world) => {
-      const planned = election()
       const now = await world.survey(LEADERLESS_ASPECTS)
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       await inputs.disks.refresh(world, now, [])
-      const found = judgePartitions(now, inputs).find((each) => (each.can === 'unclean' ? each.election.name : each.name) === planned.name)
+      const found = judgePartitions(now, inputs).find((each) => getVerdictName(each) === planned.name)
       if (found === undefined) return { nothing: `${planned.name} has a leader` }
       if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: 'kdr diagnose' }
       return { target: found.election }
@@ -260,7 +240,7 @@ export const electEachWithLoss = (judged: Decision<LeaderlessVerdicts>, inputs: 
       (judged.valueOrNull()?.elections ?? []).map((election) => ({
         key: election.name,
         title: election.name,
-        parts: [electWithLoss(() => election, inputs), restoreReplicaOrder([election])],
+        parts: [electWithLoss(election, inputs), restoreReplicaOrder([election])],
       })),
   })
 
@@ -300,7 +280,7 @@ export const checkHangingTransactions = (): Step => {
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
       const first = await surveyTransactions(world)
-      brokers = first.brokers.known ? first.brokers.value.map(({ id }) => id) : []
+      brokers = listSurveyedBrokerIds(first)
       if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
       const suspects = listHanging(first)
       if (suspects.length === 0) return { target: { hanging: [], blind: describeUnclearTransactions(first) } }
@@ -316,11 +296,9 @@ export const checkHangingTransactions = (): Step => {
       sentence: 'look for transactions that no coordinator will end',
       commands: brokers.slice(0, 5).map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
     }),
-    summary: ({ hanging, blind: unreadable }) =>
-      unreadable !== null
-        ? `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
-        : hanging.length === 0
-          ? 'no transaction hangs'
-          : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`,
+    summary: ({ hanging, blind: unreadable }) => {
+      if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
+      return hanging.length === 0 ? 'no transaction hangs' : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`
+    },
   })
 }

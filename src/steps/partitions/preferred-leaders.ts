@@ -1,20 +1,21 @@
 // Elects preferred leaders, a batch at a time. A broker writes a file to its disk for each partition that it begins to
 // lead, one after the other, and clients wait for that. All at once, thousands of partitions would have no leader that
 // answers for half a minute.
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { act, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { listNonPreferredLeaders, needsPreferredElection } from '../../judgement/plans/reassignment.ts'
-import { isKnownTrue } from '../../model/known.ts'
-import { formatPartition } from '../../model/partitions.ts'
+import { isKnownTrue, valueOr } from '../../model/known.ts'
+import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
 import type { Survey, SurveyedBroker } from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { isProjected, projectPreferredLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { formatPartitionsCommand } from './tool-commands.ts'
+import { formatElectionCommand } from './tool-commands.ts'
 
 /** Clients wait about a second for so many, where a disk needs 4 ms for each file. */
 const ELECTIONS_PER_BATCH = 250
@@ -30,30 +31,29 @@ const ACCEPTED_ERRORS: ReadonlySet<string> = new Set(['OFFSET_NOT_AVAILABLE', 'U
 /** The old leader answers until it learns of the election, so kdr first waits for Metadata to name the new one. This only sets the pace: it never fails. */
 const waitForLeaderMetadata = async ({ clock, kafka }: WriteWorld, elected: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
   const names = new Set(elected.map(formatPartition))
-  const topics = [...new Set(elected.map(({ topic }) => topic))]
-  for (const deadline = clock.monotonic() + METADATA_TIMEOUT_MS; names.size > 0 && clock.monotonic() < deadline; await clock.sleep(POLL_INTERVAL_MS, signal)) {
-    const seen = await kafka.partialMetadata(topics, signal).catch(() => null)
-    if (seen?.rows.some((row) => needsPreferredElection(row) && names.has(formatPartition(row))) !== true) return
-  }
+  const topics = unique(elected.map(({ topic }) => topic))
+  if (names.size === 0) return
+  const read = () => kafka.partialMetadata(topics, signal).catch(() => null)
+  const isAwaited = (row: PartitionRow) => needsPreferredElection(row) && names.has(formatPartition(row))
+  await poll(clock, read, { until: (seen) => seen?.rows.some(isAwaited) !== true, every: POLL_INTERVAL_MS, timeout: METADATA_TIMEOUT_MS, signal })
 }
 
 /** Waits until every partition has a leader that answers, whichever that is: an election may have been refused. */
 const waitForLeaderResponses = async ({ clock, kafka }: WriteWorld, batch: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
   let pending = batch
   let lastAnswerAt = clock.monotonic()
-  for (;;) {
+  const listSilent = async () => {
     const offsets = await kafka.offsets({ ask: 'high-watermark' }, pending, signal)
     const silent = offsets.flatMap(({ offset, ...at }) => (offset.known || ACCEPTED_ERRORS.has(offset.why) ? [] : [{ ...at, why: offset.why }]))
-    const [first] = silent
-    if (first === undefined) return
     if (silent.length < pending.length) lastAnswerAt = clock.monotonic()
-    if (clock.monotonic() - lastAnswerAt > LEADER_STALL_TIMEOUT_MS) {
-      const text = `${plural(silent.length, 'partition')} without a leader that answers, the first is ${formatPartition(first)}: ${first.why}`
-      throw new KdrError(text, { code: 'leader-silent' })
-    }
     pending = silent
-    await clock.sleep(POLL_INTERVAL_MS, signal)
+    return silent
   }
+  const isOver = () => pending.length === 0 || clock.monotonic() - lastAnswerAt > LEADER_STALL_TIMEOUT_MS
+  const [first] = await poll(clock, listSilent, { until: isOver, every: POLL_INTERVAL_MS, signal })
+  if (first === undefined) return
+  const text = `${plural(pending.length, 'partition')} without a leader that answers, the first is ${formatPartition(first)}: ${first.why}`
+  throw new KdrError(text, { code: 'leader-silent' })
 }
 
 /** Ends when every partition has a leader that answers. Throws `leader-silent`. After the first Ctrl-C it throws the abort reason, between two batches. */
@@ -77,12 +77,12 @@ export const electInBatches = async (world: WriteWorld, partitions: readonly Top
 interface PreferredElectionTarget {
   /** null: the preferred replica of each partition. */
   readonly broker: number | null
-  readonly partitions: readonly { readonly topic: string; readonly partition: number }[]
+  readonly partitions: readonly TopicPartition[]
 }
 
 /** Brokers that clients cannot reach at their advertised address, or that kdr could not reach there: their partitions are out of reach too. */
 const listUnreachableBrokers = ({ brokers }: Survey): readonly SurveyedBroker[] =>
-  brokers.known ? brokers.value.filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised)) : []
+  valueOr(brokers, []).filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised))
 
 const describePreferred = (broker: number | null): string => (broker === null ? 'the preferred replicas' : `broker ${broker}`)
 const describeLeading = (broker: number | null): string => `${describePreferred(broker)} ${broker === null ? 'lead' : 'leads'}`
@@ -90,7 +90,6 @@ const describeLeading = (broker: number | null): string => `${describePreferred(
 interface PreferredElectionOptions {
   /** The broker that gets its partitions back; null: all. */
   readonly getBroker: () => number | null
-  /** `elect-preferred` when left out. */
   readonly id?: 'elect-preferred' | 'elect-beside-lost'
   readonly title?: string
   /** Why there is no election at this point of the runbook; null: there is one. */
@@ -122,12 +121,8 @@ export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title
       const partitions = skewed.filter((each) => !unreachable.some(({ id }) => id === table.find(each)?.replicas[0]))
       if (partitions.length > 0) return { target: { broker, partitions } }
       const [first] = skewed.length === 0 ? [] : unreachable
-      return {
-        nothing:
-          first === undefined
-            ? `${describeLeading(broker)} every partition where that is possible`
-            : `broker ${first.id} does not answer at its advertised address ${first.endpoint}: clients could not reach the partitions it would lead`,
-      }
+      if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }
+      return { nothing: `broker ${first.id} does not answer at its advertised address ${first.endpoint}: clients could not reach the partitions it would lead` }
     },
     preview: ({ broker, partitions }, commands) => ({
       sentence: `elect ${describePreferred(broker)} as leader of ${partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`}`,
@@ -138,13 +133,7 @@ export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title
       commands: [
         partitions.length === 0
           ? commands.kafka('kafka-leader-election', ['--election-type', 'preferred', '--all-topic-partitions'])
-          : formatPartitionsCommand(
-              commands,
-              'kafka-leader-election',
-              ['--election-type', 'preferred'],
-              '--path-to-json-file',
-              partitions.map(({ topic, partition }) => ({ topic, partition })),
-            ),
+          : formatElectionCommand(commands, 'preferred', partitions),
       ],
     }),
     act: (world, { partitions }, signal) => electInBatches(world, partitions, signal),

@@ -1,19 +1,21 @@
 // Moves the replicas of a lost broker to other brokers (KIP-455), with a throttle, and handles reassignments that were
 // already running.
+import { unique } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { formatReplicaMove, listRunningMovesAway, planReassignment, type ReplicaMove } from '../../judgement/plans/reassignment.ts'
-import { valueOr } from '../../model/known.ts'
+import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import { listPartitionRows, type Survey } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import { isProjected, projectCancelledMoves, projectReassigned } from '../../survey/projection.ts'
 import { countRecordsToCopy } from '../../survey/replica-details.ts'
 import { minutes, seconds } from '../../units.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { type PlannedThrottle, planThrottles } from './throttle.ts'
-import { formatPartitionsCommand, formatReassignCommand } from './tool-commands.ts'
+import { describeRefused, formatReassignCommand } from './tool-commands.ts'
 
 export interface ReplicaMovePlan {
   readonly moves: readonly ReplicaMove[]
@@ -24,6 +26,12 @@ export interface ReplicaMovePlan {
 }
 
 const MOVE_ASPECTS = ['members', 'brokers', 'coordination', 'partitions', 'reassigning', 'throttles'] as const
+const RUNNING_MOVE_ASPECTS = MOVE_ASPECTS.filter((aspect) => aspect !== 'throttles')
+
+/** Empty also if they could not be read. */
+const listMovingPartitions = ({ reassigning }: Survey): ReadonlySet<string> => new Set(valueOr(reassigning, []).map(formatPartition))
+
+const toAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
 
 export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<ReplicaMovePlan> =>
   decide<ReplicaMovePlan>({
@@ -39,15 +47,11 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
       if (!now.throttles.known) return { unknown: `existing throttles could not be read: ${now.throttles.why}` }
       const { moves, stuck, lost } = planReassignment(now, gone)
       // In a dry run the future leaders are a guess, and an earlier step already reported them.
-      if (stuck.length > 0 && !isProjected(now))
-        return {
-          blocked: `${stuck.length} partitions cannot be moved: ${joinTruncated(
-            stuck.map(({ name, because }) => `${name}: ${because}`),
-            3,
-          )}`,
-          hint: 'add a broker or bring one back, then resume',
-        }
-      return { target: { moves, throttled: planThrottles(now, [...new Set(moves.map(({ topic }) => topic))]), lost } }
+      if (stuck.length > 0 && !isProjected(now)) {
+        const reasons = joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3)
+        return { blocked: `${stuck.length} partitions cannot be moved: ${reasons}`, hint: 'add a broker or bring one back, then resume' }
+      }
+      return { target: { moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))), lost } }
     },
     preview: ({ moves, lost }) => ({
       sentence: `move ${moves.length} partitions`,
@@ -62,25 +66,17 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
 const describeUnmovable = (lost: readonly string[]): readonly string[] =>
   lost.length === 0 ? [] : [`${joinTruncated(lost)} had no other replica and cannot be moved`]
 
-const isSameReplicaList = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id, at) => b[at] === id)
-
 /** A partition has moved when it has exactly the planned replicas, all of them in sync, and no reassignment runs. */
 const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
   if (!now.partitions.known) return null
   const table = now.partitions.value
-  const running = new Set(now.reassigning.known ? now.reassigning.value.map(formatPartition) : [])
-  const moving = moves.filter((move) => running.has(formatPartition(move))).length
+  const running = listMovingPartitions(now)
+  const idle = moves.filter((move) => !running.has(formatPartition(move)))
+  const isAssigned = (move: ReplicaMove) => (table.find(move)?.replicas ?? []).join() === move.after.join()
   // Neither moving nor moved: Kafka refused the reassignment, or it was cancelled.
-  const untouched = moves
-    .filter((move) => !running.has(formatPartition(move)) && !isSameReplicaList(table.find(move)?.replicas ?? [], move.after))
-    .map(formatPartition)
-  const done = moves.filter((move) => {
-    const row = table.find(move)
-    return (
-      row !== undefined && !running.has(formatPartition(move)) && isSameReplicaList(row.replicas, move.after) && move.after.every((id) => row.isr.includes(id))
-    )
-  }).length
-  return { moving, untouched, done }
+  const untouched = idle.filter((move) => !isAssigned(move)).map(formatPartition)
+  const done = idle.filter((move) => isAssigned(move) && move.after.every((id) => table.find(move)?.isr.includes(id))).length
+  return { moving: moves.length - idle.length, untouched, done }
 }
 
 /** A new reassignment replaces the running one (KIP-455). kdr does not replace one that another client started. */
@@ -90,15 +86,11 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
     const names = getPartitionNames(target)
     if (names.length === 0) return null
     if (!now.reassigning.known) return buildUnknownRefusal('MOVING', `running reassignments could not be read: ${now.reassigning.why}`, names)
-    const running = new Set(now.reassigning.value.map(formatPartition))
+    const running = listMovingPartitions(now)
     const moving = names.filter((name) => running.has(name))
     if (moving.length === 0) return null
-    return buildRefusal(
-      'MOVING',
-      'a reassignment is already running for them',
-      moving,
-      'wait until it has ended (kafka-reassign-partitions --list), or cancel it',
-    )
+    const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
+    return buildRefusal('MOVING', 'a reassignment is already running for them', moving, instead)
   },
 })
 
@@ -122,18 +114,10 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     preview: ({ moves }, commands) => ({
       sentence: `reassign ${moves.length} partitions`,
       changes: moves.slice(0, 50).map(formatReplicaMove),
-      commands: [
-        formatReassignCommand(
-          commands,
-          moves.map(({ topic, partition, after }) => ({ topic, partition, replicas: after })),
-        ),
-      ],
+      commands: [formatReassignCommand(commands, moves.map(toAssignment))],
     }),
     act: async (world, { moves }, signal) => {
-      refused = await world.change.kafka.reassign(
-        moves.map(({ topic, partition, after }) => ({ topic, partition, replicas: after })),
-        signal,
-      )
+      refused = await world.change.kafka.reassign(moves.map(toAssignment), signal)
       if (refused.size > 0) throw new KdrError(describeRefusedMoves(refused), { code: 'reassignment-refused' })
     },
     expect: (now, { moves }) => projectReassigned(now, moves),
@@ -151,8 +135,7 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
   })
 }
 
-const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
-  `${refused.size} partitions were refused: ${joinTruncated([...refused].map(([name, error]) => `${name}: ${error}`))}`
+const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string => `${refused.size} partitions were refused: ${describeRefused(refused)}`
 
 /** The survey without the brokers that were given up: the rest must be healthy. */
 export const excludeGoneBrokers =
@@ -164,48 +147,37 @@ export const excludeGoneBrokers =
     const names = new Set(brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])))
     return {
       ...now,
-      brokers: now.brokers.known ? { ...now.brokers, value: brokers.filter(({ id }) => !gone.includes(id)) } : now.brokers,
-      members: now.members.known ? { ...now.members, value: now.members.value.filter(({ name }) => !names.has(name)) } : now.members,
+      brokers: mapKnown(now.brokers, (all) => all.filter(({ id }) => !gone.includes(id))),
+      members: mapKnown(now.members, (all) => all.filter(({ name }) => !names.has(name))),
     }
   }
 
 // Waits for the operator's own reassignments that move replicas off a lost broker. They restore what was lost, so kdr does not
 // replace them.
 
-interface RunningMovesTarget {
-  readonly moves: readonly ReplicaMove[]
-}
-
-const listUnmovedPartitions = ({ partitions }: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): readonly string[] => {
-  const names = new Set(moves.map(formatPartition))
-  const rows = partitions.known ? [...partitions.value.rows()] : []
-  return rows.filter((row) => names.has(formatPartition(row)) && row.replicas.some((id) => gone.includes(id))).map(formatPartition)
-}
-
 const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): StepProgress => {
   if (!now.reassigning.known || !now.partitions.known) return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
-  const running = new Set(now.reassigning.value.map(formatPartition))
+  const running = listMovingPartitions(now)
   const names = new Set(moves.map(formatPartition))
   const left = moves.filter((move) => running.has(formatPartition(move))).length
   const measure = { done: moves.length - left, total: moves.length, unit: 'partitions moved' }
   const detail = `${measure.done} of ${moves.length} reassignments have ended`
   if (left > 0) return { state: 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
-  const cancelled = listUnmovedPartitions(now, moves, gone)
+  const cancelled = listPartitionRows(now).filter((row) => names.has(formatPartition(row)) && row.replicas.some((id) => gone.includes(id)))
   if (cancelled.length === 0) return { state: 'done', detail, measure }
-  const text = `${joinTruncated(cancelled)} did not move: its reassignment was cancelled`
+  const text = `${joinTruncatedBy(cancelled, formatPartition)} did not move: its reassignment was cancelled`
   return { state: 'not-started', detail: text, fatalReason: `${text}; start a new run with --gone ${gone.join(',')}` }
 }
 
 export const waitForRunningMoves = (gone: readonly number[]): Step =>
-  inspect<RunningMovesTarget>({
+  inspect<Pick<ReplicaMovePlan, 'moves'>>({
     id: 'await-moves',
     title: 'Wait for reassignments that were already under way',
     why: 'These reassignments already move replicas off the lost brokers. kdr does not replace them.',
     aspects: ['brokers', 'partitions', 'reassigning', 'lagging'],
     budget: { expected: minutes(10), deadline: minutes(60) },
     resolve: async (world) => {
-      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'reassigning'])
-      const moves = listRunningMovesAway(now, gone)
+      const moves = listRunningMovesAway(await world.survey(RUNNING_MOVE_ASPECTS), gone)
       return moves.length === 0 ? { nothing: 'no other reassignment is under way' } : { target: { moves } }
     },
     preview: ({ moves }, commands) => ({
@@ -218,20 +190,15 @@ export const waitForRunningMoves = (gone: readonly number[]): Step =>
 
 // Cancels reassignments that wait for a broker which will not come back. They never end, and block every other reassignment.
 
-interface CancelMovesTarget {
-  readonly partitions: readonly { readonly topic: string; readonly partition: number }[]
-}
-
 /** Running reassignments with a replica on a lost broker. Those that move it off that broker are left running, because they heal. */
 const listStuckReassignments = (now: Survey, gone: readonly number[]): readonly OngoingReassignment[] => {
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
-  const running = valueOr(now.reassigning, [])
-  return running.filter((each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)))
+  return valueOr(now.reassigning, []).filter((each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)))
 }
 
 /** `lost` is the earlier step that found the lost brokers. */
 export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly number[] }>, 'value'>): Step =>
-  act<CancelMovesTarget>({
+  act<{ readonly partitions: readonly TopicPartition[] }>({
     id: 'cancel-moves',
     title: 'Cancel reassignments that wait for a lost broker',
     why: 'These reassignments can never end. kdr cancels them, then moves the partitions to live brokers.',
@@ -242,42 +209,32 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
     resolve: async (world) => {
       const { gone } = lost.value()
       if (gone.length === 0) return { nothing: 'no broker is given up' }
-      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'reassigning'])
+      const now = await world.survey(RUNNING_MOVE_ASPECTS)
       if (!now.reassigning.known && isProjected(now)) return { nothing: 'kdr reads the reassignments once a broker answers' }
       if (!now.reassigning.known) return { unknown: `running reassignments could not be read: ${now.reassigning.why}`, hint: 'kdr doctor' }
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}`, hint: 'kdr doctor' }
       const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
       return partitions.length === 0 ? { nothing: 'no reassignment waits for a lost broker' } : { target: { partitions } }
     },
-    preview: ({ partitions }, commands) => ({
-      sentence: `cancel the reassignment of ${joinTruncated(partitions.map(formatPartition))}`,
-      changes: ['their replicas are assigned as before the reassignment'],
-      commands: [
-        formatPartitionsCommand(
-          commands,
-          'kafka-reassign-partitions',
-          ['--cancel'],
-          '--reassignment-json-file',
-          partitions.map((each) => ({ ...each, replicas: [] })),
-        ),
-      ],
-    }),
+    preview: ({ partitions }, commands) => {
+      const cancellations = partitions.map((each) => ({ ...each, replicas: [] }))
+      return {
+        sentence: `cancel the reassignment of ${joinTruncated(partitions.map(formatPartition))}`,
+        changes: ['their replicas are assigned as before the reassignment'],
+        commands: [formatReassignCommand(commands, cancellations, '--cancel')],
+      }
+    },
     act: async (world, { partitions }, signal) => {
-      const refused = await world.change.kafka.reassign(
-        partitions.map((each) => ({ ...each, replicas: null })),
-        signal,
-      )
-      const errors = [...refused].filter(([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS').map(([name, error]) => `${name}: ${error}`)
+      const cancellations = partitions.map((each) => ({ ...each, replicas: null }))
+      const errors = [...(await world.change.kafka.reassign(cancellations, signal))].filter(([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS')
       if (errors.length > 0)
-        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${joinTruncated(errors)}`, { code: 'reassignment-refused' })
+        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${describeRefused(errors)}`, { code: 'reassignment-refused' })
     },
     expect: (now, { partitions }) => projectCancelledMoves(now, partitions),
     done: (now, { partitions }) => {
       if (!now.reassigning.known) return { state: 'unknown', detail: `running reassignments could not be read: ${now.reassigning.why}` }
-      const running = new Set(now.reassigning.value.map(formatPartition))
-      const left = partitions.filter((each) => running.has(formatPartition(each)))
-      return left.length === 0
-        ? { state: 'done', detail: `${partitions.length} cancelled` }
-        : { state: 'not-started', detail: `${left.length} are still running` }
+      const running = listMovingPartitions(now)
+      const left = partitions.filter((each) => running.has(formatPartition(each))).length
+      return left === 0 ? { state: 'done', detail: `${partitions.length} cancelled` } : { state: 'not-started', detail: `${left} are still running` }
     },
   })

@@ -1,6 +1,6 @@
 // Reads the replicas on the disks of brokers, once for each disk. The guards of every start judge by these listings, and the loss of the run
 // is measured against the baselines that are taken from them. A resumed run lists again: the operator may have repaired a disk.
-import { compact } from '../../collections.ts'
+import { compact, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { isOutOfService, listHostedPartitions } from '../../judgement/brokers/status.ts'
@@ -30,12 +30,17 @@ import {
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerById, findBrokerNode, type Survey } from '../../model/survey.ts'
+import { findBrokerById, findBrokerNode, listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { type Millis, minutes, plural, seconds } from '../../units.ts'
+import type { FailedBroker } from '../brokers/failed-broker.ts'
+import { getNodeState } from '../nodes.ts'
+import { callWithin, surveyUntil } from '../polling.ts'
+import { listUncleanTopics } from './unclean-election.ts'
 
 /** A disk that hangs delays a recovery by this long, and by some more for each partition of the cluster. */
 const LISTING_TIMEOUT_MS = minutes(5)
@@ -45,12 +50,6 @@ const EPOCH_TIMEOUT_MS = seconds(30)
 const MAX_EPOCH_ATTEMPTS = 3
 /** The screen names no more partitions than this. */
 const MAX_DETAILS = 20
-
-/** A broker that the run is about, with the incarnation that failed. */
-interface FailedIncarnation {
-  readonly broker: number
-  readonly uid: string | null
-}
 
 /** A partition that a broker would lead without all its records. */
 interface EndangeredPartition extends TopicPartition {
@@ -91,18 +90,20 @@ type EpochEndQuery = TopicPartition & { readonly epoch: number }
 export const readLeaderEpochEnds = async ({ kafka, clock }: ReadWorld, queries: readonly EpochEndQuery[], attempts: number): Promise<LeaderEpochEnds> => {
   const found = new Map<string, LeaderEpochEnd>()
   const keyOf = (query: EpochEndQuery): string => toEpochKey(formatPartition(query), query.epoch)
-  for (let [left, failures] = [queries, 0]; left.length > 0 && failures < attempts; left = left.filter((query) => !found.has(keyOf(query)))) {
-    // One request has one epoch for each partition.
-    const round = new Map(left.map((query) => [formatPartition(query), query]))
-    const timeout = clock.deadline(EPOCH_TIMEOUT_MS)
-    for (const answer of await raceAbort(kafka.endOfEpoch([...round.values()], timeout), timeout).catch(() => [])) {
-      const query = round.get(formatPartition(answer))
-      if (query !== undefined && answer.endOffset.known) found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
+  let left = queries
+  const askUntilUnanswered = async (): Promise<void> => {
+    for (let answered = true; answered && left.length > 0; ) {
+      // One request has one epoch for each partition.
+      const round = new Map(left.map((query) => [formatPartition(query), query]))
+      for (const answer of await callWithin(clock, EPOCH_TIMEOUT_MS, (signal) => kafka.endOfEpoch([...round.values()], signal)).catch(() => [])) {
+        const query = round.get(formatPartition(answer))
+        if (query !== undefined && answer.endOffset.known) found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
+      }
+      answered = [...round.values()].every((query) => found.has(keyOf(query)))
+      left = left.filter((query) => !found.has(keyOf(query)))
     }
-    if ([...round.values()].every((query) => found.has(keyOf(query)))) continue
-    failures += 1
-    if (failures < attempts) await clock.sleep(seconds(1))
   }
+  await poll(clock, askUntilUnanswered, { until: () => left.length === 0, every: seconds(1), attempts })
   return found
 }
 
@@ -119,7 +120,7 @@ const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
 
 /** The brokers whose disks decide about a start of `restarting`. `all`: without a partition table, every disk does. */
 export const selectDisksToList = (now: Survey, restarting: readonly number[], all = false): readonly number[] => {
-  const ids = now.brokers.known ? now.brokers.value.map(({ id }) => id) : []
+  const ids = listSurveyedBrokerIds(now)
   if (!now.partitions.known) return all || ids.some((id) => startsBeforeIsrKnown(now, id)) ? ids : []
   const inSync = buildRunningIsrLookup(now, restarting)
   const selected = new Set<number>()
@@ -133,8 +134,6 @@ export const selectDisksToList = (now: Survey, restarting: readonly number[], al
 
 /** Changes whenever the node starts. */
 const getIncarnationKey = ({ uid, restarts }: ClusterNode): string => `${uid.known ? uid.value : '?'}/${restarts.known ? restarts.value : '?'}`
-
-const isStopped = ({ state }: ClusterNode): boolean => state.known && state.value === 'stopped'
 
 const isEmptyDisk = ({ volumes }: ClusterNode): boolean => volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
 
@@ -172,13 +171,13 @@ const summarizeComparison = (compared: readonly ReplicaComparison[], { disks }: 
 const orderLateNodes = (now: Survey, compared: readonly ReplicaComparison[]): readonly string[] => {
   const lacking = compared.flatMap(({ behind }) => behind.filter(({ lost, harmful }) => lost || harmful))
   const count = (broker: number, harmful: boolean): number => lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length
-  return [...new Set(lacking.map(({ copy }) => copy.broker))]
+  return unique(lacking.map(({ copy }) => copy.broker))
     .sort((a, b) => count(a, true) - count(b, true) || count(a, false) - count(b, false))
     .flatMap((broker) => findBrokerNode(now, broker)?.name ?? [])
 }
 
-/** `failed`: the brokers that the run starts or restarts, as far as it has decided that. */
-export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], gone: readonly number[] = []): ReplicaDisks => {
+/** `failed`: the brokers that the run starts or restarts, as far as it has decided that, with the incarnations that failed. */
+export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'broker' | 'uid'>[], gone: readonly number[] = []): ReplicaDisks => {
   const disks = new Map<number, Known<DiskListing>>()
   const listedAt = new Map<number, string>()
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
@@ -193,7 +192,7 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
     const isStale = (broker: number): boolean => {
       const node = findBrokerNode(now, broker)
       if (!disks.has(broker) || (retryBrokers.includes(broker) && disks.get(broker)?.known !== true)) return true
-      return node !== undefined && isStopped(node) && !isProjected(now) && listedAt.get(broker) !== getIncarnationKey(node)
+      return node !== undefined && getNodeState(node) === 'stopped' && !isProjected(now) && listedAt.get(broker) !== getIncarnationKey(node)
     }
     for (const broker of listedAt.keys()) if (!isOutOfService(now, broker) && !isProjected(now)) listedAt.delete(broker)
     const selected = brokers.filter(isStale)
@@ -226,7 +225,7 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
     leaderEnds.set(broker, new Map(answers))
     // The disk of a leader that does not answer tells the same.
     const silent = queries.filter((query) => !ends.has(toEpochKey(formatPartition(query), query.epoch))).flatMap((at) => table.find(at)?.leader ?? [])
-    await listDisks(world, now, [...new Set(silent)], [])
+    await listDisks(world, now, unique(silent), [])
   }
 
   const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
@@ -240,20 +239,15 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
     const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
     const table = valueOr(now.partitions, null)
-    const uncleanTopics = (table?.topics ?? []).filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name)
+    const uncleanTopics = listUncleanTopics(now)
     const currentFacts = { ...facts(), uncleanTopics: new Set([...facts().uncleanTopics, ...uncleanTopics]) }
-    const compared =
-      selected.length === 0
-        ? []
-        : compareOfflinePartitions(
-            now,
-            currentFacts,
-            restarting.filter((broker) => !restarted.includes(broker)),
-          )
+    const notYetStarted = restarting.filter((broker) => !restarted.includes(broker))
+    const compared = selected.length === 0 ? [] : compareOfflinePartitions(now, currentFacts, notYetStarted)
     const inSync = buildRunningIsrLookup(now, restarting)
-    const singleReplica = [...(table?.rows() ?? [])]
+    const singleReplica = listPartitionRows(now)
       .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
       .map((row) => compareReplicas(now, currentFacts, row))
+    const isHarmfulAndFit = ({ harmful, copy }: ReplicaComparison['behind'][number]) => harmful && getDiskFitness(findBrokerNode(now, copy.broker)).fit
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
     return {
       processes: listRunningProcesses(now, restarted),
@@ -263,9 +257,7 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
         ...compared.map((one) => [one.name, buildPartitionBaseline(one)]),
       ]),
       endangered: compared
-        .filter(
-          ({ behind, eligible }) => eligible !== null && behind.some(({ harmful, copy }) => harmful && getDiskFitness(findBrokerNode(now, copy.broker)).fit),
-        )
+        .filter(({ behind, eligible }) => eligible !== null && behind.some(isHarmfulAndFit))
         .map(({ topic, partition, replicas }) => ({ topic, partition, assigned: replicas })),
       lateNodes: table === null ? orderLateNodes(now, compared) : [],
       uncleanTopics,
@@ -284,7 +276,7 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
     refresh: async (world, now, brokers) => {
       // After a recovery without a replica in sync, the leader may lack what a later broker has.
       const compared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
-      const listed = await listDisks(world, now, [...new Set([...selectDisksToList(now, brokers), ...(compared ? brokers : [])])], brokers)
+      const listed = await listDisks(world, now, unique([...selectDisksToList(now, brokers), ...(compared ? brokers : [])]), brokers)
       const exposed = listed > 0 && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
       if (exposed.length > 0)
         later.push({ processes: [], inSync: null, ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one)])) })
@@ -305,18 +297,11 @@ export const createReplicaDisks = (failed: () => readonly FailedIncarnation[], g
   }
 }
 
-const MAX_SURVEY_ATTEMPTS = 10
-
 /** One slow answer must not leave the run without a baseline. Without a quorum there is no table to wait for. */
-export const surveyWithPartitions = async (world: ReadWorld): Promise<Survey> => {
-  let last: Survey | null = null
-  for (let attempt = 1; ; attempt += 1) {
-    const now = await world.survey(['members', 'brokers', 'coordination', 'partitions'])
-    const noQuorum = now.coordination.known && isKnownFalse(now.coordination.value.quorum)
-    if ((now.members.known && (now.partitions.known || noQuorum)) || now === last || attempt === MAX_SURVEY_ATTEMPTS) return now
-    last = now
-    await world.clock.sleep(seconds(1))
-  }
+export const surveyWithPartitions = (world: ReadWorld): Promise<Survey> => {
+  const isComplete = ({ members, partitions, coordination }: Survey) =>
+    members.known && (partitions.known || (coordination.known && isKnownFalse(coordination.value.quorum)))
+  return surveyUntil(world, isComplete, { aspects: ['members', 'brokers', 'coordination', 'partitions'], attempts: 10 })
 }
 
 /** A process that refuses connections is still starting: its disk may not be what the ISR says. */

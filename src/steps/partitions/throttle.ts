@@ -1,11 +1,10 @@
 // Throttles replication while replicas move (KIP-73). kdr keeps throttles that the operator has set, removes its own at the end, and
 // restores the old values. After a crash a later run of kdr does that.
-import { act, type Decision, type Step } from '../../engine/step.ts'
+import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
 import { isKnownTrue, valueOr } from '../../model/known.ts'
 import type { ReplicationThrottle, Survey } from '../../model/survey.ts'
-import type { WriteWorld } from '../../ports/world.ts'
 import { THROTTLE_KEYS } from '../../survey/replica-details.ts'
 import { formatBytes, minutes, seconds } from '../../units.ts'
 import { formatAlterConfigCommand } from './tool-commands.ts'
@@ -22,9 +21,9 @@ const THROTTLE_TIMEOUT_MS = minutes(20)
 
 type ThrottleValues = ReplicationThrottle['values']
 
-export interface PlannedThrottle {
-  readonly type: ReplicationThrottle['type']
-  readonly name: string
+type ThrottledResource = Pick<ReplicationThrottle, 'type' | 'name'>
+
+export interface PlannedThrottle extends ThrottledResource {
   /** The values that an operator or another tool had set before. */
   readonly before: ThrottleValues
 }
@@ -37,9 +36,9 @@ interface ThrottledMovePlan {
 
 type ThrottleStepTarget = Pick<ThrottledMovePlan, 'throttled'>
 
-const getThrottleKeys = ({ type }: Pick<ReplicationThrottle, 'type'>): readonly string[] => THROTTLE_KEYS[type]
+const getThrottleKeys = ({ type }: ThrottledResource): readonly string[] => THROTTLE_KEYS[type]
 
-const getThrottleValues = (all: readonly ReplicationThrottle[], { type, name }: Pick<ReplicationThrottle, 'type' | 'name'>): ThrottleValues =>
+const getThrottleValues = (all: readonly ReplicationThrottle[], { type, name }: ThrottledResource): ThrottleValues =>
   all.find((each) => each.type === type && each.name === name)?.values ?? {}
 
 /** Set by kdr: its special rate, or the list of all replicas if that was not set before. */
@@ -81,23 +80,41 @@ const computeRevertConfigs = (all: readonly ReplicationThrottle[], each: Planned
   )
 
 const hasEntries = (changes: object): boolean => Object.keys(changes).length > 0
-const formatResource = ({ type, name }: Pick<ReplicationThrottle, 'type' | 'name'>): string => `${type} ${name}`
+const formatResource = ({ type, name }: ThrottledResource): string => `${type} ${name}`
 
-const readThrottles = async (world: WriteWorld): Promise<readonly ReplicationThrottle[]> => {
-  const { throttles } = await world.survey(['brokers', 'partitions', 'throttles'])
-  if (!throttles.known) throw new Error(`the throttles could not be read: ${throttles.why}`)
-  return throttles.value
+interface ThrottleStepSpec extends Pick<WriteStepSpec<ThrottleStepTarget>, 'id' | 'title' | 'why' | 'resolve' | 'preview'> {
+  readonly computeChanges: typeof computeRevertConfigs
+  /** `left` of `total` resources still need their changes. After a crash half-way only kdr makes the rest, so it offers the step again. */
+  readonly done: (left: number, total: number) => StepProgress
 }
 
-export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step =>
+const buildThrottleStep = ({ computeChanges, done, ...spec }: ThrottleStepSpec): Step =>
   act<ThrottleStepTarget>({
-    id: 'lay-throttle',
-    title: 'Throttle replication before replicas move',
-    why: 'Without a throttle, copying takes the disks and the network that clients need.',
+    ...spec,
     effect: 'change',
     aspects: ['brokers', 'throttles'],
     budget: { expected: seconds(10), deadline: THROTTLE_TIMEOUT_MS },
     guards: [hasQuorumGuard()],
+    act: async (world, { throttled }, signal) => {
+      const { throttles } = await world.survey(['brokers', 'partitions', 'throttles'])
+      if (!throttles.known) throw new Error(`the throttles could not be read: ${throttles.why}`)
+      for (const each of throttled) {
+        const changes = computeChanges(throttles.value, each)
+        if (hasEntries(changes)) await world.change.kafka.alterConfigs(each, changes, signal)
+      }
+    },
+    expect: (now) => now,
+    done: ({ throttles }, { throttled }) => {
+      if (!throttles.known) return { state: 'unknown', detail: 'the throttles could not be read' }
+      return done(throttled.filter((each) => hasEntries(computeChanges(throttles.value, each))).length, throttled.length)
+    },
+  })
+
+export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step =>
+  buildThrottleStep({
+    id: 'lay-throttle',
+    title: 'Throttle replication before replicas move',
+    why: 'Without a throttle, copying takes the disks and the network that clients need.',
     resolve: async () => (plan.value().moves.length === 0 ? { nothing: 'no replicas move' } : { target: { throttled: plan.value().throttled } }),
     preview: ({ throttled }, commands) => {
       const own = throttled.filter(({ type, before }) => type === 'broker' && hasEntries(before))
@@ -114,20 +131,11 @@ export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step 
           .map(({ each, changes }) => formatAlterConfigCommand(commands, each, changes)),
       }
     },
-    act: async (world, { throttled }, signal) => {
-      const all = await readThrottles(world)
-      for (const each of throttled)
-        if (hasEntries(computeMissingConfigs(all, each))) await world.change.kafka.alterConfigs(each, computeMissingConfigs(all, each), signal)
-    },
-    expect: (now) => now,
-    done: (now, { throttled }) => {
-      if (!now.throttles.known) return { state: 'unknown', detail: 'the throttles could not be read' }
-      const all = now.throttles.value
-      const on = throttled.filter((each) => !hasEntries(computeMissingConfigs(all, each)))
-      const measure = { done: on.length, total: throttled.length, unit: 'throttles' }
-      if (on.length === throttled.length) return { state: 'done', detail: `${on.length} throttles are set`, measure }
-      // Only kdr can set the rest, so it offers the step again.
-      return { state: 'not-started', detail: `${on.length} of ${throttled.length} throttles are set`, measure }
+    computeChanges: computeMissingConfigs,
+    done: (left, total) => {
+      const measure = { done: total - left, total, unit: 'throttles' }
+      if (left === 0) return { state: 'done', detail: `${total} throttles are set`, measure }
+      return { state: 'not-started', detail: `${measure.done} of ${total} throttles are set`, measure }
     },
   })
 
@@ -139,14 +147,10 @@ const describeNothingToRemove = (all: readonly ReplicationThrottle[], own: boole
 
 /** Runs after every outcome: a throttle that stays slows down replication for good. */
 export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step =>
-  act<ThrottleStepTarget>({
+  buildThrottleStep({
     id: 'lift-throttle',
     title: 'Remove the throttle',
     why: 'With the throttle on, followers fall out of sync under normal load.',
-    effect: 'change',
-    aspects: ['brokers', 'throttles'],
-    budget: { expected: seconds(10), deadline: THROTTLE_TIMEOUT_MS },
-    guards: [hasQuorumGuard()],
     resolve: async (world) => {
       const own = plan.valueOrNull()?.throttled ?? []
       const now = await world.survey(['brokers', 'partitions', 'throttles'])
@@ -169,20 +173,8 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
         return formatAlterConfigCommand(commands, each, computeRevertConfigs([{ ...each, values: applied }], each))
       }),
     }),
-    act: async (world, { throttled }, signal) => {
-      const all = await readThrottles(world)
-      for (const each of throttled)
-        if (hasEntries(computeRevertConfigs(all, each))) await world.change.kafka.alterConfigs(each, computeRevertConfigs(all, each), signal)
-    },
-    expect: (now) => now,
-    done: (now, { throttled }) => {
-      if (!now.throttles.known) return { state: 'unknown', detail: 'the throttles could not be read' }
-      const all = now.throttles.value
-      const left = throttled.filter((each) => hasEntries(computeRevertConfigs(all, each)))
-      if (left.length === 0) return { state: 'done', detail: "kdr's throttles are removed" }
-      // After a crash half-way only kdr removes the rest, so it offers the step again.
-      return { state: 'not-started', detail: `${left.length} throttles are left` }
-    },
+    computeChanges: computeRevertConfigs,
+    done: (left) => (left === 0 ? { state: 'done', detail: "kdr's throttles are removed" } : { state: 'not-started', detail: `${left} throttles are left` }),
   })
 
 /** The rates on brokers come last: while one is left, a later run knows that the replica lists are kdr's. */

@@ -1,35 +1,29 @@
+import { joinTruncatedBy } from '../../judgement/findings.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PlatformCommands } from '../../ports/platform.ts'
 
-interface ToolPartitionEntry {
-  readonly topic: string
-  readonly partition: number
-  /** The replicas to assign. */
-  readonly replicas?: readonly number[]
-}
-
-/** `option` is the command's option for the file name. */
-export const formatPartitionsCommand = (
-  commands: PlatformCommands,
-  tool: string,
-  args: readonly string[],
-  option: string,
-  partitions: readonly ToolPartitionEntry[],
-): string => commands.kafka(tool, [...args, option, '/dev/stdin'], { version: 1, partitions })
+type ToolPartitions = readonly (TopicPartition & { readonly replicas?: readonly number[] })[]
 
 /** The command that assigns these replicas, in this order. */
-export const formatReassignCommand = (commands: PlatformCommands, partitions: readonly Required<ToolPartitionEntry>[]): string =>
-  formatPartitionsCommand(commands, 'kafka-reassign-partitions', ['--execute'], '--reassignment-json-file', partitions)
+export const formatReassignCommand = (commands: PlatformCommands, partitions: ToolPartitions, action: '--execute' | '--cancel' = '--execute'): string =>
+  commands.kafka('kafka-reassign-partitions', [action, '--reassignment-json-file', '/dev/stdin'], { version: 1, partitions })
+
+export const formatElectionCommand = (commands: PlatformCommands, type: 'preferred' | 'unclean', elected: ToolPartitions): string => {
+  const partitions = elected.map(({ topic, partition }) => ({ topic, partition }))
+  return commands.kafka('kafka-leader-election', ['--election-type', type, '--path-to-json-file', '/dev/stdin'], { version: 1, partitions })
+}
+
+export const formatUnderReplicatedCommand = (commands: PlatformCommands): string =>
+  commands.kafka('kafka-topics', ['--describe', '--under-replicated-partitions'])
 
 /** The command that sets a consumer group to these offsets. */
 export const formatResetOffsetsCommand = (
   commands: PlatformCommands,
-  { group, offsets }: { readonly group: string; readonly offsets: readonly { readonly topic: string; readonly partition: number; readonly offset: bigint }[] },
-): string =>
-  commands.kafka(
-    'kafka-consumer-groups',
-    ['--reset-offsets', '--group', group, '--from-file', '/dev/stdin', '--execute'],
-    offsets.map(({ topic, partition, offset }) => `${topic},${partition},${offset}`),
-  )
+  { group, offsets }: { readonly group: string; readonly offsets: readonly (TopicPartition & { readonly offset: bigint })[] },
+): string => {
+  const lines = offsets.map(({ topic, partition, offset }) => `${topic},${partition},${offset}`)
+  return commands.kafka('kafka-consumer-groups', ['--reset-offsets', '--group', group, '--from-file', '/dev/stdin', '--execute'], lines)
+}
 
 /** The command that changes settings; null removes one. */
 export const formatAlterConfigCommand = (
@@ -42,3 +36,7 @@ export const formatAlterConfigCommand = (
   const how = [...(set.length > 0 ? ['--add-config', set.join(',')] : []), ...(unset.length > 0 ? ['--delete-config', unset.join(',')] : [])]
   return commands.kafka('kafka-configs', ['--alter', '--entity-type', `${type}s`, '--entity-name', name, ...how])
 }
+
+/** Kafka's errors, by the names of the partitions or topics that it has refused. */
+export const describeRefused = (refused: Iterable<readonly [string, string]>, limit?: number): string =>
+  joinTruncatedBy([...refused], ([name, error]) => `${name}: ${error}`, limit)

@@ -1,29 +1,30 @@
 // Switches unclean election off before brokers start. While it is on, a stale replica that starts first may be elected,
 // and records that only other replicas have are deleted (KIP-106).
+import { unique } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
-import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import type { Survey } from '../../model/survey.ts'
+import { isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
+import { listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { isProjected, projectUncleanOff, projectUnknownUncleanOff } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-
-interface DisableUncleanTarget {
-  readonly topics: readonly string[]
-}
+import { isBrokerUp } from '../nodes.ts'
 
 const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
 /** In a dry run the brokers may not answer yet. */
 const CHECKED_LATER = 'kdr checks this once a broker answers'
 
-const isAnyBrokerUp = (now: Survey): boolean => now.brokers.known && now.brokers.value.some(({ id }) => getBrokerStatus(now, id).status === 'up')
+const isAnyBrokerUp = (now: Survey): boolean => listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
 
 /** In KRaft the controllers accept the change without any broker (KIP-919), and the setting was read from them. */
 const canAlterWithoutBroker = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'kraft'
 
-const listUncleanTopics = ({ partitions }: Survey): readonly string[] =>
-  partitions.known ? partitions.value.topics.filter(({ uncleanElection }) => uncleanElection.known && uncleanElection.value).map(({ name }) => name) : []
+export const listUncleanTopics = ({ partitions }: Survey): readonly string[] =>
+  partitions.known ? partitions.value.topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name) : []
+
+/** undefined: the topic was not seen. */
+const findUncleanSetting = ({ partitions }: Survey, topic: string): Known<boolean> | undefined => valueOr(partitions, null)?.topic(topic)?.uncleanElection
 
 export interface UncleanElectionTopics {
   readonly on: readonly string[]
@@ -46,7 +47,7 @@ export const recordUncleanTopics = (): Decision<UncleanElectionTopics> =>
   })
 
 export const disableUncleanElection = (): Step =>
-  act<DisableUncleanTarget>({
+  act<{ readonly topics: readonly string[] }>({
     id: 'disable-unclean',
     title: 'Switch unclean election off',
     why: 'While it is on, the first broker that starts may be elected although it lacks records. The others then delete those records.',
@@ -77,13 +78,12 @@ export const disableUncleanElection = (): Step =>
     act: async (world, { topics }, signal) => {
       for (const name of topics) await world.change.kafka.alterConfigs({ type: 'topic', name }, { [UNCLEAN_ELECTION_KEY]: 'false' }, signal)
     },
-    expect: (now) => projectUncleanOff(now),
+    expect: projectUncleanOff,
     done: (now, { topics }) => {
       if (!now.partitions.known) return { state: 'unknown', detail: `the topics could not be read: ${now.partitions.why}` }
-      const table = now.partitions.value
       const left = topics.filter((name) => {
-        const unclean = table.topic(name)?.uncleanElection
-        return unclean !== undefined && (!unclean.known || unclean.value)
+        const unclean = findUncleanSetting(now, name)
+        return unclean !== undefined && !isKnownFalse(unclean)
       })
       if (left.length === 0) return { state: 'done', detail: `off for ${joinTruncated(topics)}` }
       // After a crash half-way only kdr switches the rest off, so it offers the step again.
@@ -93,24 +93,20 @@ export const disableUncleanElection = (): Step =>
 
 // Near the end, kdr names the overrides that stay on the topics: the earlier announcement is easily forgotten.
 
-interface RemainingOverridesTarget {
-  readonly topics: readonly string[]
-}
-
 /** `switched`: topics that had unclean election on before this run switched it off. */
 export const reportRemainingOverrides = (switched: () => readonly string[]): Step =>
-  inspect<RemainingOverridesTarget>({
+  inspect<{ readonly topics: readonly string[] }>({
     id: 'name-overrides',
     title: 'List the settings that stay changed',
     why: 'kdr switched unclean election off for the recovery. It does not switch it on again, because unclean elections lose records.',
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
-      const { partitions } = await world.survey()
+      const now = await world.survey()
       const isOff = (name: string) => {
-        const unclean = partitions.known ? partitions.value.topic(name)?.uncleanElection : undefined
-        return unclean?.known === true && !unclean.value
+        const unclean = findUncleanSetting(now, name)
+        return unclean !== undefined && isKnownFalse(unclean)
       }
-      const topics = [...new Set(switched())].filter(isOff)
+      const topics = unique(switched()).filter(isOff)
       return topics.length === 0 ? { nothing: 'this run left no setting changed' } : { target: { topics } }
     },
     preview: ({ topics }, commands) => ({

@@ -1,26 +1,27 @@
 // The brokers once the quorum is back: checks that the quorum belongs to their cluster, waits until running brokers
 // have registered again, and starts the others.
-import { act, type Decision, decide, forEach, inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import { type Decision, decide, forEach, inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
 import { outageStartGuards } from '../../judgement/guards/start-stop.ts'
-import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
+import { type BrokerStartOrder, computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
 import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
+import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
 import { isKnownFalse, known, valueOr } from '../../model/known.ts'
-import { findBrokerById, findBrokerNode, findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
-import type { ReadWorld } from '../../ports/world.ts'
-import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown, projectNode } from '../../survey/projection.ts'
+import { findBrokerById, findBrokerNode, listPartitionRows, listSurveyedBrokerIds, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
-import { type FailedBroker, toFailedBroker } from '../brokers/failed-broker.ts'
+import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
-import { type BrokerStartPlan, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
-import { findLogRecoverySign, isAutoRestarting } from '../brokers/start.ts'
+import { type BrokerRevival, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
+import { findLogRecoverySign } from '../brokers/start.ts'
+import { buildStartStep, getNodeState, isAutoRestarting, isBrokerUp, observeNode, unknownNodeState, withNodeRunning } from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
+import { surveyUntil } from '../polling.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
-import { getNodeRunState } from './stop-cluster.ts'
 
 export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
   inspect<{ readonly clusterId: string | null }>({
@@ -51,14 +52,11 @@ export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
     },
   })
 
-/** Being registered is not enough: after a broker dies, its registration lasts until its session ends. */
-const filterBrokersNotUp = (now: Survey, brokers: readonly number[]): readonly number[] => brokers.filter((id) => getBrokerStatus(now, id).status !== 'up')
-
 /** Only an operator or a later step starts this broker. */
 const staysDown = (now: Survey, id: number): boolean => {
   const node = findBrokerNode(now, id)
   if (node === undefined) return isBrokerWithoutNode(now, id)
-  return node.state.known && node.state.value === 'stopped' && !isAutoRestarting(node)
+  return getNodeState(node) === 'stopped' && !isAutoRestarting(node)
 }
 
 interface ReregistrationTarget {
@@ -69,7 +67,8 @@ interface ReregistrationTarget {
 }
 
 const checkReregistered = (now: Survey, { since, session, brokers }: ReregistrationTarget): StepProgress => {
-  const out = filterBrokersNotUp(now, brokers)
+  // Being registered is not enough: after a broker dies, its registration lasts until its session ends.
+  const out = brokers.filter((id) => !isBrokerUp(now, id))
   const measure = { done: brokers.length - out.length, total: brokers.length, unit: 'brokers' }
   if (out.length === 0) return { state: 'done', detail: `all ${brokers.length} brokers are registered and answer`, measure }
   const expected = out.filter((id) => !staysDown(now, id))
@@ -77,13 +76,9 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   const text = `broker ${joinTruncated(expected)} is not back`
   const unreadable = expected.filter((id) => getBrokerStatus(now, id).status === 'unknown')
   if (now.takenAt - since < session) return { state: 'under-way', detail: `${text} yet`, measure }
-  if (unreadable.length > 0)
-    return {
-      state: 'unknown',
-      detail: `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ${getBrokerStatus(now, unreadable[0] ?? -1).because}`,
-      measure,
-    }
-  return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
+  const [first] = unreadable
+  if (first === undefined) return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
+  return { state: 'unknown', detail: `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ${getBrokerStatus(now, first).because}`, measure }
 }
 
 export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
@@ -113,9 +108,7 @@ export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
 
 // Brokers that kdr has stopped start in the order of the comparison, each when the one before serves: the first one that is up may become leader.
 
-interface StoppedBrokerOrder {
-  readonly order: readonly number[]
-}
+type StoppedBrokerOrder = Pick<SnapshotRestorePlan, 'order'>
 
 /** The snapshot also contains sessions. The registrations in it last until these sessions expire. */
 export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Step =>
@@ -134,78 +127,53 @@ export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Ste
     expect: (now, { brokers }) => brokers.reduce(projectBrokerDown, now),
     done: (now, { brokers }) => {
       const left = brokers.filter((id) => !isOldRegistrationGone(now, id))
-      return left.length === 0
-        ? { state: 'done', detail: 'no broker is registered' }
-        : { state: 'under-way', detail: `broker ${joinTruncated(left)} is still registered` }
+      if (left.length === 0) return { state: 'done', detail: 'no broker is registered' }
+      return { state: 'under-way', detail: `broker ${joinTruncated(left)} is still registered` }
     },
   })
 
 /** The broker is not registered, or it runs again, which makes the registration its own. */
 const isOldRegistrationGone = (now: Survey, id: number): boolean => {
   const registered = findBrokerById(now, id)?.registered
-  const state = findBrokerNode(now, id)?.state
-  return (registered !== undefined && isKnownFalse(registered)) || (state?.known === true && state.value !== 'stopped')
-}
-
-interface StartStoppedTarget {
-  readonly broker: number
-  readonly member: string
+  const state = getNodeState(findBrokerNode(now, id))
+  return (registered !== undefined && isKnownFalse(registered)) || (state !== null && state !== 'stopped')
 }
 
 const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
-  act<StartStoppedTarget>({
+  buildStartStep<Pick<FailedBroker, 'broker' | 'member'>>({
     id: 'start-stopped-broker',
     title: 'Start the broker again and wait until it serves',
     why: 'The first broker that is up may become leader. Brokers that lack records start last.',
-    effect: 'restart',
     aspects: ['members', 'signals', 'brokers', 'coordination', 'partitions'],
     budget: { expected: minutes(1), deadline: minutes(15) },
     guards: [...outageStartGuards(), recordLossAtStartGuard(disks.facts)],
-    recheckOnResume: true,
     resolve: async (world) => {
       const now = await world.survey()
-      const member = findBrokerNode(now, broker)
-      if (member === undefined || !member.state.known) return { unknown: `kdr cannot tell whether broker ${broker} runs` }
-      if (member.state.value !== 'stopped') return { nothing: `${member.name} is ${member.state.value}` }
-      if (isAutoRestarting(member)) return { nothing: `the platform is starting ${member.name}` }
+      const node = findBrokerNode(now, broker)
+      if (node === undefined || !node.state.known) return unknownNodeState(`broker ${broker}`)
+      if (node.state.value !== 'stopped') return { nothing: `${node.name} is ${node.state.value}` }
+      if (isAutoRestarting(node)) return { nothing: `the platform is starting ${node.name}` }
       await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-      return { target: { broker, member: member.name } }
+      return { target: { broker, member: node.name } }
     },
-    preview: ({ member }, commands) => ({
-      sentence: `start ${member} (broker ${broker})`,
-      changes: [`broker ${broker} registers again`],
-      commands: [commands.start(member)],
-    }),
-    act: async (world, { member }, signal) => {
-      disks.expire([broker])
-      await world.change.platform.start({ name: member, uid: null }, signal)
-    },
-    expect: (now, { member }) =>
-      projectBrokerBack(
-        projectNode(now, member, { state: known('running', 'projected'), uid: known('projected', 'projected'), waiting: known(null, 'projected') }),
-        broker,
-      ),
+    describe: ({ member }) => ({ sentence: `start ${member} (broker ${broker})`, changes: [`broker ${broker} registers again`] }),
+    onStart: () => disks.expire([broker]),
+    expect: (now, { member }) => projectBrokerBack(withNodeRunning(now, member), broker),
     done: (now, { member }) => {
-      const observed = getNodeRunState(now, member)
+      const observed = observeNode(now, member)
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
       if (observed.state === 'stopped') {
-        const node = findNodeByName(now, member)
-        if (node !== undefined && isAutoRestarting(node)) return { state: 'under-way', detail: `the platform is starting ${member}` }
+        if (isAutoRestarting(observed.node)) return { state: 'under-way', detail: `the platform is starting ${member}` }
         return { state: 'not-started', detail: `${member} does not run`, fatalReason: `${member} does not run: its log says why` }
       }
       const { status, because } = getBrokerStatus(now, broker)
-      const node = findNodeByName(now, member)
-      if (status !== 'up') return { state: 'under-way', detail: because, ...(node === undefined ? {} : findLogRecoverySign(node)) }
-      const waiting = countLeaderlessPartitions(now, broker)
-      return waiting === 0
-        ? { state: 'done', detail: `broker ${broker} serves` }
-        : { state: 'under-way', detail: `${waiting} partitions that broker ${broker} may lead have no leader yet` }
+      if (status !== 'up') return { state: 'under-way', detail: because, ...findLogRecoverySign(observed.node) }
+      // These partitions need a leader before the next broker starts, because that broker may lack records.
+      const waiting = listPartitionRows(now).filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length
+      if (waiting === 0) return { state: 'done', detail: `broker ${broker} serves` }
+      return { state: 'under-way', detail: `${waiting} partitions that broker ${broker} may lead have no leader yet` }
     },
   })
-
-/** These partitions need a leader before the next broker starts, because that broker may lack records. */
-const countLeaderlessPartitions = (now: Survey, broker: number): number =>
-  now.partitions.known ? [...now.partitions.value.rows()].filter(({ leader, isr }) => leader < 0 && isr.includes(broker)).length : 0
 
 export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: ReplicaDisks): RunbookPart =>
   forEach({
@@ -221,47 +189,21 @@ export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: R
 /** How long ZooKeeper sessions may outlive the last broker. Until they end, the last known ISRs cannot be read. */
 const SESSION_EXPIRY_TIMEOUT_MS = seconds(40)
 
-const listBrokersNotUp = (now: Survey): readonly number[] =>
-  valueOr(now.brokers, [])
-    .map(({ id }) => id)
-    .filter((id) => !isBrokerWithoutNode(now, id) && getBrokerStatus(now, id).status !== 'up')
-
-/** A running broker whose status is unknown is not restarted: the verification checks it again. */
-const listDownBrokers = (now: Survey): readonly number[] =>
-  listBrokersNotUp(now).filter((id) => {
-    const state = findBrokerNode(now, id)?.state
-    return getBrokerStatus(now, id).status !== 'unknown' || state?.known !== true || state.value !== 'running'
-  })
+const listBrokersNotUp = (now: Survey): readonly number[] => listSurveyedBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
 
 const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
-  const down = listDownBrokers(now)
-  const dead: FailedBroker[] = []
-  for (const id of down) {
-    const found = toFailedBroker(now, id, 'multi-broker')
-    if (!('target' in found)) return found as StepResolution<never>
-    dead.push(found.target)
-  }
-  const survivors = now.brokers.value.map(({ id }) => id).filter((id) => !down.includes(id) && !isBrokerWithoutNode(now, id))
-  return {
-    target: {
-      dead,
-      survivors,
-      gone: [],
-      unrun: now.brokers.value.map(({ id }) => id).filter((id) => isBrokerWithoutNode(now, id)),
-    },
-  }
+  // A running broker whose status is unknown is not restarted: the verification checks it again.
+  const down = listBrokersNotUp(now).filter((id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running')
+  const dead = toFailedBrokers(now, down)
+  if (!('target' in dead)) return dead
+  const unrun = listSurveyedBrokerIds(now).filter((id) => isBrokerWithoutNode(now, id))
+  const survivors = listSurveyedBrokerIds(now).filter((id) => !down.includes(id) && !unrun.includes(id))
+  return { target: { dead: dead.target, survivors, gone: [], unrun } }
 }
 
-const surveyUntilSettled = async (world: ReadWorld): Promise<Survey> => {
-  const deadline = world.clock.monotonic() + SESSION_EXPIRY_TIMEOUT_MS
-  for (let last: Survey | null = null; ; await world.clock.sleep(seconds(1))) {
-    const now = await world.survey()
-    const clear = now.partitions.known && listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown')
-    if (clear || now === last || !hasQuorum(now) || world.clock.monotonic() >= deadline) return now
-    last = now
-  }
-}
+const isSettled = (now: Survey): boolean =>
+  !hasQuorum(now) || (now.partitions.known && listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown'))
 
 /** A decision, so that a resumed run continues with the same brokers. */
 export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
@@ -271,20 +213,17 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
     why: 'A power cut takes down brokers and quorum at once. kdr starts only brokers that are still down.',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(3), deadline: minutes(2) },
-    resolve: async (world) => resolveDeadBrokers(await surveyUntilSettled(world)),
-    summary: ({ dead }) => describeDeadBrokers(dead),
+    resolve: async (world) => resolveDeadBrokers(await surveyUntil(world, isSettled, { timeout: SESSION_EXPIRY_TIMEOUT_MS })),
+    summary: ({ dead }) => (dead.length === 0 ? 'every broker is back' : `down: ${dead.map(({ broker, because }) => `${broker} (${because})`).join('; ')}`),
   })
 
-const describeDeadBrokers = (dead: readonly FailedBroker[]): string =>
-  dead.length === 0 ? 'every broker is back' : `down: ${dead.map(({ broker, because }) => `${broker} (${because})`).join('; ')}`
-
 /** Why each broker is not back: the reason from the plan, or its state now. */
-const describeMissingBrokers = (now: Survey, { dead }: BrokerOutage, { held }: BrokerStartPlan): readonly string[] =>
+const describeMissingBrokers = (now: Survey, { dead }: BrokerOutage, { held }: BrokerStartOrder): readonly string[] =>
   dead
-    .filter(({ broker }) => getBrokerStatus(now, broker).status !== 'up')
+    .filter(({ broker }) => !isBrokerUp(now, broker))
     .map(({ broker }) => `broker ${broker}: ${held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because}`)
 
-const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartPlan>): Step =>
+const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
   inspect<{ readonly left: readonly string[] }>({
     id: 'demand-brokers',
     title: 'Check that every broker is back',
@@ -296,7 +235,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       const left = describeMissingBrokers(now, outage.value(), plan.value())
       if (left.length === 0) return { nothing: 'every broker is back' }
       if (isProjected(now)) return { target: { left } }
-      const ids = outage.value().dead.flatMap(({ broker }) => (getBrokerStatus(now, broker).status === 'up' ? [] : [broker]))
+      const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
       return {
         blocked: `the quorum is back, but not every broker: ${left.join('; ')}`,
         hint: `repair it and resume the run; if it will never come back: kdr recover multi-broker --gone ${ids.join(',')}`,
@@ -310,10 +249,7 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
     },
   })
 
-interface DeadBrokerRevival {
-  readonly each: RunbookPart
-  /** Topics that had unclean election on before one of the starts. */
-  readonly uncleanSeen: () => readonly string[]
+interface DeadBrokerRevival extends BrokerRevival {
   /** Partitions for which no start order keeps every record. */
   readonly atRisk: () => readonly string[]
 }
@@ -338,9 +274,5 @@ export const reviveDeadBrokers = (outage: Decision<BrokerOutage>, priorProblems:
     title: 'the brokers that are down: start them in the order that their partitions need',
     items: () => ((outage.valueOrNull()?.dead ?? []).length === 0 ? [] : [{ key: 'brokers', title: 'the brokers that are down', parts }]),
   })
-  return {
-    each,
-    atRisk: () => rest.valueOrNull()?.atRisk ?? [],
-    uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()],
-  }
+  return { each, atRisk: () => rest.valueOrNull()?.atRisk ?? [], uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()] }
 }

@@ -5,12 +5,16 @@ import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getHighestLeaderEpochs, listRaisedEpochs, listStaleEpochs } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { valueOr } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
-import { mapConcurrently, raceAbort } from '../../ports/async.ts'
+import { mapConcurrently } from '../../ports/async.ts'
+import { retry } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parsePartitionState } from '../../survey/partitions.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
+import { callWithin, surveyUntil } from '../polling.ts'
 
 interface RecordedEpochs {
   readonly epochs: Readonly<Record<string, number>>
@@ -21,17 +25,6 @@ interface RecordedEpochs {
 const EPOCH_ASPECTS: readonly SurveyAspect[] = ['members', 'brokers', 'coordination', 'partitions', 'logs']
 const RETRY_TIMEOUT_MS = seconds(20)
 
-/** A slow broker is asked again. In a dry run the survey does not change, so kdr reads it only once. */
-const surveyLogs = async (world: ReadWorld): Promise<Survey['logs']> => {
-  const deadline = world.clock.monotonic() + RETRY_TIMEOUT_MS
-  for (let last: Survey | null = null; ; ) {
-    const now = await world.survey(EPOCH_ASPECTS)
-    if (now.logs.known || now === last || world.clock.monotonic() >= deadline) return now.logs
-    last = now
-    await world.clock.sleep(seconds(1))
-  }
-}
-
 export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
   decide<RecordedEpochs>({
     id: 'keep-epochs',
@@ -39,7 +32,8 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
     why: 'The surviving node may have had old metadata. kdr compares it with these epochs once it serves again.',
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
-      const logs = await surveyLogs(world)
+      // A slow broker is asked again.
+      const { logs } = await surveyUntil(world, (now) => now.logs.known, { aspects: EPOCH_ASPECTS, timeout: RETRY_TIMEOUT_MS })
       return { target: logs.known ? { epochs: getHighestLeaderEpochs(logs.value), unseen: null } : { epochs: {}, unseen: logs.why } }
     },
     preview: () => 'record the leader epochs that the brokers know',
@@ -59,16 +53,14 @@ export interface EpochComparison {
 const MAX_DOUBTED_PARTITIONS = 20
 const PARALLEL_ZNODE_READS = 32
 
-const readZooKeeperEpochs = (world: ReadWorld, names: readonly string[]): Promise<ReadonlyMap<string, number>> => {
-  const { coordination, clock } = world
+const readZooKeeperEpochs = async ({ coordination, clock }: ReadWorld, names: readonly string[]): Promise<ReadonlyMap<string, number>> => {
   if (coordination === null) throw new Error('there is no ZooKeeper')
-  const timeout = clock.deadline(minutes(1))
-  const read = mapConcurrently(names, PARALLEL_ZNODE_READS, async (name): Promise<readonly [string, number]> => {
+  const readEpoch = async (name: string, signal: AbortSignal): Promise<readonly [string, number]> => {
     const at = name.lastIndexOf('-')
-    const node = await coordination.get(`/brokers/topics/${name.slice(0, at)}/partitions/${name.slice(at + 1)}/state`, timeout)
+    const node = await coordination.get(`/brokers/topics/${name.slice(0, at)}/partitions/${name.slice(at + 1)}/state`, signal)
     return [name, (node === null ? null : parsePartitionState(node.data))?.leaderEpoch ?? -1]
-  })
-  return raceAbort(read, timeout).then((entries) => new Map(entries))
+  }
+  return new Map(await callWithin(clock, minutes(1), (signal) => mapConcurrently(names, PARALLEL_ZNODE_READS, (name) => readEpoch(name, signal))))
 }
 
 /** The time to find a quorum and ask it. After that, for example in a resumed run, elections may have raised the epochs. */
@@ -76,32 +68,24 @@ const COMPARISON_WINDOW_MS = minutes(2)
 
 /** When the last node started that completes a majority; null: not known. */
 const findQuorumStartTime = ({ members }: Survey): Instant | null => {
-  const all = members.known ? members.value.filter(({ roles }) => roles.includes('zookeeper')) : []
-  const starts = all.flatMap(({ startedAt }) => (startedAt.known && startedAt.value !== null ? [startedAt.value] : [])).sort((a, b) => a - b)
+  const all = filterNodesByRole(members, 'zookeeper')
+  const starts = all.flatMap(({ startedAt }) => valueOr(startedAt, null) ?? []).sort((a, b) => a - b)
   return starts[Math.floor(all.length / 2)] ?? null
 }
 
 const compareWithZooKeeper = async (world: ReadWorld, { epochs, unseen: unreadable }: RecordedEpochs, late: boolean): Promise<EpochComparison> => {
   const doubtAll = (why: string): EpochComparison => ({ inDoubt: ['every partition'], because: `kdr cannot tell how recent the metadata is: ${why}` })
   if (unreadable !== null) return doubtAll(`the leader epochs of the brokers could not be read: ${unreadable}`)
-  for (const deadline = world.clock.monotonic() + RETRY_TIMEOUT_MS; ; await world.clock.sleep(seconds(1))) {
-    try {
-      const zooKeeperEpochs = await readZooKeeperEpochs(world, Object.keys(epochs))
-      const old = listStaleEpochs(epochs, zooKeeperEpochs)
-      const hidden = late ? listRaisedEpochs(epochs, zooKeeperEpochs) : []
-      if (old.length === 0 && hidden.length > 0)
-        return {
-          inDoubt: hidden.slice(0, MAX_DOUBTED_PARTITIONS),
-          because: `the comparison came too late: ${joinTruncated(hidden)} elected leaders since the quorum came back, and that metadata may have been old`,
-        }
-      if (old.length === 0)
-        return { inDoubt: [], because: `the metadata of ${plural(Object.keys(epochs).length, 'partition')} is as recent as what the brokers knew` }
-      const because = `the surviving node had old metadata: for ${joinTruncated(old)} the brokers knew a later leader epoch`
-      return { inDoubt: old.slice(0, MAX_DOUBTED_PARTITIONS), because }
-    } catch (error) {
-      if (world.clock.monotonic() >= deadline) return doubtAll(errorMessage(error))
-    }
-  }
+  const names = Object.keys(epochs)
+  const current = await retry(world.clock, () => readZooKeeperEpochs(world, names), { every: seconds(1), timeout: RETRY_TIMEOUT_MS }).catch(errorMessage)
+  if (typeof current === 'string') return doubtAll(current)
+  const doubt = (partitions: readonly string[], because: string) => ({ inDoubt: partitions.slice(0, MAX_DOUBTED_PARTITIONS), because })
+  const old = listStaleEpochs(epochs, current)
+  if (old.length > 0) return doubt(old, `the surviving node had old metadata: for ${joinTruncated(old)} the brokers knew a later leader epoch`)
+  const hidden = late ? listRaisedEpochs(epochs, current) : []
+  if (hidden.length === 0) return { inDoubt: [], because: `the metadata of ${plural(names.length, 'partition')} is as recent as what the brokers knew` }
+  const elected = `${joinTruncated(hidden)} elected leaders since the quorum came back`
+  return doubt(hidden, `the comparison came too late: ${elected}, and that metadata may have been old`)
 }
 
 /** Runs after each empty node, until a quorum serves the metadata. Later, elections would have raised the epochs. */

@@ -1,14 +1,15 @@
 // Saves evidence of a broken quorum before any start: the logs of its nodes, their answers, and for an empty majority the data of the
 // surviving node, which may be the only copy of the cluster's metadata.
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
-import { valueOr } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import { findNodeByName } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { minutes, seconds } from '../../units.ts'
-import { type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
+import { buildEvidenceStep, type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
+import { getNodeState } from '../nodes.ts'
 import { listSurvivingNodes, type QuorumStepInputs } from './failed-quorum.ts'
 
 const FOUR_LETTER_WORDS = ['srvr', 'mntr'] as const
@@ -31,30 +32,23 @@ const saveFourLetterWords = async (world: ReadWorld, addresses: readonly string[
 }
 
 export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<SavedEvidence> =>
-  decide<SavedEvidence>({
+  buildEvidenceStep({
     id: 'capture-evidence',
-    title: 'Capture evidence',
     why: 'A restart overwrites the logs that explain the failure. kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
     budget: { expected: seconds(10), deadline: minutes(3) },
-    resolve: async (world) => {
-      const now = await world.survey()
+    sentence: 'save logs, answers and metadata in the folder of the run',
+    listNodes: () => from.value().broken.map(({ name }) => name),
+    save: async (world) => {
+      const { members } = await world.survey()
       const role = getQuorumRole(from.value())
-      const all = valueOr(now.members, [])
-      const nodes = all.filter(({ roles }) => roles.includes(role))
+      const nodes = filterNodesByRole(members, role)
       // This run starts dead brokers later, which overwrites their logs.
-      const dead = all.filter(({ roles, state }) => roles.includes('broker') && !roles.includes(role) && state.known && state.value !== 'running')
-      const saved = await saveNodeEvidence(
-        world,
-        [...nodes, ...dead].map(({ name }) => name),
-      )
+      const dead = filterNodesByRole(members, 'broker').filter(({ roles, state }) => !roles.includes(role) && state.known && state.value !== 'running')
+      const names = [...nodes, ...dead].map(({ name }) => name)
+      const saved = await saveNodeEvidence(world, names)
       const addresses = role === 'zookeeper' ? nodes.flatMap((node) => node.addresses.slice(0, 1)) : []
-      return { target: { ...saved, files: [...saved.files, ...(await saveFourLetterWords(world, addresses))] } }
+      return { ...saved, files: [...saved.files, ...(await saveFourLetterWords(world, addresses))] }
     },
-    preview: (_, commands) => ({
-      sentence: 'save logs, answers and metadata in the folder of the run',
-      commands: from.value().broken.map(({ name }) => commands.logs(name)),
-    }),
-    summary: ({ files, missing }) => `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
 
 interface SurvivorCopies {
@@ -78,6 +72,8 @@ const COPY_REASON =
   'The surviving node may have the only copy of the cluster metadata. kdr copies it before any risk. The copy has password hashes: keep it safe.'
 const COPY_FIRST_HINT = 'kdr starts no empty node before the surviving node has been copied'
 
+const describeCopyFailure = (node: string, error: unknown): string => `the data of ${node} could not be copied: ${errorMessage(error)}`
+
 /** A disk that can be read only while its node runs is copied later, when that node runs alone. */
 const copyReadableNodes = async (world: ReadWorld, nodes: readonly string[]): Promise<StepResolution<SurvivorCopies>> => {
   const files: string[] = []
@@ -86,17 +82,15 @@ const copyReadableNodes = async (world: ReadWorld, nodes: readonly string[]): Pr
     try {
       files.push(...(await copyNodeData(world, node)))
     } catch (error) {
-      const state = findNodeByName(await world.survey(), node)?.state
-      const runs = state?.known === true && state.value === 'running'
-      const reachable = !(error instanceof KdrError && error.code === 'data-unreachable')
-      if (runs || reachable) return { blocked: `the data of ${node} could not be copied: ${errorMessage(error)}`, hint: COPY_FIRST_HINT }
+      const runs = getNodeState(findNodeByName(await world.survey(), node)) === 'running'
+      if (runs || !hasCode(error, 'data-unreachable')) return { blocked: describeCopyFailure(node, error), hint: COPY_FIRST_HINT }
       left.push(node)
     }
   }
   return { target: { files, left } }
 }
 
-const previewCopy = (nodes: readonly string[]) => ({ sentence: `copy the data of ${nodes.join(', ')} into the folder of the run`, changes: [], commands: [] })
+const previewCopy = (nodes: readonly string[]): string => `copy the data of ${nodes.join(', ')} into the folder of the run`
 
 export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorCopies> => {
   const nodes = () => listSurvivingNodes(from.value())
@@ -129,7 +123,7 @@ export const copyRunningSurvivorData = (first: Decision<SurvivorCopies>): Step =
     act: async (world, { left }) => {
       for (const node of left) {
         await copyNodeData(world, node).catch((error) => {
-          throw new KdrError(`the data of ${node} could not be copied: ${errorMessage(error)}`, { code: 'not-copied', hint: COPY_FIRST_HINT })
+          throw new KdrError(describeCopyFailure(node, error), { code: 'not-copied', hint: COPY_FIRST_HINT })
         })
       }
     },

@@ -2,7 +2,7 @@
 // kdr refuses to stop or start a node that has another incarnation by then. It never formats the disk of a controller:
 // it says when that is safe, and how to do it.
 import { compact } from '../../collections.ts'
-import { act, inspect, type RunbookPart, type Step, type StepProgress } from '../../engine/step.ts'
+import { inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
@@ -10,39 +10,29 @@ import { listCoStartedPods, type QuorumGuardTarget, quorumStartGuards, quorumSto
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, isQuorumNodeBack } from '../../judgement/quorum/status.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
-import { known, valueOr } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
-import { findNodeByName, type Survey } from '../../model/survey.ts'
-import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
-import { projectNode, projectQuorumNodeUp } from '../../survey/projection.ts'
+import { valueOr } from '../../model/known.ts'
+import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
+import type { Survey } from '../../model/survey.ts'
+import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
+import { projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { isAutoRestarting } from '../brokers/start.ts'
+import { buildReconnectStep, buildStartStep, buildStopStep, getNodeState, isAutoRestarting, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { findVoters } from './votes.ts'
 
 export type QuorumNodeInputs = QuorumStepInputs & { readonly member: string }
 
-interface QuorumNodeTarget extends QuorumGuardTarget {
-  readonly uid: string | null
+interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly disk: 'intact' | 'unknown' | 'blank'
   /** Other nodes that the platform necessarily starts before this one. */
   readonly besides: readonly string[]
 }
 
+export const findQuorumNode = (now: Survey, name: string) => valueOr(getQuorumStatus(now), null)?.members.find((node) => node.name === name)
+
 export const toQuorumNodeTarget = (now: Survey, { from, member }: QuorumNodeInputs, uid: string | null): QuorumNodeTarget => {
-  const quorum = getQuorumStatus(now)
-  const disk = quorum.known ? (quorum.value.members.find(({ name }) => name === member)?.disk ?? 'unknown') : 'unknown'
+  const disk = findQuorumNode(now, member)?.disk ?? 'unknown'
   return { member, clusterId: from.value().clusterId, uid, disk, besides: listCoStartedPods(now, member) }
-}
-
-interface ObservedNode {
-  readonly member: ClusterNode
-  readonly state: string
-  readonly uid: string | null
-}
-
-export const observeNode = (now: Survey, name: string): ObservedNode | null => {
-  const member = findNodeByName(now, name)
-  return member?.state.known === true && member.uid.known ? { member, state: member.state.value, uid: member.uid.value } : null
 }
 
 /** A combined node that lacks records could be elected as soon as there is a quorum. If the others are a majority, it starts later, when the ISRs are known. */
@@ -51,8 +41,6 @@ export const startsLaterAsBroker = (now: Survey, { disks, member }: Pick<QuorumN
   if (!quorum.known || !disks.lateNodes().includes(member) || observeNode(now, member)?.state !== 'stopped') return false
   return quorum.value.members.filter(({ state, disk }) => state === 'running' && disk === 'intact').length >= quorum.value.majority
 }
-
-export const unknownNodeState = (name: string) => ({ unknown: `kdr cannot tell whether ${name} runs` })
 
 /**
  * kdr starts every node that has its data before it waits for one of them. It may not know how many a majority needs. And the earlier
@@ -76,25 +64,21 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   const quorum = getQuorumStatus(now)
   if (observed === null || !quorum.known) return { state: 'unknown', detail: quorum.known ? `${name} could not be read` : quorum.why }
   if (listScaledAwayVoters(now).has(name)) return { state: 'done', detail: describeVotelessNode(name) }
-  if (observed.state === 'stopped' && !isAutoRestarting(observed.member)) {
-    const text = `${name} does not run${observed.member.lastExit.known && observed.member.lastExit.value !== null ? ` (exit ${observed.member.lastExit.value.code})` : ''}`
+  if (observed.state === 'stopped' && !isAutoRestarting(observed.node)) {
+    const exit = valueOr(observed.node.lastExit, null)
+    const text = `${name} does not run${exit === null ? '' : ` (exit ${exit.code})`}`
     return { state: 'not-started', detail: text, fatalReason: text }
   }
+  const { held, members, majority } = quorum.value
   if (isQuorumNodeBack(quorum.value, name)) {
-    const { held, members, majority } = quorum.value
+    if (held === true) return { state: 'done', detail: `${name} takes part` }
     const running = members.filter(({ state }) => state === 'running').length
-    return {
-      state: 'done',
-      detail:
-        held === true ? `${name} takes part` : `${name} runs and waits for the other nodes: ${running} of ${members.length} run, a majority is ${majority}`,
-    }
+    return { state: 'done', detail: `${name} runs and waits for the other nodes: ${running} of ${members.length} run, a majority is ${majority}` }
   }
-  const own = quorum.value.members.find((node) => node.name === name)
+  const own = members.find((node) => node.name === name)
   if (own === undefined && observed.state === 'running') return { state: 'done', detail: `${name} serves without a vote` }
-  return {
-    state: 'under-way',
-    detail: own?.serves === true ? `${name} takes part but is not in sync yet` : `${name} is ${observed.state} and does not serve yet`,
-  }
+  if (own?.serves === true) return { state: 'under-way', detail: `${name} takes part but is not in sync yet` }
+  return { state: 'under-way', detail: `${name} is ${observed.state} and does not serve yet` }
 }
 
 /** The disk is empty and not formatted for any cluster. A controller exits on such a disk (kafka.server.KafkaRaftServer). */
@@ -104,11 +88,10 @@ const isUnformatted = ({ volumes }: ClusterNode): boolean => !volumes.some(({ cl
  * A dynamic quorum (KIP-853) refuses a controller that was formatted like a static one. With --standalone, which Kafka then suggests,
  * the controller would start a quorum of its own. Judged by the controllers' configuration files, else by the voters' disks.
  */
-const isDynamicQuorum = ({ members, coordination }: Survey): boolean => {
-  const files = valueOr(members, []).flatMap(({ roles, configured }) => (roles.includes('controller') && configured?.known === true ? [configured.value] : []))
+const isDynamicQuorum = (now: Survey): boolean => {
+  const files = filterNodesByRole(now.members, 'controller').flatMap(({ configured }) => (configured?.known === true ? [configured.value] : []))
   if (files.length > 0) return files.every((file) => file['controller.quorum.voters'] === undefined)
-  const view = coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null
-  return view?.voters.known === true && view.voters.value.some(({ directoryId }) => directoryId !== undefined)
+  return findVoters(now)?.voters.some(({ directoryId }) => directoryId !== undefined) === true
 }
 
 const DISK_LABELS: Readonly<Record<QuorumNodeTarget['disk'], string>> = {
@@ -119,49 +102,46 @@ const DISK_LABELS: Readonly<Record<QuorumNodeTarget['disk'], string>> = {
 
 const describeDeferredStart = (node: string): string => `${node} lacks records of other brokers: it starts once the others have a quorum`
 
+const resolveNodeStart = (now: Survey, inputs: QuorumNodeInputs, commands: PlatformCommands): StepResolution<QuorumNodeTarget> => {
+  const { member, from } = inputs
+  const observed = observeNode(now, member)
+  if (observed === null) return unknownNodeState(member)
+  if (observed.state !== 'stopped') return { nothing: `${member} is ${observed.state}` }
+  if (isAutoRestarting(observed.node)) return { nothing: `the platform is starting ${member}` }
+  if (listScaledAwayVoters(now).has(member)) return { nothing: describeVotelessNode(member) }
+  if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(member) }
+  const target = toQuorumNodeTarget(now, inputs, null)
+  const needsFormat = from.value().kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.node)
+  const format = needsFormat ? commands.format(member, target.clusterId ?? '<cluster.id>') : null
+  if (format === null) return { target }
+  const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target) ?? [])
+  if (refusal !== undefined || valueOr(getQuorumStatus(now), null)?.held !== true)
+    return { blocked: refusal?.because ?? `${member} has an empty disk, and no majority has the committed log yet: do not format the disk` }
+  return {
+    blocked: `${member} has an empty disk, which must be formatted first. A majority has the committed log, so this is safe now`,
+    hint: `${format}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}; then run this again`,
+  }
+}
+
 /** `start-member-again`: after the cause of its exit was repaired. */
 export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | 'start-member-again' = 'start-member'): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the node. */
   let tried = false
   /** The brokers on this node and on those that start with it. */
   let brokers: readonly number[] = []
-  return act<QuorumNodeTarget>({
+  return buildStartStep<QuorumNodeTarget>({
     id,
     title: 'Start the node and wait until it takes part',
     why: 'These nodes have the metadata of the cluster on their disks. An empty node copies it from the others.',
-    effect: 'restart',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(30), deadline: minutes(6) },
     guards: [
       ...quorumStartGuards<QuorumNodeTarget>(),
       recordLossGuard(inputs.disks.facts, (now, { member, besides }) => listBrokersOnNodes(now, [member, ...besides])),
     ],
-    recheckOnResume: true,
     raiseEffect: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),
     resolve: async (world) => {
-      const resolution = await resolveFromQuorumSurvey<QuorumNodeTarget>(world, (now) => {
-        const observed = observeNode(now, inputs.member)
-        if (observed === null) return unknownNodeState(inputs.member)
-        if (observed.state !== 'stopped') return { nothing: `${inputs.member} is ${observed.state}` }
-        if (isAutoRestarting(observed.member)) return { nothing: `the platform is starting ${inputs.member}` }
-        if (listScaledAwayVoters(now).has(inputs.member)) return { nothing: describeVotelessNode(inputs.member) }
-        if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(inputs.member) }
-        const target = toQuorumNodeTarget(now, inputs, null)
-        const { kind } = inputs.from.value()
-        const needsFormat = kind === 'kraft' && target.disk === 'blank' && isUnformatted(observed.member)
-        const format = needsFormat ? world.platform.commands.format(inputs.member, target.clusterId ?? '<cluster.id>') : null
-        if (format === null) return { target }
-        const quorum = getQuorumStatus(now)
-        const refused = quorumStartGuards<QuorumNodeTarget>()
-          .map((guard) => guard.check(now, target))
-          .find((refusal) => refusal !== null)
-        if (!quorum.known || quorum.value.held !== true || refused != null)
-          return { blocked: refused?.because ?? `${inputs.member} has an empty disk, and no majority has the committed log yet: do not format the disk` }
-        return {
-          blocked: `${inputs.member} has an empty disk, which must be formatted first. A majority has the committed log, so this is safe now`,
-          hint: `${format}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}; then run this again`,
-        }
-      })
+      const resolution = await resolveFromQuorumSurvey(world, (now) => resolveNodeStart(now, inputs, world.platform.commands))
       if ('target' in resolution && inputs.from.value().broken.some(({ combined }) => combined)) {
         const now = await world.survey()
         brokers = listBrokersOnNodes(now, [inputs.member, ...resolution.target.besides])
@@ -169,18 +149,16 @@ export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | '
       }
       return resolution
     },
-    preview: ({ member, disk, besides }, commands) => ({
+    describe: ({ member, disk, besides }) => ({
       sentence: `start ${member} on ${DISK_LABELS[disk]}`,
       changes: compact([
         disk === 'blank' ? `${member} has no data and copies everything from the other nodes` : `${member} keeps its data and joins the other nodes`,
         besides.length > 0 && `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
       ]),
-      commands: [commands.start(member)],
     }),
-    act: async (world, { member, uid }, signal) => {
+    onStart: () => {
       tried = true
       inputs.disks.expire(brokers)
-      await world.change.platform.start({ name: member, uid }, signal)
     },
     expect: (now, { member, besides }) => [...besides, member].reduce(projectQuorumNodeUp, now),
     done: (now) => {
@@ -212,76 +190,57 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
   })
 }
 
-/** Docker containers can lose their network. */
 const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
-  act<QuorumNodeTarget>({
+  buildReconnectStep<QuorumNodeTarget>({
     id: 'reconnect-member',
     title: 'Reconnect the node to its network',
     why: 'A node that was cut off has its data. A restart would only make the outage longer.',
-    effect: 'change',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(20), deadline: minutes(3) },
     guards: quorumStartGuards(),
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {
         const observed = observeNode(now, inputs.member)
-        if (observed === null || !observed.member.waiting.known) return unknownNodeState(inputs.member)
-        return observed.member.waiting.value?.reason === 'NoNetwork'
-          ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
-          : { nothing: `${inputs.member} is connected to its network` }
+        if (observed === null || !observed.node.waiting.known) return unknownNodeState(inputs.member)
+        if (observed.node.waiting.value?.reason !== 'NoNetwork') return { nothing: `${inputs.member} is connected to its network` }
+        return { target: toQuorumNodeTarget(now, inputs, observed.uid) }
       }),
-    preview: ({ member }, commands) => ({
-      sentence: `connect ${member} to the network of the other nodes`,
-      changes: [`${member} reaches the other nodes again`],
-      commands: [commands.reconnect(member)],
-    }),
-    act: (world, { member, uid }, signal) => world.change.platform.reconnect({ name: member, uid }, signal),
+    describe: ({ member }) => ({ sentence: `connect ${member} to the network of the other nodes`, changes: [`${member} reaches the other nodes again`] }),
     expect: (now, { member }) => projectQuorumNodeUp(now, member),
-    done: (now, { member }) => {
-      const waiting = findNodeByName(now, member)?.waiting
-      if (waiting?.known !== true) return { state: 'unknown', detail: `${member} could not be read` }
-      return waiting.value?.reason === 'NoNetwork' ? { state: 'not-started', detail: waiting.value.message } : checkNodeInQuorum(now, member)
-    },
+    done: (now, { member }) => checkNodeInQuorum(now, member),
   })
 
 /** The node runs but takes no part in the quorum: it is frozen, or the quorum has left it behind. */
-const isStuck = (now: Survey, { member, state }: ObservedNode): boolean => {
-  if (state === 'paused') return true
+const isStuck = (now: Survey, node: ClusterNode): boolean => {
+  if (getNodeState(node) === 'paused') return true
   const quorum = getQuorumStatus(now)
-  if (!quorum.known || quorum.value.held !== true || state !== 'running') return false
-  const isStarting = !member.startedAt.known || member.startedAt.value === null || now.takenAt - member.startedAt.value < BROKER_STARTUP_MS
-  return !isStarting && quorum.value.members.some(({ name, serves, voteless }) => name === member.name && serves === false && voteless !== true)
+  if (!quorum.known || quorum.value.held !== true || getNodeState(node) !== 'running') return false
+  const startedAt = valueOr(node.startedAt, null)
+  const isStarting = startedAt === null || now.takenAt - startedAt < BROKER_STARTUP_MS
+  return !isStarting && quorum.value.members.some(({ name, serves, voteless }) => name === node.name && serves === false && voteless !== true)
 }
 
 const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
-  act<QuorumNodeTarget>({
+  buildStopStep<QuorumNodeTarget>({
     id: 'stop-member',
     title: 'Stop the remains of the node',
     why: 'A frozen or half-dead node must stop before a new one starts on the same disk.',
-    effect: 'stop',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(15), deadline: minutes(5) },
     guards: quorumStopGuards(),
-    challenge: ({ member }) => member,
+    stop: { grace: GRACEFUL_STOP_MS },
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {
         const observed = observeNode(now, inputs.member)
         if (observed === null) return unknownNodeState(inputs.member)
-        return isStuck(now, observed) ? { target: toQuorumNodeTarget(now, inputs, observed.uid) } : { nothing: `${inputs.member} is ${observed.state}` }
+        return isStuck(now, observed.node) ? { target: toQuorumNodeTarget(now, inputs, observed.uid) } : { nothing: `${inputs.member} is ${observed.state}` }
       }),
-    preview: ({ member }, commands) => ({
-      sentence: `stop ${member}, which takes no part in the quorum`,
-      changes: [`${member} stays stopped until kdr starts it`],
-      commands: [commands.stop(member, GRACEFUL_STOP_MS)],
-    }),
-    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, { grace: GRACEFUL_STOP_MS }, signal),
-    expect: (now, { member }) => projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }),
+    describe: ({ member }) => ({ sentence: `stop ${member}, which takes no part in the quorum`, changes: [`${member} stays stopped until kdr starts it`] }),
     done: (now, { member, uid }) => {
       const observed = observeNode(now, member)
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
-      return observed.uid === uid
-        ? { state: 'not-started', detail: `${member} is ${observed.state}` }
-        : { state: 'done', detail: `${member} no longer runs in its old incarnation` }
+      if (observed.uid === uid) return { state: 'not-started', detail: `${member} is ${observed.state}` }
+      return { state: 'done', detail: `${member} no longer runs in its old incarnation` }
     },
   })
 

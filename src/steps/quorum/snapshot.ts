@@ -2,7 +2,7 @@
 // twice: while they still serve, and when they are stopped and their logs no longer change.
 import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepResolution } from '../../engine/step.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { findClusterMismatch, findForeignDisk } from '../../judgement/quorum/identity.ts'
@@ -10,22 +10,20 @@ import {
   buildOrdinalConstraint,
   parseZooKeeperMetadata,
   planSnapshotRestore,
-  type ReplicasByBroker,
   type SnapshotRestorePlan,
-  type StartConstraint,
   type ZooKeeperMetadata,
 } from '../../judgement/quorum/stale-metadata.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
-import { known } from '../../model/known.ts'
-import type { ClusterNode } from '../../model/node.ts'
-import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { known, valueOr } from '../../model/known.ts'
+import type { Survey } from '../../model/survey.ts'
 import { findKafkaChroots, replayZooKeeperFiles, selectChroot, type ZooKeeperFile } from '../../model/zookeeper-data.ts'
-import { raceAbort } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { projectNode } from '../../survey/projection.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
+import { getNodeState, listNodeVolumes, withVolumesChanged } from '../nodes.ts'
+import { callWithin } from '../polling.ts'
 import { type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
+import { isBrokerOrZooKeeper } from './stop-cluster.ts'
 
 /** A copy of a ZooKeeper data directory that the operator named. A resumed run compares the digest. */
 export interface ZkSnapshotFiles {
@@ -94,26 +92,17 @@ export const readZkSnapshot = (snapshot: ZkSnapshotFiles | null, { from }: Quoru
     summary: (target) => describeSnapshot(target),
   })
 
-interface SnapshotComparison {
-  readonly order: readonly number[]
-  readonly late: readonly number[]
-  readonly revived: readonly string[]
+interface SnapshotComparison extends Omit<SnapshotRestorePlan, 'problems'> {
   readonly file: string
 }
 
 const DISK_READ_TIMEOUT_MS = minutes(5)
 
-interface BrokerDiskListings {
-  readonly disks: ReplicasByBroker
-  readonly lines: readonly string[]
-  readonly mayFollow: StartConstraint
-}
-
 const formatReplicaLine = (broker: number, { topic, partition, end, highWatermark, epoch, topicId }: ReplicaOnDisk): string =>
   [`${topic}-${partition}`, broker, end, highWatermark ?? '-', epoch ?? '-', topicId ?? '-'].join('\t')
 
 /** The disks of every broker that should exist. */
-const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]): Promise<BrokerDiskListings | { readonly unknown: string }> => {
+const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]) => {
   const now = await world.survey()
   const { brokers } = now
   if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
@@ -123,12 +112,12 @@ const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]): P
   const lines: string[] = []
   for (const { id, member } of brokers.value) {
     if (!member.known) return { unknown: `kdr cannot see which node runs broker ${id}: ${member.why}` }
-    const timeout = world.clock.deadline(DISK_READ_TIMEOUT_MS)
-    const found = (await raceAbort(world.platform.replicas(member.value, timeout), timeout)).filter(({ missing }) => missing !== true)
+    const listed = await callWithin(world.clock, DISK_READ_TIMEOUT_MS, (signal) => world.platform.replicas(member.value, signal))
+    const found = listed.filter((replica) => replica.missing !== true)
     disks.set(id, found)
     lines.push(...found.map((replica) => formatReplicaLine(id, replica)))
   }
-  return { disks, lines: lines.sort(), mayFollow: buildOrdinalConstraint(now) }
+  return { target: { disks, lines: lines.sort(), mayFollow: buildOrdinalConstraint(now) } }
 }
 
 const TSV_HEADER = '# partition\tbroker\tlog end\thigh watermark\tleader epoch\ttopic id'
@@ -137,26 +126,21 @@ const compareWithDisks = async (
   world: ReadWorld,
   record: ZooKeeperMetadata,
   expected: readonly number[],
-  file: string,
+  name: string,
 ): Promise<StepResolution<SnapshotComparison>> => {
   const read = await readBrokerDisks(world, expected).catch((error: unknown) => {
-    if (error instanceof KdrError && error.code === 'data-unreachable') return error
-    throw error
-  })
-  if (read instanceof KdrError)
+    if (!hasCode(error, 'data-unreachable')) throw error
     return {
-      blocked: `kdr cannot compare the disks of the brokers with the snapshot: ${errorMessage(read)}`,
+      blocked: `kdr cannot compare the disks of the brokers with the snapshot: ${errorMessage(error)}`,
       hint: 'an older snapshot has older ISRs, which could elect a broker that lacks records: acknowledged records would be lost',
     }
-  if ('unknown' in read) return read
-  const { problems, ...judged }: SnapshotRestorePlan = planSnapshotRestore(record, read.disks, read.mayFollow)
-  const kept = world.saveEvidence(file, `${[TSV_HEADER, ...read.lines].join('\n')}\n`)
-  if (problems.length > 0)
-    return {
-      blocked: `the snapshot is older than the disks: ${problems.join('; ')}`,
-      hint: `find a later copy; ${kept} lists the log end offsets on the disks`,
-    }
-  return { target: { ...judged, file: kept } }
+  })
+  if (!('target' in read)) return read
+  const { disks, lines, mayFollow } = read.target
+  const { problems, ...judged } = planSnapshotRestore(record, disks, mayFollow)
+  const file = world.saveEvidence(name, `${[TSV_HEADER, ...lines].join('\n')}\n`)
+  if (problems.length === 0) return { target: { ...judged, file } }
+  return { blocked: `the snapshot is older than the disks: ${problems.join('; ')}`, hint: `find a later copy; ${file} lists the log end offsets on the disks` }
 }
 
 const describeComparison = ({ order, late, revived, file }: SnapshotComparison): string =>
@@ -183,28 +167,17 @@ export const compareSnapshotWithDisks = (
       const { record } = await readClusterRecord(world, snapshot, from.value().clusterId)
       return compareWithDisks(world, record, from.value().brokers, `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`)
     },
-    summary: (target) => describeComparison(target),
+    summary: describeComparison,
   })
 
 // Puts the snapshot on one ZooKeeper node, which then starts like any node with data. Its old data is kept next to it.
 
-interface InstallSnapshotTarget {
-  readonly member: string
-  readonly files: ZkSnapshotFiles
-}
-
-const listNodesNotStopped = (now: Survey, roles: readonly string[]): readonly ClusterNode[] | null => {
-  if (!now.members.known) return null
-  const own = now.members.value.filter((node) => node.roles.some((role) => roles.includes(role)))
-  return own.filter(({ state }) => !state.known || state.value !== 'stopped')
-}
-
 /** While kdr replaces the tree, a running node would answer, elect a leader or register with the old one. */
-const allNodesStoppedGuard = <T>(): Guard<T> => ({
+const allNodesStoppedGuard: Guard<unknown> = {
   name: 'G5',
-  check: (now) => {
-    const left = listNodesNotStopped(now, ['broker', 'zookeeper'])
-    if (left === null) return buildUnknownRefusal('G5', 'the nodes could not be read', [])
+  check: ({ members }) => {
+    if (!members.known) return buildUnknownRefusal('G5', 'the nodes could not be read', [])
+    const left = members.value.filter((node) => isBrokerOrZooKeeper(node) && getNodeState(node) !== 'stopped')
     if (left.length === 0) return null
     const names = left.map(({ name }) => name)
     const because = `${joinTruncated(names)} may still run: stop it before the metadata is replaced`
@@ -212,10 +185,10 @@ const allNodesStoppedGuard = <T>(): Guard<T> => ({
       ? buildUnknownRefusal('G5', because, names)
       : buildRefusal('G5', because, names, `stop ${joinTruncated(names)} first`)
   },
-})
+}
 
 /** kdr never replaces the last data of a node with an older copy. */
-const allDisksBlankGuard = <T>(): Guard<T> => ({
+const allDisksBlankGuard: Guard<unknown> = {
   name: 'G2',
   check: (now) => {
     const quorum = getQuorumStatus(now)
@@ -228,11 +201,10 @@ const allDisksBlankGuard = <T>(): Guard<T> => ({
       ? buildUnknownRefusal('G2', because, names)
       : buildRefusal('G2', because, names, 'run kdr recover zookeeper without --snapshot: it starts the node with its own data')
   },
-})
+}
 
 const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown' => {
-  const volumes = findNodeByName(now, name)?.volumes ?? []
-  const states = volumes.map(({ state }) => (state.known ? state.value : 'unknown'))
+  const states = listNodeVolumes(now, name).map(({ state }) => valueOr(state, 'unknown'))
   if (states.length === 0 || states.includes('unknown')) return 'unknown'
   return states.every((state) => state === 'intact') ? 'intact' : 'blank'
 }
@@ -242,14 +214,14 @@ export const chooseSnapshotNode = ({ from }: QuorumStepInputs): string | null =>
   [...(from.valueOrNull()?.broken ?? [])].map(({ name }) => name).sort()[0] ?? null
 
 export const installZkSnapshot = (inputs: QuorumStepInputs, snapshot: ZkSnapshotFiles | null, compared: Decision<unknown>): Step =>
-  act<InstallSnapshotTarget>({
+  act<{ readonly member: string; readonly files: ZkSnapshotFiles }>({
     id: 'place-snapshot',
     title: 'Put the snapshot on one ZooKeeper node',
     why: 'The other nodes copy it from there, one at a time. A majority of empty nodes would elect one of them, and the snapshot would be lost.',
     effect: 'change',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(10), deadline: minutes(10) },
-    guards: [unmanagedNodeGuard(), allNodesStoppedGuard(), allDisksBlankGuard()],
+    guards: [unmanagedNodeGuard(), allNodesStoppedGuard, allDisksBlankGuard],
     resolve: (world) =>
       resolveFromQuorumSurvey(world, (now) => {
         if (snapshot === null) return NO_SNAPSHOT_GIVEN
@@ -267,10 +239,7 @@ export const installZkSnapshot = (inputs: QuorumStepInputs, snapshot: ZkSnapshot
     act: async (world, { member, files }, signal) => {
       await world.change.platform.installZooKeeperData({ name: member, uid: null }, await loadSnapshot(world, files), signal)
     },
-    expect: (now, { member }) => {
-      const before = findNodeByName(now, member)?.volumes ?? []
-      return projectNode(now, member, { volumes: before.map((volume) => ({ ...volume, state: known('intact' as const, 'projected') })) })
-    },
+    expect: (now, { member }) => withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('intact', 'projected') })),
     done: (now, { member }) => {
       const state = classifyDisk(now, member)
       if (state === 'unknown') return { state: 'unknown', detail: `the disk of ${member} could not be read` }

@@ -1,83 +1,58 @@
 // The only recovery that stops brokers: while kdr replaces the metadata tree, no node may elect a leader or register.
 // Finds what must stop, guards when kdr may stop it at all, and stops the nodes one by one. `brokers.ts` starts the
 // brokers again.
-import { act, type Decision, decide, forEach, type Guard, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
+import { type Decision, decide, forEach, type Guard, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { known } from '../../model/known.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeWorkload } from '../../model/node.ts'
 import { findNodeByName, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
-import { projectBrokerDown, projectNode } from '../../survey/projection.ts'
+import { projectBrokerDown } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { getNodeStatefulSet } from '../brokers/pod-order.ts'
+import { buildStopStep, getNodeStatefulSet, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
 /**
  * A stopping broker first asks ZooKeeper for the controller, and waits for an answer without limit (KafkaServer.shutdown,
  * controlledShutdown). So the platform kills it after this time, and it recovers its logs later. The other brokers save their high watermarks meanwhile.
  */
-export const NO_QUORUM_STOP_GRACE_MS = seconds(6)
+export const FORCED_STOP = { grace: seconds(6), hopeless: true } as const
 
 export const quorumLostGuard = <T>(): Guard<T> => ({
   name: 'G5',
   check: (now) => {
-    const quorum = getQuorumStatus(now)
-    if (quorum.known && quorum.value.held === false) return null
-    return quorum.known && quorum.value.held === true
-      ? buildRefusal('G5', 'there is a quorum: no broker has to be stopped', [], 'kdr diagnose')
-      : buildUnknownRefusal('G5', 'kdr cannot tell whether the quorum is lost', [])
+    const held = valueOr(getQuorumStatus(now), null)?.held
+    if (held === true) return buildRefusal('G5', 'there is a quorum: no broker has to be stopped', [], 'kdr diagnose')
+    return held === false ? null : buildUnknownRefusal('G5', 'kdr cannot tell whether the quorum is lost', [])
   },
 })
 
-export const getNodeRunState = (now: Survey, name: string) => {
-  const node = findNodeByName(now, name)
-  return node?.state.known === true && node.uid.known ? { state: node.state.value, uid: node.uid.value } : null
-}
-
-export interface RunningNodeTarget {
-  readonly member: string
-  readonly uid: string | null
-}
-
-/** Stops a node that cannot shut down cleanly without a quorum, and checks that it no longer runs. */
-export const FORCED_STOP_ACTION: Pick<WriteStep<RunningNodeTarget>, 'act' | 'done'> = {
-  act: async (world, { member, uid }, signal) => {
-    await world.change.platform.stop({ name: member, uid }, { grace: NO_QUORUM_STOP_GRACE_MS, hopeless: true }, signal)
-    return undefined
-  },
-  done: (now, { member, uid }) => {
-    const observed = getNodeRunState(now, member)
-    if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
-    return observed.uid === uid ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
-  },
+export const resolveRunningNode = (now: Survey, name: string): StepResolution<NodeTarget> => {
+  const observed = observeNode(now, name)
+  if (observed === null) return unknownNodeState(name)
+  return observed.state === 'stopped' ? { nothing: `${name} does not run` } : { target: { member: name, uid: observed.uid } }
 }
 
 /** A resumed run checks this again. By then the operator may have started the stopped nodes on purpose. */
 export const describeRestoredData = (now: Survey): string | null => {
-  const quorum = getQuorumStatus(now)
-  const intact = quorum.known ? quorum.value.members.find(({ disk }) => disk === 'intact') : undefined
+  const intact = valueOr(getQuorumStatus(now), null)?.members.find(({ disk }) => disk === 'intact')
   return intact === undefined ? null : `${intact.name} has data: the snapshot is in place`
 }
 
 /** The StatefulSet as kdr found it, so that it gets its old number of replicas back when its nodes start again. */
-interface OriginalStatefulSet {
-  readonly kind: string
-  readonly name: string
-  readonly replicas: number
+interface OriginalStatefulSet extends Pick<NodeWorkload, 'kind' | 'name' | 'replicas'> {
   readonly members: readonly string[]
 }
 
-const isInStatefulSet = (node: ClusterNode | undefined): boolean => getNodeStatefulSet(node) !== null
-
-const isBrokerOrZooKeeper = ({ roles }: ClusterNode): boolean => roles.includes('broker') || roles.includes('zookeeper')
+export const isBrokerOrZooKeeper = ({ roles }: ClusterNode): boolean => roles.includes('broker') || roles.includes('zookeeper')
 
 /** A node that the platform would start again at once, without a StatefulSet that can be scaled to 0; null: there is none. */
 const findUnstoppableNode = (nodes: readonly ClusterNode[]): string | null =>
   nodes.find((node) => isBrokerOrZooKeeper(node) && node.revives === 'always' && getNodeStatefulSet(node) === null)?.name ?? null
 
 export const listStatefulSetNodes = ({ members }: Survey, name: string): readonly ClusterNode[] =>
-  members.known ? members.value.filter((node) => getNodeStatefulSet(node)?.name === name) : []
+  valueOr(members, []).filter((node) => getNodeStatefulSet(node)?.name === name)
 
 export const findNamedStatefulSet = (now: Survey, name: string): NodeWorkload | null => getNodeStatefulSet(listStatefulSetNodes(now, name)[0])
 
@@ -95,36 +70,29 @@ const listStatefulSetsToStop = (nodes: readonly ClusterNode[]): readonly Origina
 }
 
 const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =>
-  act<RunningNodeTarget>({
+  buildStopStep<NodeTarget>({
     id,
     title: id === 'stop-broker' ? 'Stop the broker' : 'Stop the empty ZooKeeper node',
     why: 'While kdr replaces the metadata, no broker may register, and no ZooKeeper node may elect a leader.',
-    effect: 'stop',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
     guards: [unmanagedNodeGuard(), quorumLostGuard()],
-    challenge: ({ member }) => member,
+    stop: FORCED_STOP,
     resolve: async (world) => {
       const now = await world.survey()
       const back = describeRestoredData(now)
-      if (back !== null) return { nothing: back }
-      const observed = getNodeRunState(now, name)
-      if (observed === null) return { unknown: `kdr cannot tell whether ${name} runs` }
-      return observed.state === 'stopped' ? { nothing: `${name} does not run` } : { target: { member: name, uid: observed.uid } }
+      return back === null ? resolveRunningNode(now, name) : { nothing: back }
     },
-    preview: ({ member }, commands) => ({
+    describe: ({ member }) => ({
       sentence: `stop ${member}`,
       changes: [
         id === 'stop-broker'
           ? `partitions that ${member} leads are down until it starts again. Without ZooKeeper it cannot shut down cleanly, so it recovers its logs at the next start`
           : `${member} has no data that could be lost`,
       ],
-      commands: [commands.stop(member, NO_QUORUM_STOP_GRACE_MS)],
     }),
-    ...FORCED_STOP_ACTION,
-    expect: (now, { member }) => {
-      const stopped = projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') })
-      const broker = now.brokers.known ? now.brokers.value.find((each) => each.member.known && each.member.value === member) : undefined
+    expect: (stopped, { member }) => {
+      const broker = valueOr(stopped.brokers, []).find((each) => isKnownAs(each.member, member))
       return broker === undefined ? stopped : projectBrokerDown(stopped, broker.id)
     },
   })
@@ -135,7 +103,7 @@ export const stopEmptyZooKeepers = ({ from }: QuorumStepInputs): RunbookPart =>
     title: 'each ZooKeeper node that runs on an empty disk: stop it',
     items: (now) =>
       (from.valueOrNull()?.broken ?? [])
-        .filter(({ name }) => getNodeRunState(now, name)?.state !== 'stopped' && !isInStatefulSet(findNodeByName(now, name)))
+        .filter(({ name }) => observeNode(now, name)?.state !== 'stopped' && getNodeStatefulSet(findNodeByName(now, name)) === null)
         .map(({ name }) => ({ key: name, title: name, parts: [stopNode('stop-empty-member', name)] })),
   })
 
@@ -146,10 +114,8 @@ export interface ClusterStopPlan {
   readonly sets: readonly OriginalStatefulSet[]
 }
 
-const describeStopPlan = ({ brokers, sets }: ClusterStopPlan): readonly string[] => [
-  ...brokers.map(({ member }) => member),
-  ...sets.map(({ kind, name }) => `${kind} ${name}`),
-]
+const describeStopPlan = ({ brokers, sets }: ClusterStopPlan): string =>
+  [...brokers.map(({ member }) => member), ...sets.map(({ kind, name }) => `${kind} ${name}`)].join(', ')
 
 /** A decision, so that a resumed run continues with the same brokers. */
 export const planClusterStop = (): Decision<ClusterStopPlan> =>
@@ -162,8 +128,8 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
     resolve: async (world) => {
       const now = await world.survey()
       const { brokers, members } = now
-      if (!brokers.known || !members.known)
-        return { unknown: `the brokers could not be read: ${brokers.known ? (members.known ? '' : members.why) : brokers.why}` }
+      if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
+      if (!members.known) return { unknown: `the brokers could not be read: ${members.why}` }
       const revived = findUnstoppableNode(members.value)
       if (revived !== null)
         return {
@@ -179,8 +145,8 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
       const alone = brokers.value.flatMap(({ id, member }) => (member.known && !scaled.has(member.value) ? [{ broker: id, member: member.value }] : []))
       return { target: { brokers: alone, sets } }
     },
-    preview: (found) => `stop ${describeStopPlan(found).join(', ')}`,
-    summary: (found) => `${describeStopPlan(found).join(', ')} must stop`,
+    preview: (found) => `stop ${describeStopPlan(found)}`,
+    summary: (found) => `${describeStopPlan(found)} must stop`,
   })
 
 export const stopEachBroker = (found: Decision<ClusterStopPlan>): RunbookPart =>

@@ -4,8 +4,10 @@ import { act, type Decision, decide, forEach, type Guard, type RunbookPart, type
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
-import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quorum.ts'
+import { isKnownAs, valueOr } from '../../model/known.ts'
+import { isVoterActive, type QuorumVoter } from '../../model/quorum.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { retry } from '../../ports/retry.ts'
 import { projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
@@ -19,19 +21,21 @@ interface VoteTransfer {
   readonly listeners: readonly { readonly name: string; readonly host: string; readonly port: number }[]
 }
 
-const getKraftView = ({ coordination }: Survey): KraftView | null => (coordination.known && coordination.value.kind === 'kraft' ? coordination.value : null)
-
-const MAX_ADD_VOTER_ATTEMPTS = 5
+/** null: it is no KRaft quorum, or its voters could not be read. */
+export const findVoters = ({ coordination }: Survey) => {
+  const view = valueOr(coordination, null)
+  if (view?.kind !== 'kraft' || !view.voters.known) return null
+  return { voters: view.voters.value, observers: view.observers ?? [], isActive: (voter: QuorumVoter) => isVoterActive(view, voter) }
+}
 
 /** A controller may lag by at most this much when it gets its vote. */
 const MAX_LAG_MS = seconds(5)
 
 /** The vote of a controller that follows without one. */
 const findVoteTransfer = (now: Survey, member: string): VoteTransfer | null => {
-  const view = getKraftView(now)
+  const { voters = [], observers = [] } = findVoters(now) ?? {}
   const id = findNodeByName(now, member)?.id
-  const [voters, observers] = [view?.voters.known === true ? view.voters.value : [], view?.observers ?? []]
-  const find = (all: readonly QuorumVoter[]) => all.find((each) => id?.known === true && each.id === id.value)
+  const find = (all: readonly QuorumVoter[]) => all.find((each) => id !== undefined && isKnownAs(id, each.id))
   const [voter, replica] = [find(voters), find(observers)]
   if (voter?.directoryId === undefined || voter.listeners === undefined || replica?.directoryId === undefined) return null
   return { member, id: voter.id, gone: voter.directoryId, fresh: replica.directoryId, listeners: voter.listeners }
@@ -64,11 +68,11 @@ const findOrphanedVotes = ({ from }: QuorumStepInputs): Decision<{ readonly vote
   })
 
 const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransfer> => {
-  const view = getKraftView(now)
-  if (view === null || !view.voters.known) return { unknown: `kdr cannot tell whether ${vote.member} has a vote` }
-  const voter = view.voters.value.find(({ id }) => id === vote.id)
-  const replica = (view.observers ?? []).find(({ id }) => id === vote.id)
-  if (voter !== undefined && (replica === undefined || isVoterActive(view, voter) !== false)) return { nothing: `${vote.member} votes with its current disk` }
+  const view = findVoters(now)
+  if (view === null) return { unknown: `kdr cannot tell whether ${vote.member} has a vote` }
+  const voter = view.voters.find(({ id }) => id === vote.id)
+  const replica = view.observers.find(({ id }) => id === vote.id)
+  if (voter !== undefined && (replica === undefined || view.isActive(voter) !== false)) return { nothing: `${vote.member} votes with its current disk` }
   if (replica?.directoryId === undefined || replica.lastCaughtUpAgo === null || replica.lastCaughtUpAgo > MAX_LAG_MS)
     return { unknown: `${vote.member} has not caught up with the leader yet` }
   return { target: { ...vote, fresh: replica.directoryId } }
@@ -78,30 +82,18 @@ const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransf
 const otherVotersActiveGuard: Guard<VoteTransfer> = {
   name: 'G5',
   check: (now, { member, id, gone }) => {
-    const view = getKraftView(now)
-    if (view === null || !view.voters.known) return buildUnknownRefusal('G5', 'the voters could not be read', [member])
-    const others = view.voters.value.filter((voter) => voter.id !== id)
-    const silent = others.filter((voter) => isVoterActive(view, voter) !== true)
+    const view = findVoters(now)
+    if (view === null) return buildUnknownRefusal('G5', 'the voters could not be read', [member])
+    const silent = view.voters.filter((voter) => voter.id !== id && view.isActive(voter) !== true)
     const names = silent.map((voter) => voter.id).join(', ')
-    if (silent.length > 0)
-      return silent.every((voter) => isVoterActive(view, voter) === null)
-        ? buildUnknownRefusal('G5', `kdr cannot tell whether voter ${names} takes part yet`, [member])
-        : buildRefusal(
-            'G5',
-            `voter ${names} does not take part, so kdr must not move a vote now`,
-            [member],
-            'bring that voter back first: kdr recover zookeeper',
-          )
-    const own = view.voters.value.find((voter) => voter.id === id && voter.directoryId === gone)
-    return own !== undefined && isVoterActive(view, own) === true
-      ? buildRefusal('G5', `${member} still votes with its old disk`, [member], 'no vote has to move; run kdr diagnose')
-      : null
+    const instead = 'bring that voter back first: kdr recover zookeeper'
+    if (silent.some((voter) => view.isActive(voter) !== null))
+      return buildRefusal('G5', `voter ${names} does not take part, so kdr must not move a vote now`, [member], instead)
+    if (silent.length > 0) return buildUnknownRefusal('G5', `kdr cannot tell whether voter ${names} takes part yet`, [member])
+    const own = view.voters.find((voter) => voter.id === id && voter.directoryId === gone)
+    if (own === undefined || view.isActive(own) !== true) return null
+    return buildRefusal('G5', `${member} still votes with its old disk`, [member], 'no vote has to move; run kdr diagnose')
   },
-}
-
-const findVoterOnNewDisk = (now: Survey, { id, fresh }: VoteTransfer): QuorumVoter | undefined => {
-  const view = getKraftView(now)
-  return view?.voters.known === true ? view.voters.value.find((voter) => voter.id === id && voter.directoryId === fresh) : undefined
 }
 
 export const transferVote = (vote: VoteTransfer): Step =>
@@ -119,33 +111,23 @@ export const transferVote = (vote: VoteTransfer): Step =>
       changes: ['until the new vote is added, the quorum has one voter fewer; the other voters still have quorum'],
       commands: [
         commands.kafka('kafka-metadata-quorum', ['remove-controller', '--controller-id', String(id), '--controller-directory-id', gone]),
-        `${commands.kafka('kafka-metadata-quorum', ['--command-config', `<properties file of ${member}>`, 'add-controller'])}`,
+        commands.kafka('kafka-metadata-quorum', ['--command-config', `<properties file of ${member}>`, 'add-controller']),
       ],
     }),
     act: async (world, { id, gone, fresh, listeners }, signal) => {
       const { kafka } = world.change
       if (kafka.removeVoter === undefined || kafka.addVoter === undefined) throw new Error('this Kafka has no dynamic quorum')
-      const view = getKraftView(await world.survey(QUORUM_ASPECTS))
-      const removed = view?.voters.known === true && !view.voters.value.some((voter) => voter.id === id)
-      if (!removed) await kafka.removeVoter({ id, directoryId: gone }, signal)
+      const view = findVoters(await world.survey(QUORUM_ASPECTS))
+      if (view === null || view.voters.some((voter) => voter.id === id)) await kafka.removeVoter({ id, directoryId: gone }, signal)
       // The controller has no vote until this succeeds, so a temporary error must not end it.
-      for (let attempt = 1; ; attempt += 1) {
-        try {
-          await kafka.addVoter({ id, directoryId: fresh, listeners }, signal)
-          return undefined
-        } catch (error) {
-          if (attempt === MAX_ADD_VOTER_ATTEMPTS) throw error
-          await world.clock.sleep(seconds(2), signal)
-        }
-      }
+      await retry(world.clock, () => kafka.addVoter?.({ id, directoryId: fresh, listeners }, signal), { every: seconds(2), attempts: 5, signal })
     },
     expect: (now, { member }) => projectQuorumNodeUp(now, member),
-    done: (now, target) => {
-      const view = getKraftView(now)
-      if (view === null || !view.voters.known) return { state: 'unknown', detail: 'the voters could not be read' }
-      if (findVoterOnNewDisk(now, target) !== undefined) return { state: 'done', detail: `${target.member} votes with its new disk` }
-      const { id, member } = target
-      if (view.voters.value.some((voter) => voter.id === id)) return { state: 'not-started', detail: `the vote still belongs to the old disk of ${member}` }
+    done: (now, { id, member, fresh }) => {
+      const votes = findVoters(now)?.voters.filter((voter) => voter.id === id)
+      if (votes === undefined) return { state: 'unknown', detail: 'the voters could not be read' }
+      if (votes.some(({ directoryId }) => directoryId === fresh)) return { state: 'done', detail: `${member} votes with its new disk` }
+      if (votes.length > 0) return { state: 'not-started', detail: `the vote still belongs to the old disk of ${member}` }
       const text = `the old vote of ${member} is removed and the new one is missing: add it with kafka-metadata-quorum --command-config <its properties file> add-controller`
       return { state: 'not-started', detail: text, fatalReason: text }
     },

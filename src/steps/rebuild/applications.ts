@@ -1,25 +1,23 @@
 // Stops the applications while the cluster is empty: they would create topics with wrong settings and write into the
 // restore. Afterwards kdr starts them in order, each after the previous one is healthy. An application that does not
 // come back is named in the report, and the others start without it.
-import { compact } from '../../collections.ts'
+import { pick } from '../../collections.ts'
 import { act, type Decision, decide, type Guard, type Step, type StepProgress } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts } from '../../judgement/diagnosis/rules.ts'
 import { connectFailureRule } from '../../judgement/diagnosis/table.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { buildForcibleRefusal, buildForcibleUnknown } from '../../judgement/guards/platform.ts'
-import { getRegistryView } from '../../judgement/schema-registry.ts'
-import { known } from '../../model/known.ts'
+import { known, valueOr } from '../../model/known.ts'
 import type { ApplicationRole, KafkaApplication } from '../../model/rebuild.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import { poll } from '../../ports/retry.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectApplication } from '../../survey/projection.ts'
 import { formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
-import { checkRegistryServing, withInstanceServing } from '../registry/restart.ts'
+import { checkRegistryServing, withAllInstancesServing } from '../registry/restart.ts'
 
-interface CountedApplication {
-  readonly name: string
-  readonly role: ApplicationRole
+interface CountedApplication extends Pick<KafkaApplication, 'name' | 'role'> {
   /** The number of instances to return to; null: not known. */
   readonly count: number | null
 }
@@ -31,16 +29,17 @@ export interface FoundApplications {
 }
 
 const findSurveyedApplication = ({ applications }: Survey, name: string): KafkaApplication | undefined =>
-  applications.known ? applications.value.find((each) => each.name === name) : undefined
+  valueOr(applications, []).find((each) => each.name === name)
+
+const isScaledUp = (now: Survey, name: string): boolean => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0
 
 /** The count that kdr stored when it stopped the application takes precedence. */
 const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | null => held ?? (replicas > 0 ? replicas : null)
 
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
   const text = applications.map(({ name, count }) => (count === null ? `${name} (already scaled to 0, not by kdr)` : `${name} (${count})`))
-  return compact([text.length === 0 ? 'no application was found' : joinTruncated(text, 10), missing.length > 0 && `missing: ${joinTruncated(missing)}`]).join(
-    '; ',
-  )
+  const found = text.length === 0 ? 'no application was found' : joinTruncated(text, 10)
+  return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
 }
 
 /** `order`: names in start order; empty: every application that kdr finds. */
@@ -54,27 +53,18 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
     resolve: async (world) => {
       const { applications } = await world.survey()
       if (!applications.known)
-        return {
-          unknown: `the applications could not be read: ${applications.why}`,
-          hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach',
-        }
+        return { unknown: `the applications could not be read: ${applications.why}`, hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach' }
       const all = applications.value.map((each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }))
       const rank = ({ name }: CountedApplication) => (order.includes(name) ? order.indexOf(name) : order.length)
-      return {
-        target: {
-          applications: [...all].sort((a, b) => rank(a) - rank(b)),
-          missing: order.filter((name) => !all.some((each) => each.name === name)),
-        },
-      }
+      const missing = order.filter((name) => !all.some((each) => each.name === name))
+      return { target: { applications: all.toSorted((a, b) => rank(a) - rank(b)), missing } }
     },
-    summary: (found) => describeApplications(found),
+    summary: describeApplications,
   })
 
 /** Includes applications that the deployment has created since, scaled to 0 until the data is back. */
 const includeNewApplications = ({ applications }: FoundApplications, now: Survey): readonly Pick<CountedApplication, 'name' | 'role'>[] => {
-  const created = now.applications.known
-    ? now.applications.value.filter(({ name, held }) => held !== null && applications.every((each) => each.name !== name))
-    : []
+  const created = valueOr(now.applications, []).filter(({ name, held }) => held !== null && applications.every((each) => each.name !== name))
   return [...applications, ...created]
 }
 
@@ -83,13 +73,17 @@ export const hasApplicationRole = (found: Decision<FoundApplications>, role: App
 
 /** Why the records can no longer be compared with the backup; null: no application has started again. */
 export const describeStartedApplication = (now: Survey, found: Decision<FoundApplications>): string | null => {
-  const started = found.value().applications.find(({ name }) => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0)
+  const started = found.value().applications.find(({ name }) => isScaledUp(now, name))
   return started === undefined ? null : `${started.name} runs again and may have written new records; an earlier step has verified the restore`
 }
 
 interface StopApplicationsTarget {
-  readonly applications: readonly { readonly name: string; readonly version: string; readonly replicas: number }[]
+  readonly applications: readonly Pick<KafkaApplication, 'name' | 'version' | 'replicas'>[]
 }
+
+type ScaledApplications = readonly Pick<KafkaApplication, 'name' | 'replicas'>[]
+
+const describeReplicas = (applications: ScaledApplications): string => joinTruncatedBy(applications, ({ name, replicas }) => `${name} (${replicas})`, 10)
 
 /** A tool that manages the applications would scale them up again during the restore. Helm does that only at the next upgrade, so it has no pause. */
 const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
@@ -98,13 +92,9 @@ const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
     for (const { name } of applications) {
       const owner = findSurveyedApplication(now, name)?.owner
       if (owner?.known === false) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
-      if (owner?.known === true && owner.value !== null && owner.value.pause !== null)
-        return buildForcibleRefusal(
-          'OWNER',
-          `${name} is managed by ${owner.value.name}, which would scale it up again`,
-          [name],
-          `pause that tool during the recovery: ${owner.value.pause}`,
-        )
+      if (owner === undefined || owner.value === null || owner.value.pause === null) continue
+      const instead = `pause that tool during the recovery: ${owner.value.pause}`
+      return buildForcibleRefusal('OWNER', `${name} is managed by ${owner.value.name}, which would scale it up again`, [name], instead)
     }
     return null
   },
@@ -112,7 +102,7 @@ const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
 
 const checkApplicationsStopped = (now: Survey, { applications }: StopApplicationsTarget): StepProgress => {
   if (!now.applications.known) return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
-  const notScaled = applications.filter(({ name }) => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0).map(({ name }) => name)
+  const notScaled = applications.filter(({ name }) => isScaledUp(now, name)).map(({ name }) => name)
   if (notScaled.length > 0) return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
   const running = applications.filter(({ name }) => {
     const ready = findSurveyedApplication(now, name)?.ready
@@ -144,10 +134,7 @@ export const stopApplications = (found: Decision<FoundApplications>, isRestored:
       return { target: { applications: running.map(({ name, version, replicas }) => ({ name, version, replicas })) } }
     },
     preview: ({ applications }) => ({
-      sentence: `scale ${joinTruncated(
-        applications.map(({ name, replicas }) => `${name} (${replicas})`),
-        10,
-      )} to 0`,
+      sentence: `scale ${describeReplicas(applications)} to 0`,
       changes: ['they start again once the records are back, with as many instances as now'],
     }),
     act: async (world, { applications }, signal) => {
@@ -164,23 +151,17 @@ const isApplicationReady = ({ replicas, ready }: KafkaApplication): boolean => r
 /** The health URLs of each application, by its name. */
 export type ApplicationHealthUrls = ReadonlyMap<string, readonly string[]>
 
-interface StartApplicationsTarget {
-  readonly applications: readonly { readonly name: string; readonly replicas: number }[]
-}
-
 /** The time from start to ready: a rollout that pulls images takes minutes. */
 const READY_TIMEOUT_MS: Millis = minutes(10)
 const READY_POLL_INTERVAL_MS = seconds(2)
 
-interface ApplicationRoleSpec {
-  readonly id: string
-  readonly title: string
-  readonly why: string
+interface ApplicationRoleSpec extends Pick<Step, 'id' | 'title' | 'why'> {
+  /** What `findProblem` needs. */
   readonly aspects: readonly SurveyAspect[]
   /** Why the service does not work yet, apart from its own instances; null: it works. */
-  readonly findProblem: (now: Survey) => string | null
+  readonly findProblem?: (now: Survey) => string | null
   /** The survey as it will be when the service works, apart from its own instances. */
-  readonly expect: (now: Survey) => Survey
+  readonly expect?: (now: Survey) => Survey
 }
 
 const ROLE_SPECS: Readonly<Record<ApplicationRole, ApplicationRoleSpec>> = {
@@ -193,7 +174,7 @@ const ROLE_SPECS: Readonly<Record<ApplicationRole, ApplicationRoleSpec>> = {
       const { state, detail } = checkRegistryServing(now)
       return state === 'done' || (now.registry.known && now.registry.value === null) ? null : detail
     },
-    expect: (now) => (getRegistryView(now)?.instances ?? []).reduce((after, { member }) => (member === null ? after : withInstanceServing(after, member)), now),
+    expect: withAllInstancesServing,
   },
   connect: {
     id: 'start-connect',
@@ -204,21 +185,18 @@ const ROLE_SPECS: Readonly<Record<ApplicationRole, ApplicationRoleSpec>> = {
       const { holds, because } = connectFailureRule.evaluate(buildDiagnosisFacts(now, {}))
       return holds === false ? null : because
     },
-    expect: (now) => now,
   },
   application: {
     id: 'start-applications',
     title: 'Start the applications in their order',
     why: 'Consumers start first and producers last. Each one starts when the one before it is ready.',
     aspects: [],
-    findProblem: () => null,
-    expect: (now) => now,
   },
 }
 
 const checkHealthUrls = async (world: WriteWorld, urls: readonly string[], signal: AbortSignal): Promise<string | null> => {
   for (const url of urls) {
-    const status = await world.change.services.health(url, signal).catch((error: unknown) => errorMessage(error))
+    const status = await world.change.services.health(url, signal).catch(errorMessage)
     if (typeof status === 'string') return status
     if (status < 200 || status > 299) return `${url} answers HTTP ${status}`
   }
@@ -242,11 +220,14 @@ export const findApplicationProblem = async (
     return urls.length === 0 ? `it could not be read: ${now.applications.why}` : checkHealthUrls(world, urls, signal)
   }
   if (found.replicas === 0) return found.held === null ? 'the number of instances it had is not known' : 'it is still stopped'
-  if (!isApplicationReady(found)) return `${found.ready.known ? found.ready.value : 'an unknown number'} of ${found.replicas} ready`
+  if (!isApplicationReady(found)) return `${valueOr(found.ready, 'an unknown number')} of ${found.replicas} ready`
   // Where each instance is a node of its own (processes), the service is complete only when the last one has started.
-  const waits = now.applications.known && now.applications.value.some((each) => each.role === role && each.replicas === 0 && each.held !== null)
-  return (waits ? null : ROLE_SPECS[role].findProblem(now)) ?? (await checkHealthUrls(world, urls, signal))
+  const waits = valueOr(now.applications, []).some((each) => each.role === role && each.replicas === 0 && each.held !== null)
+  return (waits ? null : ROLE_SPECS[role].findProblem?.(now)) ?? (await checkHealthUrls(world, urls, signal))
 }
+
+const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplications[number]): Survey =>
+  projectApplication(now, name, { replicas, held: null, ready: known(replicas, 'projected') })
 
 export const startApplications = (role: ApplicationRole, found: Decision<FoundApplications>, healthUrls: ApplicationHealthUrls): Step => {
   const spec = ROLE_SPECS[role]
@@ -264,17 +245,17 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
     const [application, replicas] = [findSurveyedApplication(now, name), getReplicas(now, name)]
     if (application === undefined || replicas === null) return
     if (application.replicas === 0) await world.change.platform.builder?.release(application, replicas, signal)
-    for (const deadline = world.clock.monotonic() + READY_TIMEOUT_MS; ; await world.clock.sleep(READY_POLL_INTERVAL_MS, signal)) {
-      const problem = await findApplicationProblem(world, name, role, healthUrls, signal)
-      if (problem === null) return
-      if (world.clock.monotonic() >= deadline) throw new Error(`${problem}, after ${formatDuration(READY_TIMEOUT_MS)}`)
-      world.reportProgress({ detail: `${name}: ${problem}` })
-    }
+    const problem = await poll(world.clock, () => findApplicationProblem(world, name, role, healthUrls, signal), {
+      until: (text) => text === null,
+      every: READY_POLL_INTERVAL_MS,
+      timeout: READY_TIMEOUT_MS,
+      signal,
+      onWait: (text) => world.reportProgress({ detail: `${name}: ${text}` }),
+    })
+    if (problem !== null) throw new Error(`${problem}, after ${formatDuration(READY_TIMEOUT_MS)}`)
   }
-  return act<StartApplicationsTarget>({
-    id: spec.id,
-    title: spec.title,
-    why: spec.why,
+  return act<{ readonly applications: ScaledApplications }>({
+    ...pick(spec, ['id', 'title', 'why']),
     effect: 'change',
     recheckOnResume: true,
     aspects: ['applications'],
@@ -286,13 +267,7 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
       const applications = listStopped(now)
       return applications.length === 0 ? { nothing: 'no such application is stopped' } : { target: { applications } }
     },
-    preview: ({ applications }) => ({
-      sentence: `start ${joinTruncated(
-        applications.map(({ name, replicas }) => `${name} (${replicas})`),
-        10,
-      )}`,
-      changes: ['each with its old number of instances'],
-    }),
+    preview: ({ applications }) => ({ sentence: `start ${describeReplicas(applications)}`, changes: ['each with its old number of instances'] }),
     act: async (world, { applications }, signal) => {
       for (const [done, { name }] of applications.entries()) {
         world.reportProgress({ detail: name, measure: { done, total: applications.length, unit: 'applications' } })
@@ -303,13 +278,10 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
         })
       }
     },
-    expect: (now, { applications }) =>
-      spec.expect(
-        applications.reduce(
-          (survey, { name, replicas }) => projectApplication(survey, name, { replicas, held: null, ready: known(replicas, 'projected') }),
-          now,
-        ),
-      ),
+    expect: (now, { applications }) => {
+      const scaled = applications.reduce(withApplicationStarted, now)
+      return spec.expect?.(scaled) ?? scaled
+    },
     done: (now, { applications }) => {
       if (!now.applications.known) return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
       const left = applications.filter(({ name }) => !givenUp.has(name) && (findSurveyedApplication(now, name)?.replicas ?? 1) === 0).map(({ name }) => name)

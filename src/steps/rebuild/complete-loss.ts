@@ -3,20 +3,21 @@
 // creates anything.
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
-import { compact } from '../../collections.ts'
+import { compact, sumBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, describeManualRebuild, isInfrastructureTopic, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import type { ClusterContents } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { isKnownTrue, known, unknown } from '../../model/known.ts'
+import { isKnownAs, isKnownTrue, known, unknown, valueOr } from '../../model/known.ts'
 import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { formatDuration, formatInstant, hours, type Instant, minutes, parseInstant, plural, seconds } from '../../units.ts'
-import { type ChosenBackup, countUnloadedRecords, findTargetExtent, type RestoreContext } from '../restore/context.ts'
-import { type RebuiltCluster, resolveRestorePlan } from '../restore/plan.ts'
+import { surveyUntil } from '../polling.ts'
+import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
+import { resolveRestorePlan } from '../restore/plan.ts'
 
 interface CompleteLoss {
   readonly how: 'lost' | 'built'
@@ -30,51 +31,43 @@ export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPEC
 /** Nodes that have just started do not report their cluster yet. */
 const STARTUP_GRACE_MS = minutes(1)
 
-const DEPLOYMENT_HINT = 'name the files of its deployment: --deployment PATH'
-
 /** The start of the oldest node of a rebuilt cluster, which is later than the loss. Nodes that run on a lost disk may be older and do not count. */
 const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
-  const built = how === 'lost' ? [] : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => state.known && state.value === 'intact'))
+  const built = how === 'lost' ? [] : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
   return built.reduce((first, { startedAt }) => (startedAt.known && startedAt.value !== null ? Math.min(first, startedAt.value) : first), now.takenAt)
 }
 
 const hasStartingNodes = (now: Survey): boolean =>
-  listDataNodes(now).some(
-    ({ state, startedAt }) => state.known && state.value === 'running' && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS,
-  )
+  listDataNodes(now).some(({ state, startedAt }) => isKnownAs(state, 'running') && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS)
 
 /** Whether an earlier run has restored the topics of this cluster. This may read a whole backup. */
 type PriorRestoreCheck = (world: ReadWorld) => Promise<boolean>
 
 const resolveCompleteLoss = async (world: ReadWorld, declared: DeclaredLosses, isRestored: PriorRestoreCheck): Promise<StepResolution<CompleteLoss>> => {
-  const deadline = world.clock.monotonic() + STARTUP_GRACE_MS
-  let before: Survey | null = null
-  for (;;) {
-    // The whole survey: if the cluster already exists, a dry run plans the restore with this same survey.
-    const now = await world.survey()
-    const judged = classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
-    // Applications stop before the cluster is built, so the deployment files must be there first.
-    if (judged.state === 'lost' && world.platform.rebuild !== null && !now.deployment.known)
-      return {
-        unknown: `${judged.because}, and the deployment files of the cluster could not be read: ${now.deployment.why}`,
-        hint: now.deployment.hint ?? DEPLOYMENT_HINT,
-      }
-    if (judged.instead === null) return { target: { how: judged.state, because: judged.because, before: formatInstant(estimateLossTime(now, judged.state)) } }
-    // In a dry run the survey does not change, so kdr reads it only once.
-    if (now === before || !hasStartingNodes(now) || world.clock.monotonic() >= deadline) {
-      const { because, instead: hint } = judged
-      if (judged.full === true && (await isRestored(world)))
-        return {
-          target: { how: 'built', because: 'there is already a cluster with the records of the backup', before: formatInstant(estimateLossTime(now, 'built')) },
-        }
-      // A dry run has only one survey. A second one would show which cluster these nodes belong to.
-      const starting = now === before && hasStartingNodes(now)
-      if (judged.state === 'kept' && !starting) return { blocked: `not everything is lost: ${because}`, hint }
-      return { unknown: starting ? `${because}, and some nodes have only just started` : because, hint }
-    }
-    before = now
-    await world.clock.sleep(seconds(2))
+  const classify = (now: Survey) => classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
+  // Applications stop before the cluster is built, so the deployment files must be there first.
+  const lacksFiles = (now: Survey) => classify(now).state === 'lost' && world.platform.rebuild !== null && !now.deployment.known
+  let previous: Survey | null = null
+  // The whole survey: if the cluster already exists, a dry run plans the restore with this same survey.
+  const now = await surveyUntil(world, (each) => lacksFiles(each) || classify(each).instead === null || !hasStartingNodes(each), {
+    every: seconds(2),
+    timeout: STARTUP_GRACE_MS,
+    onWait: (each) => {
+      previous = each
+    },
+  })
+  const judged = classify(now)
+  const toTarget = (how: CompleteLoss['how'], because: string) => ({ target: { how, because, before: formatInstant(estimateLossTime(now, how)) } })
+  if (!now.deployment.known && lacksFiles(now)) {
+    const { why, hint = 'name the files of its deployment: --deployment PATH' } = now.deployment
+    return { unknown: `${judged.because}, and the deployment files of the cluster could not be read: ${why}`, hint }
   }
+  if (judged.instead === null) return toTarget(judged.state, judged.because)
+  const { because, instead: hint } = judged
+  if (judged.full === true && (await isRestored(world))) return toTarget('built', 'there is already a cluster with the records of the backup')
+  // A dry run has only one survey. A second one would show which cluster these nodes belong to.
+  if (now === previous) return { unknown: `${because}, and some nodes have only just started`, hint }
+  return judged.state === 'kept' ? { blocked: `not everything is lost: ${because}`, hint } : { unknown: because, hint }
 }
 
 /** Where kdr cannot build clusters: the steps for the operator. */
@@ -112,8 +105,6 @@ export const checkCompleteLoss = (declared: DeclaredLosses, backup: RebuildBacku
     summary: ({ because }) => because,
   })
 
-const parseLossTime = ({ before }: CompleteLoss): Instant => parseInstant(before)
-
 // Whether an earlier run has already restored the backup into this cluster and stopped before its end. Such a cluster has the
 // records of the backup and no others, and it is not the cluster that was backed up.
 
@@ -123,12 +114,12 @@ export const createPriorRestoreCheck =
   async (world: ReadWorld): Promise<boolean> => {
     const now = await world.survey()
     if (sourceClusterId === null || !now.clusterId.known || now.clusterId.value === sourceClusterId || !now.contents.known) return false
-    const planned = await resolveRestorePlan(world, options, open, { getContents: ({ contents }) => contents })
+    const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents)
     if (!('target' in planned)) return false
     const { topics, partitions, records } = planned.target
     const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
     const others = [...now.contents.value.topics.keys()].filter((name) => !isInfrastructureTopic(name) && !restored.has(name))
-    return records > 0 && others.length === 0 && partitions.every((plan) => findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n)
+    return records > 0 && others.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
   }
 
 interface TopicPartitionCount {
@@ -136,7 +127,7 @@ interface TopicPartitionCount {
   readonly partitions: number
 }
 
-const countPartitions = (topics: readonly TopicPartitionCount[]): number => topics.reduce((sum, { partitions }) => sum + partitions, 0)
+const countPartitions = (topics: readonly TopicPartitionCount[]): number => sumBy(topics, ({ partitions }) => partitions)
 
 interface RebuildCoverage {
   readonly topics: readonly TopicPartitionCount[]
@@ -155,12 +146,11 @@ const EMPTY_CONTENTS: ClusterContents = {
   defaults: unknown('no broker answers yet', 'projected'),
 }
 
-const isAnyBrokerReachable = ({ brokers }: Survey): boolean => brokers.known && brokers.value.some(({ reachable }) => isKnownTrue(reachable))
-
 /** A cluster that is not built yet counts as empty. */
-const REBUILT_CLUSTER: RebuiltCluster = {
-  getContents: (now) => (now.contents.known || isAnyBrokerReachable(now) ? now.contents : known(EMPTY_CONTENTS, 'projected')),
-}
+const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
+  contents.known || valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable)) ? contents : known(EMPTY_CONTENTS, 'projected')
+
+const describeCoverage = ({ topics, records }: RebuildCoverage): string => `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`
 
 export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContext['open']): Decision<RebuildCoverage> =>
   decide<RebuildCoverage>({
@@ -169,36 +159,24 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
     why: 'Problems with the restore must show up before the cluster is built.',
     budget: { expected: seconds(10), deadline: hours(12) },
     resolve: async (world) => {
-      const planned = await resolveRestorePlan(world, options, open, REBUILT_CLUSTER)
+      const planned = await resolveRestorePlan(world, options, open, getFutureContents)
       if (!('target' in planned)) return planned
       const { topics, records, partitions: plans } = planned.target
       const { archives } = await open(world, world.clock.deadline(hours(12)))
       const backup = archives.at(-1)?.manifest
       const now = await world.survey()
-      const whole =
-        now.contents.known &&
-        topics.every(({ was }) => was === 'there') &&
-        plans.every((plan) => findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n)
-      return {
-        target: {
-          topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })),
-          records,
-          whole,
-          leftOut: backup === undefined ? [] : listTopicsLeftOutOfBackup(backup),
-        },
-      }
+      const whole = now.contents.known && topics.every(({ was }) => was === 'there') && plans.every((plan) => isFullyLoaded(now, plan))
+      const leftOut = backup === undefined ? [] : listTopicsLeftOutOfBackup(backup)
+      return { target: { topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })), records, whole, leftOut } }
     },
-    preview: ({ topics, records }) => `restore ${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`,
-    summary: ({ topics, records }) => `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`,
+    preview: (coverage) => `restore ${describeCoverage(coverage)}`,
+    summary: describeCoverage,
   })
 
-interface AcceptedLossWindow {
+interface AcceptedLossWindow extends Pick<RebuildCoverage, 'topics' | 'leftOut'> {
   /** Both in RFC 3339. */
   readonly from: string
   readonly to: string
-  readonly topics: readonly TopicPartitionCount[]
-  /** Topics that are not in the backup: all of their records are lost. */
-  readonly leftOut: readonly string[]
   /** What records in an archive of the old script lack; null: it is not such an archive. */
   readonly lossy: string | null
 }
@@ -241,7 +219,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
       const saved = parseInstant(chosen.value().date)
       const from = formatInstant(toTime === null ? saved : Math.min(saved, toTime))
       const { topics, leftOut } = coverage.value()
-      return { target: { from, to: formatInstant(parseLossTime(lost.value())), topics, leftOut, lossy: chosen.value().lossy } }
+      return { target: { from, to: formatInstant(parseInstant(lost.value().before)), topics, leftOut, lossy: chosen.value().lossy } }
     },
     preview: (target) => ({
       sentence: `restore ${chosen.value().name}${target.lossy === null ? '' : ' (LOSSY)'} and lose the records of the ${formatDuration(computeWindowLength(target))} after it${target.leftOut.length === 0 ? '' : `, and ${plural(target.leftOut.length, 'topic')} that the backup leaves out`}`,

@@ -1,14 +1,15 @@
 // Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record through each.
 import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
-import { getBrokerStatus } from '../../judgement/brokers/status.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
+import { isKnownAs } from '../../model/known.ts'
 import type { DeploymentPlan } from '../../model/rebuild.ts'
 import { listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { projectRebuiltCluster } from '../../survey/projection-disasters.ts'
 import { minutes, plural, seconds } from '../../units.ts'
+import { isBrokerUp } from '../nodes.ts'
 
 interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'> {
   readonly changes: readonly string[]
@@ -22,21 +23,15 @@ const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> 
   check: (now) => {
     const judged = classifyCompleteLoss(now, declared)
     if (judged.instead === null) return null
-    return {
-      guard: 'OLD-DATA',
-      because: judged.because,
-      protects: [],
-      force: null,
-      instead: judged.instead,
-      ...(judged.state === 'unseen' ? { lacksData: true as const } : {}),
-    }
+    const refuse = judged.state === 'unseen' ? buildUnknownRefusal : buildRefusal
+    return refuse('OLD-DATA', judged.because, [], judged.instead)
   },
 })
 
 const checkClusterBuilt = (now: Survey): StepProgress => {
   const nodes = listDataNodes(now)
   if (!now.members.known) return { state: 'unknown', detail: `the nodes could not be read: ${now.members.why}` }
-  const running = nodes.filter(({ state }) => state.known && state.value === 'running').length
+  const running = nodes.filter(({ state }) => isKnownAs(state, 'running')).length
   const measure = { done: running, total: nodes.length, unit: 'nodes' }
   const detail = `${running} of ${plural(nodes.length, 'node')} run`
   if (nodes.length === 0 || running < nodes.length) return { state: 'not-started', detail, measure }
@@ -49,16 +44,13 @@ const checkClusterBuilt = (now: Survey): StepProgress => {
 const checkBrokersRegistered = (now: Survey): StepProgress => {
   if (!now.brokers.known) return { state: 'unknown', detail: `the brokers could not be read: ${now.brokers.why}` }
   const ids = now.brokers.value.map(({ id }) => id)
-  const out = ids.filter((id) => getBrokerStatus(now, id).status !== 'up')
+  const out = ids.filter((id) => !isBrokerUp(now, id))
   const unmatched = listUnmatchedBrokerNodes(now)
   const total = ids.length + unmatched.length
   const measure = { done: ids.length - out.length, total, unit: 'brokers' }
   if (total > 0 && measure.done === total) return { state: 'done', detail: `all ${plural(total, 'broker')} are registered and answer`, measure }
-  return {
-    state: 'under-way',
-    detail: `${measure.done} of ${plural(total, 'broker')} registered; not yet: ${joinTruncated([...out, ...unmatched]) || 'all of them'}`,
-    measure,
-  }
+  const missing = joinTruncated([...out, ...unmatched]) || 'all of them'
+  return { state: 'under-way', detail: `${measure.done} of ${plural(total, 'broker')} registered; not yet: ${missing}`, measure }
 }
 
 /** The first Ctrl-C ends the wait. A resumed run continues it. */
@@ -90,11 +82,8 @@ export const applyDeployment = (files: readonly string[], declared: DeclaredLoss
     },
     preview: ({ source, changes, diff }) => ({ sentence: `apply ${source}: ${plural(changes.length, 'change')}`, changes: [...changes, ...diff] }),
     act: async (world, { digest }, signal) => {
-      await world.change.platform.builder?.deploy(
-        files,
-        { digest, lost: [...declared.goneNodes, ...declared.gone.map(String)], registered: () => pollRegistration(world) },
-        signal,
-      )
+      const lost = [...declared.goneNodes, ...declared.gone.map(String)]
+      await world.change.platform.builder?.deploy(files, { digest, lost, registered: () => pollRegistration(world) }, signal)
     },
     expect: projectRebuiltCluster,
     done: checkClusterBuilt,
@@ -135,12 +124,8 @@ export const waitForNewBrokers = (): Step =>
     done: checkBrokersRegistered,
   })
 
-interface NewClusterBrokers {
-  readonly brokers: readonly number[]
-}
-
-export const recordNewBrokers = (): Decision<NewClusterBrokers> =>
-  decide<NewClusterBrokers>({
+export const recordNewBrokers = (): Decision<{ readonly brokers: readonly number[] }> =>
+  decide<{ readonly brokers: readonly number[] }>({
     id: 'note-brokers',
     title: 'Record the brokers of the new cluster',
     why: 'A test record must pass through each of them, now and at the end.',

@@ -1,24 +1,23 @@
 // Restores what no deployment file has: SCRAM users, and broker settings that were changed at run time.
 // Passwords come from the configuration: Kafka does not reveal them, so no backup has them.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
-import { act, type Step } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
+import type { NotRestoredItem } from '../../backup/restore/options.ts'
+import { unique } from '../../collections.ts'
+import type { Step } from '../../engine/step.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { toBrokerSettingKey, toScramUserKey } from '../../model/contents.ts'
-import { type Known, known, mapKnown } from '../../model/known.ts'
+import { type Known, valueOr } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ScramLogin } from '../../ports/kafka-backup.ts'
-import { projectAccessAndGroups } from '../../survey/projection.ts'
-import { minutes, plural } from '../../units.ts'
-import type { RestoreContext } from '../restore/context.ts'
-import { readChosenMetadata } from '../restore/permissions.ts'
+import { plural } from '../../units.ts'
+import { getAccessPart, type RestoreContext, readChosenMetadata } from '../restore/context.ts'
+import { buildCreateMissingStep, type MissingNamesTarget } from '../restore/permissions.ts'
 
 /** The password of a SCRAM user, read only when needed: no journal may have it. Unknown if the configuration has none. */
 export type ScramPasswordLookup = (user: string) => Known<string>
 
-interface RestoreUsersTarget {
-  /** The names that these users have in the survey. */
-  readonly names: readonly string[]
+interface RestoreUsersTarget extends MissingNamesTarget {
   /** Users that kdr cannot create, with the reason. */
   readonly without: readonly string[]
 }
@@ -30,27 +29,20 @@ const listMissingLogins = ({ scramUsers }: Pick<BackupMetadata, 'scramUsers'>, e
     .flatMap(({ user, mechanisms }) => mechanisms.map((each) => ({ user, ...each, name: toScramUserKey(user, each) })))
     .filter(({ name }) => !existing.has(name))
 
-const getExistingUsers = ({ rights }: Survey): Known<ReadonlySet<string>> => (rights.known ? rights.value.users : rights)
-
 export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPasswordLookup): Step => {
   /** Users that Kafka refused in this process. They do not delay the others. */
   const refused = new Map<string, string>()
-  return act<RestoreUsersTarget>({
+  return buildCreateMissingStep<RestoreUsersTarget>('users', {
     id: 'restore-users',
     title: 'Create the SCRAM users',
     why: 'Applications cannot log in without them. Their passwords come from the configuration, because Kafka does not reveal them.',
-    effect: 'change',
-    aspects: ['rights'],
-    guards: [],
-    budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
-      const existing = getExistingUsers(await world.survey())
+      const existing = getAccessPart(await world.survey(), 'users')
       if (!existing.known) return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}` }
-      const missing = listMissingLogins(await readChosenMetadata(restore, world, world.clock.deadline(minutes(10))), existing.value)
+      const missing = listMissingLogins(await readChosenMetadata(restore, world), existing.value)
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
-      const without = new Map(
-        missing.flatMap(({ user }) => [getPassword(user)].flatMap((password) => (password.known ? [] : [[user, `${user}: ${password.why}`] as const]))),
-      )
+      const passwords = missing.map(({ user }) => ({ user, password: getPassword(user) }))
+      const without = new Map(passwords.flatMap(({ user, password }) => (password.known ? [] : [[user, `${user}: ${password.why}`] as const])))
       const names = missing.filter(({ user }) => !without.has(user)).map(({ name }) => name)
       const text = [...without.values()]
       return names.length === 0 ? { nothing: `NOT CREATED: ${text.join('; ')}` } : { target: { names, without: text } }
@@ -64,93 +56,56 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
       refused.clear()
       const selected = new Set(names)
       for (const { name, ...login } of listMissingLogins(await readChosenMetadata(restore, world, signal), new Set())) {
-        const password = selected.has(name) ? getPassword(login.user) : null
-        if (password === null) continue
-        try {
-          if (!password.known) throw new Error(password.why)
-          await world.change.restore.setScramUser({ ...login, password: password.value }, signal)
-        } catch (error) {
-          signal.throwIfAborted()
-          refused.set(name, `${login.user}: ${errorMessage(error)}`)
-        }
+        if (!selected.has(name)) continue
+        const password = getPassword(login.user)
+        const problem = password.known
+          ? await world.change.restore.setScramUser({ ...login, password: password.value }, signal).catch(unlessAborted(signal, errorMessage))
+          : password.why
+        if (typeof problem === 'string') refused.set(name, `${login.user}: ${problem}`)
       }
     },
-    expect: (now, { names }) =>
-      projectAccessAndGroups(now, (rights) => ({
-        ...rights,
-        users: mapKnown(rights.users.known ? rights.users : known(new Set<string>(), 'projected'), (all) => new Set([...all, ...names])),
-      })),
-    done: (now, { names, without }) => {
-      const existing = getExistingUsers(now)
+    done: (existing, { names, without }) => {
       if (!existing.known) return { state: 'unknown', detail: `SCRAM users could not be read: ${existing.why}` }
       const open = names.filter((name) => !existing.value.has(name) && !refused.has(name))
       if (open.length > 0) return { state: 'not-started', detail: `${open.length} of ${plural(names.length, 'SCRAM login')} missing` }
-      const text = [...without, ...refused.values()]
-      return {
-        state: 'done',
-        detail: `${plural(names.length - refused.size, 'SCRAM login')} created${text.length === 0 ? '' : `; NOT CREATED: ${joinTruncated(text, 10)}`}`,
-      }
+      const problems = [...without, ...refused.values()]
+      const text = problems.length === 0 ? '' : `; NOT CREATED: ${joinTruncated(problems, 10)}`
+      return { state: 'done', detail: `${plural(names.length - refused.size, 'SCRAM login')} created${text}` }
     },
   })
 }
 
 /** Users for the report, because they cannot log in. */
-export const listUnrestoredUsers = ({ scramUsers }: BackupMetadata, now: Survey): readonly { readonly what: string; readonly why: string }[] => {
-  const existing = getExistingUsers(now)
-  const missing = new Set(listMissingLogins({ scramUsers }, existing.known ? existing.value : new Set()).map(({ user }) => user))
-  return [...missing].map((user) => ({
-    what: `user ${user}`,
-    why: 'it could not be created: set its password under scramUsers in the configuration, or with kafka-configs',
-  }))
-}
-
-interface BrokerSettingsTarget {
-  /** The names that these settings have in the survey. */
-  readonly names: readonly string[]
-}
-
-interface RestorableSetting {
-  /** null: the setting applies to all brokers. */
-  readonly broker: number | null
-  readonly key: string
-  readonly value: string
-  readonly name: string
+export const listUnrestoredUsers = (saved: BackupMetadata, now: Survey): readonly NotRestoredItem[] => {
+  const missing = listMissingLogins(saved, valueOr(getAccessPart(now, 'users'), new Set<string>()))
+  const why = 'it could not be created: set its password under scramUsers in the configuration, or with kafka-configs'
+  return unique(missing.map(({ user }) => user)).map((user) => ({ what: `user ${user}`, why }))
 }
 
 /** The new deployment sets the listeners. A throttle belongs to an old reassignment. */
 const SKIPPED_SETTING_PATTERN = /^(?:advertised\.)?listeners$|^listener\.security\.protocol\.map$|throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/
 
-type BackedUpBrokerSettings = Pick<BackupMetadata, 'brokerSettings'>
-const listSettingEntries = ({ brokerSettings }: BackedUpBrokerSettings) =>
-  (brokerSettings ?? []).flatMap(({ broker, configs }) =>
-    Object.entries(configs).map(([key, value]) => ({ broker, key, value, name: toBrokerSettingKey(broker, key, value) })),
-  )
+/** A `broker` of null means all brokers, and a `value` of null a secret. `name` is the name that the setting has in a survey. */
+const listBackedUpSettings = ({ brokerSettings }: BackupMetadata) =>
+  (brokerSettings ?? [])
+    .flatMap(({ broker, configs }) => Object.entries(configs).map(([key, value]) => ({ broker, key, value, name: toBrokerSettingKey(broker, key, value) })))
+    .filter(({ key }) => !SKIPPED_SETTING_PATTERN.test(key))
 
-const listRestorableSettings = (saved: BackedUpBrokerSettings): readonly RestorableSetting[] =>
-  listSettingEntries(saved).flatMap(({ value, ...rest }) => (value === null || SKIPPED_SETTING_PATTERN.test(rest.key) ? [] : [{ ...rest, value }]))
-
-const describeSetting = ({ broker, key }: Pick<RestorableSetting, 'broker' | 'key'>): string =>
-  `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
-
-const getExistingSettings = ({ rights }: Survey): Known<ReadonlySet<string>> => (rights.known ? rights.value.settings : rights)
+const describeSetting = (key: string, broker: number | null): string => `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
 
 export const restoreBrokerSettings = (restore: RestoreContext): Step => {
   /** Settings that Kafka refused in this process. They do not delay the others. */
   const refused = new Map<string, string>()
-  return act<BrokerSettingsTarget>({
+  return buildCreateMissingStep<MissingNamesTarget>('settings', {
     id: 'restore-broker-settings',
     title: 'Restore settings that were changed on running brokers',
     why: 'No deployment file has these settings.',
-    effect: 'change',
-    aspects: ['rights'],
-    guards: [],
-    budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
-      const saved = await readChosenMetadata(restore, world, world.clock.deadline(minutes(10)))
+      const saved = await readChosenMetadata(restore, world)
       if (saved.brokerSettings === null) return { nothing: 'the backup has no broker settings: an older kdr made it' }
-      const existing = getExistingSettings(await world.survey())
+      const existing = getAccessPart(await world.survey(), 'settings')
       if (!existing.known) return { nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}` }
-      const names = listRestorableSettings(saved).flatMap(({ name }) => (existing.value.has(name) ? [] : [name]))
+      const names = listBackedUpSettings(saved).flatMap(({ name, value }) => (value === null || existing.value.has(name) ? [] : [name]))
       return names.length === 0 ? { nothing: 'every setting is already there' } : { target: { names } }
     },
     preview: ({ names }, commands) => ({
@@ -161,24 +116,14 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
     act: async (world, { names }, signal) => {
       refused.clear()
       const selected = new Set(names)
-      const settings = listRestorableSettings(await readChosenMetadata(restore, world, signal)).filter(({ name }) => selected.has(name))
       // One request for each setting, because Kafka refuses a whole request for a single invalid value.
-      for (const { broker, key, value, name } of settings) {
-        try {
-          await world.change.kafka.alterConfigs({ type: 'broker', name: broker === null ? '' : String(broker) }, { [key]: value }, signal)
-        } catch (error) {
-          signal.throwIfAborted()
-          refused.set(name, `${describeSetting({ broker, key })}: ${errorMessage(error)}`)
-        }
+      for (const { broker, key, value, name } of listBackedUpSettings(await readChosenMetadata(restore, world, signal))) {
+        if (value === null || !selected.has(name)) continue
+        const onRefused = unlessAborted(signal, (error) => refused.set(name, `${describeSetting(key, broker)}: ${errorMessage(error)}`))
+        await world.change.kafka.alterConfigs({ type: 'broker', name: String(broker ?? '') }, { [key]: value }, signal).catch(onRefused)
       }
     },
-    expect: (now, { names }) =>
-      projectAccessAndGroups(now, (rights) => ({
-        ...rights,
-        settings: mapKnown(rights.settings.known ? rights.settings : known(new Set<string>(), 'projected'), (all) => new Set([...all, ...names])),
-      })),
-    done: (now, { names }) => {
-      const existing = getExistingSettings(now)
+    done: (existing, { names }) => {
       if (!existing.known) return { state: 'unknown', detail: `the settings of the brokers could not be read: ${existing.why}` }
       const open = names.filter((name) => !existing.value.has(name) && !refused.has(name))
       if (open.length > 0) return { state: 'under-way', detail: `${open.length} of ${plural(names.length, 'setting')} not set yet` }
@@ -189,15 +134,12 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
 }
 
 /** Settings for the report: secrets, and those that Kafka refused. */
-export const listUnrestoredSettings = (saved: BackupMetadata, now: Survey): readonly { readonly what: string; readonly why: string }[] => {
-  const existing = getExistingSettings(now)
-  return listSettingEntries(saved).flatMap((entry) => {
-    if (SKIPPED_SETTING_PATTERN.test(entry.key) || (existing.known && existing.value.has(entry.name))) return []
-    return [
-      {
-        what: describeSetting(entry),
-        why: entry.value === null ? 'Kafka does not reveal secrets: set this one again' : 'it could not be set: the run shows why',
-      },
-    ]
-  })
+export const listUnrestoredSettings = (saved: BackupMetadata, now: Survey): readonly NotRestoredItem[] => {
+  const existing = valueOr(getAccessPart(now, 'settings'), new Set<string>())
+  return listBackedUpSettings(saved)
+    .filter(({ name }) => !existing.has(name))
+    .map(({ key, broker, value }) => ({
+      what: describeSetting(key, broker),
+      why: value === null ? 'Kafka does not reveal secrets: set this one again' : 'it could not be set: the run shows why',
+    }))
 }

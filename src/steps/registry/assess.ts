@@ -1,9 +1,8 @@
 // The first steps of a Schema Registry recovery. kdr decides once what it is about: the instances, the schemas that
 // must be there at the end, and the manifest that they come from. Then it saves evidence and checks for lost schemas.
 import { parseSchemaManifest } from '../../backup/format/schema-manifest.ts'
-import { compact } from '../../collections.ts'
-import { type ChoiceBranch, type ChoicePart, choose, type Decision, decide, type RunbookPart, type StepResolution, UndecidedError } from '../../engine/step.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { type ChoicePart, choose, type Decision, decide, type RunbookPart, type StepResolution } from '../../engine/step.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import {
   applySoftDeletes,
   diagnoseRegistry,
@@ -13,7 +12,7 @@ import {
   subtractSchemas,
 } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { isKnownFalse } from '../../model/known.ts'
+import { isKnownAs, isKnownFalse, known, listKnownValues, valueOr } from '../../model/known.ts'
 import {
   describeSchemaVersion,
   GLOBAL_SUBJECT,
@@ -23,21 +22,19 @@ import {
   toSchemaIdentity,
   toSchemaKey,
 } from '../../model/schema-registry.ts'
-import { type Diagnosis, isKafkaFailing, type Survey } from '../../model/survey.ts'
+import { isKafkaFailing, type Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
+import { projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { type SavedEvidence, saveNodeEvidence } from '../brokers/evidence.ts'
-import { retryWhileUnknown } from '../checks/retry-unknown.ts'
+import { buildEvidenceStep, type SavedEvidence } from '../brokers/evidence.ts'
+import { formatNextCommand } from '../brokers/failed-broker.ts'
+import { decideIncident, type IncidentDecision } from '../polling.ts'
 
 /** A manifest that the operator named. A resumed run compares the digest. */
 export interface SchemaManifestFile {
   readonly path: string
   /** Lower-case hexadecimal SHA-256 of the file. */
   readonly sha256: string
-}
-
-interface RegistryRecoveryOptions {
-  readonly schemas: SchemaManifestFile | null
 }
 
 interface RegistryIncident {
@@ -54,9 +51,7 @@ interface RegistryIncident {
   readonly mode: string | null
 }
 
-export interface RegistryDecision extends Decision<RegistryIncident> {
-  /** The cluster as this process found it; null in a resumed run. */
-  readonly before: () => Survey | null
+export interface RegistryDecision extends IncidentDecision<RegistryIncident> {
   readonly manifest: SchemaManifestFile | null
 }
 
@@ -69,6 +64,17 @@ export const loadSchemaManifest = async (world: ReadWorld, { path, sha256 }: Sch
   return digest === sha256 ? parseSchemaManifest(text, path) : { blocked: `${path} has changed since this run began` }
 }
 
+/** For an act, whose step has checked the manifest already. */
+export const reloadSchemaManifest = async (world: ReadWorld, file: SchemaManifestFile): Promise<SchemaManifest> => {
+  const manifest = await loadSchemaManifest(world, file)
+  if ('blocked' in manifest) throw new Error(manifest.blocked)
+  return manifest
+}
+
+/** The survey as it will be when the topic has the schemas of the manifest. */
+export const withSchemasRestored = (now: Survey, { value }: RegistryDecision): Survey =>
+  projectRegistry(now, (view) => (view.stored.known ? { ...view, stored: known({ ...view.stored.value, keys: value().safe }, 'projected') } : view))
+
 const formatSubjectCommands = (now: Survey | null): readonly string[] =>
   ((now === null ? null : getRegistryView(now))?.instances ?? []).map(({ url }) => `curl ${shellQuote(`${url}/subjects`)}`)
 
@@ -76,44 +82,40 @@ const uniteSchemaKeys = (lists: readonly (readonly SchemaKey[])[]): readonly Sch
   ...new Map(lists.flat().map((key): [string, SchemaKey] => [toSchemaIdentity(key), key])).values(),
 ]
 
-const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] =>
-  uniteSchemaKeys(compact([view.stored.known && view.stored.value.keys, ...view.instances.flatMap(({ held }) => (held.known ? [held.value] : []))]))
+const listHeldSchemas = ({ instances }: RegistryView) => listKnownValues(instances.map(({ held }) => held))
+
+const listExistingSchemas = (view: RegistryView): readonly SchemaKey[] => uniteSchemaKeys([valueOr(view.stored, null)?.keys ?? [], ...listHeldSchemas(view)])
 
 /** Schemas of the manifest that the topic or an instance lacks, as far as they could be read. */
 const listMissingSchemas = (view: RegistryView, expected: readonly SchemaKey[]): readonly SchemaKey[] => {
   const stored = view.stored.known ? subtractSchemas(expected, view.stored.value.keys) : []
-  return uniteSchemaKeys([stored, ...view.instances.flatMap(({ held }) => (held.known ? [subtractSchemas(expected, held.value)] : []))])
+  return uniteSchemaKeys([stored, ...listHeldSchemas(view).map((held) => subtractSchemas(expected, held))])
 }
 
 const findOriginalMode = ({ instances }: RegistryView): string | null =>
   instances.flatMap(({ mode }) => (mode.known && mode.value !== 'IMPORT' ? [mode.value] : []))[0] ?? null
 
 /** An import of an unfinished run left the registry in mode IMPORT: no client can register a schema. */
-const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(({ mode }) => mode.known && mode.value === 'IMPORT')
+const isLeftInImportMode = (view: RegistryView): boolean => view.instances.some(({ mode }) => isKnownAs(mode, 'IMPORT'))
 
-/** Kafka itself needs a recovery first, by its own scenario. */
-const blockIfKafkaFails = (diagnosis: Diagnosis): StepResolution<RegistryIncident> | null => {
-  const { verdict, because, next } = diagnosis
-  if (!isKafkaFailing(diagnosis)) return null
-  return { blocked: `recover Kafka first (${verdict}): ${because}`, hint: next.length === 0 ? 'kdr diagnose' : `kdr ${next.join(' ')}` }
-}
+const describeSchemas = (keys: readonly SchemaKey[]): string => joinTruncatedBy(keys, describeSchemaVersion, 3)
 
-const resolveRegistryIncident = async (world: ReadWorld, now: Survey, options: RegistryRecoveryOptions): Promise<StepResolution<RegistryIncident>> => {
-  const kafka = blockIfKafkaFails(world.diagnose(now))
-  if (kafka !== null) return kafka
+const resolveRegistryIncident = async (world: ReadWorld, now: Survey, file: SchemaManifestFile | null): Promise<StepResolution<RegistryIncident>> => {
+  const diagnosis = world.diagnose(now)
+  if (isKafkaFailing(diagnosis)) return { blocked: `recover Kafka first (${diagnosis.verdict}): ${diagnosis.because}`, hint: formatNextCommand(diagnosis) }
   if (!now.registry.known) return { unknown: `the schema registry could not be read: ${now.registry.why}`, hint: 'kdr doctor' }
   const view = getRegistryView(now)
   if (view === null)
     return { blocked: 'no schema registry found, neither on the platform nor in the configuration', hint: 'set schemaRegistry.urls of the cluster' }
   if (view.standalone === true) return { blocked: 'kdr can recover only the Schema Registry of Confluent', hint: OTHER_REGISTRY_ADVICE }
-  const manifest = options.schemas === null ? null : await loadSchemaManifest(world, options.schemas)
+  const manifest = file === null ? null : await loadSchemaManifest(world, file)
   if (manifest !== null && 'blocked' in manifest) return manifest
   const manifestKeys = manifest?.versions.map(toSchemaKey) ?? []
   const safe = view.stored.known ? applySoftDeletes(manifestKeys, view.stored.value.keys) : manifestKeys
   const onlyInMemory = view.stored.known ? subtractSchemas(listExistingSchemas(view), [...view.stored.value.keys, ...safe]) : []
   if (onlyInMemory.length > 0)
     return {
-      blocked: `${onlyInMemory.length} schemas exist only in the memory of an instance, not in ${view.topic}: ${joinTruncated(onlyInMemory.map(describeSchemaVersion), 3)}; a restart would lose them`,
+      blocked: `${onlyInMemory.length} schemas exist only in the memory of an instance, not in ${view.topic}: ${describeSchemas(onlyInMemory)}; a restart would lose them`,
       hint: 'kdr schemas export <file>, then run this again with --schemas <file>',
     }
   const row = diagnoseRegistry(now)
@@ -129,15 +131,11 @@ const resolveRegistryIncident = async (world: ReadWorld, now: Survey, options: R
   if (row.holds === null && missing.length === 0)
     return { unknown: `kdr cannot tell whether the registry fails: ${row.because}`, hint: 'try again in a few seconds' }
   const lost =
-    missing.length > 0
-      ? `${missing.length} schemas of the manifest are missing (${joinTruncated(missing.map(describeSchemaVersion), 3)})`
-      : 'the registry was left in mode IMPORT'
-  const because = row.holds === true ? row.because : lost
-  const members = view.instances.flatMap(({ member }) => member ?? [])
+    missing.length > 0 ? `${missing.length} schemas of the manifest are missing (${describeSchemas(missing)})` : 'the registry was left in mode IMPORT'
   return {
     target: {
-      members,
-      because,
+      members: view.instances.flatMap(({ member }) => member ?? []),
+      because: row.holds === true ? row.because : lost,
       expected: manifest === null ? listExistingSchemas(view) : safe,
       safe,
       raw: manifest?.raw != null,
@@ -147,49 +145,36 @@ const resolveRegistryIncident = async (world: ReadWorld, now: Survey, options: R
   }
 }
 
-export const identifyRegistryFailure = (options: RegistryRecoveryOptions): RegistryDecision => {
-  let before: Survey | null = null
-  const decision = decide<RegistryIncident>({
+export const identifyRegistryFailure = ({ schemas }: { readonly schemas: SchemaManifestFile | null }): RegistryDecision => {
+  const decision: IncidentDecision<RegistryIncident> = decideIncident<RegistryIncident>({
     id: 'check-registry',
     title: 'Check the Schema Registry',
     why: 'A registry answers reads from memory even when its leader or its topic is lost. kdr checks each part.',
     budget: { expected: seconds(5), deadline: minutes(3) },
-    resolve: (world) =>
-      retryWhileUnknown(world, (now) => {
-        before = now
-        return resolveRegistryIncident(world, now, options)
-      }),
+    judge: (now, world) => resolveRegistryIncident(world, now, schemas),
     preview: ({ members, because }, commands) => ({
       sentence: `the registry of ${members.join(', ')}: ${because}`,
-      commands: [commands.list(), ...formatSubjectCommands(before), commands.kafka('kafka-consumer-groups', ['--describe', '--group', 'schema-registry'])],
+      commands: [
+        commands.list(),
+        ...formatSubjectCommands(decision.before()),
+        commands.kafka('kafka-consumer-groups', ['--describe', '--group', 'schema-registry']),
+      ],
     }),
     summary: ({ because, expected }) => `${because}; ${expected.length} schemas must be there at the end`,
   })
-  return { ...decision, before: () => before, manifest: options.schemas }
-}
-
-/** null: a refusal in the dry run has prevented this decision. */
-export const getDecisionOrNull = <T>(decision: Pick<Decision<T>, 'value'>): T | null => {
-  try {
-    return decision.value()
-  } catch (error) {
-    if (error instanceof UndecidedError) return null
-    throw error
-  }
+  return { ...decision, manifest: schemas }
 }
 
 // Saves evidence before kdr touches a registry: logs, the survey, and the schemas that each instance has in memory, which a restart
 // deletes.
 
 export const captureRegistryEvidence = ({ value }: RegistryDecision): Decision<SavedEvidence> =>
-  decide<SavedEvidence>({
+  buildEvidenceStep({
     id: 'capture-registry',
-    title: 'Capture evidence',
     why: 'A restart overwrites the logs and the schemas that each instance has in memory. kdr saves both first.',
     budget: { expected: seconds(5), deadline: minutes(2) },
-    resolve: async (world) => ({ target: await saveNodeEvidence(world, value().members) }),
-    preview: (_, commands) => ({ sentence: 'save logs and schemas in the folder of the run', commands: value().members.map((node) => commands.logs(node)) }),
-    summary: ({ files, missing }) => `saved ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
+    sentence: 'save logs and schemas in the folder of the run',
+    listNodes: () => value().members,
   })
 
 // Finds out whether schemas are lost, and how to restore them. A schema is lost if the manifest has it, but neither `_schemas` nor any
@@ -201,21 +186,6 @@ export interface SchemaLoss {
   readonly because: string
 }
 
-const noSchemaLoss = (because: string): StepResolution<SchemaLoss> => ({ target: { how: 'none', lost: 0, because } })
-
-/** Versions of `missing` that an instance still serves. */
-const filterStillInMemory = (now: Survey, missing: readonly SchemaKey[]): readonly SchemaKey[] => {
-  const held = (getRegistryView(now)?.instances ?? []).flatMap((instance) => (instance.held.known ? [instance.held.value] : []))
-  return missing.filter((key) => held.some((keys) => subtractSchemas([key], keys).length === 0))
-}
-
-/** The number of schemas that prevent mode IMPORT; 0 if an interrupted import has left the registry in that mode. */
-const countImportBlockers = ({ instances, stored }: RegistryView): number => {
-  if (!stored.known) return 0
-  const importing = stored.value.modes[GLOBAL_SUBJECT] === 'IMPORT' || instances.some(({ mode }) => mode.known && mode.value === 'IMPORT')
-  return importing ? 0 : stored.value.keys.length
-}
-
 const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolution<SchemaLoss> => {
   const { safe, expected, raw, deletedSince } = value()
   const view = getRegistryView(now)
@@ -224,8 +194,8 @@ const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolu
   const missing = subtractSchemas(expected, view.stored.value.keys)
   if (missing.length === 0 && safe.length > 0 && isLeftInImportMode(view))
     return { target: { how: 'import', lost: 0, because: `${view.topic} has all ${expected.length} schemas, but the registry was left in mode IMPORT` } }
-  if (missing.length === 0) return noSchemaLoss(`${view.topic} has all ${expected.length} expected schemas`)
-  const names = joinTruncated(missing.map(describeSchemaVersion), 3)
+  if (missing.length === 0) return { target: { how: 'none', lost: 0, because: `${view.topic} has all ${expected.length} expected schemas` } }
+  const names = describeSchemas(missing)
   if (safe.length === 0)
     return {
       blocked: `${missing.length} schemas are not in ${view.topic}: ${names}; without a manifest kdr cannot restore them`,
@@ -234,11 +204,12 @@ const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolu
   // An instance that does not answer has no schemas that could still be saved.
   const unreadable = view.instances.find(({ held, reads }) => !held.known && !isKnownFalse(reads))
   if (unreadable !== undefined && !unreadable.held.known) return { unknown: `the schemas of ${unreadable.url} could not be read: ${unreadable.held.why}` }
-  const alive = filterStillInMemory(now, missing)
+  const held = listHeldSchemas(view)
+  const alive = missing.filter((key) => held.some((keys) => subtractSchemas([key], keys).length === 0))
   const foreign = listUnexpectedSchemas(safe, view.stored.value.keys)
   if (foreign.length > 0)
     return {
-      blocked: `${missing.length} schemas are lost (${names}), but the registry is not empty: it has ${foreign.length} schemas that are not in the manifest (${joinTruncated(foreign.map(describeSchemaVersion), 3)})`,
+      blocked: `${missing.length} schemas are lost (${names}), but the registry is not empty: it has ${foreign.length} schemas that are not in the manifest (${describeSchemas(foreign)})`,
       hint: 'a registry that is not empty refuses mode IMPORT (42205), and kdr never forces it: compare the registry with the manifest by hand',
     }
   // A platform that restarts pods at once keeps the registries running, so kdr cannot write the topic while they are stopped.
@@ -249,14 +220,13 @@ const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolu
       blocked: `${missing.length} schemas are lost (${names}), and the manifest is older than the soft deletion of ${joinTruncated(deletedSince, 3)}: its records would undo that deletion`,
       hint: 'use a manifest from after the deletion, or restore the lost schemas by hand',
     }
-  if (how === 'import') {
-    const occupied = countImportBlockers(view)
-    if (occupied > 0)
-      return {
-        blocked: `${missing.length} schemas are lost (${names}), but ${occupied} are still there, and only an empty registry accepts an import`,
-        hint: `the registry refuses mode IMPORT (42205), and kdr never forces it: ${stoppable ? 'use a manifest that also has the records of the topic, which kdr can write again' : 'compare the registry with the manifest by hand'}`,
-      }
-  }
+  const { keys, modes } = view.stored.value
+  // An interrupted import has left the registry in the right mode already.
+  if (how === 'import' && keys.length > 0 && modes[GLOBAL_SUBJECT] !== 'IMPORT' && !isLeftInImportMode(view))
+    return {
+      blocked: `${missing.length} schemas are lost (${names}), but ${keys.length} are still there, and only an empty registry accepts an import`,
+      hint: `the registry refuses mode IMPORT (42205), and kdr never forces it: ${stoppable ? 'use a manifest that also has the records of the topic, which kdr can write again' : 'compare the registry with the manifest by hand'}`,
+    }
   const where = alive.length === 0 ? 'from every instance and' : `(an instance still has ${alive.length} of them in its memory)`
   return { target: { how, lost: missing.length, because: `${missing.length} of ${safe.length} schemas are lost ${where} from ${view.topic}: ${names}` } }
 }
@@ -272,19 +242,17 @@ export const checkSchemaLoss = (incident: RegistryDecision): Decision<SchemaLoss
     summary: ({ because }) => because,
   })
 
-const buildBranch = (id: SchemaLoss['how'], when: string, ...parts: readonly RunbookPart[]): ChoiceBranch => ({ id, when, parts })
-
 export const chooseSchemaRestore = (loss: Decision<SchemaLoss>, parts: Readonly<Record<SchemaLoss['how'], readonly RunbookPart[]>>): ChoicePart =>
   choose({
     id: 'restore',
     title: 'Bring back every instance and lost schemas',
     pick: () => {
-      const found = getDecisionOrNull(loss)
+      const found = loss.valueOrNull()
       return found === null ? { unknown: 'kdr has not decided yet whether schemas are lost' } : { branch: found.how, because: found.because }
     },
     branches: [
-      buildBranch('none', 'no schema is lost (a restart is enough)', ...parts.none),
-      buildBranch('replay', 'the manifest has the records of the topic, and the registries can be stopped', ...parts.replay),
-      buildBranch('import', 'the manifest has schemas only, or the platform restarts every stopped registry', ...parts.import),
+      { id: 'none', when: 'no schema is lost (a restart is enough)', parts: parts.none },
+      { id: 'replay', when: 'the manifest has the records of the topic, and the registries can be stopped', parts: parts.replay },
+      { id: 'import', when: 'the manifest has schemas only, or the platform restarts every stopped registry', parts: parts.import },
     ],
   })

@@ -1,6 +1,7 @@
 // Imports schemas into an empty registry in mode IMPORT: every version with its old id (referenced schemas first), then
 // deletions and settings. The registry must never stay in that mode: clients could not register schemas.
 import { sortSchemasForImport } from '../../backup/format/schema-manifest.ts'
+import { unique } from '../../collections.ts'
 import { act, type Decision, type RunbookPart, type Step, type WriteStep } from '../../engine/step.ts'
 import { registryDependencyGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
@@ -10,13 +11,9 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision, type SchemaLoss } from './assess.ts'
+import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision, reloadSchemaManifest, type SchemaLoss, withSchemasRestored } from './assess.ts'
 
-interface RegistryUrlTarget {
-  /** An instance that answers. It forwards requests to the leader. */
-  readonly url: string
-}
-
+/** Any instance that answers forwards requests to the leader. */
 const findAnsweringUrl = (now: Survey): string | undefined => getRegistryView(now)?.instances.find(({ reads }) => isKnownTrue(reads))?.url
 
 const listInstanceModes = (now: Survey): readonly (string | null)[] => (getRegistryView(now)?.instances ?? []).map(({ mode }) => valueOr(mode, null))
@@ -24,9 +21,7 @@ const listInstanceModes = (now: Survey): readonly (string | null)[] => (getRegis
 const withMode = (now: Survey, mode: string): Survey =>
   projectRegistry(now, (view) => ({ ...view, instances: view.instances.map((instance) => ({ ...instance, mode: known(mode, 'projected') })) }))
 
-interface RegistryModeTarget extends RegistryUrlTarget {
-  readonly mode: string
-}
+type RegistryModeTarget = { readonly url: string; readonly mode: string }
 
 type RegistryModeStepSpec = Pick<WriteStep<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & { readonly change: string }
 
@@ -97,7 +92,11 @@ export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<
       const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
       if (typeof mode !== 'string') return mode
       if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode)))
-        return { nothing: `the mode is ${[...new Set(modes)].map((mode) => mode ?? 'not known').join(', ')}` }
+        return {
+          nothing: `the mode is ${unique(modes)
+            .map((mode) => mode ?? 'not known')
+            .join(', ')}`,
+        }
       const url = findAnsweringUrl(now)
       return url === undefined ? NO_INSTANCE_ANSWERS : { target: { url, mode } }
     },
@@ -111,9 +110,8 @@ const listMissingModes = (desired: SettingsBySubject, existing: SettingsBySubjec
   listMissingSettings(desired, existing).filter(([subject]) => subject !== GLOBAL_SUBJECT)
 
 /** Contexts have their own modes: the global mode applies only to the default context (InMemoryCache.mode). */
-const listSchemaContexts = (versions: readonly SchemaKey[]): readonly string[] => [
-  ...new Set(versions.map(({ subject }) => getSubjectContext(subject)).filter((context) => context !== '')),
-]
+const listSchemaContexts = (versions: readonly SchemaKey[]): readonly string[] =>
+  unique(versions.map(({ subject }) => getSubjectContext(subject)).filter((context) => context !== ''))
 
 /** The modes to set at the end, also for every context: none must stay in mode IMPORT. */
 const computeFinalModes = ({ versions, modes }: SchemaManifest): SettingsBySubject => ({
@@ -144,7 +142,8 @@ const importMissing = async (world: WriteWorld, url: string, manifest: SchemaMan
   for (const [subject, mode] of listMissingModes(computeFinalModes(manifest), currentModes)) await registry.setMode(url, subject, mode, signal)
 }
 
-interface ImportSchemasTarget extends RegistryUrlTarget {
+interface ImportSchemasTarget {
+  readonly url: string
   readonly schemas: number
   readonly configs: SettingsBySubject
   readonly modes: SettingsBySubject
@@ -173,16 +172,10 @@ const importSchemas = (incident: RegistryDecision): Step =>
       changes: ['every subject, version and id matches the manifest'],
     }),
     act: async (world, { url }, signal) => {
-      if (incident.manifest === null) return undefined
-      const manifest = await loadSchemaManifest(world, incident.manifest)
-      if ('blocked' in manifest) throw new Error(manifest.blocked)
-      await importMissing(world, url, manifest, incident.manifest.path, signal)
+      const file = incident.manifest
+      if (file !== null) await importMissing(world, url, await reloadSchemaManifest(world, file), file.path, signal)
     },
-    expect: (now) =>
-      projectRegistry(now, (view) => ({
-        ...view,
-        stored: view.stored.known ? known({ ...view.stored.value, keys: incident.value().safe }, 'projected') : view.stored,
-      })),
+    expect: (now) => withSchemasRestored(now, incident),
     done: (now, { configs, modes }) => {
       const view = getRegistryView(now)
       if (view === null || !view.stored.known) return { state: 'unknown', detail: 'the schemas of the registry could not be read' }

@@ -2,20 +2,21 @@
 // incompatible one (the answer is 200 for both), and writes a schema to a subject of kdr's own.
 // Confluent's wire format is a zero byte, the schema id in four bytes, then the data.
 import { act, type Step } from '../../engine/step.ts'
-import { errorMessage } from '../../errors.ts'
+import { errorMessage, unlessAborted } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { isKnownTrue, known } from '../../model/known.ts'
 import { CANARY_SUBJECT_PREFIX, type RegistryProbeResult, type SchemaReference } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { KafkaRecord } from '../../ports/kafka.ts'
+import { retry } from '../../ports/retry.ts'
 import type { SchemaText } from '../../ports/services.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { minutes, seconds } from '../../units.ts'
+import { KIB, minutes, seconds } from '../../units.ts'
 
 const MAGIC_BYTE = 0
 const HEADER_BYTES = 5
-const FETCH_LIMITS = { maxBytes: 256 * 1024, maxWait: 500 } as const
+const FETCH_LIMITS = { maxBytes: 256 * KIB, maxWait: 500 } as const
 
 interface TopicWithSchema {
   readonly topic: string
@@ -76,31 +77,20 @@ const decodeAvro = async (schemas: readonly string[], data: Buffer): Promise<voi
   types.at(-1)?.fromBuffer(data)
 }
 
-/** `undecoded`: the schema type, if kdr cannot decode it; null: it was decoded. */
-type SchemaDecodeResult = { readonly ok: true; readonly undecoded: string | null } | { readonly ok: false; readonly why: string } | null
+/** `undecoded`: kdr cannot decode this type of schema. `empty`: no record has a schema id. */
+type DecodeResult = 'decoded' | 'undecoded' | 'empty'
 
-/** Asks this instance for the schema of the topic's oldest record; null: no record has a schema id. */
-const decodeOldestRecord = async (
-  world: WriteWorld,
-  now: Survey,
-  url: string,
-  subjectTopic: TopicWithSchema,
-  signal: AbortSignal,
-): Promise<SchemaDecodeResult> => {
-  try {
-    const bytes = await fetchOldestWithSchema(world, now, subjectTopic, signal)
-    const id = parseSchemaId(bytes)
-    if (bytes === null || id === null) return null
-    const text = await world.registry.byId(url, id, signal)
-    if (text === null) return { ok: false, why: `the record has schema id ${id}, which ${url} does not know` }
-    if (text.type !== 'AVRO') return { ok: true, undecoded: text.type }
-    const schemas = await collectReferencedSchemas(({ subject, version }) => world.registry.schema(url, subject, version, signal), text)
-    await decodeAvro(schemas, bytes.subarray(HEADER_BYTES))
-    return { ok: true, undecoded: null }
-  } catch (error) {
-    if (signal.aborted) throw signal.reason
-    return { ok: false, why: errorMessage(error) }
-  }
+/** Asks this instance for the schema of the topic's oldest record. Throws if that does not decode. */
+const decodeOldestRecord = async (world: WriteWorld, now: Survey, url: string, topic: TopicWithSchema, signal: AbortSignal): Promise<DecodeResult> => {
+  const bytes = await fetchOldestWithSchema(world, now, topic, signal)
+  const id = parseSchemaId(bytes)
+  if (bytes === null || id === null) return 'empty'
+  const text = await world.registry.byId(url, id, signal)
+  if (text === null) throw new Error(`the record has schema id ${id}, which ${url} does not know`)
+  if (text.type !== 'AVRO') return 'undecoded'
+  const schemas = await collectReferencedSchemas(({ subject, version }) => world.registry.schema(url, subject, version, signal), text)
+  await decodeAvro(schemas, bytes.subarray(HEADER_BYTES))
+  return 'decoded'
 }
 
 interface RegistryProbeTarget {
@@ -119,84 +109,36 @@ const BASE_SCHEMA = buildAvroRecord(BASE_FIELD)
 const COMPATIBLE_SCHEMA = buildAvroRecord(BASE_FIELD, { name: 'note', type: 'string', default: '' })
 const INCOMPATIBLE_SCHEMA = buildAvroRecord({ name: 'run', type: 'long' })
 
-const collectProblem = async (text: string, attempt: () => Promise<boolean>, signal: AbortSignal): Promise<readonly string[]> => {
-  try {
-    return (await attempt()) ? [] : [text]
-  } catch (error) {
-    if (signal.aborted) throw signal.reason
-    return [`${text}: ${errorMessage(error)}`]
-  }
-}
-
-/** If the mode cannot be read, kdr assumes READWRITE: the write then shows whether that is right. */
-const readGlobalMode = async (world: WriteWorld, url: string, signal: AbortSignal): Promise<string> => {
-  try {
-    return (await world.registry.mode(url, null, signal)) ?? 'READWRITE'
-  } catch {
-    signal.throwIfAborted()
-    return 'READWRITE'
-  }
-}
-
 /** Tests one write through the leader, then compatibility on every instance. */
 const probeWrites = async (world: WriteWorld, { subject, urls }: RegistryProbeTarget, signal: AbortSignal): Promise<readonly string[]> => {
   const { registry } = world.change
   const [first] = urls
   if (first === undefined) return ['no instance answers']
-  const mode = await readGlobalMode(world, first, signal)
-  const readWrite = mode === 'READWRITE'
+  // If the mode cannot be read, kdr assumes READWRITE: the write then shows whether that is right.
+  const mode = (await world.registry.mode(first, null, signal).catch(unlessAborted(signal, () => null))) ?? 'READWRITE'
   const problems = mode === 'IMPORT' ? [`${first} is in mode IMPORT: clients cannot register schemas`] : []
+  /** Notes the problem if the request fails, or if its answer is `wrong`. */
+  const test = async (problem: string, request: Promise<unknown>, wrong?: boolean): Promise<void> => {
+    const answer = await request.catch(unlessAborted(signal, (error) => problems.push(`${problem}: ${errorMessage(error)}`)))
+    if (wrong !== undefined && answer === wrong) problems.push(problem)
+  }
+  const write = async (): Promise<void> => {
+    await registry.configure(first, subject, 'BACKWARD', signal)
+    if (mode === 'READWRITE') await registry.register(first, subject, BASE_SCHEMA, signal)
+  }
   try {
-    problems.push(
-      ...(await collectProblem(
-        'a write fails',
-        async () => {
-          await registry.configure(first, subject, 'BACKWARD', signal)
-          if (readWrite) await registry.register(first, subject, BASE_SCHEMA, signal)
-          return true
-        },
-        signal,
-      )),
-    )
-    for (const url of problems.length === 0 && readWrite ? urls : []) {
-      problems.push(
-        ...(await collectProblem(
-          `${url} calls a compatible schema incompatible`,
-          () => checkCompatibleWithRetry(world, url, subject, COMPATIBLE_SCHEMA, signal),
-          signal,
-        )),
-        ...(await collectProblem(
-          `${url} calls an incompatible schema compatible`,
-          async () => !(await world.registry.compatible(url, subject, INCOMPATIBLE_SCHEMA, signal)),
-          signal,
-        )),
-      )
+    await test('a write fails', write())
+    for (const url of problems.length === 0 && mode === 'READWRITE' ? urls : []) {
+      const ask = (schema: SchemaText) => world.registry.compatible(url, subject, schema, signal)
+      // A follower needs a moment to read what the leader wrote.
+      const isAccepted = retry(world.clock, () => ask(COMPATIBLE_SCHEMA), { every: seconds(0.5), attempts: 11, signal })
+      await test(`${url} calls a compatible schema incompatible`, isAccepted, false)
+      await test(`${url} calls an incompatible schema compatible`, ask(INCOMPATIBLE_SCHEMA), true)
     }
   } finally {
-    problems.push(
-      ...(await collectProblem(
-        `${subject} could not be removed`,
-        async () => {
-          await registry.remove(first, subject, signal)
-          return true
-        },
-        signal,
-      )),
-    )
+    await test(`${subject} could not be removed`, registry.remove(first, subject, signal))
   }
   return problems
-}
-
-/** A follower needs a moment to read what the leader wrote. */
-const checkCompatibleWithRetry = async (world: WriteWorld, url: string, subject: string, schema: SchemaText, signal: AbortSignal): Promise<boolean> => {
-  for (let attempt = 0; ; attempt += 1) {
-    try {
-      return await world.registry.compatible(url, subject, schema, signal)
-    } catch (error) {
-      if (attempt >= 10) throw error
-      await world.clock.sleep(seconds(0.5), signal)
-    }
-  }
 }
 
 const probeDecoding = async (world: WriteWorld, now: Survey, urls: readonly string[], signal: AbortSignal): Promise<RegistryProbeResult> => {
@@ -206,11 +148,12 @@ const probeDecoding = async (world: WriteWorld, now: Survey, urls: readonly stri
   const withoutRecords: string[] = []
   const problems: string[] = []
   for (const subjectTopic of listTopicsWithSchemas(now, [...subjects].sort())) {
-    const results = await Promise.all(urls.map((url) => decodeOldestRecord(world, now, url, subjectTopic, signal)))
-    const bad = results.find((result) => result?.ok === false)
-    if (bad?.ok === false) problems.push(`a record of ${subjectTopic.topic} (${subjectTopic.of}) does not decode: ${bad.why}`)
-    else if (results.includes(null)) withoutRecords.push(subjectTopic.topic)
-    else if (results.some((result) => result?.ok === true && result.undecoded !== null)) undecoded.push(subjectTopic.topic)
+    const toFailure = unlessAborted(signal, (error) => ({ why: errorMessage(error) }))
+    const results = await Promise.all(urls.map((url) => decodeOldestRecord(world, now, url, subjectTopic, signal).catch(toFailure)))
+    const failure = results.find((result) => typeof result !== 'string')
+    if (failure !== undefined) problems.push(`a record of ${subjectTopic.topic} (${subjectTopic.of}) does not decode: ${failure.why}`)
+    else if (results.includes('empty')) withoutRecords.push(subjectTopic.topic)
+    else if (results.includes('undecoded')) undecoded.push(subjectTopic.topic)
     else decoded.push(subjectTopic.topic)
   }
   return { decoded, undecoded, withoutRecords, problems }

@@ -1,36 +1,21 @@
 // Replays a manifest: while every registry is stopped, kdr writes the records of the manifest unchanged into `_schemas`. Subjects,
 // versions, ids and deletions come back exactly as they were.
+import { inChunksBySize } from '../../collections.ts'
 import { act, type ForEachPart, forEach, type RunbookPart, type Step } from '../../engine/step.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { registryDependencyGuard, registryStoppedGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
-import { known } from '../../model/known.ts'
+import { filterNodesByRole } from '../../model/node.ts'
 import type { RawSchemaRecord, SchemaKey } from '../../model/schema-registry.ts'
 import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { RecordInput } from '../../ports/kafka.ts'
-import { projectNode, projectRegistry } from '../../survey/projection.ts'
-import { minutes, seconds } from '../../units.ts'
-import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision } from './assess.ts'
-import {
-  checkInstanceRestarted,
-  formatRegistryRestart,
-  REGISTRY_STOP_GRACE_MS,
-  type RegistryRestartTarget,
-  restartRegistryInstance,
-  withInstanceServing,
-} from './restart.ts'
+import { KIB, minutes, seconds } from '../../units.ts'
+import { buildStopStep, type NodeTarget } from '../nodes.ts'
+import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision, reloadSchemaManifest, withSchemasRestored } from './assess.ts'
+import { buildInstanceStep, REGISTRY_STOP_GRACE_MS } from './restart.ts'
 
-interface StopRegistryTarget {
-  readonly member: string
-  readonly uid: string
-}
-
-const listRegistryNodes = (now: Survey, state: 'running' | 'stopped') =>
-  now.members.known
-    ? now.members.value.filter(
-        ({ roles, state: seen }) => roles.includes('schema-registry') && seen.known && (seen.value === 'stopped') === (state === 'stopped'),
-      )
-    : []
+const listRegistryNodes = ({ members }: Survey, which: 'running' | 'stopped') =>
+  filterNodesByRole(members, 'schema-registry').filter(({ state }) => state.known && (state.value === 'stopped') === (which === 'stopped'))
 
 /** Every schema is already in the topic. Registries that run read it, for example after a crash while they were starting. */
 const hasAllSchemas = (now: Survey, expected: readonly SchemaKey[]): boolean => {
@@ -39,35 +24,26 @@ const hasAllSchemas = (now: Survey, expected: readonly SchemaKey[]): boolean => 
 }
 
 const stopInstance = (name: string, incident: RegistryDecision): Step =>
-  act<StopRegistryTarget>({
+  buildStopStep<NodeTarget>({
     id: 'stop-registry',
     title: `Stop ${name}`,
     why: 'A registry that runs while kdr writes its topic would keep its old schemas in memory.',
-    effect: 'stop',
     aspects: ['members'],
     budget: { expected: seconds(5), deadline: minutes(2) },
     guards: [unmanagedNodeGuard(), registryDependencyGuard()],
-    challenge: ({ member }) => member,
+    stop: { grace: REGISTRY_STOP_GRACE_MS },
     resolve: async (world) => {
       const now = await world.survey()
-      const member = findNodeByName(now, name)
-      if (member === undefined || !member.uid.known) return { unknown: `${name} could not be read` }
-      if (member.uid.value === null) return { nothing: `${name} does not run` }
-      return hasAllSchemas(now, incident.value().safe)
-        ? { nothing: 'every schema is already in the topic' }
-        : { target: { member: name, uid: member.uid.value } }
+      const uid = findNodeByName(now, name)?.uid
+      if (uid?.known !== true) return { unknown: `${name} could not be read` }
+      if (uid.value === null) return { nothing: `${name} does not run` }
+      return hasAllSchemas(now, incident.value().safe) ? { nothing: 'every schema is already in the topic' } : { target: { member: name, uid: uid.value } }
     },
-    preview: ({ member }, commands) => ({
-      sentence: `stop ${member}`,
-      changes: [`clients cannot read schemas from ${member} until it runs again`],
-      commands: [commands.stop(member, REGISTRY_STOP_GRACE_MS)],
-    }),
-    act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal),
-    expect: (now, { member }) => projectNode(now, member, { state: known('stopped', 'projected'), uid: known(null, 'projected') }),
+    describe: ({ member }) => ({ sentence: `stop ${member}`, changes: [`clients cannot read schemas from ${member} until it runs again`] }),
     done: (now, { member }) => {
-      const node = findNodeByName(now, member)
-      if (node === undefined || !node.uid.known) return { state: 'unknown', detail: `${member} could not be read` }
-      return node.uid.value !== null ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
+      const uid = findNodeByName(now, member)?.uid
+      if (uid?.known !== true) return { state: 'unknown', detail: `${member} could not be read` }
+      return uid.value !== null ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
     },
   })
 
@@ -82,27 +58,14 @@ const stopAllInstances = (incident: RegistryDecision): ForEachPart =>
   })
 
 /** For one request, well below max.message.bytes (1 MiB). */
-const MAX_BATCH_BYTES = 512 * 1024
+const MAX_BATCH_BYTES = 512 * KIB
 
 const toRecordInput = ({ key, value }: RawSchemaRecord): RecordInput => ({
   key: key === null ? null : Buffer.from(key, 'base64'),
   value: value === null ? null : Buffer.from(value, 'base64'),
 })
 
-const batchRecords = (records: readonly RawSchemaRecord[]): readonly (readonly RecordInput[])[] => {
-  const all: RecordInput[][] = []
-  let size = MAX_BATCH_BYTES
-  for (const record of records.map(toRecordInput)) {
-    const bytes = (record.key?.length ?? 0) + (record.value?.length ?? 0) + 64
-    if (size + bytes > MAX_BATCH_BYTES) {
-      all.push([])
-      size = 0
-    }
-    all.at(-1)?.push(record)
-    size += bytes
-  }
-  return all
-}
+const estimateRecordBytes = ({ key, value }: RecordInput): number => (key?.length ?? 0) + (value?.length ?? 0) + 64
 
 interface ReplaySchemasTarget {
   readonly topic: string
@@ -133,16 +96,11 @@ const replayRecords = (incident: RegistryDecision): Step =>
       changes: [`${topic} has every schema of the manifest again, with its old id`],
     }),
     act: async (world, { topic }, signal) => {
-      if (incident.manifest === null) return undefined
-      const manifest = await loadSchemaManifest(world, incident.manifest)
-      if ('blocked' in manifest) throw new Error(manifest.blocked)
-      for (const batch of batchRecords(manifest.raw?.records ?? [])) await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
+      if (incident.manifest === null) return
+      const records = (await reloadSchemaManifest(world, incident.manifest)).raw?.records.map(toRecordInput) ?? []
+      for (const batch of inChunksBySize(records, estimateRecordBytes, MAX_BATCH_BYTES)) await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
     },
-    expect: (now) =>
-      projectRegistry(now, (view) => ({
-        ...view,
-        stored: view.stored.known ? known({ ...view.stored.value, keys: incident.value().safe }, 'projected') : view.stored,
-      })),
+    expect: (now) => withSchemasRestored(now, incident),
     done: (now) => {
       const view = getRegistryView(now)
       if (view === null || !view.stored.known) return { state: 'unknown', detail: 'the schemas in the topic could not be read' }
@@ -156,23 +114,18 @@ const replayRecords = (incident: RegistryDecision): Step =>
   })
 
 const startInstance = (name: string): Step =>
-  act<RegistryRestartTarget>({
+  buildInstanceStep({
     id: 'start-registry',
     title: `Start ${name}`,
     why: 'The registry reads its topic from the beginning and serves the schemas in it.',
-    effect: 'restart',
-    aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(15), deadline: minutes(4) },
     guards: [unmanagedNodeGuard(), registryDependencyGuard()],
     resolve: async (world) => {
-      const member = findNodeByName(await world.survey(), name)
-      if (member === undefined || !member.uid.known) return { unknown: `${name} could not be read` }
-      return member.uid.value === null ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } } : { nothing: `${name} runs` }
+      const uid = findNodeByName(await world.survey(), name)?.uid
+      if (uid?.known !== true) return { unknown: `${name} could not be read` }
+      return uid.value === null ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } } : { nothing: `${name} runs` }
     },
-    preview: (target, commands) => ({ sentence: `start ${name}`, changes: [`${name} serves again`], commands: formatRegistryRestart(target, commands) }),
-    act: (world, target, signal) => restartRegistryInstance(world, target, signal),
-    expect: (now, { member }) => withInstanceServing(now, member),
-    done: checkInstanceRestarted,
+    describe: () => `start ${name}`,
   })
 
 const START_ALL_INSTANCES: ForEachPart = forEach({

@@ -1,6 +1,6 @@
 // Restarts Schema Registry instances: only those that need it, one at a time, each after the previous one serves again.
 // First checks what a registry needs before it can start, and problems that no restart repairs.
-import { act, type ForEachPart, forEach, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
+import { act, type ForEachPart, forEach, inspect, type Step, type StepProgress, type WriteStep } from '../../engine/step.ts'
 import { disruptionBudgetGuard, unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { inMemorySchemasGuard, registryDependencyGuard, registryReadsGuard, uniqueUrlsGuard } from '../../judgement/guards/registry.ts'
 import {
@@ -16,11 +16,10 @@ import { shellQuote } from '../../model/escaping.ts'
 import { isKnownTrue, known, mapKnown } from '../../model/known.ts'
 import type { RegistryInstance, RegistryView } from '../../model/schema-registry.ts'
 import { type Diagnosis, findNodeByName, type Survey } from '../../model/survey.ts'
-import type { PlatformCommands } from '../../ports/platform.ts'
-import type { WriteWorld } from '../../ports/world.ts'
 import { projectNode, projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { getDecisionOrNull, type RegistryDecision } from './assess.ts'
+import type { NodeTarget } from '../nodes.ts'
+import type { RegistryDecision } from './assess.ts'
 
 /** The command that repairs Kafka: the diagnosed recovery, or one that shows the topic. */
 const formatRepairCommand = ({ verdict, next }: Diagnosis, topic: string): string =>
@@ -74,20 +73,15 @@ export const checkAdvertisedUrls = (): Step =>
     expect: (now) => projectRegistry(now, (view) => (view.identities.known ? view : { ...view, identities: known([], 'projected') })),
     done: (now) => {
       const view = getRegistryView(now)
-      if (view === null || !view.identities.known)
-        return {
-          state: 'unknown',
-          detail: `the advertised URLs could not be read: ${view === null || view.identities.known ? 'no registry' : view.identities.why}`,
-        }
+      if (view === null) return { state: 'unknown', detail: 'the advertised URLs could not be read: no registry' }
+      if (!view.identities.known) return { state: 'unknown', detail: `the advertised URLs could not be read: ${view.identities.why}` }
       const [duplicate] = listDuplicateUrls(now)
       const detail = view.identities.value.map(({ url }) => url).join(', ') || 'no instance is in the group'
       return duplicate === undefined ? { state: 'done', detail } : { state: 'under-way', detail, fatalReason: `more than one instance advertises ${duplicate}` }
     },
   })
 
-export interface RegistryRestartTarget {
-  readonly member: string
-  readonly uid: string | null
+interface RegistryRestartTarget extends NodeTarget {
   /** The platform restarts the instance after every exit, perhaps with another name. */
   readonly revives: boolean
   readonly because: string
@@ -96,49 +90,32 @@ export interface RegistryRestartTarget {
 /** A registry stops within seconds, because it has nothing to hand over. */
 export const REGISTRY_STOP_GRACE_MS = seconds(30)
 
-const buildRestartGuards = ({ value }: Pick<RegistryDecision, 'value'>): readonly Guard<RegistryRestartTarget>[] => [
-  unmanagedNodeGuard(),
-  disruptionBudgetGuard(),
-  registryDependencyGuard(),
-  uniqueUrlsGuard(),
-  registryReadsGuard(),
-  inMemorySchemasGuard(() => value().safe),
-]
-
-/** Stops the instance and starts it again, or lets the platform start it. */
-export const restartRegistryInstance = async (world: WriteWorld, { member: name, uid, revives }: RegistryRestartTarget, signal: AbortSignal): Promise<void> => {
-  const { platform } = world.change
-  if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
-  if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
-}
+const listSilentUrls = ({ instances }: RegistryView): readonly string[] => instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
 
 const findInstance = (view: RegistryView | null, node: string): RegistryInstance | undefined => view?.instances.find((instance) => instance.member === node)
 
 /** A new incarnation runs and answers. Where new pods get new names, the same number of instances must answer. */
-export const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): StepProgress => {
+const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): StepProgress => {
   const view = getRegistryView(now)
   const node = findNodeByName(now, name)
   if (node === undefined && revives && view !== null) {
-    const silent = view.instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
-    return silent.length === 0 && view.instances.length > 0
+    return listSilentUrls(view).length === 0 && view.instances.length > 0
       ? { state: 'done', detail: `${name} was replaced; every instance answers` }
       : { state: 'under-way', detail: `${name} is being replaced` }
   }
   if (node === undefined || !node.state.known || !node.uid.known) return { state: 'unknown', detail: `${name} could not be read` }
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
   if (node.state.value === 'stopped') return { state: revives ? 'under-way' : 'not-started', detail: `${name} does not run` }
-  if (isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey')))
-    // The next instance may restart only when the advertised URLs can be read again.
-    return view?.identities.known === true
-      ? { state: 'done', detail: `${name} answers again` }
-      : { state: 'under-way', detail: `${name} answers; its group is rebalancing` }
-  return { state: 'under-way', detail: `${name} runs and does not answer yet` }
+  if (!isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey'))) return { state: 'under-way', detail: `${name} runs and does not answer yet` }
+  // The next instance may restart only when the advertised URLs can be read again.
+  if (view?.identities.known !== true) return { state: 'under-way', detail: `${name} answers; its group is rebalancing` }
+  return { state: 'done', detail: `${name} answers again` }
 }
 
 /** The registry reads its topic from the beginning. */
 const projectReloadedSchemas = ({ stored }: RegistryView): RegistryInstance['held'] => mapKnown(stored, ({ keys }) => keys)
 
-export const withInstanceServing = (now: Survey, name: string): Survey =>
+const withInstanceServing = (now: Survey, name: string): Survey =>
   projectRegistry(projectNode(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected') }), (view) => ({
     ...view,
     instances: view.instances.map((instance) =>
@@ -147,9 +124,35 @@ export const withInstanceServing = (now: Survey, name: string): Survey =>
     leader: view.leader.known ? known({ url: findInstance(view, name)?.url ?? '', answers: known(true, 'projected') }, 'projected') : view.leader,
   }))
 
-export const formatRegistryRestart = ({ member, uid }: Pick<RegistryRestartTarget, 'member' | 'uid'>, commands: PlatformCommands): readonly string[] => [
-  uid === null ? commands.start(member) : commands.restart(member, REGISTRY_STOP_GRACE_MS),
-]
+export const withAllInstancesServing = (now: Survey): Survey =>
+  (getRegistryView(now)?.instances ?? []).flatMap(({ member }) => member ?? []).reduce(withInstanceServing, now)
+
+interface InstanceStepSpec extends Pick<WriteStep<RegistryRestartTarget>, 'id' | 'title' | 'why' | 'budget' | 'guards' | 'resolve'> {
+  readonly describe: (target: RegistryRestartTarget) => string
+}
+
+/** Stops the instance if it runs, and starts it unless the platform does. */
+export const buildInstanceStep = ({ describe, ...spec }: InstanceStepSpec): Step =>
+  act<RegistryRestartTarget>({
+    ...spec,
+    effect: 'restart',
+    aspects: ['members', 'partitions', 'registry', 'schemas'],
+    preview: (target, commands) => {
+      const { member, uid } = target
+      if (uid === null) return { sentence: describe(target), changes: [`${member} serves again`], commands: [commands.start(member)] }
+      return {
+        sentence: describe(target),
+        changes: [`${member} serves no reads for a few seconds`],
+        commands: [commands.restart(member, REGISTRY_STOP_GRACE_MS)],
+      }
+    },
+    act: async ({ change: { platform } }, { member: name, uid, revives }, signal) => {
+      if (uid !== null) await platform.stop({ name, uid }, { grace: REGISTRY_STOP_GRACE_MS }, signal)
+      if (!revives || uid === null) await platform.start({ name, uid: null }, signal)
+    },
+    expect: (now, { member }) => withInstanceServing(now, member),
+    done: checkInstanceRestarted,
+  })
 
 /**
  * An instance refuses mode IMPORT while its memory has schemas that the topic has lost (KafkaSchemaRegistry.setMode). Only schemas of
@@ -157,7 +160,7 @@ export const formatRegistryRestart = ({ member, uid }: Pick<RegistryRestartTarge
  */
 const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
   const view = getRegistryView(now)
-  const safe = getDecisionOrNull(incident)?.safe ?? []
+  const safe = incident.valueOrNull()?.safe ?? []
   if (view === null || !view.stored.known) return []
   const lost = subtractSchemas(safe, view.stored.value.keys)
   return view.instances.flatMap((instance): readonly RegistryRestartNeed[] => {
@@ -173,17 +176,21 @@ const listNeededRestarts = (now: Survey, incident: RegistryDecision): readonly R
 }
 
 const buildRestartStep = (id: string, name: string, incident: RegistryDecision): Step =>
-  act<RegistryRestartTarget>({
+  buildInstanceStep({
     id,
     title: `Restart ${name}`,
     why: 'kdr restarts only instances that do not work, one at a time. The others still serve reads.',
-    effect: 'restart',
-    aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(20), deadline: minutes(4) },
-    guards: buildRestartGuards(incident),
+    guards: [
+      unmanagedNodeGuard(),
+      disruptionBudgetGuard(),
+      registryDependencyGuard(),
+      uniqueUrlsGuard(),
+      registryReadsGuard(),
+      inMemorySchemasGuard(() => incident.value().safe),
+    ],
     resolve: async (world) => {
-      const now = await world.survey()
-      const need = listNeededRestarts(now, incident).find(({ member }) => member.name === name)
+      const need = listNeededRestarts(await world.survey(), incident).find(({ member }) => member.name === name)
       if (need === undefined) return { nothing: `${name} needs no restart` }
       const { member, because } = need
       if (!member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${member.uid.why}` }
@@ -191,14 +198,7 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       const renamed = member.workload.known && member.workload.value?.kind === 'Deployment'
       return { target: { member: name, uid: member.uid.value, revives: member.revives === 'always' || renamed, because } }
     },
-    preview: (target, commands) => ({
-      sentence: `${target.uid === null ? 'start' : 'restart'} ${target.member}: ${target.because}`,
-      changes: [target.uid === null ? `${target.member} serves again` : `${target.member} serves no reads for a few seconds`],
-      commands: formatRegistryRestart(target, commands),
-    }),
-    act: (world, target, signal) => restartRegistryInstance(world, target, signal),
-    expect: (now, { member }) => withInstanceServing(now, member),
-    done: checkInstanceRestarted,
+    describe: ({ uid, member, because }) => `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,
   })
 
 /** `id` is part of the ids of its steps. */
@@ -214,7 +214,7 @@ export const rollRegistryInstances = (id: string, incident: RegistryDecision): F
 export const checkRegistryServing = (now: Survey): StepProgress => {
   const view = getRegistryView(now)
   if (view === null) return { state: 'unknown', detail: 'the registry could not be read' }
-  const silent = view.instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
+  const silent = listSilentUrls(view)
   if (silent.length > 0) return { state: 'under-way', detail: `${silent.join(', ')} does not answer yet` }
   const problem = findRegistryLeaderProblem(view)
   if (problem === null) return { state: 'done', detail: `${view.instances.length} instances answer, one of them leads` }
@@ -230,6 +230,6 @@ export const waitForRegistry = (id: string): Step =>
     budget: { expected: seconds(15), deadline: minutes(3) },
     resolve: async (world) => ({ target: { count: getRegistryView(await world.survey())?.instances.length ?? 0 } }),
     preview: ({ count }) => `wait until all ${count} instances answer and one of them leads`,
-    expect: (now) => (getRegistryView(now)?.instances ?? []).reduce((after, { member }) => (member === null ? after : withInstanceServing(after, member)), now),
+    expect: withAllInstancesServing,
     done: checkRegistryServing,
   })

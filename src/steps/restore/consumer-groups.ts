@@ -4,8 +4,9 @@ import type { GroupBackup } from '../../backup/format/manifest.ts'
 import { translateGroupOffset } from '../../backup/restore/group-offsets.ts'
 import type { NotRestoredItem } from '../../backup/restore/options.ts'
 import { findGroupsWithoutOffsets } from '../../backup/verify/check-manifest.ts'
+import { compact } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { type GroupContents, SHARE_GROUP_PROTOCOL } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap } from '../../model/partitions.ts'
@@ -16,10 +17,12 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
-import { emptyStoredPartition, indexStoredPartitions, openChosenChain, type RestoreContext, restoresData } from './context.ts'
+import { getAccessPart, getStoredPartition, openChosenChain, openStoredPartitions, type RestoreContext, restoresData } from './context.ts'
+
+type GroupOffsets = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
 
 export interface GroupRestorePlan {
-  readonly groups: readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
+  readonly groups: GroupOffsets
   readonly notRestored: readonly NotRestoredItem[]
   /** Groups that kdr left unchanged and that are behind their offset in the backup. */
   readonly behind: readonly string[]
@@ -39,8 +42,6 @@ interface GroupConflict {
   readonly behind: boolean
 }
 
-const STOP_CONSUMERS_HINT = 'stop its consumers and run the same restore again'
-
 /** Why kdr does not change this group; null: it may. */
 const findGroupConflict = (
   existing: GroupContents | undefined,
@@ -51,20 +52,16 @@ const findGroupConflict = (
   if (existing === undefined) return null
   const committedOffset = (offset: GroupOffset) => existing.offsets.get(offset)?.offset
   const misplaced = planned.filter((offset) => committedOffset(offset) !== offset.offset)
-  if (misplaced.length === 0) return null
+  const [first] = misplaced
+  if (first === undefined) return null
   // Offsets for a topic that this run recreated belong to the old topic.
   const further = (offset: GroupOffset) => !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
   const behind = misplaced.some((offset) => !further(offset))
-  const [first] = misplaced
   if (!INACTIVE_GROUP_STATES.has(existing.state)) {
-    const where =
-      first === undefined
-        ? ''
-        : `; for ${formatPartition(first)} it has ${committedOffset(first) === undefined ? 'no offset' : `offset ${committedOffset(first)}`}, the backup ${first.offset}`
-    return {
-      why: `it is ${existing.state}: Kafka accepts new offsets only for a group without running consumers${where}${behind ? `: ${STOP_CONSUMERS_HINT}` : ''}`,
-      behind,
-    }
+    const has = committedOffset(first) === undefined ? 'no offset' : `offset ${committedOffset(first)}`
+    const where = `for ${formatPartition(first)} it has ${has}, the backup ${first.offset}`
+    const why = `it is ${existing.state}: Kafka accepts new offsets only for a group without running consumers; ${where}`
+    return { why: behind ? `${why}: stop its consumers and run the same restore again` : why, behind }
   }
   const other = misplaced.find(
     (offset) => committedOffset(offset) !== undefined && committedOffset(offset) !== expired.get(offset) && !recreated.has(offset.topic),
@@ -77,18 +74,13 @@ const findGroupConflict = (
 const describeExpiredRange = (group: string, at: GroupOffset, expired: ExpiredGroupOffsets): readonly NotRestoredItem[] => {
   const firstExpired = expired.get(at)
   if (firstExpired === undefined) return []
-  return [
-    {
-      what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`,
-      why: `these records have expired since: the group continues at ${at.offset}`,
-    },
-  ]
+  const why = `these records have expired since: the group continues at ${at.offset}`
+  return [{ what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`, why }]
 }
 
 const resolveGroupPlan = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal): Promise<StepResolution<GroupRestorePlan>> => {
   if (!restoresData(restore) || !restore.options.groups) return { target: { groups: [], notRestored: [], behind: [] } }
-  const now = await world.survey(['rights'])
-  const existing = now.rights.known ? now.rights.value.groups : now.rights
+  const existing = getAccessPart(await world.survey(['rights']), 'groups')
   if (!existing.known) return { unknown: `consumer groups could not be read: ${existing.why}` }
   const { archives } = await openChosenChain(restore, world, signal)
   const newest = archives.at(-1)
@@ -97,42 +89,32 @@ const resolveGroupPlan = async (restore: RestoreContext, world: ReadWorld, signa
   // A backup of selected topics may contain groups without offsets in those topics.
   const lost = restore.options.topics.length === 0 ? findGroupsWithoutOffsets(newest.manifest, metadata) : []
   const { topics, partitions } = restore.plan.value()
-  const stored = indexStoredPartitions(
-    { archives },
-    topics.map(({ topic }) => topic),
-  )
+  const stored = await openStoredPartitions(restore, world, signal)
   const plans = new PartitionMap(partitions.map((plan) => [plan, plan]))
   const expired = new Map<GroupOffset, bigint>()
-  const translateOffsets = ({ offsets }: GroupBackup) =>
-    mapConcurrently(
-      offsets.filter((position) => plans.get(position) !== undefined),
-      PARALLEL_TRANSLATIONS,
-      async (position): Promise<GroupOffset> => {
-        const plan = plans.get(position)
-        if (plan === undefined) throw new Error('no plan for this partition')
-        const held = stored.get(position) ?? emptyStoredPartition(position.topic, position.partition)
-        const { offset, behind } = await translateGroupOffset(plan, held, newest, position, restore.options.toTime, signal)
-        const committed = { topic: plan.target, partition: plan.partition, offset, leaderEpoch: -1, metadata: position.metadata }
-        if (behind !== null) expired.set(committed, behind)
-        return committed
-      },
-    )
+  const translateOffsets = ({ offsets }: GroupBackup) => {
+    const planned = offsets.flatMap((position) => compact([plans.get(position)]).map((plan) => ({ position, plan })))
+    return mapConcurrently(planned, PARALLEL_TRANSLATIONS, async ({ position, plan }): Promise<GroupOffset> => {
+      const { offset, behind } = await translateGroupOffset(plan, getStoredPartition(stored, position), newest, position, restore.options.toTime, signal)
+      const committed = { topic: plan.target, partition: plan.partition, offset, leaderEpoch: -1, metadata: position.metadata }
+      if (behind !== null) expired.set(committed, behind)
+      return committed
+    })
+  }
   const recreated = new Set(topics.filter(({ was }) => was !== 'there').map(({ target }) => target))
-  const restored: GroupRestorePlan['groups'][number][] = []
+  const restored: GroupOffsets[number][] = []
   const notRestored: NotRestoredItem[] = lost.map((group) => ({ what: `group ${group}`, why: 'the backup lists the group without an offset' }))
   const behind: string[] = [...lost]
   for (const group of metadata.groups) {
+    const what = `group ${group.group}`
     if (group.protocolType === SHARE_GROUP_PROTOCOL)
-      notRestored.push({
-        what: `group ${group.group}`,
-        why: 'it is a share group: Kafka can set its offsets only by time, or to the start or end',
-      })
+      notRestored.push({ what, why: 'it is a share group: Kafka can set its offsets only by time, or to the start or end' })
     const offsets = await translateOffsets(group)
     if (offsets.length === 0) continue
-    const held = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
-    if (held !== null) {
-      notRestored.push({ what: `group ${group.group}`, why: held.why })
-      if (held.behind) behind.push(group.group)
+    const conflict = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
+    if (conflict !== null) {
+      notRestored.push({ what, why: conflict.why })
+      if (conflict.behind) behind.push(group.group)
       continue
     }
     restored.push({ group: group.group, offsets })
@@ -152,30 +134,20 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
       sentence: `${plural(groups.length, 'group')}: continue at the next unread record`,
       commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
     }),
-    summary: ({ groups, notRestored }) =>
-      `${plural(groups.length, 'group')}${
-        notRestored.length === 0
-          ? ''
-          : `; differs from the backup: ${joinTruncated(
-              notRestored.map(({ what, why }) => `${what}, ${why}`),
-              3,
-            )}`
-      }`,
+    summary: ({ groups, notRestored }) => {
+      const differences = joinTruncatedBy(notRestored, ({ what, why }) => `${what}, ${why}`, 3)
+      return `${plural(groups.length, 'group')}${notRestored.length === 0 ? '' : `; differs from the backup: ${differences}`}`
+    },
   })
 
-interface CommitGroupsTarget {
-  readonly groups: readonly string[]
-}
-
 const listUncommittedGroups = (now: Survey, { groups }: GroupRestorePlan): readonly string[] | null => {
-  const existing = now.rights.known ? now.rights.value.groups : now.rights
+  const existing = getAccessPart(now, 'groups')
   if (!existing.known) return null
-  const lacks = ({ group, offsets }: GroupRestorePlan['groups'][number]) =>
-    offsets.some((offset) => existing.value.get(group)?.offsets.get(offset)?.offset !== offset.offset)
+  const lacks = ({ group, offsets }: GroupOffsets[number]) => offsets.some((offset) => existing.value.get(group)?.offsets.get(offset)?.offset !== offset.offset)
   return groups.filter(lacks).map(({ group }) => group)
 }
 
-const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly string[]): GroupRestorePlan['groups'] => {
+const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly string[]): GroupOffsets => {
   const selected = new Set(names)
   return groups.filter(({ group }) => selected.has(group))
 }
@@ -183,7 +155,7 @@ const selectPlannedGroups = ({ groups }: GroupRestorePlan, names: readonly strin
 const GROUPS_UNREADABLE = 'consumer groups could not be read'
 
 export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step =>
-  act<CommitGroupsTarget>({
+  act<{ readonly groups: readonly string[] }>({
     id: 'commit-groups',
     title: 'Commit the offsets of the consumer groups',
     why: 'Consumers then continue where they stopped. kdr also commits the metadata that Kafka Streams stores with an offset.',
@@ -233,12 +205,8 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
 // Consumer groups with an offset beyond the log end offset would skip all new records up to that offset, without an error.
 // Kafka accepts new offsets only for a group without running consumers. A running group has already moved to the offset where it reads.
 
-interface RepairOffsetsTarget {
-  readonly groups: readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
-}
-
-const findGroupsBeyondLogEnd = (now: Survey): RepairOffsetsTarget['groups'] | null => {
-  const groups = now.rights.known ? now.rights.value.groups : now.rights
+const findGroupsBeyondLogEnd = (now: Survey): GroupOffsets | null => {
+  const groups = getAccessPart(now, 'groups')
   if (!groups.known || !now.contents.known) return null
   const contents = now.contents.value
   return [...groups.value].flatMap(([group, { state, offsets }]) => {
@@ -251,7 +219,7 @@ const findGroupsBeyondLogEnd = (now: Survey): RepairOffsetsTarget['groups'] | nu
 }
 
 export const repairGroupOffsets = (): Step =>
-  act<RepairOffsetsTarget>({
+  act<{ readonly groups: GroupOffsets }>({
     id: 'repair-offsets',
     title: 'Reset consumer groups that are beyond the log end offset',
     why: 'They would skip every new record up to their old offset, without an error.',

@@ -6,16 +6,18 @@ import type { PartitionRestorePlan, RestorePlan, TopicRestorePlan } from '../../
 import type { ShardedLoadSetup } from '../../backup/restore/shard-markers.ts'
 import { listStoredPartitions, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { listRestoreTargetNames } from '../../backup/topic-selection.ts'
+import { sumBy } from '../../collections.ts'
 import type { Decision, Guard, GuardRefusal, StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
-import { type OffsetExtent, STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
+import { buildRefusal, buildUnknownRefusal, joinTruncatedBy } from '../../judgement/findings.ts'
+import { type AccessAndGroups, type OffsetExtent, STRIMZI_OPERATOR_TOPICS } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import { formatPartition, PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
+import type { TopicPartition } from '../../ports/kafka.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { projectTopics } from '../../survey/projection.ts'
-import { formatBytes, plural } from '../../units.ts'
+import { formatBytes, MIB, minutes, plural } from '../../units.ts'
 
 export interface ChosenBackup {
   readonly name: string
@@ -27,9 +29,11 @@ export interface ChosenBackup {
   readonly date: string
 }
 
+type ProgressWorld = Pick<ReadWorld, 'clock' | 'reportProgress'>
+
 export interface RestoreContext {
   readonly options: RestoreOptions
-  readonly open: (world: Pick<ReadWorld, 'clock' | 'reportProgress'>, signal: AbortSignal) => Promise<RestoreChain>
+  readonly open: (world: ProgressWorld, signal: AbortSignal) => Promise<RestoreChain>
   readonly chosen: Decision<ChosenBackup>
   readonly plan: Decision<RestorePlan>
   /** Missing where the restore cannot be sharded, as on a cluster that is rebuilt. */
@@ -78,15 +82,21 @@ export const hasSameArchives = (chain: Pick<RestoreChain, 'archives'>, archives:
   chain.archives.length === archives.length && chain.archives.every(({ backupManifest }, at) => backupManifest.manifest.sha256 === archives[at]?.sha256)
 
 /** The chosen chain. Throws if the archives have changed since. */
-export const openChosenChain = async (
-  { open, chosen }: RestoreContext,
-  world: Pick<ReadWorld, 'clock' | 'reportProgress'>,
-  signal: AbortSignal,
-): Promise<RestoreChain> => {
+export const openChosenChain = async ({ open, chosen }: RestoreContext, world: ProgressWorld, signal: AbortSignal): Promise<RestoreChain> => {
   const chain = await open(world, signal)
   if (hasSameArchives(chain, chosen.value().archives)) return chain
   throw new KdrError(`${chosen.value().name} has changed since this run began`, { code: 'archive-changed', exit: 'refused' })
 }
+
+export const readChosenMetadata = async (restore: RestoreContext, world: ProgressWorld, signal = world.clock.deadline(minutes(10))) => {
+  const newest = (await openChosenChain(restore, world, signal)).archives.at(-1)
+  if (newest === undefined) throw new Error('the chain is empty')
+  return newest.metadata(signal)
+}
+
+/** One part of the ACLs, quotas, users, settings and groups, or why none could be read. */
+export const getAccessPart = <Part extends keyof AccessAndGroups>({ rights }: Survey, part: Part): AccessAndGroups[Part] =>
+  rights.known ? rights.value[part] : (rights as AccessAndGroups[Part])
 
 const topicPlanCache = new WeakMap<RestorePlan, ReadonlyMap<string, TopicRestorePlan>>()
 
@@ -97,16 +107,13 @@ export const indexTopicPlans = (plan: RestorePlan): ReadonlyMap<string, TopicRes
   return byName
 }
 
-interface CachedStoredPartitions {
-  readonly topics: readonly string[]
-  readonly stored: ReadonlyPartitionMap<StoredPartition>
-}
+export type StoredPartitions = ReadonlyPartitionMap<StoredPartition>
 
 /** The last result for each chain: most steps need the same partitions. */
-const storedPartitionCache = new WeakMap<RestoreChain['archives'], CachedStoredPartitions>()
+const storedPartitionCache = new WeakMap<RestoreChain['archives'], { readonly topics: readonly string[]; readonly stored: StoredPartitions }>()
 
 /** Stored partitions by source topic and partition. */
-export const indexStoredPartitions = ({ archives }: Pick<RestoreChain, 'archives'>, topics: readonly string[]): ReadonlyPartitionMap<StoredPartition> => {
+export const indexStoredPartitions = ({ archives }: Pick<RestoreChain, 'archives'>, topics: readonly string[]): StoredPartitions => {
   const last = storedPartitionCache.get(archives)
   if (last !== undefined && last.topics.length === topics.length && topics.every((topic, at) => topic === last.topics[at])) return last.stored
   const stored = new PartitionMap(listStoredPartitions(archives, topics).map((partition) => [partition, partition]))
@@ -114,7 +121,12 @@ export const indexStoredPartitions = ({ archives }: Pick<RestoreChain, 'archives
   return stored
 }
 
-const MIB = 1024 * 1024
+/** Those of the planned topics, in the chosen chain. */
+export const openStoredPartitions = async (restore: RestoreContext, world: ProgressWorld, signal: AbortSignal): Promise<StoredPartitions> => {
+  const topics = restore.plan.value().topics.map(({ topic }) => topic)
+  return indexStoredPartitions(await openChosenChain(restore, world, signal), topics)
+}
+
 /** Memory for the segments that kdr reads to compare single records. */
 const COMPARE_MEMORY_BYTES = 64 * MIB
 
@@ -125,21 +137,11 @@ export const computeCompareConcurrency = (stored: Iterable<StoredPartition>): nu
   return Math.max(1, Math.floor(COMPARE_MEMORY_BYTES / largest))
 }
 
-export const emptyStoredPartition = (topic: string, partition: number): StoredPartition => ({
-  topic,
-  partition,
-  topicId: null,
-  segments: [],
-  largestSegment: 0,
-  records: 0,
-  bytes: 0,
-  largestBatch: 0,
-  maxTimestamp: -1,
-  first: 0n,
-  dense: true,
-  end: 0n,
-  gaps: [],
-})
+const NO_RECORDS = { segments: [], largestSegment: 0, records: 0, bytes: 0, largestBatch: 0, maxTimestamp: -1, first: 0n, dense: true, end: 0n, gaps: [] }
+
+/** A partition that the backup does not list is empty. */
+export const getStoredPartition = (stored: StoredPartitions, at: TopicPartition): StoredPartition =>
+  stored.get(at) ?? { topic: at.topic, partition: at.partition, topicId: null, ...NO_RECORDS }
 
 export const findTargetExtent = (now: Survey, { target, partition }: Pick<PartitionRestorePlan, 'target' | 'partition'>): OffsetExtent | null => {
   const extent = now.contents.known ? now.contents.value.topics.get(target)?.partitions[partition] : undefined
@@ -186,9 +188,8 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
   name: 'only-ours',
   check: (now): GuardRefusal | null => {
     const plans = restore.plan.valueOrNull()?.partitions ?? []
-    const unread = plans.filter((plan) => findTargetExtent(now, plan) === null)
-    if (unread.length > 0)
-      return buildUnknownRefusal('only-ours', `the offsets of ${joinTruncated(unread.map(formatTargetPartition), 3)} could not be read`, [])
+    const unreadable = describeUnreadableOffsets(now, plans)
+    if (unreadable !== null) return buildUnknownRefusal('only-ours', unreadable, [])
     const foreign = plans.filter((plan) => {
       const extent = findTargetExtent(now, plan)
       return extent !== null && extent.end > getPlannedEndOffset(plan) && !(extent.start === extent.end && extent.end <= plan.base)
@@ -220,51 +221,59 @@ export const countUnloadedRecords = (now: Survey, plan: PartitionRestorePlan): b
   return extent === null || extent.end >= end ? 0n : end - maxBigInt(extent.end, plan.base)
 }
 
-export const describeUnreadableOffsets = (restore: RestoreContext, now: Survey): string | null => {
-  const unreadable = restore.plan.value().partitions.filter((plan) => findTargetExtent(now, plan) === null)
-  return unreadable.length === 0 ? null : `the offsets of ${joinTruncated(unreadable.map(formatTargetPartition), 3)} could not be read`
+/** False also if its offsets could not be read. */
+export const isFullyLoaded = (now: Survey, plan: PartitionRestorePlan): boolean =>
+  findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n
+
+export const sumUnloadedRecords = (now: Survey, plans: readonly PartitionRestorePlan[]): number =>
+  sumBy(plans, (plan) => Number(countUnloadedRecords(now, plan)))
+
+/** Without records that an earlier restore loaded and that have expired since. */
+export const sumPlannedRecords = (plans: readonly PartitionRestorePlan[]): number => sumBy(plans, ({ records, gone }) => records - gone)
+
+export const describeUnreadableOffsets = (now: Survey, plans: readonly PartitionRestorePlan[]): string | null => {
+  const unreadable = plans.filter((plan) => findTargetExtent(now, plan) === null)
+  return unreadable.length === 0 ? null : `the offsets of ${joinTruncatedBy(unreadable, formatTargetPartition, 3)} could not be read`
 }
 
+export const toTopicShapes = (plans: readonly TopicRestorePlan[]) =>
+  plans.map(({ target, partitions, replicationFactor }) => ({ name: target, partitions, replicationFactor }))
+
 export const withPlannedExtents = (
-  restore: RestoreContext,
+  { plan: planned }: RestoreContext,
   now: Survey,
   change: (plan: PartitionRestorePlan, extent: OffsetExtent) => OffsetExtent,
-): Survey => {
-  const { topics, partitions } = restore.plan.value()
+) => {
+  const { topics, partitions } = planned.value()
   const plans = new PartitionMap(partitions.map((plan) => [toTargetPartition(plan), plan]))
-  return projectTopics(
-    now,
-    topics.map(({ target, partitions: count, replicationFactor }) => ({ name: target, partitions: count, replicationFactor })),
-    (topic, name) => ({
-      ...topic,
-      partitions: topic.partitions.map((extent, partition) => {
-        const plan = plans.get({ topic: name, partition })
-        return plan === undefined || !extent.known ? extent : known(change(plan, extent.value), 'projected')
-      }),
+  return projectTopics(now, toTopicShapes(topics), (topic, name) => ({
+    ...topic,
+    partitions: topic.partitions.map((extent, partition) => {
+      const plan = plans.get({ topic: name, partition })
+      return plan === undefined || !extent.known ? extent : known(change(plan, extent.value), 'projected')
     }),
-  )
+  }))
 }
 
 /** Records that an earlier restore loaded and that have expired since. They do not count as restored. */
-export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[]): number => partitions.reduce((sum, { gone }) => sum + gone, 0)
+export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[]): number => sumBy(partitions, ({ gone }) => gone)
 
 /** Done when every partition ends at its planned offset. */
 export const checkLoadProgress = (restore: RestoreContext, now: Survey): StepProgress => {
   if (!now.contents.known) return { state: 'unknown', detail: `${TOPICS_UNREADABLE}: ${now.contents.why}` }
-  const unreadable = describeUnreadableOffsets(restore, now)
-  if (unreadable !== null) return { state: 'unknown', detail: unreadable }
   const { partitions } = restore.plan.value()
-  const gone = countExpiredRecords(partitions)
-  const total = partitions.reduce((sum, { records }) => sum + records, 0) - gone
-  const left = partitions.reduce((sum, plan) => sum + Number(countUnloadedRecords(now, plan)), 0)
+  const unreadable = describeUnreadableOffsets(now, partitions)
+  if (unreadable !== null) return { state: 'unknown', detail: unreadable }
   const overfull = partitions.find((plan) => (findTargetExtent(now, plan)?.end ?? 0n) > getPlannedEndOffset(plan))
+  if (overfull !== undefined) {
+    const name = formatTargetPartition(overfull)
+    const fatalReason = `${name} has more records than the backup: another client writes to it`
+    return { state: 'under-way', detail: `${name} holds more than the backup`, fatalReason }
+  }
+  const gone = countExpiredRecords(partitions)
+  const total = sumPlannedRecords(partitions)
+  const left = sumUnloadedRecords(now, partitions)
   const measure = { done: total - left, total, unit: 'records' }
-  if (overfull !== undefined)
-    return {
-      state: 'under-way',
-      detail: `${formatTargetPartition(overfull)} holds more than the backup`,
-      fatalReason: `${formatTargetPartition(overfull)} has more records than the backup: another client writes to it`,
-    }
   return left === 0
     ? { state: 'done', detail: `${plural(total, 'record')} in place${gone === 0 ? '' : `, ${gone} loaded earlier have expired since`}`, measure }
     : { state: 'not-started', detail: `${total - left} of ${plural(total, 'record')} in place`, measure }

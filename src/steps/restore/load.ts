@@ -4,13 +4,15 @@
 import { estimateFillerMemory, openFillerFeed } from '../../backup/restore/batch-feed.ts'
 import { isFillerRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
 import { loadPartitions } from '../../backup/restore/load.ts'
-import type { PartitionRestorePlan, RestorePlan } from '../../backup/restore/plan.ts'
+import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
-import { act, type Step, type StepProgress } from '../../engine/step.ts'
+import { sumBy } from '../../collections.ts'
+import { act, type Step, type StepResolution } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
+import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { WriteWorld } from '../../ports/world.ts'
+import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { formatBytes, minutes, plural } from '../../units.ts'
 import { coordinateLoaderPods, coordinateShards } from '../shards/coordinator.ts'
 import {
@@ -20,15 +22,16 @@ import {
   findTargetExtent,
   formatTargetPartition,
   getPlannedEndOffset,
-  indexStoredPartitions,
   listPartitionsBeforeBase,
   maxBigInt,
   noForeignRecordsGuard,
-  openChosenChain,
+  openStoredPartitions,
   type RestoreContext,
   type RestoreLoadScope,
   restoresData,
   startsBeforeBase,
+  sumPlannedRecords,
+  sumUnloadedRecords,
   toTargetPartition,
   withPlannedExtents,
 } from './context.ts'
@@ -57,27 +60,26 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) => assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal))
   const fills = pending.flatMap((plan): PartitionToLoad[] => {
     const { end } = findTargetExtent(now, plan) ?? { end: plan.base }
-    return end >= plan.base
-      ? []
-      : [
-          {
-            ...toTargetPartition(plan),
-            leader: leaders.get(toTargetPartition(plan)) ?? -1,
-            next: end,
-            end: plan.base,
-            memory: estimateFillerMemory(plan.base - end),
-            feed: () => openFillerFeed(plan.base - end),
-          },
-        ]
+    if (end >= plan.base) return []
+    const [at, count] = [toTargetPartition(plan), plan.base - end]
+    return [{ ...at, leader: leaders.get(at) ?? -1, next: end, end: plan.base, memory: estimateFillerMemory(count), feed: () => openFillerFeed(count) }]
   })
-  const total = fills.reduce((sum, { next, end }) => sum + Number(end - next), 0)
+  const total = sumBy(fills, ({ next, end }) => Number(end - next))
   const ports = { clock: world.clock, restore: world.change.restore }
-  await loadPartitions(fills, ports, { ...buildLoadOptions(world, restore, { total, unit: 'offsets' }), bytesPerSecond: null }, signal)
-  await world.change.restore.deleteRecords(
-    pending.map((plan) => ({ ...toTargetPartition(plan), before: plan.base })),
-    signal,
-  )
+  await loadPartitions(fills, ports, buildLoadOptions(world, null, { total, unit: 'offsets' }), signal)
+  const deletions = pending.map((plan) => ({ ...toTargetPartition(plan), before: plan.base }))
+  await world.change.restore.deleteRecords(deletions, signal)
 }
+
+/** The offsets of every planned partition must be known before a step decides what is left to write. */
+const resolveWithOffsets =
+  (restore: RestoreContext, resolve: (now: Survey) => StepResolution<RestoreLoadScope>) =>
+  async (world: ReadWorld): Promise<StepResolution<RestoreLoadScope>> => {
+    if (!restoresData(restore)) return { nothing: 'no data is restored' }
+    const now = await world.survey(['contents'])
+    const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
+    return unreadable === null ? resolve(now) : { unknown: unreadable }
+  }
 
 export const preserveOffsets = (restore: RestoreContext): Step =>
   act<RestoreLoadScope>({
@@ -89,16 +91,12 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     aspects: ['contents'],
     guards: [noForeignRecordsGuard(restore)],
     budget: { expected: minutes(1), deadline: LOAD_STEP_TIMEOUT_MS },
-    resolve: async (world) => {
-      if (!restoresData(restore)) return { nothing: 'no data is restored' }
-      const now = await world.survey(['contents'])
-      const unreadable = describeUnreadableOffsets(restore, now)
-      if (unreadable !== null) return { unknown: unreadable }
+    resolve: resolveWithOffsets(restore, (now) => {
       const left = listPartitionsBeforeBase(restore, now)
       if (left.length === 0) return { nothing: 'every partition is already at its offset' }
-      const records = left.reduce((sum, plan) => sum + Number(plan.base - (findTargetExtent(now, plan)?.start ?? 0n)), 0)
+      const records = sumBy(left, (plan) => Number(plan.base - (findTargetExtent(now, plan)?.start ?? 0n)))
       return { target: { partitions: left.length, records } }
-    },
+    }),
     // No tool of Kafka's fills a partition up to an offset.
     preview: ({ partitions, records }) => ({
       sentence: `fill ${plural(partitions, 'partition')} with up to ${records} empty records, then delete them`,
@@ -109,8 +107,8 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
       withPlannedExtents(restore, now, ({ how, base }, extent) =>
         how === 'preserved' && extent.start < base ? { start: base, end: maxBigInt(extent.end, base) } : extent,
       ),
-    done: (now): StepProgress => {
-      const unreadable = describeUnreadableOffsets(restore, now)
+    done: (now) => {
+      const unreadable = describeUnreadableOffsets(now, restore.plan.value().partitions)
       if (unreadable !== null) return { state: 'unknown', detail: unreadable }
       const left = listPartitionsBeforeBase(restore, now).length
       return left === 0
@@ -119,19 +117,17 @@ export const preserveOffsets = (restore: RestoreContext): Step =>
     },
   })
 
-const listSourceTopics = ({ topics }: RestorePlan): readonly string[] => topics.map(({ topic }) => topic)
-
 const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal: AbortSignal): Promise<void> => {
   const { options, sharing } = restore
   const plan = restore.plan.value()
-  const source: LoadSource = { options, stored: indexStoredPartitions(await openChosenChain(restore, world, signal), listSourceTopics(plan)) }
+  const source: LoadSource = { options, stored: await openStoredPartitions(restore, world, signal) }
   const { shards = 1 } = options
   if (options.pods !== undefined) {
     if (sharing?.loaders === undefined) throw new KdrError('this run began with pods, and cannot go on here', { code: 'no-store', exit: 'usage' })
-    await coordinateLoaderPods(world, restore, sharing, sharing.loaders, source, signal)
+    await coordinateLoaderPods({ world, restore, sharing, source }, sharing.loaders, signal)
   } else if (shards === 1) await loadPlannedPartitions(world, source, plan.partitions, {}, signal)
   else if (sharing === undefined) throw new KdrError('this run began with several kdr, and cannot go on here', { code: 'no-store', exit: 'usage' })
-  else await coordinateShards(world, restore, sharing, shards, source, signal)
+  else await coordinateShards({ world, restore, sharing, source }, shards, signal)
 }
 
 const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['options']): string => {
@@ -149,19 +145,14 @@ export const loadRecords = (restore: RestoreContext): Step =>
     aspects: ['contents'],
     guards: [noForeignRecordsGuard(restore)],
     budget: { expected: minutes(10), deadline: LOAD_STEP_TIMEOUT_MS },
-    resolve: async (world) => {
-      if (!restoresData(restore)) return { nothing: 'no data is restored' }
-      const now = await world.survey(['contents'])
-      const unreadable = describeUnreadableOffsets(restore, now)
-      if (unreadable !== null) return { unknown: unreadable }
+    resolve: resolveWithOffsets(restore, (now) => {
       const { partitions } = restore.plan.value()
       const left = partitions.filter((plan) => countUnloadedRecords(now, plan) > 0n)
       if (left.length === 0) return { nothing: 'every partition already has its records' }
       // Pods may go on while kdr asks: a count of what is left would change, and kdr would ask again.
-      if (restore.options.pods !== undefined)
-        return { target: { partitions: partitions.length, records: partitions.reduce((sum, { records, gone }) => sum + records - gone, 0) } }
-      return { target: { partitions: left.length, records: left.reduce((sum, plan) => sum + Number(countUnloadedRecords(now, plan)), 0) } }
-    },
+      if (restore.options.pods !== undefined) return { target: { partitions: partitions.length, records: sumPlannedRecords(partitions) } }
+      return { target: { partitions: left.length, records: sumUnloadedRecords(now, left) } }
+    }),
     preview: ({ partitions, records }) => ({
       sentence: `load ${plural(records, 'record')} into ${plural(partitions, 'partition')}`,
       changes: [describeLoadRate(restore.options)],

@@ -7,26 +7,29 @@ import { loadPartitions, type RecordLoadOptions } from '../../backup/restore/loa
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { PartitionToLoad } from '../../backup/restore/sender.ts'
-import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { splitIntoShards } from '../../backup/shards/balance.ts'
+import { compact, groupBy, unique } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { PartitionMap, type ReadonlyPartitionMap } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
-import type { OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import type { OffsetResult } from '../../ports/kafka.ts'
+import { poll } from '../../ports/retry.ts'
 import type { WritePorts, WriteWorld } from '../../ports/world.ts'
-import { formatBytes, formatDuration, hours, minutes, seconds } from '../../units.ts'
+import { days, formatBytes, formatDuration, minutes, seconds } from '../../units.ts'
 import {
   computeCompareConcurrency,
   countUnloadedRecords,
-  emptyStoredPartition,
   findTargetExtent,
   formatTargetPartition,
   getPlannedEndOffset,
+  getStoredPartition,
+  type StoredPartitions,
+  sumUnloadedRecords,
   toTargetPartition,
 } from './context.ts'
 
-export const LOAD_STEP_TIMEOUT_MS = hours(24 * 7)
+export const LOAD_STEP_TIMEOUT_MS = days(7)
 
 const WAIT_REPORT_INTERVAL_MS = seconds(15)
 
@@ -43,38 +46,32 @@ interface LoadProgressSpec {
 }
 
 /** Reports progress with every answer, and at once when kdr has to wait. */
-const createLoadReporter = (world: LoadWorld, { total, unit, others }: LoadProgressSpec) => {
+export const buildLoadOptions = (world: LoadWorld, bytesPerSecond: number | null, { total, unit, others }: LoadProgressSpec) => {
   let waitingFor: string | null = null
   let reportedAt = 0
   let done = 0
   let bytes = 0
   const since = world.clock.monotonic()
   return {
+    bytesPerSecond,
+    stopping: world.interruptSignal,
     progress: (records: number, sent: number) => {
       done += records
       bytes += sent
       const took = Math.max(1, world.clock.monotonic() - since) / 1000
-      const more = [waitingFor === null ? null : `waiting for ${waitingFor}`, others?.() ?? null].flatMap((text) => (text === null ? [] : [`, ${text}`]))
-      world.reportProgress({ detail: `${formatBytes(bytes / took)}/s${more.join('')}`, measure: { done, total, unit } })
+      const detail = compact([`${formatBytes(bytes / took)}/s`, waitingFor !== null && `waiting for ${waitingFor}`, others?.()]).join(', ')
+      world.reportProgress({ detail, measure: { done, total, unit } })
     },
     waiting: (text: string | null) => {
       const now = world.clock.monotonic()
-      if (text === null || (text === waitingFor && now - reportedAt < WAIT_REPORT_INTERVAL_MS)) {
-        waitingFor = text
-        return
-      }
+      const isDue = text !== null && (text !== waitingFor || now - reportedAt >= WAIT_REPORT_INTERVAL_MS)
       waitingFor = text
+      if (!isDue) return
       reportedAt = now
       world.reportProgress({ detail: `waiting for ${text}` })
     },
   }
 }
-
-export const buildLoadOptions = (world: LoadWorld, source: { readonly options: Pick<RestoreOptions, 'bytesPerSecond'> }, spec: LoadProgressSpec) => ({
-  bytesPerSecond: source.options.bytesPerSecond,
-  stopping: world.interruptSignal,
-  ...createLoadReporter(world, spec),
-})
 
 /** After the timeout, a dead broker's partitions have a new leader. */
 const REPLICA_POLL_INTERVAL_MS = seconds(0.5)
@@ -82,7 +79,7 @@ const REPLICATION_TIMEOUT_MS = minutes(1)
 
 /** The leader of each partition, as far as it is known. */
 const readLeaders = async (world: LoadWorld, plans: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<ReadonlyPartitionMap<number>> => {
-  const { topics } = await world.backup.topics([...new Set(plans.map(({ target }) => target))], signal)
+  const { topics } = await world.backup.topics(unique(plans.map(({ target }) => target)), signal)
   const leaders = new PartitionMap<number>()
   for (const { name, partitions } of topics) for (const { partition, leader } of partitions) leaders.set({ topic: name, partition }, leader)
   return leaders
@@ -118,59 +115,44 @@ export const waitForReplicatedEnds = async (
   signal: AbortSignal,
 ): Promise<{ readonly now: Survey; readonly leaders: ReadonlyPartitionMap<number> }> => {
   let reported: string | null = null
-  for (const began = world.clock.monotonic(); ; await world.clock.sleep(REPLICA_POLL_INTERVAL_MS, signal)) {
+  const read = async () => {
     const now = await world.survey(['contents'])
     // A partition that could not be read may have work left.
     const plans = all.filter((plan) => findTargetExtent(now, plan) === null || hasWork(now, plan))
     const leaders = await readLeaders(world, plans, signal)
-    const byLeader = new Map<number, TopicPartition[]>()
-    for (const plan of plans) {
-      const leader = leaders.get(toTargetPartition(plan)) ?? -1
-      const rows = byLeader.get(leader)
-      if (rows !== undefined) rows.push(toTargetPartition(plan))
-      else if (leader >= 0) byLeader.set(leader, [toTargetPartition(plan)])
-    }
-    const ends = await Promise.all(Array.from(byLeader, ([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)))
+    const byLeader = [...groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(([broker]) => broker >= 0)
+    const ends = await Promise.all(byLeader.map(([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)))
     const why = describeUnreplicated(plans, leaders, new PartitionMap(ends.flat().map((answer) => [answer, answer])), now)
-    if (why === null) return { now, leaders }
-    if (why !== reported) world.reportProgress({ detail: `waiting: ${why}` })
+    if (why !== null && why !== reported) world.reportProgress({ detail: `waiting: ${why}` })
     reported = why
-    if (world.interruptSignal.aborted) throw new KdrError('stopped before kdr loaded any records', { code: 'load-stopped', exit: 'stopped' })
-    if (world.clock.monotonic() - began > REPLICATION_TIMEOUT_MS)
-      throw new KdrError(`${why}; this has not changed for ${formatDuration(REPLICATION_TIMEOUT_MS)}`, {
-        code: 'load-stuck',
-        hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
-      })
+    if (why !== null && world.interruptSignal.aborted) throw new KdrError('stopped before kdr loaded any records', { code: 'load-stopped', exit: 'stopped' })
+    return { now, leaders, why }
   }
+  const last = await poll(world.clock, read, { until: ({ why }) => why === null, every: REPLICA_POLL_INTERVAL_MS, timeout: REPLICATION_TIMEOUT_MS, signal })
+  if (last.why === null) return last
+  throw new KdrError(`${last.why}; this has not changed for ${formatDuration(REPLICATION_TIMEOUT_MS)}`, {
+    code: 'load-stuck',
+    hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
+  })
 }
 
 /** Where the records come from. */
 export interface LoadSource {
   readonly options: Pick<RestoreOptions, 'toTime' | 'bytesPerSecond'>
-  readonly stored: ReadonlyPartitionMap<StoredPartition>
+  readonly stored: StoredPartitions
 }
 
 /** For a sharded load: the lease check, the common producer, and a progress note about the other shards. */
 type SharedLoadOptions = Pick<RecordLoadOptions, 'mayWrite' | 'producer'> & { readonly others?: () => string | null }
 
 /** Records that are already in a partition must be the ones that this backup would load. */
-const verifyLoadedRecords = async (
-  world: LoadWorld,
-  { options, stored }: LoadSource,
-  plans: readonly PartitionRestorePlan[],
-  now: Survey,
-  signal: AbortSignal,
-) => {
-  const { toTime } = options
+const verifyLoadedRecords = async (world: LoadWorld, source: LoadSource, plans: readonly PartitionRestorePlan[], now: Survey, signal: AbortSignal) => {
+  const { options, stored } = source
   await mapConcurrently(plans, computeCompareConcurrency(stored.values()), async (plan) => {
     const extent = findTargetExtent(now, plan)
     if (extent === null || extent.end <= plan.base) return
-    const expected = {
-      stored: stored.get(plan) ?? emptyStoredPartition(plan.topic, plan.partition),
-      records: plan.records,
-      preserve: plan.how === 'preserved' ? plan.base : null,
-      toTime,
-    }
+    const preserve = plan.how === 'preserved' ? plan.base : null
+    const expected = { stored: getStoredPartition(stored, plan), records: plan.records, preserve, toTime: options.toTime }
     const seen = await readRestoreCheckpoint(world.backup, toTargetPartition(plan), { start: plan.base, end: extent.end }, expected, true, signal)
     if (seen.state === 'partial' || seen.state === 'whole') return
     throw new KdrError(`${formatTargetPartition(plan)}: ${seen.state === 'foreign' ? seen.because : 'its records are not the ones that kdr loaded before'}`, {
@@ -195,15 +177,13 @@ export const loadPlannedPartitions = async (
   signal: AbortSignal,
 ): Promise<void> => {
   if (plans.length === 0) return
-  const { stored } = source
-  const { toTime } = source.options
+  const { toTime, bytesPerSecond } = source.options
   const { now, leaders } = await waitForReplicatedEnds(world, plans, hasUnloadedRecords, signal)
   const left = plans.filter((plan) => hasUnloadedRecords(now, plan))
   await verifyLoadedRecords(world, source, left, now, signal)
-  const total = left.reduce((sum, plan) => sum + Number(countUnloadedRecords(now, plan)), 0)
   const toLoadPartition = (plan: PartitionRestorePlan): PartitionToLoad => {
     const restored = plan.records - Number(countUnloadedRecords(now, plan))
-    const partitionBackup = stored.get(plan) ?? emptyStoredPartition(plan.topic, plan.partition)
+    const partitionBackup = getStoredPartition(source.stored, plan)
     const cut = toTime !== null && partitionBackup.maxTimestamp > toTime ? toTime : null
     return {
       ...toTargetPartition(plan),
@@ -215,7 +195,7 @@ export const loadPlannedPartitions = async (
     }
   }
   const ports = { clock: world.clock, restore: world.change.restore }
-  const options = { ...buildLoadOptions(world, source, { total, unit: 'records', others }), ...shared }
+  const options = { ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, left), unit: 'records', others }), ...shared }
   await loadPartitions(left.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
   const rest = left.filter((plan) => !isSchemasPartition(plan))
   await loadPartitions(rest.map(toLoadPartition), ports, options, signal)
@@ -225,14 +205,7 @@ export const loadPlannedPartitions = async (
  * Pure, so each process computes the same assignment by itself. Without pods, the coordinator loads the schemas alone, before all shards. With pods they are
  * assigned too: the coordinator then loads no record.
  */
-export const assignPartitionsToShards = (
-  plans: readonly PartitionRestorePlan[],
-  stored: LoadSource['stored'],
-  shardCount: number,
-  pods: boolean,
-): readonly (readonly PartitionRestorePlan[])[] =>
-  splitIntoShards(
-    plans.filter((plan) => pods || !isSchemasPartition(plan)),
-    (plan) => stored.get(plan)?.bytes ?? 0,
-    shardCount,
-  )
+export const assignPartitionsToShards = (plans: readonly PartitionRestorePlan[], stored: StoredPartitions, shardCount: number, pods: boolean) => {
+  const shared = plans.filter((plan) => pods || !isSchemasPartition(plan))
+  return splitIntoShards(shared, (plan) => stored.get(plan)?.bytes ?? 0, shardCount)
+}

@@ -4,40 +4,55 @@ import type { BackupMetadata } from '../../backup/format/manifest.ts'
 import { buildKafkaAclsArgs, describeAclGrant, findPermissionGaps, groupIntoAclGrants, type RequiredPermission } from '../../backup/restore/permissions.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
-import { compact } from '../../collections.ts'
-import { act, inspect, type Step, type StepResolution } from '../../engine/step.ts'
+import { compact, groupBy } from '../../collections.ts'
+import type { NoOptionalFields } from '../../engine/journal-values.ts'
+import { act, inspect, type Step, type StepProgress, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
-import { type Known, known, mapKnown } from '../../model/known.ts'
+import { type AccessAndGroups, type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
+import { type Known, mapKnown } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { retryWhileUnknown } from '../checks/retry-unknown.ts'
+import { retryWhileUnknown } from '../polling.ts'
 import {
   countUnloadedRecords,
   findTargetExtent,
   findTopicOverrides,
+  getAccessPart,
   listLoadOnlyConfigs,
   needsReplacement,
-  openChosenChain,
   type RestoreContext,
+  readChosenMetadata,
   restoresData,
   restoresMetadata,
   startsBeforeBase,
 } from './context.ts'
-import { getInitialTopicConfigs } from './topics.ts'
+import { getInitialTopicConfigs, toNewTopics } from './topics.ts'
 
-interface AclOrQuotaTarget {
+export interface MissingNamesTarget {
+  /** The names that they have in a survey. */
   readonly names: readonly string[]
 }
 
-export const readChosenMetadata = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal) => {
-  const { archives } = await openChosenChain(restore, world, signal)
-  const newest = archives.at(-1)
-  if (newest === undefined) throw new Error('the chain is empty')
-  return newest.metadata(signal)
+type CreateMissingSpec<T> = Pick<WriteStepSpec<T>, 'id' | 'title' | 'why' | 'resolve' | 'preview' | 'act'> & {
+  readonly done: (existing: Known<ReadonlySet<string>>, target: T) => StepProgress
 }
+
+/** A step that creates the ACLs, quotas, users or broker settings of the backup that the cluster lacks. */
+export const buildCreateMissingStep = <T extends MissingNamesTarget>(
+  part: Exclude<keyof AccessAndGroups, 'groups'>,
+  spec: CreateMissingSpec<T> & NoOptionalFields<T>,
+): Step =>
+  act<T>({
+    ...spec,
+    effect: 'change',
+    aspects: ['rights'],
+    guards: [],
+    budget: { expected: minutes(1), deadline: minutes(15) },
+    expect: (now, { names }) => projectAccessAndGroups(now, (all) => ({ ...all, [part]: mapKnown(all[part], (old) => new Set([...old, ...names])) })),
+    done: (now, target) => spec.done(getAccessPart(now, part), target),
+  })
 
 /** ACLs name topics by their old names. A restore of selected topics takes only the ACLs of those topics. */
 export const selectAclsToRestore = ({ options, plan }: RestoreContext, acls: readonly AclBinding[]): readonly AclBinding[] => {
@@ -60,21 +75,17 @@ export const hasAuthorizer = (now: Survey): boolean => {
 const compareDenyFirst = (a: AclBinding, b: AclBinding): number => Number(b.permission === 'DENY') - Number(a.permission === 'DENY')
 
 export const restoreAcls = (restore: RestoreContext): Step =>
-  act<AclOrQuotaTarget>({
+  buildCreateMissingStep<MissingNamesTarget>('acls', {
     id: 'restore-acls',
     title: 'Create the ACLs',
     why: 'kdr creates the ACLs that deny first. Otherwise clients could do for a moment what was forbidden before.',
-    effect: 'change',
-    aspects: ['rights'],
-    guards: [],
-    budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
       const now = await world.survey(['contents', 'rights'])
       if (!hasAuthorizer(now)) return { nothing: 'this cluster has no authorizer: ACLs would have no effect' }
-      const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world, world.clock.deadline(minutes(10)))).acls)
+      const selected = selectAclsToRestore(restore, (await readChosenMetadata(restore, world)).acls)
       if (selected.length === 0) return { nothing: 'the backup has no ACLs to restore' }
-      const existing = now.rights.known ? now.rights.value.acls : now.rights
+      const existing = getAccessPart(now, 'acls')
       if (!existing.known) return { unknown: `ACLs could not be read: ${existing.why}` }
       const missing = selected.map(toAclKey).filter((name) => !existing.value.has(name))
       return missing.length === 0 ? { nothing: 'every ACL already exists' } : { target: { names: missing } }
@@ -88,38 +99,28 @@ export const restoreAcls = (restore: RestoreContext): Step =>
       const selected = new Set(names)
       const { acls } = await readChosenMetadata(restore, world, signal)
       await world.change.restore.createAcls(acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst), signal)
+      return undefined
     },
-    expect: (now, { names }) => projectAccessAndGroups(now, (rights) => ({ ...rights, acls: mapKnown(rights.acls, (all) => new Set([...all, ...names])) })),
-    done: (now, { names }) => checkAllExist(now.rights.known ? now.rights.value.acls : now.rights, names, 'ACL'),
+    done: (existing, { names }) => checkAllExist(existing, names, 'ACL'),
   })
 
-const checkAllExist = (
-  existing: { readonly known: true; readonly value: ReadonlySet<string> } | { readonly known: false; readonly why: string },
-  names: readonly string[],
-  noun: string,
-) => {
-  if (!existing.known) return { state: 'unknown' as const, detail: `${noun}s could not be read: ${existing.why}` }
+const checkAllExist = (existing: Known<ReadonlySet<string>>, names: readonly string[], noun: string): StepProgress => {
+  if (!existing.known) return { state: 'unknown', detail: `${noun}s could not be read: ${existing.why}` }
   const missing = names.filter((name) => !existing.value.has(name)).length
-  return missing === 0
-    ? { state: 'done' as const, detail: names.length === 1 ? `1 ${noun} exists` : `${names.length} ${noun}s exist` }
-    : { state: 'not-started' as const, detail: `${missing} of ${plural(names.length, noun)} missing` }
+  if (missing > 0) return { state: 'not-started', detail: `${missing} of ${plural(names.length, noun)} missing` }
+  return { state: 'done', detail: plural(names.length, `${noun} exists`, `${noun}s exist`) }
 }
 
 export const restoreQuotas = (restore: RestoreContext): Step =>
-  act<AclOrQuotaTarget>({
+  buildCreateMissingStep<MissingNamesTarget>('quotas', {
     id: 'restore-quotas',
     title: 'Set the quotas',
     why: 'Quotas protect the cluster when all clients come back at once.',
-    effect: 'change',
-    aspects: ['rights'],
-    guards: [],
-    budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
-      const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world, world.clock.deadline(minutes(10)))).quotas).flatMap(toQuotaKeys)
+      const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world)).quotas).flatMap(toQuotaKeys)
       if (selected.length === 0) return { nothing: 'the backup has no quotas to restore' }
-      const now = await world.survey(['rights'])
-      const existing = now.rights.known ? now.rights.value.quotas : now.rights
+      const existing = getAccessPart(await world.survey(['rights']), 'quotas')
       if (!existing.known) return { unknown: `quotas could not be read: ${existing.why}` }
       const missing = selected.filter((name) => !existing.value.has(name))
       return missing.length === 0 ? { nothing: 'every quota is already set' } : { target: { names: missing } }
@@ -132,17 +133,10 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     act: async (world, { names }, signal) => {
       const selected = new Set(names)
       const { quotas } = await readChosenMetadata(restore, world, signal)
-      await world.change.restore.alterQuotas(
-        quotas.filter((quota) => toQuotaKeys(quota).some((name) => selected.has(name))),
-        signal,
-      )
+      const missing = quotas.filter((quota) => toQuotaKeys(quota).some((name) => selected.has(name)))
+      await world.change.restore.alterQuotas(missing, signal)
     },
-    expect: (now, { names }) =>
-      projectAccessAndGroups(now, (rights) => ({
-        ...rights,
-        quotas: rights.quotas.known ? known(new Set([...rights.quotas.value, ...names]), 'projected') : rights.quotas,
-      })),
-    done: (now, { names }) => checkAllExist(now.rights.known ? now.rights.value.quotas : now.rights, names, 'quota'),
+    done: (existing, { names }) => checkAllExist(existing, names, 'quota'),
   })
 
 // kdr checks its own permissions before it creates anything: a restore that Kafka refuses half-way leaves the cluster half restored.
@@ -159,12 +153,7 @@ const topicExists = (now: Survey, { target }: TopicRestorePlan): boolean => now.
 const needsConfigChange = (current: ReadonlyMap<string, string | null>, desired: Readonly<Record<string, string>>, removable: readonly string[]): boolean =>
   Object.keys(diffTopicConfigs(current, desired, removable)).length > 0
 
-const listTopicNeeds = (
-  restore: RestoreContext,
-  now: Survey,
-  topic: TopicRestorePlan,
-  partitions: readonly PartitionRestorePlan[],
-): readonly RequiredPermission[] => {
+const listTopicNeeds = (restore: RestoreContext, now: Survey, topic: TopicRestorePlan, partitions: readonly PartitionRestorePlan[]) => {
   const existing = topicExists(now, topic)
   const replaced = needsReplacement(now, topic)
   const isUnwritten = (plan: PartitionRestorePlan) => replaced || findTargetExtent(now, plan) === null
@@ -173,16 +162,11 @@ const listTopicNeeds = (
   const current = existing && !replaced ? findTopicOverrides(now, topic.target) : new Map(Object.entries(getInitialTopicConfigs(restore, topic)))
   const setting =
     current === null || needsConfigChange(current, topic.final, listLoadOnlyConfigs(topic)) || (loading && needsConfigChange(current, topic.load, []))
-  const need = (operation: string, more: Partial<RequiredPermission> = {}): RequiredPermission => ({
-    resource: 'TOPIC',
-    name: topic.target,
-    operation,
-    ...more,
-  })
+  const need = (operation: string): RequiredPermission => ({ resource: 'TOPIC', name: topic.target, operation })
   return compact([
     need('DESCRIBE'),
     need('DESCRIBE_CONFIGS'),
-    ...(existing && !replaced ? [] : [need('CREATE', { orOnCluster: true })]),
+    (!existing || replaced) && { ...need('CREATE'), orOnCluster: true as const },
     ((existing && replaced) || filling) && need('DELETE'),
     (loading || filling) && need('WRITE'),
     partitions.some(({ records }) => records > 0) && need('READ'),
@@ -192,13 +176,9 @@ const listTopicNeeds = (
 
 const listAllTopicNeeds = (restore: RestoreContext, now: Survey): readonly RequiredPermission[] => {
   const { topics, partitions } = restore.plan.value()
-  const byTopic = new Map(topics.map(({ target }): [string, PartitionRestorePlan[]] => [target, []]))
-  for (const plan of partitions) byTopic.get(plan.target)?.push(plan)
+  const byTopic = groupBy(partitions, ({ target }) => target)
   return topics.flatMap((topic) => listTopicNeeds(restore, now, topic, byTopic.get(topic.target) ?? []))
 }
-
-/** kdr needs this permission to see every group; a group that it may not see would count as missing. */
-const LIST_GROUPS_NEEDS: readonly RequiredPermission[] = [{ resource: 'CLUSTER', name: '', operation: 'DESCRIBE' }]
 
 const listGroupsToRestore = (restore: RestoreContext, { groups }: BackupMetadata): readonly string[] => {
   if (!restoresData(restore) || !restore.options.groups) return []
@@ -206,27 +186,13 @@ const listGroupsToRestore = (restore: RestoreContext, { groups }: BackupMetadata
   return groups.filter(({ offsets }) => offsets.some(({ topic }) => topics.has(topic))).map(({ group }) => group)
 }
 
-/** Names what the restore needs and kdr could not read; null: it read everything. */
-const explainUnreadable = (
-  now: Survey,
-  counts: { readonly acls: number; readonly quotas: number; readonly groups: number },
-): StepResolution<PermissionCheckResult> | null => {
-  const rights = now.rights
-  const why = (part: Known<unknown>): string | null => (part.known ? null : part.why)
-  const whyUnreadable = (count: number, select: (value: Extract<typeof rights, { known: true }>['value']) => Known<unknown>): string | null =>
-    count === 0 ? null : rights.known ? why(select(rights.value)) : rights.why
-  const groups = whyUnreadable(counts.groups, (value) => value.groups)
-  if (groups !== null)
-    return { unknown: `consumer groups could not be read: ${groups}`, hint: 'let kdr describe the groups, or restore without their offsets: --no-groups' }
-  const acls = whyUnreadable(counts.acls, (value) => value.acls)
-  if (acls !== null) return { unknown: `ACLs could not be read: ${acls}`, hint: 'let kdr describe the cluster, or restore the topics by name: --topic' }
-  const quotas = whyUnreadable(counts.quotas, (value) => value.quotas)
-  return quotas === null
-    ? null
-    : { unknown: `quotas could not be read: ${quotas}`, hint: 'let kdr describe the configs of the cluster, or restore the topics by name: --topic' }
-}
+const UNREADABLE_PARTS = [
+  { part: 'groups', name: 'consumer groups', hint: 'let kdr describe the groups, or restore without their offsets: --no-groups' },
+  { part: 'acls', name: 'ACLs', hint: 'let kdr describe the cluster, or restore the topics by name: --topic' },
+  { part: 'quotas', name: 'quotas', hint: 'let kdr describe the configs of the cluster, or restore the topics by name: --topic' },
+] as const
 
-const isAnyMissing = (existing: Known<ReadonlySet<string>> | { readonly known: false }, names: readonly string[]): boolean =>
+const isAnyMissing = (existing: Known<ReadonlySet<string>>, names: readonly string[]): boolean =>
   names.some((name) => !existing.known || !existing.value.has(name))
 
 const AUTHORIZATION_FAILED_PATTERN = /^(TOPIC|CLUSTER)_AUTHORIZATION_FAILED/
@@ -235,46 +201,30 @@ const TOPIC_EXISTS_PATTERN = /^TOPIC_ALREADY_EXISTS/
 /** Topics that the cluster would refuse to create. This also finds limits, policies and invalid names. */
 const validateTopicCreation = async (restore: RestoreContext, world: ReadWorld, now: Survey, signal: AbortSignal): Promise<ReadonlyMap<string, string>> => {
   const missing = restore.plan.value().topics.filter((topic) => !topicExists(now, topic))
-  if (missing.length === 0) return new Map()
-  return world.backup.validateTopics(
-    missing.map((topic) => ({
-      name: topic.target,
-      partitions: topic.partitions,
-      replicationFactor: topic.replicationFactor,
-      configs: getInitialTopicConfigs(restore, topic),
-    })),
-    signal,
-  )
+  return missing.length === 0 ? new Map() : world.backup.validateTopics(toNewTopics(restore, missing), signal)
 }
 
 const resolvePermissions = async (restore: RestoreContext, world: ReadWorld, now: Survey): Promise<StepResolution<PermissionCheckResult>> => {
   const signal = world.clock.deadline(minutes(10))
   // Brokers of a cluster that is not built yet cannot be asked.
   if (isProjected(now)) return { nothing: 'kdr checks the permissions once the brokers answer' }
-  const metadata = await (await openChosenChain(restore, world, signal)).archives.at(-1)?.metadata(signal)
-  if (metadata === undefined) return { blocked: 'the chain is empty' }
+  const metadata = await readChosenMetadata(restore, world, signal)
   const acls = restoresMetadata(restore) && hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).map(toAclKey) : []
   const quotas = restoresMetadata(restore) ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys) : []
   const groups = listGroupsToRestore(restore, metadata)
-  const { topics } = restore.plan.value()
-  const permits = await world.backup.authorizedOperations(
-    topics.map(({ target }) => target),
-    groups,
-    signal,
-  )
-  const rights = now.rights.known ? now.rights.value : { acls: now.rights, quotas: now.rights, groups: now.rights }
+  const topics = restore.plan.value().topics.map(({ target }) => target)
+  const permits = await world.backup.authorizedOperations(topics, groups, signal)
   const refused = await validateTopicCreation(restore, world, now, signal)
   const onCluster = (operation: string): RequiredPermission => ({ resource: 'CLUSTER', name: '', operation })
-  const judged = findPermissionGaps(
-    permits,
-    compact([
-      ...listAllTopicNeeds(restore, now),
-      ...(groups.length > 0 && !rights.groups.known ? LIST_GROUPS_NEEDS : []),
-      ...groups.map((name): RequiredPermission => ({ resource: 'GROUP', name, operation: 'READ' })),
-      isAnyMissing(rights.acls, acls) && onCluster('ALTER'),
-      isAnyMissing(rights.quotas, quotas) && onCluster('ALTER_CONFIGS'),
-    ]),
-  )
+  const needs = compact([
+    ...listAllTopicNeeds(restore, now),
+    // kdr needs this permission to see every group; a group that it may not see would count as missing.
+    groups.length > 0 && !getAccessPart(now, 'groups').known && onCluster('DESCRIBE'),
+    ...groups.map((name): RequiredPermission => ({ resource: 'GROUP', name, operation: 'READ' })),
+    isAnyMissing(getAccessPart(now, 'acls'), acls) && onCluster('ALTER'),
+    isAnyMissing(getAccessPart(now, 'quotas'), quotas) && onCluster('ALTER_CONFIGS'),
+  ])
+  const judged = findPermissionGaps(permits, needs)
   const reported = new Set(judged.missing.map(({ name, operation }) => `${operation} ${name}`))
   const uncreated = [...refused].filter(([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reported.has(`CREATE ${name}`))
   const missing = [...judged.missing, ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' }))]
@@ -294,8 +244,10 @@ const resolvePermissions = async (restore: RestoreContext, world: ReadWorld, now
     }
   const other = [...refused].find(([, text]) => !AUTHORIZATION_FAILED_PATTERN.test(text))
   if (other !== undefined) return { blocked: `the cluster refuses to create topic ${other[0]}: ${other[1]}` }
-  const unreadable = explainUnreadable(now, { acls: acls.length, quotas: quotas.length, groups: groups.length })
-  if (unreadable !== null) return unreadable
+  for (const { part, name, hint } of UNREADABLE_PARTS) {
+    const existing = getAccessPart(now, part)
+    if ({ groups, acls, quotas }[part].length > 0 && !existing.known) return { unknown: `${name} could not be read: ${existing.why}`, hint }
+  }
   return { target: { needs: topics.length + groups.length, unknown: groupIntoAclGrants(judged.unknown).map(describeAclGrant) } }
 }
 
@@ -314,10 +266,7 @@ export const checkRestorePermissions = (restore: RestoreContext): Step =>
     aspects: ['contents', 'rights'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: (world) =>
-      retryWhileUnknown(world, (now) => resolvePermissions(restore, world, now), {
-        timeout: BUSY_BROKER_TIMEOUT_MS,
-        survey: () => world.survey(listPermissionAspects(restore)),
-      }),
+      retryWhileUnknown(world, (now) => resolvePermissions(restore, world, now), { aspects: listPermissionAspects(restore), timeout: BUSY_BROKER_TIMEOUT_MS }),
     preview: (_, commands) => ({ sentence: 'ask the brokers what kdr may do', commands: [commands.kafka('kafka-acls', ['--list'])] }),
     summary: ({ needs, unknown }) =>
       unknown.length === 0

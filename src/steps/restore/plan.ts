@@ -22,14 +22,14 @@ import { decodeRecords } from '../../model/batches/records.ts'
 import type { ClusterContents, OffsetExtent } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { Survey } from '../../model/survey.ts'
+import { listPartitionRows, type Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatBytes, hours, type Instant, minutes, plural, seconds } from '../../units.ts'
+import { formatBytes, hours, minutes, plural, seconds } from '../../units.ts'
 import {
   type ChosenBackup,
   computeCompareConcurrency,
-  emptyStoredPartition,
+  getStoredPartition,
   indexStoredPartitions,
   type RestoreContext,
   restoresData,
@@ -112,54 +112,38 @@ const isKeptPrefix = (bytes: Buffer, toTime: number, kept: number): boolean => {
   return count === kept
 }
 
-const inspectTargetPartition = async (
-  world: ReadWorld,
-  { options, contents }: { readonly options: RestoreOptions; readonly contents: ClusterContents },
-  name: string,
-  stored: StoredPartition,
-  fits: boolean,
-  signal: AbortSignal,
-): Promise<PartitionRestoreFacts> => {
+/** What kdr needs to compare the cluster with the backup. */
+interface TargetInspection {
+  readonly world: ReadWorld
+  readonly options: RestoreOptions
+  readonly contents: ClusterContents
+  readonly signal: AbortSignal
+}
+
+const inspectTargetPartition = async ({ world, options, contents, signal }: TargetInspection, { name, source }: TopicToRestore, stored: StoredPartition) => {
   const { toTime } = options
   const cut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
   const records = cut?.records ?? stored.records
   const preserve = options.offsets === 'auto' && cut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
   const existing = contents.topics.get(name)
   const extent = existing?.partitions[stored.partition]
-  if (existing === undefined || !fits || extent?.known !== true) return { stored, records, preserve, checkpoint: null }
+  const expected = { stored, records, preserve }
+  if (existing?.partitions.length !== source.partitions || extent?.known !== true) return { ...expected, checkpoint: null }
   const loading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
   const at = { topic: name, partition: stored.partition }
-  return {
-    stored,
-    records,
-    preserve,
-    checkpoint: await readRestoreCheckpoint(world.backup, at, extent.value, { stored, records, preserve, toTime }, loading, signal),
-  }
+  return { ...expected, checkpoint: await readRestoreCheckpoint(world.backup, at, extent.value, { ...expected, toTime }, loading, signal) }
 }
 
 // Topics that an earlier run restored and that applications have written to since. The records of the backup come before the
 // new ones, so the restore leaves these topics as they are.
 
-type PartitionRestoreState = 'whole' | 'past' | 'other'
-
-interface LastRecordCheck {
-  readonly topic: string
-  readonly toTime: Instant | null
-  readonly signal: AbortSignal
-}
-
 /** Whether the last record of the backup is at its planned offset. A record that has expired since cannot be compared. */
-const classifyPartition = async (
-  world: ReadWorld,
-  { start, end }: OffsetExtent,
-  seen: PartitionRestoreFacts,
-  { topic, toTime, signal }: LastRecordCheck,
-): Promise<PartitionRestoreState> => {
+const classifyPartition = async ({ world, options, signal }: TargetInspection, topic: string, { start, end }: OffsetExtent, seen: PartitionRestoreFacts) => {
   const { stored, records, preserve, checkpoint } = seen
   if (checkpoint?.state === 'whole') return 'whole'
   if (checkpoint?.state === 'purged') return 'past'
   if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
-  const expected = await readBackupRecord(stored, records - 1, toTime, signal)
+  const expected = await readBackupRecord(stored, records - 1, options.toTime, signal)
   for (const base of new Set([preserve ?? 0n, 0n])) {
     const last = base + BigInt(records) - 1n
     if (end <= last) continue
@@ -172,23 +156,20 @@ const classifyPartition = async (
 
 /** The names that these topics have on this cluster. */
 const findTopicsWrittenSince = async (
-  world: ReadWorld,
-  contents: ClusterContents,
+  inspection: TargetInspection,
   selected: readonly TopicToRestore[],
   partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>,
-  toTime: Instant | null,
-  signal: AbortSignal,
 ): Promise<ReadonlySet<string>> => {
   const writtenSince = new Set<string>()
   for (const { name, source } of selected) {
-    const existing = contents.topics.get(name)
+    const existing = inspection.contents.topics.get(name)
     const seen = partitions.get(source.name) ?? []
     if (existing === undefined || existing.partitions.length !== seen.length || !existing.overrides.known || hasLoadModeConfigs(existing.overrides.value))
       continue
     const all = await Promise.all(
       seen.map((one) => {
         const extent = existing.partitions[one.stored.partition]
-        return extent?.known === true ? classifyPartition(world, extent.value, one, { topic: name, toTime, signal }) : ('other' as const)
+        return extent?.known === true ? classifyPartition(inspection, name, extent.value, one) : 'other'
       }),
     )
     if (all.includes('past') && !all.includes('other')) writtenSince.add(name)
@@ -201,10 +182,9 @@ const listBrokerDisks = ({ brokers }: Survey): readonly BrokerFreeSpace[] | null
   return brokers.value.map(({ id, logDirs }) => ({ broker: id, freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value) : null }))
 }
 
-const mapReplicasByPartition = ({ partitions }: Survey, topics: readonly TopicToRestore[]): ReadonlyMap<string, readonly number[]> => {
-  if (!partitions.known) return new Map()
+const mapReplicasByPartition = (now: Survey, topics: readonly TopicToRestore[]): ReadonlyMap<string, readonly number[]> => {
   const names = new Set(topics.map(({ name }) => name))
-  const rows = [...partitions.value.rows()].filter(({ topic }) => names.has(topic))
+  const rows = listPartitionRows(now).filter(({ topic }) => names.has(topic))
   return new Map(rows.map((row) => [formatPartition(row), row.replicas]))
 }
 
@@ -225,23 +205,20 @@ const findEmptySchemaTopics = (now: Survey): ReadonlySet<string> => {
   return new Set(view?.stored.known === true && view.stored.value.keys.length === 0 ? [view.topic] : [])
 }
 
-/** A cluster that was lost and is rebuilt. */
-export interface RebuiltCluster {
-  /** The contents that the plan starts from, also while the cluster does not exist yet. */
-  readonly getContents: (now: Survey) => Survey['contents']
-}
+/** For a cluster that was lost and is rebuilt: the contents that the plan starts from, also while the cluster does not exist yet. */
+type RebuiltContents = (now: Survey) => Survey['contents']
 
 export const resolveRestorePlan = async (
   world: ReadWorld,
   options: RestoreOptions,
   open: RestoreContext['open'],
-  rebuilt: RebuiltCluster | null = null,
+  rebuilt: RebuiltContents | null = null,
 ): Promise<StepResolution<RestorePlan>> => {
   const signal = world.clock.deadline(hours(12))
   // The archives show which topics a survey has to read.
   const chain = await open(world, signal)
   const now = await world.survey()
-  const seenContents = rebuilt?.getContents(now) ?? now.contents
+  const seenContents = rebuilt?.(now) ?? now.contents
   if (!seenContents.known) return { unknown: `${TOPICS_UNREADABLE}: ${seenContents.why}`, hint: 'kdr diagnose' }
   const contents = seenContents.value
   const last = chain.archives.at(-1)
@@ -254,24 +231,16 @@ export const resolveRestorePlan = async (
     return { blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`, hint: `kdr backup show ${shellQuote(options.name)}` }
   const unreadable = describeUnreadableTopic(contents, chosen)
   if (unreadable !== null) return { unknown: unreadable, hint: 'kdr diagnose' }
-  const stored = indexStoredPartitions(
-    chain,
-    chosen.map(({ source }) => source.name),
-  )
-  const all = chosen.flatMap(({ source, name }) =>
-    Array.from({ length: source.partitions }, (_, partition) => ({
-      name,
-      topic: source.name,
-      fits: contents.topics.get(name)?.partitions.length === source.partitions,
-      stored: stored.get({ topic: source.name, partition }) ?? emptyStoredPartition(source.name, partition),
-    })),
-  )
-  const inspected = await mapConcurrently(all, computeCompareConcurrency(stored.values()), (one) =>
-    inspectTargetPartition(world, { options, contents }, one.name, one.stored, one.fits, signal),
+  const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
+  const stored = indexStoredPartitions(chain, listSources(chosen))
+  const inspection = { world, options, contents, signal }
+  const all = chosen.flatMap((topic) => Array.from({ length: topic.source.partitions }, (_, partition) => ({ topic, partition })))
+  const inspected = await mapConcurrently(all, computeCompareConcurrency(stored.values()), ({ topic, partition }) =>
+    inspectTargetPartition(inspection, topic, getStoredPartition(stored, { topic: topic.source.name, partition })),
   )
   const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
-  const writtenSince = rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(world, contents, chosen, partitions, options.toTime, signal)
+  const writtenSince = rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
   const selected = chosen.filter(({ name }) => !writtenSince.has(name))
   const planned = planRestore({
     options,
@@ -287,33 +256,20 @@ export const resolveRestorePlan = async (
     keepOld: rebuilt !== null,
   })
   if ('refused' in planned) return { blocked: planned.refused, hint: planned.hint }
-  const codecs = restoresData({ options }) ? describeZstdFallback([...stored.values()]) : null
-  const recreated = findRecreatedInChain(
-    chain.archives,
-    selected.map(({ source }) => source.name),
-  )
-  const recreatedNotes = [...recreated].map(
-    ([topic, name]) => `${topic} was deleted and recreated between two backups of the chain: records from before ${name} are not restored`,
-  )
-  return {
-    target: {
-      ...planned.plan,
-      notRestored: [...notRestored, ...planned.plan.notRestored],
-      notes: compact([
-        ...listTopicOperatorWarnings(
-          now,
-          metadata.topics.map(({ name }) => name),
-        ),
-        ...recreatedNotes,
-        writtenSince.size > 0 && `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
-        ...planned.plan.notes,
-        codecs,
-      ]),
-    },
-  }
+  const backedUpTopics = metadata.topics.map(({ name }) => name)
+  const notes = compact([
+    ...listTopicOperatorWarnings(now, backedUpTopics),
+    ...[...findRecreatedInChain(chain.archives, listSources(selected))].map(
+      ([topic, name]) => `${topic} was deleted and recreated between two backups of the chain: records from before ${name} are not restored`,
+    ),
+    writtenSince.size > 0 && `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
+    ...planned.plan.notes,
+    restoresData({ options }) && describeZstdFallback([...stored.values()]),
+  ])
+  return { target: { ...planned.plan, notRestored: [...notRestored, ...planned.plan.notRestored], notes } }
 }
 
-export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext['open'], rebuilt: RebuiltCluster | null = null): Decision<RestorePlan> =>
+export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext['open'], rebuilt: RebuiltContents | null = null): Decision<RestorePlan> =>
   decide<RestorePlan>({
     id: 'check-target',
     title: 'Check whether the cluster can take the backup',
@@ -331,11 +287,8 @@ export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext
       sentence: `${plural(topics.length, 'topic')}, ${topics.filter(({ was }) => was === 'missing').length} of them to be created`,
       commands: [commands.kafka('kafka-topics', ['--describe'])],
     }),
-    summary: ({ topics, partitions, records, bytes, notes }) =>
-      [
-        restoresData({ options })
-          ? `${plural(topics.length, 'topic')}, ${plural(partitions.length, 'partition')}, ${plural(records, 'record')}, ${formatBytes(bytes)}`
-          : plural(topics.length, 'topic'),
-        ...notes,
-      ].join('; '),
+    summary: ({ topics, partitions, records, bytes, notes }) => {
+      const data = restoresData({ options }) ? `, ${plural(partitions.length, 'partition')}, ${plural(records, 'record')}, ${formatBytes(bytes)}` : ''
+      return [`${plural(topics.length, 'topic')}${data}`, ...notes].join('; ')
+    },
   })

@@ -3,17 +3,16 @@
 // until an operator accepts the loss.
 import type { RestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
-import { omitUndefined } from '../../collections.ts'
-import { act, type Step } from '../../engine/step.ts'
+import { compact, pick, sumBy } from '../../collections.ts'
+import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { known } from '../../model/known.ts'
+import { known, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { WriteWorld } from '../../ports/world.ts'
-import { projectTopics } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
-import { formatAlterConfigCommand } from '../partitions/tool-commands.ts'
+import { describeRefused, formatAlterConfigCommand } from '../partitions/tool-commands.ts'
 import {
   checkLoadProgress,
   findTopicOverrides,
@@ -23,7 +22,7 @@ import {
   type RestoreContext,
   restoresData,
 } from './context.ts'
-import { getTopicPlans, type RestoreTopicsTarget, toTopicShapes } from './topics.ts'
+import { getTopicPlans, type RestoreTopicsTarget, withTopicOverrides } from './topics.ts'
 
 const RETENTION_KEYS: readonly string[] = ['retention.ms', 'retention.bytes']
 const UNLIMITED_RETENTION = { 'retention.ms': '-1', 'retention.bytes': '-1' }
@@ -56,19 +55,19 @@ export const computeFinalConfigs = ({ plan }: RestoreContext, now: Survey, { tar
 type TopicConfigChanges = Readonly<Record<string, string | null>>
 
 /** Changes the settings of these topics. Throws `settings-refused` with the refused ones, after it has changed the others. */
-const alterTopicConfigs = async (
-  { change }: Pick<WriteWorld, 'change'>,
-  changesByTopic: ReadonlyMap<string, TopicConfigChanges>,
-  signal: AbortSignal,
-): Promise<void> => {
-  const refused = Array.from(await change.restore.alterTopics(changesByTopic, signal), ([name, why]) => `${name}: ${why}`)
-  if (refused.length > 0) throw new KdrError(`Kafka refused the settings of ${joinTruncated(refused, 3)}`, { code: 'settings-refused' })
+const alterTopicConfigs = async ({ change }: WriteWorld, changesByTopic: ReadonlyMap<string, TopicConfigChanges>, signal: AbortSignal): Promise<void> => {
+  const refused = await change.restore.alterTopics(changesByTopic, signal)
+  if (refused.size > 0) throw new KdrError(`Kafka refused the settings of ${describeRefused(refused, 3)}`, { code: 'settings-refused' })
 }
 
-interface TopicConfigStepSpec {
-  readonly id: string
-  readonly title: string
-  readonly why: string
+/** A null among the changes: the settings of that topic could not be read. */
+const checkConfigsChanged = (changes: readonly (TopicConfigChanges | null)[], done: string, describeLeft: (left: number) => string): StepProgress => {
+  if (changes.includes(null)) return { state: 'unknown', detail: 'the settings of topics could not be read' }
+  const left = changes.filter((each) => each !== null && Object.keys(each).length > 0).length
+  return left === 0 ? { state: 'done', detail: done } : { state: 'not-started', detail: describeLeft(left) }
+}
+
+interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly nothingToDo: string
   readonly sentence: string
   readonly change: string
@@ -78,7 +77,17 @@ interface TopicConfigStepSpec {
   readonly removable: (plan: TopicRestorePlan) => readonly string[]
   /** Why this step is not needed, regardless of the topics' settings. */
   readonly skip: (now: Survey) => string | null
-  readonly lasting?: true
+}
+
+/** The changes of the topics that need some, or why they are not known. */
+const collectConfigChanges = (now: Survey, plans: readonly TopicRestorePlan[], spec: TopicConfigStepSpec): ReadonlyMap<string, TopicConfigChanges> | string => {
+  const changesByTopic = new Map<string, TopicConfigChanges>()
+  for (const plan of plans) {
+    const changes = computeConfigChanges(now, plan, spec)
+    if (changes === null) return `the settings of ${plan.target} could not be read`
+    if (Object.keys(changes).length > 0) changesByTopic.set(plan.target, changes)
+  }
+  return changesByTopic
 }
 
 const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, removable }: TopicConfigStepSpec) => {
@@ -88,11 +97,9 @@ const computeConfigChanges = (now: Survey, plan: TopicRestorePlan, { desired, re
 
 const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec): Step =>
   act<RestoreTopicsTarget>({
-    id: spec.id,
-    title: spec.title,
-    why: spec.why,
+    ...pick(spec, ['id', 'title', 'why']),
     effect: 'change',
-    ...omitUndefined({ recheckOnResume: spec.lasting }),
+    recheckOnResume: true,
     aspects: ['contents'],
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(30) },
@@ -100,13 +107,9 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
       const now = await world.survey(['contents'])
       const skip = spec.skip(now)
       if (skip !== null) return { nothing: skip }
-      const wrong: string[] = []
-      for (const plan of restore.plan.value().topics) {
-        const changes = computeConfigChanges(now, plan, spec)
-        if (changes === null) return { unknown: `the settings of ${plan.target} could not be read` }
-        if (Object.keys(changes).length > 0) wrong.push(plan.target)
-      }
-      return wrong.length === 0 ? { nothing: spec.nothingToDo } : { target: { topics: wrong } }
+      const changes = collectConfigChanges(now, restore.plan.value().topics, spec)
+      if (typeof changes === 'string') return { unknown: changes }
+      return changes.size === 0 ? { nothing: spec.nothingToDo } : { target: { topics: [...changes.keys()] } }
     },
     preview: ({ topics }, commands) => ({
       sentence: `${spec.sentence} of ${plural(topics.length, 'topic')}: ${joinTruncated(topics, 10)}`,
@@ -116,32 +119,23 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
         .map((plan) => formatAlterConfigCommand(commands, { type: 'topic', name: plan.target }, spec.previewed(plan))),
     }),
     act: async (world, target, signal) => {
-      const now = await world.survey(['contents'])
-      const changesByTopic = new Map<string, TopicConfigChanges>()
-      for (const plan of getTopicPlans(restore, target)) {
-        const changes = computeConfigChanges(now, plan, spec)
-        if (changes === null) throw new KdrError(`the settings of ${plan.target} could not be read`, { code: 'not-seen' })
-        if (Object.keys(changes).length > 0) changesByTopic.set(plan.target, changes)
-      }
-      await alterTopicConfigs(world, changesByTopic, signal)
+      const changes = collectConfigChanges(await world.survey(['contents']), getTopicPlans(restore, target), spec)
+      if (typeof changes === 'string') throw new KdrError(changes, { code: 'not-seen' })
+      await alterTopicConfigs(world, changes, signal)
     },
     expect: (now, target) =>
-      projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), (topic, name) => {
-        const plan = indexTopicPlans(restore.plan.value()).get(name)
-        if (plan === undefined || !topic.overrides.known) return topic
+      withTopicOverrides(restore, now, target, (plan, overrides) => {
+        if (!overrides.known) return overrides
         const removable = spec.removable(plan)
-        const kept = [...topic.overrides.value].filter(([key]) => !removable.includes(key))
-        return { ...topic, overrides: known(new Map([...kept, ...Object.entries(spec.desired(plan, now))]), 'projected') }
+        const kept = [...overrides.value].filter(([key]) => !removable.includes(key))
+        return known(new Map([...kept, ...Object.entries(spec.desired(plan, now))]), 'projected')
       }),
     done: (now, target) => {
       const skip = spec.skip(now)
       if (skip !== null) return { state: 'done', detail: skip }
       const changes = getTopicPlans(restore, target).map((plan) => computeConfigChanges(now, plan, spec))
-      if (changes.includes(null)) return { state: 'unknown', detail: 'the settings of topics could not be read' }
-      const left = changes.filter((each) => each !== null && Object.keys(each).length > 0).length
-      return left === 0
-        ? { state: 'done', detail: `the settings of ${plural(target.topics.length, 'topic')} are as planned` }
-        : { state: 'not-started', detail: `${left} of ${plural(target.topics.length, 'topic')} do not have their settings yet` }
+      const all = plural(target.topics.length, 'topic')
+      return checkConfigsChanged(changes, `the settings of ${all} are as planned`, (left) => `${left} of ${all} do not have their settings yet`)
     },
   })
 
@@ -161,7 +155,6 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
       if (!restoresData(restore)) return 'no data is restored'
       return checkLoadProgress(restore, now).state === 'done' && listPartitionsBeforeBase(restore, now).length === 0 ? 'every record is already loaded' : null
     },
-    lasting: true,
   })
 
 export const restoreTopicConfigs = (
@@ -179,12 +172,7 @@ export const restoreTopicConfigs = (
     previewed: ({ load, final }) => ({ ...(restoresData(restore) ? Object.fromEntries(Object.keys(load).map((key) => [key, null])) : {}), ...final }),
     removable: listLoadOnlyConfigs,
     skip: () => null,
-    lasting: true,
   })
-
-interface ExpireRecordsTarget {
-  readonly topics: RestorePlan['beyond']
-}
 
 /** The retention of the topic in the backup, or else the default of the cluster. */
 const getBackupRetention = (restore: RestoreContext, topic: string): Readonly<Record<string, string>> => {
@@ -192,13 +180,13 @@ const getBackupRetention = (restore: RestoreContext, topic: string): Readonly<Re
   return Object.fromEntries(RETENTION_KEYS.flatMap((key) => (final[key] === undefined ? [] : [[key, final[key]]])))
 }
 
-const computeRetentionChanges = (restore: RestoreContext, now: Survey, topic: string): Readonly<Record<string, string | null>> | null => {
+const computeRetentionChanges = (restore: RestoreContext, now: Survey, topic: string): TopicConfigChanges | null => {
   const current = findTopicOverrides(now, topic)
   return current === null ? null : diffTopicConfigs(current, getBackupRetention(restore, topic), RETENTION_KEYS)
 }
 
 export const expireOldRecords = (restore: RestoreContext): Step =>
-  act<ExpireRecordsTarget>({
+  act<{ readonly topics: RestorePlan['beyond'] }>({
     id: 'expire-old',
     title: 'Let records beyond the retention of their topic expire',
     why: 'These records are restored from the backup. When retention applies again, Kafka deletes them within minutes.',
@@ -210,7 +198,7 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
     losses: ({ topics }) => ({
       partitions: topics.flatMap(({ topic, partitions }) => partitions.map((partition) => formatPartition({ topic, partition }))),
       statement: topics.map(({ topic, records, by }) => `${topic}: at least ${plural(records, 'record')} beyond its retention, by ${by.join(' and ')}`),
-      challenge: `${topics.reduce((sum, { records }) => sum + records, 0)}`,
+      challenge: `${sumBy(topics, ({ records }) => records)}`,
     }),
     resolve: async (world) => {
       const now = await world.survey()
@@ -222,28 +210,21 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
       changes: ['if you decline, these topics keep every restored record'],
       commands: topics
         .slice(0, 5)
-        .map(({ topic }) =>
-          commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--delete-config', RETENTION_KEYS.join(',')]),
-        ),
+        .map(({ topic }) => formatAlterConfigCommand(commands, { type: 'topic', name: topic }, { 'retention.ms': null, 'retention.bytes': null })),
     }),
     act: async (world, { topics }, signal) => {
       const now = await world.survey(['contents'])
-      const changesByTopic = new Map(
-        topics.flatMap(({ topic }) => [computeRetentionChanges(restore, now, topic)].flatMap((changes) => (changes === null ? [] : [[topic, changes]]))),
-      )
-      await alterTopicConfigs(world, changesByTopic, signal)
+      const changes = topics.flatMap(({ topic }) => compact([computeRetentionChanges(restore, now, topic)]).map((each) => [topic, each] as const))
+      await alterTopicConfigs(world, new Map(changes), signal)
     },
     expect: (now, { topics }) =>
-      projectTopics(now, toTopicShapes(getTopicPlans(restore, { topics: topics.map(({ topic }) => topic) })), (topic, name) => {
-        const kept = topic.overrides.known ? [...topic.overrides.value].filter(([key]) => !RETENTION_KEYS.includes(key)) : []
-        return { ...topic, overrides: known(new Map([...kept, ...Object.entries(getBackupRetention(restore, name))]), 'projected') }
+      withTopicOverrides(restore, now, { topics: topics.map(({ topic }) => topic) }, ({ target }, overrides) => {
+        const kept = [...valueOr(overrides, [])].filter(([key]) => !RETENTION_KEYS.includes(key))
+        return known(new Map([...kept, ...Object.entries(getBackupRetention(restore, target))]), 'projected')
       }),
     done: (now, { topics }) => {
       const changes = topics.map(({ topic }) => computeRetentionChanges(restore, now, topic))
-      if (changes.includes(null)) return { state: 'unknown', detail: 'the settings of topics could not be read' }
-      const left = changes.filter((each) => each !== null && Object.keys(each).length > 0).length
-      return left === 0
-        ? { state: 'done', detail: `${plural(topics.length, 'topic')} have their old retention again` }
-        : { state: 'not-started', detail: `${plural(left, 'topic')} do not have their retention yet` }
+      const done = `${plural(topics.length, 'topic')} have their old retention again`
+      return checkConfigsChanged(changes, done, (left) => `${plural(left, 'topic')} do not have their retention yet`)
     },
   })

@@ -1,14 +1,17 @@
 // Topics of a restore. kdr deletes the topics that are in the way and creates the missing ones.
 import type { TopicRestorePlan } from '../../backup/restore/plan.ts'
+import { inChunksBySize, pick } from '../../collections.ts'
 import { act, type Step, type StepProgress } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
+import type { TopicContents } from '../../model/contents.ts'
 import { known } from '../../model/known.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { NewTopic } from '../../ports/kafka-backup.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
 import { projectTopics } from '../../survey/projection.ts'
 import { minutes, plural } from '../../units.ts'
-import { indexTopicPlans, type RestoreContext, restoresData, TOPICS_UNREADABLE } from './context.ts'
+import { indexTopicPlans, type RestoreContext, restoresData, TOPICS_UNREADABLE, toTopicShapes } from './context.ts'
 
 export interface RestoreTopicsTarget {
   readonly topics: readonly string[]
@@ -23,8 +26,19 @@ export const getTopicPlans = ({ plan }: RestoreContext, { topics }: RestoreTopic
   return topics.flatMap((name) => planned.get(name) ?? [])
 }
 
-export const toTopicShapes = (plans: readonly TopicRestorePlan[]) =>
-  plans.map(({ target, partitions, replicationFactor }) => ({ name: target, partitions, replicationFactor }))
+type TopicOverrides = TopicContents['overrides']
+
+/** The survey as it will be when these topics exist, with other settings. */
+export const withTopicOverrides = (
+  restore: RestoreContext,
+  now: Survey,
+  target: RestoreTopicsTarget,
+  change: (plan: TopicRestorePlan, overrides: TopicOverrides) => TopicOverrides,
+): Survey =>
+  projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), (topic, name) => {
+    const plan = indexTopicPlans(restore.plan.value()).get(name)
+    return plan === undefined ? topic : { ...topic, overrides: change(plan, topic.overrides) }
+  })
 
 const filterExistingTopics = ({ contents }: Survey, topics: readonly string[]): readonly string[] | null =>
   contents.known ? topics.filter((name) => contents.value.topics.has(name)) : null
@@ -34,9 +48,8 @@ export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestor
   plans.flatMap(({ target, partitions, replicationFactor }) => {
     const existing = now.contents.known ? now.contents.value.topics.get(target) : undefined
     if (existing === undefined || (existing.partitions.length === partitions && existing.replicationFactor === replicationFactor)) return []
-    return [
-      `${target} has ${plural(existing.partitions.length, 'partition')} and replication factor ${existing.replicationFactor}, not ${partitions} and ${replicationFactor}`,
-    ]
+    const actual = `${plural(existing.partitions.length, 'partition')} and replication factor ${existing.replicationFactor}`
+    return [`${target} has ${actual}, not ${partitions} and ${replicationFactor}`]
   })
 
 const MISMATCH_HINT = 'another client created it meanwhile (auto.create.topics.enable?): stop that client, then restore with --existing recreate'
@@ -59,10 +72,7 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
     budget: { expected: minutes(1), deadline: minutes(15) },
     challenge: ({ topics }) => (topics.length === 1 ? (topics[0] ?? '') : String(topics.length)),
     resolve: async (world) => {
-      const replaced = restore.plan
-        .value()
-        .topics.filter(({ was }) => was === 'replace')
-        .map(({ target }) => target)
+      const replaced = restore.plan.value().topics.flatMap(({ was, target }) => (was === 'replace' ? [target] : []))
       if (replaced.length === 0) return { nothing: 'no topic has to be replaced' }
       const left = filterExistingTopics(await world.survey(['contents']), replaced)
       if (left === null) return { unknown: TOPICS_UNREADABLE }
@@ -81,7 +91,8 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
 /** The settings that a topic is created with: the final ones when no data follows. */
 export const getInitialTopicConfigs = (restore: RestoreContext, { load, final }: TopicRestorePlan) => (restoresData(restore) ? load : final)
 
-const TOPIC_EXISTS_ERROR = 'TOPIC_ALREADY_EXISTS'
+export const toNewTopics = (restore: RestoreContext, plans: readonly TopicRestorePlan[]): readonly NewTopic[] =>
+  plans.map((plan) => ({ name: plan.target, ...pick(plan, ['partitions', 'replicationFactor']), configs: getInitialTopicConfigs(restore, plan) }))
 
 const checkTopicsCreated = (restore: RestoreContext, now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
   const existing = filterExistingTopics(now, topics)
@@ -94,21 +105,11 @@ const checkTopicsCreated = (restore: RestoreContext, now: Survey, { topics }: Re
     : { state: 'not-started', detail: `${existing.length} of ${plural(topics.length, 'topic')} created`, measure }
 }
 
-const batchTopics = function* (topics: readonly NewTopic[]): Generator<readonly NewTopic[]> {
-  let [start, partitions] = [0, 0]
-  for (const [at, topic] of topics.entries()) {
-    if (at > start && (at - start >= TOPICS_PER_BATCH || partitions + topic.partitions > PARTITIONS_PER_BATCH)) {
-      yield topics.slice(start, at)
-      start = at
-      partitions = 0
-    }
-    partitions += topic.partitions
-  }
-  if (start < topics.length) yield topics.slice(start)
+const formatCreateCommand = (commands: PlatformCommands, { name, partitions, replicationFactor, configs }: NewTopic): string => {
+  const shape = ['--partitions', String(partitions), '--replication-factor', String(replicationFactor)]
+  const settings = Object.entries(configs).flatMap(([key, value]) => ['--config', `${key}=${value}`])
+  return commands.kafka('kafka-topics', ['--create', '--topic', name, ...shape, ...settings])
 }
-
-const toConfigArguments = (configs: Readonly<Record<string, string>>): readonly string[] =>
-  Object.entries(configs).flatMap(([key, value]) => ['--config', `${key}=${value}`])
 
 export const createRestoredTopics = (restore: RestoreContext): Step =>
   act<RestoreTopicsTarget>({
@@ -133,43 +134,20 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
     preview: ({ topics }, commands) => ({
       sentence: `create ${plural(topics.length, 'topic')}: ${joinTruncated(topics, 10)}`,
       changes: [restoresData(restore) ? 'they keep every record until loading is finished' : 'they are empty and have their old settings'],
-      commands: getTopicPlans(restore, { topics })
-        .slice(0, 5)
-        .map((plan) =>
-          commands.kafka('kafka-topics', [
-            '--create',
-            '--topic',
-            plan.target,
-            '--partitions',
-            String(plan.partitions),
-            '--replication-factor',
-            String(plan.replicationFactor),
-            ...toConfigArguments(getInitialTopicConfigs(restore, plan)),
-          ]),
-        ),
+      commands: toNewTopics(restore, getTopicPlans(restore, { topics }).slice(0, 5)).map((topic) => formatCreateCommand(commands, topic)),
     }),
     act: async (world, target, signal) => {
-      const planned = getTopicPlans(restore, target).map(
-        (plan): NewTopic => ({
-          name: plan.target,
-          partitions: plan.partitions,
-          replicationFactor: plan.replicationFactor,
-          configs: getInitialTopicConfigs(restore, plan),
-        }),
-      )
+      const planned = toNewTopics(restore, getTopicPlans(restore, target))
       let done = 0
-      for (const batch of batchTopics(planned)) {
+      for (const batch of inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_BATCH, TOPICS_PER_BATCH)) {
         const refused = await world.change.restore.createTopics(batch, signal)
-        const [first] = [...refused].filter(([, text]) => !text.includes(TOPIC_EXISTS_ERROR))
+        const first = [...refused].find(([, text]) => !text.includes('TOPIC_ALREADY_EXISTS'))
         if (first !== undefined) throw new KdrError(`topic ${first[0]} was not created: ${first[1]}`, { code: 'topic-not-created' })
         done += batch.length
         world.reportProgress({ detail: 'creating', measure: { done, total: planned.length, unit: 'topics' } })
       }
     },
     expect: (now, target) =>
-      projectTopics(now, toTopicShapes(getTopicPlans(restore, target)), (topic, name) => {
-        const plan = indexTopicPlans(restore.plan.value()).get(name)
-        return plan === undefined ? topic : { ...topic, overrides: known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected') }
-      }),
+      withTopicOverrides(restore, now, target, (plan) => known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected')),
     done: (now, target) => checkTopicsCreated(restore, now, target),
   })

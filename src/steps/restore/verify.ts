@@ -12,28 +12,30 @@ import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic
 import { compact } from '../../collections.ts'
 import { act, type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
-import { joinTruncated } from '../../judgement/findings.ts'
+import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import type { OffsetExtent } from '../../model/contents.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { Survey } from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
+import { firstTimeOnly } from '../../ports/retry.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Instant, minutes, plural, seconds } from '../../units.ts'
+import { surveyUntil } from '../polling.ts'
 import type { GroupRestorePlan } from './consumer-groups.ts'
 import {
   checkLoadProgress,
   computeCompareConcurrency,
   countExpiredRecords,
-  emptyStoredPartition,
   findTargetExtent,
   findTopicOverrides,
   formatTargetPartition,
-  indexStoredPartitions,
+  getStoredPartition,
   listLoadOnlyConfigs,
   listPartitionsBeforeBase,
-  openChosenChain,
+  openStoredPartitions,
   type RestoreContext,
+  readChosenMetadata,
   restoresData,
   restoresMetadata,
   toTargetPartition,
@@ -47,7 +49,6 @@ import { describeTopicMismatches } from './topics.ts'
 const MAX_SAMPLED_PARTITIONS = 200
 /** After these attempts, a dead broker's partitions have a new leader. */
 const MAX_SURVEY_ATTEMPTS = 30
-const SURVEY_INTERVAL_MS = seconds(2)
 
 type CompareWorld = Pick<LoadWorld, 'survey' | 'reportProgress' | 'clock' | 'backup'>
 
@@ -58,24 +59,19 @@ export const samplePartitionPlans = (partitions: readonly PartitionRestorePlan[]
   return all.filter((_, index) => index % stride === 0)
 }
 
-const listUnreadablePartitions = (now: Survey, plans: readonly PartitionRestorePlan[]): readonly string[] =>
-  plans.filter((plan) => findTargetExtent(now, plan) === null || findTopicOverrides(now, plan.target) === null).map(formatTargetPartition)
-
 /** A survey that shows the contents and settings of every partition in `plans`. Throws `not-compared`. */
 const surveyUntilReadable = async (world: CompareWorld, plans: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<Survey> => {
-  for (let attempt = 1; ; attempt += 1) {
-    const now = await world.survey(['contents'])
-    const unreadable = listUnreadablePartitions(now, plans)
-    if (unreadable.length === 0) return now
-    if (attempt === MAX_SURVEY_ATTEMPTS)
-      throw new KdrError(`the offsets or settings of ${joinTruncated(unreadable, 3)} could not be read: kdr has compared nothing`, {
-        code: 'not-compared',
-        exit: 'unknown',
-        hint: 'run kdr diagnose; once the brokers answer, run the same command again: the loaded records stay',
-      })
-    if (attempt === 1) world.reportProgress({ detail: `waiting for the offsets and settings of ${joinTruncated(unreadable, 3)}` })
-    await world.clock.sleep(SURVEY_INTERVAL_MS, signal)
-  }
+  const listUnreadable = (now: Survey) => plans.filter((plan) => findTargetExtent(now, plan) === null || findTopicOverrides(now, plan.target) === null)
+  const nameUnreadable = (now: Survey) => joinTruncatedBy(listUnreadable(now), formatTargetPartition, 3)
+  const isReadable = (now: Survey) => listUnreadable(now).length === 0
+  const onWait = firstTimeOnly((now: Survey) => world.reportProgress({ detail: `waiting for the offsets and settings of ${nameUnreadable(now)}` }))
+  const last = await surveyUntil(world, isReadable, { aspects: ['contents'], every: seconds(2), attempts: MAX_SURVEY_ATTEMPTS, signal, onWait })
+  if (isReadable(last)) return last
+  throw new KdrError(`the offsets or settings of ${nameUnreadable(last)} could not be read: kdr has compared nothing`, {
+    code: 'not-compared',
+    exit: 'unknown',
+    hint: 'run kdr diagnose; once the brokers answer, run the same command again: the loaded records stay',
+  })
 }
 
 /** Nothing expires in a topic while kdr loads it, so missing first records were deleted by another client. */
@@ -88,10 +84,10 @@ const recordsDeletedError = (plan: PartitionRestorePlan, { start }: OffsetExtent
 /** The number of partitions in which at least one record could be compared. Throws `restore-differs` (exit 21) and `restored-deleted`. */
 export const compareBoundaryRecords = async (
   world: CompareWorld,
-  { options, stored }: { readonly options: Pick<LoadSource['options'], 'toTime'>; readonly stored: LoadSource['stored'] },
+  { options, stored }: LoadSource,
   plans: readonly PartitionRestorePlan[],
   signal: AbortSignal,
-): Promise<number> => {
+) => {
   const now = await surveyUntilReadable(world, plans, signal)
   const compared = await mapConcurrently(plans, computeCompareConcurrency(stored.values()), async (plan) => {
     const partitionBackup = stored.get(plan)
@@ -124,10 +120,6 @@ export const compareBoundaryRecords = async (
   return compared.filter((same) => same).length
 }
 
-interface CompareRecordsTarget {
-  readonly partitions: number
-}
-
 const describeComparison = (compared: number, sampled: number): string => {
   if (compared === 0) return `nothing to compare: the first and last records of ${plural(sampled, 'partition')} have expired or were compacted`
   const rest = compared < sampled ? `; ${sampled - compared} more could not be compared` : ''
@@ -137,7 +129,7 @@ const describeComparison = (compared: number, sampled: number): string => {
 export const compareRestoredRecords = (restore: RestoreContext): Step => {
   const sample = () => samplePartitionPlans(restore.plan.value().partitions)
   let compared: string | null = null
-  return act<CompareRecordsTarget>({
+  return act<{ readonly partitions: number }>({
     id: 'compare-records',
     title: 'Compare first and last records with the backup',
     why: 'A matching count does not prove that the records are the same.',
@@ -152,12 +144,9 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
     act: async (world, { partitions }, signal) => {
       if ((await restore.sharing?.loaders?.finished(world.run, signal)) === true) {
         compared = 'each pod has compared the partitions that it loaded'
-        return undefined
+        return
       }
-      const stored = indexStoredPartitions(
-        await openChosenChain(restore, world, signal),
-        restore.plan.value().topics.map(({ topic }) => topic),
-      )
+      const stored = await openStoredPartitions(restore, world, signal)
       compared = describeComparison(await compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal), partitions)
     },
     expect: (now) => now,
@@ -177,21 +166,13 @@ const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): 
 const computeRestoredUntil = ({ maxTimestamp }: StoredPartition, toTime: Instant | null): Instant =>
   toTime === null ? maxTimestamp : Math.min(maxTimestamp, toTime)
 
-const listRestoredPartitions = async (
-  restore: RestoreContext,
-  world: Pick<ReadWorld, 'clock' | 'reportProgress'>,
-  now: Survey,
-  signal: AbortSignal,
-): Promise<readonly RestoredPartition[]> => {
-  const { topics, partitions } = restore.plan.value()
+const listRestoredPartitions = async (restore: RestoreContext, world: ReadWorld, now: Survey, signal: AbortSignal): Promise<readonly RestoredPartition[]> => {
+  const { partitions } = restore.plan.value()
   if (partitions.length === 0) return []
-  const stored = indexStoredPartitions(
-    await openChosenChain(restore, world, signal),
-    topics.map(({ topic }) => topic),
-  )
+  const stored = await openStoredPartitions(restore, world, signal)
   const toRow = (plan: PartitionRestorePlan): RestoredPartition => {
     const { target, partition, how, base, records, gone } = plan
-    const partitionBackup = stored.get(plan) ?? emptyStoredPartition(plan.topic, partition)
+    const partitionBackup = getStoredPartition(stored, plan)
     return {
       topic: target,
       partition,
@@ -214,9 +195,8 @@ const listUnreadableConfigs = (restore: RestoreContext, now: Survey): readonly s
 const listMismatchedConfigs = (restore: RestoreContext, now: Survey): readonly string[] =>
   restore.plan.value().topics.flatMap((plan) => {
     const current = findTopicOverrides(now, plan.target)
-    return current !== null && Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listLoadOnlyConfigs(plan))).length === 0
-      ? []
-      : [plan.target]
+    const matches = current !== null && Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listLoadOnlyConfigs(plan))).length === 0
+    return matches ? [] : [plan.target]
   })
 
 /** `skipReason` says why the result can no longer be checked, for example because applications write again. */
@@ -254,12 +234,8 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
   })
 
 const listBackupGaps = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal): Promise<readonly NotRestoredItem[]> => {
-  const chosen = restore.plan.value().topics.map(({ topic }) => topic)
-  const stored = indexStoredPartitions(await openChosenChain(restore, world, signal), chosen)
-  const lacking: NotRestoredItem[] = []
-  for (const partition of stored.values())
-    for (const { from: first, to, why } of partition.gaps) lacking.push({ what: `${formatPartition(partition)} ${first} to ${to}`, why })
-  return lacking
+  const stored = [...(await openStoredPartitions(restore, world, signal)).values()]
+  return stored.flatMap((partition) => partition.gaps.map(({ from, to, why }) => ({ what: `${formatPartition(partition)} ${from} to ${to}`, why })))
 }
 
 /** Lists the metadata that this restore did not bring back, apart from what no restore can. */
@@ -271,16 +247,12 @@ const listUnrestoredPasswords: UnrestoredLister = ({ scramUsers }) =>
     why: `Kafka does not reveal passwords: set the password again (${mechanisms.map(({ mechanism, iterations }) => `${mechanism}, ${iterations} iterations`).join('; ')})`,
   }))
 
-const listUnrestoredMetadata = async (
+const listUnrestoredMetadata = (
   restore: RestoreContext,
-  world: ReadWorld,
+  metadata: BackupMetadata,
   now: Survey,
   listUnrestored: UnrestoredLister,
-  signal: AbortSignal,
-): Promise<readonly NotRestoredItem[]> => {
-  if (!restoresMetadata(restore)) return []
-  const metadata = await (await openChosenChain(restore, world, signal)).archives.at(-1)?.metadata(signal)
-  if (metadata === undefined) return []
+): readonly NotRestoredItem[] => {
   const acls = metadata.acls.length - (hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).length : 0)
   const quotas = metadata.quotas.length - selectQuotasToRestore(restore, metadata.quotas).length
   const partly = 'only part of the backup was restored, or the topics have new names'
@@ -303,11 +275,7 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
     ...chosen.value().incomplete.map((why) => ({ what: 'part of the backup', why })),
   ])
 
-export const reportRestore = (
-  restore: RestoreContext,
-  groupPlan: Decision<GroupRestorePlan>,
-  listUnrestored: UnrestoredLister = listUnrestoredPasswords,
-): Step =>
+export const reportRestore = (restore: RestoreContext, groupPlan: Decision<GroupRestorePlan>, listUnrestored = listUnrestoredPasswords): Step =>
   decide<RestoreReport>({
     id: RESTORE_REPORT_STEP_ID,
     title: 'List what was restored and what was not',
@@ -333,7 +301,7 @@ export const reportRestore = (
         notRestored: [
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
-          ...(await listUnrestoredMetadata(restore, world, now, listUnrestored, signal)),
+          ...(restoresMetadata(restore) ? listUnrestoredMetadata(restore, await readChosenMetadata(restore, world, signal), now, listUnrestored) : []),
           ...groupPlan.value().notRestored,
           ...listOmittedRecords(restore),
         ],
@@ -342,13 +310,9 @@ export const reportRestore = (
       return { target: report }
     },
     preview: ({ notRestored }) => `write the report; ${plural(notRestored.length, 'item')} cannot be restored`,
-    summary: ({ records, topics, notRestored }) =>
-      `${plural(topics, 'topic')}, ${plural(records, 'record')}${
-        notRestored.length === 0
-          ? ''
-          : `; not restored: ${notRestored
-              .map(({ what }) => what)
-              .slice(0, 5)
-              .join(', ')}${notRestored.length > 5 ? ' …' : ''}`
-      }`,
+    summary: ({ records, topics, notRestored }) => {
+      const restored = `${plural(topics, 'topic')}, ${plural(records, 'record')}`
+      const names = notRestored.slice(0, 5).map(({ what }) => what)
+      return names.length === 0 ? restored : `${restored}; not restored: ${names.join(', ')}${notRestored.length > 5 ? ' …' : ''}`
+    },
   }).step

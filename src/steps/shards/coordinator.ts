@@ -1,11 +1,27 @@
-// The coordinator of a sharded restore. It publishes the plan, stops the workers of earlier restores, and claims a
-// shard, which tells the workers to begin. There are two modes:
-// - With --shard 1/4 it loads its own shard, and takes over the shard of a worker that never comes or has stopped.
-// - With --in-cluster, pods load the records. The coordinator loads nothing and watches the partitions grow.
+// The coordinator of a sharded restore, and the protocol of all its processes. They share only the cluster, whose offsets
+// show the progress, and marker files in the backup store, each written once (backup/restore/shard-markers.ts). The files
+// of one load are named `restores/<cluster>.<run>-<random>.*.json`. With --shard 1/N the coordinator loads shard 1
+// itself. With --in-cluster, pods load all shards, and the coordinator loads nothing.
+//
+//  1. Before the first change of its run, the coordinator stops the loads of other runs (`stopEarlierLoadsFirst`): it writes
+//     their `over` marker, waits for their writers as in 5, and removes their files.
+//  2. It publishes `plan`: options, archives, partitions and one producer id for all processes. A resumed run keeps its load
+//     if the plan is the same. Then it stops every other load again: of two runs that begin together, one sees the other.
+//  3. It claims its shard. With --shard that is shard 1, after it has loaded `_schemas` as shard 0. With pods it is shard 0.
+//  4. A worker (worker.ts) waits for that claim, checks that plan and archives are the ones it means and that the topics are
+//     in load mode, and claims its own shard. Each process computes the same assignment of partitions from the plan.
+//  5. A claim is the file `shard-<shard>.<n>` with the next free n, and the highest n owns the shard. The new owner waits until
+//     each earlier one has written `shard-<shard>.<n>.left` or is proven gone, for at most 2 min (backup/restore/shard-lease.ts).
+//  6. A process writes records only while it has a lease: every 5 s it reads the markers and the cluster id, which counts for
+//     20 s. It stops at a higher claim (`shard-taken`), and at `over`, a missing plan or another cluster (`load-over`).
+//  7. The owner continues each partition at its log end offset (restore/loader.ts), and then writes `left`.
+//  8. The coordinator watches the offsets (monitors.ts). With --shard it takes over a shard that loads nothing for too long, as
+//     in 5. With pods it waits until each has loaded and compared its shard; a pod that finds no coordinator for 10 min before 4 ends.
+//  9. At the end the coordinator writes `over` and removes the files, unless another process has claimed its shard. After an
+//     error it only writes `over`: --shard workers then wait for the resumed run. Pods go on after Ctrl-C or an unknown outcome.
 import {
   acquireRestoreShard,
   type HeldRestoreShard,
-  isShardTakenError,
   LEASE_POLL_INTERVAL_MS,
   LoadWriteLease,
   type ShardedLoadPorts,
@@ -13,7 +29,6 @@ import {
 } from '../../backup/restore/shard-lease.ts'
 import {
   buildRunLoadPrefix,
-  type LoadMarkerStore,
   listShardedLoads,
   POD_COORDINATOR_SHARD,
   publishLoadPlan,
@@ -25,16 +40,14 @@ import {
 } from '../../backup/restore/shard-markers.ts'
 import { isSameTarget } from '../../engine/journal-values.ts'
 import { act, isWriteStep, type Step } from '../../engine/step.ts'
-import { KdrError } from '../../errors.ts'
-import type { ProducerIdentity } from '../../ports/kafka-backup.ts'
+import { hasCode, KdrError, onCode } from '../../errors.ts'
+import { poll } from '../../ports/retry.ts'
 import type { RestoreWorkerPods } from '../../ports/workers.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
-import { countUnloadedRecords, findTargetExtent, needsReplacement, type RestoreContext, restoresData } from '../restore/context.ts'
+import { isFullyLoaded, needsReplacement, type RestoreContext, restoresData } from '../restore/context.ts'
 import { assignPartitionsToShards, isSchemasPartition, type LoadSource, type LoadWorld, loadPlannedPartitions } from '../restore/loader.ts'
 import { LoaderPodMonitor, WorkerShardMonitor } from './monitors.ts'
-
-// A restore may be given up while some of its workers still load. The next restore on this cluster stops them before it changes anything.
 
 export const readClusterId = async ({ backup }: Pick<LoadWorld, 'backup'>, signal: AbortSignal): Promise<string | null> =>
   (await backup.topics([], signal)).clusterId
@@ -45,25 +58,25 @@ const buildSharedLoadPorts = (world: LoadWorld, { markers }: ShardedLoadSetup): 
   cluster: (signal) => readClusterId(world, signal),
 })
 
-const isStoreDenied = (error: unknown): boolean => error instanceof KdrError && error.code === 'store-denied'
+const reportTo = (world: LoadWorld) => (detail: string) => world.reportProgress({ detail })
+
+/** A wait must end with the first Ctrl-C. */
+const withInterrupt = (world: LoadWorld, signal: AbortSignal): AbortSignal => AbortSignal.any([signal, world.interruptSignal])
 
 /** Stops the loads that kdr can list. If it may not list them, the operator got a warning before the first change. */
 const stopEarlierLoads = async (world: WriteWorld, sharing: ShardedLoadSetup, signal: AbortSignal): Promise<void> => {
   const cluster = await readClusterId(world, signal)
   if (cluster === null) return
-  const loads = await listShardedLoads(sharing.markers, cluster, signal).catch((error: unknown) => {
-    if (isStoreDenied(error)) return []
-    throw error
-  })
+  const loads = await listShardedLoads(sharing.markers, cluster, signal).catch(onCode([], 'store-denied'))
   const ownPrefix = buildRunLoadPrefix(cluster, world.run)
   const others = loads.filter(({ id, over }) => over || !id.startsWith(ownPrefix))
-  if (others.length > 0) await stopShardedLoads(buildSharedLoadPorts(world, sharing), others, (detail) => world.reportProgress({ detail }), signal)
+  if (others.length > 0) await stopShardedLoads(buildSharedLoadPorts(world, sharing), others, reportTo(world), signal)
 }
 
 const canListLoads = ({ markers }: ShardedLoadSetup, signal: AbortSignal): Promise<boolean> =>
   listShardedLoads(markers, '', signal).then(
     () => true,
-    (error: unknown) => !isStoreDenied(error),
+    (error: unknown) => !hasCode(error, 'store-denied'),
   )
 
 /** Wraps steps, so that the first change of the run stops earlier loads. */
@@ -94,69 +107,45 @@ export const stopEarlierLoadsFirst = (sharing: ShardedLoadSetup | undefined): ((
   }
 }
 
-interface StartedLoad {
-  readonly cluster: string
-  readonly load: ShardedLoad
-  /** All shards of this load write as this producer. */
-  readonly producer: ProducerIdentity
+interface Coordinator {
+  readonly world: WriteWorld
+  readonly restore: RestoreContext
+  readonly sharing: ShardedLoadSetup
+  readonly source: LoadSource
 }
 
 /** The load that this run began before it was killed, if its plan is still the same; else null. */
-const findResumableLoad = async (
-  notes: LoadMarkerStore,
-  restore: RestoreContext,
-  cluster: string,
-  run: string,
-  shardCount: number,
-  signal: AbortSignal,
-): Promise<StartedLoad | null> => {
-  const loads = await listShardedLoads(notes, cluster, signal)
-  const load = loads.findLast(({ id, over }) => !over && id.startsWith(buildRunLoadPrefix(cluster, run)))
+const findResumableLoad = async ({ world, restore, sharing: { markers } }: Coordinator, cluster: string, shardCount: number, signal: AbortSignal) => {
+  const loads = await listShardedLoads(markers, cluster, signal)
+  const load = loads.findLast(({ id, over }) => !over && id.startsWith(buildRunLoadPrefix(cluster, world.run)))
   if (load === undefined) return null
-  const read = await readLoadPlan(notes, load, signal).catch((error: unknown) => {
-    if (error instanceof KdrError && error.code === 'shard-unreadable') return null
-    throw error
-  })
-  if (read === null) return null
-  const { plan, partitions } = read
-  return plan.of === shardCount && isSameTarget(partitions, restore.plan.value().partitions) ? { cluster, load, producer: plan.producer } : null
+  const read = await readLoadPlan(markers, load, signal).catch(onCode(null, 'shard-unreadable'))
+  return read?.plan.of === shardCount && isSameTarget(read.partitions, restore.plan.value().partitions) ? { load, producer: read.plan.producer } : null
 }
 
-const publishNewLoad = async (
-  world: WriteWorld,
-  restore: RestoreContext,
-  notes: LoadMarkerStore,
-  cluster: string,
-  shardCount: number,
-  signal: AbortSignal,
-): Promise<StartedLoad> => {
+const publishNewLoad = async ({ world, restore, sharing: { markers } }: Coordinator, cluster: string, shardCount: number, signal: AbortSignal) => {
   const { run, clock, change } = world
   const load: ShardedLoad = { id: `${buildRunLoadPrefix(cluster, run)}${clock.randomHex(3)}`, over: false, claims: new Map() }
   const producer = await change.restore.producer(signal)
   const { archives } = restore.chosen.value()
-  const plan: ShardedLoadPlan = { schema: 'kdr/restore-plan/1', run, by: notes.processes.own, of: shardCount, options: restore.options, archives, producer }
-  await publishLoadPlan(notes, load.id, plan, restore.plan.value().partitions, signal)
-  return { cluster, load, producer }
+  const plan: ShardedLoadPlan = { schema: 'kdr/restore-plan/1', run, by: markers.processes.own, of: shardCount, options: restore.options, archives, producer }
+  await publishLoadPlan(markers, load.id, plan, restore.plan.value().partitions, signal)
+  return { load, producer }
 }
 
-/** When it returns, only the workers of this load write to this cluster. */
-const beginSharedLoad = async (
-  world: WriteWorld,
-  restore: RestoreContext,
-  sharing: ShardedLoadSetup,
-  shardCount: number,
-  signal: AbortSignal,
-): Promise<StartedLoad> => {
-  const { markers } = sharing
+/** Step 2. When it returns, only the workers of this load write to this cluster. */
+const beginSharedLoad = async (coordinator: Coordinator, shardCount: number, signal: AbortSignal) => {
+  const { world, sharing } = coordinator
   const cluster = await readClusterId(world, signal)
   if (cluster === null) throw new KdrError('the brokers do not tell the id of the cluster, which several kdr need', { code: 'not-seen', exit: 'unknown' })
-  const started =
-    (await findResumableLoad(markers, restore, cluster, world.run, shardCount, signal)) ??
-    (await publishNewLoad(world, restore, markers, cluster, shardCount, signal))
-  // Only now: of two runs that begin at the same time, at least one sees the plan of the other.
-  const others = (await listShardedLoads(markers, cluster, signal)).filter(({ id }) => id !== started.load.id)
-  if (others.length > 0) await stopShardedLoads(buildSharedLoadPorts(world, sharing), others, (detail) => world.reportProgress({ detail }), signal)
-  return started
+  const { load, producer } =
+    (await findResumableLoad(coordinator, cluster, shardCount, signal)) ?? (await publishNewLoad(coordinator, cluster, shardCount, signal))
+  const ports = buildSharedLoadPorts(world, sharing)
+  const others = (await listShardedLoads(sharing.markers, cluster, signal)).filter(({ id }) => id !== load.id)
+  if (others.length > 0) await stopShardedLoads(ports, others, reportTo(world), signal)
+  const lease = new LoadWriteLease(load, cluster, ports)
+  const claimShard = (shard: number, isCoordinator = false) => acquireRestoreShard(lease, ports, shard, reportTo(world), signal, isCoordinator)
+  return { load, producer, lease, claimShard }
 }
 
 /** The schemas are a shard of their own, so that only one process writes them. */
@@ -180,32 +169,25 @@ const monitorWhile = async (refresh: () => Promise<void>, clock: WriteWorld['clo
   await monitoring
 }
 
-interface CoordinatorContext {
+interface SupervisionContext {
   readonly world: WriteWorld
-  readonly permit: LoadWriteLease
+  readonly lease: LoadWriteLease
   readonly monitor: WorkerShardMonitor
   readonly load: (shard: number, claim: HeldRestoreShard) => Promise<void>
   readonly claimShard: (shard: number) => Promise<HeldRestoreShard>
-  /** A wait must end with the first Ctrl-C. */
   readonly stopSignal: AbortSignal
 }
 
-const takeOverShard = async ({ claimShard, load }: CoordinatorContext, shard: number): Promise<void> => {
+const takeOverShard = async ({ claimShard, load }: SupervisionContext, shard: number): Promise<void> => {
   const claim = await claimShard(shard)
-  try {
-    await load(shard, claim)
-  } catch (error) {
-    if (!isShardTakenError(error)) throw error
-  } finally {
-    await claim.release()
-  }
+  await load(shard, claim).catch(onCode(undefined, 'shard-taken')).finally(claim.release)
 }
 
 /** Returns when every shard is loaded. */
-const loadAndSupervise = async (context: CoordinatorContext, ownClaim: HeldRestoreShard): Promise<void> => {
-  const { world, permit, monitor, load, stopSignal } = context
+const loadAndSupervise = async (context: SupervisionContext, ownClaim: HeldRestoreShard): Promise<void> => {
+  const { world, lease, monitor, load, stopSignal } = context
   const { clock } = world
-  const refresh = async () => monitor.update(await world.survey(['contents']), permit.load, clock.monotonic())
+  const refresh = async () => monitor.update(await world.survey(['contents']), lease.load, clock.monotonic())
   await monitorWhile(refresh, clock, () => load(1, ownClaim))
   for (await refresh(); !monitor.allLoaded; await refresh()) {
     ownClaim.mayWrite()
@@ -218,23 +200,13 @@ const loadAndSupervise = async (context: CoordinatorContext, ownClaim: HeldResto
   }
 }
 
-export const coordinateShards = async (
-  world: WriteWorld,
-  restore: RestoreContext,
-  sharing: ShardedLoadSetup,
-  shardCount: number,
-  source: LoadSource,
-  signal: AbortSignal,
-): Promise<void> => {
-  const { clock, reportProgress } = world
+export const coordinateShards = async (coordinator: Coordinator, shardCount: number, signal: AbortSignal): Promise<void> => {
+  const { world, restore, sharing, source } = coordinator
+  const { clock } = world
   const { markers, takeoverTimeout } = sharing
   const plans = restore.plan.value().partitions
-  const stopSignal = AbortSignal.any([signal, world.interruptSignal])
-  const { load, cluster, producer } = await beginSharedLoad(world, restore, sharing, shardCount, stopSignal)
-  const ports = buildSharedLoadPorts(world, sharing)
-  const permit = new LoadWriteLease(load, cluster, ports)
-  const claimShard = (shard: number, isCoordinator = false): Promise<HeldRestoreShard> =>
-    acquireRestoreShard(permit, ports, shard, (detail) => reportProgress({ detail }), stopSignal, isCoordinator)
+  const stopSignal = withInterrupt(world, signal)
+  const { load, producer, lease, claimShard } = await beginSharedLoad(coordinator, shardCount, stopSignal)
   let ownClaim: HeldRestoreShard | null = null
   try {
     const schemas = plans.filter(isSchemasPartition)
@@ -250,75 +222,54 @@ export const coordinateShards = async (
     const shared = { producer, others: () => monitor.describeProblems(clock.monotonic()) }
     const loadShare = (shard: number, { mayWrite }: HeldRestoreShard) =>
       loadPlannedPartitions(world, source, shares[shard - 1] ?? [], { ...shared, mayWrite }, signal)
-    await loadAndSupervise({ world, permit, monitor, load: loadShare, claimShard, stopSignal }, ownClaim).finally(ownClaim.release)
+    await loadAndSupervise({ world, lease, monitor, load: loadShare, claimShard, stopSignal }, ownClaim).finally(ownClaim.release)
   } catch (error) {
     // The workers stop, and wait until this run resumes. Without the end marker, they finish their shards.
     await ownClaim?.end()
     throw error
   } finally {
-    permit.close()
+    lease.close()
   }
   if (await ownClaim.end()) await removeLoadMarkers(markers, load, signal)
 }
 
-/** Returns when every pod has loaded its shard and compared it. */
-const waitForLoaderPods = async (
-  world: WriteWorld,
-  loaders: RestoreWorkerPods,
-  ownClaim: HeldRestoreShard,
-  monitor: LoaderPodMonitor,
-  signal: AbortSignal,
-): Promise<void> => {
+export const coordinateLoaderPods = async (coordinator: Coordinator, loaders: RestoreWorkerPods, signal: AbortSignal): Promise<void> => {
+  const { world, restore, sharing, source } = coordinator
   const { clock } = world
-  while (!loaders.done()) {
-    ownClaim.mayWrite()
-    monitor.update(await world.survey(['contents']), clock.monotonic())
-    world.reportProgress(monitor.describeProgress())
-    await clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
-  }
-}
-
-export const coordinateLoaderPods = async (
-  world: WriteWorld,
-  restore: RestoreContext,
-  sharing: ShardedLoadSetup,
-  loaders: RestoreWorkerPods,
-  source: LoadSource,
-  signal: AbortSignal,
-): Promise<void> => {
-  const { clock, reportProgress } = world
-  const stopSignal = AbortSignal.any([signal, world.interruptSignal])
+  const stopSignal = withInterrupt(world, signal)
   // The pods are gone if the run was stopped.
-  await loaders.start(world.run, (detail) => reportProgress({ detail }), stopSignal)
-  const { load, cluster } = await beginSharedLoad(world, restore, sharing, loaders.workers, stopSignal)
-  const ports = buildSharedLoadPorts(world, sharing)
-  const permit = new LoadWriteLease(load, cluster, ports)
+  await loaders.start(world.run, reportTo(world), stopSignal)
+  const { load, lease, claimShard } = await beginSharedLoad(coordinator, loaders.workers, stopSignal)
   let ownClaim: HeldRestoreShard | null = null
   try {
     // The pods begin when they see this claim.
-    ownClaim = await acquireRestoreShard(permit, ports, POD_COORDINATOR_SHARD, (detail) => reportProgress({ detail }), stopSignal)
+    ownClaim = await claimShard(POD_COORDINATOR_SHARD)
+    const { mayWrite, release } = ownClaim
     const plans = assignPartitionsToShards(restore.plan.value().partitions, source.stored, loaders.workers, true)
     const monitor = new LoaderPodMonitor(plans, (plan) => source.stored.get(plan)?.bytes ?? 0, clock.monotonic())
-    await waitForLoaderPods(world, loaders, ownClaim, monitor, stopSignal).finally(ownClaim.release)
+    const checkPods = async (): Promise<boolean> => {
+      if (loaders.done()) return true
+      mayWrite()
+      monitor.update(await world.survey(['contents']), clock.monotonic())
+      world.reportProgress(monitor.describeProgress())
+      return false
+    }
+    await poll(clock, checkPods, { until: (done) => done, every: LEASE_POLL_INTERVAL_MS, signal: stopSignal }).finally(release)
   } catch (error) {
     // After Ctrl-C, the pods go on unless the operator deletes them. They also do if only this machine has lost its network.
-    if (!world.interruptSignal.aborted && !(error instanceof KdrError && error.code === 'outcome-unknown')) await ownClaim?.end()
+    if (!world.interruptSignal.aborted && !hasCode(error, 'outcome-unknown')) await ownClaim?.end()
     throw error
   } finally {
-    permit.close()
+    lease.close()
   }
   if (await ownClaim.end()) await removeLoadMarkers(sharing.markers, load, signal)
 }
 
 // The pods start before the first change: a missing image, Secret or Kubernetes node must not leave a cluster half restored.
 
-interface LoaderPodsTarget {
-  readonly workers: number
-}
-
 export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Step => {
   let started = false
-  return act<LoaderPodsTarget>({
+  return act<{ readonly workers: number }>({
     id: 'start-pods',
     title: 'Start the pods that load the records',
     why: 'Pods first read the whole backup. If it is damaged, or pods cannot start, kdr has changed nothing yet.',
@@ -331,9 +282,7 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
       const now = await world.survey(['partitions', 'contents'])
       const plan = restore.plan.value()
       const replaced = new Set(plan.topics.filter((topic) => needsReplacement(now, topic)).map(({ target }) => target))
-      const left = plan.partitions.some(
-        (each) => each.records > 0 && (replaced.has(each.target) || findTargetExtent(now, each) === null || countUnloadedRecords(now, each) > 0n),
-      )
+      const left = plan.partitions.some((each) => each.records > 0 && (replaced.has(each.target) || !isFullyLoaded(now, each)))
       return left ? { target: { workers: loaders.workers } } : { nothing: 'every partition already has its records' }
     },
     preview: ({ workers }) => ({
@@ -342,8 +291,7 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
       commands: [loaders.command],
     }),
     act: async (world, _, signal) => {
-      // A wait must end with the first Ctrl-C.
-      await loaders.start(world.run, (detail) => world.reportProgress({ detail }), AbortSignal.any([signal, world.interruptSignal]))
+      await loaders.start(world.run, reportTo(world), withInterrupt(world, signal))
       started = true
     },
     expect: (now) => now,

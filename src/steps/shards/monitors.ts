@@ -1,8 +1,8 @@
-// How the processes of a sharded restore watch each other. The coordinator computes each worker's progress from the
-// offsets in the cluster, and finds stalled shards. A pod checks that its coordinator is still alive.
+// How the processes of a sharded restore watch each other: step 8 of the protocol in coordinator.ts.
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { ShardedLoad } from '../../backup/restore/shard-markers.ts'
-import { errorMessage, KdrError } from '../../errors.ts'
+import { sumBy } from '../../collections.ts'
+import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { TargetIdentity } from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { raceAbort } from '../../ports/async.ts'
@@ -10,15 +10,31 @@ import type { Clock } from '../../ports/clock.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import { formatBytes, formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
-import { countUnloadedRecords, findTargetExtent, formatTargetPartition } from '../restore/context.ts'
+import { countUnloadedRecords, findTargetExtent, formatTargetPartition, sumPlannedRecords, sumUnloadedRecords } from '../restore/context.ts'
 
 const STALL_WARNING_MS: Millis = minutes(1)
 
-interface WorkerShardProgress {
-  readonly shard: number
+interface ShardProgress {
   readonly plans: readonly PartitionRestorePlan[]
   readonly total: number
   readonly remaining: number
+}
+
+const toUnloadedShard = (plans: readonly PartitionRestorePlan[]): ShardProgress => {
+  const total = sumPlannedRecords(plans)
+  return { plans, total, remaining: total }
+}
+
+const computePercentLoaded = ({ total, remaining }: ShardProgress): number => (total === 0 ? 100 : Math.floor((100 * (total - remaining)) / total))
+
+const measureShards = (shards: readonly ShardProgress[]) => ({
+  done: sumBy(shards, ({ total, remaining }) => total - remaining),
+  total: sumBy(shards, ({ total }) => total),
+  unit: 'records',
+})
+
+interface WorkerShardProgress extends ShardProgress {
+  readonly shard: number
   readonly claimCount: number
   readonly progressedAt: Millis
   /** A partition whose offsets kdr cannot read, and since when; null: it can read all. */
@@ -26,76 +42,66 @@ interface WorkerShardProgress {
 }
 
 export class WorkerShardMonitor {
-  readonly #of: number
-  readonly #patience: Millis
-  #others: readonly WorkerShardProgress[]
+  readonly #shardCount: number
+  readonly #stallTimeout: Millis
+  #workers: readonly WorkerShardProgress[]
 
   /** `shares`: the partitions of all shards; the first shard is the coordinator's. */
   constructor(shares: readonly (readonly PartitionRestorePlan[])[], stallTimeout: Millis, at: Millis) {
-    this.#of = shares.length
-    this.#patience = stallTimeout
-    this.#others = shares.slice(1).map((plans, index) => {
-      const total = plans.reduce((sum, { records, gone }) => sum + records - gone, 0)
-      return { shard: index + 2, plans, total, remaining: total, claimCount: 0, progressedAt: at, unreadable: null }
-    })
+    this.#shardCount = shares.length
+    this.#stallTimeout = stallTimeout
+    this.#workers = shares.slice(1).map((plans, index) => ({ ...toUnloadedShard(plans), shard: index + 2, claimCount: 0, progressedAt: at, unreadable: null }))
   }
 
   update(now: Survey, { claims }: ShardedLoad, at: Millis): void {
-    this.#others = this.#others.map((worker) => {
+    this.#workers = this.#workers.map((worker) => {
       const claimCount = claims.get(worker.shard)?.last ?? 0
       // A shard with unreadable offsets counts neither as loaded nor as stalled.
       const unreadable = worker.plans.find((plan) => findTargetExtent(now, plan) === null)
       if (unreadable !== undefined)
         return { ...worker, claimCount, progressedAt: at, unreadable: { name: formatTargetPartition(unreadable), since: worker.unreadable?.since ?? at } }
-      const remaining = worker.plans.reduce((sum, plan) => sum + Number(countUnloadedRecords(now, plan)), 0)
-      return {
-        ...worker,
-        claimCount,
-        remaining,
-        unreadable: null,
-        progressedAt: remaining < worker.remaining || claimCount > worker.claimCount ? at : worker.progressedAt,
-      }
+      const remaining = sumUnloadedRecords(now, worker.plans)
+      const progressedAt = remaining < worker.remaining || claimCount > worker.claimCount ? at : worker.progressedAt
+      return { ...worker, claimCount, remaining, unreadable: null, progressedAt }
     })
   }
 
   get measure() {
-    const [total, left] = this.#others.reduce(([all, open], worker) => [all + worker.total, open + worker.remaining], [0, 0])
-    return { done: total - left, total, unit: 'records' }
+    return measureShards(this.#workers)
   }
 
   get allLoaded(): boolean {
-    return this.#others.every(({ remaining }) => remaining === 0)
+    return this.#workers.every(({ remaining }) => remaining === 0)
+  }
+
+  #listIdle(at: Millis, length: Millis): WorkerShardProgress[] {
+    return this.#workers.filter(({ remaining, progressedAt }) => remaining > 0 && at - progressedAt >= length)
   }
 
   /** The shard that has loaded nothing for longest, if that is too long; null: none. */
   findStalledShard(at: Millis): number | null {
-    const late = this.#others
-      .filter(({ remaining, progressedAt }) => remaining > 0 && at - progressedAt >= this.#patience)
-      .sort((a, b) => a.progressedAt - b.progressedAt)
-    return late[0]?.shard ?? null
+    return this.#listIdle(at, this.#stallTimeout).sort((a, b) => a.progressedAt - b.progressedAt)[0]?.shard ?? null
   }
 
   /** Names stalled shards, and unreadable ones, for which kdr would otherwise wait in silence. null: none. */
   describeProblems(at: Millis): string | null {
-    const unreadable = this.#others.flatMap(({ shard, unreadable }) =>
+    const unreadable = this.#workers.flatMap(({ shard, unreadable }) =>
       unreadable === null || at - unreadable.since < STALL_WARNING_MS
         ? []
-        : [`kdr cannot read the offsets of ${unreadable.name}, which shard ${shard} of ${this.#of} loads: run kdr diagnose`],
+        : [`kdr cannot read the offsets of ${unreadable.name}, which shard ${shard} of ${this.#shardCount} loads: run kdr diagnose`],
     )
-    const stalled = this.#others.filter(({ remaining, progressedAt }) => remaining > 0 && at - progressedAt >= Math.min(STALL_WARNING_MS, this.#patience))
-    const text = stalled.map(({ shard, claimCount, progressedAt }) => {
+    const text = this.#listIdle(at, Math.min(STALL_WARNING_MS, this.#stallTimeout)).map(({ shard, claimCount, progressedAt }) => {
       const state = claimCount === 0 ? 'has not started' : `has loaded nothing for ${formatDuration(at - progressedAt)}`
-      const rest = this.#patience - (at - progressedAt)
-      return `shard ${shard} of ${this.#of} ${state}, kdr takes it over ${rest > 0 ? `in ${formatDuration(rest)}` : 'next'}`
+      const rest = this.#stallTimeout - (at - progressedAt)
+      return `shard ${shard} of ${this.#shardCount} ${state}, kdr takes it over ${rest > 0 ? `in ${formatDuration(rest)}` : 'next'}`
     })
-    const all = [...text, ...unreadable]
-    return all.length === 0 ? null : all.join('; ')
+    return [...text, ...unreadable].join('; ') || null
   }
 
   /** `waiting for shard 2 (40 %), shard 3 (not started)` */
   describeWait(at: Millis): string {
-    const open = this.#others.filter(({ remaining }) => remaining > 0)
-    const text = open.map(({ shard, total, remaining }) => `shard ${shard} (${Math.floor((100 * (total - remaining)) / total)} %)`)
+    const open = this.#workers.filter(({ remaining }) => remaining > 0)
+    const text = open.map((worker) => `shard ${worker.shard} (${computePercentLoaded(worker)} %)`)
     const problem = this.describeProblems(at)
     return `waiting for ${text.join(', ')}${problem === null ? '' : `: ${problem}`}`
   }
@@ -103,64 +109,48 @@ export class WorkerShardMonitor {
 
 const MAX_LISTED_PODS = 8
 
-interface PodShardProgress {
-  readonly plans: readonly PartitionRestorePlan[]
-  readonly records: number
-  readonly remaining: number
-}
-
-const computePercentLoaded = ({ records, remaining }: PodShardProgress): number => (records === 0 ? 100 : Math.floor((100 * (records - remaining)) / records))
-
 export class LoaderPodMonitor {
-  readonly #bytesOf: (plan: PartitionRestorePlan) => number
+  readonly #getBytes: (plan: PartitionRestorePlan) => number
   readonly #began: Millis
-  #shares: readonly PodShardProgress[]
+  #shares: readonly ShardProgress[]
   /** Stored bytes that are not loaded yet: at the first update, and now. */
   #bytes: { readonly first: number; readonly now: number } | null = null
-  #took: Millis = 0
-  #unseen: string | null = null
+  #elapsed: Millis = 0
+  #unreadable: string | null = null
 
-  constructor(shares: readonly (readonly PartitionRestorePlan[])[], bytesOf: (plan: PartitionRestorePlan) => number, began: Millis) {
-    this.#bytesOf = bytesOf
+  constructor(shares: readonly (readonly PartitionRestorePlan[])[], getBytes: (plan: PartitionRestorePlan) => number, began: Millis) {
+    this.#getBytes = getBytes
     this.#began = began
-    this.#shares = shares.map((plans) => {
-      const records = plans.reduce((sum, plan) => sum + plan.records - plan.gone, 0)
-      return { plans, records, remaining: records }
-    })
+    this.#shares = shares.map(toUnloadedShard)
   }
 
   update(now: Survey, at: Millis): void {
-    const unreadable = this.#shares.flatMap(({ plans }) => plans).find((plan) => findTargetExtent(now, plan) === null)
-    this.#unseen = unreadable === undefined ? null : formatTargetPartition(unreadable)
+    const plans = this.#shares.flatMap((share) => share.plans)
+    const unreadable = plans.find((plan) => findTargetExtent(now, plan) === null)
+    this.#unreadable = unreadable === undefined ? null : formatTargetPartition(unreadable)
     // A partition with unreadable offsets does not count as loaded.
     if (unreadable !== undefined) return
-    let bytes = 0
-    this.#shares = this.#shares.map((share) => {
-      let remaining = 0
-      for (const plan of share.plans) {
-        const open = Number(countUnloadedRecords(now, plan))
-        remaining += open
-        if (open > 0) bytes += (this.#bytesOf(plan) * open) / plan.records
-      }
-      return { ...share, remaining }
+    this.#shares = this.#shares.map((share) => ({ ...share, remaining: sumUnloadedRecords(now, share.plans) }))
+    const bytes = sumBy(plans, (plan) => {
+      const open = Number(countUnloadedRecords(now, plan))
+      return open > 0 ? (this.#getBytes(plan) * open) / plan.records : 0
     })
     this.#bytes = { first: this.#bytes?.first ?? bytes, now: bytes }
-    this.#took = at - this.#began
+    this.#elapsed = at - this.#began
   }
 
-  #places(): string {
+  #describePods(): string {
     const all = this.#shares.map(computePercentLoaded)
     if (all.length === 1) return ''
     return all.length <= MAX_LISTED_PODS ? `; pods at ${all.join(', ')} %` : `; ${plural(all.length, 'pod')} at ${Math.min(...all)} to ${Math.max(...all)} %`
   }
 
   describeProgress(): ProgressUpdate {
-    const [total, left] = this.#shares.reduce(([all, open], share) => [all + share.records, open + share.remaining], [0, 0])
-    const measure = { done: total - left, total, unit: 'records' }
-    if (this.#unseen !== null) return { detail: `waiting for the offsets of ${this.#unseen}`, measure }
-    if (left === 0) return { detail: 'the pods compare the records with the backup', measure }
+    const measure = measureShards(this.#shares)
+    if (this.#unreadable !== null) return { detail: `waiting for the offsets of ${this.#unreadable}`, measure }
+    if (measure.done === measure.total) return { detail: 'the pods compare the records with the backup', measure }
     const { first, now } = this.#bytes ?? { first: 0, now: 0 }
-    return { detail: `${formatBytes(((first - now) * 1000) / Math.max(1, this.#took))}/s${this.#places()}`, measure }
+    return { detail: `${formatBytes(((first - now) * 1000) / Math.max(1, this.#elapsed))}/s${this.#describePods()}`, measure }
   }
 }
 
@@ -175,7 +165,7 @@ const LOCK_READ_TIMEOUT_MS: Millis = seconds(10)
 
 const NO_COORDINATOR_CODE = 'run-unled'
 
-export const isNoCoordinatorError = (error: unknown): boolean => error instanceof KdrError && error.code === NO_COORDINATOR_CODE
+export const isNoCoordinatorError = (error: unknown): boolean => hasCode(error, NO_COORDINATOR_CODE)
 
 /** Whether a live process holds the lock for this run. Throws if the lock cannot be read. */
 export const hasLiveCoordinator = async (lock: Pick<RunLock, 'inspect'>, target: TargetIdentity, run: string): Promise<boolean> => {

@@ -1,22 +1,15 @@
-// A worker of a sharded restore (--shard 2/4). It waits until the coordinator may load, then loads its shard of the published plan.
-// The coordinator does everything else.
+// A worker of a sharded restore (--shard 2/4, or a pod): steps 4 to 7 of the protocol in coordinator.ts.
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import { acquireRestoreShard, isLoadEndedError, LEASE_POLL_INTERVAL_MS, LoadWriteLease, type ShardedLoadPorts } from '../../backup/restore/shard-lease.ts'
-import {
-  hasShardedLoadBegun,
-  type LoadMarkerStore,
-  listShardedLoads,
-  readLoadPlan,
-  type ShardedLoad,
-  type ShardedLoadPlan,
-} from '../../backup/restore/shard-markers.ts'
+import { hasShardedLoadBegun, listShardedLoads, readLoadPlan, type ShardedLoad, type ShardedLoadPlan } from '../../backup/restore/shard-markers.ts'
 import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
-import { KdrError, usageError } from '../../errors.ts'
-import type { Survey } from '../../model/survey.ts'
+import { unique } from '../../collections.ts'
+import { KdrError, onCode, usageError } from '../../errors.ts'
+import { poll } from '../../ports/retry.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import type { Millis } from '../../units.ts'
-import { countUnloadedRecords, findTargetExtent, findTopicOverrides, hasSameArchives, indexStoredPartitions } from '../restore/context.ts'
+import { findTopicOverrides, hasSameArchives, indexStoredPartitions, isFullyLoaded } from '../restore/context.ts'
 import { assignPartitionsToShards, type LoadWorld, loadPlannedPartitions } from '../restore/loader.ts'
 import { compareBoundaryRecords, samplePartitionPlans } from '../restore/verify.ts'
 import { createCoordinatorCheck } from './monitors.ts'
@@ -55,28 +48,15 @@ interface PublishedLoad {
   readonly partitions: readonly PartitionRestorePlan[]
 }
 
-/** False also if its offsets could not be read. */
-const isFullyLoaded = (now: Survey, plan: PartitionRestorePlan): boolean => findTargetExtent(now, plan) !== null && countUnloadedRecords(now, plan) === 0n
-
 /** The topics of a restore that was given up long ago have their settings back, and applications may write to them. */
 const areTopicsInLoadMode = async (world: LoadWorld, partitions: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<boolean> => {
-  for (;;) {
+  const readSettings = async () => {
     const now = await world.survey(['contents'])
-    const settings = partitions.flatMap((plan) => (isFullyLoaded(now, plan) ? [] : [findTopicOverrides(now, plan.target)]))
-    if (!settings.includes(null)) return settings.every((overrides) => overrides !== null && hasLoadModeConfigs(overrides))
-    world.reportProgress({ detail: 'waiting until kdr can read the settings of the topics' })
-    await world.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)
+    return partitions.flatMap((plan) => (isFullyLoaded(now, plan) ? [] : [findTopicOverrides(now, plan.target)]))
   }
-}
-
-/** null: its run has just ended. */
-const readPublishedLoad = async (notes: LoadMarkerStore, load: ShardedLoad, signal: AbortSignal): Promise<PublishedLoad | null> => {
-  try {
-    return { load, ...(await readLoadPlan(notes, load, signal)) }
-  } catch (error) {
-    if (error instanceof KdrError && error.code === 'no-such-object') return null
-    throw error
-  }
+  const onWait = () => world.reportProgress({ detail: 'waiting until kdr can read the settings of the topics' })
+  const settings = await poll(world.clock, readSettings, { until: (all) => !all.includes(null), every: LEASE_POLL_INTERVAL_MS, signal, onWait })
+  return settings.every((overrides) => overrides !== null && hasLoadModeConfigs(overrides))
 }
 
 /** Why this worker cannot join that restore; null: it can. */
@@ -95,19 +75,23 @@ const waitForNextLoad = async (options: RestoreWorkerOptions, cluster: string, h
     reported.add(text)
   }
   const checkCoordinator = run === null || hasCoordinator === undefined ? null : createCoordinatorCheck(ports.clock, run, hasCoordinator, reportOnce)
-  for (const end = ports.clock.monotonic() + waitTimeout; ports.clock.monotonic() < end; await ports.clock.sleep(LEASE_POLL_INTERVAL_MS, signal)) {
-    const loads = await listShardedLoads(ports.markers, cluster, signal)
-    for (const load of loads.toReversed()) {
-      const found = load.over || load.claims.size === 0 || handled.has(load.id) ? null : await readPublishedLoad(ports.markers, load, signal)
+  const findLoad = async (): Promise<PublishedLoad | null> => {
+    for (const load of (await listShardedLoads(ports.markers, cluster, signal)).toReversed()) {
+      if (load.over || load.claims.size === 0 || handled.has(load.id)) continue
+      // Without its plan, its run has just ended.
+      const found = await readLoadPlan(ports.markers, load, signal).catch(onCode(null, 'no-such-object'))
       // Until the coordinator has claimed its own shard, workers of an earlier restore may still write.
       if (found === null || !hasShardedLoadBegun(load, found.plan) || (run !== null && found.plan.run !== run)) continue
       const why = explainMismatch(options, found.plan)
-      if (why === null) return found
+      if (why === null) return { load, ...found }
       reportOnce(`run ${found.plan.run} is not the restore that was asked for: ${why}`)
     }
     reportOnce(`waiting for ${run === null ? `shard 1 of ${of}` : `run ${run}`}, which checks the cluster, asks, and creates the topics`)
     await checkCoordinator?.()
+    return null
   }
+  const found = await poll(ports.clock, findLoad, { until: (load) => load !== null, every: LEASE_POLL_INTERVAL_MS, timeout: waitTimeout, signal })
+  if (found !== null) return found
   throw usageError(`no restore into this cluster waits for shard ${shard} of ${of}`, `start shard 1 first: kdr backup restore … --shard 1/${of}`)
 }
 
@@ -115,19 +99,14 @@ const waitForNextLoad = async (options: RestoreWorkerOptions, cluster: string, h
 const computeWorkerRate = ({ of, options: { bytesPerSecond, pods } }: ShardedLoadPlan): number | null =>
   bytesPerSecond === null || pods === undefined ? bytesPerSecond : Math.ceil(bytesPerSecond / of)
 
-const loadShard = async (
-  options: RestoreWorkerOptions,
-  cluster: string,
-  { load, plan, partitions }: PublishedLoad,
-  signal: AbortSignal,
-): Promise<RestoreWorkerResult | null> => {
+const loadShard = async (options: RestoreWorkerOptions, cluster: string, { load, plan, partitions }: PublishedLoad, signal: AbortSignal) => {
   const { ports, shard, of, run, report } = options
   const { name, toTime } = plan.options
-  const world = options.createWorld([...new Set(partitions.map(({ target }) => target))])
+  const world = options.createWorld(unique(partitions.map(({ target }) => target)))
   const chain = await options.open(name, signal)
   if (!hasSameArchives(chain, plan.archives))
     throw new KdrError(`${name} is not the backup that run ${plan.run} restores`, { code: 'archive-changed', exit: 'refused' })
-  const stored = indexStoredPartitions(chain, [...new Set(partitions.map(({ topic }) => topic))])
+  const stored = indexStoredPartitions(chain, unique(partitions.map(({ topic }) => topic)))
   const ownPartitions = assignPartitionsToShards(partitions, stored, of, plan.options.pods !== undefined)[shard - 1] ?? []
   // The coordinator may have died right after the last record, and a new one may begin another restore.
   const now = await world.survey(['contents'])
@@ -146,9 +125,9 @@ const loadShard = async (
   const { user, host } = plan.by
   report(`loading shard ${shard} of ${of} of ${name} for run ${plan.run} (${user}@${host})`)
   const source = { options: { toTime, bytesPerSecond: options.bytesPerSecond ?? computeWorkerRate(plan) }, stored }
-  const permit = new LoadWriteLease(load, cluster, ports)
+  const lease = new LoadWriteLease(load, cluster, ports)
   try {
-    const claim = await acquireRestoreShard(permit, ports, shard, report, signal)
+    const claim = await acquireRestoreShard(lease, ports, shard, report, signal)
     let records = 0
     const reportProgress = (progress: ProgressUpdate): void => {
       records = progress.measure?.done ?? records
@@ -165,7 +144,7 @@ const loadShard = async (
     if (run !== null) await compareBoundaryRecords(world, { options: plan.options, stored }, samplePartitionPlans(ownPartitions), signal)
     return { run: plan.run, name, partitions: ownPartitions.length, records }
   } finally {
-    permit.close()
+    lease.close()
   }
 }
 

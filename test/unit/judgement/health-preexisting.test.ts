@@ -121,7 +121,7 @@ describe('a resumed run', () => {
 
   it('is stable although one look does not show since when a broker runs, and not when it was restarted', async () => {
     const step = checkStability({ ...proof, before: () => null, interval: 5000 })
-    const clock = { sleep: async () => {} }
+    const clock = { monotonic: () => 0, sleep: async () => {} }
     const looks = [changeBroker(makeHealthySurvey(), 2, { incarnation: UNKNOWN_VALUE }), makeHealthySurvey()]
     const found = await step.resolve({ survey: async () => looks.shift(), clock } as unknown as ReadWorld)
     if (!('target' in found)) throw new Error('not resolved')

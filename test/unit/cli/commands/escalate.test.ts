@@ -5,7 +5,7 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
+import { createKdrRunner, type KdrRunner } from '../../../helpers/kdr.ts'
 
 const heard: { readonly url: string | undefined; readonly body: string }[] = []
 const server = createServer(async (request, response) => {

@@ -1,12 +1,12 @@
 // The lock of a dead process. kdr resumes the same restore, takes the lock of a run that did nothing, and leaves any other lock
 // alone.
 import { describe, expect, it } from 'vitest'
-import type { RestoreOptions } from '../../../../../src/backup/restore/options.ts'
-import { findDetachedRestore, findKilledRestore } from '../../../../../src/cli/commands/backup/restore/restore.ts'
-import { encodeJournalValue } from '../../../../../src/engine/journal-values.ts'
-import type { LockHolder } from '../../../../../src/ports/run-store.ts'
-import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../helpers/runs.ts'
-import { createSimulation } from '../../../../simulated/simulation.ts'
+import type { RestoreOptions } from '../../../../../../src/backup/restore/options.ts'
+import { findDetachedRestore, findKilledRestore } from '../../../../../../src/cli/commands/backup/restore/restore.ts'
+import { encodeJournalValue } from '../../../../../../src/engine/journal-values.ts'
+import type { LockHolder } from '../../../../../../src/ports/run-store.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../../helpers/runs.ts'
+import { createSimulation } from '../../../../../simulated/simulation.ts'
 
 const OPTIONS: RestoreOptions = {
   store: '/backups',

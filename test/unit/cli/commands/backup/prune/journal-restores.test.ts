@@ -1,9 +1,9 @@
 // The backups that unfinished restores of this machine still read. kdr backup prune must not delete them.
 import { expect, it } from 'vitest'
-import { listBackupsInUse } from '../../../../../src/cli/commands/backup/prune/journal.ts'
-import { encodeJournalValue } from '../../../../../src/engine/journal-values.ts'
-import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../helpers/runs.ts'
-import { createSimulation } from '../../../../simulated/simulation.ts'
+import { listBackupsInUse } from '../../../../../../src/cli/commands/backup/prune/journal.ts'
+import { encodeJournalValue } from '../../../../../../src/engine/journal-values.ts'
+import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../../../helpers/runs.ts'
+import { createSimulation } from '../../../../../simulated/simulation.ts'
 
 const DAY = 86_400_000
 const NAME = 'full_backup_20261123_031500'

@@ -1,12 +1,12 @@
 // A recovery of a cluster of which kdr reaches only Kafka: steps for a person, and no change.
 import { expect, it } from 'vitest'
-import { printManualRecovery } from '../../../../../src/cli/commands/show.ts'
-import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { openSimulatedWorld } from '../../../../../src/cli/wiring/labs.ts'
-import { openNoPlatform, withKafkaNodeList } from '../../../../../src/cli/wiring/no-platform.ts'
-import type { World } from '../../../../../src/cli/wiring/world.ts'
-import { SCENARIOS } from '../../../../../src/scenarios/index.ts'
-import { createSurveyTaker } from '../../../../../src/survey/observe.ts'
+import { printManualRecovery } from '../../../../src/cli/commands/show.ts'
+import type { Invocation } from '../../../../src/cli/invocation.ts'
+import { openSimulatedWorld } from '../../../../src/cli/wiring/labs.ts'
+import { openNoPlatform, withKafkaNodeList } from '../../../../src/cli/wiring/no-platform.ts'
+import type { World } from '../../../../src/cli/wiring/world.ts'
+import { SCENARIOS } from '../../../../src/scenarios/index.ts'
+import { createSurveyTaker } from '../../../../src/survey/observe.ts'
 
 const reach = async (broken: boolean): Promise<World> => {
   const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'far:9092' })

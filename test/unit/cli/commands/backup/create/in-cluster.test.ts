@@ -1,7 +1,7 @@
 // The workers of a Job on one line: sums, and how far each of them is.
 import { expect, it } from 'vitest'
-import type { BackupProgress } from '../../../../../src/backup/create/options.ts'
-import { BackupWorkersProgress } from '../../../../../src/cli/commands/backup/create/in-cluster.ts'
+import type { BackupProgress } from '../../../../../../src/backup/create/options.ts'
+import { BackupWorkersProgress } from '../../../../../../src/cli/commands/backup/create/in-cluster.ts'
 
 const half: BackupProgress = { partitions: 1, ofPartitions: 4, bytes: 500, records: 5, rate: 100, estimatedBytes: 1000, remaining: 5000 }
 

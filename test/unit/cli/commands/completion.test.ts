@@ -3,11 +3,11 @@ import { spawnSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
-import { type CompletionNameSource, completeCommandLine } from '../../../../../src/cli/commands/completion.ts'
-import { buildCommandTree } from '../../../../../src/cli/tree.ts'
-import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
-import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
+import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
+import { type CompletionNameSource, completeCommandLine } from '../../../../src/cli/commands/completion.ts'
+import { buildCommandTree } from '../../../../src/cli/tree.ts'
+import { createKdrRunner, type KdrRunner } from '../../../helpers/kdr.ts'
+import { writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const program = buildCommandTree('0', async () => {})
 const FOUND: Readonly<Record<string, readonly string[]>> = {
@@ -59,7 +59,7 @@ describe('Tab', () => {
     folder = path.join(kdr.home, 'shells')
     mkdirSync(folder)
     for (const shell of ['bash', 'zsh', 'fish']) writeFileSync(path.join(folder, shell), (await kdr(['completion', shell])).out)
-    const bin = path.join(import.meta.dirname, '..', '..', '..', '..', '..', 'bin', 'kdr.js')
+    const bin = path.join(import.meta.dirname, '..', '..', '..', '..', 'bin', 'kdr.js')
     writeFileSync(path.join(folder, 'kdr'), `#!/bin/sh\n[ "$1" = completion ] && exec '${process.execPath}' '${bin}' "$@"\nprintf 'RAN[%s]\\n' "$*"\n`, {
       mode: 0o755,
     })

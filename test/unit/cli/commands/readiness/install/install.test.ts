@@ -4,12 +4,12 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
-import { listRequiredRbacVerbs } from '../../../../../src/adapters/kubernetes/permissions.ts'
-import { BACKUP_ROLE_RULES } from '../../../../../src/cli/commands/readiness/install/kubernetes.ts'
-import { formatCrontab, formatSystemdScript, type HostSchedule, listScheduledJobs } from '../../../../../src/cli/commands/readiness/install/schedule.ts'
-import { formatPrometheusText } from '../../../../../src/cli/commands/readiness/metrics.ts'
-import { buildPodConfig } from '../../../../../src/cli/jobs/job-spec.ts'
-import { createRedactor } from '../../../../../src/engine/redact.ts'
+import { listRequiredRbacVerbs } from '../../../../../../src/adapters/kubernetes/permissions.ts'
+import { BACKUP_ROLE_RULES } from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { formatCrontab, formatSystemdScript, type HostSchedule, listScheduledJobs } from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
+import { formatPrometheusText } from '../../../../../../src/cli/commands/readiness/metrics.ts'
+import { buildPodConfig } from '../../../../../../src/cli/jobs/job-spec.ts'
+import { createRedactor } from '../../../../../../src/engine/redact.ts'
 
 const ODD = `a "b" \\ $HOME 100% 'c' {{ x }} é`
 

@@ -2,9 +2,9 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
-import { openDirectoryStore } from '../../../../../src/adapters/directory/open-directory.ts'
-import { createKdrRunner, type KdrRunner } from '../../../../helpers/kdr.ts'
-import { writeSampleArchive } from '../../../../helpers/sample-archive.ts'
+import { openDirectoryStore } from '../../../../../../src/adapters/directory/open-directory.ts'
+import { createKdrRunner, type KdrRunner } from '../../../../../helpers/kdr.ts'
+import { writeSampleArchive } from '../../../../../helpers/sample-archive.ts'
 
 let kdr: KdrRunner
 let folder = ''

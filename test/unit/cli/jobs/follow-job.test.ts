@@ -1,11 +1,11 @@
 // After Ctrl-C: what kdr says of a Job that it could not delete.
 import { PassThrough } from 'node:stream'
 import { expect, it } from 'vitest'
-import type { Invocation } from '../../../../../src/cli/invocation.ts'
-import { detachOrDeleteJob } from '../../../../../src/cli/jobs/follow-job.ts'
-import { listenForSignals } from '../../../../../src/cli/signals.ts'
-import { KdrError } from '../../../../../src/errors.ts'
-import type { JobRunner } from '../../../../../src/ports/workers.ts'
+import type { Invocation } from '../../../../src/cli/invocation.ts'
+import { detachOrDeleteJob } from '../../../../src/cli/jobs/follow-job.ts'
+import { listenForSignals } from '../../../../src/cli/signals.ts'
+import { KdrError } from '../../../../src/errors.ts'
+import type { JobRunner } from '../../../../src/ports/workers.ts'
 
 it('says that a Job is still there, and how to delete it', async () => {
   const [stdin, stderr, said] = [new PassThrough(), new PassThrough(), [] as string[]]

@@ -1,9 +1,9 @@
 // What a kdr that only loads a shard says when it is interrupted.
 import { EventEmitter } from 'node:events'
 import { expect, it } from 'vitest'
-import { createLoadProgressReporter } from '../../../../../src/cli/commands/backup/restore/shard.ts'
-import { getSignalExitCode, listenForSignals } from '../../../../../src/cli/signals.ts'
-import type { Terminal } from '../../../../../src/cli/terminal.ts'
+import { createLoadProgressReporter } from '../../../../../../src/cli/commands/backup/restore/shard.ts'
+import { getSignalExitCode, listenForSignals } from '../../../../../../src/cli/signals.ts'
+import type { Terminal } from '../../../../../../src/cli/terminal.ts'
 
 it('has stopped half-way once it has loaded a record', () => {
   const interruption = listenForSignals(new EventEmitter() as NodeJS.Process, () => {})

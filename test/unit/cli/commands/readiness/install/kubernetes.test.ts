@@ -1,9 +1,14 @@
 // Every field of the printed manifests is one that Kubernetes has, with its type: the API server ignores a mistyped one.
 import * as kubernetes from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { buildBackupRbac, buildCronJobManifests, buildDrillRbac, buildMetricsManifests } from '../../../../../src/cli/commands/readiness/install/kubernetes.ts'
-import { listScheduledJobs } from '../../../../../src/cli/commands/readiness/install/schedule.ts'
-import { buildJobManifest, type KdrPodSettings } from '../../../../../src/cli/jobs/job-spec.ts'
+import {
+  buildBackupRbac,
+  buildCronJobManifests,
+  buildDrillRbac,
+  buildMetricsManifests,
+} from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
+import { listScheduledJobs } from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
+import { buildJobManifest, type KdrPodSettings } from '../../../../../../src/cli/jobs/job-spec.ts'
 
 type Model = { readonly attributeTypeMap?: readonly { readonly baseName: string; readonly type: string }[] }
 const models = kubernetes as unknown as Readonly<Record<string, Model | undefined>>

@@ -1,11 +1,11 @@
 // In a store that several clusters share, kdr chooses and suggests only backups of the lost cluster.
 import { describe, expect, it } from 'vitest'
-import type { BackupManifest } from '../../../../../../src/backup/format/manifest.ts'
-import type { BackupCriteria } from '../../../../../../src/cli/commands/recover/backup-candidates.ts'
-import { chooseRebuildBackup } from '../../../../../../src/cli/commands/recover/choose-backup.ts'
-import { minutes } from '../../../../../../src/units.ts'
-import { createMemoryStore, type MemoryStore } from '../../../../../helpers/memory-store.ts'
-import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../../../helpers/sample-archive.ts'
+import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
+import type { BackupCriteria } from '../../../../../src/cli/commands/recover/backup-candidates.ts'
+import { chooseRebuildBackup } from '../../../../../src/cli/commands/recover/choose-backup.ts'
+import { minutes } from '../../../../../src/units.ts'
+import { createMemoryStore, type MemoryStore } from '../../../../helpers/memory-store.ts'
+import { NO_ABORT, type SampleArchiveOptions, writeSampleArchive } from '../../../../helpers/sample-archive.ts'
 
 const FULL = 'full_backup_20261123_031500'
 const FIRST = 'incremental_backup_20261123_041500'

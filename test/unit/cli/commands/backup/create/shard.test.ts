@@ -1,7 +1,7 @@
 // Which worker of which Job a pod is.
 import { expect, it } from 'vitest'
-import type { CreateInvocation } from '../../../../../src/cli/commands/backup/create/create.ts'
-import { runCreateWorker } from '../../../../../src/cli/commands/backup/create/shard.ts'
+import type { CreateInvocation } from '../../../../../../src/cli/commands/backup/create/create.ts'
+import { runCreateWorker } from '../../../../../../src/cli/commands/backup/create/shard.ts'
 
 it('a pod that does not know its Job makes no backup: it would take that of another Job for its own', async () => {
   const invocation = { env: { KDR_JOB: '', JOB_COMPLETION_INDEX: '0' }, options: { workers: 2 } } as unknown as CreateInvocation

@@ -122,3 +122,6 @@ export const CLUSTER_FLAGS = {
 export type CommonOptions = OptionsOf<typeof STORE_FLAG & typeof CLUSTER_FLAGS>
 
 export type ApprovalOptions = CommonOptions & OptionsOf<typeof APPROVAL_FLAGS>
+
+/** The parts of kdr readiness install. The table of commands names them, too. */
+export const INSTALL_PARTS = ['schedule', 'alerts', 'dashboard', 'workers'] as const

@@ -4,9 +4,9 @@ import type { Command } from 'commander'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { EXIT_CODES, type ExitName, usageError } from '../../errors.ts'
 import { GUARDS } from '../../model/guards.ts'
+import { loadCommand } from '../command-loader.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
 import { splitLines, wrapText } from '../output/text.ts'
-import { loadCommand } from '../tree.ts'
 
 export const spec = defineCommand({ examples: ['kdr help recover', 'kdr help guards', 'kdr help isr'] })
 

@@ -40,7 +40,8 @@ import {
   pickRegistryWriter,
   pickRestoreWriter,
 } from './port-halves.ts'
-import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout, type World } from './world.ts'
+import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout } from './timeouts.ts'
+import type { World } from './world.ts'
 
 /** The configured addresses, else those that the platform's nodes advertise. */
 const resolveClusterAddresses = async ({ name, kind, settings }: ChosenCluster, platform: PlatformReader, timeout: Millis, abort: AbortSignal) => {

@@ -12,22 +12,11 @@ import type { RunLock, RunStore } from '../../ports/run-store.ts'
 import type { MetricsReader, Notifier } from '../../ports/services.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import type { ReadPorts, WritePorts } from '../../ports/world.ts'
-import { type Millis, seconds } from '../../units.ts'
+import type { Millis } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { buildConfigRequest, type ChosenCluster, getLabsFolder, type LabLookup } from './cluster-names.ts'
 import { selectCluster } from './select-cluster.ts'
-
-const isTunnelled = (kind: PlatformSettings['kind']): boolean => kind === 'kubernetes' || kind === 'hosts'
-/**
- * Timeout of one request to one broker or ZooKeeper server, so that a hung server costs no more. A tunnel alone takes 1 s. With --timeout, the request gets its
- * usual share of that time.
- */
-export const computeRequestTimeout = (kind: PlatformSettings['kind'], surveyTimeout: Millis = getDefaultSurveyTimeout(kind)): Millis =>
-  Math.round((seconds(isTunnelled(kind) ? 4 : 2) * surveyTimeout) / getDefaultSurveyTimeout(kind))
-/** Backups and restores wait longer for busy brokers: one late answer would make the whole backup or restore incomplete. */
-export const BACKUP_TIMEOUT_FACTOR = 3
-/** For a whole survey of a small cluster: aspects without an answer by then are unknown. */
-export const getDefaultSurveyTimeout = (kind: PlatformSettings['kind']): Millis => seconds(isTunnelled(kind) ? 12 : 8)
+import { computeRequestTimeout } from './timeouts.ts'
 
 /** The survey has its own timeout: a deadline around it would lose the whole survey on a busy machine. */
 export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> => observe(STANDARD_ASPECTS, null, signal)

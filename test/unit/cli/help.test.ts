@@ -1,6 +1,7 @@
 // kdr help: commands, tables and single words.
 import { afterAll, beforeAll, expect, it } from 'vitest'
-import { buildCommandTree, loadCommand, loadCommandTree } from '../../../src/cli/tree.ts'
+import { loadCommand, loadCommandTree } from '../../../src/cli/command-loader.ts'
+import { buildCommandTree } from '../../../src/cli/tree.ts'
 import { SCENARIOS } from '../../../src/scenarios/index.ts'
 import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 

@@ -6,7 +6,7 @@ import { defineCommand, type Invocation } from '../../invocation.ts'
 import { printLines, printWrapped } from '../../output/text.ts'
 import { chooseBackupStore, loadEncryptionKeys, withStore } from '../../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../../wiring/world.ts'
-import { formatBackupResult, getBackupExit, toBackupResultJson } from './create/create.ts'
+import { formatBackupResult, getBackupExit, toBackupResultJson } from './create/setup.ts'
 
 export const spec = defineCommand({
   arguments: { backup: 'its name, as the first shard printed it' },

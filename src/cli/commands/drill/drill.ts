@@ -25,7 +25,8 @@ import { buildRehearsalDeps, openRunSession, RUN_PACE, type RunSession } from '.
 import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import { openRunNotifier } from '../../wiring/world.ts'
 import { formatFaultList, LAB_PROFILE_HELP } from '../lab/lab.ts'
-import { type DrillCluster, openDrillBackups, openDrillCluster } from './cluster.ts'
+import type { DrillCluster } from './cluster.ts'
+import { openDrillBackups, openDrillCluster } from './open-cluster.ts'
 
 export const spec = defineCommand({
   flags: {

@@ -13,7 +13,8 @@ import { formatWorkerShares, openTransferLine, type TransferLine, type TransferP
 import { loadTextStyle, printLines } from '../../../output/text.ts'
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../../../wiring/world.ts'
-import { type CreateInvocation, computeBackupShare, createBackupEventPrinter, formatBackupResult, getBackupExit } from './create.ts'
+import type { CreateInvocation } from './create.ts'
+import { computeBackupShare, createBackupEventPrinter, formatBackupResult, getBackupExit } from './setup.ts'
 
 const sumIfAllKnown = (values: readonly (number | null)[]): number | null =>
   values.reduce((total, value) => (total === null || value === null ? null : total + value), 0)

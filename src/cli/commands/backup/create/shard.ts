@@ -13,7 +13,8 @@ import type { TransferLine } from '../../../output/progress.ts'
 import { formatThousands, printLines, printWrapped } from '../../../output/text.ts'
 import type { Terminal } from '../../../terminal.ts'
 import type { ShardFlag } from '../flags.ts'
-import { type CreateInvocation, formatBackupResult, getBackupExit, noteNewStore, toBackupResultJson, withBackupSetup } from './create.ts'
+import type { CreateInvocation } from './create.ts'
+import { formatBackupResult, getBackupExit, noteNewStore, toBackupResultJson, withBackupSetup } from './setup.ts'
 
 /** How long the other shards wait for the first one. */
 const FIRST_SHARD_TIMEOUT_MS: Millis = minutes(10)

@@ -5,7 +5,8 @@ import { runInClusterJob } from '../../../jobs/run-job.ts'
 import { formatWorkerShares, openTransferLine, type TransferProgress } from '../../../output/progress.ts'
 import { loadTextStyle } from '../../../output/text.ts'
 import { chooseBackupStore, toBackupName } from '../../../wiring/backup-store.ts'
-import { type BackupVerificationJson, type BackupVerifyInvocation, printBackupVerification } from './verify.ts'
+import { type BackupVerificationJson, printBackupVerification } from './output.ts'
+import type { BackupVerifyInvocation } from './verify.ts'
 
 /** All workers as one: their shares have the same size. */
 export class VerifyWorkersProgress {

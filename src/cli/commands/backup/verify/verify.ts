@@ -1,6 +1,5 @@
 // kdr backup verify NAME: reads the whole chain that a restore would need and names every problem. A backup is intact
 // only if kdr has read and checked every byte. The exit code tells incomplete from corrupt.
-import { toManifestFileName } from '../../../../backup/format/backup-manifest.ts'
 import type { BackupArchive } from '../../../../backup/read/read-archive.ts'
 import { overlayManifestFile, rebuildManifestFile, relistBackup } from '../../../../backup/read/unlisted-archives.ts'
 import {
@@ -18,20 +17,18 @@ import {
   type VerifyWorker,
 } from '../../../../backup/verify/worker-results.ts'
 import { type ExitName, errorMessage, usageError } from '../../../../errors.ts'
-import { shellQuote } from '../../../../model/escaping.ts'
-import { type PlainWord, toPlainWord } from '../../../../model/evidence.ts'
 import type { BackupStore } from '../../../../ports/backup-store.ts'
-import { plural } from '../../../../units.ts'
 import { CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { FOLLOW_JOB_FLAG, IN_CLUSTER_FLAGS, isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
 import { openTransferLine, type TransferLine, type TransferProgress, throttleProgress } from '../../../output/progress.ts'
-import { formatThousands, loadTextStyle, printLines, printWrapped, wrapText } from '../../../output/text.ts'
+import { loadTextStyle, printWrapped } from '../../../output/text.ts'
 import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../../wiring/backup-store.ts'
 import { openIfLegacyArchive } from '../../../wiring/legacy-archives.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { BACKUP_ARGUMENT, WORKERS_FLAG } from '../flags.ts'
 import { checkBackupChain, listMissingContent, readChainLinks } from './chain.ts'
+import { type BackupVerificationJson, printBackupVerification } from './output.ts'
 
 export const spec = defineCommand({
   arguments: BACKUP_ARGUMENT,
@@ -53,39 +50,6 @@ export const spec = defineCommand({
 })
 
 export type BackupVerifyInvocation = InvocationOf<typeof spec>
-
-export interface BackupVerificationJson extends BackupVerifyResult {
-  readonly schema: 'kdr/backup-verification/1'
-  /** Whether --relist wrote a lost manifest file again. */
-  readonly relisted: boolean
-}
-
-const OUTCOMES: Readonly<Record<PlainWord<BackupVerifyResult['outcome']>, { readonly exit: ExitName; readonly label: string }>> = {
-  intact: { exit: 'ok', label: 'intact' },
-  incomplete: { exit: 'backupIncomplete', label: 'INCOMPLETE: its records are good, but some are missing' },
-  corrupt: { exit: 'corrupt', label: 'CORRUPT: do not restore it' },
-}
-
-const formatBackupVerification = (result: BackupVerifyResult, where: string, columns: number): readonly string[] => {
-  const { name, level, outcome, links, problems, warnings, records } = result
-  const decoded = records === null ? '' : `, decoded ${formatThousands(records)} records`
-  const decodeHint = ['To also decode every batch:', `  kdr backup verify ${shellQuote(name)} --store ${shellQuote(where)} --level record`]
-  return [
-    ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, columns, '', '  '),
-    ...problems.flatMap(({ what, where }) => wrapText(`${where}: ${what}`, columns, '  - ', '    ')),
-    ...warnings.flatMap(({ what, where }) => wrapText(`warning: ${where}: ${what}`, columns, '  - ', '    ')),
-    ...wrapText(`Read ${plural(links.length, 'archive')} from the first byte to the last${decoded}.`, columns),
-    ...(level === 'file' && outcome === 'intact' ? decodeHint : []),
-  ]
-}
-
-export const printBackupVerification = ({ terminal }: Invocation, document: BackupVerificationJson, where: string): ExitName => {
-  if (terminal.format === 'text') printLines(terminal, formatBackupVerification(document, where, terminal.columns))
-  else terminal.json(document)
-  if (document.relisted)
-    terminal.err(...wrapText(`kdr has written ${toManifestFileName(document.name)} again; kdr backup list shows ${document.name}.`, terminal.columns))
-  return OUTCOMES[toPlainWord(document.outcome)].exit
-}
 
 /** The result for an archive of the old script. Opening it has read and checked all of it. Such an archive is always incomplete. */
 const toLegacyVerification = (archive: BackupArchive, level: BackupVerifyResult['level']): BackupVerifyResult => {

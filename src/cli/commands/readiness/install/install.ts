@@ -3,11 +3,11 @@
 import process from 'node:process'
 import { compact } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
+import { INSTALL_PARTS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { BACKUP_SERVICE_ACCOUNT, formatYamlDocuments, getKubernetesLocation, parseWorkersFlag, toPodClusterName } from '../../../jobs/job-spec.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { printWrapped, splitLines } from '../../../output/text.ts'
-import { INSTALL_PARTS } from '../../../tree.ts'
 import { chooseBackupStore, findBackupStore } from '../../../wiring/backup-store.ts'
 import { type ChosenCluster, loadCommandConfig } from '../../../wiring/cluster-names.ts'
 import { openLocalState, resolveChosenCluster } from '../../../wiring/world.ts'
@@ -158,7 +158,7 @@ const printSchedule = async (invocation: InstallInvocation, chosen: ChosenCluste
     return
   }
   const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
-  const clusters = compact([chosen.name, lab !== null && lab.name])
+  const clusters = compact([chosen.name, lab?.name])
   const usesAws = where.startsWith('s3://') || chosen.settings.sasl?.mechanism === 'aws-msk-iam'
   await printHostSchedule(invocation, chosen, all, listScheduleVariables(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }))
   if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)

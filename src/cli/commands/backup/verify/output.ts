@@ -1,0 +1,42 @@
+// Prints the verification of a backup, whether this kdr or pods have read it.
+import { toManifestFileName } from '../../../../backup/format/backup-manifest.ts'
+import type { BackupVerifyResult } from '../../../../backup/verify/results.ts'
+import type { ExitName } from '../../../../errors.ts'
+import { shellQuote } from '../../../../model/escaping.ts'
+import { type PlainWord, toPlainWord } from '../../../../model/evidence.ts'
+import { plural } from '../../../../units.ts'
+import type { Invocation } from '../../../invocation.ts'
+import { formatThousands, printLines, wrapText } from '../../../output/text.ts'
+
+export interface BackupVerificationJson extends BackupVerifyResult {
+  readonly schema: 'kdr/backup-verification/1'
+  /** Whether --relist wrote a lost manifest file again. */
+  readonly relisted: boolean
+}
+
+const OUTCOMES: Readonly<Record<PlainWord<BackupVerifyResult['outcome']>, { readonly exit: ExitName; readonly label: string }>> = {
+  intact: { exit: 'ok', label: 'intact' },
+  incomplete: { exit: 'backupIncomplete', label: 'INCOMPLETE: its records are good, but some are missing' },
+  corrupt: { exit: 'corrupt', label: 'CORRUPT: do not restore it' },
+}
+
+const formatBackupVerification = (result: BackupVerifyResult, where: string, columns: number): readonly string[] => {
+  const { name, level, outcome, links, problems, warnings, records } = result
+  const decoded = records === null ? '' : `, decoded ${formatThousands(records)} records`
+  const decodeHint = ['To also decode every batch:', `  kdr backup verify ${shellQuote(name)} --store ${shellQuote(where)} --level record`]
+  return [
+    ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, columns, '', '  '),
+    ...problems.flatMap(({ what, where }) => wrapText(`${where}: ${what}`, columns, '  - ', '    ')),
+    ...warnings.flatMap(({ what, where }) => wrapText(`warning: ${where}: ${what}`, columns, '  - ', '    ')),
+    ...wrapText(`Read ${plural(links.length, 'archive')} from the first byte to the last${decoded}.`, columns),
+    ...(level === 'file' && outcome === 'intact' ? decodeHint : []),
+  ]
+}
+
+export const printBackupVerification = ({ terminal }: Invocation, document: BackupVerificationJson, where: string): ExitName => {
+  if (terminal.format === 'text') printLines(terminal, formatBackupVerification(document, where, terminal.columns))
+  else terminal.json(document)
+  if (document.relisted)
+    terminal.err(...wrapText(`kdr has written ${toManifestFileName(document.name)} again; kdr backup list shows ${document.name}.`, terminal.columns))
+  return OUTCOMES[toPlainWord(document.outcome)].exit
+}

@@ -1,0 +1,159 @@
+// Opens the cluster of a drill: the lab that --cluster names, a new lab of processes or in Docker, or a simulated
+// cluster. Prints which one and why. The cluster's backups are in a folder beside the runs, where a resumed run finds
+// them again, and also in the store that --store names.
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { openVerifiedChain } from '../../../backup/read/chain.ts'
+import type { ArchiveSource } from '../../../backup/restore/options.ts'
+import { compact } from '../../../collections.ts'
+import { resolveStateDir } from '../../../config/load.ts'
+import type { DrillBackups } from '../../../drill/prepare.ts'
+import { errorMessage, KdrError, usageError } from '../../../errors.ts'
+import { shellQuote } from '../../../model/escaping.ts'
+import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
+import type { BackupStore } from '../../../ports/backup-store.ts'
+import { VERSION } from '../../../version.ts'
+import type { Invocation } from '../../invocation.ts'
+import { chooseBackupStore, chooseStoreAt, openBackupStore } from '../../wiring/backup-store.ts'
+import { chooseNamedCluster, getLabsFolder } from '../../wiring/cluster-names.ts'
+import { composeWorld } from '../../wiring/compose-world.ts'
+import { describeProcessLabBlocker, getLabPaths, loadLabApi, openSimulatedWorld } from '../../wiring/labs.ts'
+import { inspectStateFolder, openLabLookup, openLocalState } from '../../wiring/world.ts'
+import {
+  createDrillFileSaver,
+  createLabProgressPrinter,
+  DEFAULT_DRILL_KAFKA_VERSION,
+  type DrillCluster,
+  type DrillClusterInvocation,
+  type DrillPlatform,
+  openWithCleanUp,
+} from './cluster.ts'
+
+type DrillServices = readonly LabService[]
+
+/** The platform that the flags name; else local processes if Java and Maven (or KAFKA_HOME) exist; else simulated. */
+const chooseDrillPlatform = async ({ options: { platform, simulated }, env, terminal }: DrillClusterInvocation): Promise<DrillPlatform> => {
+  if (simulated && platform !== undefined && platform !== 'simulated')
+    throw usageError(`--simulated and --platform ${platform} contradict each other`, 'use one of them')
+  if (simulated) return 'simulated'
+  if (platform !== undefined) return platform
+  const missing = await describeProcessLabBlocker(env)
+  if (missing === null) terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
+  else terminal.err(`The drill is simulated: ${missing}. With Java 17 and Maven it runs on real Kafka.`)
+  return missing === null ? 'process' : 'simulated'
+}
+
+/** Throws the errors of starting a lab, and `usageError`. */
+export const openDrillCluster = async (invocation: DrillClusterInvocation, services: DrillServices): Promise<DrillCluster> => {
+  const existing = await findNamedLab(invocation)
+  // The lab stays afterwards, so that several drills can use it.
+  if (existing !== null) return openLabCluster(invocation, existing)
+  const platform = await chooseDrillPlatform(invocation)
+  if (platform !== 'process' && invocation.options.profile === 'messy' && platform !== 'kubernetes')
+    throw usageError(`--profile messy needs a lab of processes, not ${platform}`, 'remove --profile or --platform')
+  if (platform === 'kubernetes') return (await import('./kubernetes.ts')).openKubernetesDrillCluster(invocation, services)
+  return platform === 'simulated' ? openSimulatedCluster(invocation, services) : openDrillLab(invocation, platform, services)
+}
+
+/** The lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a cluster can be marked disposable. */
+const findNamedLab = async ({ globals: { cluster }, options: { simulated, platform }, env }: DrillClusterInvocation): Promise<string | null> => {
+  const elsewhere = simulated || platform === 'simulated' || platform === 'kubernetes'
+  return cluster !== undefined && !elsewhere && (await openLabLookup(env)).list().includes(cluster) ? cluster : null
+}
+
+const openLabCluster = async (invocation: Invocation, name: string): Promise<DrillCluster> => {
+  const { env } = invocation
+  const { findLab, openLabFaults } = await loadLabApi()
+  const chosen = chooseNamedCluster({ ...invocation, globals: { ...invocation.globals, cluster: name } }, await openLabLookup(env))
+  const world = await composeWorld(chosen, 'write', invocation)
+  const lab = findLab(name, getLabsFolder(env))
+  if (world.write === null || lab === null) throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })
+  const application = lab.application === null ? null : { name: lab.application.name, url: `http://${lab.application.address}`, topic: LAB_APPLICATION_TOPIC }
+  const [faults, saveFile] = [openLabFaults(lab.stateFile), createDrillFileSaver(env, name)]
+  return { world, write: world.write, faults, saveFile, application, kafka: lab.kafka, store: null, phases: [], close: () => world.close() }
+}
+
+const openSimulatedCluster = async (invocation: DrillClusterInvocation, services: DrillServices): Promise<DrillCluster> => {
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION, seed: text = '1' } = invocation.options
+  const seed = Number(text)
+  if (!Number.isSafeInteger(seed) || seed < 0) throw usageError(`--seed ${text} is not a whole number`, 'give a seed such as 7')
+  const problem = (await inspectStateFolder(invocation.env)).problem()
+  if (problem !== null) invocation.terminal.err(`note: this drill will have no record: ${problem.message}`)
+  const { world, faults, write, store, saveFile } = await openSimulatedWorld({
+    seed,
+    // The record of the drill is among those of real runs.
+    begins: (await openLocalState(invocation.env)).clock.now(),
+    mode: kafka === '3.5' ? 'zookeeper' : 'kraft',
+    cluster: `drill-simulated-${kafka}`,
+    registries: services.includes('schema-registry') ? 2 : 0,
+    applications: services.includes('application') ? [{ name: 'app1', topic: LAB_APPLICATION_TOPIC }] : [],
+  })
+  const application = services.includes('application') ? { name: 'app1', url: 'http://app1', topic: LAB_APPLICATION_TOPIC } : null
+  return { world, faults, write, store: problem === null ? null : store, saveFile, application, kafka, phases: [], close: () => world.close() }
+}
+
+/** The drill's own lab, named after platform and version. Reuses a complete lab that runs; recreates any other. */
+const openDrillLab = async (invocation: DrillClusterInvocation, platform: 'process' | 'docker', services: DrillServices): Promise<DrillCluster> => {
+  const { env, terminal, interruption } = invocation
+  const { startLab, takeLabDown, readLabStatus } = await loadLabApi()
+  const home = getLabsFolder(env)
+  const { kafka = DEFAULT_DRILL_KAFKA_VERSION, profile = 'tidy' } = invocation.options
+  const name = compact(['drill', platform, kafka, profile !== 'tidy' && profile, ...services]).join('-')
+  const progress = createLabProgressPrinter(terminal)
+  const existing = await readLabStatus(name, home).catch(() => null)
+  const isReusable = existing?.complete === true && existing.members.every(({ state }) => state === 'running')
+  if (existing !== null && !isReusable) {
+    progress(`an earlier drill left ${name} broken; recreating it`)
+    await takeLabDown(name, home)
+  }
+  const start = performance.now()
+  // The sample topics make a messy cluster complete.
+  const sample = profile !== 'tidy'
+  await startLab({ name, platform, with: services, kafka, profile, sample, ...getLabPaths(env), progress, signal: interruption.signal })
+  const phases = [{ name: isReusable ? 'lab (it was up)' : 'lab up', seconds: (performance.now() - start) / 1000 }]
+  const keep = isReusable || invocation.options.keep
+  const cleanUp = async (): Promise<void> => {
+    if (keep) return progress(`${name} keeps running; to remove it: kdr lab down --name ${shellQuote(name)}`)
+    progress(`removing ${name}`)
+    await takeLabDown(name, home)
+  }
+  const open = async () => ({ ...(await openLabCluster(invocation, name)), kafka, phases })
+  return openWithCleanUp(open, cleanUp, (error) => progress(errorMessage(error)))
+}
+
+/** Deletes everything in a store that has only a drill's backups. */
+const clearStore = async (store: BackupStore, signal: AbortSignal): Promise<void> => {
+  const names: string[] = []
+  for (const prefix of ['', 'surveys/']) for await (const { name } of store.list({ prefix }, signal)) names.push(name)
+  await store.remove([...new Set(names)], signal)
+}
+
+/** Opens a folder of the drill's own in the store that `--store` names, so that the drill touches no other backups; null without `--store`. */
+const openStoreFromFlag = async (invocation: Invocation, cluster: string): Promise<BackupStore | null> => {
+  if (invocation.options.store === undefined) return null
+  const chosen = chooseBackupStore(invocation)
+  const store = await openBackupStore({ ...chosen, where: `${chosen.where}/kdr-drill-${cluster}` }, { create: true })
+  await clearStore(store, invocation.interruption.signal)
+  return store
+}
+
+/** Deletes the backups of an earlier drill on this cluster. */
+export const openDrillBackups = async (
+  invocation: Invocation,
+  { world: { name: cluster }, application, deployment = [] }: DrillCluster,
+): Promise<DrillBackups & { readonly source: ArchiveSource }> => {
+  const folder = join(resolveStateDir(invocation.env), 'drills', cluster, 'backups')
+  rmSync(folder, { recursive: true, force: true })
+  const own = await openBackupStore(chooseStoreAt(invocation, folder), { create: true })
+  const named = await openStoreFromFlag(invocation, cluster)
+  const first = named ?? own
+  const source: ArchiveSource = {
+    open: async (name, progress, signal) => ({ archives: await openVerifiedChain(first, name, null, progress, signal), lossy: null }),
+  }
+  const remove = async (): Promise<void> => {
+    if (named !== null) await clearStore(named, AbortSignal.timeout(20_000))
+    await Promise.all([named?.close(), own.close()])
+    rmSync(folder, { recursive: true, force: true })
+  }
+  return { stores: named === null ? [own] : [named, own], kdrVersion: VERSION, application, deployment, source, remove }
+}

@@ -1,5 +1,6 @@
-// Builds dist: kdr with the packages that it uses, in few files. A short command spends most of its time on finding, opening and
-// linking files. Packages under `dependencies` have binaries, so npm installs those; all others become part of dist.
+// Builds dist: kdr with the packages that it uses, in few files. A short command spends most of its time on finding,
+// opening and linking files. Packages under `dependencies` have binaries, so npm installs those; all others become part
+// of dist.
 import { readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { builtinModules } from 'node:module'
 import path from 'node:path'
@@ -9,45 +10,76 @@ const { dependencies } = JSON.parse(readFileSync('package.json', 'utf8'))
 
 /** Every command loads this; it is one file. */
 const MAIN = ['src/cli/main.ts']
-/** Most commands load this, too: what looks at a cluster and judges it, as `kdr diagnose` does. It is the second file. */
-const CLUSTER = ['src/cli/commands/diagnose.ts', 'src/cli/wiring/compose-world.ts', 'src/adapters/process/open-process.ts', 'src/lab/labs.ts']
+/**
+ * Most commands load this, too: what looks at a cluster and judges it, as `kdr diagnose` does. It is the second file.
+ */
+const CLUSTER = [
+  'src/cli/commands/diagnose.ts',
+  'src/cli/wiring/compose-world.ts',
+  'src/adapters/process/open-process.ts',
+  'src/lab/labs.ts',
+]
 const NEEDS_NO_CLUSTER = /cli\/commands\/(completion|config|help)\b/
 const LAB_PROGRAMS = ['deploy/lab-programs/registry/main.ts', 'deploy/lab-programs/application/main.ts']
 
-/** Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, and URLs for old versions of Node. */
+/**
+ * Packages load these for features that kdr does not use: docker-modem's own ssh, BuildKit, and URLs for old versions
+ * of Node.
+ */
 const UNUSED = /^(ssh2|@grpc\/.*|protobufjs|whatwg-url)$/
 
-/** `import … from 'node:x'`, which also loads what Node keeps for later: `fetch` with node:http. `getBuiltinModule` does not. */
-const BUILTIN = new RegExp(`^import (?!type )([^;'"]+?) from ['"]((?:node:)?(?:${builtinModules.join('|')}))['"];?$`, 'gm')
+/**
+ * `import … from 'node:x'`, which also loads what Node keeps for later: `fetch` with node:http. `getBuiltinModule` does
+ * not.
+ */
+const BUILTIN = new RegExp(
+  `^import (?!type )([^;'"]+?) from ['"]((?:node:)?(?:${builtinModules.join('|')}))['"];?$`,
+  'gm',
+)
 
 const fromNode = (statement, what, module) => {
   const [, whole = '', names = ''] = /^([^{]*?),?\s*(?:\{([^}]*)\})?$/.exec(what)
   const values = names.split(',').filter((name) => name.trim() !== '' && !name.trim().startsWith('type '))
-  const wanted = [whole.replace('* as ', ''), values.length === 0 ? '' : `{${values.join(',').replaceAll(' as ', ': ')}}`]
-  const taken = wanted.filter((each) => each !== '').map((each) => `const ${each} = globalThis.process.getBuiltinModule('${module}');`)
+  const wanted = [
+    whole.replace('* as ', ''),
+    values.length === 0 ? '' : `{${values.join(',').replaceAll(' as ', ': ')}}`,
+  ]
+  const taken = wanted
+    .filter((each) => each !== '')
+    .map((each) => `const ${each} = globalThis.process.getBuiltinModule('${module}');`)
   // Source maps count lines.
   const lines = (text) => text.split('\n').length
   return taken.join(' ') + '\n'.repeat(lines(statement) - lines(taken.join(' ')))
 }
 
-/** The same in CommonJS. Commander would load a module to start subcommands that are programs of their own: kdr has none. */
+/**
+ * The same in CommonJS. Commander would load a module to start subcommands that are programs of their own: kdr has
+ * none.
+ */
 const REQUIRED = new RegExp(`\\brequire\\(['"]((?:node:)?(?:${builtinModules.join('|')}))['"]\\)`, 'g')
 const required = (file) => (_, module) =>
-  module === 'node:child_process' && file.includes('commander') ? 'null' : `globalThis.process.getBuiltinModule('${module}')`
+  module === 'node:child_process' && file.includes('commander')
+    ? 'null'
+    : `globalThis.process.getBuiltinModule('${module}')`
 
 /** esbuild sees only its own `require`. With that, a package is in the bundle and runs when it is first asked for. */
 const REQUIRE = /^const require = createRequire\(import\.meta\.url\)$/m
-/** Maps a whole file to its first line. Stack traces name lines of kdr, but only files of packages: their maps would be larger than all code. */
+/**
+ * Maps a whole file to its first line. Stack traces name lines of kdr, but only files of packages: their maps would be
+ * larger than all code.
+ */
 const FIRST_LINE = `\n//# sourceMappingURL=data:application/json;base64,${btoa('{"version":3,"sources":[""],"mappings":"AAAA"}')}`
 
 /**
- * Node looks for a file on every first `import()` of a line, even if another line has loaded it. So each line is also a function in a list:
- * src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
+ * Node looks for a file on every first `import()` of a line, even if another line has loaded it. So each line is also a
+ * function in a list: src/cli/wiring/preload.ts calls them all, and then a run needs no file any more.
  */
 const LATER = /(?<!typeof )\bimport\('[^']+'\)/g
 const listed = (source) => {
   const imports = source.match(LATER) ?? []
-  return imports.length === 0 ? source : `${source}\n;(globalThis.kdrParts ??= []).push(${imports.map((each) => `() => ${each}`).join(', ')})`
+  return imports.length === 0
+    ? source
+    : `${source}\n;(globalThis.kdrParts ??= []).push(${imports.map((each) => `() => ${each}`).join(', ')})`
 }
 
 const files = {
@@ -55,7 +87,9 @@ const files = {
   setup({ onLoad, onResolve }) {
     onLoad({ filter: /\.(ts|m?js)$/, namespace: 'file' }, ({ path: file }) => {
       const source = readFileSync(file, 'utf8').replace(BUILTIN, fromNode).replace(REQUIRED, required(file))
-      return file.endsWith('.ts') ? { contents: listed(source.replace(REQUIRE, '')), loader: 'ts' } : { contents: source + FIRST_LINE, loader: 'js' }
+      return file.endsWith('.ts')
+        ? { contents: listed(source.replace(REQUIRE, '')), loader: 'ts' }
+        : { contents: source + FIRST_LINE, loader: 'js' }
     })
     onResolve({ filter: UNUSED }, ({ path: name }) => ({ path: name, namespace: 'unused' }))
     onLoad({ filter: /./, namespace: 'unused' }, () => ({ contents: '' }))
@@ -63,8 +97,8 @@ const files = {
 }
 
 /**
- * esbuild makes a file for every set of `import()` that share code: dozens of small ones for one command. So each `import()` names
- * what is loaded before it anyway, and that stays together.
+ * esbuild makes a file for every set of `import()` that share code: dozens of small ones for one command. So each
+ * `import()` names what is loaded before it anyway, and that stays together.
  */
 const together = {
   name: 'together',
@@ -74,7 +108,10 @@ const together = {
     )
     onLoad({ filter: /./, namespace: 'later' }, ({ path: file }) => {
       const before = NEEDS_NO_CLUSTER.test(file) ? MAIN : [...MAIN, ...CLUSTER]
-      const lines = [...before.map((each) => `import ${JSON.stringify(path.resolve(each))}`), `export * from ${JSON.stringify(file)}`]
+      const lines = [
+        ...before.map((each) => `import ${JSON.stringify(path.resolve(each))}`),
+        `export * from ${JSON.stringify(file)}`,
+      ]
       return { contents: lines.join('\n'), resolveDir: path.dirname(file) }
     })
   },
@@ -82,10 +119,14 @@ const together = {
 
 /** Name, version and licence of every package that has code in the bundle. */
 const thirdParty = (outputs) => {
-  const inputs = outputs.flatMap((output) => Object.entries(output.inputs).flatMap(([file, { bytesInOutput }]) => (bytesInOutput > 0 ? [file] : [])))
+  const inputs = outputs.flatMap((output) =>
+    Object.entries(output.inputs).flatMap(([file, { bytesInOutput }]) => (bytesInOutput > 0 ? [file] : [])),
+  )
   const folders = new Set(inputs.flatMap((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/.exec(file) ?? []))
   const texts = [...folders].sort().map((folder) => {
-    const { name, version, license, author, repository } = JSON.parse(readFileSync(path.join(folder, 'package.json'), 'utf8'))
+    const { name, version, license, author, repository } = JSON.parse(
+      readFileSync(path.join(folder, 'package.json'), 'utf8'),
+    )
     const found = readdirSync(folder).filter((file) => /^(licen[cs]e|copying|notice)/i.test(file))
     const said = found.map((file) => readFileSync(path.join(folder, file), 'utf8').trim())
     const by = `By ${author?.name ?? author}: ${repository?.url ?? repository}`
@@ -95,12 +136,14 @@ const thirdParty = (outputs) => {
 }
 
 /**
- * `import()` of a CommonJS package gives only its default export in dist, though it gives every export when tests run the source.
- * Returns the places that expect more.
+ * `import()` of a CommonJS package gives only its default export in dist, though it gives every export when tests run
+ * the source. Returns the places that expect more.
  */
 const namedImportsOfCommonJs = ({ inputs }) =>
   Object.entries(inputs).flatMap(([file, { imports }]) => {
-    const names = imports.filter(({ kind, path: target }) => kind === 'dynamic-import' && inputs[target]?.format === 'cjs').map(({ original }) => original)
+    const names = imports
+      .filter(({ kind, path: target }) => kind === 'dynamic-import' && inputs[target]?.format === 'cjs')
+      .map(({ original }) => original)
     const takesMore = (name) =>
       readFileSync(file, 'utf8')
         .replaceAll(/\{ default: \w+ \} = await import\(|typeof import\(/g, '')
@@ -109,31 +152,59 @@ const namedImportsOfCommonJs = ({ inputs }) =>
     return [...new Set(names)].filter(takesMore).map((name) => `${file}: import('${name}')`)
   })
 
-/** By file of dist: the module or package that kdr's own code loads from it by `import()`. test/bundle checks that each one is used. */
+/**
+ * By file of dist: the module or package that kdr's own code loads from it by `import()`. test/bundle checks that each
+ * one is used.
+ */
 const onDemand = ({ inputs, outputs }) => {
   const edges = Object.entries(inputs).flatMap(([file, { imports }]) => (file.startsWith('src/') ? imports : []))
-  const names = new Map(edges.filter(({ kind }) => kind === 'dynamic-import').map(({ path: target, original }) => [target, original]))
-  const nameOf = (target) => (target.startsWith('later:') ? path.relative('src', target.slice('later:'.length)) : names.get(target))
+  const names = new Map(
+    edges.filter(({ kind }) => kind === 'dynamic-import').map(({ path: target, original }) => [target, original]),
+  )
+  const nameOf = (target) =>
+    target.startsWith('later:') ? path.relative('src', target.slice('later:'.length)) : names.get(target)
   const parts = Object.entries(outputs).filter(([, { entryPoint }]) => names.has(entryPoint))
   return Object.fromEntries(parts.map(([file, { entryPoint }]) => [path.basename(file), nameOf(entryPoint)]))
 }
 
 const options = {
   ...{ bundle: true, format: 'esm', platform: 'node', target: 'node20.19', external: Object.keys(dependencies) },
-  ...{ outbase: 'src', outdir: 'dist', minify: true, lineLimit: 200, sourcemap: true, sourcesContent: false, metafile: true },
+  ...{
+    outbase: 'src',
+    outdir: 'dist',
+    minify: true,
+    lineLimit: 200,
+    sourcemap: true,
+    sourcesContent: false,
+    metafile: true,
+  },
 }
 
 rmSync('dist', { recursive: true, force: true })
 const built = await Promise.all([
-  build({ ...options, entryPoints: MAIN, splitting: true, chunkNames: 'parts/[name]-[hash]', plugins: [files, together] }),
+  build({
+    ...options,
+    entryPoints: MAIN,
+    splitting: true,
+    chunkNames: 'parts/[name]-[hash]',
+    plugins: [files, together],
+  }),
   // The lab's own programs also run in containers, so each is a single file.
-  build({ ...options, entryPoints: LAB_PROGRAMS, outbase: 'deploy/lab-programs', outdir: 'dist/lab', plugins: [files] }),
+  build({
+    ...options,
+    entryPoints: LAB_PROGRAMS,
+    outbase: 'deploy/lab-programs',
+    outdir: 'dist/lab',
+    plugins: [files],
+  }),
 ])
 const broken = namedImportsOfCommonJs(built[0].metafile)
 if (broken.length > 0) {
   rmSync('dist', { recursive: true })
   const advice = 'Import the package statically in a file of its own, and load that file by import().'
-  throw new Error(`A CommonJS package that import() loads has only its default export in dist. ${advice}\n${broken.join('\n')}`)
+  throw new Error(
+    `A CommonJS package that import() loads has only its default export in dist. ${advice}\n${broken.join('\n')}`,
+  )
 }
 writeFileSync('dist/on-demand.json', JSON.stringify(onDemand(built[0].metafile), null, 2))
 writeFileSync('dist/THIRD-PARTY.txt', thirdParty(built.flatMap(({ metafile }) => Object.values(metafile.outputs))))

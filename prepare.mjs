@@ -1,5 +1,6 @@
-// What npm runs after `npm ci` in a clone, and before it packs kdr from a git URL. For `npm install -g git+…`, npm treats its own
-// temporary clone as the global package: it leaves out what the build needs, and links to a folder that it deletes. Both are mended here.
+// What npm runs after `npm ci` in a clone, and before it packs kdr from a git URL. For `npm install -g git+…`, npm
+// treats its own temporary clone as the global package: it leaves out what the build needs, and links to a folder that
+// it deletes. Both are mended here.
 import { spawnSync } from 'node:child_process'
 import { cpSync, existsSync, lstatSync, mkdirSync, realpathSync, unlinkSync } from 'node:fs'
 import path from 'node:path'
@@ -9,13 +10,16 @@ const here = realpathSync('.')
 
 const npm = (...args) => {
   const env = Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !/^npm_config_(global|location|prefix|local_prefix|global_prefix)$/i.test(name)),
+    Object.entries(process.env).filter(
+      ([name]) => !/^npm_config_(global|location|prefix|local_prefix|global_prefix)$/i.test(name),
+    ),
   )
   const { status } = spawnSync('npm', args, { stdio: 'inherit', env, shell: process.platform === 'win32' })
   if (status !== 0) process.exit(status ?? 1)
 }
 
-if (!existsSync('node_modules/esbuild/package.json')) npm('ci', '--ignore-scripts', '--include=dev', '--no-audit', '--no-fund')
+if (!existsSync('node_modules/esbuild/package.json'))
+  npm('ci', '--ignore-scripts', '--include=dev', '--no-audit', '--no-fund')
 npm('run', 'build')
 
 const prefix = process.env.npm_config_global_prefix ?? process.env.npm_config_prefix
@@ -25,7 +29,9 @@ if (isGlobal && prefix !== undefined && path.basename(here).startsWith('git-clon
     unlinkSync(folder)
     // npm unpacks kdr there next, and keeps the packages that it needs.
     mkdirSync(folder)
-    for (const line of spawnSync(process.execPath, ['deploy/registry-image/packages.mjs', '.'], { encoding: 'utf8' }).stdout.trim().split('\n')) {
+    for (const line of spawnSync(process.execPath, ['deploy/registry-image/packages.mjs', '.'], { encoding: 'utf8' })
+      .stdout.trim()
+      .split('\n')) {
       const [, from = '', name = ''] = /^(.*) (\S+)$/.exec(line) ?? []
       if (name !== '') cpSync(from, path.join(folder, 'node_modules', name), { recursive: true })
     }

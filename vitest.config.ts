@@ -1,9 +1,12 @@
 // One project per tier: what is real differs, and so does how long it may take.
 import { defineConfig } from 'vitest/config'
 
-const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({ test: { name, include, ...test } })
+const tier = (name: string, include: string[], test: Record<string, unknown> = {}) => ({
+  test: { name, include, ...test },
+})
 
-// Tests without real servers share the modules of their worker: loading the source for each file took longer than the tests.
+// Tests without real servers share the modules of their worker: loading the source for each file took longer than the
+// tests.
 export default defineConfig({
   test: {
     projects: [
@@ -12,7 +15,10 @@ export default defineConfig({
         ['unit', 'manual', 'released', 'bundle'].map((folder) => `test/${folder}/**/*.test.ts`),
         { testTimeout: 60_000, isolate: false },
       ),
-      tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], { testTimeout: 120_000, isolate: false }),
+      tier('simulated', ['test/simulated/**/*.test.ts', 'test/contract/simulated.test.ts'], {
+        testTimeout: 120_000,
+        isolate: false,
+      }),
       tier('contract', ['test/contract/real-*.test.ts'], { testTimeout: 180_000, hookTimeout: 300_000 }),
       tier('real', ['test/real/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),
       tier('docker', ['test/docker/**/*.test.ts'], { testTimeout: 300_000, hookTimeout: 600_000 }),

@@ -1,5 +1,6 @@
-// A backup with any number of partitions and segments, made by kdr's own writer. Each segment has a few bytes instead of megabytes,
-// so the manifest of 100 TB needs 10 GB of disk. Node has to read TypeScript for it: `generateBackup` starts the newest one with this file.
+// A backup with any number of partitions and segments, made by kdr's own writer. Each segment has a few bytes instead
+// of megabytes, so the manifest of 100 TB needs 10 GB of disk. Node has to read TypeScript for it: `generateBackup`
+// starts the newest one with this file.
 
 export const BACKUP = 'full_backup_20261123_031500'
 const PER_TOPIC = 20
@@ -8,23 +9,73 @@ const TIME = 1_790_000_000_000
 const CONTENT = Buffer.alloc(100)
 
 const manifestOf = (topics, partitions) => ({
-  ...{ backup_date: '2026-11-23T03:15:00Z', backup_type: 'full', kafka_brokers: 'localhost:9092', topics_count: topics.length, topics },
-  ...{ consumer_groups_count: 1, consumer_groups: ['billing'], backup_size_bytes: 0, format: 'kdr-archive/1', name: BACKUP, status: 'complete' },
-  ...{ incomplete: [], finished_at: '2026-11-23T03:16:00Z', kdr_version: '0', cluster_id: 'c', isolation_level: 'read_committed' },
-  ...{ chain: { id: 'c', sequence: 0, parent: null }, encryption: null, compression: 'auto', left_out: [], open_transactions: [], partitions, entries: [] },
+  ...{
+    backup_date: '2026-11-23T03:15:00Z',
+    backup_type: 'full',
+    kafka_brokers: 'localhost:9092',
+    topics_count: topics.length,
+    topics,
+  },
+  ...{
+    consumer_groups_count: 1,
+    consumer_groups: ['billing'],
+    backup_size_bytes: 0,
+    format: 'kdr-archive/1',
+    name: BACKUP,
+    status: 'complete',
+  },
+  ...{
+    incomplete: [],
+    finished_at: '2026-11-23T03:16:00Z',
+    kdr_version: '0',
+    cluster_id: 'c',
+    isolation_level: 'read_committed',
+  },
+  ...{
+    chain: { id: 'c', sequence: 0, parent: null },
+    encryption: null,
+    compression: 'auto',
+    left_out: [],
+    open_transactions: [],
+    partitions,
+    entries: [],
+  },
 })
 
 const partitionOf = (row, segments) => {
   const [records, time] = [segments.length * RECORDS, segments.length === 0 ? -1 : TIME]
   const offsets = { logStart: '0', start: '0', end: String(records), highWatermark: String(records) }
-  const sizes = { records, bytes: segments.length * CONTENT.length, largestBatch: Math.min(segments.length, 1) * CONTENT.length }
-  return { ...row, topicId: null, leaderEpoch: 0, ...offsets, ...sizes, minTimestamp: time, maxTimestamp: time, holes: 0, gaps: [], segments }
+  const sizes = {
+    records,
+    bytes: segments.length * CONTENT.length,
+    largestBatch: Math.min(segments.length, 1) * CONTENT.length,
+  }
+  return {
+    ...row,
+    topicId: null,
+    leaderEpoch: 0,
+    ...offsets,
+    ...sizes,
+    minTimestamp: time,
+    maxTimestamp: time,
+    holes: 0,
+    gaps: [],
+    segments,
+  }
 }
 
 const writeSegment = async (writer, path, first) => {
   await writer.addSegment(path, [CONTENT], { compression: 'none' })
   const offsets = { baseOffset: String(first), lastOffset: String(first + RECORDS - 1) }
-  return { path, ...offsets, records: RECORDS, batches: 1, minTimestamp: TIME, maxTimestamp: TIME, bytes: CONTENT.length }
+  return {
+    path,
+    ...offsets,
+    records: RECORDS,
+    batches: 1,
+    minTimestamp: TIME,
+    maxTimestamp: TIME,
+    bytes: CONTENT.length,
+  }
 }
 
 function* placesOf(topics) {
@@ -32,16 +83,26 @@ function* placesOf(topics) {
 }
 
 const metadataOf = (topics, placed) => {
-  const offsets = placed ? Array.from(placesOf(topics), (row) => ({ ...row, offset: '0', leaderEpoch: -1, metadata: '', archivedIndex: 0 })) : []
+  const offsets = placed
+    ? Array.from(placesOf(topics), (row) => ({ ...row, offset: '0', leaderEpoch: -1, metadata: '', archivedIndex: 0 }))
+    : []
   return {
-    topics: topics.map((name) => ({ name, id: null, internal: false, partitions: PER_TOPIC, replicationFactor: 3, configs: {} })),
+    topics: topics.map((name) => ({
+      name,
+      id: null,
+      internal: false,
+      partitions: PER_TOPIC,
+      replicationFactor: 3,
+      configs: {},
+    })),
     ...{ acls: [], quotas: [], scramUsers: [], brokerSettings: [], schemas: null },
     groups: [{ group: 'billing', state: 'Empty', protocolType: 'consumer', offsets }],
   }
 }
 
 const writeBackup = async (folder, count, each) => {
-  if (!process.features.typescript) throw new Error(`Node ${process.versions.node} cannot run TypeScript: 22.18 and newer can`)
+  if (!process.features.typescript)
+    throw new Error(`Node ${process.versions.node} cannot run TypeScript: 22.18 and newer can`)
   const { openDirectoryStore } = await import('../src/adapters/directory/open-directory.ts')
   const { buildMetadataEntries, buildSegmentPath } = await import('../src/backup/format/layout.ts')
   const { PartitionBackupRows } = await import('../src/backup/format/packed-rows.ts')
@@ -50,20 +111,29 @@ const writeBackup = async (folder, count, each) => {
   limitHeapGrowth()
   const topics = Array.from({ length: count / PER_TOPIC }, (_, at) => `topic-${String(at).padStart(6, '0')}`)
   const store = openDirectoryStore({ path: folder, create: true })
-  const writer = openArchiveWriter({ store, name: BACKUP, provisional: manifestOf(topics, []), encryption: null }, new AbortController().signal)
+  const writer = openArchiveWriter(
+    { store, name: BACKUP, provisional: manifestOf(topics, []), encryption: null },
+    new AbortController().signal,
+  )
   for (const { path, content } of buildMetadataEntries(metadataOf(topics, each === 0))) await writer.add(path, content)
   const rows = new PartitionBackupRows()
   for (const row of placesOf(topics)) {
     const firsts = Array.from({ length: each }, (_, at) => at * RECORDS)
-    const segments = await Promise.all(firsts.map((first) => writeSegment(writer, buildSegmentPath(row.topic, row.partition, BigInt(first)), first)))
+    const segments = await Promise.all(
+      firsts.map((first) => writeSegment(writer, buildSegmentPath(row.topic, row.partition, BigInt(first)), first)),
+    )
     rows.push(partitionOf(row, segments))
   }
   await writer.finish(manifestOf(topics, rows.list()))
   await store.close()
 }
 
-/** `segments`: of each partition. Without any, a group has a position in each partition. Resolves with the measurement of the writer. */
+/**
+ * `segments`: of each partition. Without any, a group has a position in each partition. Resolves with the measurement
+ * of the writer.
+ */
 export const generateBackup = (folder, partitions, { node, run }, segments = 0) =>
   run([node, import.meta.filename, folder, String(partitions), String(segments)])
 
-if (process.argv[1] === import.meta.filename) await writeBackup(process.argv[2], Number(process.argv[3]), Number(process.argv[4]))
+if (process.argv[1] === import.meta.filename)
+  await writeBackup(process.argv[2], Number(process.argv[3]), Number(process.argv[4]))

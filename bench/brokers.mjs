@@ -1,6 +1,7 @@
-// A cluster of any size, for what no machine can run: three brokers that only answer, from one process. Each partition has three
-// replicas, and a consumer group has a position in each. 1,000 partitions have a batch of five records. Started with the number of partitions, it prints
-// the addresses. It runs kdr's own sources, so it needs a Node that reads TypeScript.
+// A cluster of any size, for what no machine can run: three brokers that only answer, from one process. Each partition
+// has three replicas, and a consumer group has a position in each. 1,000 partitions have a batch of five records.
+// Started with the number of partitions, it prints the addresses. It runs kdr's own sources, so it needs a Node that
+// reads TypeScript.
 import { createServer } from 'node:net'
 
 const { WireReader } = await import('../src/adapters/kafka/protocol/wire.ts')
@@ -19,7 +20,11 @@ const GROUP = 'billing'
 const SPACE = 1n << 40n
 const [EARLIEST, NO_AUTHORIZER, UNKNOWN_TOPIC] = [-2n, 54, 3]
 /** A broker answers with every setting of a topic. One was set on the topic itself. */
-const SETTINGS = Array.from({ length: 35 }, (_, at) => [`a.setting.of.the.topic.${at}`, `${at * 1000}`, at === 0 ? 1 : 5])
+const SETTINGS = Array.from({ length: 35 }, (_, at) => [
+  `a.setting.of.the.topic.${at}`,
+  `${at * 1000}`,
+  at === 0 ? 1 : 5,
+])
 
 /** What is no number. */
 const VALUES = {
@@ -33,7 +38,10 @@ const VALUES = {
 const count = Number(process.argv[2])
 const sizes = new Map([
   [OFFSETS_TOPIC, 1],
-  ...Array.from({ length: Math.ceil(count / PER_TOPIC) }, (_, at) => [`topic-${String(at).padStart(6, '0')}`, Math.min(PER_TOPIC, count - at * PER_TOPIC)]),
+  ...Array.from({ length: Math.ceil(count / PER_TOPIC) }, (_, at) => [
+    `topic-${String(at).padStart(6, '0')}`,
+    Math.min(PER_TOPIC, count - at * PER_TOPIC),
+  ]),
 ])
 const partitionsOf = (topic) => Array.from({ length: sizes.get(topic) ?? 0 }, (_, partition) => partition)
 const recordsIn = (topic) => (topic === OFFSETS_TOPIC || Number(topic.slice(-6)) >= FILLED ? 0 : RECORDS)
@@ -49,7 +57,8 @@ const [{ batch }] = encodeBatches(records, { codec: 0, maxBytes: 1 << 20 })
 
 const ports = []
 const leaderOf = (topic, partition) => IDS[(Number(topic.slice(-6)) + partition) % IDS.length] ?? 0
-const brokers = (writer) => writer.array(IDS, (each, id) => each.i32(id).string('127.0.0.1').i32(ports[id]).string(null).tags())
+const brokers = (writer) =>
+  writer.array(IDS, (each, id) => each.i32(id).string('127.0.0.1').i32(ports[id]).string(null).tags())
 /** Throttle time, no error or this one, no message. */
 const head = (writer, error = 0) => writer.i32(0).i16(error).string(null)
 const empty = (writer) => writer.array([], () => {})
@@ -106,7 +115,9 @@ const listOffsets = (reader, writer) => {
   writer.i32(0).array(topics, (each, { topic, rows }) =>
     each
       .string(topic)
-      .array(rows, (list, { partition, offset }) => list.i32(partition).i16(0).i64(-1n).i64(BigInt(offset)).i32(0).tags())
+      .array(rows, (list, { partition, offset }) =>
+        list.i32(partition).i16(0).i64(-1n).i64(BigInt(offset)).i32(0).tags(),
+      )
       .tags(),
   )
 }
@@ -224,7 +235,22 @@ const fetch = (reader, writer) => {
     }),
   ])
   const [end, found] = [BigInt(recordsIn(topic)), offset < recordsIn(topic) ? batch : Buffer.alloc(0)]
-  writer.i32(0).i16(0).i32(0).i32(1).oldString(topic).i32(1).i32(partition).i16(0).i64(end).i64(end).i64(0n).i32(0).i32(-1).i32(found.length).raw(found)
+  writer
+    .i32(0)
+    .i16(0)
+    .i32(0)
+    .i32(1)
+    .oldString(topic)
+    .i32(1)
+    .i32(partition)
+    .i16(0)
+    .i64(end)
+    .i64(end)
+    .i64(0n)
+    .i32(0)
+    .i32(-1)
+    .i32(found.length)
+    .raw(found)
 }
 
 /** By the key of the request. The body of an answer before flexible versions has no tagged fields. */

@@ -6,15 +6,45 @@ import path from 'node:path'
 const at = '2026-12-01T03:00:00.000Z'
 
 const started = (run) => ({
-  ...{ type: 'run.started', schema: 'kdr/events/1', run, scenario: 'single-broker', title: 'A broker is down', cluster: 'prod', platform: 'docker' },
-  ...{ identity: 'prod', options: {}, mode: 'interactive', actor: { user: 'ops', host: 'h', pid: 1 }, rtoTargetSeconds: 600, rpoTargetRecords: 0 },
+  ...{
+    type: 'run.started',
+    schema: 'kdr/events/1',
+    run,
+    scenario: 'single-broker',
+    title: 'A broker is down',
+    cluster: 'prod',
+    platform: 'docker',
+  },
+  ...{
+    identity: 'prod',
+    options: {},
+    mode: 'interactive',
+    actor: { user: 'ops', host: 'h', pid: 1 },
+    rtoTargetSeconds: 600,
+    rpoTargetRecords: 0,
+  },
   ...{ pastRunsSeconds: [], fence: 1, planDigest: 'd' },
 })
 const settled = (index) => ({
-  ...{ type: 'step.settled', step: 'load', key: `load-${index}`, effect: 'change', target: { from: { $bigint: String(index) } } },
+  ...{
+    type: 'step.settled',
+    step: 'load',
+    key: `load-${index}`,
+    effect: 'change',
+    target: { from: { $bigint: String(index) } },
+  },
   ...{ detail: `record ${index}`, seconds: 1, proves: null },
 })
-const finished = (run) => ({ type: 'run.finished', run, outcome: 'recovered', exitCode: 0, rtoSeconds: 60, rpoRecords: 0, why: 'verified', hint: null })
+const finished = (run) => ({
+  type: 'run.finished',
+  run,
+  outcome: 'recovered',
+  exitCode: 0,
+  rtoSeconds: 60,
+  rpoRecords: 0,
+  why: 'verified',
+  hint: null,
+})
 
 /** A run of so many steps below the state folder. */
 export const writeRun = (state, run, steps) => {
@@ -35,4 +65,5 @@ const cluster = (index) => `  c${index}:
     schemaRegistry: { urls: ['http://r-${index}:8081'] }
 `
 
-export const writeConfig = (file, clusters) => writeFileSync(file, `clusters:\n${Array.from({ length: clusters }, (_, index) => cluster(index)).join('')}`)
+export const writeConfig = (file, clusters) =>
+  writeFileSync(file, `clusters:\n${Array.from({ length: clusters }, (_, index) => cluster(index)).join('')}`)

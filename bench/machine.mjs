@@ -1,4 +1,5 @@
-// What every measurement runs with: a Node, a folder on a disk, and an environment in which kdr finds none of the user's clusters.
+// What every measurement runs with: a Node, a folder on a disk, and an environment in which kdr finds none of the
+// user's clusters.
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readdirSync, rmSync, statfsSync } from 'node:fs'
 import { homedir, tmpdir } from 'node:os'
@@ -11,7 +12,12 @@ const KDR = path.join(import.meta.dirname, '..', 'bin', 'kdr.js')
 const TMPFS = 0x01021994
 
 const environment = (home) => {
-  const env = { ...process.env, XDG_STATE_HOME: home, XDG_CONFIG_HOME: home, NODE_COMPILE_CACHE: path.join(home, 'compiled') }
+  const env = {
+    ...process.env,
+    XDG_STATE_HOME: home,
+    XDG_CONFIG_HOME: home,
+    NODE_COMPILE_CACHE: path.join(home, 'compiled'),
+  }
   env.XDG_CACHE_HOME ??= path.join(homedir(), '.cache')
   if (env.JAVA_HOME) env.PATH = `${path.join(env.JAVA_HOME, 'bin')}:${env.PATH}`
   env.JAVA_HOME = path.join(import.meta.dirname, 'java')
@@ -24,7 +30,10 @@ const closing = (home) => () => {
   const labs = path.join(home, 'kdr', 'labs')
   const left = existsSync(labs) ? readdirSync(labs).find((name) => !name.startsWith('.')) : undefined
   if (left === undefined) rmSync(home, { recursive: true, force: true })
-  else console.error(`The cluster of this run still exists. Remove it: XDG_STATE_HOME=${home} npx kdr lab down --name ${left}`)
+  else
+    console.error(
+      `The cluster of this run still exists. Remove it: XDG_STATE_HOME=${home} npx kdr lab down --name ${left}`,
+    )
 }
 
 /** `words`: what a reader has to know about this machine's figures. */
@@ -36,13 +45,18 @@ export const openMachine = () => {
   const env = environment(home)
   const program = [node, KDR]
   const run = (argv, more = {}) => measure(argv, { env: { ...env, ...more.env }, cwd: home, signal: more.signal })
-  /** The peak memory of each command of kdr, in MiB. Not of `kdr lab up`: the system counts the Java programs that it runs, too. */
+  /**
+   * The peak memory of each command of kdr, in MiB. Not of `kdr lab up`: the system counts the Java programs that it
+   * runs, too.
+   */
   const peaks = new Map()
   const kdr = async (args, more) => {
     const used = await run([...program, ...args], more)
     const command = args.slice(0, ['backup', 'lab', 'runs', 'config'].includes(args[0]) ? 2 : 1).join(' ')
     if (command !== 'lab up') peaks.set(command, Math.max(used.rss, peaks.get(command) ?? 0))
-    console.error(`  kdr ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s, ${Math.round(used.rss)} MiB`)
+    console.error(
+      `  kdr ${command}: ${used.wall.toFixed(2)} s, CPU ${used.cpu.toFixed(2)} s, ${Math.round(used.rss)} MiB`,
+    )
     return used
   }
   return {

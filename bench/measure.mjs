@@ -1,5 +1,6 @@
-// Runs commands and measures them by the kernel's own account of a child and its children: a parent that polls misses the end.
-// Ctrl-C and SIGTERM kill the command under way and reject everything after it, so that the bench gets to take its lab down.
+// Runs commands and measures them by the kernel's own account of a child and its children: a parent that polls misses
+// the end. Ctrl-C and SIGTERM kill the command under way and reject everything after it, so that the bench gets to take
+// its lab down.
 import { spawn } from 'node:child_process'
 
 const WAIT = `
@@ -16,7 +17,8 @@ os.write(3, json.dumps({"code": os.waitstatus_to_exitcode(status), "wall": wall,
 `
 
 const stopping = new AbortController()
-for (const name of ['SIGINT', 'SIGTERM']) process.on(name, () => stopping.abort(new Error(`stopped by ${name}`, { cause: name })))
+for (const name of ['SIGINT', 'SIGTERM'])
+  process.on(name, () => stopping.abort(new Error(`stopped by ${name}`, { cause: name })))
 /** Its reason is an error whose cause is the name of the signal. */
 export const stopped = stopping.signal
 
@@ -33,7 +35,12 @@ const textOf = (stream) => {
 export const measure = async (argv, { env, cwd, signal = stopped } = {}) => {
   signal?.throwIfAborted()
   // A group of its own: Ctrl-C of a terminal reaches only the bench.
-  const child = spawn('python3', ['-c', WAIT, ...argv], { env, cwd, detached: true, stdio: ['ignore', 'pipe', 'pipe', 'pipe'] })
+  const child = spawn('python3', ['-c', WAIT, ...argv], {
+    env,
+    cwd,
+    detached: true,
+    stdio: ['ignore', 'pipe', 'pipe', 'pipe'],
+  })
   const [out, err, account] = child.stdio.slice(1).map(textOf)
   const kill = () => process.kill(-child.pid, 'SIGKILL')
   signal?.addEventListener('abort', kill)
@@ -50,8 +57,8 @@ export const measure = async (argv, { env, cwd, signal = stopped } = {}) => {
 export const median = (values) => [...values].sort((a, b) => a - b)[Math.floor(values.length / 2)]
 
 /**
- * Medians in seconds of what runs in turn, under the same names: `runs` has functions that resolve to a measurement, given the number
- * of the round. `warm`: how many rounds before the first do not count.
+ * Medians in seconds of what runs in turn, under the same names: `runs` has functions that resolve to a measurement,
+ * given the number of the round. `warm`: how many rounds before the first do not count.
  */
 export const inTurn = async (rounds, runs, { warm = 1 } = {}) => {
   const walls = Object.fromEntries(Object.keys(runs).map((name) => [name, []]))

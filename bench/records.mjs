@@ -1,23 +1,45 @@
-// A topic with a million records of 1 KiB, all on the first broker: what backups and restores of much data are measured with.
+// A topic with a million records of 1 KiB, all on the first broker: what backups and restores of much data are measured
+// with.
 
 const RECORDS = '1000000'
 export const PARTITIONS = 6
 const TOOLS = 'org.apache.kafka.tools'
 
-export const emptyTopic = (lab, name) => lab.tool('kafka-topics', '--create', '--topic', name, '--replica-assignment', Array(PARTITIONS).fill(1).join())
+export const emptyTopic = (lab, name) =>
+  lab.tool('kafka-topics', '--create', '--topic', name, '--replica-assignment', Array(PARTITIONS).fill(1).join())
 
 /** With Kafka's own benchmark of producers. */
 export const produce = (lab, topic, codec) => {
   const records = ['--topic', topic, '--num-records', RECORDS, '--record-size', '1024', '--throughput', '-1']
-  return lab.java(`${TOOLS}.ProducerPerformance`, ...records, '--producer-props', `bootstrap.servers=${lab.bootstrap}`, `compression.type=${codec}`)
+  return lab.java(
+    `${TOOLS}.ProducerPerformance`,
+    ...records,
+    '--producer-props',
+    `bootstrap.servers=${lab.bootstrap}`,
+    `compression.type=${codec}`,
+  )
 }
 
 /** With Kafka's own benchmark of consumers. */
 export const consume = (lab, topic) =>
-  lab.java(`${TOOLS}.ConsumerPerformance`, '--bootstrap-server', lab.bootstrap, '--topic', topic, '--messages', RECORDS, '--timeout', '60000')
+  lab.java(
+    `${TOOLS}.ConsumerPerformance`,
+    '--bootstrap-server',
+    lab.bootstrap,
+    '--topic',
+    topic,
+    '--messages',
+    RECORDS,
+    '--timeout',
+    '60000',
+  )
 
-/** Reads the topic's log once: the system may have dropped it from its memory meanwhile, and who comes first would have to wait for the disk. */
-export const readLog = ({ home, run }, topic) => run(['sh', '-c', 'cat "$1"/kdr/labs/*/kafka1/data/"$2"-*/*.log > /dev/null', 'readLog', home, topic])
+/**
+ * Reads the topic's log once: the system may have dropped it from its memory meanwhile, and who comes first would have
+ * to wait for the disk.
+ */
+export const readLog = ({ home, run }, topic) =>
+  run(['sh', '-c', 'cat "$1"/kdr/labs/*/kafka1/data/"$2"-*/*.log > /dev/null', 'readLog', home, topic])
 
 /** Gives `use` the name of a full topic, and removes it afterwards. */
 export const withRecords = async (lab, codec, use) => {

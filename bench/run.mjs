@@ -2,7 +2,8 @@
 //   npm run bench                                          everything, with 24 and 1,000 partitions
 //   npm run bench -- start diagnose --partitions 24,1000   some parts
 //   npm run bench -- --partitions 20000                    a large cluster
-// It prints a row for each target. Exit 0: all were measured and met. Never a test in CI: other work on the machine slows both sides.
+// It prints a row for each target. Exit 0: all were measured and met. Never a test in CI: other work on the machine
+// slows both sides.
 import { availableParallelism, loadavg, totalmem } from 'node:os'
 import { parseArgs } from 'node:util'
 import { openLab } from './lab.mjs'
@@ -33,7 +34,9 @@ const PARTS = {
 const CODECS = ['none', 'lz4', 'zstd']
 
 const usage = (words) => {
-  console.error(`${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100]`)
+  console.error(
+    `${words}\nnpm run bench -- [${Object.keys(PARTS).join('|')} ...] [--partitions 24,1000,20000] [--codecs ${CODECS.join()}] [--terabytes 100]`,
+  )
   process.exit(2)
 }
 
@@ -49,9 +52,11 @@ const read = () => {
   const codecs = values.codecs.split(',')
   const unknown = parts.find((part) => !(part in PARTS)) ?? codecs.find((codec) => !CODECS.includes(codec))
   if (unknown !== undefined) throw new Error(`there is no ${unknown}`)
-  if (!sizes.every((size) => Number.isInteger(size) && size > 0)) throw new Error(`--partitions ${values.partitions}: write whole numbers, as 24,1000`)
+  if (!sizes.every((size) => Number.isInteger(size) && size > 0))
+    throw new Error(`--partitions ${values.partitions}: write whole numbers, as 24,1000`)
   const terabytes = Number(values.terabytes)
-  if (!(terabytes > 0 && terabytes <= 100)) throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)
+  if (!(terabytes > 0 && terabytes <= 100))
+    throw new Error(`--terabytes ${values.terabytes}: write a number above 0, at most 100`)
   return { sizes, rows: parts.flatMap((part) => PARTS[part]({ codecs, terabytes })) }
 }
 
@@ -70,7 +75,10 @@ const measureRows = async (machine, { sizes, rows }) => {
   const [once, often] = ['once', 'each size'].map((when) => rows.filter(({ lab }) => lab === when))
   if (once.length + often.length === 0) return done
   const large = often.length > 0 ? sizes.filter((size) => size >= 5000) : []
-  for (const size of large) console.error(`${size} partitions take about ${Math.round(size / 1000)} min on two cores, and up to 10 GB of memory`)
+  for (const size of large)
+    console.error(
+      `${size} partitions take about ${Math.round(size / 1000)} min on two cores, and up to 10 GB of memory`,
+    )
   const opening = openLab(machine)
   for (const row of once) await note(row, undefined, opening)
   for (const partitions of often.length > 0 ? sizes : []) {
@@ -91,7 +99,9 @@ try {
 const machine = openMachine()
 try {
   const rows = await measureRows(machine, asked)
-  console.log(`${machine.words}; ${availableParallelism()} cores, ${Math.round(totalmem() / 2 ** 30)} GiB, load ${loadavg()[0].toFixed(1)}\n`)
+  console.log(
+    `${machine.words}; ${availableParallelism()} cores, ${Math.round(totalmem() / 2 ** 30)} GiB, load ${loadavg()[0].toFixed(1)}\n`,
+  )
   print(rows)
   process.exitCode = stopped.aborted ? { SIGINT: 130, SIGTERM: 143 }[stopped.reason.cause] : exitOf(rows)
 } finally {

@@ -1,4 +1,5 @@
-// The rows of a run: what kdr needs, what the other tool needs, and whether that meets the target. A row without a figure is no pass.
+// The rows of a run: what kdr needs, what the other tool needs, and whether that meets the target. A row without a
+// figure is no pass.
 
 const short = (value) => String(Number(value.toPrecision(3)))
 const seconds = (value) => (value < 1 ? `${short(value * 1000)} ms` : `${short(value)} s`)
@@ -33,7 +34,8 @@ export const print = (rows) => {
   const lines = [cells[0], widths.map((width) => '-'.repeat(width)), ...cells.slice(1)]
   for (const line of lines) console.log(`| ${line.map((cell, column) => cell.padEnd(widths[column])).join(' | ')} |`)
   for (const { what, partitions, why } of rows)
-    if (why !== undefined) console.log(`\nnot measured: ${what}${partitions === undefined ? '' : `, ${partitions} partitions`}: ${why}`)
+    if (why !== undefined)
+      console.log(`\nnot measured: ${what}${partitions === undefined ? '' : `, ${partitions} partitions`}: ${why}`)
 }
 
 /** 0 only if every row has a figure and none misses its target. */

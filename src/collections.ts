@@ -48,7 +48,12 @@ export const sumBy = <T>(items: Iterable<T>, getNumber: (item: T) => number): nu
 }
 
 /** The items in lists whose sizes add up to at most `maxSize`. A larger item gets a list of its own. */
-export function* inChunksBySize<T>(items: Iterable<T>, getSize: (item: T) => number, maxSize: number, maxItems = Number.POSITIVE_INFINITY): Generator<T[]> {
+export function* inChunksBySize<T>(
+  items: Iterable<T>,
+  getSize: (item: T) => number,
+  maxSize: number,
+  maxItems = Number.POSITIVE_INFINITY,
+): Generator<T[]> {
   let chunk: T[] = []
   let size = 0
   for (const item of items) {

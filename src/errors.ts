@@ -64,21 +64,28 @@ export class TransientError extends KdrError {
 }
 
 /** A mistake in the command line or in a file that the operator wrote: kdr has touched nothing, exit 2. */
-export const usageError = (message: string, hint: string, code = 'usage'): KdrError => new KdrError(message, { code, exit: 'usage', hint })
+export const usageError = (message: string, hint: string, code = 'usage'): KdrError =>
+  new KdrError(message, { code, exit: 'usage', hint })
 
 /** The message of any thrown value, without its stack. */
-export const errorMessage = (error: unknown): string => (error instanceof Error ? error.message || error.name : String(error))
+export const errorMessage = (error: unknown): string =>
+  error instanceof Error ? error.message || error.name : String(error)
 
 /** The message, line by line. A line break within one line belongs to the text that it quotes. */
-export const errorLines = (error: unknown): readonly string[] => (error instanceof KdrError ? error.lines : [errorMessage(error)])
+export const errorLines = (error: unknown): readonly string[] =>
+  error instanceof KdrError ? error.lines : [errorMessage(error)]
 
 /** The code of a KdrError (`no-such-object`) or of an error of Node (`ENOENT`); undefined if it has none. */
 export const errorCode = (error: unknown): string | undefined =>
   error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined
 
-export const hasCode = (error: unknown, ...codes: readonly string[]): boolean => codes.some((code) => code === errorCode(error))
+export const hasCode = (error: unknown, ...codes: readonly string[]): boolean =>
+  codes.some((code) => code === errorCode(error))
 
-/** For `catch`: gives `fallback` after an error with one of these codes, and throws any other again. `read().catch(onCode(null, 'ENOENT'))` */
+/**
+ * For `catch`: gives `fallback` after an error with one of these codes, and throws any other again.
+ * `read().catch(onCode(null, 'ENOENT'))`
+ */
 export const onCode =
   <T>(fallback: T, ...codes: readonly string[]) =>
   (error: unknown): T => {
@@ -86,7 +93,10 @@ export const onCode =
     throw error
   }
 
-/** For `catch`: gives the result of `fallback` after any error, unless the signal is aborted. Then it throws the signal's reason. */
+/**
+ * For `catch`: gives the result of `fallback` after any error, unless the signal is aborted. Then it throws the
+ * signal's reason.
+ */
 export const unlessAborted =
   <T>(signal: AbortSignal, fallback: (error: unknown) => T) =>
   (error: unknown): T => {

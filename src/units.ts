@@ -28,7 +28,10 @@ export const formatDuration = (length: Millis): string => {
   if (length < 59_950) return `${formatTenths(length / 1000)} s`
   const whole = Math.round(length / 1000)
   const wholeMinutes = Math.floor(whole / 60)
-  const [large, small] = whole < 3600 ? [`${wholeMinutes} min`, `${whole % 60} s`] : [`${Math.floor(whole / 3600)} h`, `${wholeMinutes % 60} min`]
+  const [large, small] =
+    whole < 3600
+      ? [`${wholeMinutes} min`, `${whole % 60} s`]
+      : [`${Math.floor(whole / 3600)} h`, `${wholeMinutes % 60} min`]
   return small.startsWith('0 ') ? large : `${large} ${small}`
 }
 
@@ -45,13 +48,18 @@ export const formatBytes = (bytes: number): string => {
 }
 
 /** Whether the value is a number that a `Date` can hold. */
-export const isInstant = (value: unknown): value is Instant => typeof value === 'number' && !Number.isNaN(new Date(value).getTime())
+export const isInstant = (value: unknown): value is Instant =>
+  typeof value === 'number' && !Number.isNaN(new Date(value).getTime())
 
-/** The latest time that a `Date` can hold. Other systems may store later ones, such as nanoseconds taken for milliseconds. */
+/**
+ * The latest time that a `Date` can hold. Other systems may store later ones, such as nanoseconds taken for
+ * milliseconds.
+ */
 export const MAX_INSTANT: Instant = 8_640_000_000_000_000
 
 /** RFC 3339 in UTC. Times outside the range of `Date` are clamped. */
-export const formatInstant = (at: Instant): string => new Date(Math.max(-MAX_INSTANT, Math.min(MAX_INSTANT, at))).toISOString()
+export const formatInstant = (at: Instant): string =>
+  new Date(Math.max(-MAX_INSTANT, Math.min(MAX_INSTANT, at))).toISOString()
 
 /** The instant of an RFC 3339 text; NaN when it is not one. */
 export const parseInstant = (text: string): Instant => Date.parse(text)
@@ -63,7 +71,8 @@ export const toInstantOrNull = (time: Date | string | null | undefined): Instant
 }
 
 /** `1 topic`, `3 topics`. */
-export const plural = (count: number | bigint, one: string, many = `${one}s`): string => `${count} ${Number(count) === 1 ? one : many}`
+export const plural = (count: number | bigint, one: string, many = `${one}s`): string =>
+  `${count} ${Number(count) === 1 ? one : many}`
 
 export const KIB = 1024
 export const MIB = 1024 * KIB

@@ -9,6 +9,9 @@ const root = path.join(import.meta.dirname, '..')
 export const otherNode = (major) => {
   const prefix = path.join(root, '.cache', `node-${major}`)
   const binary = path.join(prefix, 'node_modules', 'node', 'bin', 'node')
-  if (!existsSync(binary)) spawnSync('npm', ['install', '--no-save', '--no-audit', '--no-fund', '--prefix', prefix, `node@${major}`], { stdio: 'ignore' })
+  if (!existsSync(binary))
+    spawnSync('npm', ['install', '--no-save', '--no-audit', '--no-fund', '--prefix', prefix, `node@${major}`], {
+      stdio: 'ignore',
+    })
   return existsSync(binary) ? binary : null
 }

@@ -1,5 +1,5 @@
-// Which tests each command runs. A tier is one call of vitest: its files, what it needs of the machine, and its time on two cores.
-// Every test file is in exactly one tier: what the quick run and CI do not name is a long test.
+// Which tests each command runs. A tier is one call of vitest: its files, what it needs of the machine, and its time on
+// two cores. Every test file is in exactly one tier: what the quick run and CI do not name is a long test.
 import { readdirSync } from 'node:fs'
 import path from 'node:path'
 import { DOCKER, HOSTS, KUBERNETES, NEEDS_CHROMIUM, NEEDS_KAFKA } from './tiers.mjs'
@@ -21,7 +21,8 @@ const take = (...patterns) =>
     return files
   })
 
-// Without real servers, but too slow for the quick run: every module through the bundle, and runs killed around all their effects.
+// Without real servers, but too slow for the quick run: every module through the bundle, and runs killed around all
+// their effects.
 const SLOW_FILES = take('bundle/*', 'simulated/*kill')
 
 // Tests of real clusters mostly wait for sessions to expire, so two run side by side. More would starve each other.
@@ -56,7 +57,13 @@ const CI_LANES = [
       minutes: 9,
       workers: 1,
       ...KUBERNETES,
-      files: take('kubernetes/recovery', 'kubernetes/image', 'kubernetes/manifests', 'kubernetes/permissions', 'kubernetes/readiness'),
+      files: take(
+        'kubernetes/recovery',
+        'kubernetes/image',
+        'kubernetes/manifests',
+        'kubernetes/permissions',
+        'kubernetes/readiness',
+      ),
     },
   ],
 ]
@@ -69,16 +76,28 @@ const LONG = [
 
 const TIERS = [...QUICK, ...CI, ...CI_LANES.flat(), ...LONG]
 
-/** The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node versions. */
+/**
+ * The long tests whose path contains one of the subjects, or all. Only a run of all repeats the contracts on other Node
+ * versions.
+ */
 const planLongTests = (subjects) => {
   if (subjects.length === 0) return { tiers: LONG, lanes: [], nodeVersions: ['22', '24'] }
-  const unknown = subjects.filter((subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))))
-  if (unknown.length > 0) throw new Error(`no long test has ${unknown.join(', ')} in its path:\n${LONG.flatMap(({ files }) => files).join('\n')}`)
+  const unknown = subjects.filter(
+    (subject) => subject !== 'node' && !LONG.some(({ files }) => files.some((file) => file.includes(subject))),
+  )
+  if (unknown.length > 0)
+    throw new Error(
+      `no long test has ${unknown.join(', ')} in its path:\n${LONG.flatMap(({ files }) => files).join('\n')}`,
+    )
   const tiers = LONG.map((tier) => {
     const files = tier.files.filter((file) => subjects.some((subject) => file.includes(subject)))
     return { ...tier, files, minutes: Math.ceil((tier.minutes * files.length) / tier.files.length) }
   })
-  return { tiers: tiers.filter(({ files }) => files.length > 0), lanes: [], nodeVersions: subjects.includes('node') ? ['22', '24'] : [] }
+  return {
+    tiers: tiers.filter(({ files }) => files.length > 0),
+    lanes: [],
+    nodeVersions: subjects.includes('node') ? ['22', '24'] : [],
+  }
 }
 
 const RUNS = {
@@ -87,25 +106,36 @@ const RUNS = {
   all: { tiers: [...QUICK, ...CI], lanes: CI_LANES },
 }
 
-/** `args`: nothing (the quick run), `all`, `rest` (what CI adds to the quick run), `long` and subjects, or names of tiers. */
+/**
+ * `args`: nothing (the quick run), `all`, `rest` (what CI adds to the quick run), `long` and subjects, or names of
+ * tiers.
+ */
 export const planTests = (args) => {
   const [first = 'quick', ...more] = args
   if (first === 'long') return planLongTests(more)
   if (more.length === 0 && first in RUNS) return RUNS[first]
   const unknown = args.filter((name) => !TIERS.some((tier) => tier.name === name))
   if (unknown.length > 0)
-    throw new Error(`there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), 'long', ...TIERS.map(({ name }) => name)].join(', ')}`)
+    throw new Error(
+      `there is no tier ${unknown.join(', ')}: ${[...Object.keys(RUNS), 'long', ...TIERS.map(({ name }) => name)].join(', ')}`,
+    )
   return { tiers: TIERS.filter(({ name }) => args.includes(name)), lanes: [] }
 }
 
 /** Says before anything runs what will, what will not and why, and about how long it takes. */
 export const announcePlan = async ({ tiers, lanes }, { startsLabs }) => {
   const chosen = [...tiers, ...lanes.flat()]
-  const obstacles = await Promise.all(chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))))
+  const obstacles = await Promise.all(
+    chosen.map(({ findObstacle, lab }) => (startsLabs && lab !== undefined ? null : (findObstacle?.({}) ?? null))),
+  )
   const runnable = chosen.filter((_, at) => obstacles[at] === null)
-  const sumMinutes = (list) => list.filter((tier) => runnable.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
-  console.log(`runs: ${runnable.map(({ name }) => name).join(', ')}; about ${sumMinutes(tiers) + Math.max(0, ...lanes.map(sumMinutes))} min on two cores`)
-  for (const [at, { name }] of chosen.entries()) if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
+  const sumMinutes = (list) =>
+    list.filter((tier) => runnable.includes(tier)).reduce((sum, tier) => sum + tier.minutes, 0)
+  console.log(
+    `runs: ${runnable.map(({ name }) => name).join(', ')}; about ${sumMinutes(tiers) + Math.max(0, ...lanes.map(sumMinutes))} min on two cores`,
+  )
+  for (const [at, { name }] of chosen.entries())
+    if (obstacles[at] !== null) console.log(`cannot run: ${name}: ${obstacles[at]}`)
   const leftOut = [...CI, ...CI_LANES.flat()].filter((tier) => !chosen.includes(tier)).map(({ name }) => name)
   if (leftOut.length > 0 && chosen.includes(QUICK[0]))
     console.log(`left out: ${leftOut.join(', ')} (npm run test:all), and what takes hours (npm run test:long)`)

@@ -1,5 +1,6 @@
-// A vitest reporter that writes what test/summary.mjs counts: $KDR_TEST_REPORT gets each file's time and numbers, and every
-// failure with its message. Vitest's own JSON keeps quiet about a failed `beforeAll`, whose tests are only "skipped".
+// A vitest reporter that writes what test/summary.mjs counts: $KDR_TEST_REPORT gets each file's time and numbers, and
+// every failure with its message. Vitest's own JSON keeps quiet about a failed `beforeAll`, whose tests are only
+// "skipped".
 import { writeFileSync } from 'node:fs'
 import { stripVTControlCharacters } from 'node:util'
 
@@ -9,14 +10,16 @@ const listDiffLines = ({ diff }) =>
     .split('\n')
     .filter((line) => /^[+-] (?!Expected|Received)/.test(line))
 
-const describeErrors = (errors) => errors.map((error) => [String(error.message ?? error), ...listDiffLines(error)].join(' ')).join('; ')
+const describeErrors = (errors) =>
+  errors.map((error) => [String(error.message ?? error), ...listDiffLines(error)].join(' ')).join('; ')
 
 const summarizeFile = (module) => {
   const failures = []
   const counts = { passed: 0, skipped: 0 }
   const failed = (name, errors) => failures.push({ name, message: describeErrors(errors) })
   if (module.errors().length > 0) failed('the file', module.errors())
-  for (const suite of module.children.allSuites()) if (suite.errors().length > 0) failed(`what prepares or ends "${suite.fullName}"`, suite.errors())
+  for (const suite of module.children.allSuites())
+    if (suite.errors().length > 0) failed(`what prepares or ends "${suite.fullName}"`, suite.errors())
   for (const test of module.children.allTests()) {
     const { state, errors } = test.result()
     if (state === 'failed') failed(test.fullName, errors)
@@ -29,7 +32,13 @@ export default class Report {
   onTestRunEnd(modules, unhandled) {
     const files = modules.map(summarizeFile)
     if (unhandled.length > 0)
-      files.push({ name: 'unhandled', seconds: 0, passed: 0, skipped: 0, failures: [{ name: 'errors', message: describeErrors(unhandled) }] })
+      files.push({
+        name: 'unhandled',
+        seconds: 0,
+        passed: 0,
+        skipped: 0,
+        failures: [{ name: 'errors', message: describeErrors(unhandled) }],
+      })
     writeFileSync(process.env.KDR_TEST_REPORT, JSON.stringify(files))
   }
 }

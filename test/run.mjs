@@ -1,5 +1,5 @@
-// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, it starts and stops the labs itself, and a
-// tier that cannot run is a failure.
+// Runs the tiers of test/plan.mjs that this machine can run. With KDR_TIERS=all, as in CI, it starts and stops the labs
+// itself, and a tier that cannot run is a failure.
 import { spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -62,7 +62,10 @@ const runContractsOnNode = async (major) => {
   const name = `contract on Node ${major}`
   const node = otherNode(major)
   if (node === null) return reportNotRun(name, `the npm package node@${major} could not be installed`)
-  await runFiles({ name, workers: 2, files: ['test/contract/simulated.test.ts', 'test/contract/real-system.test.ts'] }, { node })
+  await runFiles(
+    { name, workers: 2, files: ['test/contract/simulated.test.ts', 'test/contract/real-system.test.ts'] },
+    { node },
+  )
 }
 
 const plan = planTests(process.argv.slice(2))

@@ -18,20 +18,27 @@ const files = earlier.files ?? []
 export const addProblem = (message) => problems.push(message)
 
 const read = (report) => (existsSync(report) ? JSON.parse(readFileSync(report, 'utf8')) : [])
-/** One short line, so that a log's tail has room for many failures. A long output has its cause at the beginning or at the end. */
+/**
+ * One short line, so that a log's tail has room for many failures. A long output has its cause at the beginning or at
+ * the end.
+ */
 const shorten = (message) => {
   const line = stripVTControlCharacters(message).replaceAll(/\s+/g, ' ')
   return line.length <= 900 ? line : `${line.slice(0, 450)} … ${line.slice(-450)}`
 }
 
 /**
- * Adds one tier by its report. What prepares tests counts as a failure like a test does; a tier that ran nothing, or ended
- * badly without a failure, is one of its own.
+ * Adds one tier by its report. What prepares tests counts as a failure like a test does; a tier that ran nothing, or
+ * ended badly without a failure, is one of its own.
  */
 export const addTierReport = (label, report, status, seconds) => {
   const tier = read(report)
   const sum = (what) => tier.reduce((all, file) => all + file[what], 0)
-  const failed = tier.flatMap((file) => file.failures.map(({ name, message }) => `${label}: ${path.relative(root, file.name)}: ${name}: ${shorten(message)}`))
+  const failed = tier.flatMap((file) =>
+    file.failures.map(
+      ({ name, message }) => `${label}: ${path.relative(root, file.name)}: ${name}: ${shorten(message)}`,
+    ),
+  )
   for (const file of tier) files.push({ name: path.relative(root, file.name), seconds: file.seconds })
   failures.push(...failed)
   total.passed += sum('passed')

@@ -3,7 +3,8 @@ import { spawn, spawnSync } from 'node:child_process'
 import path from 'node:path'
 
 const here = import.meta.dirname
-const succeeds = (command, args, env = {}) => spawnSync(command, args, { stdio: 'ignore', env: { ...process.env, ...env } }).status === 0
+const succeeds = (command, args, env = {}) =>
+  spawnSync(command, args, { stdio: 'ignore', env: { ...process.env, ...env } }).status === 0
 
 const findKafkaObstacle = () => {
   // Not Java alone: the corpus of the backups is compiled against the jars of each version.
@@ -34,15 +35,20 @@ const findKubernetesObstacle = async (env) => {
     config.loadFromFile(kubeconfig)
     const { metadata } = await config.makeApiClient(CoreV1Api).readNamespace({ name: 'default' })
     const marks = { ...metadata?.annotations, ...metadata?.labels }
-    if (marks[DISPOSABLE] !== 'true') return `the cluster is not marked disposable (kubectl label namespace default ${DISPOSABLE}=true)`
+    if (marks[DISPOSABLE] !== 'true')
+      return `the cluster is not marked disposable (kubectl label namespace default ${DISPOSABLE}=true)`
   } catch (error) {
     return `the cluster of ${kubeconfig} does not answer: ${String(error).split('\n')[0]}`
   }
   // Some tests break nodes, and reach only those of the lab.
-  return kubeconfig.includes(path.join('kdr', 'kubernetes')) ? null : 'the tests break nodes, and need the lab (npm run lab:kubernetes -- up)'
+  return kubeconfig.includes(path.join('kdr', 'kubernetes'))
+    ? null
+    : 'the tests break nodes, and need the lab (npm run lab:kubernetes -- up)'
 }
 
-/** Its standard output; its errors go to ours. Rejects with its exit code and its last errors, for the end of the log. */
+/**
+ * Its standard output; its errors go to ours. Rejects with its exit code and its last errors, for the end of the log.
+ */
 const runLabScript = (file, ...args) =>
   new Promise((resolve, reject) => {
     const child = spawn(path.join(here, 'lab', file), args, { stdio: ['ignore', 'pipe', 'pipe'] })
@@ -58,7 +64,10 @@ const runLabScript = (file, ...args) =>
     child.on('error', reject)
     child.on('close', (code) => {
       if (code === 0) resolve(output.trim())
-      else reject(new Error(`${file} ${args.join(' ')} ended with ${code}: ${errors.trim().split('\n').slice(-3).join(' | ')}`))
+      else
+        reject(
+          new Error(`${file} ${args.join(' ')} ended with ${code}: ${errors.trim().split('\n').slice(-3).join(' | ')}`),
+        )
     })
   })
 
@@ -80,7 +89,9 @@ const dockerLab = defineLab('docker/daemon', async () => {
 })
 
 /** Its ssh, which knows the hosts, comes first in PATH. */
-const hostsLab = defineLab('hosts/lab', async (output) => ({ PATH: `${output.split('\n').at(-1)}:${process.env.PATH}` }))
+const hostsLab = defineLab('hosts/lab', async (output) => ({
+  PATH: `${output.split('\n').at(-1)}:${process.env.PATH}`,
+}))
 
 const findHostsObstacle = async (env) =>
   (env.PATH ?? process.env.PATH).includes(path.join('kdr', 'hosts', 'bin'))

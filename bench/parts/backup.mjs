@@ -1,4 +1,5 @@
-// A backup of 1 GB beside the plainest reader that gets the same records onto the same disk, and beside Kafka's benchmark of consumers.
+// A backup of 1 GB beside the plainest reader that gets the same records onto the same disk, and beside Kafka's
+// benchmark of consumers.
 import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
@@ -27,8 +28,12 @@ const measureAll = (machine, lab, codec) =>
     const [, port] = lab.bootstrap.split(/[:,]/)
     const reader = await compileReader(machine).catch((error) => error)
     const runs = {
-      backup: fresh(() => kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json'])),
-      ...(reader instanceof Error ? {} : { reader: fresh(() => run([reader, port, topic, String(PARTITIONS), place])) }),
+      backup: fresh(() =>
+        kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', topic, '--output', 'json']),
+      ),
+      ...(reader instanceof Error
+        ? {}
+        : { reader: fresh(() => run([reader, port, topic, String(PARTITIONS), place])) }),
       consumer: fresh(() => consume(lab, topic)),
     }
     // In their first minute, brokers still compile what they do most, on the same cores.
@@ -51,7 +56,10 @@ const rowsOf = (codec) => {
       return { ours: backup, theirs }
     },
   })
-  return [row('reader', 'plainest reader', codec === 'lz4' ? 1.15 : undefined), row('consumer', 'ConsumerPerformance', codec === 'none' ? 1.33 : 0.67)]
+  return [
+    row('reader', 'plainest reader', codec === 'lz4' ? 1.15 : undefined),
+    row('consumer', 'ConsumerPerformance', codec === 'none' ? 1.33 : 0.67),
+  ]
 }
 
 /** Few records in many partitions: Kafka has no tool to compare that with. */
@@ -61,7 +69,17 @@ const whole = {
   unit: 's',
   target: () => undefined,
   run: ({ home, kdr }, { partitions }) => {
-    const ours = (round) => kdr(['backup', 'create', '--cluster', NAME, '--store', path.join(home, `whole-${partitions}-${round}`), '--output', 'json'])
+    const ours = (round) =>
+      kdr([
+        'backup',
+        'create',
+        '--cluster',
+        NAME,
+        '--store',
+        path.join(home, `whole-${partitions}-${round}`),
+        '--output',
+        'json',
+      ])
     return inTurn(3, { ours }, { warm: 0 })
   },
 }

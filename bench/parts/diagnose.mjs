@@ -10,8 +10,12 @@ export const diagnose = [
     lab: 'each size',
     target: (partitions) => TARGETS[partitions],
     run: ({ kdr }, lab) => {
-      const runs = { ours: () => kdr(['diagnose', '--cluster', NAME, '--output', 'json']), theirs: () => lab.tool('kafka-topics', '--describe') }
-      // New brokers first compile their code for these answers, on the same cores: both sides get faster for several rounds.
+      const runs = {
+        ours: () => kdr(['diagnose', '--cluster', NAME, '--output', 'json']),
+        theirs: () => lab.tool('kafka-topics', '--describe'),
+      }
+      // New brokers first compile their code for these answers, on the same cores: both sides get faster for several
+      // rounds.
       return inTurn(7, runs, { warm: 8 })
     },
   },

@@ -1,4 +1,5 @@
-// The memory for the manifest of a backup that no machine here could hold: kdr's writer makes it, and `kdr backup show` reads it.
+// The memory for the manifest of a backup that no machine here could hold: kdr's writer makes it, and `kdr backup show`
+// reads it.
 import { rmSync } from 'node:fs'
 import path from 'node:path'
 import { generateBackup } from '../archive.mjs'
@@ -10,7 +11,12 @@ const SEGMENT = 12e6
 const writeAndRead = async (machine, terabytes) => {
   const store = path.join(machine.home, 'manifest')
   try {
-    const written = await generateBackup(store, PARTITIONS, machine, Math.ceil((terabytes * 1e12) / SEGMENT / PARTITIONS))
+    const written = await generateBackup(
+      store,
+      PARTITIONS,
+      machine,
+      Math.ceil((terabytes * 1e12) / SEGMENT / PARTITIONS),
+    )
     return { written, read: await machine.run([...machine.program, 'backup', 'show', 'latest', '--store', store]) }
   } finally {
     rmSync(store, { recursive: true, force: true })

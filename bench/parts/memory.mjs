@@ -32,7 +32,9 @@ const ofAll = async ({ home, kdr, peaks }, lab) => {
 
 /** More partitions than real brokers on one machine can have: `brokers.mjs` only answers for them. */
 const withBrokers = async ({ node }, partitions, use) => {
-  const brokers = spawn(node, [path.join(import.meta.dirname, '..', 'brokers.mjs'), String(partitions)], { stdio: ['ignore', 'pipe', 'inherit'] })
+  const brokers = spawn(node, [path.join(import.meta.dirname, '..', 'brokers.mjs'), String(partitions)], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
   try {
     const [bootstrap] = await once(brokers.stdout, 'data')
     return await use(String(bootstrap).trim())
@@ -54,12 +56,25 @@ const ofPlan = (machine) =>
 
 const ofLargest = (machine) =>
   withBrokers(machine, BACKED_UP, async (bootstrap) => {
-    const { rss } = await machine.run([...machine.program, 'backup', 'create', '--bootstrap', bootstrap, '--store', path.join(machine.home, 'largest')])
+    const { rss } = await machine.run([
+      ...machine.program,
+      'backup',
+      'create',
+      '--bootstrap',
+      bootstrap,
+      '--store',
+      path.join(machine.home, 'largest'),
+    ])
     return { ours: rss }
   })
 
 export const memory = [
   { what: 'Peak memory of `kdr backup create`, 200,000 partitions', unit: 'MiB', target: () => MOST, run: ofLargest },
   { what: 'Peak memory of any command', lab: 'each size', unit: 'MiB', target: () => MOST, run: ofAll },
-  { what: 'Peak memory of `kdr backup restore --dry-run`, 50,000 partitions', unit: 'MiB', target: () => MOST, run: ofPlan },
+  {
+    what: 'Peak memory of `kdr backup restore --dry-run`, 50,000 partitions',
+    unit: 'MiB',
+    target: () => MOST,
+    run: ofPlan,
+  },
 ]

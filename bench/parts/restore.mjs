@@ -1,5 +1,5 @@
-// Restoring many small partitions beside creating the same topics with Kafka's own tool, which leaves them empty; and restoring 1 GB
-// beside Kafka's benchmark of producers.
+// Restoring many small partitions beside creating the same topics with Kafka's own tool, which leaves them empty; and
+// restoring 1 GB beside Kafka's benchmark of producers.
 import path from 'node:path'
 import { NAME } from '../lab.mjs'
 import { inTurn } from '../measure.mjs'
@@ -7,7 +7,14 @@ import { emptyTopic, produce, withRecords } from '../records.mjs'
 
 /** Backs the topics up and measures both in turn. Each gets a prefix for its own topics, which are removed after it. */
 const besideBackup = async ({ home, run, kdr }, lab, topics, theirs) => {
-  const where = ['--cluster', NAME, '--store', path.join(home, `of-${lab.partitions}-${topics.replace('*', '')}`), '--output', 'json']
+  const where = [
+    '--cluster',
+    NAME,
+    '--store',
+    path.join(home, `of-${lab.partitions}-${topics.replace('*', '')}`),
+    '--output',
+    'json',
+  ]
   await kdr(['backup', 'create', ...where, '--topic', topics])
   // Each round has its own prefix: kdr remembers what it has restored, and does not load deleted records again.
   const alone = (measured) => async (round) => {
@@ -16,7 +23,19 @@ const besideBackup = async ({ home, run, kdr }, lab, topics, theirs) => {
     return measured(prefix).finally(() => lab.remove(prefix))
   }
   const ours = (prefix) =>
-    kdr(['backup', 'restore', 'latest', 'all', ...where, '--topic-prefix', prefix, '--no-groups', '--non-interactive', '--allow', 'change'])
+    kdr([
+      'backup',
+      'restore',
+      'latest',
+      'all',
+      ...where,
+      '--topic-prefix',
+      prefix,
+      '--no-groups',
+      '--non-interactive',
+      '--allow',
+      'change',
+    ])
   return inTurn(3, { ours: alone(ours), theirs: alone(theirs) }, { warm: 0 })
 }
 

@@ -5,6 +5,7 @@ export const start = [
   {
     what: '`kdr --help` ÷ `node -e 0`',
     target: () => 1.8,
-    run: async ({ node, run, kdr }) => inTurn(15, { ours: () => kdr(['--help']), theirs: () => run([node, '-e', '0']) }),
+    run: async ({ node, run, kdr }) =>
+      inTurn(15, { ours: () => kdr(['--help']), theirs: () => run([node, '-e', '0']) }),
   },
 ]

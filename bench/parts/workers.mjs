@@ -12,7 +12,8 @@ const PLACES = Array.from({ length: 12 }, (_, at) => (at % 3) + 1).join()
 
 const measureBoth = async ({ home, run, kdr }) => {
   const place = path.join(home, 'backup')
-  const create = (...flags) => kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', TOPIC, '--output', 'json', ...flags])
+  const create = (...flags) =>
+    kdr(['backup', 'create', '--cluster', NAME, '--store', place, '--topic', TOPIC, '--output', 'json', ...flags])
   const fresh = (measured) => async () => {
     rmSync(place, { recursive: true, force: true })
     await run(['sync'])
@@ -21,7 +22,9 @@ const measureBoth = async ({ home, run, kdr }) => {
     return { wall: (performance.now() - began) / 1000 }
   }
   const together = async () => {
-    const [{ out }] = await Promise.all(Array.from({ length: WORKERS }, (_, at) => create('--shard', `${at + 1}/${WORKERS}`)))
+    const [{ out }] = await Promise.all(
+      Array.from({ length: WORKERS }, (_, at) => create('--shard', `${at + 1}/${WORKERS}`)),
+    )
     await kdr(['backup', 'seal', JSON.parse(out).name, '--store', place])
   }
   const { four, one } = await inTurn(3, { one: fresh(() => create()), four: fresh(together) }, { warm: 0 })

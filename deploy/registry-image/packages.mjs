@@ -1,7 +1,7 @@
-// What the image of the lab's Schema Registry and application holds beside these two programs: the npm packages with binaries, which
-// are not part of dist. Run with kdr's folder:
+// What the image of the lab's Schema Registry and application holds beside these two programs: the npm packages with
+// binaries, which are not part of dist. Run with kdr's folder:
 //   packages.mjs KDR            folder and name of every package, their own dependencies included
-//   packages.mjs KDR stamp      a digest of all that the image is made of: it changes when the image has to be made again
+//   packages.mjs KDR stamp a digest of all that the image is made of: it changes when the image has to be made again
 import { createHash } from 'node:crypto'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -41,5 +41,6 @@ const stampOf = (root, packages) => {
 
 const root = path.resolve(process.argv[2] ?? '')
 const packages = neededBy(root)
-const lines = process.argv[3] === 'stamp' ? [stampOf(root, packages)] : [...packages].map(([name, folder]) => `${folder} ${name}`)
+const lines =
+  process.argv[3] === 'stamp' ? [stampOf(root, packages)] : [...packages].map(([name, folder]) => `${folder} ${name}`)
 for (const line of lines) process.stdout.write(`${line}\n`)

@@ -20,7 +20,13 @@ import {
 } from '../model/saved-survey.ts'
 import type { BackupStore, BackupStoreReader } from '../ports/backup-store.ts'
 import { days, formatInstant, hours, type Instant, parseInstant, plural } from '../units.ts'
-import { chooseInvalidFileHint, computeMaxJsonBytes, decodeJsonText, parseChecksummedJson, rfc3339TimeSchema } from './format/json.ts'
+import {
+  chooseInvalidFileHint,
+  computeMaxJsonBytes,
+  decodeJsonText,
+  parseChecksummedJson,
+  rfc3339TimeSchema,
+} from './format/json.ts'
 import type { ArchiveManifest, PartitionBackup } from './format/manifest.ts'
 import { compareByPartition } from './offsets.ts'
 import { listStoredNames, putSmallObject, readWholeObject } from './small-objects.ts'
@@ -38,7 +44,12 @@ const savedSurveySchema = v.object({
   complete: v.boolean(),
   transactions: v.nullable(v.boolean()),
   topics: v.array(
-    v.object({ name: v.pipe(v.string(), v.nonEmpty()), id: v.nullable(v.string()), cleanupPolicy: v.nullable(v.string()), partitions: countSchema }),
+    v.object({
+      name: v.pipe(v.string(), v.nonEmpty()),
+      id: v.nullable(v.string()),
+      cleanupPolicy: v.nullable(v.string()),
+      partitions: countSchema,
+    }),
   ),
   partitions: v.object({
     logStart: offsetColumnSchema,
@@ -47,7 +58,11 @@ const savedSurveySchema = v.object({
     leaderEpoch: v.array(v.nullable(countSchema)),
     lastTimestamp: v.array(v.nullable(v.pipe(v.number(), v.safeInteger()))),
   }),
-  groups: v.nullable(v.array(v.object({ group: v.string(), topics: v.array(v.object({ topic: v.string(), offsets: offsetColumnSchema })) }))),
+  groups: v.nullable(
+    v.array(
+      v.object({ group: v.string(), topics: v.array(v.object({ topic: v.string(), offsets: offsetColumnSchema })) }),
+    ),
+  ),
   missing: v.array(v.string()),
 })
 
@@ -58,19 +73,35 @@ const invalidSurveyError = (where: string, why: string): KdrError =>
     hint: chooseInvalidFileHint(why, 'kdr assess --save writes one'),
   })
 
-const parseOffsetColumn = (column: readonly (string | null)[]): readonly (bigint | null)[] => column.map((text) => (text === null ? null : BigInt(text)))
+const parseOffsetColumn = (column: readonly (string | null)[]): readonly (bigint | null)[] =>
+  column.map((text) => (text === null ? null : BigInt(text)))
 
-const toSavedGroup = ({ group, topics }: { group: string; topics: { topic: string; offsets: (string | null)[] }[] }): SavedGroup => ({
+const toSavedGroup = ({
   group,
-  offsets: topics.flatMap(({ topic, offsets: row }) => row.flatMap((text, partition) => (text === null ? [] : [{ topic, partition, offset: BigInt(text) }]))),
+  topics,
+}: {
+  group: string
+  topics: { topic: string; offsets: (string | null)[] }[]
+}): SavedGroup => ({
+  group,
+  offsets: topics.flatMap(({ topic, offsets: row }) =>
+    row.flatMap((text, partition) => (text === null ? [] : [{ topic, partition, offset: BigInt(text) }])),
+  ),
 })
 
 /** `where` names the file in errors. Throws `bad-survey` (exit 21). */
 export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
-  const { partitions, takenAt, groups, schema: _, ...rest } = parseChecksummedJson(savedSurveySchema, text, (why) => invalidSurveyError(where, why))
+  const {
+    partitions,
+    takenAt,
+    groups,
+    schema: _,
+    ...rest
+  } = parseChecksummedJson(savedSurveySchema, text, (why) => invalidSurveyError(where, why))
   const count = sumBy(rest.topics, (topic) => topic.partitions)
   for (const [name, column] of Object.entries(partitions))
-    if (column.length !== count) throw invalidSurveyError(where, `partitions.${name} has ${column.length} values for ${count} partitions`)
+    if (column.length !== count)
+      throw invalidSurveyError(where, `partitions.${name} has ${column.length} values for ${count} partitions`)
   return {
     ...rest,
     takenAt: parseInstant(takenAt),
@@ -86,11 +117,14 @@ export const parseSavedSurvey = (text: string, where: string): SavedSurvey => {
 }
 
 const SURVEYS_FOLDER = 'surveys/'
-const SURVEY_NAME_PATTERN = /^survey_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)(\d{3})_([A-Za-z0-9.-]+(?:_[0-9a-f]{16})?)(_partial)?$/
+const SURVEY_NAME_PATTERN =
+  /^survey_(\d{4})(\d\d)(\d\d)_(\d\d)(\d\d)(\d\d)(\d{3})_([A-Za-z0-9.-]+(?:_[0-9a-f]{16})?)(_partial)?$/
 const SURVEY_FILE_SUFFIX = '.json.gz'
 const toSurveyObjectName = (name: string): string => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`
 
-/** kdr keeps every survey for this time, so that the last one before a failure still exists when the operator needs it. */
+/**
+ * kdr keeps every survey for this time, so that the last one before a failure still exists when the operator needs it.
+ */
 const KEEP_ALL_MS = hours(48)
 /** Until this age, kdr keeps the last survey of each day. */
 const KEEP_DAILY_MS = days(30)
@@ -132,15 +166,27 @@ export const parseSurveyName = (name: string): SavedSurveyFile | null => {
 }
 
 /** Oldest first. Throws the store's errors. */
-export const listSavedSurveys = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly SavedSurveyFile[]> => {
-  const names = (await listStoredNames(store, SURVEYS_FOLDER, signal)).filter((name) => name.endsWith(SURVEY_FILE_SUFFIX))
-  return compact(names.map((name) => parseSurveyName(name.slice(SURVEYS_FOLDER.length, -SURVEY_FILE_SUFFIX.length)))).sort((a, b) => a.takenAt - b.takenAt)
+export const listSavedSurveys = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+): Promise<readonly SavedSurveyFile[]> => {
+  const names = (await listStoredNames(store, SURVEYS_FOLDER, signal)).filter((name) =>
+    name.endsWith(SURVEY_FILE_SUFFIX),
+  )
+  return compact(
+    names.map((name) => parseSurveyName(name.slice(SURVEYS_FOLDER.length, -SURVEY_FILE_SUFFIX.length))),
+  ).sort((a, b) => a.takenAt - b.takenAt)
 }
 
 /** Throws the store's errors. */
 export const writeSavedSurvey = async (store: BackupStore, survey: SavedSurvey, signal: AbortSignal) => {
   const name = buildSurveyName(survey)
-  const { bytes } = await putSmallObject(store, toSurveyObjectName(name), gzipSync(serializeSavedSurvey(survey)), signal)
+  const { bytes } = await putSmallObject(
+    store,
+    toSurveyObjectName(name),
+    gzipSync(serializeSavedSurvey(survey)),
+    signal,
+  )
   return { name, bytes }
 }
 
@@ -151,13 +197,22 @@ export const decodeSavedSurvey = (bytes: Buffer, where: string): SavedSurvey => 
   try {
     text = decodeJsonText(isGzip ? gunzipSync(bytes, { maxOutputLength: computeMaxJsonBytes(bytes.length) }) : bytes)
   } catch (cause) {
-    throw new KdrError(`${where} is damaged`, { code: 'bad-survey', exit: 'corrupt', hint: 'use an earlier survey: --against NAME', cause })
+    throw new KdrError(`${where} is damaged`, {
+      code: 'bad-survey',
+      exit: 'corrupt',
+      hint: 'use an earlier survey: --against NAME',
+      cause,
+    })
   }
   return parseSavedSurvey(text, where)
 }
 
 /** Throws `no-such-survey` (exit 23), `bad-survey` (exit 21), the store's errors. */
-export const readSavedSurvey = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<SavedSurvey> => {
+export const readSavedSurvey = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<SavedSurvey> => {
   const object = await store.head(toSurveyObjectName(name), signal)
   if (object === null)
     throw new KdrError(`there is no saved survey ${name} in ${store.location}`, {
@@ -180,20 +235,27 @@ export const findExpiredSurveys = (surveys: readonly SavedSurveyFile[], now: Ins
 }
 
 /**
- * Deletes outdated surveys of this cluster. Several clusters may share an old name: there, kdr deletes only surveys that are too
- * old for every cluster. Throws the store's errors.
+ * Deletes outdated surveys of this cluster. Several clusters may share an old name: there, kdr deletes only surveys
+ * that are too old for every cluster. Throws the store's errors.
  */
-export const pruneSavedSurveys = async (store: BackupStore, cluster: string, now: Instant, signal: AbortSignal): Promise<number> => {
+export const pruneSavedSurveys = async (
+  store: BackupStore,
+  cluster: string,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<number> => {
   const all = await listSavedSurveys(store, signal)
   const mine = all.filter((survey) => survey.cluster === toClusterSlug(cluster))
-  const shared = all.filter((survey) => survey.cluster === toOldClusterSlug(cluster) && now - survey.takenAt > KEEP_DAILY_MS)
+  const shared = all.filter(
+    (survey) => survey.cluster === toOldClusterSlug(cluster) && now - survey.takenAt > KEEP_DAILY_MS,
+  )
   const names = unique([...findExpiredSurveys(mine, now), ...shared]).map(({ name }) => toSurveyObjectName(name))
   if (names.length > 0) await store.remove(names, signal)
   return names.length
 }
 
-// Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey from after
-// the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
+// Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey
+// from after the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
 
 export interface LostTopicIdentity {
   readonly name: string
@@ -221,18 +283,28 @@ type TopicIdReader = (at: number) => Promise<ReadonlySet<string | null> | null>
 const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): TopicIdReader => {
   const cache: ReturnType<TopicIdReader>[] = []
   return (at) => {
-    cache[at] ??= read(surveys[at] as SavedSurveyFile).then((survey) => survey && new Set(survey.topics.map(({ id }) => id)))
+    cache[at] ??= read(surveys[at] as SavedSurveyFile).then(
+      (survey) => survey && new Set(survey.topics.map(({ id }) => id)),
+    )
     return cache[at]
   }
 }
 
 /**
- * The index of the newest survey with the topic, or -1. From `seenAt` on, the first surveys have the topic and the later ones do
- * not, so a binary search finds it. A topic that was deleted before the next survey may be in the last survey before `seenAt`.
+ * The index of the newest survey with the topic, or -1. From `seenAt` on, the first surveys have the topic and the
+ * later ones do not, so a binary search finds it. A topic that was deleted before the next survey may be in the last
+ * survey before `seenAt`.
  */
-const findLastSurveyWithTopic = async ({ surveys }: SavedSurveyHistory, { id, seenAt }: LostTopicIdentity, idsAt: TopicIdReader): Promise<number> => {
+const findLastSurveyWithTopic = async (
+  { surveys }: SavedSurveyHistory,
+  { id, seenAt }: LostTopicIdentity,
+  idsAt: TopicIdReader,
+): Promise<number> => {
   /** The nearest survey of this cluster, from `at` back to `from`. */
-  const findOwnSurvey = async (at: number, from: number): Promise<{ readonly at: number; readonly has: boolean } | null> => {
+  const findOwnSurvey = async (
+    at: number,
+    from: number,
+  ): Promise<{ readonly at: number; readonly has: boolean } | null> => {
     for (let index = at; index >= from; index -= 1) {
       const ids = await idsAt(index)
       if (ids !== null) return { at: index, has: ids.has(id) }
@@ -265,23 +337,40 @@ const replacePartitions = (survey: SavedSurvey, rows: readonly SavedPartition[])
   },
 })
 
-/** Replaces the lost topics in a survey by their `rows` from earlier surveys. Reports topics that no survey has as missing. */
-export const fillInLostTopics = (survey: SavedSurvey, lost: readonly LostTopicIdentity[], rows: readonly SavedPartition[] = []): SavedSurvey => {
+/**
+ * Replaces the lost topics in a survey by their `rows` from earlier surveys. Reports topics that no survey has as
+ * missing.
+ */
+export const fillInLostTopics = (
+  survey: SavedSurvey,
+  lost: readonly LostTopicIdentity[],
+  rows: readonly SavedPartition[] = [],
+): SavedSurvey => {
   const presentIds = new Set([...survey.topics, ...rows.map(({ topic }) => topic)].map(({ id }) => id))
   const unseen = lost.filter(({ id }) => !presentIds.has(id))
   const [first] = unseen
   if (first === undefined && rows.length === 0) return survey
   const replaced = new Set([...unseen.map(({ name }) => name), ...rows.map(({ topic }) => topic.name)])
-  const merged = replacePartitions(survey, [...Array.from(iterateSavedPartitions(survey)).filter(({ topic }) => !replaced.has(topic.name)), ...rows])
+  const merged = replacePartitions(survey, [
+    ...Array.from(iterateSavedPartitions(survey)).filter(({ topic }) => !replaced.has(topic.name)),
+    ...rows,
+  ])
   if (first === undefined) return merged
-  return { ...merged, complete: false, missing: [`no data about ${plural(unseen.length, 'restored topic')}, such as ${first.name}`, ...survey.missing] }
+  return {
+    ...merged,
+    complete: false,
+    missing: [`no data about ${plural(unseen.length, 'restored topic')}, such as ${first.name}`, ...survey.missing],
+  }
 }
 
 /**
- * The newest survey. If topics were lost, the newest with at least one of them, completed by the last state of the others. null
- * if there is none.
+ * The newest survey. If topics were lost, the newest with at least one of them, completed by the last state of the
+ * others. null if there is none.
  */
-export const findLastSurveyBeforeLoss = async (history: SavedSurveyHistory, lost: readonly LostTopicIdentity[]): Promise<LastKnownSurvey | null> => {
+export const findLastSurveyBeforeLoss = async (
+  history: SavedSurveyHistory,
+  lost: readonly LostTopicIdentity[],
+): Promise<LastKnownSurvey | null> => {
   const { surveys, read } = history
   if (lost.length === 0) {
     for (const stored of [...surveys].reverse()) {
@@ -303,7 +392,8 @@ export const findLastSurveyBeforeLoss = async (history: SavedSurveyHistory, lost
   const rows: SavedPartition[] = []
   for (const [at, ids] of earlier) {
     const older = await read(surveys[at] as SavedSurveyFile)
-    if (older !== null) rows.push(...Array.from(iterateSavedPartitions(older)).filter(({ topic: { id } }) => id !== null && ids.has(id)))
+    if (older !== null)
+      rows.push(...Array.from(iterateSavedPartitions(older)).filter(({ topic: { id } }) => id !== null && ids.has(id)))
   }
   return { stored, survey: fillInLostTopics(survey, lost, rows) }
 }
@@ -318,17 +408,22 @@ const listBackupOmissions = ({ status, incomplete, left_out }: ArchiveManifest):
   ])
 }
 
-/** Lets kdr assess count losses against a backup as against a survey. Cleanup policies stay unknown: topic settings are in entries that may be encrypted. */
+/**
+ * Lets kdr assess count losses against a backup as against a survey. Cleanup policies stay unknown: topic settings are
+ * in entries that may be encrypted.
+ */
 export const manifestToSavedSurvey = (manifest: ArchiveManifest, cluster: string): SavedSurvey => {
   const rows = [...manifest.partitions].sort(compareByPartition)
   const topics = new Map<string, SavedTopic>()
-  for (const { topic, topicId, partition } of rows) topics.set(topic, { name: topic, id: topicId, cleanupPolicy: null, partitions: partition + 1 })
+  for (const { topic, topicId, partition } of rows)
+    topics.set(topic, { name: topic, id: topicId, cleanupPolicy: null, partitions: partition + 1 })
   // A partition that the backup lacks has an empty row.
   const byKey = new Map(rows.map((row) => [formatPartition(row), row]))
   const allRows = [...topics.values()].flatMap(({ name, partitions }) =>
     Array.from({ length: partitions }, (_, partition) => byKey.get(`${name}-${partition}`)),
   )
-  const column = <T>(read: (row: PartitionBackup) => T | null): readonly (T | null)[] => allRows.map((row) => (row === undefined ? null : read(row)))
+  const column = <T>(read: (row: PartitionBackup) => T | null): readonly (T | null)[] =>
+    allRows.map((row) => (row === undefined ? null : read(row)))
   const missing = listBackupOmissions(manifest)
   // The backup has everything before its end. Records of an open transaction were not committed.
   const end = column(({ end: last }) => BigInt(last))

@@ -3,23 +3,38 @@
 import { onCode } from '../errors.ts'
 import type { BackupStoreReader, BackupStoreWriter, StoredObject } from '../ports/backup-store.ts'
 
-export const hasObject = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<boolean> => (await store.head(name, signal)) !== null
+export const hasObject = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<boolean> =>
+  (await store.head(name, signal)) !== null
 
 /** Sorted by name. The prefix '' lists the top of the store. */
-export const listStoredObjects = async (store: BackupStoreReader, prefix: string, signal: AbortSignal): Promise<StoredObject[]> => {
+export const listStoredObjects = async (
+  store: BackupStoreReader,
+  prefix: string,
+  signal: AbortSignal,
+): Promise<StoredObject[]> => {
   const objects: StoredObject[] = []
   for await (const object of store.list({ prefix }, signal)) objects.push(object)
   return objects
 }
 
-export const listStoredNames = async (store: BackupStoreReader, prefix: string, signal: AbortSignal): Promise<string[]> =>
-  (await listStoredObjects(store, prefix, signal)).map(({ name }) => name)
+export const listStoredNames = async (
+  store: BackupStoreReader,
+  prefix: string,
+  signal: AbortSignal,
+): Promise<string[]> => (await listStoredObjects(store, prefix, signal)).map(({ name }) => name)
 
-export const readWholeObject = (store: BackupStoreReader, { name, bytes }: StoredObject, signal: AbortSignal): Promise<Buffer> =>
-  store.read(name, { start: 0, end: bytes }, signal)
+export const readWholeObject = (
+  store: BackupStoreReader,
+  { name, bytes }: StoredObject,
+  signal: AbortSignal,
+): Promise<Buffer> => store.read(name, { start: 0, end: bytes }, signal)
 
 /** null: there is no such object. */
-export const readSmallObject = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<Buffer | null> => {
+export const readSmallObject = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<Buffer | null> => {
   const object = await store.head(name, signal)
   return object && readWholeObject(store, object, signal)
 }
@@ -32,10 +47,21 @@ export const putSmallObject = (store: BackupStoreWriter, name: string, content: 
   store.put(name, toSingleChunk(content), signal)
 
 /** False: the object exists already, and stays as it is. */
-export const putIfAbsent = (store: BackupStoreWriter, name: string, content: string, signal: AbortSignal): Promise<boolean> =>
-  putSmallObject(store, name, content, signal).then(() => true, onCode(false, 'object-exists'))
+export const putIfAbsent = (
+  store: BackupStoreWriter,
+  name: string,
+  content: string,
+  signal: AbortSignal,
+): Promise<boolean> => putSmallObject(store, name, content, signal).then(() => true, onCode(false, 'object-exists'))
 
-/** Object Lock may keep obsolete files for a while, and some credentials may only write. That does no harm: a later call deletes them. */
-export const removeIfPermitted = async (store: BackupStoreWriter, names: readonly string[], signal: AbortSignal): Promise<void> => {
+/**
+ * Object Lock may keep obsolete files for a while, and some credentials may only write. That does no harm: a later call
+ * deletes them.
+ */
+export const removeIfPermitted = async (
+  store: BackupStoreWriter,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<void> => {
   if (names.length > 0) await store.remove(names, signal).catch(onCode(null, 'object-locked', 'store-denied'))
 }

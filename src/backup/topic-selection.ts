@@ -34,13 +34,18 @@ const createExclusionCheck = (globs: readonly string[]): ((name: string) => stri
 }
 
 /** Whether the backup would keep this topic. For topics that the cluster has but does not describe. */
-export const isSelectedForBackup = (topic: string, globs: readonly string[]): boolean => createExclusionCheck(globs)(topic) === null
+export const isSelectedForBackup = (topic: string, globs: readonly string[]): boolean =>
+  createExclusionCheck(globs)(topic) === null
 
 /**
- * The topics to keep: `schemasTopic` first, then by name. Throws `no-such-topic` (exit usage) if a pattern matches nothing, so
- * that a typing error does not cause an empty backup.
+ * The topics to keep: `schemasTopic` first, then by name. Throws `no-such-topic` (exit usage) if a pattern matches
+ * nothing, so that a typing error does not cause an empty backup.
  */
-export const selectTopicsToBackUp = (topics: readonly TopicMetadata[], globs: readonly string[], schemasTopic: string): BackupTopicSelection => {
+export const selectTopicsToBackUp = (
+  topics: readonly TopicMetadata[],
+  globs: readonly string[],
+  schemasTopic: string,
+): BackupTopicSelection => {
   const patterns = globs.map(topicGlobToRegExp)
   const unmatched = globs.filter((_, at) => !topics.some(({ name }) => patterns[at]?.test(name) === true))
   if (unmatched.length > 0)
@@ -66,7 +71,10 @@ export const selectTopicsToBackUp = (topics: readonly TopicMetadata[], globs: re
     })
   const rank = ({ name }: TopicMetadata): number => (name === schemasTopic ? 0 : 1)
   const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
-  return { kept: kept.sort((a, b) => rank(a) - rank(b) || order(a.name, b.name)), leftOut: leftOut.sort((a, b) => order(a.topic, b.topic)) }
+  return {
+    kept: kept.sort((a, b) => rank(a) - rank(b) || order(a.name, b.name)),
+    leftOut: leftOut.sort((a, b) => order(a.topic, b.topic)),
+  }
 }
 
 /** Whether the operator wants a topic. Thousands of plain names cost no more than one. */
@@ -92,11 +100,17 @@ export interface TopicToRestore {
 interface RestoreTopicSelection {
   readonly topics: readonly TopicToRestore[]
   readonly notRestored: readonly NotRestoredItem[]
-  /** Globs that match no topic of the backup. The operator must see a typing error, which would restore less than wanted. */
+  /**
+   * Globs that match no topic of the backup. The operator must see a typing error, which would restore less than
+   * wanted.
+   */
   readonly unmatchedGlobs: readonly string[]
 }
 
-export const selectTopicsToRestore = (topics: readonly TopicBackup[], options: RestoreTopicOptions): RestoreTopicSelection => {
+export const selectTopicsToRestore = (
+  topics: readonly TopicBackup[],
+  options: RestoreTopicOptions,
+): RestoreTopicSelection => {
   const { topics: globs } = options
   const isRequested = createTopicMatcher(options)
   const chosen = topics.filter(({ name }) => isRequested(name))
@@ -109,17 +123,22 @@ export const selectTopicsToRestore = (topics: readonly TopicBackup[], options: R
     return isLiteralTopicName(glob) ? !existing.has(glob) : !topics.some(({ name }) => pattern.test(name))
   }
   return {
-    topics: chosen.filter((topic) => !isInternal(topic)).map((source) => ({ source, name: toTargetName(options, source.name) })),
-    notRestored: chosen
-      .filter(isInternal)
-      .map(({ name }) => ({ what: `topic ${name}`, why: 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator' })),
+    topics: chosen
+      .filter((topic) => !isInternal(topic))
+      .map((source) => ({ source, name: toTargetName(options, source.name) })),
+    notRestored: chosen.filter(isInternal).map(({ name }) => ({
+      what: `topic ${name}`,
+      why: 'kdr never restores internal topics of Kafka, kdr or a Kubernetes operator',
+    })),
     unmatchedGlobs: globs.filter(isUnmatched),
   }
 }
 
 /**
- * The topics that the operator excluded from a backup: no restore of it brings them back. Does not count the internal topics of Kafka, kdr and Kubernetes
- * operators: no restore brings those back anyway.
+ * The topics that the operator excluded from a backup: no restore of it brings them back. Does not count the internal
+ * topics of Kafka, kdr and Kubernetes operators: no restore brings those back anyway.
  */
 export const listTopicsLeftOutOfBackup = ({ left_out }: Pick<ArchiveManifest, 'left_out'>): readonly string[] =>
-  left_out.map(({ topic }) => topic).filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))
+  left_out
+    .map(({ topic }) => topic)
+    .filter((topic) => isSelectedForBackup(topic, []) && !STRIMZI_OPERATOR_TOPICS.has(topic))

@@ -6,7 +6,12 @@ import type { CommandModule, CommandSpec } from './invocation.ts'
 type ModuleLoader = () => Promise<CommandModule>
 
 /** A group without a module only has subcommands. */
-export type CommandRow = readonly [syntax: string, summary: string, load: ModuleLoader | null, subcommands?: readonly CommandRow[]]
+export type CommandRow = readonly [
+  syntax: string,
+  summary: string,
+  load: ModuleLoader | null,
+  subcommands?: readonly CommandRow[],
+]
 
 const toFlag = (entry: string | Flag): Flag => (typeof entry === 'string' ? { help: entry } : entry)
 
@@ -21,14 +26,20 @@ export const addFlags = (command: Command, flags: FlagTable): Command => {
   return command
 }
 
-const applySpec = (command: Command, { arguments: argumentHelp, flags = {}, moreHelp, examples }: CommandSpec): Command => {
+const applySpec = (
+  command: Command,
+  { arguments: argumentHelp, flags = {}, moreHelp, examples }: CommandSpec,
+): Command => {
   for (const argument of command.registeredArguments) {
     const { help, choices } = toFlag(argumentHelp?.[argument.name()] ?? '')
     argument.description = help
     if (choices !== undefined) argument.choices(choices)
   }
   if (moreHelp !== undefined) command.addHelpText('after', moreHelp)
-  return addFlags(command, flags).addHelpText('after', `\nExamples:\n${examples.map((line) => `  $ ${line}`).join('\n')}\n\nExit codes: kdr help exit-codes`)
+  return addFlags(command, flags).addHelpText(
+    'after',
+    `\nExamples:\n${examples.map((line) => `  $ ${line}`).join('\n')}\n\nExit codes: kdr help exit-codes`,
+  )
 }
 
 /** Runs a command once commander has parsed its arguments. */
@@ -62,5 +73,8 @@ export const addSubcommands = (parent: Command, rows: readonly CommandRow[], dis
     })
   }
   // For `kdr backup help restore`, commander prints the help of a subcommand without this hook.
-  return parent.hook('preSubcommand', async ({ args }, command) => void (await (args.includes('help') ? loadCommandTree(command) : loadCommand(command))))
+  return parent.hook(
+    'preSubcommand',
+    async ({ args }, command) => void (await (args.includes('help') ? loadCommandTree(command) : loadCommand(command))),
+  )
 }

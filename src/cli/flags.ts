@@ -1,5 +1,5 @@
-// How a command declares its flags and gets typed options from them, and the flags and value parsers that several commands share.
-// `kdr --help` loads this file: it must import nothing heavy.
+// How a command declares its flags and gets typed options from them, and the flags and value parsers that several
+// commands share. `kdr --help` loads this file: it must import nothing heavy.
 import { InvalidArgumentError } from 'commander'
 import { EFFECTS } from '../engine/step.ts'
 import { hours, parseDuration, seconds } from '../units.ts'
@@ -19,11 +19,15 @@ export interface Flag {
 /** Flags by their syntax, in the order of the help. A text alone is the flag's help. */
 export type FlagTable = Readonly<Record<string, string | Flag>>
 
-type CamelCase<Words> = Words extends `${infer First}-${infer Rest}` ? `${First}${Capitalize<CamelCase<Rest> & string>}` : Words
+type CamelCase<Words> = Words extends `${infer First}-${infer Rest}`
+  ? `${First}${Capitalize<CamelCase<Rest> & string>}`
+  : Words
 type FirstWord<Text> = Text extends `${infer Word} ${string}` ? Word : Text
 type WithoutNo<Name> = Name extends `no-${infer Rest}` ? Rest : Name
 /** Commander's name for an option: `dryRun` for `-n, --dry-run`, `schemas` for `--no-schemas`. */
-type OptionName<Syntax> = Syntax extends `${string}--${infer Long}` ? CamelCase<WithoutNo<FirstWord<Long>>> & string : never
+type OptionName<Syntax> = Syntax extends `${string}--${infer Long}`
+  ? CamelCase<WithoutNo<FirstWord<Long>>> & string
+  : never
 
 type ChoiceOf<Entry> = Entry extends { readonly choices: readonly (infer Choice)[] } ? Choice : string
 type ValueOf<Entry> = Entry extends { parse(value: string, before: never): infer Parsed } ? Parsed : ChoiceOf<Entry>
@@ -31,7 +35,9 @@ type ValueOf<Entry> = Entry extends { parse(value: string, before: never): infer
 type OptionalValue<Syntax, Entry> = Syntax extends `${string}]` ? ValueOf<Entry> | true : boolean
 type OptionValue<Syntax, Entry> = Syntax extends `${string}>` ? ValueOf<Entry> : OptionalValue<Syntax, Entry>
 
-type WithDefault<Flags> = { [Syntax in keyof Flags]: Flags[Syntax] extends { readonly default: string } ? Syntax : never }[keyof Flags]
+type WithDefault<Flags> = {
+  [Syntax in keyof Flags]: Flags[Syntax] extends { readonly default: string } ? Syntax : never
+}[keyof Flags]
 type AllOptions<Flags> = { readonly [Syntax in keyof Flags as OptionName<Syntax>]: OptionValue<Syntax, Flags[Syntax]> }
 
 /** The options that commander makes of these flags. Only those with a default are always there. */
@@ -39,7 +45,10 @@ export type OptionsOf<Flags> = Partial<AllOptions<Flags>> & AllOptions<Pick<Flag
 
 export const STREAMING_FORMATS: readonly OutputFormat[] = ['text', 'json', 'ndjson']
 
-export const collectRepeated = (value: string, before: readonly string[] | undefined): readonly string[] => [...(before ?? []), value]
+export const collectRepeated = (value: string, before: readonly string[] | undefined): readonly string[] => [
+  ...(before ?? []),
+  value,
+]
 
 /** A list with commas of which every word must be among `known`. */
 export const createListParser =
@@ -59,7 +68,11 @@ export const createIntegerParser =
     return count
   }
 
-export const parseBrokerIdFlag = createIntegerParser(0, 2_147_483_647, 'A broker id is a whole number, as in its meta.properties.')
+export const parseBrokerIdFlag = createIntegerParser(
+  0,
+  2_147_483_647,
+  'A broker id is a whole number, as in its meta.properties.',
+)
 
 export const parseTimeFlag = (value: string): number => {
   const at = /^\d{4}-\d{2}-\d{2}(T.*)?$/.test(value) ? Date.parse(value) : Number.NaN
@@ -70,30 +83,39 @@ export const parseTimeFlag = (value: string): number => {
 /** Seconds between two polls. */
 export const parseIntervalFlag = (value: string): number => {
   const length = Number(value)
-  if (!/^\d+(\.\d+)?$/.test(value) || length < 1 || length > 3600) throw new InvalidArgumentError('Write seconds, from 1 to 3600.')
+  if (!/^\d+(\.\d+)?$/.test(value) || length < 1 || length > 3600)
+    throw new InvalidArgumentError('Write seconds, from 1 to 3600.')
   return length
 }
 
-export const parseEffectsFlag = createListParser(EFFECTS, (word) => `${word} is not an effect; the effects are ${EFFECTS.join(', ')}.`)
+export const parseEffectsFlag = createListParser(
+  EFFECTS,
+  (word) => `${word} is not an effect; the effects are ${EFFECTS.join(', ')}.`,
+)
 
 /** `30s`, `2m`: in ms. */
 export const createTimeoutParser =
   (max: number) =>
   (value: string): number => {
     const length = parseDuration(value) ?? 0
-    if (length < seconds(1) || length > hours(max)) throw new InvalidArgumentError(`Write a time from 1s to ${max}h with its unit, as 30s or 2m.`)
+    if (length < seconds(1) || length > hours(max))
+      throw new InvalidArgumentError(`Write a time from 1s to ${max}h with its unit, as 30s or 2m.`)
     return length
   }
 
 export const APPROVAL_FLAGS = {
   '--non-interactive': 'never ask; do only what --allow and the flags below it grant',
   '--allow <effects>': {
-    help: `effects allowed without a question, separated by commas (at a terminal only restart and change): ${EFFECTS.slice(3).join(', ')}`,
+    help:
+      'effects allowed without a question, separated by commas (at a terminal only restart and change): ' +
+      `${EFFECTS.slice(3).join(', ')}`,
     parse: parseEffectsFlag,
   },
   '--confirm <cluster>': "the cluster's name; also required for stop, delete and lose-data",
   '--accept-loss <topic:partitions>': {
-    help: 'partitions that may lose records, as orders:0-2,5; or all, if the question offers it; also required for lose-data (repeatable)',
+    help:
+      'partitions that may lose records, as orders:0-2,5; or all, if the question offers it; ' +
+      'also required for lose-data (repeatable)',
     parse: collectRepeated,
   },
   '--force <guard>': {
@@ -107,7 +129,9 @@ export const APPROVAL_FLAGS = {
 
 export const DRY_RUN_FLAG = { '-n, --dry-run': 'show every step, question and refusal; change nothing' } as const
 
-export const STORE_FLAG = { '--store <where>': 'a folder, or s3://bucket/prefix (else backup.store of the configuration)' } as const
+export const STORE_FLAG = {
+  '--store <where>': 'a folder, or s3://bucket/prefix (else backup.store of the configuration)',
+} as const
 
 /** They name a cluster without a configuration and say how to log in. */
 export const CLUSTER_FLAGS = {

@@ -1,4 +1,5 @@
-// What a command module declares and gets. Each module below commands/ exports `spec` (its flags and help) and `run` (its action).
+// What a command module declares and gets. Each module below commands/ exports `spec` (its flags and help) and `run`
+// (its action).
 import type { Command } from 'commander'
 import type { ExitName } from '../errors.ts'
 import type { CommonOptions, Flag, FlagTable, OptionsOf } from './flags.ts'

@@ -5,7 +5,16 @@ import { EXIT_CODES, hasCode, type KdrError, usageError } from '../errors.ts'
 import { VERSION } from '../version.ts'
 import type { CommonOptions } from './flags.ts'
 import { getSignalExitCode, type Interruption, listenForSignals } from './signals.ts'
-import { flushOutput, type GlobalOptions, mapStackToSource, OUTPUT_FORMATS, type OutputFormat, openTerminal, printError, type Terminal } from './terminal.ts'
+import {
+  flushOutput,
+  type GlobalOptions,
+  mapStackToSource,
+  OUTPUT_FORMATS,
+  type OutputFormat,
+  openTerminal,
+  printError,
+  type Terminal,
+} from './terminal.ts'
 import { buildCommandTree, SCENARIO_IDS_TEXT } from './tree.ts'
 
 const isOutputFormat = (word: unknown): word is OutputFormat => OUTPUT_FORMATS.some((format) => format === word)
@@ -17,16 +26,28 @@ const getCommandPath = (command: Command): string => {
   return words.join(' ')
 }
 
-/** `--output` must be a format of this command. KDR_OUTPUT is only a preference: a command without that format uses its own. */
-const resolveOutputFormat = (globals: GlobalOptions, formats: readonly OutputFormat[], path: string, environment: NodeJS.ProcessEnv): OutputFormat => {
+/**
+ * `--output` must be a format of this command. KDR_OUTPUT is only a preference: a command without that format uses its
+ * own.
+ */
+const resolveOutputFormat = (
+  globals: GlobalOptions,
+  formats: readonly OutputFormat[],
+  path: string,
+  environment: NodeJS.ProcessEnv,
+): OutputFormat => {
   const [first = 'text'] = formats
   if (globals.output !== undefined) {
     if (formats.includes(globals.output)) return globals.output
-    throw usageError(`kdr ${path} has no --output ${globals.output}; it has ${formats.join(', ')}`, `kdr ${path} --help`)
+    throw usageError(
+      `kdr ${path} has no --output ${globals.output}; it has ${formats.join(', ')}`,
+      `kdr ${path} --help`,
+    )
   }
   const preferred = environment['KDR_OUTPUT']
   if (preferred === undefined || preferred === '') return first
-  if (!isOutputFormat(preferred)) throw usageError('KDR_OUTPUT is not text, json, ndjson or csv', 'unset KDR_OUTPUT or set one of the four')
+  if (!isOutputFormat(preferred))
+    throw usageError('KDR_OUTPUT is not text, json, ndjson or csv', 'unset KDR_OUTPUT or set one of the four')
   return formats.includes(preferred) ? preferred : preferred === 'ndjson' && formats.includes('json') ? 'json' : first
 }
 
@@ -39,7 +60,9 @@ const guessOutputFormat = (argv: readonly string[], environment: NodeJS.ProcessE
 
 /** Commander's error as a KdrError: its message, its suggestion, exit 2. */
 const fromCommanderError = ({ message }: CommanderError): KdrError => {
-  const hint = message.includes("argument 'scenario'") ? `${SCENARIO_IDS_TEXT}: kdr diagnose says which one fits` : 'kdr --help, or --help after the command'
+  const hint = message.includes("argument 'scenario'")
+    ? `${SCENARIO_IDS_TEXT}: kdr diagnose says which one fits`
+    : 'kdr --help, or --help after the command'
   return usageError(message.replace(/^error: /, '').replace(/\s*\n\s*/g, ' '), hint)
 }
 
@@ -52,10 +75,17 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
   host.once('uncaughtExceptionMonitor', (error) => {
     error.stack = mapStackToSource(error.stack ?? '')
   })
-  const interruption = listenForSignals(host, (text) => (terminal === null ? void host.stderr.write(`${text}\n`) : terminal.err(text)))
+  const interruption = listenForSignals(host, (text) =>
+    terminal === null ? void host.stderr.write(`${text}\n`) : terminal.err(text),
+  )
   const program: Command = buildCommandTree(VERSION, async ({ spec: { formats = ['text', 'json'] }, run }, command) => {
     const options = command.optsWithGlobals<CommonOptions & Partial<GlobalOptions>>()
-    const globals = { color: true, quiet: false, verbose: false, ...pick(options, ['cluster', 'config', 'output', 'timeout', 'color', 'quiet', 'verbose']) }
+    const globals = {
+      color: true,
+      quiet: false,
+      verbose: false,
+      ...pick(options, ['cluster', 'config', 'output', 'timeout', 'color', 'quiet', 'verbose']),
+    }
     terminal = openTerminal(globals, resolveOutputFormat(globals, formats, getCommandPath(command), host.env), host)
     const args = command.processedArgs.map(joinArgument)
     exitCode = EXIT_CODES[await run({ args, options, globals, terminal, env: host.env, interruption, program })].code
@@ -82,7 +112,8 @@ export const start = async (argv: readonly string[], host: NodeJS.Process = proc
 
 /** Prints the error, or that a signal ended the command. Returns the exit code. */
 const reportFailure = (terminal: Terminal, error: unknown, interruption: Interruption): number => {
-  if (error instanceof CommanderError) return error.code === 'commander.help' ? EXIT_CODES.usage.code : printError(terminal, fromCommanderError(error))
+  if (error instanceof CommanderError)
+    return error.code === 'commander.help' ? EXIT_CODES.usage.code : printError(terminal, fromCommanderError(error))
   const cause = interruption.cause()
   if (cause === null) return printError(terminal, error)
   terminal.err(cause === 'SIGINT' ? 'kdr: interrupted' : 'kdr: terminated')

@@ -51,7 +51,9 @@ const formatForcedExit = (state: RunProgressState): readonly string[] =>
     'kdr stopped at once.',
     state.effect !== null && `Still going on without kdr: ${state.effect}.`,
     state.effect === null && state.title !== null && `The current step was: ${state.title}.`,
-    ...(state.run === null ? [] : [`Show the run: kdr runs show ${shellQuote(state.run)}`, `Go on:        ${state.resumeCommand}`]),
+    ...(state.run === null
+      ? []
+      : [`Show the run: kdr runs show ${shellQuote(state.run)}`, `Go on:        ${state.resumeCommand}`]),
   ])
 
 /** Exit code of a command that a signal ended. */
@@ -62,7 +64,14 @@ export const listenForSignals = (host: NodeJS.Process, printError: (text: string
   const controller = new AbortController()
   // Every request of a survey listens to this signal at once: many listeners are no leak here.
   setMaxListeners(0, controller.signal)
-  const state: RunProgressState = { run: null, resumeCommand: '', title: null, effect: null, acted: false, finished: false }
+  const state: RunProgressState = {
+    run: null,
+    resumeCommand: '',
+    title: null,
+    effect: null,
+    acted: false,
+    finished: false,
+  }
   let cause: SignalName | null = null
   let onFirst = () => {}
   const raise = (signal: SignalName): void => {

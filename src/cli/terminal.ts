@@ -61,7 +61,10 @@ const JSON_CONTROL_PATTERN = /[\u007f-\u009f\u2028\u2029\u202a-\u202e\u2066-\u20
 
 /** `JSON.stringify`, with those characters escaped: parsers read the same value. */
 const toTerminalJson = (value: unknown, indent: number): string =>
-  (JSON.stringify(value, null, indent) ?? 'null').replace(JSON_CONTROL_PATTERN, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+  (JSON.stringify(value, null, indent) ?? 'null').replace(
+    JSON_CONTROL_PATTERN,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  )
 
 const sourceMaps = new Map<string, SourceMap | null>()
 
@@ -78,8 +81,8 @@ const loadSourceMap = (url: string): SourceMap | null => {
 }
 
 /**
- * Rewrites each stack frame of the bundle as `main.ts:12:3`. For a package, the source map has only the file. Reads source maps only when it is called: most
- * commands never need one.
+ * Rewrites each stack frame of the bundle as `main.ts:12:3`. For a package, the source map has only the file. Reads
+ * source maps only when it is called: most commands never need one.
  */
 export const mapStackToSource = (stack: string): string =>
   stack.replace(/(file:\/\/[^\s()]+\.js):(\d+):(\d+)/g, (frame, url: string, line: string, column: string) => {
@@ -131,11 +134,13 @@ export interface Terminal {
 
 type TerminalEnv = Readonly<Record<string, string | undefined>>
 
-const isEnvEnabled = (value: string | undefined): boolean => value !== undefined && value !== '' && value !== '0' && value !== 'false'
+const isEnvEnabled = (value: string | undefined): boolean =>
+  value !== undefined && value !== '' && value !== '0' && value !== 'false'
 
 const shouldUseColour = (globals: GlobalOptions, environment: TerminalEnv, stream: NodeJS.WriteStream): boolean => {
   if (!globals.color || isEnvEnabled(environment['NO_COLOR'])) return false
-  if (environment['FORCE_COLOR'] !== undefined) return isEnvEnabled(environment['FORCE_COLOR']) || environment['FORCE_COLOR'] === ''
+  if (environment['FORCE_COLOR'] !== undefined)
+    return isEnvEnabled(environment['FORCE_COLOR']) || environment['FORCE_COLOR'] === ''
   return stream.isTTY === true && environment['TERM'] !== 'dumb'
 }
 
@@ -176,7 +181,8 @@ export const openTerminal = (globals: GlobalOptions, format: OutputFormat, host:
     quiet: globals.quiet,
     verbose: globals.verbose,
     out: (...lines) => void stdout.write(joinLines(lines)),
-    json: (value) => void stdout.write(`${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
+    json: (value) =>
+      void stdout.write(`${toTerminalJson(mapStrings(value, redactKnownSecrets), format === 'ndjson' ? 0 : 2)}\n`),
     err: (...lines) => void stderr.write(joinLines(lines)),
     inPlace: (line) => void stderr.write(`\r\u001b[2K${toTerminalText(line)}`),
     redraw: (rows, lines) => void stdout.write(`${rows === 0 ? '' : `\u001b[${rows}A\r`}\u001b[J${joinLines(lines)}`),
@@ -191,19 +197,29 @@ const BUG_HINT = 'this is a bug in kdr: run again with -v for the stack'
 const getErrorHint = (error: unknown): string | null => {
   if (error instanceof KdrError) return error.hint ?? null
   if (!(error instanceof Error)) return BUG_HINT
-  if (error.name === 'TimeoutError') return 'run the command again; if it fails again, kdr diagnose shows what does not answer'
-  if (hasCode(error, 'ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO')) return 'free space there, or check who may write there'
+  if (error.name === 'TimeoutError')
+    return 'run the command again; if it fails again, kdr diagnose shows what does not answer'
+  if (hasCode(error, 'ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EPERM', 'EIO'))
+    return 'free space there, or check who may write there'
   return 'syscall' in error ? 'check this path or address; -v shows what kdr tried to do' : BUG_HINT
 }
 
-/** Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns the exit code. */
+/**
+ * Prints an error to stderr: one JSON document in the machine formats, two or three lines of text otherwise. Returns
+ * the exit code.
+ */
 export const printError = (terminal: Terminal, error: unknown): number => {
   const exit: ExitName = error instanceof KdrError ? error.exit : 'failed'
   const exitCode = EXIT_CODES[exit].code
   const code = error instanceof KdrError ? error.code : 'internal'
   const hint = getErrorHint(error)
   if (terminal.format === 'json' || terminal.format === 'ndjson') {
-    terminal.err(toTerminalJson(mapStrings({ schema: 'kdr/error/1', code, message: errorMessage(error), hint, exitCode }, terminal.redact), 0))
+    terminal.err(
+      toTerminalJson(
+        mapStrings({ schema: 'kdr/error/1', code, message: errorMessage(error), hint, exitCode }, terminal.redact),
+        0,
+      ),
+    )
     return exitCode
   }
   const [first = '', ...more] = errorLines(error)
@@ -225,5 +241,9 @@ const formatErrorCauses = (error: unknown): readonly string[] => {
 
 /** Resolves when the operating system has all output. */
 export const flushOutput = async (host: NodeJS.Process): Promise<void> => {
-  await Promise.all([host.stdout, host.stderr].map((stream) => new Promise<void>((done) => (stream.writable ? stream.write('', () => done()) : done()))))
+  await Promise.all(
+    [host.stdout, host.stderr].map(
+      (stream) => new Promise<void>((done) => (stream.writable ? stream.write('', () => done()) : done())),
+    ),
+  )
 }

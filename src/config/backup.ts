@@ -7,15 +7,19 @@ import type { BackupSection } from './section-schemas.ts'
 const S3_URL_PATTERN = /^s3:\/\/([a-z0-9][a-z0-9.-]{1,61}[a-z0-9])(?:\/(.*))?$/
 
 /**
- * As for git and scp, a colon before the first slash means a remote location. `s3//bucket` has lost its colon. A remote location that kdr cannot reach
- * must not become a local folder: the backups would be on the machine that the disaster takes.
+ * As for git and scp, a colon before the first slash means a remote location. `s3//bucket` has lost its colon. A remote
+ * location that kdr cannot reach must not become a local folder: the backups would be on the machine that the disaster
+ * takes.
  */
 const REMOTE_PATTERN = /^[^/]*:|^s3\/\//i
 
 /** The first match gives the hint. */
 const SCHEME_HINTS: readonly (readonly [RegExp, string])[] = [
   [/^file:/i, 'write the path of the folder, without file://'],
-  [/^gs:/i, 'for Google Cloud Storage, write s3://bucket/prefix and set backup.s3.endpoint to https://storage.googleapis.com'],
+  [
+    /^gs:/i,
+    'for Google Cloud Storage, write s3://bucket/prefix and set backup.s3.endpoint to https://storage.googleapis.com',
+  ],
   [/^https?:/i, 'for an S3 server, write s3://bucket/prefix and put the address of the server into backup.s3.endpoint'],
   [/^[^/]*:\/\//, 'use s3://bucket/prefix, or mount the storage and name its folder'],
 ]
@@ -33,17 +37,21 @@ export const parseS3Location = (location: string): { readonly bucket: string; re
 }
 
 /**
- * `s3://bucket/prefix`, or the absolute path of a folder. `base` is the folder of the configuration file, or the current folder for a path from the
- * command line. Throws a usage error (exit 2) for any other location.
+ * `s3://bucket/prefix`, or the absolute path of a folder. `base` is the folder of the configuration file, or the
+ * current folder for a path from the command line. Throws a usage error (exit 2) for any other location.
  */
 export const resolveStoreLocation = (location: string, base: string, home: string | null = null): string => {
-  if (location.trim() === '') throw badStoreError('the name of the backup store is empty', 'name a folder or s3://bucket/prefix')
+  if (location.trim() === '')
+    throw badStoreError('the name of the backup store is empty', 'name a folder or s3://bucket/prefix')
   if (!REMOTE_PATTERN.test(location)) return resolveConfigPath(location, base, home)
   const address = location.replace(/\/+$/, '')
   if (parseS3Location(address) !== null) return address
   const quoted = redactLocation(location)
   if (/^\s*s3[an]?[:/]/i.test(location))
-    throw usageError(`${quoted} is not the address of a bucket`, 'write s3://bucket or s3://bucket/prefix; s3 and the bucket are in lower case')
+    throw usageError(
+      `${quoted} is not the address of a bucket`,
+      'write s3://bucket or s3://bucket/prefix; s3 and the bucket are in lower case',
+    )
   const hint = SCHEME_HINTS.find(([pattern]) => pattern.test(location))?.[1] ?? DEFAULT_STORE_HINT
   throw badStoreError(`kdr cannot store backups in ${quoted}: it supports only folders and s3://`, hint)
 }
@@ -75,8 +83,8 @@ const mergeBackupSections = (config: LoadedConfig, cluster: string | null): Back
 })
 
 /**
- * A folder's absolute path or `s3://bucket/prefix`; null if not configured. Throws as `resolveStoreLocation`. Only commands that need the store call it, so
- * that a wrong store does not block the recovery of a broker.
+ * A folder's absolute path or `s3://bucket/prefix`; null if not configured. Throws as `resolveStoreLocation`. Only
+ * commands that need the store call it, so that a wrong store does not block the recovery of a broker.
  */
 export const resolveConfiguredStore = (config: LoadedConfig, cluster: string | null, cwd: string): string | null => {
   const { store } = mergeBackupSections(config, cluster)
@@ -87,17 +95,31 @@ export const resolveBackupSettings = (config: LoadedConfig, cluster: string | nu
   const { s3 = {}, encryption = {}, keep = {} } = mergeBackupSections(config, cluster)
   const { endpoint = null, region = null, pathStyle = null, storageClass = null, sse, objectLock = null } = s3
   return {
-    s3: { endpoint, region, pathStyle, storageClass, sse: sse === undefined ? null : { kind: sse.kind, keyId: sse.keyId ?? null }, objectLock },
+    s3: {
+      endpoint,
+      region,
+      pathStyle,
+      storageClass,
+      sse: sse === undefined ? null : { kind: sse.kind, keyId: sse.keyId ?? null },
+      objectLock,
+    },
     recipients: encryption.recipients ?? [],
     keep: { days: keep.days ?? null, full: keep.full ?? null },
   }
 }
 
 /** Reads the keys. Call it only to encrypt or decrypt: a listing needs no key. Throws `bad-reference`. */
-export const readBackupSecrets = (config: LoadedConfig, cluster: string | null, request: ConfigRequest): BackupSecrets => {
+export const readBackupSecrets = (
+  config: LoadedConfig,
+  cluster: string | null,
+  request: ConfigRequest,
+): BackupSecrets => {
   const { identity, passphrase } = mergeBackupSections(config, cluster).encryption ?? {}
   const isOwn = findClusterSection(config, cluster)?.backup?.encryption !== undefined
-  const { secret } = createReferenceResolver(getConfigBaseDir(config, request.cwd), request)(`${isOwn ? `clusters.${cluster}.` : ''}backup.encryption`)
+  const { secret } = createReferenceResolver(
+    getConfigBaseDir(config, request.cwd),
+    request,
+  )(`${isOwn ? `clusters.${cluster}.` : ''}backup.encryption`)
   const keys = identity === undefined ? null : secret('identity', identity)
   // An identity file may have several lines; each is a secret of its own.
   if (keys !== null) request.registerSecrets(keys.split(/\r?\n/).filter((line) => line.startsWith('AGE-SECRET-KEY-')))

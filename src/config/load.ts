@@ -13,14 +13,18 @@ import { parseConfig } from './parse.ts'
 import type { SecretSource, TlsPem, UserCredentials } from './references.ts'
 import type { ClusterSection, ConfigFileContent } from './schema.ts'
 
-// Editors, PowerShell and spreadsheets save the file as UTF-8 or UTF-16, with or without a byte-order mark. kdr does not guess any other encoding.
+// Editors, PowerShell and spreadsheets save the file as UTF-8 or UTF-16, with or without a byte-order mark. kdr does
+// not guess any other encoding.
 
 interface ConfigFileText {
   readonly path: string
   readonly text: string
 }
 
-/** Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if the text begins with a plain character. */
+/**
+ * Recognises UTF-16 by its mark. Without a mark, one of the first two bytes is zero if the text begins with a plain
+ * character.
+ */
 const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
   const [first, second] = bytes
   if ((first === 0xff && second === 0xfe) || (first !== 0 && second === 0)) return 'utf-16le'
@@ -28,7 +32,10 @@ const detectEncoding = (bytes: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' =>
   return 'utf-8'
 }
 
-/** The text without its byte-order mark, with `\n` as line end and plain blanks instead of no-break spaces from web pages. Throws RangeError. */
+/**
+ * The text without its byte-order mark, with `\n` as line end and plain blanks instead of no-break spaces from web
+ * pages. Throws RangeError.
+ */
 const decodeConfigText = (bytes: Uint8Array): string => {
   try {
     const text = new TextDecoder(detectEncoding(bytes), { fatal: true }).decode(bytes)
@@ -36,7 +43,8 @@ const decodeConfigText = (bytes: Uint8Array): string => {
   } catch (cause) {
     // Latin-1 has a character for every byte, so that the lines before the first wrong one can be counted.
     const lines = new TextDecoder('latin1').decode(bytes).split(/\r\n?|\n/)
-    const isUtf8 = (line: string) => Buffer.from(Buffer.from(line, 'latin1').toString('utf8')).equals(Buffer.from(line, 'latin1'))
+    const isUtf8 = (line: string) =>
+      Buffer.from(Buffer.from(line, 'latin1').toString('utf8')).equals(Buffer.from(line, 'latin1'))
     throw new RangeError(`line ${lines.findIndex((line) => !isUtf8(line)) + 1} is not UTF-8 text`, { cause })
   }
 }
@@ -46,19 +54,34 @@ const readConfigIfExists = (path: string): string | null => {
     return decodeConfigText(readFileSync(path))
   } catch (error) {
     if (hasCode(error, 'ENOENT')) return null
-    const hint = error instanceof RangeError ? 'save it as UTF-8' : 'fix its permissions, or name another file with --config'
-    throw new KdrError(`cannot read the configuration ${path}: ${errorMessage(error)}`, { code: 'config-unreadable', exit: 'usage', hint, cause: error })
+    const hint =
+      error instanceof RangeError ? 'save it as UTF-8' : 'fix its permissions, or name another file with --config'
+    throw new KdrError(`cannot read the configuration ${path}: ${errorMessage(error)}`, {
+      code: 'config-unreadable',
+      exit: 'usage',
+      hint,
+      cause: error,
+    })
   }
 }
 
-const swapYamlExtension = (path: string): string => (path.endsWith('.yml') ? path.replace(/\.yml$/, '.yaml') : path.replace(/\.yaml$/, '.yml'))
+const swapYamlExtension = (path: string): string =>
+  path.endsWith('.yml') ? path.replace(/\.yml$/, '.yaml') : path.replace(/\.yaml$/, '.yml')
 
-/** Finds a file as .yaml or .yml. Throws `config-ambiguous` if both exist. A folder that this user may not enter counts as empty. */
+/**
+ * Finds a file as .yaml or .yml. Throws `config-ambiguous` if both exist. A folder that this user may not enter counts
+ * as empty.
+ */
 const findConfigFile = (path: string): ConfigFileText | null => {
   const twin = swapYamlExtension(path)
   const tryRead = (file: string) => (existsSync(file) ? readConfigIfExists(file) : null)
   const [text, other] = [tryRead(path), tryRead(twin)]
-  if (text !== null && other !== null) throw usageError(`${path} and ${twin} both exist`, 'remove one of them, or name one with --config', 'config-ambiguous')
+  if (text !== null && other !== null)
+    throw usageError(
+      `${path} and ${twin} both exist`,
+      'remove one of them, or name one with --config',
+      'config-ambiguous',
+    )
   if (text !== null) return { path, text }
   return other === null ? null : { path: twin, text: other }
 }
@@ -69,7 +92,8 @@ const readNamedConfigFile = (file: string, cwd: string): ConfigFileText => {
   const text = readConfigIfExists(path)
   if (text !== null) return { path, text }
   const twin = swapYamlExtension(path)
-  const hint = twin !== path && existsSync(twin) ? `${twin} exists: name that file` : 'kdr config init writes a commented example'
+  const hint =
+    twin !== path && existsSync(twin) ? `${twin} exists: name that file` : 'kdr config init writes a commented example'
   throw usageError(`there is no configuration file ${path}`, hint, 'config-not-found')
 }
 
@@ -90,7 +114,8 @@ export interface LoadedConfig {
 }
 
 /** $XDG_STATE_HOME/kdr, else ~/.local/state/kdr: runs, locks and labs. */
-export const resolveStateDir = (env: ConfigEnvironment): string => join(env['XDG_STATE_HOME'] || join(env['HOME'] || '/', '.local', 'state'), 'kdr')
+export const resolveStateDir = (env: ConfigEnvironment): string =>
+  join(env['XDG_STATE_HOME'] || join(env['HOME'] || '/', '.local', 'state'), 'kdr')
 
 /** The paths where kdr looks for a configuration, in order, if the operator names none. */
 export const listConfigSearchPaths = (env: ConfigEnvironment, cwd: string): readonly string[] => [
@@ -98,20 +123,32 @@ export const listConfigSearchPaths = (env: ConfigEnvironment, cwd: string): read
   join(env['XDG_CONFIG_HOME'] || join(env['HOME'] || '/', '.config'), 'kdr', 'config.yaml'),
 ]
 
-/** Throws `config-not-found` if a named file does not exist, `bad-config` if a file is invalid. Without a file, the configuration is empty. */
+/**
+ * Throws `config-not-found` if a named file does not exist, `bad-config` if a file is invalid. Without a file, the
+ * configuration is empty.
+ */
 export const loadConfig = ({ file, env, cwd, registerSecrets }: ConfigRequest): LoadedConfig => {
   const home = env['HOME'] || null
   const namedFile = file ?? (env['KDR_CONFIG'] || undefined)
   const found =
     namedFile === undefined
-      ? listConfigSearchPaths(env, cwd).reduce<ConfigFileText | null>((first, path) => first ?? findConfigFile(path), null)
+      ? listConfigSearchPaths(env, cwd).reduce<ConfigFileText | null>(
+          (first, path) => first ?? findConfigFile(path),
+          null,
+        )
       : readNamedConfigFile(namedFile, cwd)
-  return { path: found?.path ?? null, settings: found === null ? {} : parseConfig(found.text, found.path, registerSecrets), home }
+  return {
+    path: found?.path ?? null,
+    settings: found === null ? {} : parseConfig(found.text, found.path, registerSecrets),
+    home,
+  }
 }
 
 /** undefined if the file has no such cluster, and for null. */
-export const findClusterSection = ({ settings: { clusters } }: LoadedConfig, name: string | null): ClusterSection | undefined =>
-  name !== null && Object.hasOwn(clusters ?? {}, name) ? clusters?.[name] : undefined
+export const findClusterSection = (
+  { settings: { clusters } }: LoadedConfig,
+  name: string | null,
+): ClusterSection | undefined => (name !== null && Object.hasOwn(clusters ?? {}, name) ? clusters?.[name] : undefined)
 
 /** The platform that runs the nodes, and how to reach it. Paths are absolute. */
 export type PlatformSettings =
@@ -155,7 +192,12 @@ export interface SchemaRegistrySettings extends RestServiceSettings {
 }
 
 /** Not configured: the platform's Schema Registry nodes, over plain HTTP, with Confluent's defaults. */
-export const DEFAULT_REGISTRY_SETTINGS: SchemaRegistrySettings = { urls: [], ca: null, auth: null, ...REGISTRY_DEFAULTS }
+export const DEFAULT_REGISTRY_SETTINGS: SchemaRegistrySettings = {
+  urls: [],
+  ca: null,
+  auth: null,
+  ...REGISTRY_DEFAULTS,
+}
 
 interface ZooKeeperAccess {
   /** '' is the root; null if not configured. */
@@ -182,7 +224,9 @@ export interface ClusterSettings {
   /** `anyHost`: the certificate may have another host name. */
   readonly tls: (TlsPem & { readonly anyHost?: true }) | null
   readonly sasl: KafkaLogin | null
-  /** The client.properties that TLS and login come from, for printed commands; undefined: the configuration has them. */
+  /**
+   * The client.properties that TLS and login come from, for printed commands; undefined: the configuration has them.
+   */
   readonly commandConfig?: string
   /** `host:port`; empty for the servers that the platform runs or that the brokers use. */
   readonly zookeeper: readonly string[]
@@ -194,11 +238,17 @@ export interface ClusterSettings {
   readonly thresholds: NonNullable<ClusterSection['thresholds']>
   readonly readiness?: NonNullable<ClusterSection['readiness']>
   /** undefined if not configured. */
-  readonly prometheus?: Omit<RestServiceSettings, 'urls'> & { readonly url: string; readonly labels: Readonly<Record<string, string>> }
+  readonly prometheus?: Omit<RestServiceSettings, 'urls'> & {
+    readonly url: string
+    readonly labels: Readonly<Record<string, string>>
+  }
   readonly stabilityInterval: Millis
   /** undefined if not configured. */
   readonly rebuild?: RebuildSettings
-  /** The password of a SCRAM user, to create that user in a rebuilt cluster. Read only when needed: few machines have all passwords. */
+  /**
+   * The password of a SCRAM user, to create that user in a rebuilt cluster. Read only when needed: few machines have
+   * all passwords.
+   */
   readonly scramPassword?: (user: string) => Known<string>
   readonly notes: string | null
 }

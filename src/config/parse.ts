@@ -8,8 +8,8 @@ import { KdrError } from '../errors.ts'
 import { type ConfigFileContent, configFileSchema, KNOWN_CONFIG_KEYS } from './schema.ts'
 import { formatDidYouMean } from './suggest.ts'
 
-// Turns one YAML document into plain values. Merge keys and `x-…` templates work as in compose files; empty values are left out. Reports problems that the
-// parser would silently ignore.
+// Turns one YAML document into plain values. Merge keys and `x-…` templates work as in compose files; empty values are
+// left out. Reports problems that the parser would silently ignore.
 
 const requireModule = createRequire(import.meta.url)
 /** Loaded with the first file: it is large, and many commands have none. */
@@ -37,9 +37,14 @@ const toYamlProblem = (counter: LineCounter, offset: number | null, message: str
 const findKeyLine = (document: Document, counter: LineCounter, path: readonly unknown[]): number | null => {
   for (let depth = path.length; depth > 0; depth -= 1) {
     const parent = document.getIn(path.slice(0, depth - 1), true)
-    const items = typeof parent === 'object' && parent !== null && 'items' in parent && Array.isArray(parent.items) ? parent.items : []
+    const items =
+      typeof parent === 'object' && parent !== null && 'items' in parent && Array.isArray(parent.items)
+        ? parent.items
+        : []
     const keyName = path[depth - 1]
-    const node = items.map((item: { key?: { value?: unknown; range?: readonly number[] } }) => item.key).find((key) => key?.value === keyName)
+    const node = items
+      .map((item: { key?: { value?: unknown; range?: readonly number[] } }) => item.key)
+      .find((key) => key?.value === keyName)
     const start = node?.range?.[0]
     if (start !== undefined) return counter.linePos(start).line
   }
@@ -49,7 +54,10 @@ const findKeyLine = (document: Document, counter: LineCounter, path: readonly un
 /** The parser compares every alias with all others: more would take minutes. */
 const MAX_ALIASES = 10_000
 
-/** Finds aliases without an anchor, where the parser would throw, and aliases inside their own anchor, where it would loop forever. */
+/**
+ * Finds aliases without an anchor, where the parser would throw, and aliases inside their own anchor, where it would
+ * loop forever.
+ */
 const findBadAliases = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
   const found: ConfigProblem[] = []
   let count = 0
@@ -63,14 +71,19 @@ const findBadAliases = (document: Document, counter: LineCounter): readonly Conf
       count += 1
       const target = anchors.get(alias.source)
       if (target !== undefined && !ancestors.includes(target)) return
-      const message = 'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
+      const message =
+        'text that begins with * is an alias in YAML, and this alias does not exist: put plain text in quotes'
       found.push(toYamlProblem(counter, alias.range?.[0] ?? 0, message))
     },
   })
-  return count > MAX_ALIASES ? [toYamlProblem(counter, null, `has more than ${MAX_ALIASES} aliases: write some of them out`)] : found
+  return count > MAX_ALIASES
+    ? [toYamlProblem(counter, null, `has more than ${MAX_ALIASES} aliases: write some of them out`)]
+    : found
 }
 
-/** Finds duplicate keys. The parser's own check compares each key with every other, which takes minutes for a long file. */
+/**
+ * Finds duplicate keys. The parser's own check compares each key with every other, which takes minutes for a long file.
+ */
 const findDuplicateKeys = (document: Document, counter: LineCounter): readonly ConfigProblem[] => {
   const found: ConfigProblem[] = []
   loadYaml().visit(document, {
@@ -78,7 +91,8 @@ const findDuplicateKeys = (document: Document, counter: LineCounter): readonly C
       const seen = new Set<unknown>()
       for (const { key } of map.items) {
         if (!loadYaml().isScalar(key) || key.value === '<<') continue
-        if (seen.has(key.value)) found.push(toYamlProblem(counter, key.range?.[0] ?? 0, 'is not valid YAML (duplicate key)'))
+        if (seen.has(key.value))
+          found.push(toYamlProblem(counter, key.range?.[0] ?? 0, 'is not valid YAML (duplicate key)'))
         seen.add(key.value)
       }
     },
@@ -88,16 +102,27 @@ const findDuplicateKeys = (document: Document, counter: LineCounter): readonly C
 
 const isEmpty = (value: unknown): boolean => value === null || value === undefined || value === ''
 
-/** Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates, except as names of clusters. */
+/**
+ * Drops keys without a value, but keeps `tls:`, which means TLS with the system's authorities. Drops `x-…` templates,
+ * except as names of clusters.
+ */
 const normalizeObject = (value: object, path: readonly string[], cache: Map<object, unknown>): unknown => {
-  if (Array.isArray(value)) return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, ''], cache))
+  if (Array.isArray(value))
+    return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, ''], cache))
   const names = path.length === 1 && path[0] === 'clusters'
-  const entries = Object.entries(value).map(([key, item]): [string, unknown] => [key, !names && key === 'tls' && isEmpty(item) ? {} : item])
-  const kept = entries.filter(([key, item]) => (names || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)))
+  const entries = Object.entries(value).map(([key, item]): [string, unknown] => [
+    key,
+    !names && key === 'tls' && isEmpty(item) ? {} : item,
+  ])
+  const kept = entries.filter(
+    ([key, item]) => (names || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)),
+  )
   return Object.fromEntries(kept.map(([key, item]) => [key, normalizeValue(item, [...path, key], cache)]))
 }
 
-/** Keeps aliased values as one shared object: a few lines of nested aliases could fill all memory if they were copied. */
+/**
+ * Keeps aliased values as one shared object: a few lines of nested aliases could fill all memory if they were copied.
+ */
 const normalizeValue = (value: unknown, path: readonly string[] = [], cache = new Map<object, unknown>()): unknown => {
   if (typeof value !== 'object' || value === null) return value
   if (path.length < 2) return normalizeObject(value, path, cache)
@@ -108,16 +133,27 @@ const normalizeValue = (value: unknown, path: readonly string[] = [], cache = ne
 
 /** Names a common mistake that the parser's error code does not show. */
 const explainSyntaxError = (text: string, line: number): string | null =>
-  /^ *\t/.test(text.split('\n')[line - 1] ?? '') || /^ *\t/.test(text.split('\n')[line] ?? '') ? 'YAML does not allow tabs for indentation: use spaces' : null
+  /^ *\t/.test(text.split('\n')[line - 1] ?? '') || /^ *\t/.test(text.split('\n')[line] ?? '')
+    ? 'YAML does not allow tabs for indentation: use spaces'
+    : null
 
 const MARKDOWN_FENCE_PATTERN = /^\s*(?:```|~~~)/m
 
 /** The only non-empty document of the file, or the problems of the file. */
 const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] => {
   const counter = new (loadYaml().LineCounter)()
-  const all = loadYaml().parseAllDocuments(text, { lineCounter: counter, prettyErrors: false, logLevel: 'silent', merge: true, uniqueKeys: false })
+  const all = loadYaml().parseAllDocuments(text, {
+    lineCounter: counter,
+    prettyErrors: false,
+    logLevel: 'silent',
+    merge: true,
+    uniqueKeys: false,
+  })
   const documents = Array.isArray(all)
-    ? all.filter(({ contents, errors }) => errors.length > 0 || !(contents === null || (loadYaml().isScalar(contents) && contents.value === null)))
+    ? all.filter(
+        ({ contents, errors }) =>
+          errors.length > 0 || !(contents === null || (loadYaml().isScalar(contents) && contents.value === null)),
+      )
     : []
   const errors = documents.flatMap((document) => document.errors)
   if (errors.length > 0) {
@@ -132,11 +168,20 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
   const [document, second] = documents
   if (document === undefined) return { value: {}, lineOf: () => null }
   if (second !== undefined)
-    return [toYamlProblem(counter, second.range?.[0] ?? 0, 'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:')]
+    return [
+      toYamlProblem(
+        counter,
+        second.range?.[0] ?? 0,
+        'begins a second YAML document (---), but kdr reads only one: put all clusters below one clusters:',
+      ),
+    ]
   const problems = [...findDuplicateKeys(document, counter), ...findBadAliases(document, counter)]
   if (problems.length > 0) return problems
   try {
-    return { value: normalizeValue(document.toJS({ maxAliasCount: -1 })), lineOf: (path) => findKeyLine(document, counter, path) }
+    return {
+      value: normalizeValue(document.toJS({ maxAliasCount: -1 })),
+      lineOf: (path) => findKeyLine(document, counter, path),
+    }
   } catch {
     return [toYamlProblem(counter, null, 'has aliases that expand to too much data: write the values out')]
   }
@@ -152,9 +197,17 @@ export class ConfigError extends KdrError {
   constructor(origin: string, problems: readonly ConfigProblem[], more = Math.max(0, problems.length - MAX_PROBLEMS)) {
     const shown = problems
       .slice(0, MAX_PROBLEMS)
-      .map(({ path, line, message }) => `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${message}`)
+      .map(
+        ({ path, line, message }) =>
+          `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${message}`,
+      )
     const lines = compact([...shown, more > 0 && `and ${more} more`])
-    super(lines.join('\n     '), { lines, code: 'bad-config', exit: 'usage', hint: 'fix the file, then run kdr config check' })
+    super(lines.join('\n     '), {
+      lines,
+      code: 'bad-config',
+      exit: 'usage',
+      hint: 'fix the file, then run kdr config check',
+    })
     this.problems = problems
   }
 }
@@ -172,19 +225,26 @@ const findLiteralSecrets = (value: unknown, secret = false, seen = new Map<objec
   if (Array.isArray(value)) return value.flatMap((item) => findLiteralSecrets(item, secret, seen))
   const entries = Object.entries(value)
   return entries.flatMap(([key, item]) =>
-    secret && entries.length === 1 && (key === 'env' || key === 'file') ? [] : findLiteralSecrets(item, secret || SECRET_KEY_PATTERN.test(key), seen),
+    secret && entries.length === 1 && (key === 'env' || key === 'file')
+      ? []
+      : findLiteralSecrets(item, secret || SECRET_KEY_PATTERN.test(key), seen),
   )
 }
 
 const listKnownKeys = (path: readonly string[]): readonly string[] =>
-  KNOWN_CONFIG_KEYS[path.map((key, index) => ((path[0] === 'clusters' && index === 1) || (index > 0 && /^\d+$/.test(key)) ? '*' : key)).join('.')] ?? []
+  KNOWN_CONFIG_KEYS[
+    path
+      .map((key, index) => ((path[0] === 'clusters' && index === 1) || (index > 0 && /^\d+$/.test(key)) ? '*' : key))
+      .join('.')
+  ] ?? []
 
 const OBJECT_ISSUE_TYPES = new Set(['strict_object', 'object_with_rest', 'record'])
 
 const describeIssue = (issue: v.BaseIssue<unknown>, path: readonly string[]): string => {
   const key = path.at(-1) ?? ''
   const isObject = OBJECT_ISSUE_TYPES.has(issue.type)
-  if (issue.type === 'never' || (isObject && issue.expected === 'never')) return `is not a known key${formatDidYouMean(key, listKnownKeys(path.slice(0, -1)))}`
+  if (issue.type === 'never' || (isObject && issue.expected === 'never'))
+    return `is not a known key${formatDidYouMean(key, listKnownKeys(path.slice(0, -1)))}`
   const isMissing = issue.received === 'undefined'
   if (isObject) return isMissing ? 'is missing' : 'expected keys and values'
   return `${isMissing ? 'is missing: ' : ''}${issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message}`
@@ -197,7 +257,11 @@ const toProblem = (issue: v.BaseIssue<unknown>, { lineOf }: ParsedYaml): ConfigP
 }
 
 /** Passes every literal secret to `registerSecrets` before it can throw. Throws `ConfigError`. */
-export const parseConfig = (text: string, origin: string, registerSecrets: (secrets: readonly string[]) => void): ConfigFileContent => {
+export const parseConfig = (
+  text: string,
+  origin: string,
+  registerSecrets: (secrets: readonly string[]) => void,
+): ConfigFileContent => {
   const read = parseYamlDocument(text)
   if (!('value' in read)) throw new ConfigError(origin, read)
   registerSecrets(findLiteralSecrets(read.value))

@@ -34,15 +34,26 @@ const readReferencedFile = (path: string, file: string, base: string, { env }: S
   try {
     return readFileSync(full, 'utf8')
   } catch (error) {
-    throw badReferenceError(path, `refers to ${full}, which cannot be read`, 'create the file, or fix its permissions', error)
+    throw badReferenceError(
+      path,
+      `refers to ${full}, which cannot be read`,
+      'create the file, or fix its permissions',
+      error,
+    )
   }
 }
 
 /** Reads the secret of a reference, without its last line end, and registers it for redaction. */
 const resolveSecret = (path: string, reference: SecretReference, base: string, request: SecretSource): string => {
-  const value = 'env' in reference ? request.env[reference.env] : readReferencedFile(path, reference.file, base, request).replace(/\r?\n$/, '')
+  const value =
+    'env' in reference
+      ? request.env[reference.env]
+      : readReferencedFile(path, reference.file, base, request).replace(/\r?\n$/, '')
   if (value === undefined || value === '') {
-    const why = 'env' in reference ? `refers to $${reference.env}, which is not set` : `refers to ${reference.file}, which is empty`
+    const why =
+      'env' in reference
+        ? `refers to $${reference.env}, which is not set`
+        : `refers to ${reference.file}, which is empty`
     throw badReferenceError(path, why, 'set it, then run kdr config check')
   }
   request.registerSecrets([value])
@@ -53,21 +64,29 @@ export type ReferenceResolver = ReturnType<typeof createReferenceResolver>
 
 /** Reads the secrets, logins and PEM files that the section at `path` refers to. */
 export const createReferenceResolver = (base: string, request: SecretSource) => (path: string) => ({
-  secret: (key: string, reference: SecretReference): string => resolveSecret(`${path}.${key}`, reference, base, request),
-  user: ({ username, password }: { readonly username: string; readonly password: SecretReference }): UserCredentials => ({
+  secret: (key: string, reference: SecretReference): string =>
+    resolveSecret(`${path}.${key}`, reference, base, request),
+  user: ({
+    username,
+    password,
+  }: {
+    readonly username: string
+    readonly password: SecretReference
+  }): UserCredentials => ({
     username,
     password: resolveSecret(`${path}.password`, password, base, request),
   }),
   pem: (value: Readonly<Partial<Record<keyof TlsPem, string | undefined>>>): TlsPem => {
-    const read = (key: keyof TlsPem) => (value[key] === undefined ? null : readReferencedFile(`${path}.${key}`, value[key], base, request))
+    const read = (key: keyof TlsPem) =>
+      value[key] === undefined ? null : readReferencedFile(`${path}.${key}`, value[key], base, request)
     const key = read('key')
     if (key !== null) request.registerSecrets([key])
     return { ca: read('ca'), cert: read('cert'), key }
   },
 })
 
-// Whether Node can use the certificates and the key of a configuration. It ignores a file of authorities that it cannot read, so only the first
-// connection would fail, with an error about the server.
+// Whether Node can use the certificates and the key of a configuration. It ignores a file of authorities that it cannot
+// read, so only the first connection would fail, with an error about the server.
 
 const badPemError = (path: string, why: string) => usageError(`${path} ${why}`, 'give a PEM file', 'bad-config')
 
@@ -94,5 +113,6 @@ export const validateTlsPem = (path: string, { ca = null, cert = null, key = nul
   if (ca !== null) parseCertificate(`${path}.ca`, ca)
   const certificate = cert === null ? null : parseCertificate(`${path}.cert`, cert)
   const privateKey = key === null ? null : parsePrivateKey(`${path}.key`, key)
-  if (privateKey !== null && certificate?.checkPrivateKey(privateKey) === false) throw badPemError(`${path}.key`, `does not belong to ${path}.cert`)
+  if (privateKey !== null && certificate?.checkPrivateKey(privateKey) === false)
+    throw badPemError(`${path}.key`, `does not belong to ${path}.cert`)
 }

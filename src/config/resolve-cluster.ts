@@ -37,7 +37,11 @@ const resolveKafkaLogin = (section: SaslSection, path: string, resolver: Referen
     secret('token', token)
     return { mechanism, token: () => secret('token', token).trim(), extensions }
   }
-  return { mechanism, server: { url, ca: pem({ ca }).ca, clientId, clientSecret: readSecret('clientSecret'), scope }, extensions }
+  return {
+    mechanism,
+    server: { url, ca: pem({ ca }).ca, clientId, clientSecret: readSecret('clientSecret'), scope },
+    extensions,
+  }
 }
 
 const resolvePlatform = (
@@ -57,18 +61,30 @@ const resolvePlatform = (
   return process === undefined ? { kind: 'none' } : { kind: 'process', state: toAbsolute(process.state) }
 }
 
-const resolveRestService = ({ urls, ca, auth }: NonNullable<ClusterSection['connect']>, path: string, resolver: ReferenceResolver): RestServiceSettings => ({
+const resolveRestService = (
+  { urls, ca, auth }: NonNullable<ClusterSection['connect']>,
+  path: string,
+  resolver: ReferenceResolver,
+): RestServiceSettings => ({
   urls,
   ca: resolver(path).pem({ ca }).ca,
   auth: auth === undefined ? null : resolver(`${path}.auth`).user(auth),
 })
 
-const resolveRegistry = (section: ClusterSection['schemaRegistry'] = {}, path: string, resolver: ReferenceResolver): SchemaRegistrySettings => {
+const resolveRegistry = (
+  section: ClusterSection['schemaRegistry'] = {},
+  path: string,
+  resolver: ReferenceResolver,
+): SchemaRegistrySettings => {
   const { urls = [], topic = REGISTRY_DEFAULTS.topic, group = REGISTRY_DEFAULTS.group } = section
   return { ...resolveRestService({ ...section, urls }, path, resolver), topic, group }
 }
 
-const resolvePrometheus = ({ prometheus: section }: ClusterSection, path: string, resolver: ReferenceResolver): Pick<ClusterSettings, 'prometheus'> => {
+const resolvePrometheus = (
+  { prometheus: section }: ClusterSection,
+  path: string,
+  resolver: ReferenceResolver,
+): Pick<ClusterSettings, 'prometheus'> => {
   if (section === undefined) return {}
   const { ca, auth } = resolveRestService({ ...section, urls: [] }, path, resolver)
   return { prometheus: { url: section.url, ca, auth, labels: section.labels ?? {} } }
@@ -87,10 +103,20 @@ const resolveZooKeeper = (
     sasl: sasl === undefined ? null : resolver(`${path}.sasl`).user(sasl),
     digest: digest === undefined ? null : resolver(`${path}.digest`).user(digest),
   }
-  return { zookeeper: connect.servers, zookeeperAccess: { chroot: chroot ?? null, tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls), login } }
+  return {
+    zookeeper: connect.servers,
+    zookeeperAccess: {
+      chroot: chroot ?? null,
+      tls: tls === undefined ? null : resolver(`${path}.tls`).pem(tls),
+      login,
+    },
+  }
 }
 
-const resolveRebuild = ({ deployment = [], applications = [], event }: ClusterSection, toAbsolute: (file: string) => string): RebuildSettings => ({
+const resolveRebuild = (
+  { deployment = [], applications = [], event }: ClusterSection,
+  toAbsolute: (file: string) => string,
+): RebuildSettings => ({
   deployment: deployment.map(toAbsolute),
   applications: applications.map(({ name, health = [] }) => ({ name, health })),
   event: event ?? null,
@@ -102,11 +128,16 @@ const createScramPasswordLookup =
     const by = 'configuration'
     const index = scramUsers.findIndex(({ username }) => username === name)
     const own = kafka?.sasl
-    const sasl = own?.username === name && own.password !== undefined ? { username: name, password: own.password } : undefined
+    const sasl =
+      own?.username === name && own.password !== undefined ? { username: name, password: own.password } : undefined
     const found = scramUsers[index] ?? sasl
     if (found === undefined) return unknown(`scramUsers has no password for ${name}`, by)
     try {
-      return known(resolver(scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`).user(found).password, by)
+      return known(
+        resolver(scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`).user(found)
+          .password,
+        by,
+      )
     } catch (error) {
       return unknown(errorMessage(error), by)
     }
@@ -116,7 +147,10 @@ const createScramPasswordLookup =
 export const resolveClusterSettings = (config: LoadedConfig, name: string, request: ConfigRequest): ClusterSettings => {
   const cluster = findClusterSection(config, name)
   if (cluster === undefined)
-    throw new KdrError(`there is no cluster ${name} in ${config.path ?? 'the configuration'}`, { code: 'cluster-not-found', exit: 'usage' })
+    throw new KdrError(`there is no cluster ${name} in ${config.path ?? 'the configuration'}`, {
+      code: 'cluster-not-found',
+      exit: 'usage',
+    })
   const base = getConfigBaseDir(config, request.cwd)
   const path = `clusters.${name}`
   const resolver = createReferenceResolver(base, request)
@@ -169,21 +203,31 @@ const resolveLevelPercent = (at: string | undefined, levelIndex: number): Escala
   ESCALATION_PERCENTS.find((percent) => `${percent}%` === at) ?? ESCALATION_PERCENTS[levelIndex] ?? 100
 
 /** Throws `bad-reference` when a secret is read, not before. */
-const resolveChannel = (section: ChannelSection, references: ReturnType<ReferenceResolver>, toAbsolute: (file: string) => string): EscalationChannel => {
+const resolveChannel = (
+  section: ChannelSection,
+  references: ReturnType<ReferenceResolver>,
+  toAbsolute: (file: string) => string,
+): EscalationChannel => {
   const { slack, pagerduty, opsgenie, webhook, email, command = [], url } = section
   const secret = (key: string, reference: SecretReference) => () => references.secret(key, reference).trim()
   const at = url?.replace(/\/+$/, '')
   if (slack !== undefined) return { kind: 'slack', url: secret('slack', slack) }
-  if (pagerduty !== undefined) return { kind: 'pagerduty', url: at ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }
+  if (pagerduty !== undefined)
+    return { kind: 'pagerduty', url: at ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }
   if (opsgenie !== undefined) return { kind: 'opsgenie', url: at ?? OPSGENIE_URL, key: secret('opsgenie', opsgenie) }
-  if (webhook !== undefined) return { kind: 'webhook', url: typeof webhook === 'string' ? () => webhook : secret('webhook', webhook) }
+  if (webhook !== undefined)
+    return { kind: 'webhook', url: typeof webhook === 'string' ? () => webhook : secret('webhook', webhook) }
   if (email !== undefined) return { kind: 'email', to: email }
   const [program = '', ...args] = command
   return { kind: 'command', command: [program.includes('/') ? toAbsolute(program) : program, ...args] }
 }
 
 /** null: no escalation is configured. `cluster` null: the general levels. */
-export const resolveEscalation = (config: LoadedConfig, cluster: string | null, request: ConfigRequest): EscalationSettings | null => {
+export const resolveEscalation = (
+  config: LoadedConfig,
+  cluster: string | null,
+  request: ConfigRequest,
+): EscalationSettings | null => {
   const own = findClusterSection(config, cluster)?.escalation
   const section = own ?? config.settings.escalation
   if (section === undefined) return null
@@ -197,7 +241,9 @@ export const resolveEscalation = (config: LoadedConfig, cluster: string | null, 
       role,
       contacts,
       at: resolveLevelPercent(at, levelIndex),
-      channels: notify.map((each, index) => resolveChannel(each, resolver(`${path}.levels.${levelIndex}.notify.${index}`), toAbsolute)),
+      channels: notify.map((each, index) =>
+        resolveChannel(each, resolver(`${path}.levels.${levelIndex}.notify.${index}`), toAbsolute),
+      ),
     })),
   }
 }

@@ -2,7 +2,12 @@
 // threshold only during an incident.
 import * as v from 'valibot'
 import { compact, unique } from '../collections.ts'
-import { backupSectionSchema, escalationSectionSchema, PLATFORM_MESSAGE, platformSectionSchema } from './section-schemas.ts'
+import {
+  backupSectionSchema,
+  escalationSectionSchema,
+  PLATFORM_MESSAGE,
+  platformSectionSchema,
+} from './section-schemas.ts'
 import {
   choiceSchema,
   commaListSchema,
@@ -22,10 +27,12 @@ import {
   zooKeeperServersSchema,
 } from './value-schemas.ts'
 
-// Broker addresses are often copied with their protocol: `SASL_SSL://kafka-1:9093`. The protocol says whether a connection needs
-// TLS and a login. If kdr ignored it, it could send a password over a plain connection.
+// Broker addresses are often copied with their protocol: `SASL_SSL://kafka-1:9093`. The protocol says whether a
+// connection needs TLS and a login. If kdr ignored it, it could send a password over a plain connection.
 
-/** Kafka's protocols (SecurityProtocol). Any other name is a listener's name, and only the brokers know its protocol. */
+/**
+ * Kafka's protocols (SecurityProtocol). Any other name is a listener's name, and only the brokers know its protocol.
+ */
 export const SECURITY_PROTOCOLS = ['PLAINTEXT', 'SSL', 'SASL_PLAINTEXT', 'SASL_SSL']
 
 export const protocolHasTls = (protocol: string): boolean => protocol.endsWith('SSL')
@@ -47,7 +54,10 @@ const listenerSchema = v.pipe(
   v.check(({ address }) => isHostPort(address), 'expected host:port'),
 )
 
-const listenersSchema = v.pipe(commaListSchema(listenerSchema, 'expected a list of host:port'), v.minLength(1, 'expected at least one host:port'))
+const listenersSchema = v.pipe(
+  commaListSchema(listenerSchema, 'expected a list of host:port'),
+  v.minLength(1, 'expected at least one host:port'),
+)
 
 /** The listeners of `--bootstrap`; null if the text is not a list of host:port. */
 export const parseBootstrap = (text: string): readonly BootstrapListener[] | null => {
@@ -55,19 +65,29 @@ export const parseBootstrap = (text: string): readonly BootstrapListener[] | nul
   return parsed.success ? parsed.output : null
 }
 
-const listProtocols = (all: readonly BootstrapListener[]): readonly string[] => unique(all.flatMap(({ protocol }) => protocol ?? []))
+const listProtocols = (all: readonly BootstrapListener[]): readonly string[] =>
+  unique(all.flatMap(({ protocol }) => protocol ?? []))
 
 export const listenersNeedTls = (all: readonly BootstrapListener[]): boolean => listProtocols(all).some(protocolHasTls)
 
-/** Why the protocols contradict the configuration, as text that follows the name of the setting; null if they fit. Missing TLS settings fit. */
-export const findProtocolConflict = (all: readonly BootstrapListener[], configured: { readonly tls: boolean; readonly sasl: boolean }): string | null => {
+/**
+ * Why the protocols contradict the configuration, as text that follows the name of the setting; null if they fit.
+ * Missing TLS settings fit.
+ */
+export const findProtocolConflict = (
+  all: readonly BootstrapListener[],
+  configured: { readonly tls: boolean; readonly sasl: boolean },
+): string | null => {
   const [protocol, other] = listProtocols(all)
   if (protocol === undefined) return null
   if (other !== undefined) return `names both ${protocol} and ${other}: name the same listener of every broker`
   const needsLogin = protocolHasSasl(protocol)
-  if (needsLogin && !configured.sasl) return `names ${protocol}, which needs a login: kafka.sasl is missing (mechanism, username, password)`
-  if (!needsLogin && configured.sasl) return `names ${protocol}, which takes no login, but kafka.sasl is set: remove the protocol or kafka.sasl`
-  if (!protocolHasTls(protocol) && configured.tls) return `names ${protocol}, which has no TLS, but kafka.tls is set: remove the protocol or kafka.tls`
+  if (needsLogin && !configured.sasl)
+    return `names ${protocol}, which needs a login: kafka.sasl is missing (mechanism, username, password)`
+  if (!needsLogin && configured.sasl)
+    return `names ${protocol}, which takes no login, but kafka.sasl is set: remove the protocol or kafka.sasl`
+  if (!protocolHasTls(protocol) && configured.tls)
+    return `names ${protocol}, which has no TLS, but kafka.tls is set: remove the protocol or kafka.tls`
   return null
 }
 
@@ -106,7 +126,10 @@ export type SaslSection = v.InferOutput<typeof saslKeysSchema>
 type SaslSectionKey = Exclude<keyof SaslSection, 'mechanism'>
 
 /** The keys that a mechanism has, and those of them that it needs. */
-const listMechanismKeys = ({ mechanism, token }: SaslSection): Readonly<Record<'own' | 'needed', readonly SaslSectionKey[]>> => {
+const listMechanismKeys = ({
+  mechanism,
+  token,
+}: SaslSection): Readonly<Record<'own' | 'needed', readonly SaslSectionKey[]>> => {
   if (mechanism === 'aws-msk-iam') return { own: ['region', 'profile'], needed: [] }
   if (mechanism !== 'oauthbearer') return { own: ['username', 'password'], needed: ['username', 'password'] }
   const server = ['tokenUrl', 'clientId', 'clientSecret'] as const
@@ -115,20 +138,29 @@ const listMechanismKeys = ({ mechanism, token }: SaslSection): Readonly<Record<'
 
 /** What contradicts the mechanism, or is missing for it; null: nothing. */
 const findSaslProblem = (section: SaslSection): string | null => {
-  const given = (Object.keys(section) as (keyof SaslSection)[]).filter((key): key is SaslSectionKey => key !== 'mechanism' && section[key] !== undefined)
+  const given = (Object.keys(section) as (keyof SaslSection)[]).filter(
+    (key): key is SaslSectionKey => key !== 'mechanism' && section[key] !== undefined,
+  )
   const { own, needed } = listMechanismKeys(section)
   const foreign = given.find((key) => !own.includes(key))
   if (foreign !== undefined) return `has ${foreign}, which ${section.mechanism} does not use; it has ${own.join(', ')}`
   const missing = needed.filter((key) => section[key] === undefined)
-  if (missing.length > 0) return `has no ${missing.join(', ')}${section.mechanism === 'oauthbearer' ? ', and no token' : ''}`
-  return section.token !== undefined && section.tokenUrl !== undefined ? 'has both token and tokenUrl: remove one' : null
+  if (missing.length > 0)
+    return `has no ${missing.join(', ')}${section.mechanism === 'oauthbearer' ? ', and no token' : ''}`
+  return section.token !== undefined && section.tokenUrl !== undefined
+    ? 'has both token and tokenUrl: remove one'
+    : null
 }
 
 const saslSchema = v.pipe(saslKeysSchema, checkForProblem(findSaslProblem))
 
 const tlsSchema = strictObjectSchema({ ca: pemFileSchema, cert: pemFileSchema, key: pemFileSchema })
 
-const kafkaKeysSchema = strictObjectSchema({ bootstrap: v.optional(listenersSchema), tls: v.optional(tlsSchema), sasl: v.optional(saslSchema) })
+const kafkaKeysSchema = strictObjectSchema({
+  bootstrap: v.optional(listenersSchema),
+  tls: v.optional(tlsSchema),
+  sasl: v.optional(saslSchema),
+})
 
 const findBootstrapConflict = ({ bootstrap = [], tls, sasl }: v.InferOutput<typeof kafkaKeysSchema>): string | null =>
   findProtocolConflict(bootstrap, { tls: tls !== undefined, sasl: sasl !== undefined })
@@ -168,7 +200,9 @@ const thresholdsSchema = strictObjectSchema({
   lagInterval: v.optional(durationSchema),
   throughput: v.optional(ratioSchema),
   slowdown: v.optional(factorSchema),
-  ignoreGroups: v.optional(commaListSchema(textSchema('the name of a consumer group'), 'expected a list of consumer groups')),
+  ignoreGroups: v.optional(
+    commaListSchema(textSchema('the name of a consumer group'), 'expected a list of consumer groups'),
+  ),
 })
 
 /** The server that has the metrics of the cluster. `labels` choose the cluster if it has several. */
@@ -176,7 +210,12 @@ const prometheusSchema = strictObjectSchema({
   url: serviceUrlSchema,
   ca: pemFileSchema,
   auth: v.optional(userSchema),
-  labels: v.optional(v.record(v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/, 'expected the name of a label')), textSchema('the value of a label'))),
+  labels: v.optional(
+    v.record(
+      v.pipe(v.string(), v.regex(/^[A-Za-z_]\w*$/, 'expected the name of a label')),
+      textSchema('the value of a label'),
+    ),
+  ),
 })
 
 /** When kdr readiness reports a finding, and findings that the operator accepts. */
@@ -186,7 +225,9 @@ const readinessSchema = strictObjectSchema({
   drill: v.optional(durationSchema),
   certificate: v.optional(durationSchema),
   replicas: v.optional(minIntegerSchema(1)),
-  accept: v.optional(commaListSchema(textSchema('the id of a finding'), 'expected a list of ids, as kdr readiness prints them')),
+  accept: v.optional(
+    commaListSchema(textSchema('the id of a finding'), 'expected a list of ids, as kdr readiness prints them'),
+  ),
 })
 
 const zooKeeperSchema = strictObjectSchema({
@@ -219,8 +260,12 @@ const clusterKeysSchema = strictObjectSchema({
   readiness: v.optional(readinessSchema),
   prometheus: v.optional(prometheusSchema),
   stability: v.optional(strictObjectSchema({ interval: durationSchema })),
-  deployment: v.optional(listOrSingleSchema(pathSchema('a file or folder of the deployment'), 'expected a list of files or folders')),
-  applications: v.optional(commaListSchema(shorthandSchema('name', applicationSchema), 'expected a list of names, or of { name, health }')),
+  deployment: v.optional(
+    listOrSingleSchema(pathSchema('a file or folder of the deployment'), 'expected a list of files or folders'),
+  ),
+  applications: v.optional(
+    commaListSchema(shorthandSchema('name', applicationSchema), 'expected a list of names, or of { name, health }'),
+  ),
   event: v.optional(eventSchema),
   scramUsers: v.optional(v.array(userSchema, 'expected a list of { username, password }')),
   backup: v.optional(backupSectionSchema),
@@ -228,7 +273,9 @@ const clusterKeysSchema = strictObjectSchema({
   notes: v.optional(v.string('expected text')),
 })
 
-const NO_PLATFORM_MESSAGE = `is missing: ${PLATFORM_MESSAGE}; with kafka.bootstrap alone, kdr can diagnose and back up the cluster, but not recover it`
+const NO_PLATFORM_MESSAGE =
+  `is missing: ${PLATFORM_MESSAGE}; ` +
+  'with kafka.bootstrap alone, kdr can diagnose and back up the cluster, but not recover it'
 
 const clusterSchema = v.pipe(
   clusterKeysSchema,
@@ -238,7 +285,10 @@ const clusterSchema = v.pipe(
   ),
 )
 
-const clusterNameSchema = v.pipe(v.string(), v.regex(/^[A-Za-z0-9][\w.-]*$/, 'expected a name of letters, digits, dots, dashes'))
+const clusterNameSchema = v.pipe(
+  v.string(),
+  v.regex(/^[A-Za-z0-9][\w.-]*$/, 'expected a name of letters, digits, dots, dashes'),
+)
 const CLUSTER_LIST_MESSAGE = 'is a list; write each cluster below its name: clusters: { prod: { … } }'
 
 export const configFileSchema = strictObjectSchema({
@@ -268,11 +318,17 @@ interface NestedSchemas {
   readonly entries?: Readonly<Record<string, NestedSchemas>>
 }
 
-const listKeysByPath = ({ pipe, wrapped, item, value, entries }: NestedSchemas, path: readonly string[]): (readonly [string, readonly string[]])[] => {
+const listKeysByPath = (
+  { pipe, wrapped, item, value, entries }: NestedSchemas,
+  path: readonly string[],
+): (readonly [string, readonly string[]])[] => {
   if (pipe !== undefined) return pipe.flatMap((part) => listKeysByPath(part, path))
   if (wrapped !== undefined) return listKeysByPath(wrapped, path)
   if (entries === undefined) return compact([item, value]).flatMap((each) => listKeysByPath(each, [...path, '*']))
-  return [[path.join('.'), Object.keys(entries)], ...Object.entries(entries).flatMap(([key, each]) => listKeysByPath(each, [...path, key]))]
+  return [
+    [path.join('.'), Object.keys(entries)],
+    ...Object.entries(entries).flatMap(([key, each]) => listKeysByPath(each, [...path, key])),
+  ]
 }
 
 /** The allowed keys of each path, for "did you mean". An asterisk means any cluster name, or any item of a list. */

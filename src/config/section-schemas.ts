@@ -45,12 +45,18 @@ const kubernetesSchema = strictObjectSchema({
 
 const processSchema = strictObjectSchema({ state: pathSchema('the path of a state file') })
 
-const hostSchema = patternSchema(/^[^\s-]\S*$/, 'expected a host as ssh takes it, as kafka-1 or admin@kafka-1', (text) => text.trim())
+const hostSchema = patternSchema(
+  /^[^\s-]\S*$/,
+  'expected a host as ssh takes it, as kafka-1 or admin@kafka-1',
+  (text) => text.trim(),
+)
 
 /** Services of systemd, reached with the operator's own ssh. */
 const hostsSchema = strictObjectSchema({
   ssh: listOrSingleSchema(hostSchema, 'expected a list of hosts'),
-  unit: v.optional(listOrSingleSchema(patternSchema(/^[\w@:.\\-]+$/, 'expected a service of systemd'), 'expected a list of services')),
+  unit: v.optional(
+    listOrSingleSchema(patternSchema(/^[\w@:.\\-]+$/, 'expected a service of systemd'), 'expected a list of services'),
+  ),
 })
 
 export const PLATFORM_MESSAGE = 'expected one of process, docker, kubernetes, hosts'
@@ -58,7 +64,12 @@ const countPlatforms = (all: object): number => Object.values(all).filter((one) 
 
 export const platformSectionSchema = v.pipe(
   strictObjectSchema(
-    { process: v.optional(processSchema), docker: v.optional(dockerSchema), kubernetes: v.optional(kubernetesSchema), hosts: v.optional(hostsSchema) },
+    {
+      process: v.optional(processSchema),
+      docker: v.optional(dockerSchema),
+      kubernetes: v.optional(kubernetesSchema),
+      hosts: v.optional(hostsSchema),
+    },
     PLATFORM_MESSAGE,
   ),
   v.check((all) => countPlatforms(all) > 0, PLATFORM_MESSAGE),
@@ -72,18 +83,31 @@ const s3Schema = strictObjectSchema({
   endpoint: v.optional(patternSchema(/^https?:\/\/[^\s/@]+\/?$/, 'expected https://host:port')),
   region: v.optional(textSchema('a region')),
   pathStyle: v.optional(booleanSchema),
-  storageClass: v.optional(patternSchema(/^[A-Z][A-Z0-9_]*$/, 'expected a storage class such as STANDARD_IA', (text) => text.trim().toUpperCase())),
+  storageClass: v.optional(
+    patternSchema(/^[A-Z][A-Z0-9_]*$/, 'expected a storage class such as STANDARD_IA', (text) =>
+      text.trim().toUpperCase(),
+    ),
+  ),
   sse: v.optional(
-    strictObjectSchema({ kind: choiceSchema(['AES256', 'aws:kms'], 'expected AES256 or aws:kms'), keyId: v.optional(textSchema('the id of a KMS key')) }),
+    strictObjectSchema({
+      kind: choiceSchema(['AES256', 'aws:kms'], 'expected AES256 or aws:kms'),
+      keyId: v.optional(textSchema('the id of a KMS key')),
+    }),
   ),
   objectLock: v.optional(
-    strictObjectSchema({ mode: choiceSchema(['GOVERNANCE', 'COMPLIANCE'], 'expected GOVERNANCE or COMPLIANCE'), days: minIntegerSchema(1) }),
+    strictObjectSchema({
+      mode: choiceSchema(['GOVERNANCE', 'COMPLIANCE'], 'expected GOVERNANCE or COMPLIANCE'),
+      days: minIntegerSchema(1),
+    }),
   ),
 })
 
 const encryptionSchema = strictObjectSchema({
   recipients: v.optional(
-    commaListSchema(patternSchema(/^age1[02-9ac-hj-np-z]{50,}$/, 'expected an age recipient, age1…'), 'expected a list of age1… recipients'),
+    commaListSchema(
+      patternSchema(/^age1[02-9ac-hj-np-z]{50,}$/, 'expected an age recipient, age1…'),
+      'expected a list of age1… recipients',
+    ),
   ),
   identity: v.optional(secretReferenceSchema),
   passphrase: v.optional(secretReferenceSchema),
@@ -93,7 +117,9 @@ export const backupSectionSchema = strictObjectSchema({
   store: v.optional(pathSchema('a folder or s3://bucket/prefix')),
   s3: v.optional(s3Schema),
   encryption: v.optional(encryptionSchema),
-  keep: v.optional(strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) })),
+  keep: v.optional(
+    strictObjectSchema({ days: v.optional(minIntegerSchema(0)), full: v.optional(minIntegerSchema(1)) }),
+  ),
 })
 export type BackupSection = v.InferOutput<typeof backupSectionSchema>
 
@@ -101,7 +127,8 @@ export type BackupSection = v.InferOutput<typeof backupSectionSchema>
 
 const EMAIL_MESSAGE = 'expected an email address'
 const emailSchema = patternSchema(/^[^\s@,<>-][^\s@,<>]*@[^\s@,<>]+$/, EMAIL_MESSAGE, (text) => text.trim())
-const WEBHOOK_MESSAGE = 'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }'
+const WEBHOOK_MESSAGE =
+  'expected http://host:port/path, or a reference if it contains a secret: { env: NAME } or { file: PATH }'
 
 const CHANNEL_KINDS = ['slack', 'pagerduty', 'opsgenie', 'webhook', 'email', 'command'] as const
 const CHANNEL_MESSAGE = `expected one of ${CHANNEL_KINDS.join(', ')}`
@@ -117,27 +144,40 @@ const channelSchema = v.pipe(
       webhook: v.optional(v.union([secretReferenceSchema, endpointUrlSchema], WEBHOOK_MESSAGE)),
       email: v.optional(commaListSchema(emailSchema, EMAIL_MESSAGE)),
       command: v.optional(
-        v.pipe(listOrSingleSchema(textSchema('a program or an argument'), 'expected a program and its arguments'), v.minLength(1, 'expected a program')),
+        v.pipe(
+          listOrSingleSchema(textSchema('a program or an argument'), 'expected a program and its arguments'),
+          v.minLength(1, 'expected a program'),
+        ),
       ),
       /** Another region of PagerDuty or Opsgenie. */
       url: v.optional(endpointUrlSchema),
     },
     CHANNEL_MESSAGE,
   ),
-  v.check((all) => CHANNEL_KINDS.filter((kind) => all[kind] !== undefined).length === 1, `${CHANNEL_MESSAGE}, and only one of them`),
-  v.check((all) => all.url === undefined || all.pagerduty !== undefined || all.opsgenie !== undefined, 'has a url that only pagerduty and opsgenie use'),
+  v.check(
+    (all) => CHANNEL_KINDS.filter((kind) => all[kind] !== undefined).length === 1,
+    `${CHANNEL_MESSAGE}, and only one of them`,
+  ),
+  v.check(
+    (all) => all.url === undefined || all.pagerduty !== undefined || all.opsgenie !== undefined,
+    'has a url that only pagerduty and opsgenie use',
+  ),
 )
 
 const LEVEL_PERCENTS = ESCALATION_PERCENTS.map((percent) => `${percent}%`)
 const percentSchema = v.pipe(
   v.unknown(),
-  v.transform((value) => (typeof value === 'number' || typeof value === 'bigint' ? `${value > 1 ? value : Number(value) * 100}%` : value)),
+  v.transform((value) =>
+    typeof value === 'number' || typeof value === 'bigint' ? `${value > 1 ? value : Number(value) * 100}%` : value,
+  ),
   choiceSchema(LEVEL_PERCENTS, 'expected 50%, 80% or 100%'),
 )
 
 const levelSchema = strictObjectSchema({
   role: textSchema('a role, such as DevOps engineer'),
-  contacts: v.optional(commaListSchema(textSchema('an address or a number'), 'expected a list of addresses and numbers')),
+  contacts: v.optional(
+    commaListSchema(textSchema('an address or a number'), 'expected a list of addresses and numbers'),
+  ),
   at: v.optional(percentSchema),
   notify: v.optional(v.array(channelSchema, `expected a list; ${CHANNEL_MESSAGE}`)),
 })

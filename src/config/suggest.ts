@@ -16,10 +16,13 @@ const computeEditDistance = (a: string, b: string): number => {
 /** The nearest word within a third of its length (at least 2 edits), or one that starts with it. */
 export const findNearestWord = (word: string, candidates: readonly string[]): string | undefined => {
   const typed = word.toLowerCase()
-  const countEdits = (candidate: string) => (candidate.startsWith(typed) && typed.length > 1 ? 0.5 : computeEditDistance(typed, candidate))
+  const countEdits = (candidate: string) =>
+    candidate.startsWith(typed) && typed.length > 1 ? 0.5 : computeEditDistance(typed, candidate)
   return candidates
     .map((candidate) => ({ candidate, edits: countEdits(candidate.toLowerCase()) }))
-    .filter(({ candidate, edits }) => edits <= Math.max(2, Math.floor(candidate.length / 3)) && edits < candidate.length)
+    .filter(
+      ({ candidate, edits }) => edits <= Math.max(2, Math.floor(candidate.length / 3)) && edits < candidate.length,
+    )
     .sort((a, b) => a.edits - b.edits)[0]?.candidate
 }
 

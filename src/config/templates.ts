@@ -203,7 +203,9 @@ const sanitizeName = (text: string): string => text.replaceAll(/[^\w.-]+/g, '-')
 
 /** Short names, and longer ones where two clusters would have the same. */
 const chooseClusterNames = (discovered: readonly DiscoveredPlatform[]): readonly string[] => {
-  const short = discovered.map(({ platform }) => sanitizeName(platform.kind === 'docker' ? platform.project : platform.namespace) || 'kafka')
+  const short = discovered.map(
+    ({ platform }) => sanitizeName(platform.kind === 'docker' ? platform.project : platform.namespace) || 'kafka',
+  )
   return discovered.map(({ platform }, at) => {
     const name = short[at] ?? ''
     if (short.filter((other) => other === name).length === 1) return name
@@ -237,7 +239,13 @@ const KAFKA_SECTION_COMMENT = `    # Needed if the brokers want TLS or a login. 
 export const renderDiscoveredConfig = (discovered: readonly DiscoveredPlatform[]): string => {
   const names = chooseClusterNames(discovered)
   const clusters = discovered.map((each, at) =>
-    [`  # ${each.what}`, `  ${names[at]}:`, '    platform:', ...renderPlatformLines(each).map((line) => `      ${line}`), KAFKA_SECTION_COMMENT].join('\n'),
+    [
+      `  # ${each.what}`,
+      `  ${names[at]}:`,
+      '    platform:',
+      ...renderPlatformLines(each).map((line) => `      ${line}`),
+      KAFKA_SECTION_COMMENT,
+    ].join('\n'),
   )
   return `# Clusters that kdr found on this machine. After every change: kdr config check
 # For every key with its meaning: kdr config init --example FILE

@@ -1,10 +1,13 @@
-// The types of the configuration's values. They accept common spellings: `a:1,b:2` for a list, SCRAM-SHA-512 as in Kafka, a
-// number in quotes. They reject ambiguous values.
+// The types of the configuration's values. They accept common spellings: `a:1,b:2` for a list, SCRAM-SHA-512 as in
+// Kafka, a number in quotes. They reject ambiguous values.
 import * as v from 'valibot'
 import { type Millis, parseDuration } from '../units.ts'
 
 /** Like valibot's strictObject, but reports every unknown key, not only the first. */
-export const strictObjectSchema = <const Entries extends v.ObjectEntries>(entries: Entries, message?: string): v.StrictObjectSchema<Entries, undefined> =>
+export const strictObjectSchema = <const Entries extends v.ObjectEntries>(
+  entries: Entries,
+  message?: string,
+): v.StrictObjectSchema<Entries, undefined> =>
   v.objectWithRest(entries, v.never(), message) as unknown as v.StrictObjectSchema<Entries, undefined>
 
 /** Changes a text before the check. `change` must return unknown texts as they are. */
@@ -18,7 +21,9 @@ const isNumber = (value: unknown): boolean => typeof value === 'number' || typeo
 
 export const textSchema = (what: string) =>
   v.pipe(
-    v.string((issue) => (isNumber(issue.input) ? `expected ${what}, in quotes: without quotes, YAML reads a number` : `expected ${what}`)),
+    v.string((issue) =>
+      isNumber(issue.input) ? `expected ${what}, in quotes: without quotes, YAML reads a number` : `expected ${what}`,
+    ),
     v.transform((text) => text.trim()),
     v.nonEmpty(`expected ${what}`),
     // No path, name or variable can contain \0, and Node throws on such a path.
@@ -30,10 +35,16 @@ export const patternSchema = (pattern: RegExp, message: string, normalize = (tex
 
 /** A path. It may begin with `~`; kdr does not replace variables. */
 export const pathSchema = (what: string) =>
-  v.pipe(textSchema(what), v.regex(/^(?!.*\$[A-Za-z{])/, `expected ${what} without variables: kdr replaces only a ~ at the start`))
+  v.pipe(
+    textSchema(what),
+    v.regex(/^(?!.*\$[A-Za-z{])/, `expected ${what} without variables: kdr replaces only a ~ at the start`),
+  )
 
 /** Accepts upper and lower case, and `_` for `-`, as in properties files and Helm charts. */
-export const choiceSchema = <const Options extends readonly string[]>(options: Options, message = `expected one of ${options.join(', ')}`) => {
+export const choiceSchema = <const Options extends readonly string[]>(
+  options: Options,
+  message = `expected one of ${options.join(', ')}`,
+) => {
   const normalize = (text: string) => text.trim().toLowerCase().replaceAll('_', '-')
   return v.pipe(
     preprocessText((text) => options.find((option) => normalize(option) === normalize(text)) ?? text),
@@ -41,13 +52,18 @@ export const choiceSchema = <const Options extends readonly string[]>(options: O
   )
 }
 
-const splitCommas = (value: unknown): unknown => (typeof value === 'string' ? value.split(',').flatMap((part) => part.trim() || []) : value)
+const splitCommas = (value: unknown): unknown =>
+  typeof value === 'string' ? value.split(',').flatMap((part) => part.trim() || []) : value
 
 /** A list, or one text with commas, as in client.properties. */
 export const commaListSchema = <const Item extends v.GenericSchema<unknown, unknown>>(item: Item, message: string) =>
   v.pipe(
     v.unknown(),
-    v.transform((value) => (Array.isArray(value) ? value.flatMap((each) => (typeof each === 'string' ? splitCommas(each) : [each])) : splitCommas(value))),
+    v.transform((value) =>
+      Array.isArray(value)
+        ? value.flatMap((each) => (typeof each === 'string' ? splitCommas(each) : [each]))
+        : splitCommas(value),
+    ),
     v.array(item, message),
   )
 
@@ -67,9 +83,14 @@ export const isHostPort = (text: string): boolean => {
 
 const ZOOKEEPER_MESSAGE = 'expected a list of host:port; a chroot follows the last one (zk-1:2181/kafka)'
 
-/** As in zookeeper.connect, one chroot at the end counts for all servers. The same chroot at each server is also allowed. */
+/**
+ * As in zookeeper.connect, one chroot at the end counts for all servers. The same chroot at each server is also
+ * allowed.
+ */
 const hasSameChroot = (servers: string[]): boolean => {
-  const roots = servers.map((server) => (server.includes('/') ? server.slice(server.indexOf('/')).replace(/\/+$/, '') : ''))
+  const roots = servers.map((server) =>
+    server.includes('/') ? server.slice(server.indexOf('/')).replace(/\/+$/, '') : '',
+  )
   return roots.slice(0, -1).every((root) => root === '' || root === roots.at(-1))
 }
 
@@ -120,10 +141,19 @@ export const minIntegerSchema = (min: number) => {
   return v.pipe(numericSchema, v.number(message), v.integer(message), v.minValue(min, message))
 }
 
-const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = { true: true, yes: true, on: true, false: false, no: false, off: false }
+const BOOLEAN_WORDS: Readonly<Record<string, boolean>> = {
+  true: true,
+  yes: true,
+  on: true,
+  false: false,
+  no: false,
+  off: false,
+}
 
 export const booleanSchema = v.pipe(
-  preprocessText((text) => (Object.hasOwn(BOOLEAN_WORDS, text.toLowerCase()) ? BOOLEAN_WORDS[text.toLowerCase()] : text)),
+  preprocessText((text) =>
+    Object.hasOwn(BOOLEAN_WORDS, text.toLowerCase()) ? BOOLEAN_WORDS[text.toLowerCase()] : text,
+  ),
   v.boolean('expected true or false'),
 )
 
@@ -132,7 +162,8 @@ export const serviceUrlSchema = v.pipe(
   v.string('expected http://host:port'),
   v.transform((text) => text.trim().replace(/^https?:/i, (scheme) => scheme.toLowerCase())),
   v.check(
-    (text) => /^https?:\/\/(?:\[[0-9A-Fa-f:]+\]|[^\s:/@,?#]+)(?::\d{1,5})?(?:\/[^\s?#]*)?$/.test(text) && URL.canParse(text),
+    (text) =>
+      /^https?:\/\/(?:\[[0-9A-Fa-f:]+\]|[^\s:/@,?#]+)(?::\d{1,5})?(?:\/[^\s?#]*)?$/.test(text) && URL.canParse(text),
     'expected http://host:port or https://host:port, with an optional path',
   ),
   v.transform((text) => text.replace(/\/+$/, '')),
@@ -142,7 +173,10 @@ export const serviceUrlSchema = v.pipe(
 export const endpointUrlSchema = v.pipe(
   v.string('expected http://host:port/path'),
   v.transform((text) => text.trim()),
-  v.check((text) => /^https?:\/\/[^\s/@?#]+(?:[/?][^\s#]*)?$/i.test(text) && URL.canParse(text), 'expected http://host:port/path, without a login in it'),
+  v.check(
+    (text) => /^https?:\/\/[^\s/@?#]+(?:[/?][^\s#]*)?$/i.test(text) && URL.canParse(text),
+    'expected http://host:port/path, without a login in it',
+  ),
 )
 
 /** Keys and values. A plain text counts as the value of `key`. */
@@ -154,6 +188,9 @@ export const shorthandSchema = <const Schema extends v.GenericSchema<unknown, un
 
 /** A reference to a secret: the name of an environment variable or the path of a file. Never the secret itself. */
 export const secretReferenceSchema = v.union(
-  [v.strictObject({ env: textSchema('the name of an environment variable') }), v.strictObject({ file: pathSchema('the path of a file') })],
+  [
+    v.strictObject({ env: textSchema('the name of an environment variable') }),
+    v.strictObject({ file: pathSchema('the path of a file') }),
+  ],
   'must be a reference, { env: NAME } or { file: path }, never the secret itself',
 )

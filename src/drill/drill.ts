@@ -1,5 +1,5 @@
-// Runs a drill: writes a ledger, causes a fault, diagnoses it, recovers with the same steps as in an incident, and checks the ledger. Only disposable clusters
-// have a `FaultInjector`, so a drill cannot break any other cluster.
+// Runs a drill: writes a ledger, causes a fault, diagnoses it, recovers with the same steps as in an incident, and
+// checks the ledger. Only disposable clusters have a `FaultInjector`, so a drill cannot break any other cluster.
 import type { RunEvent } from '../engine/events.ts'
 import type { RunDeps, RunResult } from '../engine/interaction.ts'
 import { Journal } from '../engine/journal.ts'
@@ -20,9 +20,15 @@ import { buildDrillReport, type DrillDiagnoses, type DrillReport, type DrillSetu
 
 export interface DrillRequest<Options> extends DrillSetup<Options> {
   readonly faults: FaultInjector
-  /** Prepares the cluster before the fault, and returns the run that can recover it. Undefined if nothing has to be prepared. */
+  /**
+   * Prepares the cluster before the fault, and returns the run that can recover it. Undefined if nothing has to be
+   * prepared.
+   */
   readonly prepare?: (healthy: Survey) => Promise<PreparedDrill<Options>>
-  /** Backs up the ledger during its writes, then stops it: the records after the last backup are lost. Undefined if the drill needs no backups. */
+  /**
+   * Backs up the ledger during its writes, then stops it: the records after the last backup are lost. Undefined if the
+   * drill needs no backups.
+   */
   readonly save?: (ledger: DrillLedger, healthy: Survey) => Promise<BackedUpDrill<Options>>
   /** Reports the beginning of each phase. */
   readonly onPhase: (line: string) => void
@@ -59,13 +65,20 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
   const settled: RunEvent[] = []
   let saved: BackedUpDrill<Options> | null = null
   let recovered = false
-  /** Scales nodes up again after a failed recovery, or kdr could not read the ledger, and the next drill could not begin. A second call changes nothing. */
+  /**
+   * Scales nodes up again after a failed recovery, or kdr could not read the ledger, and the next drill could not
+   * begin. A second call changes nothing.
+   */
   const scaleUp = async (): Promise<void> =>
-    request.faults.restore?.(clock.deadline(minutes(5))).catch((error: unknown) => onPhase(`kdr could not scale everything up again: ${errorMessage(error)}`))
+    request.faults
+      .restore?.(clock.deadline(minutes(5)))
+      .catch((error: unknown) => onPhase(`kdr could not scale everything up again: ${errorMessage(error)}`))
   try {
     await timed('write a ledger of acknowledged records', () => clock.sleep(WARM_UP_MS, signal))
     if (save !== undefined) saved = await timed('make a full and an incremental backup', () => save(ledger, healthy))
-    const before = saved?.before ?? (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
+    const before =
+      saved?.before ??
+      (await takeSavedSurvey(deps.ports, { cluster: healthy.target.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal))
     const broken = await timed(`break it: ${request.fault}`, () => request.faults.inject(request.fault, {}, signal))
     const diagnoses = await timed('diagnose', () => waitForVerdict(request))
     onPhase('recover')
@@ -73,24 +86,35 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
     recovered = run.outcome === 'recovered'
     if (!recovered && request.faults.restore !== undefined) await timed('scale the stopped nodes up again', scaleUp)
     await timed('stop writing', () => ledger.stop())
-    const score = await timed('read the ledger back', () => ledger.score(clock.deadline(recovered ? minutes(2) : seconds(30), signal)))
+    const score = await timed('read the ledger back', () =>
+      ledger.score(clock.deadline(recovered ? minutes(2) : seconds(30), signal)),
+    )
     const restored = findRestoresInEvents(settled, before.takenAt)
-    const lost = await timed('assess the losses', () => assessLedgerLoss(deps.ports, ledger.topic, before, restored, signal))
+    const lost = await timed('assess the losses', () =>
+      assessLedgerLoss(deps.ports, ledger.topic, before, restored, signal),
+    )
     const report = buildDrillReport(request, { healthy, broken, diagnoses, run, score, lost, phases })
     recordScore(deps, report)
     return report
   } finally {
     if (!recovered) await scaleUp()
     await ledger.stop()
-    await ledger.remove(clock.deadline(seconds(30))).catch(() => onPhase(`kdr could not delete the topic ${ledger.topic}`))
+    await ledger
+      .remove(clock.deadline(seconds(30)))
+      .catch(() => onPhase(`kdr could not delete the topic ${ledger.topic}`))
     // After a failed recovery, a resumed run still needs the backups.
     for (const each of recovered ? [prepared, saved] : [prepared])
-      await each?.clear(clock.deadline(seconds(30))).catch(() => onPhase('kdr could not delete the data that the drill prepared'))
+      await each
+        ?.clear(clock.deadline(seconds(30)))
+        .catch(() => onPhase('kdr could not delete the data that the drill prepared'))
   }
 }
 
 /** Without this line, every later reader of the journal would count a failed drill by what its run has said. */
-const recordScore = <Options>({ store, ports, redact }: RunDeps<Options>, { run, ledger, problems }: DrillReport): void => {
+const recordScore = <Options>(
+  { store, ports, redact }: RunDeps<Options>,
+  { run, ledger, problems }: DrillReport,
+): void => {
   const journal = new Journal(store.find(run), { clock: ports.clock, redact, events: () => {}, check: () => {} })
   try {
     journal.record({ type: 'drill.scored', acknowledged: ledger.acknowledged, lost: ledger.lost, problems })
@@ -99,7 +123,10 @@ const recordScore = <Options>({ store, ports, redact }: RunDeps<Options>, { run,
   }
 }
 
-/** The losses in the ledger's topic only: applications write to other topics, and the drill does not count their records. null if unknown. */
+/**
+ * The losses in the ledger's topic only: applications write to other topics, and the drill does not count their
+ * records. null if unknown.
+ */
 const assessLedgerLoss = async (
   ports: ReadPorts,
   topic: string,
@@ -109,9 +136,15 @@ const assessLedgerLoss = async (
 ): Promise<number | null> => {
   try {
     const now = await takeSavedSurvey(ports, { cluster: before.cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
-    const { partitions } = await assessLosses(ports.kafka, { against: { kind: 'survey', name: 'before', survey: before }, now, restored }, signal)
+    const { partitions } = await assessLosses(
+      ports.kafka,
+      { against: { kind: 'survey', name: 'before', survey: before }, now, restored },
+      signal,
+    )
     const own = partitions.filter((each) => each.topic === topic)
-    return own.length === 0 ? null : own.reduce<number | null>((sum, { lost }) => (sum === null || lost === null ? null : sum + lost), 0)
+    return own.length === 0
+      ? null
+      : own.reduce<number | null>((sum, { lost }) => (sum === null || lost === null ? null : sum + lost), 0)
   } catch {
     signal.throwIfAborted()
     return null
@@ -119,7 +152,11 @@ const assessLedgerLoss = async (
 }
 
 /** Adds the phases of the run to `phases`, and its settled steps to `settled`. */
-const startRunWithPhases = <Options>(deps: RunDeps<Options>, phases: { name: string; seconds: number }[], settled: RunEvent[]): Promise<RunResult> => {
+const startRunWithPhases = <Options>(
+  deps: RunDeps<Options>,
+  phases: { name: string; seconds: number }[],
+  settled: RunEvent[],
+): Promise<RunResult> => {
   const events = (event: RunEvent): void => {
     if (event.type === 'phase.finished') phases.push({ name: `recover: ${event.phase}`, seconds: event.seconds })
     if (event.type === 'step.settled') settled.push(event)
@@ -131,27 +168,40 @@ const startRunWithPhases = <Options>(deps: RunDeps<Options>, phases: { name: str
 type DiagnosisDeps = Pick<RunDeps<never>, 'observe' | 'ports' | 'diagnose' | 'interrupt'>
 
 /** The last survey with its diagnosis, also after the timeout. */
-const pollDiagnosis = ({ observe, ports, diagnose, interrupt: { signal } }: DiagnosisDeps, isFinal: (diagnosis: Diagnosis) => boolean) => {
+const pollDiagnosis = (
+  { observe, ports, diagnose, interrupt: { signal } }: DiagnosisDeps,
+  isFinal: (diagnosis: Diagnosis) => boolean,
+) => {
   const read = async () => {
     const survey = await observe(STANDARD_ASPECTS, null, signal)
     return { survey, diagnosis: diagnose(survey) }
   }
-  return poll(ports.clock, read, { until: ({ diagnosis }) => isFinal(diagnosis), every: seconds(1), timeout: DIAGNOSIS_TIMEOUT_MS, signal })
+  return poll(ports.clock, read, {
+    until: ({ diagnosis }) => isFinal(diagnosis),
+    every: seconds(1),
+    timeout: DIAGNOSIS_TIMEOUT_MS,
+    signal,
+  })
 }
 
 const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<Survey> => {
   const { survey, diagnosis } = await pollDiagnosis(deps, ({ verdict }) => verdict === 'healthy')
   if (diagnosis.verdict === 'healthy') return survey
-  throw new KdrError(`the cluster is not healthy, so the drill does not break it: ${diagnosis.verdict}, ${diagnosis.because}`, {
-    code: 'not-healthy',
-    exit: 'refused',
-    hint: `kdr diagnose says how to repair it${deps.ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'}`,
-  })
+  throw new KdrError(
+    `the cluster is not healthy, so the drill does not break it: ${diagnosis.verdict}, ${diagnosis.because}`,
+    {
+      code: 'not-healthy',
+      exit: 'refused',
+      hint:
+        'kdr diagnose says how to repair ' +
+        `it${deps.ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'}`,
+    },
+  )
 }
 
 /**
- * Waits for a verdict other than healthy or unknown. If it is not the expected one, waits a little longer: for example, a quorum
- * is really lost while it elects a new leader.
+ * Waits for a verdict other than healthy or unknown. If it is not the expected one, waits a little longer: for example,
+ * a quorum is really lost while it elects a new leader.
  */
 const waitForVerdict = async <Options>({ deps, expects }: DrillRequest<Options>): Promise<DrillDiagnoses> => {
   const { clock } = deps.ports

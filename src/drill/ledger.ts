@@ -19,13 +19,20 @@ export interface LedgerScore {
   readonly acknowledged: number
   /** The number of acknowledged records that are missing. */
   readonly lost: number
-  /** The number of missing records that were acknowledged before the last backup began. Undefined if the drill made no backup. */
+  /**
+   * The number of missing records that were acknowledged before the last backup began. Undefined if the drill made no
+   * backup.
+   */
   readonly lostSaved?: number
   /** The number of missing records by partition, as `topic-partition`. */
   readonly lostIn: Readonly<Record<string, number>>
-  /** Partitions that kdr could not read to their end, with the reason. Their records count neither as lost nor as found. */
+  /**
+   * Partitions that kdr could not read to their end, with the reason. Their records count neither as lost nor as found.
+   */
   readonly unread: Readonly<Record<string, string>>
-  /** The number of records that exist more than once. The ledger writes each once, so a restore has loaded them twice. */
+  /**
+   * The number of records that exist more than once. The ledger writes each once, so a restore has loaded them twice.
+   */
   readonly duplicated: number
 }
 
@@ -55,7 +62,8 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
         copies.set(id, (copies.get(id) ?? 0) + 1)
       }
       stalled = page.next > position.next ? 0 : stalled + 1
-      if (stalled > MAX_STALLED_FETCHES) throw new Error(`${topic}-${partition} is not readable after offset ${position.next} of ${position.end}`)
+      if (stalled > MAX_STALLED_FETCHES)
+        throw new Error(`${topic}-${partition} is not readable after offset ${position.next} of ${position.end}`)
       position.next = page.next
     }
   }
@@ -63,8 +71,11 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
   const readOpenPartitions = async (): Promise<void> => {
     const open = positions.flatMap((position, partition) => (isFullyRead(position) ? [] : [{ topic, partition }]))
     if (open.length === 0 || signal.aborted) return
-    const toUnknownOffsets = (error: unknown) => open.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
-    for (const { partition, offset } of await kafka.offsets({ ask: 'high-watermark' }, open, signal).catch(toUnknownOffsets)) {
+    const toUnknownOffsets = (error: unknown) =>
+      open.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
+    for (const { partition, offset } of await kafka
+      .offsets({ ask: 'high-watermark' }, open, signal)
+      .catch(toUnknownOffsets)) {
       const position = positions[partition]
       if (position === undefined) continue
       const why = offset.known ? await readPartition(partition, position, offset.value).catch(errorMessage) : offset.why
@@ -74,7 +85,11 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
   }
 
   // A partition without a leader soon gets a new one. If the time is up first, the positions say what is missing.
-  await poll(clock, readOpenPartitions, { until: () => positions.every(isFullyRead), every: READ_RETRY_MS, signal }).catch(() => {})
+  await poll(clock, readOpenPartitions, {
+    until: () => positions.every(isFullyRead),
+    every: READ_RETRY_MS,
+    signal,
+  }).catch(() => {})
   return { copies, positions }
 }
 
@@ -85,7 +100,9 @@ const scoreLedger = (
   acknowledged: ReadonlySet<string>,
   saved: ReadonlySet<string> | null,
 ): LedgerScore => {
-  const unread = Object.fromEntries(positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])))
+  const unread = Object.fromEntries(
+    positions.flatMap((position, at) => (isFullyRead(position) ? [] : [[`${topic}-${at}`, position.why]])),
+  )
   const toPartitionName = (id: string) => `${topic}-${id.split('-')[0]}`
   const lost = [...acknowledged].filter((id) => !copies.has(id) && !(toPartitionName(id) in unread))
   const lostIn = Object.fromEntries([...groupBy(lost, toPartitionName)].map(([name, ids]) => [name, ids.length]))
@@ -104,13 +121,19 @@ export interface DrillLedger {
   stop(): Promise<void>
   /** Reads the topic and counts stored records without an acknowledgement as acknowledged. Call it before the fault. */
   settle(signal: AbortSignal): Promise<void>
-  /** Reads all records back and compares them with the acknowledged ones. Does not throw: unreadable partitions are in `unread`. */
+  /**
+   * Reads all records back and compares them with the acknowledged ones. Does not throw: unreadable partitions are in
+   * `unread`.
+   */
   score(signal: AbortSignal): Promise<LedgerScore>
   remove(signal: AbortSignal): Promise<void>
 }
 
 const PARTITIONS_PER_BROKER = 2
-/** Between two records of a partition. Each record is a request to three brokers, so a quarter of this pause keeps half a core busy. */
+/**
+ * Between two records of a partition. Each record is a request to three brokers, so a quarter of this pause keeps half
+ * a core busy.
+ */
 const WRITE_INTERVAL_MS: Millis = 100
 const ERROR_BACKOFF_MS: Millis = 250
 /** The time limit for one record: a partition may have no leader during a session timeout and an election. */
@@ -118,8 +141,14 @@ const PRODUCE_TIMEOUT_MS: Millis = seconds(5)
 
 const LEDGER_TOPIC_PREFIX = '__kdr_ledger_'
 
-/** Creates the topic (replication factor 3 or the number of brokers, min ISR 2) and begins to write to every partition. */
-export const openLedger = async (ports: LedgerPorts, brokers: readonly number[], signal: AbortSignal): Promise<DrillLedger> => {
+/**
+ * Creates the topic (replication factor 3 or the number of brokers, min ISR 2) and begins to write to every partition.
+ */
+export const openLedger = async (
+  ports: LedgerPorts,
+  brokers: readonly number[],
+  signal: AbortSignal,
+): Promise<DrillLedger> => {
   const { clock, probe } = ports
   const topic = `${LEDGER_TOPIC_PREFIX}${clock.randomHex(6)}`
   const replicas = Math.min(3, brokers.length)
@@ -127,7 +156,12 @@ export const openLedger = async (ports: LedgerPorts, brokers: readonly number[],
   const assignments = Array.from({ length: count }, (_, first) =>
     Array.from({ length: replicas }, (__, next) => brokers[(first + next) % brokers.length] ?? -1),
   )
-  await probe.createTopic(topic, assignments, { 'min.insync.replicas': String(Math.min(2, replicas)), 'retention.ms': '-1' }, signal)
+  await probe.createTopic(
+    topic,
+    assignments,
+    { 'min.insync.replicas': String(Math.min(2, replicas)), 'retention.ms': '-1' },
+    signal,
+  )
   const acknowledged = new Set<string>()
   let saved: ReadonlySet<string> | null = null
   const unanswered = new Set<string>()
@@ -138,7 +172,11 @@ export const openLedger = async (ports: LedgerPorts, brokers: readonly number[],
     for (let sent = 0; !stopped; sent += 1) {
       const id = `${partition}-${sent}-${clock.randomHex(4)}`
       try {
-        await probe.produce({ topic, partition }, [{ key: Buffer.from(id), value: Buffer.from(id) }], clock.deadline(PRODUCE_TIMEOUT_MS))
+        await probe.produce(
+          { topic, partition },
+          [{ key: Buffer.from(id), value: Buffer.from(id) }],
+          clock.deadline(PRODUCE_TIMEOUT_MS),
+        )
         acknowledged.add(id)
         await clock.sleep(WRITE_INTERVAL_MS)
       } catch {
@@ -171,10 +209,16 @@ export const openLedger = async (ports: LedgerPorts, brokers: readonly number[],
 export const DRILL_TOPIC = '__kdr_drill_orders'
 
 /** Deletes the ledgers of killed drills. Reports a failure and goes on. */
-export const removeOldLedgers = async ({ kafka, probe }: LedgerPorts, signal: AbortSignal, onProblem: (problem: string) => void): Promise<void> => {
+export const removeOldLedgers = async (
+  { kafka, probe }: LedgerPorts,
+  signal: AbortSignal,
+  onProblem: (problem: string) => void,
+): Promise<void> => {
   const { partitions } = await kafka.metadata(signal)
   for (const { name } of partitions.topics) {
     if (name.startsWith(LEDGER_TOPIC_PREFIX) || name === DRILL_TOPIC)
-      await probe.deleteTopic(name, signal).catch((error: unknown) => onProblem(`kdr could not delete ${name}: ${errorMessage(error)}`))
+      await probe
+        .deleteTopic(name, signal)
+        .catch((error: unknown) => onProblem(`kdr could not delete ${name}: ${errorMessage(error)}`))
   }
 }

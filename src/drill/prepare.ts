@@ -10,7 +10,12 @@ import { KdrError } from '../errors.ts'
 import { joinTruncated } from '../judgement/findings.ts'
 import { isKnownTrue, valueOr } from '../model/known.ts'
 import type { SavedSurvey } from '../model/saved-survey.ts'
-import { isCanarySubject, type RegistryView, type SchemaManifest, type SchemaVersion } from '../model/schema-registry.ts'
+import {
+  isCanarySubject,
+  type RegistryView,
+  type SchemaManifest,
+  type SchemaVersion,
+} from '../model/schema-registry.ts'
 import { listSurveyedBrokerIds, type Survey } from '../model/survey.ts'
 import type { BackupStore } from '../ports/backup-store.ts'
 import { poll } from '../ports/retry.ts'
@@ -20,15 +25,25 @@ import { takeSavedSurvey } from '../survey/saved-survey.ts'
 import { type Millis, seconds } from '../units.ts'
 import { DRILL_TOPIC, type DrillLedger } from './ledger.ts'
 
-// Prepares a drill that loses schemas. Registers versions with references, a soft-deleted version and settings, writes records
-// with their schema ids, and exports the manifest that an operator would have.
+// Prepares a drill that loses schemas. Registers versions with references, a soft-deleted version and settings, writes
+// records with their schema ids, and exports the manifest that an operator would have.
 
 const ORDERS_SUBJECT = `${DRILL_TOPIC}-value`
-/** Time for all instances to have the same schemas: followers read them from the topic a moment after the leader has written them. */
+/**
+ * Time for all instances to have the same schemas: followers read them from the topic a moment after the leader has
+ * written them.
+ */
 const SCHEMA_SYNC_TIMEOUT_MS: Millis = seconds(60)
 
-const buildAvroSchema = (name: string, ...fields: readonly object[]): string => JSON.stringify({ type: 'record', name, fields })
-const buildVersion = (subject: string, number: number, id: number, schema: string, more: Partial<SchemaVersion> = {}): SchemaVersion => ({
+const buildAvroSchema = (name: string, ...fields: readonly object[]): string =>
+  JSON.stringify({ type: 'record', name, fields })
+const buildVersion = (
+  subject: string,
+  number: number,
+  id: number,
+  schema: string,
+  more: Partial<SchemaVersion> = {},
+): SchemaVersion => ({
   subject,
   version: number,
   id,
@@ -41,13 +56,34 @@ const buildVersion = (subject: string, number: number, id: number, schema: strin
 
 const ORDER_FIELDS = [{ name: 'id', type: 'string' }] as const
 const CUSTOMER_REFERENCE = { name: 'DrillCustomer', subject: 'kdr-drill-customer', version: 1 }
-/** In an order in which they can be registered. The ids have gaps, so that the drill notices if a recovery assigns new ids. */
+/**
+ * In an order in which they can be registered. The ids have gaps, so that the drill notices if a recovery assigns new
+ * ids.
+ */
 const DRILL_SCHEMA_VERSIONS: readonly SchemaVersion[] = [
   buildVersion(ORDERS_SUBJECT, 1, 107, buildAvroSchema('DrillOrder', ...ORDER_FIELDS)),
-  buildVersion(ORDERS_SUBJECT, 2, 109, buildAvroSchema('DrillOrder', ...ORDER_FIELDS, { name: 'note', type: 'string', default: '' })),
-  buildVersion(CUSTOMER_REFERENCE.subject, 1, 104, buildAvroSchema(CUSTOMER_REFERENCE.name, { name: 'name', type: 'string' })),
-  buildVersion('kdr-drill-basket', 1, 112, buildAvroSchema('DrillBasket', { name: 'of', type: CUSTOMER_REFERENCE.name }), { references: [CUSTOMER_REFERENCE] }),
-  buildVersion('kdr-drill-retired', 1, 103, buildAvroSchema('DrillRetired', { name: 'x', type: 'int' }), { deleted: true }),
+  buildVersion(
+    ORDERS_SUBJECT,
+    2,
+    109,
+    buildAvroSchema('DrillOrder', ...ORDER_FIELDS, { name: 'note', type: 'string', default: '' }),
+  ),
+  buildVersion(
+    CUSTOMER_REFERENCE.subject,
+    1,
+    104,
+    buildAvroSchema(CUSTOMER_REFERENCE.name, { name: 'name', type: 'string' }),
+  ),
+  buildVersion(
+    'kdr-drill-basket',
+    1,
+    112,
+    buildAvroSchema('DrillBasket', { name: 'of', type: CUSTOMER_REFERENCE.name }),
+    { references: [CUSTOMER_REFERENCE] },
+  ),
+  buildVersion('kdr-drill-retired', 1, 103, buildAvroSchema('DrillRetired', { name: 'x', type: 'int' }), {
+    deleted: true,
+  }),
 ]
 
 /** A record in Confluent's wire format, with Avro data such as `{ id: "a1" }`. */
@@ -58,31 +94,60 @@ const encodeWireFormat = (id: number, ...data: readonly number[]): Buffer => {
 }
 
 /** Registers the versions, but only in an empty registry: a reused lab still has those of an earlier drill. */
-const registerDrillSchemas = async ({ ports, write: { registry } }: RunDeps<RecoveryOptions>, url: string, signal: AbortSignal): Promise<void> => {
+const registerDrillSchemas = async (
+  { ports, write: { registry } }: RunDeps<RecoveryOptions>,
+  url: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const subjects = await ports.registry.subjects(url, { deleted: true }, signal)
   if (subjects.some((subject) => !isCanarySubject({ subject }))) return
   await registry.setMode(url, null, 'IMPORT', signal)
   for (const each of DRILL_SCHEMA_VERSIONS) await registry.importVersion(url, each, signal)
-  for (const each of DRILL_SCHEMA_VERSIONS) if (each.deleted) await registry.deleteVersion(url, each.subject, each.version, signal)
+  for (const each of DRILL_SCHEMA_VERSIONS)
+    if (each.deleted) await registry.deleteVersion(url, each.subject, each.version, signal)
   await registry.setConfig(url, CUSTOMER_REFERENCE.subject, 'FULL', signal)
   await registry.setMode(url, null, 'READWRITE', signal)
 }
 
-const sendRecords = async ({ ports, write: { probe } }: RunDeps<RecoveryOptions>, healthy: Survey, signal: AbortSignal): Promise<void> => {
+const sendRecords = async (
+  { ports, write: { probe } }: RunDeps<RecoveryOptions>,
+  healthy: Survey,
+  signal: AbortSignal,
+): Promise<void> => {
   const brokers = listSurveyedBrokerIds(healthy)
   const { partitions } = await ports.kafka.metadata(signal)
   if (partitions.topic(DRILL_TOPIC) !== undefined) return
-  await probe.createTopic(DRILL_TOPIC, [brokers.slice(0, 3)], { 'min.insync.replicas': String(Math.min(2, brokers.length)) }, signal)
-  const records = [encodeWireFormat(107, 4, 97, 49), encodeWireFormat(109, 4, 97, 50, 0)].map((value) => ({ key: null, value }))
+  await probe.createTopic(
+    DRILL_TOPIC,
+    [brokers.slice(0, 3)],
+    { 'min.insync.replicas': String(Math.min(2, brokers.length)) },
+    signal,
+  )
+  const records = [encodeWireFormat(107, 4, 97, 49), encodeWireFormat(109, 4, 97, 50, 0)].map((value) => ({
+    key: null,
+    value,
+  }))
   await probe.produce({ topic: DRILL_TOPIC, partition: 0 }, records, signal)
 }
 
 /** Exports the manifest like `kdr schemas export`, when every instance has all schemas. Throws `not-exported`. */
-const exportWhenComplete = async ({ ports }: RunDeps<RecoveryOptions>, view: RegistryView, healthy: Survey, signal: AbortSignal): Promise<SchemaManifest> => {
+const exportWhenComplete = async (
+  { ports }: RunDeps<RecoveryOptions>,
+  view: RegistryView,
+  healthy: Survey,
+  signal: AbortSignal,
+): Promise<SchemaManifest> => {
   const read = () => exportSchemas(ports, view, valueOr(healthy.clusterId, null), signal)
-  const manifest = await poll(ports.clock, read, { until: ({ missing }) => missing.length === 0, every: seconds(0.5), timeout: SCHEMA_SYNC_TIMEOUT_MS, signal })
+  const manifest = await poll(ports.clock, read, {
+    until: ({ missing }) => missing.length === 0,
+    every: seconds(0.5),
+    timeout: SCHEMA_SYNC_TIMEOUT_MS,
+    signal,
+  })
   if (manifest.missing.length === 0) return manifest
-  throw new KdrError(`the schema manifest is still incomplete: ${joinTruncated(manifest.missing, 3)}`, { code: 'not-exported' })
+  throw new KdrError(`the schema manifest is still incomplete: ${joinTruncated(manifest.missing, 3)}`, {
+    code: 'not-exported',
+  })
 }
 
 export interface PreparedDrill<O> {
@@ -99,16 +164,22 @@ export const prepareDrillSchemas =
     const view = valueOr(healthy.registry, null)
     const url = view?.instances.find(({ reads }) => isKnownTrue(reads))?.url
     if (view === null || url === undefined)
-      throw new KdrError('the cluster has no Schema Registry, so the drill cannot lose schemas', { code: 'nothing-to-break', exit: 'usage' })
+      throw new KdrError('the cluster has no Schema Registry, so the drill cannot lose schemas', {
+        code: 'nothing-to-break',
+        exit: 'usage',
+      })
     await registerDrillSchemas(deps, url, signal)
     await sendRecords(deps, healthy, signal)
     const text = serializeSchemaManifest(await exportWhenComplete(deps, view, healthy, signal))
     const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }
-    return { deps: { ...deps, options: { ...deps.options, schemas } }, clear: (inTime) => deps.write.probe.deleteTopic(DRILL_TOPIC, inTime) }
+    return {
+      deps: { ...deps, options: { ...deps.options, schemas } },
+      clear: (inTime) => deps.write.probe.deleteTopic(DRILL_TOPIC, inTime),
+    }
   }
 
-// Makes the backups of a drill before the cluster loses everything: a full and an incremental backup, while the ledger is still
-// being written.
+// Makes the backups of a drill before the cluster loses everything: a full and an incremental backup, while the ledger
+// is still being written.
 
 /** The time for new records between the two backups and after the last one. */
 const BACKUP_PAUSE_MS: Millis = seconds(2)
@@ -168,10 +239,18 @@ export const createDrillBackups =
         kdrVersion,
         holder: `${user}@${host}, process ${pid}`,
       }
-      const created = await createBackup(options, { backup, kafka, schemas: async () => null, store: into, clock }, () => {}, signal)
+      const created = await createBackup(
+        options,
+        { backup, kafka, schemas: async () => null, store: into, clock },
+        () => {},
+        signal,
+      )
       if (created.status === 'complete' && created.type === type) return created.name
       const why = created.forcedFull ?? created.incomplete.join('; ')
-      throw new KdrError(`the ${type} backup of the drill is not usable: ${why}`, { code: 'backup-incomplete', exit: 'backupIncomplete' })
+      throw new KdrError(`the ${type} backup of the drill is not usable: ${why}`, {
+        code: 'backup-incomplete',
+        exit: 'backupIncomplete',
+      })
     }
     for (const each of stores) await backUp('full', each)
     await clock.sleep(BACKUP_PAUSE_MS, signal)
@@ -180,11 +259,17 @@ export const createDrillBackups =
     // The recovery reads only the first store, so this checks that the others are readable.
     for (const copy of copies) await openVerifiedChain(copy, await backUp('incremental', copy), null, () => {}, signal)
     await clock.sleep(BACKUP_PAUSE_MS, signal)
-    // During a recovery, no application writes to a topic before it is completely restored. So the ledger stops as well.
+    // During a recovery, no application writes to a topic before it is completely restored. So the ledger stops as
+    // well.
     await ledger.stop()
     await ledger.settle(clock.deadline(DRILL_SURVEY_TIMEOUT_MS, signal))
     const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)
     for (const each of stores) await writeSavedSurvey(each, before, signal)
-    const rebuild = { ...toRebuildOptions(application), deployment, goneNodes: [], backup: { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name } }
+    const rebuild = {
+      ...toRebuildOptions(application),
+      deployment,
+      goneNodes: [],
+      backup: { ...DEFAULT_RESTORE_OPTIONS, topics, store: store.location, name },
+    }
     return { deps: { ...deps, options: { ...deps.options, rebuild } }, before, clear: () => remove() }
   }

@@ -19,7 +19,12 @@ export interface DrillReport {
   readonly kafka: string
   readonly fault: Fault
   readonly broken: readonly string[]
-  readonly diagnosis: { readonly expected: string; readonly first: string; readonly got: string; readonly right: boolean }
+  readonly diagnosis: {
+    readonly expected: string
+    readonly first: string
+    readonly got: string
+    readonly right: boolean
+  }
   readonly ledger: LedgerScore
   /** The losses in the ledger since the survey before the fault, as `kdr assess` counts them; null if unknown. */
   readonly assessment: { readonly lost: number | null }
@@ -46,7 +51,9 @@ export interface DrillSetup<Options> {
   readonly deps: RunDeps<Options>
   readonly fault: Fault
   readonly kafka: string
-  /** The expected verdict and outcome, if the fault does not lead to the scenario's own verdict and a verified recovery. */
+  /**
+   * The expected verdict and outcome, if the fault does not lead to the scenario's own verdict and a verified recovery.
+   */
   readonly expects?: { readonly verdict?: Verdict; readonly outcome?: 'refused' }
 }
 
@@ -58,13 +65,22 @@ interface DrillResults extends Pick<DrillReport, 'broken' | 'phases'> {
   readonly lost: number | null
 }
 
-/** Each partition with the number of records that was typed at its gate, or null without a number. `all` means every partition. */
+/**
+ * Each partition with the number of records that was typed at its gate, or null without a number. `all` means every
+ * partition.
+ */
 const listAcceptedLosses = ({ gates }: RunResult): ReadonlyMap<string, number | null> => {
-  const getAcceptedCount = (name: string, { challenge }: Gate) => (name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null)
-  return new Map(gates.flatMap((gate) => listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const)))
+  const getAcceptedCount = (name: string, { challenge }: Gate) =>
+    name !== ALL_PARTITIONS && /^\d+$/.test(challenge) ? Number(challenge) : null
+  return new Map(
+    gates.flatMap((gate) => listGateLosses(gate).map((name) => [name, getAcceptedCount(name, gate)] as const)),
+  )
 }
 
-/** The losses that fail a drill: in partitions without an accepted loss, beyond the accepted number, and in unreadable partitions. */
+/**
+ * The losses that fail a drill: in partitions without an accepted loss, beyond the accepted number, and in unreadable
+ * partitions.
+ */
 const listLossProblems = (
   { acknowledged, lost, lostSaved = 0, lostIn, unread }: LedgerScore,
   accepted: ReadonlyMap<string, number | null>,
@@ -75,9 +91,12 @@ const listLossProblems = (
   const unreadable = Object.entries(unread).map(([name, why]) => `${name} (${why})`)
   return compact([
     unaccepted.length > 0 &&
-      `${lost} of ${acknowledged} acknowledged records were lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`}`,
+      `${lost} of ${acknowledged} acknowledged records were ` +
+        `lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`}`,
     lostSaved !== 0 && `${lostSaved} lost records are in a backup`,
-    ...exceeded.map((name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`),
+    ...exceeded.map(
+      (name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`,
+    ),
     unreadable.length > 0 && `kdr could not read the whole ledger: ${unreadable.join('; ')}`,
   ])
 }
@@ -93,7 +112,9 @@ export const buildDrillReport = <Options>(
   const accepted = listAcceptedLosses(run)
   const records = toEvidence(score.acknowledged, 'acknowledged record')
   const problems = compact([
-    !right && `diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ${broken.join(', ')}: ${got.because}`,
+    !right &&
+      `diagnosed ${got.verdict} of ${named.join(', ') || 'nothing'} instead of ${expected} of ` +
+        `${broken.join(', ')}: ${got.because}`,
     run.outcome !== expectedOutcome && `the outcome is ${run.outcome} instead of ${expectedOutcome}: ${run.why}`,
     ...listLossProblems(score, accepted),
     records === null && 'no record was acknowledged: the ledger proves nothing',
@@ -119,8 +140,8 @@ export const buildDrillReport = <Options>(
   }
 }
 
-// Keeps the last successful drill of each scenario beside the backups, so that kdr readiness finds it from any machine. The name says what
-// was drilled and when, so that nothing has to be read. Listings of backups ignore the folder.
+// Keeps the last successful drill of each scenario beside the backups, so that kdr readiness finds it from any machine.
+// The name says what was drilled and when, so that nothing has to be read. Listings of backups ignore the folder.
 
 const DRILL_RECORD_FOLDER = 'drilled/'
 const DRILL_RECORD_PATTERN = /^drilled\/(.+)\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z\.json$/
@@ -140,14 +161,23 @@ const parseDrillObjectName = (object: string): readonly StoredDrill[] => {
 }
 
 /** Throws the store's errors. */
-export const listStoredDrills = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly StoredDrill[]> => {
+export const listStoredDrills = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+): Promise<readonly StoredDrill[]> => {
   const found: StoredDrill[] = []
-  for await (const { name } of store.list({ prefix: DRILL_RECORD_FOLDER }, signal)) found.push(...parseDrillObjectName(name))
+  for await (const { name } of store.list({ prefix: DRILL_RECORD_FOLDER }, signal))
+    found.push(...parseDrillObjectName(name))
   return found
 }
 
 /** Also removes the reports of earlier drills of this scenario. Throws the store's errors. */
-export const storeDrillReport = async (store: BackupStore, report: DrillReport, at: Instant, signal: AbortSignal): Promise<void> => {
+export const storeDrillReport = async (
+  store: BackupStore,
+  report: DrillReport,
+  at: Instant,
+  signal: AbortSignal,
+): Promise<void> => {
   const { scenario } = report
   const old = (await listStoredDrills(store, signal)).filter((drill) => drill.scenario === scenario && drill.at < at)
   await putSmallObject(store, formatDrillObjectName({ scenario, at }), `${JSON.stringify(report, null, 2)}\n`, signal)

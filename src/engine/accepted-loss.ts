@@ -15,7 +15,11 @@ export const parseAcceptedLoss = (value: string): string => value.replace(/:(\d+
 
 /** Partitions whose loss this gate's approval accepts: `orders-3`, or `all`. */
 export const listGateLosses = ({ effect, flags }: Pick<Gate, 'effect' | 'flags'>): readonly string[] =>
-  effect === 'lose-data' ? flags.filter((flag) => flag.startsWith(ACCEPT_LOSS_FLAG)).map((flag) => parseAcceptedLoss(flag.slice(ACCEPT_LOSS_FLAG.length))) : []
+  effect === 'lose-data'
+    ? flags
+        .filter((flag) => flag.startsWith(ACCEPT_LOSS_FLAG))
+        .map((flag) => parseAcceptedLoss(flag.slice(ACCEPT_LOSS_FLAG.length)))
+    : []
 
 /** `orders:0-2,5` → orders-0, orders-1, orders-2, orders-5; null if it names no partitions. */
 export const parsePartitionRanges = (text: string): readonly string[] | null => {

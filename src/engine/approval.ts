@@ -7,16 +7,32 @@ import { getGuardName } from '../model/guards.ts'
 import type { Survey } from '../model/survey.ts'
 import { poll } from '../ports/retry.ts'
 import { type Millis, seconds } from '../units.ts'
-import { ALL_PARTITIONS, formatAcceptLossFlag, formatPartitionRanges, listGateLosses, parseAcceptedLoss, parsePartitionRanges } from './accepted-loss.ts'
+import {
+  ALL_PARTITIONS,
+  formatAcceptLossFlag,
+  formatPartitionRanges,
+  listGateLosses,
+  parseAcceptedLoss,
+  parsePartitionRanges,
+} from './accepted-loss.ts'
 import type { RunContext } from './context.ts'
 import type { Gate } from './events.ts'
 import type { ApprovalGrants, Approver } from './interaction.ts'
 import { isSameTarget } from './journal-values.ts'
 import { RunHalt, StepFailure } from './outcome.ts'
-import { EFFECTS, type Effect, type GuardRefusal, isDestructiveEffect, isHarmlessEffect, type Step, type StepPreview, type WriteStep } from './step.ts'
+import {
+  EFFECTS,
+  type Effect,
+  type GuardRefusal,
+  isDestructiveEffect,
+  isHarmlessEffect,
+  type Step,
+  type StepPreview,
+  type WriteStep,
+} from './step.ts'
 
-// Runs the guards of a step on one survey. The first refusal that is not forced stops the step. Guards for quorums and empty disks cannot
-// be forced, so naming them has no effect.
+// Runs the guards of a step on one survey. The first refusal that is not forced stops the step. Guards for quorums and
+// empty disks cannot be forced, so naming them has no effect.
 
 interface GuardResults {
   readonly refused: GuardRefusal | null
@@ -24,7 +40,12 @@ interface GuardResults {
   readonly forced: readonly GuardRefusal[]
 }
 
-export const runGuards = (step: WriteStep<unknown>, now: Survey, target: unknown, force: readonly string[]): GuardResults => {
+export const runGuards = (
+  step: WriteStep<unknown>,
+  now: Survey,
+  target: unknown,
+  force: readonly string[],
+): GuardResults => {
   const forced: GuardRefusal[] = []
   for (const guard of step.guards) {
     const refusal = guard.check(now, target)
@@ -37,28 +58,40 @@ export const runGuards = (step: WriteStep<unknown>, now: Survey, target: unknown
 
 /** One sentence that also names everything the guard protects. */
 export const describeRefusal = (refusal: GuardRefusal): string =>
-  `${getGuardName(refusal.guard)} refuses: ${refusal.because}${refusal.protects.length > 0 ? ` [${refusal.protects.join(', ')}]` : ''}`
+  `${getGuardName(refusal.guard)} refuses: ` +
+  `${refusal.because}${refusal.protects.length > 0 ? ` [${refusal.protects.join(', ')}]` : ''}`
 
 /** Usually names the missing permission, address or setting behind a value that could not be read. */
 export const DOCTOR_HINT = 'kdr doctor shows what kdr cannot reach'
 
 /** What to do instead, or how to make missing information readable, and what a forced step would risk. */
-export const formatRefusalHint = ({ guard, force, lacksData, instead = lacksData === true ? DOCTOR_HINT : undefined }: GuardRefusal): string | null => {
-  const forceEffect = force?.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force?.partitions.join(', ')}`
+export const formatRefusalHint = ({
+  guard,
+  force,
+  lacksData,
+  instead = lacksData === true ? DOCTOR_HINT : undefined,
+}: GuardRefusal): string | null => {
+  const forceEffect =
+    force?.partitions.length === 0 ? 'continues anyway' : `continues and may lose: ${force?.partitions.join(', ')}`
   const hints = compact([instead, force !== null && `--force=${getGuardName(guard)} ${forceEffect}`])
   return hints.length === 0 ? null : hints.join('; ')
 }
 
-export const toRefusalFailure = (refusal: GuardRefusal): StepFailure => new StepFailure('refused', describeRefusal(refusal), formatRefusalHint(refusal))
+export const toRefusalFailure = (refusal: GuardRefusal): StepFailure =>
+  new StepFailure('refused', describeRefusal(refusal), formatRefusalHint(refusal))
 
-// Gates by risk: the question before an effect, the text to type, and the flags that grant it when there is no terminal. A missing
-// terminal never means yes.
+// Gates by risk: the question before an effect, the text to type, and the flags that grant it when there is no
+// terminal. A missing terminal never means yes.
 
 /** The riskier of two effects. */
 const maxEffect = (a: Effect, b: Effect): Effect => (EFFECTS.indexOf(a) >= EFFECTS.indexOf(b) ? a : b)
 
 /** The step's effect for this target: raised by the step or by a forced guard, never lowered. */
-export const computeStepEffect = (step: WriteStep<unknown>, target: unknown, forced: readonly GuardRefusal[]): Effect => {
+export const computeStepEffect = (
+  step: WriteStep<unknown>,
+  target: unknown,
+  forced: readonly GuardRefusal[],
+): Effect => {
   const raised = step.raiseEffect === undefined ? step.effect : maxEffect(step.effect, step.raiseEffect(target))
   return forced.reduce((effect, { force }) => (force === null ? effect : maxEffect(effect, force.as)), raised)
 }
@@ -82,18 +115,24 @@ export const buildGate = ({ step, target, preview, forced, cluster }: GateReques
   const losesAll = effect === 'lose-data' && stepLosses?.allPartitions === true
   const flags = [`--allow ${effect}`]
   if (isDestructiveEffect(effect)) flags.push(`--confirm ${shellQuote(cluster)}`)
-  if (effect === 'lose-data') flags.push(...(losesAll ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
+  if (effect === 'lose-data')
+    flags.push(...(losesAll ? [ALL_PARTITIONS, ...byForce] : losses).map(formatAcceptLossFlag))
   const text = [`${preview.sentence} (${effect}, on ${cluster})`, ...preview.changes, ...(stepLosses?.statement ?? [])]
   for (const refusal of forced)
     text.push(
       `${getGuardName(refusal.guard)} is overridden by --force: ${refusal.because}`,
       ...(refusal.force?.partitions ?? []).map((name) => `  may lose records: ${name}`),
     )
-  const passed = step.guards.filter(({ name }) => !forced.some(({ guard }) => guard === name)).map(({ name }) => getGuardName(name))
+  const passed = step.guards
+    .filter(({ name }) => !forced.some(({ guard }) => guard === name))
+    .map(({ name }) => getGuardName(name))
   const details = { text, flags, commands: preview.commands, passed: unique(passed) }
   if (effect === 'restart' || effect === 'change') return { effect, ask: 'yes', challenge: 'y', ...details }
   if (effect !== 'lose-data') return { effect, ask: 'type', challenge: step.challenge?.(target) ?? cluster, ...details }
-  const lossDetails = omitUndefined({ losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined, optional: step.optional || undefined })
+  const lossDetails = omitUndefined({
+    losses: losesAll ? formatPartitionRanges(stepLosses.partitions) : undefined,
+    optional: step.optional || undefined,
+  })
   return { effect, ask: 'type', challenge: stepLosses?.challenge ?? `${losses.length}`, ...details, ...lossDetails }
 }
 
@@ -111,7 +150,10 @@ const listMissingFlags = (gate: Gate, grants: ApprovalGrants, cluster: string): 
 const acceptsAllLosses = ({ losses = [] }: Gate, { acceptLoss }: ApprovalGrants): boolean => {
   if (acceptLoss.includes(ALL_PARTITIONS)) return true
   const accepted = new Set(acceptLoss)
-  return losses.length > 0 && losses.every((topic) => parsePartitionRanges(topic)?.every((name) => accepted.has(name)) === true)
+  return (
+    losses.length > 0 &&
+    losses.every((topic) => parsePartitionRanges(topic)?.every((name) => accepted.has(name)) === true)
+  )
 }
 
 /** One error for all missing flags, so that the operator sees them at once. */
@@ -127,19 +169,33 @@ export const approvalMissingError = (flags: readonly string[]): KdrError => {
 }
 
 /** Approves exactly what the flags grant. Throws `approval-missing` for everything else. */
-export const createGrantApprover = (grants: ApprovalGrants, cluster: string): Approver & Required<Pick<Approver, 'missingFlags'>> => ({
-  missingFlags: (gates) => unique(gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster))),
+export const createGrantApprover = (
+  grants: ApprovalGrants,
+  cluster: string,
+): Approver & Required<Pick<Approver, 'missingFlags'>> => ({
+  missingFlags: (gates) =>
+    unique(
+      gates.filter(({ optional }) => optional !== true).flatMap((gate) => listMissingFlags(gate, grants, cluster)),
+    ),
   ask: async (gate) => {
     const missing = listMissingFlags(gate, grants, cluster)
-    if (missing.length > 0 && gate.optional === true) return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
+    if (missing.length > 0 && gate.optional === true)
+      return { approved: false, by: 'grant', answer: `not granted: ${missing.join(' ')}` }
     if (missing.length > 0) throw approvalMissingError(missing)
     return { approved: true, by: 'grant', answer: gate.flags.join(' ') }
   },
 })
 
-/** For drills on kdr's own disposable cluster: approves everything except the loss of data, which must be granted even there. */
+/**
+ * For drills on kdr's own disposable cluster: approves everything except the loss of data, which must be granted even
+ * there.
+ */
 export const createDrillApprover = (allowLoss = false): Approver => ({
-  ask: async (gate) => ({ approved: allowLoss || gate.effect !== 'lose-data', by: 'drill', answer: `drill: ${gate.effect}` }),
+  ask: async (gate) => ({
+    approved: allowLoss || gate.effect !== 'lose-data',
+    by: 'drill',
+    answer: `drill: ${gate.effect}`,
+  }),
 })
 
 /** How often a target may change between approval and act. After that the run stops asking. */
@@ -151,7 +207,10 @@ export interface ApprovedAction {
   readonly effect: WriteStep<unknown>['effect']
 }
 
-/** `resolveAgain` resolves the target again; undefined: there is nothing left to do. Throws `StepFailure` for a refusal, `RunHalt` for a No. */
+/**
+ * `resolveAgain` resolves the target again; undefined: there is nothing left to do. Throws `StepFailure` for a refusal,
+ * `RunHalt` for a No.
+ */
 export const approveStep = async (
   context: RunContext,
   step: WriteStep<unknown> & Step,
@@ -174,7 +233,8 @@ export const approveStep = async (
     if (isSameTarget(fresh.value, target)) {
       const forcedAgain = await runGuardsWithRetry(context, step, key, target)
       // The operator typed an answer to this exact statement. Other losses need another gate.
-      if (isSameTarget(buildGate({ step, target, preview, forced: forcedAgain, cluster: context.cluster }), gate)) return { target, preview, effect }
+      if (isSameTarget(buildGate({ step, target, preview, forced: forcedAgain, cluster: context.cluster }), gate))
+        return { target, preview, effect }
     }
     context.journal.note(`${step.title}: the facts changed during the approval; checking again`)
     target = fresh.value
@@ -182,14 +242,22 @@ export const approveStep = async (
   throw new StepFailure('unknown', `${step.title}: the target changed ${MAX_TARGET_CHANGES} times during the approval`)
 }
 
-/** How long a guard may lack information. This is longer than a controller failover, including ZooKeeper's session time-out (18 s). */
+/**
+ * How long a guard may lack information. This is longer than a controller failover, including ZooKeeper's session
+ * time-out (18 s).
+ */
 export const GUARD_RETRY_TIMEOUT_MS: Millis = seconds(30)
 
 /** Runs the guards on fresh surveys while one of them only lacks information. Returns the forced refusals. */
-const runGuardsWithRetry = async (context: RunContext, step: WriteStep<unknown>, key: string, target: unknown): Promise<readonly GuardRefusal[]> => {
+const runGuardsWithRetry = async (
+  context: RunContext,
+  step: WriteStep<unknown>,
+  key: string,
+  target: unknown,
+): Promise<readonly GuardRefusal[]> => {
   const { ports, force, pace, interrupt } = context.deps
-  // Without guards, only the identity of the target matters. A quick survey keeps the last one while the platform is silent: that is
-  // not enough to destroy anything.
+  // Without guards, only the identity of the target matters. A quick survey keeps the last one while the platform is
+  // silent: that is not enough to destroy anything.
   const quick = step.guards.length === 0 && !isDestructiveEffect(computeStepEffect(step, target, []))
   const check = async (attempt: number) => {
     const now = await context.world.survey(quick ? [] : undefined)
@@ -197,30 +265,54 @@ const runGuardsWithRetry = async (context: RunContext, step: WriteStep<unknown>,
   }
   const result = await poll(ports.clock, check, {
     // A refusal for missing information may disappear with the next survey, and then needs no force.
-    until: ({ identityFailure, refused, forced }) => identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
+    until: ({ identityFailure, refused, forced }) =>
+      identityFailure === null && ![refused, ...forced].some((each) => each?.lacksData === true),
     every: pace.poll,
     timeout: GUARD_RETRY_TIMEOUT_MS,
     signal: interrupt.signal,
     onWait: ({ attempt, identityFailure, refused }) => {
-      const why = identityFailure?.message ?? (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
-      if (attempt === 1) context.journal.note(`${step.title}: ${why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
+      const why =
+        identityFailure?.message ?? (refused === null ? 'the forced guards lack information' : describeRefusal(refused))
+      if (attempt === 1)
+        context.journal.note(`${step.title}: ${why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
     },
   })
   if (result.identityFailure !== null) throw result.identityFailure
   return enforceGuards(context, step, key, result)
 }
 
-/** The plan is for one target. Another kubectl context or a recreated namespace is another target. Returns a failure if the target could not be read. */
+/**
+ * The plan is for one target. Another kubectl context or a recreated namespace is another target. Returns a failure if
+ * the target could not be read.
+ */
 const checkTargetIdentity = ({ past }: RunContext, { target }: Survey): StepFailure | null => {
   if (target.identity === past.identity) return null
-  if (target.identity === '') return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
+  if (target.identity === '')
+    return new StepFailure('unknown', `kdr cannot tell whether this is still the target of the run, ${past.identity}`)
   const hint = 'switch back to the old target, or start a new run for the new one'
-  throw new StepFailure('refused', `this run belongs to ${past.identity}, but the target is now ${target.identity}`, hint)
+  throw new StepFailure(
+    'refused',
+    `this run belongs to ${past.identity}, but the target is now ${target.identity}`,
+    hint,
+  )
 }
 
-const enforceGuards = (context: RunContext, step: WriteStep<unknown>, key: string, { refused, forced }: GuardResults): readonly GuardRefusal[] => {
+const enforceGuards = (
+  context: RunContext,
+  step: WriteStep<unknown>,
+  key: string,
+  { refused, forced }: GuardResults,
+): readonly GuardRefusal[] => {
   for (const { guard: name, because, protects } of refused === null ? forced : [...forced, refused]) {
-    context.journal.record({ type: 'guard.refused', step: step.id, key, guard: name, because, protects, forced: name !== refused?.guard })
+    context.journal.record({
+      type: 'guard.refused',
+      step: step.id,
+      key,
+      guard: name,
+      because,
+      protects,
+      forced: name !== refused?.guard,
+    })
   }
   if (refused !== null) throw toRefusalFailure(refused)
   return forced
@@ -228,12 +320,22 @@ const enforceGuards = (context: RunContext, step: WriteStep<unknown>, key: strin
 
 /** The end of the run names what was left out, and how to do it later. */
 const skipDeclinedStep = (context: RunContext, step: Step, key: string, preview: StepPreview): undefined => {
-  context.journal.record({ type: 'step.nothing', step: step.id, key, why: 'declined and left out: the recovery does not need it' })
+  context.journal.record({
+    type: 'step.nothing',
+    step: step.id,
+    key,
+    why: 'declined and left out: the recovery does not need it',
+  })
   context.declinedSteps.push(preview)
 }
 
 /** False: declined, and the run can continue without this step. */
-const askAtGate = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, gate: Gate): Promise<boolean> => {
+const askAtGate = async (
+  context: RunContext,
+  step: WriteStep<unknown> & Step,
+  key: string,
+  gate: Gate,
+): Promise<boolean> => {
   const { journal, deps } = context
   context.gates.push(gate)
   journal.record({ type: 'gate.asked', step: step.id, key, gate })
@@ -245,6 +347,7 @@ const askAtGate = async (context: RunContext, step: WriteStep<unknown> & Step, k
     return true
   }
   if (step.optional === true) return false
-  if (context.changed) throw new RunHalt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')
+  if (context.changed)
+    throw new RunHalt(`declined: ${step.title}; earlier steps have changed the cluster`, 'stopped', 'stopped')
   throw new RunHalt(`declined: ${step.title}`, 'declined', 'declined')
 }

@@ -18,17 +18,21 @@ import type { Journal } from './journal.ts'
 import type { RunState } from './run-state.ts'
 import { type RunbookPart, type Step, type StepPreview, toRpoTargets } from './step.ts'
 
-// Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run shows other numbers.
-// It asks the cluster for nothing. A report draws these numbers over the time of the run.
+// Journals how many partitions lack replicas or a leader, and how far consumers are behind, when a survey of the run
+// shows other numbers. It asks the cluster for nothing. A report draws these numbers over the time of the run.
 
 type ClusterSample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sampled' }>, 'type'>
 
-/** The shortest time between two lines, and its share of the run so far: a run of a whole day has at most about 450 lines. */
+/**
+ * The shortest time between two lines, and its share of the run so far: a run of a whole day has at most about 450
+ * lines.
+ */
 const SAMPLE_INTERVAL = { least: seconds(1), share: 0.02 } as const
 
 const countUnhealthyPartitions = (partitions: Known<PartitionTable>): Omit<ClusterSample, 'consumerLag'> => {
   // Brokers that have just started, or that hide their topics, answer with an empty table.
-  if (!partitions.known || partitions.value.size === 0) return { partitions: null, underReplicated: null, leaderless: null }
+  if (!partitions.known || partitions.value.size === 0)
+    return { partitions: null, underReplicated: null, leaderless: null }
   let underReplicated = 0
   let leaderless = 0
   for (const row of partitions.value.rows()) {
@@ -74,7 +78,10 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
     take: ({ partitions, rights, contents }: Survey): void => {
       // A survey that did not read a part has the same object as the one before.
       const counted = previous?.partitions === partitions ? now : countUnhealthyPartitions(partitions)
-      const consumerLag = previous?.rights === rights && previous.contents === contents ? now.consumerLag : sumConsumerLag(rights, contents)
+      const consumerLag =
+        previous?.rights === rights && previous.contents === contents
+          ? now.consumerLag
+          : sumConsumerLag(rights, contents)
       now = { ...counted, consumerLag }
       previous = { partitions, rights, contents }
       const at = clock.now()
@@ -88,7 +95,10 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
   }
 }
 
-type RunStartDetails = Pick<RunStarted, 'run' | 'options' | 'mode' | 'pastRunsSeconds' | 'fence' | 'planDigest' | 'config' | 'clusterFlags'>
+type RunStartDetails = Pick<
+  RunStarted,
+  'run' | 'options' | 'mode' | 'pastRunsSeconds' | 'fence' | 'planDigest' | 'config' | 'clusterFlags'
+>
 
 export const buildRunStarted = (
   { scenario, actor }: RehearsalDeps<never>,
@@ -116,14 +126,24 @@ export interface SurveyMemory {
 }
 
 /** A read world over `observe`. Every survey includes the results of probes. */
-export const createReadWorld = (deps: RehearsalDeps<never>, notes: SurveyMemory, savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>): ReadWorld => ({
+export const createReadWorld = (
+  deps: RehearsalDeps<never>,
+  notes: SurveyMemory,
+  savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>,
+): ReadWorld => ({
   ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
     const base = aspects === undefined ? null : notes.last
     const { rebuildQuery, topics } = deps.scenario
-    const survey = await deps.observe(toRead, base, deps.interrupt.signal, rebuildQuery?.(deps.options), topics?.(deps.options))
+    const survey = await deps.observe(
+      toRead,
+      base,
+      deps.interrupt.signal,
+      rebuildQuery?.(deps.options),
+      topics?.(deps.options),
+    )
     notes.last = { ...survey, ...notes.finding }
     return notes.last
   },
@@ -141,7 +161,9 @@ async function* hashChunks(source: AsyncIterable<Uint8Array>, hash: Hash): Async
 /** The value that an earlier process journalled. */
 const restoreLossWindow = (lossSeconds: RunState['lossSeconds']): Known<Millis> | null => {
   if (lossSeconds === undefined) return null
-  return lossSeconds === null ? unknown('it was not known before the resume', 'journal') : known(lossSeconds * 1000, 'journal')
+  return lossSeconds === null
+    ? unknown('it was not known before the resume', 'journal')
+    : known(lossSeconds * 1000, 'journal')
 }
 
 /** The list's own steps, in order. Steps that repeat for each item are known only while there are items. */
@@ -158,7 +180,10 @@ export class RunContext {
   readonly past: RunState
   /** Ids of the list's own steps. */
   readonly order: readonly string[]
-  /** The step that stops the RTO clock: restored data is proven before the applications start, but only the last proof counts. null: the first proof. */
+  /**
+   * The step that stops the RTO clock: restored data is proven before the applications start, but only the last proof
+   * counts. null: the first proof.
+   */
   readonly lastProof: string | null
   readonly world: WriteWorld
   readonly notes: SurveyMemory = { finding: {}, last: null }
@@ -183,7 +208,9 @@ export class RunContext {
   recoveredAt: number | null = null
   /** What that proof has examined; null: nothing. */
   examined: Evidence | null = null
-  /** Proofs of an earlier process, until they are repeated or lost: a run that is resumed a day later is not a day late. */
+  /**
+   * Proofs of an earlier process, until they are repeated or lost: a run that is resumed a day later is not a day late.
+   */
   readonly proved: Map<string, Instant>
   /** The last proof is done, so the RTO clock has stopped. */
   clockStopped: boolean
@@ -196,7 +223,13 @@ export class RunContext {
   /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
   readonly lossAccepted: Set<string>
 
-  constructor(deps: RunDeps<never>, folder: RunFolder, journal: Journal, past: RunState, parts: readonly RunbookPart[]) {
+  constructor(
+    deps: RunDeps<never>,
+    folder: RunFolder,
+    journal: Journal,
+    past: RunState,
+    parts: readonly RunbookPart[],
+  ) {
     this.deps = deps
     this.journal = journal
     this.past = past
@@ -247,7 +280,10 @@ export class RunContext {
     }
   }
 
-  /** A step has failed, or must change the cluster, before kdr could repeat an earlier proof: the recovery is open again. */
+  /**
+   * A step has failed, or must change the cluster, before kdr could repeat an earlier proof: the recovery is open
+   * again.
+   */
   invalidateProofs(): void {
     if (this.proved.size === 0) return
     this.proved.clear()

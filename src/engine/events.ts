@@ -1,5 +1,5 @@
-// The events of a run as one stream: the journal stores the durable ones, renderers show all of them, and every report is derived from
-// them. `docs/json.md` documents what scripts may rely on.
+// The events of a run as one stream: the journal stores the durable ones, renderers show all of them, and every report
+// is derived from them. `docs/json.md` documents what scripts may rely on.
 import type { EscalationPercent, PageCause } from '../model/escalation.ts'
 import type { Evidence, GoodNews, PlainWord } from '../model/evidence.ts'
 import type { PlatformKind } from '../model/node.ts'
@@ -8,7 +8,10 @@ import type { Effect, StepPreview } from './step.ts'
 export type BadOutcome = 'unverified' | 'declined' | 'refused' | 'stopped' | 'failed' | 'unknown'
 /** How the engine ends a run. `recovered` rests on what its last verification examined. */
 export type RunOutcome = GoodNews<'recovered'> | BadOutcome
-/** Runs outside the engine recover nothing. Calls to people end as `delivered`, prunes as `finished`. `ended` says nothing about the result. */
+/**
+ * Runs outside the engine recover nothing. Calls to people end as `delivered`, prunes as `finished`. `ended` says
+ * nothing about the result.
+ */
 export type JournalOutcome = RunOutcome | GoodNews<'delivered'> | GoodNews<'finished'> | 'ended'
 export type RunMode = 'interactive' | 'scripted' | 'dry-run' | 'drill'
 
@@ -33,7 +36,10 @@ export interface Gate {
   readonly commands?: readonly string[]
   /** Names of the guards that have checked the step and do not refuse it. */
   readonly passed?: readonly string[]
-  /** If `--accept-loss all` is among the flags: the partitions that it covers, by topic, for example `orders:0-2`. Naming each of them also grants it. */
+  /**
+   * If `--accept-loss all` is among the flags: the partitions that it covers, by topic, for example `orders:0-2`.
+   * Naming each of them also grants it.
+   */
   readonly losses?: readonly string[]
 }
 
@@ -47,7 +53,9 @@ interface PageEventFields {
   readonly role: string
   readonly by: string
   readonly cause: PageCause
-  /** The key of the alert that the message opens, or the keys of those that it resolves. An older kdr writes neither. */
+  /**
+   * The key of the alert that the message opens, or the keys of those that it resolves. An older kdr writes neither.
+   */
   readonly alert?: string
   readonly resolves?: readonly string[]
 }
@@ -87,12 +95,29 @@ type DurableEntry<Word> =
       /** The flags that name the cluster, for a resume; omitted if its name is enough. */
       readonly clusterFlags?: readonly string[]
     }
-  | { readonly type: 'run.resumed'; readonly mode: RunMode; readonly actor: RunActor; readonly fence: number; readonly reason: string | null }
+  | {
+      readonly type: 'run.resumed'
+      readonly mode: RunMode
+      readonly actor: RunActor
+      readonly fence: number
+      readonly reason: string | null
+    }
   | { readonly type: 'phase.started'; readonly phase: string; readonly title: string }
   | { readonly type: 'phase.finished'; readonly phase: string; readonly seconds: number }
-  | { readonly type: 'choice.made'; readonly choose: string; readonly title?: string; readonly branch: string; readonly because: string }
+  | {
+      readonly type: 'choice.made'
+      readonly choose: string
+      readonly title?: string
+      readonly branch: string
+      readonly because: string
+    }
   | (StepEventFields & { readonly type: 'gate.asked'; readonly gate: Gate })
-  | (StepEventFields & { readonly type: 'gate.answered'; readonly approved: boolean; readonly by: 'operator' | 'grant' | 'drill'; readonly answer: string })
+  | (StepEventFields & {
+      readonly type: 'gate.answered'
+      readonly approved: boolean
+      readonly by: 'operator' | 'grant' | 'drill'
+      readonly answer: string
+    })
   | (StepEventFields & {
       readonly type: 'guard.refused'
       readonly guard: string
@@ -129,14 +154,20 @@ type DurableEntry<Word> =
       readonly kind: 'blocked' | 'refused' | 'unknown' | 'failed' | 'deadline'
     })
   | (StepEventFields & { readonly type: 'step.skipped'; readonly reason: string })
-  | (StepEventFields & { readonly type: 'failure.answered'; readonly choice: 'retry' | 'look' | 'skip' | 'stop'; readonly by: 'operator' | 'policy' })
+  | (StepEventFields & {
+      readonly type: 'failure.answered'
+      readonly choice: 'retry' | 'look' | 'skip' | 'stop'
+      readonly by: 'operator' | 'policy'
+    })
   | { readonly type: 'evidence.kept'; readonly file: string; readonly sha256: string }
   | { readonly type: 'note'; readonly text: string }
   /** kdr calls people: written before the message leaves. */
   | (PageEventFields & { readonly type: 'page.begun'; readonly text: string })
   /** `why` a message was not delivered; null: the service has accepted it. */
   | (PageEventFields & { readonly type: 'page.ended'; readonly delivered: boolean; readonly why: string | null })
-  /** When a survey of the run shows other numbers than the line before. null: not seen, or the run has not looked at it. */
+  /**
+   * When a survey of the run shows other numbers than the line before. null: not seen, or the run has not looked at it.
+   */
   | {
       readonly type: 'cluster.sampled'
       /** How many partitions the next two numbers are about. An older kdr does not write it. */
@@ -172,12 +203,27 @@ type DurableEntry<Word> =
       readonly hint: string | null
     }
   /** After the end of a drill's run: what the drill found with its own ledger. `problems` is empty if it passed. */
-  | { readonly type: 'drill.scored'; readonly acknowledged: number; readonly lost: number; readonly problems: readonly string[] }
+  | {
+      readonly type: 'drill.scored'
+      readonly acknowledged: number
+      readonly lost: number
+      readonly problems: readonly string[]
+    }
 
 /** Entries that are shown but not journalled. */
 export type TransientEntry =
-  | (StepEventFields & { readonly type: 'step.started'; readonly title: string; readonly why: string; readonly effect: Effect })
-  | (StepEventFields & { readonly type: 'step.preview'; readonly preview: StepPreview; readonly effect: Effect; readonly projected: boolean })
+  | (StepEventFields & {
+      readonly type: 'step.started'
+      readonly title: string
+      readonly why: string
+      readonly effect: Effect
+    })
+  | (StepEventFields & {
+      readonly type: 'step.preview'
+      readonly preview: StepPreview
+      readonly effect: Effect
+      readonly projected: boolean
+    })
   | (StepEventFields & {
       readonly type: 'step.progress'
       readonly detail: string
@@ -189,8 +235,19 @@ export type TransientEntry =
       readonly deadlineSeconds: number
     })
   /** A dry run did not execute the step; `gate` is the gate that it would have opened. */
-  | (StepEventFields & { readonly type: 'step.withheld'; readonly gate: Gate | null; readonly evaluated: boolean; readonly why: string })
-  | { readonly type: 'choice.previewed'; readonly choose: string; readonly title: string; readonly branch: string; readonly when: string }
+  | (StepEventFields & {
+      readonly type: 'step.withheld'
+      readonly gate: Gate | null
+      readonly evaluated: boolean
+      readonly why: string
+    })
+  | {
+      readonly type: 'choice.previewed'
+      readonly choose: string
+      readonly title: string
+      readonly branch: string
+      readonly when: string
+    }
 
 /** `at` is RFC 3339 UTC; `elapsedSeconds` counts from the start of the run. */
 export type RunEvent = (StoredJournalEntry | TransientEntry) & { readonly at: string }

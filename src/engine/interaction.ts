@@ -1,5 +1,5 @@
-// The interfaces between a run and its operator: questions, failures, interrupts and results. The cli implements them with a terminal, with
-// flags, or not at all. The engine does not know which.
+// The interfaces between a run and its operator: questions, failures, interrupts and results. The cli implements them
+// with a terminal, with flags, or not at all. The engine does not know which.
 import type { ExitName } from '../errors.ts'
 import type { Diagnosis, ProbeResults, Survey } from '../model/survey.ts'
 import type { RunLock, RunStore } from '../ports/run-store.ts'
@@ -35,7 +35,9 @@ export interface FailurePrompt {
   readonly choices: readonly FailureChoice['choice'][]
 }
 
-export type FailureChoice = { readonly choice: 'retry' | 'look' | 'stop' } | { readonly choice: 'skip'; readonly reason: string }
+export type FailureChoice =
+  | { readonly choice: 'retry' | 'look' | 'stop' }
+  | { readonly choice: 'skip'; readonly reason: string }
 
 /** Decides what to do after a failed step. Without an operator: stop. */
 export interface FailureHandler {
@@ -59,7 +61,10 @@ export interface ApprovalGrants {
   readonly acceptLoss: readonly string[]
 }
 
-/** Takes a survey through the read ports. `base` has the aspects that are not read again. `topics`: those whose contents are read; otherwise all. */
+/**
+ * Takes a survey through the read ports. `base` has the aspects that are not read again. `topics`: those whose contents
+ * are read; otherwise all.
+ */
 export type SurveyTaker = ReturnType<typeof createSurveyTaker>
 
 export interface RehearsalDeps<Options> {
@@ -95,7 +100,10 @@ export interface RunDeps<Options> extends RehearsalDeps<Options> {
   readonly clusterFlags?: readonly string[] | undefined
   /** The operator's reason for the run, for the journal. */
   readonly reason?: string | null
-  /** The current state of the cluster as text, for the evidence: later losses are counted against it. Throws if it cannot be read. If omitted, none is saved. */
+  /**
+   * The current state of the cluster as text, for the evidence: later losses are counted against it. Throws if it
+   * cannot be read. If omitted, none is saved.
+   */
   readonly baseline?: (signal: AbortSignal) => Promise<string>
   /** The time that the operator chose for one survey. The canary and the verification wait longer by it. */
   readonly timeout?: Millis | undefined

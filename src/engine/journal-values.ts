@@ -5,31 +5,53 @@ import { toCanonicalJson } from '../model/checksum.ts'
 import { REDACTED } from './redact.ts'
 
 const BIGINT_KEY = '$bigint'
-/** Offsets and zxids have 19 digits. A much longer value, or one that is no number, does not come from `encodeJournalValue` and stays as it is. */
+/**
+ * Offsets and zxids have 19 digits. A much longer value, or one that is no number, does not come from
+ * `encodeJournalValue` and stays as it is.
+ */
 const BIGINT_PATTERN = /^-?\d{1,100}$/
 
 /** A plain copy of `value` that JSON can hold; functions and symbols are not allowed in targets. */
 export const encodeJournalValue = (value: unknown): unknown =>
-  JSON.parse(JSON.stringify(value, (_, item: unknown) => (typeof item === 'bigint' ? { [BIGINT_KEY]: item.toString() } : item)) ?? 'null')
+  JSON.parse(
+    JSON.stringify(value, (_, item: unknown) =>
+      typeof item === 'bigint' ? { [BIGINT_KEY]: item.toString() } : item,
+    ) ?? 'null',
+  )
 
 export const decodeJournalValue = (value: unknown): unknown => {
   if (Array.isArray(value)) return value.map(decodeJournalValue)
   if (value === null || typeof value !== 'object') return value
   const entries = Object.entries(value)
   const [first] = entries
-  if (entries.length === 1 && first?.[0] === BIGINT_KEY && typeof first[1] === 'string' && BIGINT_PATTERN.test(first[1])) return BigInt(first[1])
+  if (
+    entries.length === 1 &&
+    first?.[0] === BIGINT_KEY &&
+    typeof first[1] === 'string' &&
+    BIGINT_PATTERN.test(first[1])
+  )
+    return BigInt(first[1])
   return Object.fromEntries(entries.map(([key, item]) => [key, decodeJournalValue(item)]))
 }
 
 /** Whether two targets are equal, with keys in any order. */
-export const isSameTarget = (a: unknown, b: unknown): boolean => toCanonicalJson(encodeJournalValue(a)) === toCanonicalJson(encodeJournalValue(b))
+export const isSameTarget = (a: unknown, b: unknown): boolean =>
+  toCanonicalJson(encodeJournalValue(a)) === toCanonicalJson(encodeJournalValue(b))
 
-/** Changes every string in a plain value, except in the fields of `except`. Redaction uses this to reach a whole entry. */
-export const mapStrings = (value: unknown, change: (text: string) => string, except: ReadonlySet<string> = NO_FIELDS): unknown => {
+/**
+ * Changes every string in a plain value, except in the fields of `except`. Redaction uses this to reach a whole entry.
+ */
+export const mapStrings = (
+  value: unknown,
+  change: (text: string) => string,
+  except: ReadonlySet<string> = NO_FIELDS,
+): unknown => {
   if (typeof value === 'string') return change(value)
   if (Array.isArray(value)) return value.map((item) => mapStrings(item, change, except))
   if (value === null || typeof value !== 'object') return value
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, except.has(key) ? item : mapStrings(item, change, except)]))
+  return Object.fromEntries(
+    Object.entries(value).map(([key, item]) => [key, except.has(key) ? item : mapStrings(item, change, except)]),
+  )
 }
 
 const NO_FIELDS: ReadonlySet<string> = new Set()
@@ -42,8 +64,8 @@ export const fillMissingOptions = (journalled: unknown, defaults: unknown): unkn
   return { ...journalled, ...Object.fromEntries(lacking) }
 }
 
-// Values that an earlier process journalled, and that newer steps read. A missing field must not count as `undefined`, because most
-// conditions read that as "no": reading it throws instead.
+// Values that an earlier process journalled, and that newer steps read. A missing field must not count as `undefined`,
+// because most conditions read that as "no": reading it throws instead.
 
 /** The current steps read a field that the journalled value lacks; `key` is the step that wrote it. */
 export class MissingFieldError extends Error {
@@ -70,7 +92,8 @@ const createReadProxy = (value: unknown, onRead: (object: object, field: string)
     if (existing !== undefined) return existing
     const proxy = new Proxy(item, {
       get: (object, name) => {
-        if (typeof name === 'string' && FIELD_NAME_PATTERN.test(name) && !IMPLICITLY_READ_FIELDS.has(name)) onRead(object, name)
+        if (typeof name === 'string' && FIELD_NAME_PATTERN.test(name) && !IMPLICITLY_READ_FIELDS.has(name))
+          onRead(object, name)
         return view(Reflect.get(object, name))
       },
     })
@@ -90,10 +113,11 @@ export const throwOnMissingField = (value: unknown, key: string): unknown =>
 export const trackReads = (value: unknown, onRead: () => void): unknown => createReadProxy(value, onRead)
 
 /**
- * For a type with optional fields, this demands a field that no value has: journalled values must have `null`, otherwise a missing field could not be
- * recognised.
+ * For a type with optional fields, this demands a field that no value has: journalled values must have `null`,
+ * otherwise a missing field could not be recognised.
  */
-export type NoOptionalFields<T> = true extends HasOptional<T> ? { readonly 'a target has no optional fields, use null': never } : unknown
+export type NoOptionalFields<T> =
+  true extends HasOptional<T> ? { readonly 'a target has no optional fields, use null': never } : unknown
 
 type HasOptional<T> = T extends string
   ? never
@@ -109,7 +133,8 @@ type HasOptional<T> = T extends string
 
 const isRedacted = (value: unknown): value is string => typeof value === 'string' && value.includes(REDACTED)
 
-const getField = (value: unknown, key: string): unknown => (typeof value === 'object' && value !== null ? Reflect.get(value, key) : undefined)
+const getField = (value: unknown, key: string): unknown =>
+  typeof value === 'object' && value !== null ? Reflect.get(value, key) : undefined
 
 /** The matching item of a list: the one with the same name, or, without names, at the same place. */
 const findMatchingItem = (item: unknown, index: number, current: unknown): unknown => {
@@ -127,7 +152,9 @@ export const restoreRedactedOptions = (journalled: unknown, current: unknown): u
     return journalled.map((item, index) => restoreRedactedOptions(item, findMatchingItem(item, index, current)))
   }
   if (typeof journalled !== 'object' || journalled === null) return journalled
-  return Object.fromEntries(Object.entries(journalled).map(([key, item]) => [key, restoreRedactedOptions(item, getField(current, key))]))
+  return Object.fromEntries(
+    Object.entries(journalled).map(([key, item]) => [key, restoreRedactedOptions(item, getField(current, key))]),
+  )
 }
 
 /** The first text that is still redacted; null: none. */

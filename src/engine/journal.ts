@@ -10,8 +10,8 @@ import type { EventSink, JournalEntry, RunEvent, StoredJournalEntry, TransientEn
 import { mapStrings } from './journal-values.ts'
 import { REDACTED } from './redact.ts'
 
-// Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line, so the last line,
-// and the line right before a break, must be checked directly.
+// Checks that a journal line has the fields that its readers need. The hash chain shows a change only in the next line,
+// so the last line, and the line right before a break, must be checked directly.
 
 type FieldCheck = (value: unknown) => boolean
 type FieldChecks = Readonly<Record<string, FieldCheck>>
@@ -41,9 +41,21 @@ const objectWith =
 const isStringArray = arrayOf(isString)
 const isActor = objectWith({ user: isString, host: isString, pid: isNumber })
 const isPreview = objectWith({ sentence: isString, changes: isStringArray, commands: isStringArray })
-const isGate = objectWith({ effect: isString, ask: isString, challenge: isString, text: isStringArray, flags: isStringArray })
+const isGate = objectWith({
+  effect: isString,
+  ask: isString,
+  challenge: isString,
+  text: isStringArray,
+  flags: isStringArray,
+})
 const STEP_FIELDS = { step: isString, key: isString }
-const PAGE_FIELDS = { role: isString, by: isString, cause: isString, alert: optional(isString), resolves: optional(isStringArray) }
+const PAGE_FIELDS = {
+  role: isString,
+  by: isString,
+  cause: isString,
+  alert: optional(isString),
+  resolves: optional(isStringArray),
+}
 
 const RUN_STARTED_FIELDS: FieldChecks = {
   run: isString,
@@ -87,7 +99,13 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
   'gate.asked': { ...STEP_FIELDS, gate: isGate },
   'gate.answered': { ...STEP_FIELDS, approved: isBoolean, by: isString, answer: isString },
   'guard.refused': { ...STEP_FIELDS, guard: isString, because: isString, protects: isStringArray, forced: isBoolean },
-  'step.intent': { ...STEP_FIELDS, effect: isString, target: isAnything, preview: isPreview, optional: optional(isBoolean) },
+  'step.intent': {
+    ...STEP_FIELDS,
+    effect: isString,
+    target: isAnything,
+    preview: isPreview,
+    optional: optional(isBoolean),
+  },
   'step.acted': STEP_FIELDS,
   'step.settled': {
     ...STEP_FIELDS,
@@ -105,8 +123,19 @@ const FIELDS_BY_TYPE: Readonly<Record<JournalEntry['type'], FieldChecks>> = {
   'failure.answered': { ...STEP_FIELDS, choice: isString, by: isString },
   'evidence.kept': { file: isString, sha256: isString },
   note: { text: isString },
-  'cluster.sampled': { partitions: optional(isNumber), underReplicated: nullable(isNumber), leaderless: nullable(isNumber), consumerLag: nullable(isNumber) },
-  'rto.used': { percent: isNumber, elapsedSeconds: isNumber, rtoTargetSeconds: isNumber, rpoSeconds: nullable(isNumber), rpoTargetSeconds: nullable(isNumber) },
+  'cluster.sampled': {
+    partitions: optional(isNumber),
+    underReplicated: nullable(isNumber),
+    leaderless: nullable(isNumber),
+    consumerLag: nullable(isNumber),
+  },
+  'rto.used': {
+    percent: isNumber,
+    elapsedSeconds: isNumber,
+    rtoTargetSeconds: isNumber,
+    rpoSeconds: nullable(isNumber),
+    rpoTargetSeconds: nullable(isNumber),
+  },
   'page.begun': { ...PAGE_FIELDS, text: isString },
   'page.ended': { ...PAGE_FIELDS, delivered: isBoolean, why: nullable(isString) },
   'run.finished': RUN_FINISHED_FIELDS,
@@ -141,12 +170,36 @@ export type JournalLine = StoredJournalEntry & {
   readonly at: string
 }
 
-const RUN_NAME_FIELDS = ['type', 'schema', 'run', 'scenario', 'cluster', 'platform', 'identity', 'planDigest', 'config', 'clusterFlags']
+const RUN_NAME_FIELDS = [
+  'type',
+  'schema',
+  'run',
+  'scenario',
+  'cluster',
+  'platform',
+  'identity',
+  'planDigest',
+  'config',
+  'clusterFlags',
+]
 const STEP_NAME_FIELDS = ['step', 'key', 'phase', 'choose', 'branch', 'effect']
-/** Names that a resume needs: a variable KAFKA_PASSWORD with the value `kafka` must not make a run impossible to resume. */
-const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([...RUN_NAME_FIELDS, ...STEP_NAME_FIELDS, 'member', 'uid', 'topic', 'alert', 'resolves'])
+/**
+ * Names that a resume needs: a variable KAFKA_PASSWORD with the value `kafka` must not make a run impossible to resume.
+ */
+const UNREDACTED_FIELDS: ReadonlySet<string> = new Set([
+  ...RUN_NAME_FIELDS,
+  ...STEP_NAME_FIELDS,
+  'member',
+  'uid',
+  'topic',
+  'alert',
+  'resolves',
+])
 
-/** The same for a run's options. A URL may have a token, so URLs are not in this list: a resume takes them from the configuration. */
+/**
+ * The same for a run's options. A URL may have a token, so URLs are not in this list: a resume takes them from the
+ * configuration.
+ */
 const UNREDACTED_OPTIONS: ReadonlySet<string> = new Set([
   'store',
   'name',
@@ -168,7 +221,9 @@ const PLAIN_NAME_PATTERN = /^(?!.*:\/\/)[^\s=@]+$/
 /** A known secret of this length is not part of a name by accident. */
 const UNAMBIGUOUS_SECRET_CHARS = 16
 
-/** Redacts the target of a step, which a resumed run needs: if the password is `kafka`, the node kafka1 keeps its name. */
+/**
+ * Redacts the target of a step, which a resumed run needs: if the password is `kafka`, the node kafka1 keeps its name.
+ */
 const redactExceptNames =
   (redact: (text: string) => string) =>
   (text: string): string => {
@@ -179,8 +234,11 @@ const redactExceptNames =
 
 const redactEntry = (entry: JournalEntry | TransientEntry, redact: (text: string) => string): unknown => {
   const clean = mapStrings(entry, redact, UNREDACTED_FIELDS) as JournalEntry
-  if ('target' in entry) return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
-  return entry.type === 'run.started' ? { ...clean, options: mapStrings(entry.options, redact, UNREDACTED_OPTIONS) } : clean
+  if ('target' in entry)
+    return { ...clean, target: mapStrings(entry.target, redactExceptNames(redact), UNREDACTED_FIELDS) }
+  return entry.type === 'run.started'
+    ? { ...clean, options: mapStrings(entry.options, redact, UNREDACTED_OPTIONS) }
+    : clean
 }
 
 const INITIAL_HASH = '0'.repeat(64)
@@ -202,7 +260,8 @@ export const readJournal = (folder: RunFolder): JournalContents => {
   for (const [index, text] of texts.entries()) {
     const line = parseJournalLine(text)
     if (line === null) return { lines, torn, broken: `line ${index + 1} is not a valid journal entry` }
-    if (line.prev !== prev || line.seq !== index) return { lines, torn, broken: `line ${index + 1} does not match the line before it` }
+    if (line.prev !== prev || line.seq !== index)
+      return { lines, torn, broken: `line ${index + 1} does not match the line before it` }
     lines.push(line)
     prev = hashLine(text)
   }
@@ -258,7 +317,9 @@ export class Journal {
       if (error instanceof KdrError || !(error instanceof Error) || !('code' in error)) throw error
       throw new KdrError(`kdr cannot write the journal in ${this.#path}: ${errorMessage(error)}`, {
         code: 'journal-failed',
-        hint: 'free some disk space there, or copy its state folder to another disk and set XDG_STATE_HOME to that; then run kdr runs resume',
+        hint:
+          'free some disk space there, or copy its state folder to another disk and set XDG_STATE_HOME to that; ' +
+          'then run kdr runs resume',
         cause: error,
       })
     }
@@ -269,7 +330,10 @@ export class Journal {
     this.#listener(event)
   }
 
-  /** For work in the background. A journal that cannot be written, or a lost lock, ends the run at its next step, which reports it. */
+  /**
+   * For work in the background. A journal that cannot be written, or a lost lock, ends the run at its next step, which
+   * reports it.
+   */
   tryRecord(entry: JournalEntry): boolean {
     try {
       this.record(entry)

@@ -1,5 +1,5 @@
-// The interpreter that acts: resolve → guards → preview → gate → guards again → intent → act → wait until done → settled. Every risky
-// action of a run goes through this file.
+// The interpreter that acts: resolve → guards → preview → gate → guards again → intent → act → wait until done →
+// settled. Every risky action of a run goes through this file.
 import { errorMessage } from '../errors.ts'
 import { STANDARD_ASPECTS, type Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
@@ -19,7 +19,12 @@ import {
   wrapStepError,
 } from './outcome.ts'
 import { isHarmlessEffect, isWriteStep, type Step, type StepInterpreter, type WriteStep } from './step.ts'
-import { callWithJournalledTarget, findSettledStep, restoreDecision, retakeUnusableDecisions } from './step-migration.ts'
+import {
+  callWithJournalledTarget,
+  findSettledStep,
+  restoreDecision,
+  retakeUnusableDecisions,
+} from './step-migration.ts'
 import { computeExtraTimeout, computeStepTimeout, type StallTimeout, startStallTimeout } from './timeouts.ts'
 import { createProgressReporter, settleStep } from './wait.ts'
 
@@ -31,7 +36,11 @@ export const createLiveInterpreter = (context: RunContext): StepInterpreter => {
       const start = deps.ports.clock.monotonic()
       journal.record({ type: 'phase.started', phase: phase.id, title: phase.title })
       await walkParts()
-      journal.record({ type: 'phase.finished', phase: phase.id, seconds: (deps.ports.clock.monotonic() - start) / 1000 })
+      journal.record({
+        type: 'phase.finished',
+        phase: phase.id,
+        seconds: (deps.ports.clock.monotonic() - start) / 1000,
+      })
     },
     choose: async (part, walkBranch) => {
       const chosen = context.past.choices.get(part.id)
@@ -41,7 +50,8 @@ export const createLiveInterpreter = (context: RunContext): StepInterpreter => {
         past === undefined
           ? await readWithDecisions(context, async () => part.pick(await surveyIfNeeded(context, part.pick)))
           : { branch: past, because: 'decided before the resume' }
-      if ('unknown' in picked) throw toRunHalt(new StepFailure('unknown', `${part.title}: ${picked.unknown}`), context.changed)
+      if ('unknown' in picked)
+        throw toRunHalt(new StepFailure('unknown', `${part.title}: ${picked.unknown}`), context.changed)
       const branch = part.branches.find(({ id }) => id === picked.branch)
       if (branch === undefined) throw new RunHalt(`${part.id} has no branch ${picked.branch}`, 'failed', 'failed')
       if (past === undefined) journal.record({ type: 'choice.made', choose: part.id, title: part.title, ...picked })
@@ -77,17 +87,39 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       return await nextAttempt()
     } catch (error) {
       throwIfInterrupted(context)
-      if (await retakeUnusableDecisions(context, error, (decision, itsKey) => runStep(context, decision, itsKey))) continue
+      if (await retakeUnusableDecisions(context, error, (decision, itsKey) => runStep(context, decision, itsKey)))
+        continue
       const failure = toStepFailure(error, context.open.has(key))
-      journal.record({ type: 'step.failed', step: step.id, key, title: step.title, why: failure.message, hint: failure.hint, kind: failure.kind })
+      journal.record({
+        type: 'step.failed',
+        step: step.id,
+        key,
+        title: step.title,
+        why: failure.message,
+        hint: failure.hint,
+        kind: failure.kind,
+      })
       if (!context.open.has(key) || step.effect === 'probe') context.invalidateProofs()
       // There is nothing to recover, so a new run does the same as checking again.
-      if (failure.kind === 'blocked' && step.id === context.order[0] && !context.changed) throw toRunHalt(failure, false)
+      if (failure.kind === 'blocked' && step.id === context.order[0] && !context.changed)
+        throw toRunHalt(failure, false)
       const choices = listFailureChoices(step, failure)
-      const answer = await deps.failureHandler.choose({ key, title: step.title, why: failure.message, hint: failure.hint, choices }, deps.interrupt.signal)
+      const answer = await deps.failureHandler.choose(
+        { key, title: step.title, why: failure.message, hint: failure.hint, choices },
+        deps.interrupt.signal,
+      )
       throwIfInterrupted(context)
-      journal.record({ type: 'failure.answered', step: step.id, key, choice: answer.choice, by: deps.failureHandler.by })
-      if (answer.choice === 'stop') throw deps.failureHandler.by === 'policy' ? toRunHalt(failure, context.changed) : buildOperatorHalt(context, failure)
+      journal.record({
+        type: 'failure.answered',
+        step: step.id,
+        key,
+        choice: answer.choice,
+        by: deps.failureHandler.by,
+      })
+      if (answer.choice === 'stop')
+        throw deps.failureHandler.by === 'policy'
+          ? toRunHalt(failure, context.changed)
+          : buildOperatorHalt(context, failure)
       if (answer.choice === 'skip') {
         context.skipped.set(key, answer.reason)
         context.open.delete(key)
@@ -96,7 +128,9 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
       }
       const again = answer.choice
       nextAttempt = () =>
-        context.open.has(key) && isWriteStep(step) ? resumeOpenIntent(context, step, key, again === 'retry') : attemptStep(context, step, key)
+        context.open.has(key) && isWriteStep(step)
+          ? resumeOpenIntent(context, step, key, again === 'retry')
+          : attemptStep(context, step, key)
     }
   }
 }
@@ -104,7 +138,8 @@ const runStep = async (context: RunContext, step: Step, key: string): Promise<vo
 const startOrResumeStep = async (context: RunContext, step: Step, key: string): Promise<void> => {
   const past = findSettledStep(context, step, key)
   if (!isWriteStep(step)) {
-    if (past === undefined || step.onDecided === undefined || !(await restoreDecision(context, step, key, past))) await attemptStep(context, step, key)
+    if (past === undefined || step.onDecided === undefined || !(await restoreDecision(context, step, key, past)))
+      await attemptStep(context, step, key)
     return
   }
   if (context.open.has(key)) return resumeOpenIntent(context, step, key, true)
@@ -114,24 +149,40 @@ const startOrResumeStep = async (context: RunContext, step: Step, key: string): 
   const now = await takeFullSurvey(context, step)
   const progress = callWithJournalledTarget(key, past.target, (target) => step.done(now, target))
   if (progress?.state === 'done' || progress?.state === 'under-way') return
-  const why = progress === undefined ? 'another version of kdr settled it, so kdr checks it again' : `no longer true: ${progress.detail}`
+  const why =
+    progress === undefined
+      ? 'another version of kdr settled it, so kdr checks it again'
+      : `no longer true: ${progress.detail}`
   context.journal.note(`${step.title}: done before; ${why}`)
   return attemptStep(context, step, key)
 }
 
 /** With all standard aspects and those of the step. */
-const takeFullSurvey = (context: RunContext, step: Step): Promise<Survey> => context.world.survey([...new Set([...STANDARD_ASPECTS, ...step.aspects])])
+const takeFullSurvey = (context: RunContext, step: Step): Promise<Survey> =>
+  context.world.survey([...new Set([...STANDARD_ASPECTS, ...step.aspects])])
 
 /** Checks an intent without a settlement on the live system, without any assumption. */
-const resumeOpenIntent = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, offerAgain: boolean): Promise<void> => {
+const resumeOpenIntent = async (
+  context: RunContext,
+  step: WriteStep<unknown> & Step,
+  key: string,
+  offerAgain: boolean,
+): Promise<void> => {
   const target = context.open.get(key)
   const now = await takeFullSurvey(context, step)
   const progress = callWithJournalledTarget(key, target, (each) => step.done(now, each))
   if (progress === undefined) {
-    // The target that another version of kdr wrote is not sufficient. Only a fresh survey shows what is left, and the gate asks again.
-    context.journal.note(`${step.title}: another version of kdr began this step, and its target no longer fits; checking what is left to do`)
+    // The target that another version of kdr wrote is not sufficient. Only a fresh survey shows what is left, and the
+    // gate asks again.
+    context.journal.note(
+      `${step.title}: another version of kdr began this step, and its target no longer fits; ` +
+        'checking what is left to do',
+    )
   } else if (progress.state === 'unknown') {
-    throw new StepFailure('unknown', `${step.title}: this step has begun, and kdr cannot tell whether it worked: ${progress.detail}`)
+    throw new StepFailure(
+      'unknown',
+      `${step.title}: this step has begun, and kdr cannot tell whether it worked: ${progress.detail}`,
+    )
   } else if (progress.state !== 'not-started' && progress.fatalReason === undefined) {
     return settleStep(context, step, key, target, context.deps.ports.clock.monotonic())
   } else if (!offerAgain) {
@@ -156,7 +207,11 @@ const attemptStep = async (context: RunContext, step: Step, key: string): Promis
 }
 
 /** The target; undefined if there is nothing to do. */
-const resolveStep = async (context: RunContext, step: Step, key: string): Promise<{ readonly value: unknown } | undefined> => {
+const resolveStep = async (
+  context: RunContext,
+  step: Step,
+  key: string,
+): Promise<{ readonly value: unknown } | undefined> => {
   const { clock } = context.deps.ports
   const timeout = startStallTimeout(clock, step.budget.deadline, context.deps.interrupt.signal)
   // A survey ends by itself, and may take longer than the whole step: in a large cluster, or with --timeout.
@@ -172,11 +227,24 @@ const resolveStep = async (context: RunContext, step: Step, key: string): Promis
   throw toResolutionFailure(resolution)
 }
 
-const performWrite = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, { target, preview, effect }: ApprovedAction): Promise<void> => {
+const performWrite = async (
+  context: RunContext,
+  step: WriteStep<unknown> & Step,
+  key: string,
+  { target, preview, effect }: ApprovedAction,
+): Promise<void> => {
   const { journal, deps } = context
   const since = deps.ports.clock.monotonic()
   const { optional } = step
-  journal.record({ type: 'step.intent', step: step.id, key, effect, target: encodeJournalValue(target), preview, ...(optional ? { optional } : {}) })
+  journal.record({
+    type: 'step.intent',
+    step: step.id,
+    key,
+    effect,
+    target: encodeJournalValue(target),
+    preview,
+    ...(optional ? { optional } : {}),
+  })
   context.open.set(key, target)
   if (!isHarmlessEffect(effect)) context.changed = true
   if (!isHarmlessEffect(effect) && !optional) context.invalidateProofs()
@@ -185,12 +253,21 @@ const performWrite = async (context: RunContext, step: WriteStep<unknown> & Step
 }
 
 /** Acts. After an error it checks on the live system whether the action worked anyway. */
-const actOnce = async (context: RunContext, step: WriteStep<unknown> & Step, key: string, target: unknown): Promise<void> => {
+const actOnce = async (
+  context: RunContext,
+  step: WriteStep<unknown> & Step,
+  key: string,
+  target: unknown,
+): Promise<void> => {
   const { journal, deps, world } = context
   // The first Ctrl-C lets a running effect finish: the effect has its own deadline and ignores the interrupt.
   const timeout = startStallTimeout(deps.ports.clock, computeStepTimeout(context, step))
   const { signal: limit } = timeout
-  const actWorld = { ...world, extraTimeout: computeExtraTimeout(context), reportProgress: createStepReporter(context, step, key, timeout) }
+  const actWorld = {
+    ...world,
+    extraTimeout: computeExtraTimeout(context),
+    reportProgress: createStepReporter(context, step, key, timeout),
+  }
   try {
     const finding = await raceAbort(step.act(actWorld, target, limit), limit).finally(timeout.end)
     if (finding !== undefined) context.notes.finding = { ...context.notes.finding, ...finding }

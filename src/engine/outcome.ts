@@ -38,14 +38,26 @@ export class StepFailure extends Error {
   }
 }
 
-export const toResolutionFailure = (resolution: Extract<StepResolution<unknown>, { blocked: string } | { unknown: string }>): StepFailure =>
-  'blocked' in resolution ? new StepFailure('blocked', resolution.blocked, resolution.hint) : new StepFailure('unknown', resolution.unknown, resolution.hint)
+export const toResolutionFailure = (
+  resolution: Extract<StepResolution<unknown>, { blocked: string } | { unknown: string }>,
+): StepFailure =>
+  'blocked' in resolution
+    ? new StepFailure('blocked', resolution.blocked, resolution.hint)
+    : new StepFailure('unknown', resolution.unknown, resolution.hint)
 
 /** A failure with the hint and the exit code of the error behind it. */
 export const wrapStepError = (kind: StepFailure['kind'], why: string, error: unknown): StepFailure =>
-  error instanceof KdrError ? new StepFailure(kind, why, error.hint, error.exit === 'failed' ? null : error.exit) : new StepFailure(kind, why)
+  error instanceof KdrError
+    ? new StepFailure(kind, why, error.hint, error.exit === 'failed' ? null : error.exit)
+    : new StepFailure(kind, why)
 
-const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set(['usage', 'declined', 'approvalMissing', 'refused', 'locked'])
+const NOTHING_CHANGED_EXITS: ReadonlySet<ExitName> = new Set([
+  'usage',
+  'declined',
+  'approvalMissing',
+  'refused',
+  'locked',
+])
 
 /** How this failure ends a run. `changed`: the run may have changed the target. */
 export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
@@ -60,8 +72,10 @@ export const toRunHalt = (failure: StepFailure, changed: boolean): RunHalt => {
       hint ?? 'the cluster has changed since the run began: run kdr diagnose, repair what it shows, then resume',
     )
   }
-  // The exit code of a step's error may mean that nothing was changed. After earlier changes this is not true of the run.
-  if (changed && failure.exit !== null && NOTHING_CHANGED_EXITS.has(failure.exit)) return new RunHalt(message, 'stopped', 'stopped', hint)
+  // The exit code of a step's error may mean that nothing was changed. After earlier changes this is not true of the
+  // run.
+  if (changed && failure.exit !== null && NOTHING_CHANGED_EXITS.has(failure.exit))
+    return new RunHalt(message, 'stopped', 'stopped', hint)
   return new RunHalt(message, 'failed', failure.exit ?? 'failed', hint)
 }
 
@@ -74,7 +88,9 @@ export const listFailureChoices = (step: Step, failure: StepFailure): FailurePro
 }
 
 export const buildOperatorHalt = (context: RunContext, failure: StepFailure): RunHalt =>
-  context.changed ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint) : toRunHalt(failure, false)
+  context.changed
+    ? new RunHalt(`stopped by the operator: ${failure.message}`, 'stopped', 'stopped', failure.hint)
+    : toRunHalt(failure, false)
 
 /** An interrupt ends the run between effects. Nothing is undone. */
 export const throwIfInterrupted = (context: RunContext): void => {
@@ -84,7 +100,11 @@ export const throwIfInterrupted = (context: RunContext): void => {
 const buildInterruptHalt = (context: RunContext): RunHalt => {
   const cause = context.deps.interrupt.cause() ?? 'SIGINT'
   const before = cause === 'SIGTERM' ? 'terminated' : 'interrupted'
-  return new RunHalt(`stopped by ${cause}${context.changed ? ' part-way' : ' before anything changed'}`, 'stopped', context.changed ? 'stopped' : before)
+  return new RunHalt(
+    `stopped by ${cause}${context.changed ? ' part-way' : ' before anything changed'}`,
+    'stopped',
+    context.changed ? 'stopped' : before,
+  )
 }
 
 /** Errors that end the run in any case pass through. */
@@ -94,7 +114,8 @@ export const toStepFailure = (error: unknown, hasOpenIntent: boolean): StepFailu
   return wrapStepError(hasOpenIntent ? 'unknown' : 'failed', errorMessage(error), error)
 }
 
-export const isFatalRunError = (error: unknown): boolean => error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')
+export const isFatalRunError = (error: unknown): boolean =>
+  error instanceof RunHalt || hasCode(error, 'approval-missing', 'journal-failed', 'lock-lost')
 
 type RunEnd = Pick<RunResult, 'outcome' | 'exit' | 'why' | 'hint'>
 
@@ -106,14 +127,21 @@ interface MeasuredRunEnd extends RunEnd, Pick<RunResult, 'rtoSeconds' | 'rpoReco
 export const runToEnd = async (context: RunContext, body: () => Promise<void>): Promise<MeasuredRunEnd> => {
   const end = await body().then(
     () => judgeCompletedRun(context),
-    (error: unknown) => judgeFailedRun(context, context.deps.interrupt.signal.aborted && !(error instanceof RunHalt) ? buildInterruptHalt(context) : error),
+    (error: unknown) =>
+      judgeFailedRun(
+        context,
+        context.deps.interrupt.signal.aborted && !(error instanceof RunHalt) ? buildInterruptHalt(context) : error,
+      ),
   )
   // An earlier proof covers only a part: a run that ends before the last proof has no RTO.
   const isTimed = context.clockStopped || end.outcome === 'recovered'
-  const rtoSeconds = context.recoveredAt === null || !isTimed ? null : (context.recoveredAt - context.past.startedAt) / 1000
-  const provenValue = <T>(loss: Known<T> | null): T | null => (loss?.known === true && context.unprovenReason === null ? loss.value : null)
+  const rtoSeconds =
+    context.recoveredAt === null || !isTimed ? null : (context.recoveredAt - context.past.startedAt) / 1000
+  const provenValue = <T>(loss: Known<T> | null): T | null =>
+    loss?.known === true && context.unprovenReason === null ? loss.value : null
   const window = provenValue(context.lostWindow)
-  const exit = end.outcome === 'recovered' && (missesRto(context, rtoSeconds) || missesRpo(context)) ? 'breached' : end.exit
+  const exit =
+    end.outcome === 'recovered' && (missesRto(context, rtoSeconds) || missesRpo(context)) ? 'breached' : end.exit
   return {
     ...end,
     exit,
@@ -125,10 +153,17 @@ export const runToEnd = async (context: RunContext, body: () => Promise<void>): 
   }
 }
 
-const missesRto = ({ deps: { scenario } }: RunContext, rtoSeconds: number | null): boolean => rtoSeconds !== null && rtoSeconds * 1000 > scenario.objectives.rto
+const missesRto = ({ deps: { scenario } }: RunContext, rtoSeconds: number | null): boolean =>
+  rtoSeconds !== null && rtoSeconds * 1000 > scenario.objectives.rto
 
-/** The lost period, if the objective is a period and a step reported it: records written after a backup cannot be counted. */
-const getLossWindow = ({ deps: { scenario }, lostWindow }: RunContext): { readonly lost: Known<Millis>; readonly target: Millis } | null => {
+/**
+ * The lost period, if the objective is a period and a step reported it: records written after a backup cannot be
+ * counted.
+ */
+const getLossWindow = ({
+  deps: { scenario },
+  lostWindow,
+}: RunContext): { readonly lost: Known<Millis>; readonly target: Millis } | null => {
   const { rpoWindow } = scenario.objectives
   return rpoWindow === undefined || lostWindow === null ? null : { lost: lostWindow, target: rpoWindow }
 }
@@ -137,7 +172,8 @@ const getLossWindow = ({ deps: { scenario }, lostWindow }: RunContext): { readon
 const missesRpo = (context: RunContext): boolean => {
   const { deps, lost, lossAccepted } = context
   const window = getLossWindow(context)
-  if (window?.lost.known === true && window.lost.value > 0) return window.lost.value > window.target || lossAccepted.size === 0
+  if (window?.lost.known === true && window.lost.value > 0)
+    return window.lost.value > window.target || lossAccepted.size === 0
   return lost?.known === true && lost.value > deps.scenario.objectives.rpoRecords
 }
 
@@ -152,17 +188,29 @@ const explainUnknownLoss = (context: RunContext): string | null => {
 const describeLossWindow = (context: RunContext): string => {
   const window = getLossWindow(context)
   if (window?.lost.known !== true || window.lost.value === 0) return ''
-  return `; the records of ${formatDuration(window.lost.value)} are lost${context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'}`
+  return (
+    `; the records of ${formatDuration(window.lost.value)} are ` +
+    `lost${context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'}`
+  )
 }
 
 /** Every step has run or had nothing to do. */
 const judgeCompletedRun = (context: RunContext): RunEnd => {
   const { skipped, recoveredAt, examined, declinedSteps } = context
-  const unverified = (why: string, exit: ExitName = 'failed'): RunEnd => ({ outcome: 'unverified', exit, why, hint: null })
-  if (skipped.size > 0) return unverified(`the recovery is not verified: skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`)
+  const unverified = (why: string, exit: ExitName = 'failed'): RunEnd => ({
+    outcome: 'unverified',
+    exit,
+    why,
+    hint: null,
+  })
+  if (skipped.size > 0)
+    return unverified(
+      `the recovery is not verified: skipped ${[...skipped].map(([key, reason]) => `${key} (${reason})`).join('; ')}`,
+    )
   if (recoveredAt === null) return unverified('no step proved the recovery')
   if (examined === null) return unverified('the verification found nothing to examine')
-  // The cluster works, and another check could not tell more. An objective that is not shown to be met counts as missed, and there is nothing to resume.
+  // The cluster works, and another check could not tell more. An objective that is not shown to be met counts as
+  // missed, and there is nothing to resume.
   const unknownLoss = explainUnknownLoss(context)
   if (unknownLoss !== null) return unverified(`kdr cannot tell whether records were lost: ${unknownLoss}`, 'breached')
   const verified = `recovered and verified${describeLossWindow(context)}`
@@ -174,14 +222,19 @@ const judgeCompletedRun = (context: RunContext): RunEnd => {
 }
 
 const judgeFailedRun = (context: RunContext, error: unknown): RunEnd => {
-  if (error instanceof RunHalt) return { outcome: error.outcome, exit: error.exit, why: error.message, hint: error.hint }
+  if (error instanceof RunHalt)
+    return { outcome: error.outcome, exit: error.exit, why: error.message, hint: error.hint }
   if (!(error instanceof KdrError)) throw error
   const { message: why, hint = null } = error
   if (error.code === 'approval-missing')
-    return context.changed ? { outcome: 'stopped', exit: 'stopped', why, hint } : { outcome: 'refused', exit: 'approvalMissing', why, hint }
+    return context.changed
+      ? { outcome: 'stopped', exit: 'stopped', why, hint }
+      : { outcome: 'refused', exit: 'approvalMissing', why, hint }
   if (error.code === 'journal-failed' || error.code === 'lock-lost') {
     if (context.open.size > 0) return { outcome: 'unknown', exit: 'unknown', why, hint }
-    return context.changed ? { outcome: 'stopped', exit: 'stopped', why, hint } : { outcome: 'failed', exit: 'failed', why, hint }
+    return context.changed
+      ? { outcome: 'stopped', exit: 'stopped', why, hint }
+      : { outcome: 'failed', exit: 'failed', why, hint }
   }
   return { outcome: 'failed', exit: error.exit, why, hint }
 }

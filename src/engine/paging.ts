@@ -9,7 +9,8 @@ import { formatDuration, formatInstant, type Millis, minutes, plural, seconds } 
 import type { RunContext } from './context.ts'
 import type { RunEvent } from './events.ts'
 
-// Delivers one message to one channel. PagerDuty, Opsgenie and Slack all ask for a retry after 429, 5xx and network errors.
+// Delivers one message to one channel. PagerDuty, Opsgenie and Slack all ask for a retry after 429, 5xx and network
+// errors.
 
 const ATTEMPT_TIMEOUT_MS: Millis = seconds(10)
 /** The pause doubles after each attempt. */
@@ -29,8 +30,14 @@ export class RetryingPageSender {
     this.#clock = clock
   }
 
-  /** null: the service has accepted the message; otherwise why it was not delivered. `onRetry` gets the first error that kdr retries. */
-  async deliver(send: (signal: AbortSignal) => Promise<void>, onRetry: (error: string) => void): Promise<string | null> {
+  /**
+   * null: the service has accepted the message; otherwise why it was not delivered. `onRetry` gets the first error that
+   * kdr retries.
+   */
+  async deliver(
+    send: (signal: AbortSignal) => Promise<void>,
+    onRetry: (error: string) => void,
+  ): Promise<string | null> {
     const clock = this.#clock
     const giveUpAt = clock.monotonic() + RETRY_TIMEOUT_MS
     let backoff = BACKOFF_MS.first
@@ -51,7 +58,9 @@ export class RetryingPageSender {
   endWithin(limit: Millis, interrupt?: AbortSignal): void {
     this.#deadline = this.#clock.monotonic() + limit
     const stop = () => this.stop()
-    this.#clock.sleep(limit, interrupt === undefined ? this.#stop.signal : AbortSignal.any([interrupt, this.#stop.signal])).then(stop, stop)
+    this.#clock
+      .sleep(limit, interrupt === undefined ? this.#stop.signal : AbortSignal.any([interrupt, this.#stop.signal]))
+      .then(stop, stop)
     this.#ending.abort()
   }
 
@@ -71,17 +80,23 @@ export class RetryingPageSender {
       if (stop.aborted) return new Error('kdr has ended before an answer came')
       if (!signal.aborted) return error instanceof TransientError ? error : new Error(errorMessage(error))
       const timeoutText = `no answer within ${formatDuration(ATTEMPT_TIMEOUT_MS)}`
-      return error instanceof TransientError ? new TransientError(timeoutText, { code: error.code }) : new Error(timeoutText)
+      return error instanceof TransientError
+        ? new TransientError(timeoutText, { code: error.code })
+        : new Error(timeoutText)
     }
   }
 
-  /** Returns the next backoff. A new deadline cuts kdr's own pause short and starts the backoff again, but never the pause that the service asked for. */
+  /**
+   * Returns the next backoff. A new deadline cuts kdr's own pause short and starts the backoff again, but never the
+   * pause that the service asked for.
+   */
   async #pause(backoff: Millis, retryAfter: Millis): Promise<Millis> {
     const clock = this.#clock
     const hadDeadline = this.#ending.signal.aborted
     const ignoreAbort = () => {}
     if (retryAfter > 0) await clock.sleep(retryAfter, this.#stop.signal).catch(ignoreAbort)
-    if (backoff > retryAfter) await clock.sleep(backoff - retryAfter, (hadDeadline ? this.#stop : this.#ending).signal).catch(ignoreAbort)
+    if (backoff > retryAfter)
+      await clock.sleep(backoff - retryAfter, (hadDeadline ? this.#stop : this.#ending).signal).catch(ignoreAbort)
     return hadDeadline === this.#ending.signal.aborted ? Math.min(backoff * 2, BACKOFF_MS.longest) : BACKOFF_MS.first
   }
 }
@@ -122,10 +137,13 @@ class RunPager {
     if (event.type === 'rto.used') {
       const { percent, rtoTargetSeconds } = event
       const time = formatDuration(rtoTargetSeconds * 1000)
-      const text = percent < 100 ? `has used ${percent} % of its ${time}` : `has missed its time target of ${time} and goes on`
+      const text =
+        percent < 100 ? `has used ${percent} % of its ${time}` : `has missed its time target of ${time} and goes on`
       this.#trigger(({ at }) => at === percent, { cause: 'time', text: this.#sentence(text), percent })
-    } else if (event.type === 'gate.asked') this.#startAnswerTimer(`waits for an answer: ${event.gate.text[0] ?? event.key}`)
-    else if (event.type === 'step.failed' && this.#context.deps.failureHandler.by === 'operator') this.#startAnswerTimer(`waits for a decision: ${event.why}`)
+    } else if (event.type === 'gate.asked')
+      this.#startAnswerTimer(`waits for an answer: ${event.gate.text[0] ?? event.key}`)
+    else if (event.type === 'step.failed' && this.#context.deps.failureHandler.by === 'operator')
+      this.#startAnswerTimer(`waits for a decision: ${event.why}`)
     else if (event.type === 'gate.answered' || event.type === 'failure.answered') this.#stopAnswerTimer()
     else if (event.type === 'run.finished') this.#onRunFinished(event)
   }
@@ -138,7 +156,10 @@ class RunPager {
     // The Ctrl-C that stopped the run must not also stop the message about it.
     this.#sender.endWithin(CLOSE_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
     const done = this.#schedule(CLOSE_NOTICE_MS, () =>
-      this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ${plural(this.#pending.size, 'message')}`),
+      this.#note(
+        `the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ` +
+          `${plural(this.#pending.size, 'message')}`,
+      ),
     )
     await Promise.allSettled(this.#pending.keys())
     done.abort()
@@ -162,13 +183,21 @@ class RunPager {
       this.#resolve({ cause: 'over', text: this.#sentence(`has ended: ${why}`), outcome })
       return
     }
-    if (outcome === 'unknown') this.#trigger(this.#selectReachedLevels(), { cause: 'unknown', text: this.#sentence(`has an unknown outcome: ${why}`), outcome })
+    if (outcome === 'unknown')
+      this.#trigger(this.#selectReachedLevels(), {
+        cause: 'unknown',
+        text: this.#sentence(`has an unknown outcome: ${why}`),
+        outcome,
+      })
     else {
       const text = this.#sentence(`has ended without a verified recovery (${outcome}): ${why}`)
       this.#trigger((level) => this.#alertsOf(level).length > 0, { cause: 'unresolved', text, outcome })
     }
     if (this.#alerts.length > 0 && this.#context.deps.mode !== 'drill')
-      this.#note(`the incident stays open: the outcome is ${outcome}, and only a verified recovery of this run resolves its alerts`)
+      this.#note(
+        `the incident stays open: the outcome is ${outcome}, ` +
+          'and only a verified recovery of this run resolves its alerts',
+      )
   }
 
   /** The journal has the role without secrets. */
@@ -187,7 +216,10 @@ class RunPager {
   #startAnswerTimer(text: string): void {
     this.#stopAnswerTimer()
     const { answerTimeout } = this.#notifier
-    const message = { cause: 'waiting', text: this.#sentence(`${text} (for ${formatDuration(answerTimeout)})`) } as const
+    const message = {
+      cause: 'waiting',
+      text: this.#sentence(`${text} (for ${formatDuration(answerTimeout)})`),
+    } as const
     this.#answerTimer = this.#schedule(answerTimeout, () => this.#trigger(this.#selectReachedLevels(), message))
   }
 
@@ -197,7 +229,12 @@ class RunPager {
   }
 
   #recipientsOf(level: EscalationLevel): readonly PageRecipient[] {
-    return level.channels.map((by, channel) => ({ level: this.#notifier.levels.indexOf(level), channel, role: level.role, by }))
+    return level.channels.map((by, channel) => ({
+      level: this.#notifier.levels.indexOf(level),
+      channel,
+      role: level.role,
+      by,
+    }))
   }
 
   #trigger(shouldCall: (level: EscalationLevel) => boolean, message: PageDraft): void {
@@ -220,16 +257,24 @@ class RunPager {
       const page = this.#buildPage(message, null, keys)
       for (const to of this.#recipientsOf(level)) this.#send(to, page, () => this.#deliverResolve(to, page))
     }
-    for (const { key, role } of left) this.#note(`the alert ${key} stays open: the configuration no longer says how to call ${role}`)
+    for (const { key, role } of left)
+      this.#note(`the alert ${key} stays open: the configuration no longer says how to call ${role}`)
   }
 
-  /** A pager takes one request for each alert. Each one waits for its trigger, which would otherwise open the alert again. */
+  /**
+   * A pager takes one request for each alert. Each one waits for its trigger, which would otherwise open the alert
+   * again.
+   */
   async #deliverResolve(to: PageRecipient, page: PageMessage): Promise<string | null> {
     const earlier = [...this.#pending].filter(([, { level, channel }]) => level === to.level && channel === to.channel)
-    const batches = this.#notifier.keepsAlerts(to.level, to.channel) ? page.resolves.map((key) => [key]) : [page.resolves]
+    const batches = this.#notifier.keepsAlerts(to.level, to.channel)
+      ? page.resolves.map((key) => [key])
+      : [page.resolves]
     const errors = await Promise.all(
       batches.map(async (resolves) => {
-        await Promise.allSettled(earlier.flatMap(([sending, { alert }]) => (alert !== null && resolves.includes(alert) ? [sending] : [])))
+        await Promise.allSettled(
+          earlier.flatMap(([sending, { alert }]) => (alert !== null && resolves.includes(alert) ? [sending] : [])),
+        )
         return this.#deliver(to, { ...page, resolves })
       }),
     )
@@ -243,10 +288,26 @@ class RunPager {
     )
   }
 
-  #buildPage({ cause, text, percent = null, outcome = null }: PageDraft, alert: string | null, resolves: readonly string[]): PageMessage {
+  #buildPage(
+    { cause, text, percent = null, outcome = null }: PageDraft,
+    alert: string | null,
+    resolves: readonly string[],
+  ): PageMessage {
     const { deps, past, cluster } = this.#context
     const origin = { by: `${deps.actor.user}@${deps.actor.host}`, at: formatInstant(deps.ports.clock.now()) }
-    return { schema: 'kdr/page/1', cause, text, cluster, run: past.run, title: deps.scenario.title, percent, outcome, alert, resolves, ...origin }
+    return {
+      schema: 'kdr/page/1',
+      cause,
+      text,
+      cluster,
+      run: past.run,
+      title: deps.scenario.title,
+      percent,
+      outcome,
+      alert,
+      resolves,
+      ...origin,
+    }
   }
 
   /** Journals the message, then sends it in the background. */

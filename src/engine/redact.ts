@@ -1,18 +1,33 @@
-// Hides secrets in all text that leaves kdr: known secret values in every encoding, and values whose name shows that they are secret.
-// Pure. This is the last protection, never the only one.
+// Hides secrets in all text that leaves kdr: known secret values in every encoding, and values whose name shows that
+// they are secret. Pure. This is the last protection, never the only one.
 import { unique } from '../collections.ts'
 
 export const REDACTED = '‹redacted›'
 
 const MIN_SECRET_CHARS = 4
 /** Common values that a variable with a secret-looking name may have, and that are no secret. */
-const NON_SECRET_VALUES = new Set(['true', 'false', 'null', 'none', 'undefined', 'yes', 'enabled', 'disabled', 'required'])
+const NON_SECRET_VALUES = new Set([
+  'true',
+  'false',
+  'null',
+  'none',
+  'undefined',
+  'yes',
+  'enabled',
+  'disabled',
+  'required',
+])
 const SECRET_ENV_PATTERN = /PASSWORD|PASSWD|SECRET|TOKEN|APIKEY|API_KEY|PRIVATE_KEY|CREDENTIAL/i
 
 /** Values of environment variables whose names look like secrets. */
 export const findEnvSecrets = (environment: Readonly<Record<string, string | undefined>>): readonly string[] =>
   Object.entries(environment).flatMap(([name, value]) =>
-    value !== undefined && SECRET_ENV_PATTERN.test(name) && value.length >= MIN_SECRET_CHARS && !NON_SECRET_VALUES.has(value.toLowerCase()) ? [value] : [],
+    value !== undefined &&
+    SECRET_ENV_PATTERN.test(name) &&
+    value.length >= MIN_SECRET_CHARS &&
+    !NON_SECRET_VALUES.has(value.toLowerCase())
+      ? [value]
+      : [],
   )
 
 const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
@@ -20,13 +35,20 @@ const escapeJson = (text: string): string => JSON.stringify(text).slice(1, -1)
 const listUrlEncodings = (secret: string): readonly string[] => {
   try {
     const encoded = encodeURIComponent(secret)
-    return [encoded, encoded.replaceAll('%20', '+'), encoded.replace(/%[0-9A-F]{2}/g, (code) => code.toLowerCase()), encodeURI(secret)]
+    return [
+      encoded,
+      encoded.replaceAll('%20', '+'),
+      encoded.replace(/%[0-9A-F]{2}/g, (code) => code.toLowerCase()),
+      encodeURI(secret),
+    ]
   } catch {
     return [] // a lone surrogate has no URL form
   }
 }
 
-/** The part of its base64 form that does not depend on the text before and after it, for each of the three alignments. */
+/**
+ * The part of its base64 form that does not depend on the text before and after it, for each of the three alignments.
+ */
 const listBase64Encodings = (secret: string): readonly string[] =>
   [0, 1, 2].flatMap((offset) => {
     const bytes = Buffer.concat([Buffer.alloc(offset), Buffer.from(secret)])
@@ -42,7 +64,10 @@ const listEncodings = (secret: string): readonly string[] => [
   ...listBase64Encodings(secret),
 ]
 
-/** Replaces every part of the text that known values cover. Overlapping parts are joined, so that no recognisable rest of a value stays. */
+/**
+ * Replaces every part of the text that known values cover. Overlapping parts are joined, so that no recognisable rest
+ * of a value stays.
+ */
 const redactKnownValues = (text: string, encodings: readonly string[]): string => {
   const ranges: [number, number][] = []
   for (const form of encodings) {
@@ -59,10 +84,14 @@ const redactKnownValues = (text: string, encodings: readonly string[]): string =
   return result + text.slice(end)
 }
 
-/** A quoted value, plain or inside a JSON string, or a bare word that ends before any character that could close a quote around it. */
+/**
+ * A quoted value, plain or inside a JSON string, or a bare word that ends before any character that could close a quote
+ * around it.
+ */
 const VALUE_SOURCE = String.raw`\\"(?:[^"\\]|\\\\.)*\\"|"(?:[^"\\]|\\.)*"|'[^'\n]*'|(?![[{‹])(?:\\(?!["nrt\\])|[^\s"'\\,;&)}\]])+`
 /** Words in a name that mark its value as secret. */
-const SECRET_WORD_PATTERN = /passw(?:or)?d|passphrase|secret|token|api[-_]?key|private[-_]?key|access[-_]?key|credentials?/gi
+const SECRET_WORD_PATTERN =
+  /passw(?:or)?d|passphrase|secret|token|api[-_]?key|private[-_]?key|access[-_]?key|credentials?/gi
 const NAME_CHAR_PATTERN = /[\w.-]/
 const ASSIGNMENT_PATTERN = new RegExp(String.raw`(\\?["']?\s*[=:]\s*)(${VALUE_SOURCE})`, 'iy')
 /** "invalid credentials: the server said": here a sentence follows, not a value. */
@@ -73,12 +102,18 @@ const matchAt = (pattern: RegExp, text: string, at: number): RegExpExecArray | n
   return pattern.exec(text)
 }
 
-/** Part of an error message, not a name with its value. The same is true of the file in "/etc/passwd: permission denied". */
+/**
+ * Part of an error message, not a name with its value. The same is true of the file in "/etc/passwd: permission
+ * denied".
+ */
 const isProse = (text: string, from: number, to: number): boolean =>
   (text[from - 1] === '/' && text.startsWith(': ', to)) ||
-  (PROSE_PATTERNS.ends.test(text.slice(Math.max(from, to - 12), to)) && matchAt(PROSE_PATTERNS.goesOn, text, to) !== null)
+  (PROSE_PATTERNS.ends.test(text.slice(Math.max(from, to - 12), to)) &&
+    matchAt(PROSE_PATTERNS.goesOn, text, to) !== null)
 
-/** A bare value after a quoted key is JSON: the replacement gets the key's quotes, so that the text stays valid JSON. */
+/**
+ * A bare value after a quoted key is JSON: the replacement gets the key's quotes, so that the text stays valid JSON.
+ */
 const replaceValue = (key: string, value: string): string => {
   if (/^(true|false|null)$/.test(value)) return key + value
   const quote = /^(\\"|"|')/.exec(value)?.[1] ?? /(\\"|")\s*:\s*$/.exec(key)?.[1] ?? ''
@@ -86,14 +121,18 @@ const replaceValue = (key: string, value: string): string => {
 }
 
 /**
- * Hides values after names that mark them as secret. It finds the marking word first and then the rest of the name: one pattern for the
- * whole name would start again at every character of a long word.
+ * Hides values after names that mark them as secret. It finds the marking word first and then the rest of the name: one
+ * pattern for the whole name would start again at every character of a long word.
  */
 const redactNamedValues = (text: string): string => {
   let result = ''
   let done = 0
   let next = 0
-  for (let found = matchAt(SECRET_WORD_PATTERN, text, 0); found !== null; found = matchAt(SECRET_WORD_PATTERN, text, next)) {
+  for (
+    let found = matchAt(SECRET_WORD_PATTERN, text, 0);
+    found !== null;
+    found = matchAt(SECRET_WORD_PATTERN, text, next)
+  ) {
     let from = found.index
     while (from > next && NAME_CHAR_PATTERN.test(text[from - 1] ?? ' ')) from -= 1
     next = found.index + found[0].length
@@ -117,7 +156,11 @@ const redactPrivateKeys = (text: string): string => {
   let result = ''
   let done = 0
   let end = matchAt(KEY_END_PATTERN, text, 0)
-  for (let found = matchAt(KEY_BEGIN_PATTERN, text, 0); found !== null; found = matchAt(KEY_BEGIN_PATTERN, text, done)) {
+  for (
+    let found = matchAt(KEY_BEGIN_PATTERN, text, 0);
+    found !== null;
+    found = matchAt(KEY_BEGIN_PATTERN, text, done)
+  ) {
     const body = found.index + found[0].length
     while (end !== null && end.index < body) end = matchAt(KEY_END_PATTERN, text, end.index + end[0].length)
     result += text.slice(done, found.index) + REDACTED
@@ -134,15 +177,23 @@ const REDACTION_RULES: readonly RedactionRule[] = [
     /(sasl\.jaas\.config\\?"?\s*[=:]\s*)("(?:[^"\\]|\\.)*"|\\"(?:[^"\\]|\\\\.)*\\"|(?:\\"(?:[^"\\]|\\\\.)*\\"|"[^"\n]*"|[^;"\n])*;?)/gi,
     (_, key = '', value = '') => replaceValue(key, value),
   ],
-  [/(authorization\\?"?\s*[=:]\s*\\?["']?)((?:[A-Za-z][\w-]*\s+)?)([^\s"'\\,]+)/gi, (_, key = '', scheme = '') => `${key}${scheme}${REDACTED}`],
+  [
+    /(authorization\\?"?\s*[=:]\s*\\?["']?)((?:[A-Za-z][\w-]*\s+)?)([^\s"'\\,]+)/gi,
+    (_, key = '', scheme = '') => `${key}${scheme}${REDACTED}`,
+  ],
   [/\b((?:Bearer|Basic)\s+)[A-Za-z0-9._~+/-]{8,}=*/g, (_, scheme = '') => `${scheme}${REDACTED}`],
   [/((?<=[a-z0-9+.-]):\/\/[^\s/:@"']*:)[^\s/@"']+@/gi, (_, before = '') => `${before}${REDACTED}@`],
   [/\b(?:AKIA|ASIA)[0-9A-Z]{16}\b/g, () => REDACTED],
 ]
 
-/** Values with fewer than 4 characters are not hidden: half of every line would disappear, and the values could still be guessed. */
+/**
+ * Values with fewer than 4 characters are not hidden: half of every line would disappear, and the values could still be
+ * guessed.
+ */
 export const createRedactor = (secrets: readonly string[]): ((text: string) => string) => {
-  const values = secrets.flatMap((secret) => [secret, secret.trim()]).filter((secret) => secret.length >= MIN_SECRET_CHARS)
+  const values = secrets
+    .flatMap((secret) => [secret, secret.trim()])
+    .filter((secret) => secret.length >= MIN_SECRET_CHARS)
   const encodings = unique(values.flatMap(listEncodings)).sort((a, b) => b.length - a.length)
   return (text) => {
     let result = redactPrivateKeys(redactKnownValues(text, encodings))

@@ -1,6 +1,6 @@
-// The interpreter of a dry run. It walks through the list on the live survey and, after each withheld effect or wait, continues with the
-// state that the step expects. So it reaches the last step and shows every gate, command and refusal. It has no write ports, so nothing
-// here can act.
+// The interpreter of a dry run. It walks through the list on the live survey and, after each withheld effect or wait,
+// continues with the state that the step expects. So it reaches the last step and shows every gate, command and
+// refusal. It has no write ports, so nothing here can act.
 import { EXIT_CODES } from '../errors.ts'
 import type { Survey } from '../model/survey.ts'
 import { raceAbort } from '../ports/async.ts'
@@ -38,7 +38,12 @@ export interface RehearsalResult extends RunResult {
 
 /** A plan takes no time and loses nothing. */
 const NOT_MEASURED = { rtoSeconds: null, rpoRecords: null, rpoSeconds: null, lossAccepted: [] } as const
-const REHEARSED = { outcome: 'unverified', exit: 'ok', message: 'dry run: kdr changed nothing and did not evaluate the verification', hint: null } as const
+const REHEARSED = {
+  outcome: 'unverified',
+  exit: 'ok',
+  message: 'dry run: kdr changed nothing and did not evaluate the verification',
+  hint: null,
+} as const
 
 /** Previews a run: exit 0 if it could begin, 5 if something refuses, 7 if something important is unknown. */
 export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<RehearsalResult> => {
@@ -52,7 +57,10 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
   }
   const live = createReadWorld(deps, notes, { saveEvidence: keep, saveFile: async (name) => keep(name) })
   const show: RehearsalState['show'] = (entry) =>
-    deps.events({ at: formatInstant(deps.ports.clock.now()), ...(mapStrings(entry, deps.redact) as JournalEntry) } as RunEvent)
+    deps.events({
+      at: formatInstant(deps.ports.clock.now()),
+      ...(mapStrings(entry, deps.redact) as JournalEntry),
+    } as RunEvent)
   const rehearsal: RehearsalState = {
     deps,
     cluster: target.cluster,
@@ -62,15 +70,36 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
     gates: [],
     savedFiles,
     show,
-    // One survey for the whole walk, so that the preview shows a single moment, even if a hung broker makes each survey slow.
+    // One survey for the whole walk, so that the preview shows a single moment, even if a hung broker makes each survey
+    // slow.
     world: { ...live, survey: async (aspects) => rehearsal.projected ?? notes.last ?? live.survey(aspects) },
   }
-  show(buildRunStarted(deps, target, { run: 'dry-run', options: null, mode: 'dry-run', pastRunsSeconds: [], fence: 0, planDigest: '' }))
+  show(
+    buildRunStarted(deps, target, {
+      run: 'dry-run',
+      options: null,
+      mode: 'dry-run',
+      pastRunsSeconds: [],
+      fence: 0,
+      planDigest: '',
+    }),
+  )
   await walkRunbook(deps.scenario.steps(deps.options as never), createDryRunInterpreter(rehearsal))
   const { halt, lacksData, gates } = rehearsal
   const { outcome, exit, message: why, hint } = halt ?? REHEARSED
   show({ type: 'run.finished', run: 'dry-run', outcome, exitCode: EXIT_CODES[exit].code, ...NOT_MEASURED, why, hint })
-  return { run: 'dry-run', outcome, exit, why, hint, ...NOT_MEASURED, survey: notes.last, finding: {}, gates, lacksData }
+  return {
+    run: 'dry-run',
+    outcome,
+    exit,
+    why,
+    hint,
+    ...NOT_MEASURED,
+    survey: notes.last,
+    finding: {},
+    gates,
+    lacksData,
+  }
 }
 
 const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => ({
@@ -88,7 +117,13 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
       const taken = 'branch' in picked && picked.branch === branch.id
       if (isCertain && !taken) continue
       rehearsal.projected = before
-      rehearsal.show({ type: 'choice.previewed', choose: part.id, title: part.title, branch: branch.id, when: branch.when })
+      rehearsal.show({
+        type: 'choice.previewed',
+        choose: part.id,
+        title: part.title,
+        branch: branch.id,
+        when: branch.when,
+      })
       await walkBranch(branch)
       if (taken) after = rehearsal.projected
     }
@@ -99,7 +134,14 @@ const createDryRunInterpreter = (rehearsal: RehearsalState): StepInterpreter => 
       await rehearseStep(rehearsal, step, key)
     } catch (error) {
       if (!(error instanceof UndecidedError)) throw error
-      rehearsal.show({ type: 'step.withheld', step: step.id, key, gate: null, evaluated: false, why: `no preview: ${error.message}` })
+      rehearsal.show({
+        type: 'step.withheld',
+        step: step.id,
+        key,
+        gate: null,
+        evaluated: false,
+        why: `no preview: ${error.message}`,
+      })
     }
   },
 })
@@ -116,18 +158,33 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   const resolution = await raceAbort(step.resolve({ ...world, reportProgress }), deps.interrupt.signal)
   const wouldSave = rehearsal.savedFiles.slice(before)
   if ('nothing' in resolution) return show({ type: 'step.nothing', ...at, why: resolution.nothing })
-  if ('blocked' in resolution || 'unknown' in resolution) return recordFailure(rehearsal, step, key, toResolutionFailure(resolution))
+  if ('blocked' in resolution || 'unknown' in resolution)
+    return recordFailure(rehearsal, step, key, toResolutionFailure(resolution))
   const { target } = resolution
   const now = await world.survey()
   if (isWriteStep(step)) previewWriteStep(rehearsal, step, key, target, now)
   else {
-    show({ type: 'step.preview', ...at, preview: step.preview(target, deps.ports.platform.commands), effect: 'read', projected: rehearsal.projected !== null })
+    show({
+      type: 'step.preview',
+      ...at,
+      preview: step.preview(target, deps.ports.platform.commands),
+      effect: 'read',
+      projected: rehearsal.projected !== null,
+    })
     if (step.proves !== undefined) withhold('not evaluated: a dry run cannot verify', false)
     else if (wouldSave.length > 0) withhold(`would save ${wouldSave.join(', ')}`)
     else if (step.done(now, target).state !== 'done') withhold(`would wait: ${step.done(now, target).detail}`)
     else {
       step.onDecided?.(target)
-      return show({ type: 'step.settled', ...at, effect: 'read', target: null, detail: step.done(now, target).detail, seconds: 0, proves: null })
+      return show({
+        type: 'step.settled',
+        ...at,
+        effect: 'read',
+        target: null,
+        detail: step.done(now, target).detail,
+        seconds: 0,
+        proves: null,
+      })
     }
   }
   step.onDecided?.(target)
@@ -136,7 +193,13 @@ const rehearseStep = async (rehearsal: RehearsalState, step: Step, key: string):
   if (expected !== now) rehearsal.projected = expected
 }
 
-const previewWriteStep = (rehearsal: RehearsalState, step: WriteStep<unknown> & Step, key: string, target: unknown, now: Survey): void => {
+const previewWriteStep = (
+  rehearsal: RehearsalState,
+  step: WriteStep<unknown> & Step,
+  key: string,
+  target: unknown,
+  now: Survey,
+): void => {
   const { refused, forced } = runGuards(step, now, target, rehearsal.deps.force)
   const preview = step.preview(target, rehearsal.deps.ports.platform.commands)
   const effect = computeStepEffect(step, target, forced)
@@ -146,17 +209,31 @@ const previewWriteStep = (rehearsal: RehearsalState, step: WriteStep<unknown> & 
     rehearsal.show({ type: 'guard.refused', step: step.id, key, guard, because, protects, forced: false })
     // On a projected survey a guard without information has no result yet. It runs again before the step acts.
     const lacksData = refused.lacksData === true
-    if (!lacksData || rehearsal.projected === null) recordFailure(rehearsal, step, key, toRefusalFailure(refused), lacksData)
+    if (!lacksData || rehearsal.projected === null)
+      recordFailure(rehearsal, step, key, toRefusalFailure(refused), lacksData)
   }
   const gate = buildGate({ step, target, preview, forced, cluster: rehearsal.cluster })
   if (gate !== null) rehearsal.gates.push(gate)
   rehearsal.show({ type: 'step.withheld', step: step.id, key, gate, evaluated: true, why: 'withheld' })
 }
 
-const recordFailure = (rehearsal: RehearsalState, step: Step, key: string, failure: StepFailure, lacksData = failure.kind === 'unknown'): void => {
+const recordFailure = (
+  rehearsal: RehearsalState,
+  step: Step,
+  key: string,
+  failure: StepFailure,
+  lacksData = failure.kind === 'unknown',
+): void => {
   if (rehearsal.halt === null) {
     rehearsal.halt = toRunHalt(failure, false)
     rehearsal.lacksData = lacksData
   }
-  rehearsal.show({ type: 'step.failed', step: step.id, key, why: failure.message, hint: failure.hint, kind: failure.kind })
+  rehearsal.show({
+    type: 'step.failed',
+    step: step.id,
+    key,
+    why: failure.message,
+    hint: failure.hint,
+    kind: failure.kind,
+  })
 }

@@ -19,7 +19,8 @@ export interface PastStep {
   readonly settledAt?: { readonly first: number; readonly last: number }
 }
 
-export interface RunState extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest'> {
+export interface RunState
+  extends Pick<RunStarted, 'run' | 'scenario' | 'identity' | 'cluster' | 'options' | 'planDigest'> {
   readonly startedAt: number
   readonly steps: ReadonlyMap<string, PastStep>
   readonly choices: ReadonlyMap<string, string>
@@ -31,11 +32,17 @@ export interface RunState extends Pick<RunStarted, 'run' | 'scenario' | 'identit
   readonly skipped: ReadonlyMap<string, string>
   /** Partitions whose loss was accepted at a gate, for example `orders-3`, or `all`. */
   readonly lossAccepted: ReadonlySet<string>
-  /** The length of the lost period in seconds, from the last step that reported one; null: it was not known; undefined: no step has reported one. */
+  /**
+   * The length of the lost period in seconds, from the last step that reported one; null: it was not known; undefined:
+   * no step has reported one.
+   */
   readonly lossSeconds: number | null | undefined
   /** Marks of the RTO objective that were already reported, in percent. */
   readonly rtoMarks: ReadonlySet<number>
-  /** When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired again. */
+  /**
+   * When each step first proved the recovery; empty if a check has failed since then, or the cluster had to be repaired
+   * again.
+   */
   readonly proved: ReadonlyMap<string, Instant>
   /** The alerts that the run may have opened, oldest first. */
   readonly alerts: readonly OpenedAlert[]
@@ -70,12 +77,27 @@ export const replayJournal = (lines: readonly JournalLine[]): RunState | null =>
   const draft = createRunStateDraft()
   for (const line of lines) applyJournalLine(draft, line)
   const { run, scenario, identity, cluster, options, planDigest } = first
-  return { run, scenario, identity, cluster, options, planDigest, startedAt: parseInstant(first.at), alerts: listOpenedAlerts(lines, run), ...draft }
+  return {
+    run,
+    scenario,
+    identity,
+    cluster,
+    options,
+    planDigest,
+    startedAt: parseInstant(first.at),
+    alerts: listOpenedAlerts(lines, run),
+    ...draft,
+  }
 }
 
-/** A message counts from its first attempt: it may have arrived without an answer. An older kdr used one key for the whole run. */
+/**
+ * A message counts from its first attempt: it may have arrived without an answer. An older kdr used one key for the
+ * whole run.
+ */
 const listOpenedAlerts = (lines: readonly JournalLine[], run: string): readonly OpenedAlert[] => {
-  const alerts = lines.flatMap((line) => (line.type === 'page.begun' && line.cause !== 'over' ? [{ key: line.alert ?? `kdr-${run}`, role: line.role }] : []))
+  const alerts = lines.flatMap((line) =>
+    line.type === 'page.begun' && line.cause !== 'over' ? [{ key: line.alert ?? `kdr-${run}`, role: line.role }] : [],
+  )
   return [...new Map(alerts.map((alert) => [`${alert.key} ${alert.role}`, alert])).values()]
 }
 
@@ -94,7 +116,8 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
       draft.asked = line.gate
       return
     case 'gate.answered':
-      if (line.approved && draft.asked !== null) for (const name of listGateLosses(draft.asked)) draft.lossAccepted.add(name)
+      if (line.approved && draft.asked !== null)
+        for (const name of listGateLosses(draft.asked)) draft.lossAccepted.add(name)
       return
     case 'step.intent':
       if (!isHarmlessEffect(line.effect)) {
@@ -102,7 +125,12 @@ const applyJournalLine = (draft: RunStateDraft, line: JournalLine): void => {
         draft.changedAt ??= line.seq
         if (line.optional !== true) invalidateProofs(draft)
       }
-      draft.steps.set(line.key, { status: 'intent', target: decodeJournalValue(line.target), effect: line.effect, preview: line.preview })
+      draft.steps.set(line.key, {
+        status: 'intent',
+        target: decodeJournalValue(line.target),
+        effect: line.effect,
+        preview: line.preview,
+      })
       return
     case 'step.settled':
       draft.skipped.delete(line.key)

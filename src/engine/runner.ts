@@ -16,7 +16,13 @@ import { buildRunStarted, RunContext } from './context.ts'
 import type { JournalEntry } from './events.ts'
 import type { RunDeps, RunResult } from './interaction.ts'
 import { Journal, readJournal } from './journal.ts'
-import { decodeJournalValue, encodeJournalValue, fillMissingOptions, mapStrings, restoreRedactedOptions } from './journal-values.ts'
+import {
+  decodeJournalValue,
+  encodeJournalValue,
+  fillMissingOptions,
+  mapStrings,
+  restoreRedactedOptions,
+} from './journal-values.ts'
 import { createLiveInterpreter } from './live.ts'
 import { RunHalt, runToEnd } from './outcome.ts'
 import { startPaging } from './paging.ts'
@@ -25,10 +31,13 @@ import { isRunFinal, replayJournal } from './run-state.ts'
 import { type RunbookPart, walkRunbook } from './step.ts'
 import { noteOpenIntents, skipRemovedSteps } from './step-migration.ts'
 
-// Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run does not repeat marks
-// that were already reported.
+// Reports how much of the RTO objective is used, once for each mark, also during waits and questions. A resumed run
+// does not repeat marks that were already reported.
 
-/** Starts to watch and returns a function that stops it. The watch also ends with the last proof of the recovery, like the RTO clock. */
+/**
+ * Starts to watch and returns a function that stops it. The watch also ends with the last proof of the recovery, like
+ * the RTO clock.
+ */
 const watchRto = (context: RunContext): (() => void) => {
   const { deps, past, journal } = context
   const { clock } = deps.ports
@@ -41,7 +50,16 @@ const watchRto = (context: RunContext): (() => void) => {
       rpoSeconds: lostWindow?.known === true ? lostWindow.value / 1000 : null,
       rpoTargetSeconds: rpoWindow === undefined ? null : rpoWindow / 1000,
     }
-    if (!journal.tryRecord({ type: 'rto.used', percent, elapsedSeconds: elapsed / 1000, rtoTargetSeconds: rto / 1000, ...loss })) stopped.abort()
+    if (
+      !journal.tryRecord({
+        type: 'rto.used',
+        percent,
+        elapsedSeconds: elapsed / 1000,
+        rtoTargetSeconds: rto / 1000,
+        ...loss,
+      })
+    )
+      stopped.abort()
   }
   const next = (): void => {
     while (!stopped.signal.aborted && !context.clockStopped) {
@@ -64,7 +82,10 @@ const watchRto = (context: RunContext): (() => void) => {
 
 // Every run saves a survey before it changes anything. `kdr assess` later counts losses against it.
 
-/** Only the errors in `missing` can quote a secret. A redacted topic name would look like a lost topic, and a redacted number like lost records. */
+/**
+ * Only the errors in `missing` can quote a secret. A redacted topic name would look like a lost topic, and a redacted
+ * number like lost records.
+ */
 const redactSavedSurvey = (text: string, redact: (text: string) => string): string => {
   const survey = splitChecksum(JSON.parse(text)).content as { readonly missing?: unknown }
   return `${JSON.stringify(withChecksum({ ...survey, missing: mapStrings(survey.missing, redact) }))}\n`
@@ -78,8 +99,10 @@ async function* streamText(text: string): AsyncGenerator<Uint8Array> {
 const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise<void> => {
   const { baseline, interrupt, redact, timeout } = deps
   if (baseline === undefined) return
-  const noteMissingSurvey = (why: unknown) => journal.note(`no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}`)
-  if (timeout !== undefined) journal.note(`kdr saves a survey before the first step: this may take ${formatDuration(timeout)}`)
+  const noteMissingSurvey = (why: unknown) =>
+    journal.note(`no survey was saved before the run, so kdr assess needs an earlier one: ${errorMessage(why)}`)
+  if (timeout !== undefined)
+    journal.note(`kdr saves a survey before the first step: this may take ${formatDuration(timeout)}`)
   // The survey has its own deadline, which depends on the size of the cluster and on --timeout.
   const taken = await raceAbort(baseline(interrupt.signal), interrupt.signal)
     .then((text) => ({ text: redactSavedSurvey(text, redact) }))
@@ -94,12 +117,17 @@ const saveBaselineSurvey = async ({ deps, world, journal }: RunContext): Promise
   }
 }
 
-/** A digest of ids, effects and titles in order. If it differs at a resume, kdr reports that and continues by the step ids. */
+/**
+ * A digest of ids, effects and titles in order. If it differs at a resume, kdr reports that and continues by the step
+ * ids.
+ */
 const computePlanDigest = (parts: readonly RunbookPart[]): string => {
   const shape = (part: RunbookPart): unknown => {
     if (part.kind === 'step') return [part.id, part.effect, part.title]
     if (part.kind === 'phase') return [part.id, part.parts.map(shape)]
-    return part.kind === 'choose' ? [part.id, part.branches.map((branch) => [branch.id, branch.parts.map(shape)])] : [part.id]
+    return part.kind === 'choose'
+      ? [part.id, part.branches.map((branch) => [branch.id, branch.parts.map(shape)])]
+      : [part.id]
   }
   const text = JSON.stringify(parts.map(shape))
   return createHash('sha256').update(text).digest('hex').slice(0, 16)
@@ -111,7 +139,9 @@ const createRunId = (deps: RunDeps<never>): string => {
   return `${stamp}-${deps.scenario.id}-${deps.ports.clock.randomHex(3)}`
 }
 
-/** Runs a scenario from its first step. Throws `locked` (exit 8) before there is a run. Every other ending is a result. */
+/**
+ * Runs a scenario from its first step. Throws `locked` (exit 8) before there is a run. Every other ending is a result.
+ */
 export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunResult> => {
   const deps = given as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
@@ -122,8 +152,17 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
     const parts = deps.scenario.steps(deps.options)
     const { mode, pastRunsSeconds, config, clusterFlags } = deps
-    const plan = { run, options: encodeJournalValue(deps.options), mode, pastRunsSeconds, fence: lock.holder.fence, planDigest: computePlanDigest(parts) }
-    journal.record(buildRunStarted(deps, target, { ...plan, ...omitUndefined({ config: config || undefined, clusterFlags }) }))
+    const plan = {
+      run,
+      options: encodeJournalValue(deps.options),
+      mode,
+      pastRunsSeconds,
+      fence: lock.holder.fence,
+      planDigest: computePlanDigest(parts),
+    }
+    journal.record(
+      buildRunStarted(deps, target, { ...plan, ...omitUndefined({ config: config || undefined, clusterFlags }) }),
+    )
     if (deps.reason) journal.note(`reason: ${deps.reason}`)
     return await executeRun(deps, folder, journal, parts, true)
   } finally {
@@ -132,13 +171,17 @@ export const startRun = async <Options>(given: RunDeps<Options>): Promise<RunRes
 }
 
 /**
- * Continues a run after a crash or a stop, with new surveys and judgements. It uses the run's original options; `given` supplies options
- * that an older kdr did not have, and those that the journal must not have. If the run must not continue, it throws before any change.
+ * Continues a run after a crash or a stop, with new surveys and judgements. It uses the run's original options; `given`
+ * supplies options that an older kdr did not have, and those that the journal must not have. If the run must not
+ * continue, it throws before any change.
  */
 export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): Promise<RunResult> => {
   const folder = given.store.find(run)
   const past = loadRunState(folder)
-  const options = restoreRedactedOptions(fillMissingOptions(decodeJournalValue(past.options), given.options), given.options)
+  const options = restoreRedactedOptions(
+    fillMissingOptions(decodeJournalValue(past.options), given.options),
+    given.options,
+  )
   const deps = { ...given, options } as unknown as RunDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
   if (target.identity !== past.identity) {
@@ -149,13 +192,24 @@ export const resumeRun = async <Options>(given: RunDeps<Options>, run: string): 
     })
   }
   if (past.finished !== null && isRunFinal(past.finished))
-    throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, { code: 'run-finished', exit: 'usage', hint: `kdr runs show ${shellQuote(run)}` })
+    throw new KdrError(`run ${run} has finished: ${past.finished.outcome}`, {
+      code: 'run-finished',
+      exit: 'usage',
+      hint: `kdr runs show ${shellQuote(run)}`,
+    })
   const parts = deps.scenario.steps(deps.options)
   const lock = await deps.lock.acquire(target, run, deps.takeOver)
   try {
     const journal = new Journal(folder, { ...deps, clock: deps.ports.clock, check: () => lock.check() })
-    journal.record({ type: 'run.resumed', mode: deps.mode, actor: deps.actor, fence: lock.holder.fence, reason: deps.reason ?? null })
-    if (computePlanDigest(parts) !== past.planDigest) journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
+    journal.record({
+      type: 'run.resumed',
+      mode: deps.mode,
+      actor: deps.actor,
+      fence: lock.holder.fence,
+      reason: deps.reason ?? null,
+    })
+    if (computePlanDigest(parts) !== past.planDigest)
+      journal.note('another version of kdr began this run: kdr runs new steps and skips removed ones')
     return await executeRun(deps, folder, journal, parts, false)
   } finally {
     await lock.release()
@@ -174,7 +228,13 @@ export const loadRunState = (folder: RunFolder) => {
   })
 }
 
-const executeRun = async (deps: RunDeps<never>, folder: RunFolder, journal: Journal, parts: readonly RunbookPart[], fresh: boolean): Promise<RunResult> => {
+const executeRun = async (
+  deps: RunDeps<never>,
+  folder: RunFolder,
+  journal: Journal,
+  parts: readonly RunbookPart[],
+  fresh: boolean,
+): Promise<RunResult> => {
   const context = new RunContext(deps, folder, journal, loadRunState(folder), parts)
   const pager = startPaging(context)
   const stopRtoWatch = watchRto(context)
@@ -189,11 +249,32 @@ const executeRun = async (deps: RunDeps<never>, folder: RunFolder, journal: Jour
   context.samples.flush()
   const { outcome, examined, exit, why, rtoSeconds, rpoRecords, rpoSeconds, lossAccepted } = ending
   const measured = { rtoSeconds, rpoRecords, rpoSeconds, lossAccepted }
-  const hint = ending.hint ?? (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellQuote(folder.id)}` : null)
-  recordRunFinished(journal, { type: 'run.finished', run: folder.id, outcome, examined, exitCode: EXIT_CODES[exit].code, ...measured, why, hint })
+  const hint =
+    ending.hint ??
+    (exit === 'stopped' || exit === 'failed' || exit === 'unknown' ? `kdr runs resume ${shellQuote(folder.id)}` : null)
+  recordRunFinished(journal, {
+    type: 'run.finished',
+    run: folder.id,
+    outcome,
+    examined,
+    exitCode: EXIT_CODES[exit].code,
+    ...measured,
+    why,
+    hint,
+  })
   await pager?.close()
   journal.close()
-  return { run: folder.id, outcome, exit, ...measured, why, hint, survey: context.notes.last, finding: context.notes.finding, gates: context.gates }
+  return {
+    run: folder.id,
+    outcome,
+    exit,
+    ...measured,
+    why,
+    hint,
+    survey: context.notes.last,
+    finding: context.notes.finding,
+    gates: context.gates,
+  }
 }
 
 /** Shows how a run ended, even if the journal can no longer be written. */
@@ -212,26 +293,34 @@ const rehearseQuietly = (deps: RunDeps<never>): Promise<RehearsalResult> =>
 
 const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<void> => {
   const { approver, interrupt } = deps
-  // At a terminal, kdr shows the questions to come. A rehearsal that fails must not hold up the recovery, which can wait, ask and try again.
+  // At a terminal, kdr shows the questions to come. A rehearsal that fails must not hold up the recovery, which can
+  // wait, ask and try again.
   try {
     if (approver.previewGates !== undefined) approver.previewGates((await rehearseQuietly(deps)).gates)
   } catch (error) {
     interrupt.signal.throwIfAborted()
     journal.note(`kdr cannot list its questions beforehand: ${errorMessage(error)}`)
   }
-  // Without a terminal, kdr first rehearses the whole list, so that a missing flag or a refusal shows before any change.
+  // Without a terminal, kdr first rehearses the whole list, so that a missing flag or a refusal shows before any
+  // change.
   if (approver.missingFlags === undefined) return
   const plan = await rehearseWithRetry(deps, journal)
-  if (plan.outcome === 'refused' || plan.outcome === 'unknown') throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint)
+  if (plan.outcome === 'refused' || plan.outcome === 'unknown')
+    throw new RunHalt(plan.why, plan.outcome, plan.exit, plan.hint)
   const missing = approver.missingFlags(plan.gates)
   if (missing.length > 0) throw approvalMissingError(missing)
 }
 
-/** A rehearsal uses a single survey. If that lacks information, kdr takes new ones, for as long as a guard would wait. */
+/**
+ * A rehearsal uses a single survey. If that lacks information, kdr takes new ones, for as long as a guard would wait.
+ */
 const rehearseWithRetry = async (deps: RunDeps<never>, journal: Journal): Promise<RehearsalResult> => {
   // The first one may take hours, so the timeout counts from its end.
   const first = await rehearseQuietly(deps)
   if (first.lacksData) journal.note(`${first.why}; trying again for up to ${GUARD_RETRY_TIMEOUT_MS / 1000} s`)
   const schedule = { every: deps.pace.poll, timeout: GUARD_RETRY_TIMEOUT_MS, signal: deps.interrupt.signal }
-  return poll(deps.ports.clock, (attempt) => (attempt === 1 ? first : rehearseQuietly(deps)), { until: ({ lacksData }) => !lacksData, ...schedule })
+  return poll(deps.ports.clock, (attempt) => (attempt === 1 ? first : rehearseQuietly(deps)), {
+    until: ({ lacksData }) => !lacksData,
+    ...schedule,
+  })
 }

@@ -1,5 +1,5 @@
-// A run that another version of kdr began continues by step ids: new steps run, removed ones are skipped, and kdr takes a decision again
-// if the current steps cannot read it.
+// A run that another version of kdr began continues by step ids: new steps run, removed ones are skipped, and kdr takes
+// a decision again if the current steps cannot read it.
 import { isPlainObject } from '../collections.ts'
 import { shellQuote } from '../model/escaping.ts'
 import type { RunContext } from './context.ts'
@@ -8,18 +8,29 @@ import { RunHalt } from './outcome.ts'
 import type { PastStep } from './run-state.ts'
 import { isHarmlessEffect, type Step } from './step.ts'
 
-/** What this step settled in an earlier process; undefined if it must run again, for example because its effect has changed. */
+/**
+ * What this step settled in an earlier process; undefined if it must run again, for example because its effect has
+ * changed.
+ */
 export const findSettledStep = (context: RunContext, step: Step, key: string): PastStep | undefined => {
   const past = context.past.steps.get(key)
   return past?.status === 'settled' && past.effect === step.effect && !context.stale.has(key) ? past : undefined
 }
 
 /** Passes on a decision from before the resume; false if it no longer fits the step. */
-export const restoreDecision = async (context: RunContext, step: Step, key: string, past: PastStep): Promise<boolean> => {
+export const restoreDecision = async (
+  context: RunContext,
+  step: Step,
+  key: string,
+  past: PastStep,
+): Promise<boolean> => {
   const { target: journalled } = past
   const now = context.notes.last ?? (await context.world.survey())
   try {
-    const value = throwOnMissingField(step.migrate !== undefined && isPlainObject(journalled) ? step.migrate(journalled) : journalled, key)
+    const value = throwOnMissingField(
+      step.migrate !== undefined && isPlainObject(journalled) ? step.migrate(journalled) : journalled,
+      key,
+    )
     // Reads every field that the step itself uses. A value that does not fit fails here, before any step relies on it.
     step.preview(value, context.deps.ports.platform.commands)
     step.done(now, value)
@@ -38,21 +49,40 @@ const discardDecision = (context: RunContext, step: Step, key: string): void => 
   context.restoredDecisions.delete(key)
   context.stale.add(key)
   step.resetDecision?.()
-  context.journal.note(`${step.title}: another version of kdr took this decision, and it no longer fits; deciding again`)
+  context.journal.note(
+    `${step.title}: another version of kdr took this decision, and it no longer fits; deciding again`,
+  )
 }
 
-/** The decision was taken again after a change, so it does not show the state before the run. `past`: its journal entry; null: decided now. */
-const isDecidedAfterChange = ({ past: { changedAt }, stale, changed }: RunContext, key: string, past: PastStep | null): boolean => {
+/**
+ * The decision was taken again after a change, so it does not show the state before the run. `past`: its journal entry;
+ * null: decided now.
+ */
+const isDecidedAfterChange = (
+  { past: { changedAt }, stale, changed }: RunContext,
+  key: string,
+  past: PastStep | null,
+): boolean => {
   if (past?.settledAt === undefined) return changed && stale.has(key)
   const { first, last } = past.settledAt
   return changedAt !== null && first < changedAt && changedAt < last
 }
 
 /** Passes a decision on to the steps that read it. `past`: its journal entry; null: it was taken now. */
-export const publishDecision = (context: RunContext, step: Step, key: string, value: unknown, past: PastStep | null = null): void =>
-  step.onDecided?.(isDecidedAfterChange(context, key, past) ? trackReads(value, () => context.lateDecisionsRead.add(key)) : value)
+export const publishDecision = (
+  context: RunContext,
+  step: Step,
+  key: string,
+  value: unknown,
+  past: PastStep | null = null,
+): void =>
+  step.onDecided?.(
+    isDecidedAfterChange(context, key, past) ? trackReads(value, () => context.lateDecisionsRead.add(key)) : value,
+  )
 
-/** A loss is measured against the cluster before the run. A proof that uses a decision taken too late cannot measure it. */
+/**
+ * A loss is measured against the cluster before the run. A proof that uses a decision taken too late cannot measure it.
+ */
 export const checkProofValidity = (context: RunContext): void => {
   const [key] = context.lateDecisionsRead
   if (key !== undefined) context.unprovenReason = `${key} had to be decided again after a change to the cluster`
@@ -68,7 +98,11 @@ const listUnusableDecisions = ({ restoredDecisions: all }: RunContext, error: un
 }
 
 /** Takes the decisions that caused `error` again, through `run`; false if the error has another cause. */
-export const retakeUnusableDecisions = async (context: RunContext, error: unknown, run: (step: Step, key: string) => Promise<void>): Promise<boolean> => {
+export const retakeUnusableDecisions = async (
+  context: RunContext,
+  error: unknown,
+  run: (step: Step, key: string) => Promise<void>,
+): Promise<boolean> => {
   const keys = listUnusableDecisions(context, error)
   for (const key of keys) {
     const step = context.restoredDecisions.get(key)
@@ -82,11 +116,12 @@ export const retakeUnusableDecisions = async (context: RunContext, error: unknow
 const isForEachKey = (key: string): boolean => key.includes('[')
 
 /**
- * Handles open intents of steps that this version of kdr no longer has. It cannot check them on the live system, so it reports each one once, and continues at
- * the next resume. Throws `RunHalt`, exit unknown.
+ * Handles open intents of steps that this version of kdr no longer has. It cannot check them on the live system, so it
+ * reports each one once, and continues at the next resume. Throws `RunHalt`, exit unknown.
  */
 export const skipRemovedSteps = (context: RunContext): void => {
-  for (const key of context.past.skipped.keys()) if (!isForEachKey(key) && !context.order.includes(key)) context.skipped.delete(key)
+  for (const key of context.past.skipped.keys())
+    if (!isForEachKey(key) && !context.order.includes(key)) context.skipped.delete(key)
   const reasons: string[] = []
   const commands: string[] = []
   for (const [key, { status, effect, preview }] of context.past.steps) {
@@ -96,7 +131,8 @@ export const skipRemovedSteps = (context: RunContext): void => {
     const why = `another version of kdr began "${what}" and did not record its end; this version has no such step (${key})`
     // Probes only create kdr's own objects.
     if (!isHarmlessEffect(effect)) {
-      const hint = preview === undefined || preview.commands.length === 0 ? null : `its commands: ${preview.commands.join('; ')}`
+      const hint =
+        preview === undefined || preview.commands.length === 0 ? null : `its commands: ${preview.commands.join('; ')}`
       context.journal.record({ type: 'step.failed', step: key, key, why, hint, kind: 'unknown' })
       reasons.push(why)
       commands.push(...(hint === null ? [] : [hint]))
@@ -113,12 +149,18 @@ export const noteOpenIntents = (context: RunContext): void => {
   for (const key of context.open.keys()) {
     const sentence = context.past.steps.get(key)?.preview?.sentence
     const what = sentence === undefined ? key : `"${sentence}" (${key})`
-    context.journal.note(`${what} was begun before the resume, and its end is not recorded; nothing is left to do for it`)
+    context.journal.note(
+      `${what} was begun before the resume, and its end is not recorded; nothing is left to do for it`,
+    )
   }
 }
 
 /** undefined if the step cannot read the target as the journal has it. */
-export const callWithJournalledTarget = <T>(key: string, target: unknown, callback: (target: unknown) => T): T | undefined => {
+export const callWithJournalledTarget = <T>(
+  key: string,
+  target: unknown,
+  callback: (target: unknown) => T,
+): T | undefined => {
   try {
     return callback(throwOnMissingField(target, key))
   } catch (error) {

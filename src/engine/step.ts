@@ -15,10 +15,12 @@ export const EFFECTS = ['read', 'notify', 'probe', 'restart', 'change', 'stop', 
 export type Effect = (typeof EFFECTS)[number]
 
 /** Changes nothing, or only what kdr itself has made: kdr never asks before it. */
-export const isHarmlessEffect = (effect: Effect): boolean => effect === 'read' || effect === 'notify' || effect === 'probe'
+export const isHarmlessEffect = (effect: Effect): boolean =>
+  effect === 'read' || effect === 'notify' || effect === 'probe'
 
 /** Stops or destroys something: the operator must type its name, or name the cluster. */
-export const isDestructiveEffect = (effect: Effect): boolean => effect === 'stop' || effect === 'delete' || effect === 'lose-data'
+export const isDestructiveEffect = (effect: Effect): boolean =>
+  effect === 'stop' || effect === 'delete' || effect === 'lose-data'
 
 export type StepResolution<T> =
   | { readonly target: T }
@@ -33,7 +35,9 @@ export interface GuardRefusal {
   readonly because: string
   /** All partitions (`orders-3`) or nodes that it protects. */
   readonly protects: readonly string[]
-  /** It refuses because information is missing. This may change soon, for example when a controller has been elected. */
+  /**
+   * It refuses because information is missing. This may change soon, for example when a controller has been elected.
+   */
   readonly lacksData?: true
   /** The effect with `--force=<guard>`; null: it cannot be forced. `partitions` are those that may lose records. */
   readonly force: { readonly as: Effect; readonly partitions: readonly string[] } | null
@@ -87,32 +91,52 @@ interface StepDefinition<T> {
   readonly title: string
   readonly why: string
   readonly aspects: readonly SurveyAspect[]
-  /** It waits only for leaders, and for replicas to be in sync. Most surveys of the wait then skip partitions that lack nothing. */
+  /**
+   * It waits only for leaders, and for replicas to be in sync. Most surveys of the wait then skip partitions that lack
+   * nothing.
+   */
   readonly awaitsIsr?: true
   /** Reads changeable state only from `world.survey()`. */
   readonly resolve: (world: ReadWorld) => Promise<StepResolution<T>>
   readonly preview: (target: T, commands: PlatformCommands) => StepPreview
   /** Pure: the survey after success. A dry run continues with it. */
   readonly expect: (now: Survey, target: T) => Survey
-  /** Pure. Called until done or until the deadline, which counts from the last measured progress. The target has the state that it was resolved against. */
+  /**
+   * Pure. Called until done or until the deadline, which counts from the last measured progress. The target has the
+   * state that it was resolved against.
+   */
   readonly done: (now: Survey, target: T) => StepProgress
   /** `scalesWithCluster`: the deadline is for a small cluster, see `computeStepTimeout`. */
   readonly budget: { readonly expected: Millis; readonly deadline: Millis; readonly scalesWithCluster?: true }
   /** How long this target may take, if its own settings allow more than the budget's deadline. */
   readonly minTimeout?: (target: T) => Millis
-  /** `recovery`: the RTO clock stops when the last such step is done. `stability`: reported after it. A dry run evaluates neither. */
+  /**
+   * `recovery`: the RTO clock stops when the last such step is done. `stability`: reported after it. A dry run
+   * evaluates neither.
+   */
   readonly proves?: 'recovery' | 'stability'
-  /** What the proof of a recovery has read and judged in the survey that ended it. null: nothing, so the run is not verified. */
+  /**
+   * What the proof of a recovery has read and judged in the survey that ended it. null: nothing, so the run is not
+   * verified.
+   */
   readonly examined?: (now: Survey, target: T) => Evidence | null
   /** Lost acknowledged records for the RPO, as far as they are known once this step is done. */
   readonly loss?: (now: Survey, target: T) => Known<number>
-  /** The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that reports one counts. */
+  /**
+   * The length of the lost period for an RPO in time, as far as it is known once this step is done. The last step that
+   * reports one counts.
+   */
   readonly lossWindow?: (now: Survey, target: T) => Known<Millis>
-  /** Called with the target after the decision, and on resume with the journalled one: this is how `decide` passes it on. */
+  /**
+   * Called with the target after the decision, and on resume with the journalled one: this is how `decide` passes it
+   * on.
+   */
   readonly onDecided?: (target: T) => void
   /** Resets the decision, because the current steps cannot read the journalled value. */
   readonly resetDecision?: () => void
-  /** Converts a decision of an older kdr that lacks newer fields. Without this function such a decision is taken again. */
+  /**
+   * Converts a decision of an older kdr that lacks newer fields. Without this function such a decision is taken again.
+   */
   readonly migrate?: (journalled: Readonly<Record<string, unknown>>) => unknown
 }
 
@@ -133,7 +157,10 @@ export interface WriteStep<T> extends StepDefinition<T> {
   readonly recheckOnResume?: true
   /** The recovery works without this step: if the operator declines it, the run continues. */
   readonly optional?: true
-  /** Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types their number. Such a step is `lose-data`. */
+  /**
+   * Possible losses: the gate states them, `--accept-loss` names each partition, and the operator types their number.
+   * Such a step is `lose-data`.
+   */
   readonly losses?: (target: T) => PossibleLosses
   /** The text to type at a `stop` or `delete` gate, from the live target. */
   readonly challenge?: (target: T) => string
@@ -162,12 +189,16 @@ export interface RunbookPhase {
   readonly parts: readonly RunbookPart[]
 }
 
-/** Repeats its parts for each item, and lists the items again after each one. The item's key is part of its steps' keys. */
+/**
+ * Repeats its parts for each item, and lists the items again after each one. The item's key is part of its steps' keys.
+ */
 export interface ForEachPart {
   readonly kind: 'forEach'
   readonly id: string
   readonly title: string
-  readonly items: (now: Survey) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
+  readonly items: (
+    now: Survey,
+  ) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
 }
 
 export interface ChoiceBranch {
@@ -193,13 +224,18 @@ export interface RecoveryObjectives {
   readonly rto: Millis
   /** The largest acceptable loss of acknowledged records. */
   readonly rpoRecords: number
-  /** The largest acceptable lost period, if its loss was accepted at a gate. If a step reports a lost period, it counts instead of the records. */
+  /**
+   * The largest acceptable lost period, if its loss was accepted at a gate. If a step reports a lost period, it counts
+   * instead of the records.
+   */
   readonly rpoWindow?: Millis
 }
 
 /** The objectives for the first journal entry. If the objective is a period, there is no number of records. */
 export const toRpoTargets = ({ rpoRecords, rpoWindow }: RecoveryObjectives) =>
-  rpoWindow === undefined ? { rpoTargetRecords: rpoRecords, rpoTargetSeconds: null } : { rpoTargetRecords: null, rpoTargetSeconds: rpoWindow / 1000 }
+  rpoWindow === undefined
+    ? { rpoTargetRecords: rpoRecords, rpoTargetSeconds: null }
+    : { rpoTargetRecords: null, rpoTargetSeconds: rpoWindow / 1000 }
 
 /** What the engine runs: a scenario with its list, or a restore. */
 export interface Runbook<Options> {
@@ -218,7 +254,10 @@ export interface Runbook<Options> {
 }
 
 /** A preview without changes or commands may leave them out. One that has neither may be only its sentence. */
-type PreviewSpec<T> = (target: T, commands: PlatformCommands) => string | (Pick<StepPreview, 'sentence'> & Partial<StepPreview>)
+type PreviewSpec<T> = (
+  target: T,
+  commands: PlatformCommands,
+) => string | (Pick<StepPreview, 'sentence'> & Partial<StepPreview>)
 
 /** A write step as it is written. Its effect, its guards and its expected survey have no default. */
 export type WriteStepSpec<T> = Omit<WriteStep<T>, 'aspects' | 'preview' | 'act'> & {
@@ -228,7 +267,10 @@ export type WriteStepSpec<T> = Omit<WriteStep<T>, 'aspects' | 'preview' | 'act'>
 }
 
 /** A read step as it is written. By default it needs no aspects, and expects the same survey. */
-export type ReadStepSpec<T> = Omit<StepDefinition<T>, 'aspects' | 'expect' | 'preview' | 'done' | 'onDecided' | 'resetDecision'> &
+export type ReadStepSpec<T> = Omit<
+  StepDefinition<T>,
+  'aspects' | 'expect' | 'preview' | 'done' | 'onDecided' | 'resetDecision'
+> &
   Partial<Pick<StepDefinition<T>, 'aspects' | 'expect'>> &
   (
     | { readonly preview: PreviewSpec<T>; readonly done: StepDefinition<T>['done']; readonly summary?: never }
@@ -243,17 +285,27 @@ const completePreview = (preview: ReturnType<PreviewSpec<never>>): StepPreview =
 
 /** Removes the type of the step's target. */
 const toStep = <T, Spec>(spec: Spec, preview: PreviewSpec<T>): Step =>
-  ({ aspects: [], ...spec, preview: (target: T, commands: PlatformCommands) => completePreview(preview(target, commands)), kind: 'step' }) as unknown as Step
+  ({
+    aspects: [],
+    ...spec,
+    preview: (target: T, commands: PlatformCommands) => completePreview(preview(target, commands)),
+    kind: 'step',
+  }) as unknown as Step
 
 const toReadStep = <T>(spec: ReadStepSpec<T>): Step => {
   const step = { expect: (now: Survey) => now, ...spec, effect: 'read' }
   if (spec.summary === undefined) return toStep(step, spec.preview)
   const { summary, preview = summary } = spec
-  return toStep({ ...step, done: (_: Survey, target: T): StepProgress => ({ state: 'done', detail: summary(target) }) }, preview)
+  return toStep(
+    { ...step, done: (_: Survey, target: T): StepProgress => ({ state: 'done', detail: summary(target) }) },
+    preview,
+  )
 }
 
 /** A step that proves a recovery must say what it has examined. */
-type ProofRequirement<T> = { readonly proves?: 'stability' } | ({ readonly proves: 'recovery' } & Required<Pick<StepDefinition<T>, 'examined'>>)
+type ProofRequirement<T> =
+  | { readonly proves?: 'stability' }
+  | ({ readonly proves: 'recovery' } & Required<Pick<StepDefinition<T>, 'examined'>>)
 
 export const inspect = <T>(spec: ReadStepSpec<T> & ProofRequirement<T>): Step => toReadStep<T>(spec)
 export const act = <T>(spec: WriteStepSpec<T> & NoOptionalFields<T>): Step => toStep(spec, spec.preview)
@@ -266,8 +318,9 @@ export class UndecidedError extends Error {
 }
 
 /**
- * A read step whose target later steps read through `value`. If another version of kdr began the run, its journalled decision is restored. If a field is
- * missing, the decision is taken again. A field that keeps its name but changes its meaning needs a new step id.
+ * A read step whose target later steps read through `value`. If another version of kdr began the run, its journalled
+ * decision is restored. If a field is missing, the decision is taken again. A field that keeps its name but changes its
+ * meaning needs a new step id.
  */
 export const decide = <T>(spec: ReadStepSpec<T> & NoOptionalFields<T>): Decision<T> => {
   let taken: { readonly value: T } | null = null
@@ -289,15 +342,20 @@ export const decide = <T>(spec: ReadStepSpec<T> & NoOptionalFields<T>): Decision
   }
 }
 
-export const phase = (id: string, title: string, ...parts: readonly RunbookPart[]): RunbookPhase => ({ kind: 'phase', id, title, parts })
+export const phase = (id: string, title: string, ...parts: readonly RunbookPart[]): RunbookPhase => ({
+  kind: 'phase',
+  id,
+  title,
+  parts,
+})
 export const forEach = (definition: Omit<ForEachPart, 'kind'>): ForEachPart => ({ kind: 'forEach', ...definition })
 export const choose = (definition: Omit<ChoicePart, 'kind'>): ChoicePart => ({ kind: 'choose', ...definition })
 
 /** A write step has guards, a gate and an intent. */
 export const isWriteStep = (step: Step): step is Extract<Step, WriteStep<unknown>> => step.effect !== 'read'
 
-// Walks through phases, repetitions and branches in order and gives every step to an interpreter. It does not know whether steps run, are
-// withheld or are printed.
+// Walks through phases, repetitions and branches in order and gives every step to an interpreter. It does not know
+// whether steps run, are withheld or are printed.
 
 export interface StepInterpreter {
   step(step: Step, key: string): Promise<void>
@@ -310,7 +368,11 @@ export interface StepInterpreter {
 }
 
 /** `keySuffix` has the keys of the enclosing forEach items, which make step keys unique: `restart-broker[2]`. */
-export const walkRunbook = async (parts: readonly RunbookPart[], interpreter: StepInterpreter, keySuffix = ''): Promise<void> => {
+export const walkRunbook = async (
+  parts: readonly RunbookPart[],
+  interpreter: StepInterpreter,
+  keySuffix = '',
+): Promise<void> => {
   for (const part of parts) await walkPart(part, interpreter, keySuffix)
 }
 

@@ -11,7 +11,10 @@ type ProgressMeasure = Pick<StepProgress, 'measure' | 'left' | 'activity'>
 export const hasProgressMeasure = ({ measure, left, activity }: ProgressMeasure): boolean =>
   measure !== undefined || left !== undefined || activity !== undefined
 
-/** Says for each progress report whether less is left than ever before. Work that falls back and catches up again makes no progress, so its wait ends. */
+/**
+ * Says for each progress report whether less is left than ever before. Work that falls back and catches up again makes
+ * no progress, so its wait ends.
+ */
 export const createProgressDetector = (): ((progress: ProgressMeasure) => boolean) => {
   const lowest = new Map<string, number>()
   let last: string | undefined
@@ -48,7 +51,11 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
   const timeout = startExtendableTimeout(clock, deadline, parent, {
     extend: () => (paused.by > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()),
     // Names the whole deadline, because the last timer ran only for the rest of it.
-    buildError: () => new DOMException(`${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`, 'TimeoutError'),
+    buildError: () =>
+      new DOMException(
+        `${measured ? 'no progress for' : 'no answer within'} ${formatDuration(deadline)}`,
+        'TimeoutError',
+      ),
   })
   return {
     signal: timeout.signal,
@@ -80,7 +87,10 @@ const MAX_WAITS_PER_STEP = 4
 
 /** For one wait: by the partitions of the last survey, or the operator's timeout if that is longer. */
 export const computeExtraTimeout = ({ deps: { timeout = 0 }, notes: { last } }: RunContext): Millis =>
-  Math.max(timeout, last?.partitions.known === true ? Math.floor(last.partitions.value.size / 1000) * EXTRA_MS_PER_1000_PARTITIONS : 0)
+  Math.max(
+    timeout,
+    last?.partitions.known === true ? Math.floor(last.partitions.value.size / 1000) * EXTRA_MS_PER_1000_PARTITIONS : 0,
+  )
 
 export const computeStepTimeout = (context: RunContext, { budget }: Step): Millis =>
   budget.deadline + (budget.scalesWithCluster ? MAX_WAITS_PER_STEP * computeExtraTimeout(context) : 0)

@@ -76,24 +76,33 @@ export const waitUntilDone = async (request: StepWaitRequest): Promise<StepWaitR
       shown = { detail: progress.detail, at: elapsed }
     }
     if (began >= limit) return toTimeoutResult(progress, deadline)
-    await clock.sleep(Math.min(Math.max(poll, Math.min(elapsed - began, MAX_POLL_PAUSE_MS)), Math.max(1, limit - elapsed)), signal)
+    await clock.sleep(
+      Math.min(Math.max(poll, Math.min(elapsed - began, MAX_POLL_PAUSE_MS)), Math.max(1, limit - elapsed)),
+      signal,
+    )
   }
 }
 
 const toTimeoutResult = (progress: StepProgress, deadline: Millis): StepWaitResult => {
-  const what = hasProgressMeasure(progress) ? `no progress for ${formatDuration(deadline)}` : `not done within ${formatDuration(deadline)}`
+  const what = hasProgressMeasure(progress)
+    ? `no progress for ${formatDuration(deadline)}`
+    : `not done within ${formatDuration(deadline)}`
   const why = `${what}, but it may still be running: ${progress.detail}`
   return { result: progress.state === 'unknown' ? 'unknown' : 'deadline', why }
 }
 
-/** Estimates the remaining time from the rate since counting began; null before the first progress. The finer count gives a better estimate. */
+/**
+ * Estimates the remaining time from the rate since counting began; null before the first progress. The finer count
+ * gives a better estimate.
+ */
 const createEtaEstimator = (start: Millis) => {
   let first: { readonly done: number; readonly fine: boolean; readonly at: Millis } | null = null
   return ({ measure, left }: StepProgress, now: Millis): Millis | null => {
     const fine = left !== undefined
     const counted = fine ? { done: -left, total: 0 } : measure
     if (counted === undefined) return null
-    if (first === null || fine !== first.fine || counted.done < first.done) first = { done: counted.done, fine, at: now }
+    if (first === null || fine !== first.fine || counted.done < first.done)
+      first = { done: counted.done, fine, at: now }
     const moved = counted.done - first.done
     const took = now - first.at
     return moved > 0 && took > 0 && now > start ? Math.round(((counted.total - counted.done) * took) / moved) : null
@@ -107,11 +116,18 @@ const createProgressSink =
   (show: (entry: TransientEntry) => void, { id }: Step, key: string) =>
   ({ detail, measure }: ProgressUpdate, elapsed: Millis, remaining: Millis | null, limit: Millis): void => {
     const { done = null, total = null, unit = null } = measure ?? {}
-    const times = { elapsedSeconds: elapsed / 1000, remainingSeconds: remaining === null ? null : remaining / 1000, deadlineSeconds: limit / 1000 }
+    const times = {
+      elapsedSeconds: elapsed / 1000,
+      remainingSeconds: remaining === null ? null : remaining / 1000,
+      deadlineSeconds: limit / 1000,
+    }
     show({ type: 'step.progress', step: id, key, detail, done, total, unit, ...times })
   }
 
-/** Shows progress with an estimate, at a rate that a person can read. `onProgress` returns when the wait will end without further progress. */
+/**
+ * Shows progress with an estimate, at a rate that a person can read. `onProgress` returns when the wait will end
+ * without further progress.
+ */
 export const createProgressReporter = (
   clock: Clock,
   show: (entry: TransientEntry) => void,
@@ -135,18 +151,32 @@ export const createProgressReporter = (
 }
 
 /** Reads only what the step waits for; null if that is everything. */
-const createPartialSurvey = ({ survey }: RunContext['world'], { aspects, awaitsIsr }: Step): (() => Promise<Survey>) | null => {
+const createPartialSurvey = (
+  { survey }: RunContext['world'],
+  { aspects, awaitsIsr }: Step,
+): (() => Promise<Survey>) | null => {
   const slow = aspects.includes('partitions') && awaitsIsr !== true
   if (slow || !aspects.some((aspect) => PARTIAL_ASPECTS[aspect] !== undefined)) return null
-  const partialAspects = aspects.filter((aspect) => !DETAIL_ASPECTS.has(aspect)).map((aspect) => PARTIAL_ASPECTS[aspect] ?? aspect)
+  const partialAspects = aspects
+    .filter((aspect) => !DETAIL_ASPECTS.has(aspect))
+    .map((aspect) => PARTIAL_ASPECTS[aspect] ?? aspect)
   return () => survey(partialAspects)
 }
 
 /** They explain why a broker is not back yet. */
 const DETAIL_ASPECTS: ReadonlySet<SurveyAspect> = new Set(['log-dirs', 'lagging'])
 
-/** Waits until the step has worked, and journals its result. `since`: the time of a read step's resolution or of a write step's intent. */
-export const settleStep = async (context: RunContext, step: Step, key: string, target: unknown, since: Millis): Promise<void> => {
+/**
+ * Waits until the step has worked, and journals its result. `since`: the time of a read step's resolution or of a write
+ * step's intent.
+ */
+export const settleStep = async (
+  context: RunContext,
+  step: Step,
+  key: string,
+  target: unknown,
+  since: Millis,
+): Promise<void> => {
   const { journal, deps, world } = context
   const { clock } = deps.ports
   const deadline = Math.max(computeStepTimeout(context, step), step.minTimeout?.(target) ?? 0)

@@ -8,11 +8,20 @@ import type { ValueSource } from '../model/known.ts'
 import type { DiagnosisClue } from '../model/survey.ts'
 import { type Millis, seconds } from '../units.ts'
 
-export const evidenceFor = (verdict: string, what: string, source: ValueSource): DiagnosisClue => ({ for: verdict, what, source })
-export const evidenceAgainst = (verdict: string, what: string, source: ValueSource): DiagnosisClue => ({ against: verdict, what, source })
+export const evidenceFor = (verdict: string, what: string, source: ValueSource): DiagnosisClue => ({
+  for: verdict,
+  what,
+  source,
+})
+export const evidenceAgainst = (verdict: string, what: string, source: ValueSource): DiagnosisClue => ({
+  against: verdict,
+  what,
+  source,
+})
 
 /** `a, b and 3 more`, so that a message never lists thousands of names. */
-export const joinTruncated = (names: readonly (string | number)[], limit = 5): string => joinTruncatedBy(names, String, limit)
+export const joinTruncated = (names: readonly (string | number)[], limit = 5): string =>
+  joinTruncatedBy(names, String, limit)
 
 /** The same, but formats only the items that it shows. */
 export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => string, limit = 5): string => {
@@ -20,14 +29,19 @@ export const joinTruncatedBy = <T>(items: readonly T[], getName: (item: T) => st
   return items.length <= limit ? names : `${names} and ${items.length - limit} more`
 }
 
-export const listNames = (items: readonly { readonly name: string }[]): readonly string[] => items.map(({ name }) => name)
+export const listNames = (items: readonly { readonly name: string }[]): readonly string[] =>
+  items.map(({ name }) => name)
 export const joinNames = (items: readonly { readonly name: string }[]): string => joinTruncated(listNames(items))
-export const joinIds = (items: readonly { readonly id: number }[]): string => joinTruncatedBy(items, ({ id }) => String(id))
+export const joinIds = (items: readonly { readonly id: number }[]): string =>
+  joinTruncatedBy(items, ({ id }) => String(id))
 export const sortIds = (ids: Iterable<number>): readonly number[] => [...ids].sort((a, b) => a - b)
 
 // Health checks. Their thresholds are a choice of kdr, not of Kafka, so they are configurable.
 
-/** UNKNOWN: kdr could not see it. NOT_CHECKED: kdr saw that there is nothing to examine; that is no PASS, and it fails nothing. */
+/**
+ * UNKNOWN: kdr could not see it. NOT_CHECKED: kdr saw that there is nothing to examine; that is no PASS, and it fails
+ * nothing.
+ */
 export type HealthResult = GoodNews<'PASS'> | 'FAIL' | 'UNKNOWN' | 'NOT_CHECKED'
 
 export interface HealthCheck {
@@ -50,7 +64,11 @@ export interface HealthThresholds {
   readonly roundTripP99: Millis
 }
 
-export const DEFAULT_HEALTH_THRESHOLDS: HealthThresholds = { diskUsed: 0.8, leaderImbalance: 0.1, roundTripP99: seconds(2) }
+export const DEFAULT_HEALTH_THRESHOLDS: HealthThresholds = {
+  diskUsed: 0.8,
+  leaderImbalance: 0.1,
+  roundTripP99: seconds(2),
+}
 
 export type SourcedOutcome = Omit<HealthCheck, 'id' | 'title'>
 export type CheckOutcome = Pick<HealthCheck, 'result' | 'detail'>
@@ -61,22 +79,31 @@ export const unknownCheck = (why: string): CheckOutcome => ({ result: 'UNKNOWN',
 export const skipCheck = (why: string): CheckOutcome => ({ result: 'NOT_CHECKED', detail: why })
 
 /** PASS if anything was examined. `otherwise`: `skipCheck` where a cluster may well have none of these things. */
-export const passCheck = (evidence: Evidence | null, detail: string, otherwise: CheckOutcome = unknownCheck('kdr found nothing to examine')): CheckOutcome =>
-  evidence === null ? otherwise : { result: claimGoodNews('PASS', evidence), detail }
+export const passCheck = (
+  evidence: Evidence | null,
+  detail: string,
+  otherwise: CheckOutcome = unknownCheck('kdr found nothing to examine'),
+): CheckOutcome => (evidence === null ? otherwise : { result: claimGoodNews('PASS', evidence), detail })
 
 /** PASS or FAIL with the same detail, for a value that is compared with a limit. */
-export const passOrFailCheck = (isWithin: boolean, evidence: Evidence | null, detail: string, otherwise?: CheckOutcome): CheckOutcome =>
-  isWithin ? passCheck(evidence, detail, otherwise) : failCheck(detail)
+export const passOrFailCheck = (
+  isWithin: boolean,
+  evidence: Evidence | null,
+  detail: string,
+  otherwise?: CheckOutcome,
+): CheckOutcome => (isWithin ? passCheck(evidence, detail, otherwise) : failCheck(detail))
 
 export const withSource = (source: string, outcome: CheckOutcome): SourcedOutcome => ({ ...outcome, source })
-export const unreadableCheck = ({ why, by }: { readonly why: string; readonly by: string }): SourcedOutcome => withSource(by, unknownCheck(why))
+export const unreadableCheck = ({ why, by }: { readonly why: string; readonly by: string }): SourcedOutcome =>
+  withSource(by, unknownCheck(why))
 
 /** The check passes although these problems exist, because they existed before. */
 export const withPreexisting = (finding: SourcedOutcome, before: readonly string[], limit = 5): SourcedOutcome =>
   before.length === 0 ? finding : { ...finding, before: joinTruncated(before, limit) }
 
 /** A recovery is not verified while it has such a check. */
-export const isFailedOrUnknown = ({ result }: Pick<GradedCheck, 'result'>): boolean => result === 'FAIL' || result === 'UNKNOWN'
+export const isFailedOrUnknown = ({ result }: Pick<GradedCheck, 'result'>): boolean =>
+  result === 'FAIL' || result === 'UNKNOWN'
 
 // The result of a verification: like a check of a recovery, but it may also be too early, or need a baseline, to tell.
 
@@ -123,8 +150,12 @@ export const buildRefusal = (
 ): GuardRefusal => ({ guard, because, protects, force, ...omitUndefined({ instead }), ...(lacksData && { lacksData }) })
 
 /** Missing information refuses too. Without `instead`, the engine says where to look for the cause. */
-export const buildUnknownRefusal = (guard: GuardId, because: string, protects: readonly string[], instead?: string): GuardRefusal =>
-  buildRefusal(guard, because, protects, instead, { lacksData: true })
+export const buildUnknownRefusal = (
+  guard: GuardId,
+  because: string,
+  protects: readonly string[],
+  instead?: string,
+): GuardRefusal => buildRefusal(guard, because, protects, instead, { lacksData: true })
 
 /** `--force` overrules the refusal only if the operator accepts that these partitions lose records. */
 export const forceAsLoss = (partitions: readonly string[]): GuardRefusal['force'] => ({ as: 'lose-data', partitions })

@@ -3,7 +3,13 @@
 import { toEvidence } from '../model/evidence.ts'
 import { valueOr } from '../model/known.ts'
 import { type ClusterNode, isScaleDownLeftover, type NodeRole } from '../model/node.ts'
-import { formatPartition, getEffectiveMinIsr, isUnderReplicated, type PartitionRow, type PartitionTable } from '../model/partitions.ts'
+import {
+  formatPartition,
+  getEffectiveMinIsr,
+  isUnderReplicated,
+  type PartitionRow,
+  type PartitionTable,
+} from '../model/partitions.ts'
 import type { Survey } from '../model/survey.ts'
 import { formatDuration, type Millis, plural } from '../units.ts'
 import { getBrokerStatus } from './brokers/status.ts'
@@ -49,7 +55,8 @@ const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutc
   const out = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter((seen) => seen.status !== 'up')
   const newlyDown = out.filter(({ id }) => !before.brokers.includes(id))
   const describe = (brokers: typeof out) => brokers.map(({ because }) => because)
-  if (newlyDown.length === 0) return withPreexisting(checkNodesMatched(survey, ids.length - out.length, ids.length), describe(out), 3)
+  if (newlyDown.length === 0)
+    return withPreexisting(checkNodesMatched(survey, ids.length - out.length, ids.length), describe(out), 3)
   const unreadable = newlyDown.every((seen) => seen.status === 'unknown')
   const detail = joinTruncated(describe(newlyDown), 3)
   return withSource(survey.brokers.by, unreadable ? unknownCheck(detail) : failCheck(detail))
@@ -61,7 +68,10 @@ const checkNodesMatched = (survey: Survey, up: number, total: number): SourcedOu
   const unmatched = listNodesWithoutBroker(survey)
   return unmatched.length > 0
     ? withSource(survey.members.by, unknownCheck(`which broker ${joinNames(unmatched)} runs`))
-    : withSource(survey.brokers.by, passCheck(toEvidence(up, 'broker'), `${up} of ${total} registered and answering`, failCheck('no broker is up')))
+    : withSource(
+        survey.brokers.by,
+        passCheck(toEvidence(up, 'broker'), `${up} of ${total} registered and answering`, failCheck('no broker is up')),
+      )
 }
 
 interface LogDirHealth {
@@ -72,7 +82,9 @@ interface LogDirHealth {
   readonly used: number | null
 }
 
-const listLogDirs = (survey: Survey): { readonly seen: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
+const listLogDirs = (
+  survey: Survey,
+): { readonly seen: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
   const seen: LogDirHealth[] = []
   const unreadable: string[] = []
   for (const broker of valueOr(survey.brokers, [])) {
@@ -94,16 +106,27 @@ const checkDiskUsage = (survey: Survey, { thresholds }: HealthCriteria): Sourced
   const { seen, unreadable } = listLogDirs(survey)
   const full = seen.filter((dir) => dir.used !== null && dir.used >= thresholds.diskUsed)
   if (full.length > 0)
-    return withSource(LOG_DIRS_SOURCE, failCheck(joinTruncated(full.map((dir) => `${dir.name} is ${Math.round((dir.used ?? 0) * 100)} % full`))))
+    return withSource(
+      LOG_DIRS_SOURCE,
+      failCheck(joinTruncated(full.map((dir) => `${dir.name} is ${Math.round((dir.used ?? 0) * 100)} % full`))),
+    )
   const sizeless = seen.filter((dir) => dir.used === null && dir.error === null).map((dir) => dir.name)
-  if (unreadable.length + sizeless.length > 0) return withSource(LOG_DIRS_SOURCE, unknownCheck(`disk usage of ${joinTruncated([...unreadable, ...sizeless])}`))
+  if (unreadable.length + sizeless.length > 0)
+    return withSource(LOG_DIRS_SOURCE, unknownCheck(`disk usage of ${joinTruncated([...unreadable, ...sizeless])}`))
   const shares = seen.flatMap(({ used }) => used ?? [])
   const text = `at most ${Math.round(Math.max(0, ...shares) * 100)} % used`
-  return withSource(LOG_DIRS_SOURCE, passCheck(toEvidence(shares.length, 'log directory'), text, unknownCheck('disk usage: no log directory is online')))
+  return withSource(
+    LOG_DIRS_SOURCE,
+    passCheck(toEvidence(shares.length, 'log directory'), text, unknownCheck('disk usage: no log directory is online')),
+  )
 }
 
 /** A known problem comes before missing information, and both before PASS. */
-const pickWorstOutcome = (problems: readonly string[], unknown: string | null, otherwise: CheckOutcome): CheckOutcome => {
+const pickWorstOutcome = (
+  problems: readonly string[],
+  unknown: string | null,
+  otherwise: CheckOutcome,
+): CheckOutcome => {
   if (problems.length > 0) return failCheck(joinTruncated(problems))
   return unknown === null ? otherwise : unknownCheck(unknown)
 }
@@ -111,74 +134,122 @@ const pickWorstOutcome = (problems: readonly string[], unknown: string | null, o
 const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
   const { seen, unreadable: all } = listLogDirs(survey)
   // A broker that was already down before the run cannot report its directories.
-  const unreadable = all.filter((name) => !before.brokers.some((id) => name === `broker ${id}` || name.startsWith(`broker ${id} (`)))
+  const unreadable = all.filter(
+    (name) => !before.brokers.some((id) => name === `broker ${id}` || name.startsWith(`broker ${id} (`)),
+  )
   const describe = (dirs: readonly LogDirHealth[]) => dirs.map((dir) => `${dir.name}: ${dir.error}`)
   const offline = seen.filter((dir) => dir.error !== null)
   const earlier = offline.filter((dir) => before.directories.includes(dir.key))
   const now = offline.filter((dir) => !earlier.includes(dir))
   const online = seen.length - offline.length
   const unknown = unreadable.length > 0 ? `log directories of ${joinTruncated(unreadable)}` : null
-  const outcome = pickWorstOutcome(describe(now), unknown, passCheck(toEvidence(online, 'log directory'), `${online} online`))
+  const outcome = pickWorstOutcome(
+    describe(now),
+    unknown,
+    passCheck(toEvidence(online, 'log directory'), `${online} online`),
+  )
   return withPreexisting(withSource(LOG_DIRS_SOURCE, outcome), describe(earlier))
 }
 
 /** A broker that does not answer at its advertised address serves no client. */
 const checkAdvertised = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
   if (!survey.brokers.known) return unreadableCheck(survey.brokers)
-  const reported = survey.brokers.value.flatMap(({ id, endpoint, advertised: answer }) => (answer === undefined ? [] : [{ id, endpoint, answer }]))
-  const describe = (brokers: typeof reported) => brokers.map(({ id, endpoint }) => `broker ${id} does not answer at its advertised address ${endpoint}`)
+  const reported = survey.brokers.value.flatMap(({ id, endpoint, advertised: answer }) =>
+    answer === undefined ? [] : [{ id, endpoint, answer }],
+  )
+  const describe = (brokers: typeof reported) =>
+    brokers.map(({ id, endpoint }) => `broker ${id} does not answer at its advertised address ${endpoint}`)
   const lost = reported.filter(({ answer }) => answer.known && !answer.value)
   const earlier = lost.filter(({ id }) => before.misadvertised.includes(id))
   const now = lost.filter((each) => !earlier.includes(each))
   const unreadable = reported.filter(({ answer }) => !answer.known)
-  const unknown = unreadable.length > 0 ? `whether broker ${joinIds(unreadable)} answers at its advertised address` : null
+  const unknown =
+    unreadable.length > 0 ? `whether broker ${joinIds(unreadable)} answers at its advertised address` : null
   const answering = reported.length - lost.length
   const none = unknownCheck('kdr reached no advertised address')
   const passing = passCheck(toEvidence(answering, 'broker'), `${answering} answer at their advertised address`, none)
-  return withPreexisting(withSource('ApiVersions', pickWorstOutcome(describe(now), unknown, passing)), describe(earlier))
+  return withPreexisting(
+    withSource('ApiVersions', pickWorstOutcome(describe(now), unknown, passing)),
+    describe(earlier),
+  )
 }
 
 // Checks of the nodes themselves. A cluster may serve although a node of its quorum or a Connect worker is down.
 
 /** Applications may end on purpose, and have checks of their own. */
-const INFRASTRUCTURE_ROLES: ReadonlySet<NodeRole> = new Set(['broker', 'controller', 'zookeeper', 'schema-registry', 'connect'])
+const INFRASTRUCTURE_ROLES: ReadonlySet<NodeRole> = new Set([
+  'broker',
+  'controller',
+  'zookeeper',
+  'schema-registry',
+  'connect',
+])
 
 const checkNodesRun = (nodes: readonly ClusterNode[]): CheckOutcome => {
-  const down = nodes.flatMap(({ name, state }) => (state.known && state.value !== 'running' ? [`${name} is ${state.value}`] : []))
+  const down = nodes.flatMap(({ name, state }) =>
+    state.known && state.value !== 'running' ? [`${name} is ${state.value}`] : [],
+  )
   if (down.length > 0) return failCheck(joinTruncated(down))
   const unreadable = nodes.flatMap(({ name, state }) => (state.known ? [] : [`${name} (${state.why})`]))
   if (unreadable.length > 0) return unknownCheck(`the state of ${joinTruncated(unreadable)}`)
-  return passCheck(toEvidence(nodes.length, 'node'), `${nodes.length} of ${nodes.length} run`, unknownCheck('the state of any node'))
+  return passCheck(
+    toEvidence(nodes.length, 'node'),
+    `${nodes.length} of ${nodes.length} run`,
+    unknownCheck('the state of any node'),
+  )
 }
 
 /** A node that has just started may fail again. Only time can tell, so this is no failure. */
 const checkUptime = (now: Survey, nodes: readonly ClusterNode[], minUptime: Millis): GradedOutcome => {
-  const ages = nodes.flatMap(({ name, startedAt }) => (startedAt.known && startedAt.value !== null ? [{ name, age: now.takenAt - startedAt.value }] : []))
+  const ages = nodes.flatMap(({ name, startedAt }) =>
+    startedAt.known && startedAt.value !== null ? [{ name, age: now.takenAt - startedAt.value }] : [],
+  )
   const young = ages.filter(({ age }) => age < minUptime).sort((a, b) => a.age - b.age)
   const [youngest] = young
   if (youngest !== undefined) {
-    const names = joinTruncatedBy(young, ({ name, age }) => `${name} started ${formatDuration(Math.max(0, age))} ago`, 3)
+    const names = joinTruncatedBy(
+      young,
+      ({ name, age }) => `${name} started ${formatDuration(Math.max(0, age))} ago`,
+      3,
+    )
     return inconclusiveCheck(`${names}; check again in ${formatDuration(minUptime - Math.max(0, youngest.age))}`)
   }
   const unreadable = nodes.filter(({ startedAt }) => !startedAt.known).map(({ name }) => name)
   if (unreadable.length > 0) return unknownCheck(`when ${joinTruncated(unreadable)} started`)
-  return passCheck(toEvidence(ages.length, 'node'), `no node has started within ${formatDuration(minUptime)}`, unknownCheck('when any node started'))
+  return passCheck(
+    toEvidence(ages.length, 'node'),
+    `no node has started within ${formatDuration(minUptime)}`,
+    unknownCheck('when any node started'),
+  )
 }
 
 /** `uptime`: how long a node must have run without a restart. */
 export const checkNodeHealth = (now: Survey, uptime: Millis): readonly GradedCheck[] => {
   const { members } = now
-  const nodes = valueOr(members, []).filter((node) => node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node))
+  const nodes = valueOr(members, []).filter(
+    (node) => node.roles.some((role) => INFRASTRUCTURE_ROLES.has(role)) && !isScaleDownLeftover(node),
+  )
   const unreadable = members.known ? null : unknownCheck(members.why)
   return [
     { id: 'nodes', title: 'Every node runs', source: members.by, ...(unreadable ?? checkNodesRun(nodes)) },
-    { id: 'uptime', title: 'No node has started recently', source: members.by, ...(unreadable ?? checkUptime(now, nodes, uptime)) },
+    {
+      id: 'uptime',
+      title: 'No node has started recently',
+      source: members.by,
+      ...(unreadable ?? checkUptime(now, nodes, uptime)),
+    },
   ]
 }
 
-/** The ids of ZooKeeper and Metadata match. A broker whose disk belongs to another cluster does not start (InconsistentClusterIdException). */
+/**
+ * The ids of ZooKeeper and Metadata match. A broker whose disk belongs to another cluster does not start
+ * (InconsistentClusterIdException).
+ */
 const checkOneClusterId = ({ clusterId }: Survey): SourcedOutcome =>
-  withSource(clusterId.by, clusterId.known ? passCheck(toEvidence(1, 'cluster id'), clusterId.value) : unknownCheck(clusterId.why))
+  withSource(
+    clusterId.by,
+    clusterId.known ? passCheck(toEvidence(1, 'cluster id'), clusterId.value) : unknownCheck(clusterId.why),
+  )
 
 const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   const { coordination } = survey
@@ -195,16 +266,31 @@ const checkQuorumAndController = (survey: Survey): SourcedOutcome => {
   if (doubt !== null) return withSource(controller.by, unknownCheck(doubt))
   const { length } = listServingBrokers(survey)
   const text = `there is a quorum, controller ${controller.value}; it knows ${plural(length, 'serving broker')}`
-  return withSource(controller.by, passCheck(toEvidence(length, 'broker'), text, unknownCheck('whether the quorum knows this cluster: no broker serves')))
+  return withSource(
+    controller.by,
+    passCheck(
+      toEvidence(length, 'broker'),
+      text,
+      unknownCheck('whether the quorum knows this cluster: no broker serves'),
+    ),
+  )
 }
 
 type PartitionPredicate<T> = (row: PartitionRow, table: PartitionTable) => T
 
 const NO_PARTITIONS_OUTCOME = skipCheck('the cluster has no partitions')
 
-/** No partition `among` these may be `bad`, except those that were bad before the run; `bad` returns null if it cannot tell. */
+/**
+ * No partition `among` these may be `bad`, except those that were bad before the run; `bad` returns null if it cannot
+ * tell.
+ */
 const buildPartitionCheck =
-  (what: string, bad: PartitionPredicate<boolean | null>, among: PartitionPredicate<boolean> = () => true, none = NO_PARTITIONS_OUTCOME) =>
+  (
+    what: string,
+    bad: PartitionPredicate<boolean | null>,
+    among: PartitionPredicate<boolean> = () => true,
+    none = NO_PARTITIONS_OUTCOME,
+  ) =>
   ({ partitions }: Survey, criteria: HealthCriteria): SourcedOutcome => {
     if (!partitions.known) return unreadableCheck(partitions)
     const table = partitions.value
@@ -221,9 +307,20 @@ const buildPartitionCheck =
     }
     const names = (rows: readonly PartitionRow[]) => joinTruncatedBy(rows, formatPartition)
     const text = before.length === 0 ? [] : [`${before.length} ${what}: ${names(before)}`]
-    if (wrong.length > 0) return withPreexisting(withSource(partitions.by, failCheck(`${wrong.length} ${what}: ${names(wrong)}`)), text)
-    if (unreadable.length > 0) return withPreexisting(withSource(partitions.by, unknownCheck(`min.insync.replicas of ${names(unreadable)}`)), text)
-    return withPreexisting(withSource(partitions.by, passCheck(toEvidence(count, 'partition'), `${before.length} of ${count} ${what}`, none)), text)
+    if (wrong.length > 0)
+      return withPreexisting(withSource(partitions.by, failCheck(`${wrong.length} ${what}: ${names(wrong)}`)), text)
+    if (unreadable.length > 0)
+      return withPreexisting(
+        withSource(partitions.by, unknownCheck(`min.insync.replicas of ${names(unreadable)}`)),
+        text,
+      )
+    return withPreexisting(
+      withSource(
+        partitions.by,
+        passCheck(toEvidence(count, 'partition'), `${before.length} of ${count} ${what}`, none),
+      ),
+      text,
+    )
   }
 
 const isUnderMinIsr = (row: PartitionRow, table: PartitionTable): boolean | null => {
@@ -232,17 +329,26 @@ const isUnderMinIsr = (row: PartitionRow, table: PartitionTable): boolean | null
 }
 
 const INTERNAL_TOPICS = new Set(['__consumer_offsets', '__transaction_state', '_schemas'])
-const isInternal = (row: PartitionRow, table: PartitionTable): boolean => INTERNAL_TOPICS.has(row.topic) || table.topic(row.topic)?.internal === true
+const isInternal = (row: PartitionRow, table: PartitionTable): boolean =>
+  INTERNAL_TOPICS.has(row.topic) || table.topic(row.topic)?.internal === true
 
 const NO_INTERNAL_TOPICS_OUTCOME = skipCheck('the cluster has no internal topics yet')
-const checkInternalTopics = buildPartitionCheck('internal and under-replicated', isUnderReplicated, isInternal, NO_INTERNAL_TOPICS_OUTCOME)
+const checkInternalTopics = buildPartitionCheck(
+  'internal and under-replicated',
+  isUnderReplicated,
+  isInternal,
+  NO_INTERNAL_TOPICS_OUTCOME,
+)
 
 const checkLeaderBalance = ({ partitions }: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
   if (!partitions.known) return unreadableCheck(partitions)
   const skew = computeLeaderImbalance(partitions.value.rows())
   const text = `${Math.round(skew * 100)} % of the partitions are not led by their preferred leader`
   const evidence = toEvidence(partitions.value.size, 'partition')
-  return withSource(partitions.by, passOrFailCheck(skew <= thresholds.leaderImbalance, evidence, text, NO_PARTITIONS_OUTCOME))
+  return withSource(
+    partitions.by,
+    passOrFailCheck(skew <= thresholds.leaderImbalance, evidence, text, NO_PARTITIONS_OUTCOME),
+  )
 }
 
 const checkCanary = ({ canary: result }: Survey): SourcedOutcome => {
@@ -263,7 +369,11 @@ const checkCanaryLatency = ({ canary: result }: Survey, { thresholds }: HealthCr
   return withSource(result.by, passOrFailCheck(p99 < thresholds.roundTripP99, toEvidence(received, 'record'), text))
 }
 
-const HEALTH_CHECKS: readonly (readonly [id: string, title: string, check: (survey: Survey, criteria: HealthCriteria) => SourcedOutcome])[] = [
+const HEALTH_CHECKS: readonly (readonly [
+  id: string,
+  title: string,
+  check: (survey: Survey, criteria: HealthCriteria) => SourcedOutcome,
+])[] = [
   ['brokers-registered', 'Every expected broker is registered and answers', checkBrokersUp],
   ['cluster-id', 'One cluster id', checkOneClusterId],
   ['quorum', 'There is a quorum and one controller', checkQuorumAndController],
@@ -285,6 +395,10 @@ export const checkClusterHealth = (
   thresholds: HealthThresholds = DEFAULT_HEALTH_THRESHOLDS,
   before: PreexistingProblems | null = null,
 ): readonly HealthCheck[] => {
-  const criteria = { thresholds, before: before ?? NO_PREEXISTING_PROBLEMS, asBefore: before === null ? () => false : buildIsNoWorseThanBefore(before) }
+  const criteria = {
+    thresholds,
+    before: before ?? NO_PREEXISTING_PROBLEMS,
+    asBefore: before === null ? () => false : buildIsNoWorseThanBefore(before),
+  }
   return HEALTH_CHECKS.map(([id, title, check]) => ({ id, title, ...check(survey, criteria) }))
 }

@@ -19,13 +19,18 @@ const parseResource = (text: string): { readonly group: string; readonly resourc
   return { group: group.join('.'), resource: subresource === undefined ? name : `${name}/${subresource}` }
 }
 
-const formatYamlList = (values: Iterable<string>): string => `[${[...values].map((value) => JSON.stringify(value)).join(', ')}]`
+const formatYamlList = (values: Iterable<string>): string =>
+  `[${[...values].map((value) => JSON.stringify(value)).join(', ')}]`
 
 const renderRules = (permissions: readonly PlatformPermission[]): readonly string[] =>
   [...groupBy(permissions, ({ resource }) => resource)].flatMap(([text, needed]) => {
     const { group, resource } = parseResource(text)
     const verbs = unique(needed.map(({ verb }) => verb))
-    return [`  - apiGroups: ${formatYamlList([group])}`, `    resources: ${formatYamlList([resource])}`, `    verbs: ${formatYamlList(verbs)}`]
+    return [
+      `  - apiGroups: ${formatYamlList([group])}`,
+      `    resources: ${formatYamlList([resource])}`,
+      `    verbs: ${formatYamlList(verbs)}`,
+    ]
   })
 
 const renderRole = (namespace: string | null, permissions: readonly PlatformPermission[]): string =>
@@ -39,20 +44,26 @@ const renderRole = (namespace: string | null, permissions: readonly PlatformPerm
     ...renderRules(permissions),
   ]).join('\n')
 
-/** YAML with a Role for each namespace and a ClusterRole for cluster-wide permissions, with only the missing ones; empty: none is missing. */
+/**
+ * YAML with a Role for each namespace and a ClusterRole for cluster-wide permissions, with only the missing ones;
+ * empty: none is missing.
+ */
 export const renderMissingRoles = (permissions: readonly PlatformPermission[]): string => {
-  const byNamespace = [...groupBy(listMissingPermissions(permissions), ({ namespace }) => namespace)].sort(([a], [b]) => (b ?? '').localeCompare(a ?? ''))
+  const byNamespace = [...groupBy(listMissingPermissions(permissions), ({ namespace }) => namespace)].sort(([a], [b]) =>
+    (b ?? '').localeCompare(a ?? ''),
+  )
   const documents = byNamespace.map(([namespace, missing]) => renderRole(namespace, missing))
   return documents.length === 0 ? '' : `${documents.join('\n---\n')}\n`
 }
 
-// Operators that manage topics would undo a restore, because they enforce their own resources (Strimzi's Topic Operator,
-// strimzi-kafka-operator#2775; Confluent for Kubernetes). Pure.
+// Operators that manage topics would undo a restore, because they enforce their own resources (Strimzi's Topic
+// Operator, strimzi-kafka-operator#2775; Confluent for Kubernetes). Pure.
 
 const MATCH_RESOURCES_NOTE = 'its KafkaTopic resources must match the restored topics before the operator runs again'
 
 const describeOperatorRisk = ({ name, freeTopics }: ManagingTool): string =>
-  `${name} runs these brokers. During a restore it may recreate, reset or delete topics to match its KafkaTopic resources. First: ${freeTopics}; ${MATCH_RESOURCES_NOTE}`
+  `${name} runs these brokers. During a restore it may recreate, ` +
+  `reset or delete topics to match its KafkaTopic resources. First: ${freeTopics}; ${MATCH_RESOURCES_NOTE}`
 
 const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[] => {
   if (target.platform !== 'kubernetes') return []
@@ -61,13 +72,16 @@ const listOwnerWarnings = ({ members: nodes, target }: Survey): readonly string[
   if (!nodes.known) return [`${prefix}: ${nodes.why}; ${advice}`]
   const brokers = filterNodesByRole(nodes, 'broker')
   const owners = new Map<string, ManagingTool>()
-  for (const { owner } of brokers) if (owner.known && owner.value?.freeTopics !== undefined) owners.set(owner.value.freeTopics, owner.value)
+  for (const { owner } of brokers)
+    if (owner.known && owner.value?.freeTopics !== undefined) owners.set(owner.value.freeTopics, owner.value)
   const unreadable = brokers.find(({ owner }) => !owner.known)
-  if (owners.size === 0 && unreadable !== undefined && !unreadable.owner.known) return [`${prefix}: ${unreadable.owner.why}; ${advice}`]
+  if (owners.size === 0 && unreadable !== undefined && !unreadable.owner.known)
+    return [`${prefix}: ${unreadable.owner.why}; ${advice}`]
   return [...owners.values()].map(describeOperatorRisk)
 }
 
-const filterOperatorTopics = (topics: Iterable<string>): readonly string[] => [...topics].filter((name) => STRIMZI_OPERATOR_TOPICS.has(name))
+const filterOperatorTopics = (topics: Iterable<string>): readonly string[] =>
+  [...topics].filter((name) => STRIMZI_OPERATOR_TOPICS.has(name))
 
 /** Warnings before topics are created, one a line. `source`: all topics of the cluster that was backed up. */
 export const listTopicOperatorWarnings = (now: Survey, source: readonly string[]): readonly string[] => {
@@ -76,9 +90,12 @@ export const listTopicOperatorWarnings = (now: Survey, source: readonly string[]
   const stop = "stop Strimzi's Topic Operator (the entity operator) until the restore is over"
   return compact([
     ...listOwnerWarnings(now),
-    here.length > 0 && `this cluster has ${here.join(' and ')}: its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`,
+    here.length > 0 &&
+      `this cluster has ${here.join(' and ')}: ` +
+        `its Topic Operator deletes topics that have no KafkaTopic resource; ${stop}`,
     here.length === 0 &&
       there.length > 0 &&
-      `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, and create its KafkaTopic resources before it runs again`,
+      `the backup's cluster had ${there.join(' and ')}: if a Topic Operator also manages this cluster, ${stop}, ` +
+        'and create its KafkaTopic resources before it runs again',
   ])
 }

@@ -19,8 +19,8 @@ import {
   unknownCheck,
 } from './findings.ts'
 
-// Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a busy group always has
-// some records ahead of it.
+// Whether consumer groups keep up with their topics, from several samples. A number of records alone says little: a
+// busy group always has some records ahead of it.
 
 export interface LagSample {
   readonly at: Instant
@@ -40,15 +40,24 @@ export interface GroupLag {
 
 const LAG_SOURCE = 'OffsetFetch, ListOffsets'
 /** States of the classic and of the newer protocol (KIP-848) in which no consumer reads. */
-const REBALANCING_STATES: ReadonlySet<string> = new Set(['PreparingRebalance', 'CompletingRebalance', 'Assigning', 'Reconciling'])
+const REBALANCING_STATES: ReadonlySet<string> = new Set([
+  'PreparingRebalance',
+  'CompletingRebalance',
+  'Assigning',
+  'Reconciling',
+])
 
 const countLag = ({ partitions }: GroupProgress): number | null =>
-  partitions.some(({ end }) => end === null) ? null : sumBy(partitions, ({ committed, end }) => Math.max(0, Number((end ?? 0n) - committed)))
+  partitions.some(({ end }) => end === null)
+    ? null
+    : sumBy(partitions, ({ committed, end }) => Math.max(0, Number((end ?? 0n) - committed)))
 
 /** Whether the group has read every record that existed at the first sample. */
 const hasReadFirstSample = (first: GroupProgress, last: GroupProgress): boolean => {
   const ends = new Map(first.partitions.map((each) => [formatPartition(each), each.end]))
-  return last.partitions.every((each) => each.committed >= (ends.get(formatPartition(each)) ?? each.end ?? each.committed + 1n))
+  return last.partitions.every(
+    (each) => each.committed >= (ends.get(formatPartition(each)) ?? each.end ?? each.committed + 1n),
+  )
 }
 
 const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): GroupLag => {
@@ -60,7 +69,8 @@ const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): Gr
   })
   const [start, end] = [seen[0], seen.at(-1)]
   const behind = countLag(last)
-  if (start === undefined || end === undefined || behind === null) return { group, state, behind, trend: 'still', caughtUpIn: null }
+  if (start === undefined || end === undefined || behind === null)
+    return { group, state, behind, trend: 'still', caughtUpIn: null }
   if (hasReadFirstSample(start.then, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
   const gained = start.behind - end.behind
   const grows = gained < 0 && seen.every((each, at) => at === 0 || each.behind >= (seen[at - 1]?.behind ?? 0))
@@ -70,12 +80,16 @@ const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): Gr
 
 /** Groups without an offset are left out. */
 export const computeGroupLags = (samples: readonly LagSample[]): readonly GroupLag[] =>
-  (samples.at(-1)?.groups ?? []).filter(({ partitions }) => partitions.length > 0).map((last) => computeGroupLag(samples, last))
+  (samples.at(-1)?.groups ?? [])
+    .filter(({ partitions }) => partitions.length > 0)
+    .map((last) => computeGroupLag(samples, last))
 
 const describeLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string => {
   const has = `${group} is ${behind === null ? 'an unknown number of records' : plural(behind, 'record')} behind`
   if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no running consumer' : ''}`
-  return caughtUpIn === null ? `${has}${trend === 'still' ? ', and stands still' : ''}` : `${has}, caught up in about ${formatDuration(caughtUpIn)}`
+  return caughtUpIn === null
+    ? `${has}${trend === 'still' ? ', and stands still' : ''}`
+    : `${has}, caught up in about ${formatDuration(caughtUpIn)}`
 }
 
 const NO_OFFSETS_OUTCOME = skipCheck('no consumer group has committed an offset')
@@ -94,11 +108,14 @@ const checkLagTrend = (samples: readonly LagSample[]): GradedOutcome => {
   if (growing.length > 0) return failCheck(joinTruncated(growing.map(describeLag), 3))
   const unreadable = lags.filter(({ behind }) => behind === null).map(({ group }) => group)
   if (unreadable.length > 0) return unknownCheck(`the lag of ${joinTruncated(unreadable)}`)
-  const late = lags.filter(({ trend, behind }) => trend !== 'current' && behind !== 0).sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
+  const late = lags
+    .filter(({ trend, behind }) => trend !== 'current' && behind !== 0)
+    .sort((a, b) => (b.behind ?? 0) - (a.behind ?? 0))
   // Such a group may be stuck, or no longer in use.
   const still = late.filter(({ group }) => !hasCommitted(samples, group))
   if (still.length > 0) return inconclusiveCheck(joinTruncatedBy(unique([...still, ...late]), describeLag, 3))
-  const text = late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(late.map(describeLag), 3)
+  const text =
+    late.length === 0 ? `${plural(lags.length, 'group')}, all caught up` : joinTruncated(late.map(describeLag), 3)
   return passCheck(toEvidence(lags.length, 'consumer group'), text, NO_OFFSETS_OUTCOME)
 }
 
@@ -106,17 +123,28 @@ const checkLagTrend = (samples: readonly LagSample[]): GradedOutcome => {
 const checkOffsetsInRange = ({ groups }: LagSample): CheckOutcome => {
   const rows = groups.flatMap(({ group, partitions }) => partitions.map((each) => ({ group, ...each })))
   const beyond = rows.filter(({ committed, end }) => end !== null && committed > end)
-  const text = beyond.map((row) => `${row.group} is at ${row.committed} of ${formatPartition(row)}, which ends at ${row.end}`)
+  const text = beyond.map(
+    (row) => `${row.group} is at ${row.committed} of ${formatPartition(row)}, which ends at ${row.end}`,
+  )
   if (beyond.length > 0) return failCheck(joinTruncated(text, 3))
   const unreadable = rows.filter(({ end }) => end === null).map(formatPartition)
   if (unreadable.length > 0) return unknownCheck(`the end of ${joinTruncated(unique(unreadable))}`)
-  return passCheck(toEvidence(rows.length, 'offset'), `${plural(rows.length, 'offset')} of ${plural(groups.length, 'group')}`, NO_OFFSETS_OUTCOME)
+  return passCheck(
+    toEvidence(rows.length, 'offset'),
+    `${plural(rows.length, 'offset')} of ${plural(groups.length, 'group')}`,
+    NO_OFFSETS_OUTCOME,
+  )
 }
 
 const checkRebalances = (samples: readonly LagSample[]): CheckOutcome => {
   const all = samples.at(-1)?.groups ?? []
-  const stuck = all.filter(({ group }) => samples.every(({ groups }) => groups.some((each) => each.group === group && REBALANCING_STATES.has(each.state))))
-  if (stuck.length > 0) return failCheck(`${joinTruncatedBy(stuck, ({ group, state }) => `${group} (${state})`)} in each of ${samples.length} samples`)
+  const stuck = all.filter(({ group }) =>
+    samples.every(({ groups }) => groups.some((each) => each.group === group && REBALANCING_STATES.has(each.state))),
+  )
+  if (stuck.length > 0)
+    return failCheck(
+      `${joinTruncatedBy(stuck, ({ group, state }) => `${group} (${state})`)} in each of ${samples.length} samples`,
+    )
   const text = `${plural(all.length, 'group')}, and none rebalances all the time`
   return passCheck(toEvidence(all.length, 'consumer group'), text, skipCheck('the cluster has no consumer groups'))
 }
@@ -129,7 +157,8 @@ export const checkConsumerLag = (samples: readonly LagSample[] | { readonly why:
     { id: 'lag', title: 'Consumer groups keep up, or catch up', source: LAG_SOURCE },
   ] as const
   const last = 'why' in samples ? undefined : samples.at(-1)
-  if ('why' in samples || last === undefined) return rows.map((row) => ({ ...row, ...unknownCheck('why' in samples ? samples.why : 'no sample') }))
+  if ('why' in samples || last === undefined)
+    return rows.map((row) => ({ ...row, ...unknownCheck('why' in samples ? samples.why : 'no sample') }))
   return [
     { ...rows[0], ...checkOffsetsInRange(last) },
     { ...rows[1], ...checkRebalances(samples) },
@@ -159,20 +188,32 @@ const NO_BASELINE = 'no baseline to compare with'
 const SAVE_BASELINE_HINT = `${NO_BASELINE}: on a healthy day, kdr verify --save-baseline keeps one`
 
 /** `now` is a reason if no load was sent; undefined: none was wanted. */
-export const checkLoadTest = (now: Known<LoadTestResult> | undefined, baseline: LoadTestResult | null, limits: SpeedThresholds): readonly GradedCheck[] => {
+export const checkLoadTest = (
+  now: Known<LoadTestResult> | undefined,
+  baseline: LoadTestResult | null,
+  limits: SpeedThresholds,
+): readonly GradedCheck[] => {
   const toChecks = (speed: GradedOutcome, latency = speed): readonly GradedCheck[] => [
     { id: 'throughput', title: 'Throughput of test records', source: 'load test', ...speed },
     { id: 'latency', title: 'Latency of test records', source: 'load test', ...latency },
   ]
-  if (now === undefined) return toChecks(inconclusiveCheck(baseline === null ? SAVE_BASELINE_HINT : 'not measured: kdr verify performance does'))
+  if (now === undefined)
+    return toChecks(
+      inconclusiveCheck(baseline === null ? SAVE_BASELINE_HINT : 'not measured: kdr verify performance does'),
+    )
   if (!now.known) return toChecks(unknownCheck(now.why))
   const { bytesPerSecond, p99 } = now.value
   if (baseline === null)
-    return toChecks(inconclusiveCheck(`${formatRate(bytesPerSecond)}; ${NO_BASELINE}`), inconclusiveCheck(`p99 ${formatDuration(p99)}; ${NO_BASELINE}`))
+    return toChecks(
+      inconclusiveCheck(`${formatRate(bytesPerSecond)}; ${NO_BASELINE}`),
+      inconclusiveCheck(`p99 ${formatDuration(p99)}; ${NO_BASELINE}`),
+    )
   const { throughput, slowdown } = limits
   // A load without throughput has stored nothing, and a baseline without one makes every speed look good.
   const loads = toEvidence(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
-  const fast = `${formatRate(bytesPerSecond)}, ${formatRatio(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; at least ${formatRatio(throughput, 1)} is needed`
+  const fast =
+    `${formatRate(bytesPerSecond)}, ${formatRatio(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; ` +
+    `at least ${formatRatio(throughput, 1)} is needed`
   const quick = `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; at most ${slowdown} times as much is allowed`
   return toChecks(
     passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, fast),
@@ -190,25 +231,43 @@ export interface MetricTrend {
 /** Below this many records, a lag means nothing. */
 const NEGLIGIBLE_LAG_RECORDS = 1000
 
-const METRIC_LABELS: Readonly<Record<MetricTrend['metric'], { readonly title: string; readonly format: (value: number) => string }>> = {
+const METRIC_LABELS: Readonly<
+  Record<MetricTrend['metric'], { readonly title: string; readonly format: (value: number) => string }>
+> = {
   'bytes-in': { title: 'Incoming data, against last week', format: formatRate },
   'produce-time': { title: 'Time of produce requests, against last week', format: formatDuration },
-  'group-lag': { title: 'Lag of all consumer groups, against last week', format: (value) => `${Math.round(value)} records` },
+  'group-lag': {
+    title: 'Lag of all consumer groups, against last week',
+    format: (value) => `${Math.round(value)} records`,
+  },
 }
 
-const checkTrend = ({ metric, now, lastWeek }: MetricTrend, { throughput, slowdown }: SpeedThresholds): GradedOutcome => {
+const checkTrend = (
+  { metric, now, lastWeek }: MetricTrend,
+  { throughput, slowdown }: SpeedThresholds,
+): GradedOutcome => {
   const { format } = METRIC_LABELS[metric]
   if (now === null) return inconclusiveCheck('Prometheus has no such metric of this cluster')
   if (lastWeek === null) return inconclusiveCheck(`${format(now)}; Prometheus has no value of last week`)
-  if (metric === 'bytes-in' && lastWeek === 0) return inconclusiveCheck(`${format(now)}; no data came in the same hour of last week`)
+  if (metric === 'bytes-in' && lastWeek === 0)
+    return inconclusiveCheck(`${format(now)}; no data came in the same hour of last week`)
   const limit = metric === 'group-lag' ? Math.max(NEGLIGIBLE_LAG_RECORDS, lastWeek * slowdown) : lastWeek * slowdown
   const isNormal = metric === 'bytes-in' ? now >= lastWeek * throughput : now <= limit
   const evidence = toEvidence([now, lastWeek].filter(Number.isFinite).length, 'value')
   return passOrFailCheck(isNormal, evidence, `${format(now)}, in the same hour of last week ${format(lastWeek)}`)
 }
 
-export const checkMetricTrends = (trends: Known<readonly MetricTrend[]>, thresholds: SpeedThresholds): readonly GradedCheck[] => {
+export const checkMetricTrends = (
+  trends: Known<readonly MetricTrend[]>,
+  thresholds: SpeedThresholds,
+): readonly GradedCheck[] => {
   const { by: source } = trends
-  if (!trends.known) return [{ id: 'last-week', title: 'Metrics, against last week', source, ...unknownCheck(trends.why) }]
-  return trends.value.map((each) => ({ id: each.metric, title: METRIC_LABELS[each.metric].title, source, ...checkTrend(each, thresholds) }))
+  if (!trends.known)
+    return [{ id: 'last-week', title: 'Metrics, against last week', source, ...unknownCheck(trends.why) }]
+  return trends.value.map((each) => ({
+    id: each.metric,
+    title: METRIC_LABELS[each.metric].title,
+    source,
+    ...checkTrend(each, thresholds),
+  }))
 }

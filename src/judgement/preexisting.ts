@@ -1,5 +1,5 @@
-// Problems that existed before a run and that it does not repair: a recovery is judged only by what it changed. This is small enough for
-// the journal, so that a resumed run uses it too.
+// Problems that existed before a run and that it does not repair: a recovery is judged only by what it changed. This is
+// small enough for the journal, so that a resumed run uses it too.
 import { compact, sumBy } from '../collections.ts'
 import { valueOr } from '../model/known.ts'
 import { listElectableReplicas, type PartitionRow } from '../model/partitions.ts'
@@ -27,15 +27,32 @@ export interface PreexistingProblems {
   readonly lacking: readonly UnderReplicatedGroup[]
 }
 
-export const NO_PREEXISTING_PROBLEMS: PreexistingProblems = { brokers: [], directories: [], misadvertised: [], lacking: [] }
+export const NO_PREEXISTING_PROBLEMS: PreexistingProblems = {
+  brokers: [],
+  directories: [],
+  misadvertised: [],
+  lacking: [],
+}
 
-/** None of these brokers may lead the partition, and without a leader no replica can join the ISR: it waits for the last broker in the ISR. */
+/**
+ * None of these brokers may lead the partition, and without a leader no replica can join the ISR: it waits for the last
+ * broker in the ISR.
+ */
 export const waitsForOtherBrokers = (row: PartitionRow, brokers: readonly number[]): boolean =>
-  row.leader < 0 && (!row.replicas.some((id) => brokers.includes(id)) || listElectableReplicas(row)?.some((id) => brokers.includes(id)) === false)
+  row.leader < 0 &&
+  (!row.replicas.some((id) => brokers.includes(id)) ||
+    listElectableReplicas(row)?.some((id) => brokers.includes(id)) === false)
 
 /** `waited`: brokers whose replicas the run brings back; `repaired`: brokers that can lead again because of the run. */
-const groupUnderReplicated = (survey: Survey, repaired: readonly number[], waited: readonly number[]): readonly UnderReplicatedGroup[] => {
-  const groups = new Map<string, { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }>()
+const groupUnderReplicated = (
+  survey: Survey,
+  repaired: readonly number[],
+  waited: readonly number[],
+): readonly UnderReplicatedGroup[] => {
+  const groups = new Map<
+    string,
+    { brokers: readonly number[]; leaderless: boolean; partitions: Record<string, number[]> }
+  >()
   for (const row of valueOr(survey.partitions, null)?.rows() ?? []) {
     const brokers = listOutOfSync(row).filter((id) => !waited.includes(id))
     // The partition has no leader because of a broker that this run brings back, so the recovery must repair it.
@@ -52,15 +69,22 @@ const groupUnderReplicated = (survey: Survey, repaired: readonly number[], waite
 }
 
 /**
- * `repaired`: brokers that the run brings back. What they lack, or what lacks them, does not count as an earlier problem. Only the
- * `restarted` ones can get a log directory or an address back. Values that could not be read do not count as problems.
+ * `repaired`: brokers that the run brings back. What they lack, or what lacks them, does not count as an earlier
+ * problem. Only the `restarted` ones can get a log directory or an address back. Values that could not be read do not
+ * count as problems.
  */
-export const findPreexistingProblems = (before: Survey, repaired: readonly number[], restarted: readonly number[] = repaired): PreexistingProblems => {
+export const findPreexistingProblems = (
+  before: Survey,
+  repaired: readonly number[],
+  restarted: readonly number[] = repaired,
+): PreexistingProblems => {
   const running = valueOr(before.brokers, []).filter(({ id }) => !restarted.includes(id))
   const broken = running.map(({ id }) => id).filter((id) => listFailedLogDirs(before, id).length > 0)
   const waited = repaired.filter((id) => !broken.includes(id))
   return {
-    brokers: listSurveyedBrokerIds(before).filter((id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status)),
+    brokers: listSurveyedBrokerIds(before).filter(
+      (id) => !repaired.includes(id) && !['up', 'unknown'].includes(getBrokerStatus(before, id).status),
+    ),
     directories: running.flatMap(({ id }) => listFailedLogDirs(before, id).map(({ path }) => `${id} ${path}`)),
     misadvertised: running.filter(isMisadvertised).map(({ id }) => id),
     lacking: groupUnderReplicated(before, repaired, waited),
@@ -68,7 +92,10 @@ export const findPreexistingProblems = (before: Survey, repaired: readonly numbe
 }
 
 /** Whether a partition is as healthy as before the run, with the repaired brokers back. */
-export const buildIsNoWorseThanBefore = ({ lacking, brokers }: PreexistingProblems): ((row: PartitionRow) => boolean) => {
+export const buildIsNoWorseThanBefore = ({
+  lacking,
+  brokers,
+}: PreexistingProblems): ((row: PartitionRow) => boolean) => {
   const known = new Map<string, Map<number, UnderReplicatedGroup>>()
   for (const group of lacking)
     for (const [topic, partitions] of Object.entries(group.partitions)) {
@@ -84,7 +111,12 @@ export const buildIsNoWorseThanBefore = ({ lacking, brokers }: PreexistingProble
 }
 
 /** A text for the start of a run; null: there was no other problem. */
-export const describePreexisting = ({ brokers, directories, misadvertised, lacking }: PreexistingProblems): string | null => {
+export const describePreexisting = ({
+  brokers,
+  directories,
+  misadvertised,
+  lacking,
+}: PreexistingProblems): string | null => {
   const count = sumBy(lacking, ({ partitions }) => Object.values(partitions).flat().length)
   const text = compact([
     brokers.length > 0 && `broker ${brokers.join(', ')} is not up`,

@@ -1,4 +1,5 @@
-// The times and losses of past runs and drills, next to the objectives of the runbook: the last, the median and the worst.
+// The times and losses of past runs and drills, next to the objectives of the runbook: the last, the median and the
+// worst.
 import { compact } from '../collections.ts'
 
 export interface RunMeasurements {
@@ -28,7 +29,10 @@ export interface AchievedObjectives {
   readonly rpoSeconds: RunStatistic | null
 }
 
-/** Values newest first. For an even number the median is the worse of the middle two, so that it is a value that a run has reached. */
+/**
+ * Values newest first. For an even number the median is the worse of the middle two, so that it is a value that a run
+ * has reached.
+ */
 const computeStatistic = (values: readonly (number | null)[]): RunStatistic | null => {
   const measured = compact(values)
   const sorted = [...measured].sort((a, b) => a - b)
@@ -37,7 +41,11 @@ const computeStatistic = (values: readonly (number | null)[]): RunStatistic | nu
 }
 
 /** `runs` are newest first. */
-export const computeAchievedObjectives = (runs: readonly RunMeasurements[], scenario: string, drill: boolean): AchievedObjectives => {
+export const computeAchievedObjectives = (
+  runs: readonly RunMeasurements[],
+  scenario: string,
+  drill: boolean,
+): AchievedObjectives => {
   const all = runs.filter((run) => run.scenario === scenario && run.drill === drill)
   const recovered = all.filter((run) => run.recovered)
   return {

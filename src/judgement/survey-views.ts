@@ -1,4 +1,5 @@
-// Parts of a survey that many judgements need. A list is also empty if it could not be read: check `known` where the difference matters.
+// Parts of a survey that many judgements need. A list is also empty if it could not be read: check `known` where the
+// difference matters.
 import { unique } from '../collections.ts'
 import { isKnownFalse, listKnownValues, type ValueSource, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
@@ -12,11 +13,14 @@ export const getKraftView = ({ coordination }: Survey): KraftView | null =>
 export const getZooKeeperView = ({ coordination }: Survey): ZooKeeperView | null =>
   coordination.known && coordination.value.kind === 'zookeeper' ? coordination.value : null
 
-export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
+export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] =>
+  partitions.known ? [...partitions.value.rows()] : []
 
-export const listTopicNames = (rows: readonly PartitionRow[]): readonly string[] => unique(rows.map(({ topic }) => topic))
+export const listTopicNames = (rows: readonly PartitionRow[]): readonly string[] =>
+  unique(rows.map(({ topic }) => topic))
 
-export const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] => replicas.filter((id) => !isr.includes(id))
+export const listOutOfSync = ({ replicas, isr }: PartitionRow): readonly number[] =>
+  replicas.filter((id) => !isr.includes(id))
 
 export const listBrokersOnNodes = ({ brokers }: Survey, nodes: readonly string[]): readonly number[] =>
   valueOr(brokers, []).flatMap(({ id, member: node }) => (node.known && nodes.includes(node.value) ? [id] : []))
@@ -27,10 +31,12 @@ export const listNodesWithoutBroker = (now: Survey): readonly ClusterNode[] => {
   return filterNodesByRole(now.members, 'broker').filter(({ name }) => !matched.has(name))
 }
 
-export const isWaitingFor = (node: ClusterNode | undefined, reason: string): boolean => node?.waiting.known === true && node.waiting.value?.reason === reason
+export const isWaitingFor = (node: ClusterNode | undefined, reason: string): boolean =>
+  node?.waiting.known === true && node.waiting.value?.reason === reason
 
 /** The broker is known not to answer at its advertised address. */
-export const isMisadvertised = ({ advertised }: SurveyedBroker): boolean => advertised !== undefined && isKnownFalse(advertised)
+export const isMisadvertised = ({ advertised }: SurveyedBroker): boolean =>
+  advertised !== undefined && isKnownFalse(advertised)
 
 interface DiskSize<Bytes = number | null> {
   readonly path: string
@@ -53,5 +59,10 @@ export const listVolumeSizes = (node: ClusterNode | undefined): readonly DiskSiz
 /** As the broker reports them. */
 export const listLogDirSizes = (broker: SurveyedBroker | undefined): readonly DiskSize[] =>
   broker?.logDirs.known === true
-    ? broker.logDirs.value.map(({ path, usableBytes, totalBytes }) => ({ path, usable: usableBytes, total: totalBytes, by: broker.logDirs.by }))
+    ? broker.logDirs.value.map(({ path, usableBytes, totalBytes }) => ({
+        path,
+        usable: usableBytes,
+        total: totalBytes,
+        by: broker.logDirs.by,
+      }))
     : []

@@ -1,5 +1,15 @@
 // Disk faults on this machine: fills the disk of one node, or empties it.
-import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, realpathSync, rmSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeSync,
+} from 'node:fs'
 import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { parsePartitionDirName } from '../adapters/log-dir/replicas.ts'
@@ -12,7 +22,8 @@ import { MIB } from '../units.ts'
 import { waitForFaultEffect } from './fault-targets.ts'
 import { probeBrokerIds } from './probe.ts'
 
-// A fault never fills the machine's disk. It fills a small tmpfs, mounted over the broker's data directory. Mounting needs root on Linux.
+// A fault never fills the machine's disk. It fills a small tmpfs, mounted over the broker's data directory. Mounting
+// needs root on Linux.
 
 /** Mounting needs this Linux capability. */
 const CAP_SYS_ADMIN = 1n << 21n
@@ -30,7 +41,10 @@ export const canMountTmpfs = (): boolean => {
 /** The name of these file systems in the kernel's list: kdr unmounts no others. */
 const TMPFS_SOURCE = 'kdr-lab'
 
-/** Unmounts the lab's file systems at and below a folder. Lazily, because the kernel may still be ending a killed broker. */
+/**
+ * Unmounts the lab's file systems at and below a folder. Lazily, because the kernel may still be ending a killed
+ * broker.
+ */
 export const unmountLabDisks = async (folder: string): Promise<void> => {
   if (!existsSync('/proc/self/mounts') || !existsSync(folder)) return
   const real = realpathSync(folder)
@@ -52,13 +66,22 @@ const moveToTmpfs = async (folder: string): Promise<void> => {
   const aside = join(dirname(folder), `before-${Date.now()}`)
   await rename(folder, aside)
   await mkdir(folder)
-  await runProgramOrThrow('mount', ['-t', 'tmpfs', '-o', `size=${size}m,uid=${uid},gid=${gid},mode=${(mode & 0o7777).toString(8)}`, TMPFS_SOURCE, folder])
+  await runProgramOrThrow('mount', [
+    '-t',
+    'tmpfs',
+    '-o',
+    `size=${size}m,uid=${uid},gid=${gid},mode=${(mode & 0o7777).toString(8)}`,
+    TMPFS_SOURCE,
+    folder,
+  ])
   // Kafka's indexes are mostly holes: a plain copy would fill the file system.
   await runProgramOrThrow('cp', ['-a', '--sparse=always', `${aside}/.`, folder])
   await rm(aside, { recursive: true })
 }
 
-/** Gives each folder a file system of its own, unless it has one. Nothing may use them meanwhile. Throws `not-broken`. */
+/**
+ * Gives each folder a file system of its own, unless it has one. Nothing may use them meanwhile. Throws `not-broken`.
+ */
 export const mountLabDisks = async (name: string, folders: readonly string[]): Promise<void> => {
   try {
     for (const folder of folders) if (!(await isMountRoot(folder))) await moveToTmpfs(folder)
@@ -67,7 +90,10 @@ export const mountLabDisks = async (name: string, folders: readonly string[]): P
   }
 }
 
-/** The file to fill: one that Kafka would delete at its start, in a partition or, if there is none, in a deleted partition. */
+/**
+ * The file to fill: one that Kafka would delete at its start, in a partition or, if there is none, in a deleted
+ * partition.
+ */
 const chooseFillerFile = (folder: string): string => {
   const partition = readdirSync(folder).find((name) => parsePartitionDirName(name) !== null)
   if (partition !== undefined) return join(folder, partition, '00000000000000000000.log.deleted')
@@ -94,15 +120,25 @@ const fillFileSystem = (folder: string): void => {
 }
 
 export const emptyLabFolder = (path: string, kept: readonly string[] = []): void => {
-  for (const name of readdirSync(path)) if (!kept.includes(name)) rmSync(join(path, name), { recursive: true, force: true })
+  for (const name of readdirSync(path))
+    if (!kept.includes(name)) rmSync(join(path, name), { recursive: true, force: true })
 }
 
 /** For a broker that was started again after `mountLabDisks`. Throws `not-broken`. */
 export const waitForBrokerReturn = (name: string, address: string, signal: AbortSignal): Promise<void> =>
-  waitForFaultEffect(`the return of ${name} on its own disk`, async () => (await probeBrokerIds(address)) !== null, signal)
+  waitForFaultEffect(
+    `the return of ${name} on its own disk`,
+    async () => (await probeBrokerIds(address)) !== null,
+    signal,
+  )
 
 /** Resolves when the broker has died of it. Throws `not-broken`. */
-export const fillLabDisks = async (name: string, folders: readonly string[], hasEnded: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+export const fillLabDisks = async (
+  name: string,
+  folders: readonly string[],
+  hasEnded: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> => {
   for (const folder of folders) fillFileSystem(folder)
   await waitForFaultEffect(`the end of ${name} on its full disk`, hasEnded, signal)
 }

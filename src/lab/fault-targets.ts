@@ -1,4 +1,5 @@
-// What the faults of every lab share: the primitives that a platform supplies, the choice of brokers, and the wait for an effect.
+// What the faults of every lab share: the primitives that a platform supplies, the choice of brokers, and the wait for
+// an effect.
 import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
 import { KdrError, usageError } from '../errors.ts'
@@ -39,33 +40,54 @@ export interface FaultPlatform<Target> {
 }
 
 export const toFaultCandidate = <Target>(node: ClusterNode, target: Target): FaultCandidate<Target> => {
-  if (!node.id.known) throw new KdrError(`cannot find out the id of ${node.name}: ${node.id.why}`, { code: 'member-unknown' })
+  if (!node.id.known)
+    throw new KdrError(`cannot find out the id of ${node.name}: ${node.id.why}`, { code: 'member-unknown' })
   return { id: node.id.value, state: valueOr(node.state, 'unknown' as const), address: node.addresses[0] ?? '', target }
 }
 
 export const nothingToBreakError = (message: string): KdrError => impossibleFaultError(message, 'nothing-to-break')
 
-/** The named broker first, which must be in a state of `from`, then running ones, the highest id first. Throws `no-such-broker`, `nothing-to-break`. */
+/**
+ * The named broker first, which must be in a state of `from`, then running ones, the highest id first. Throws
+ * `no-such-broker`, `nothing-to-break`.
+ */
 export const chooseFaultTargets = <Target>(
   cluster: string,
   all: readonly FaultCandidate<Target>[],
-  { count, broker: requestedId, from }: { readonly count: number; readonly broker: number | undefined; readonly from: readonly string[] },
+  {
+    count,
+    broker: requestedId,
+    from,
+  }: { readonly count: number; readonly broker: number | undefined; readonly from: readonly string[] },
 ): readonly FaultCandidate<Target>[] => {
   const brokers = all.toSorted((a, b) => b.id - a.id)
   const requested = brokers.find(({ id }) => id === requestedId)
   if (requestedId !== undefined && requested === undefined)
-    throw impossibleFaultError(`${cluster} has no broker ${requestedId}: it has ${brokers.map(({ id }) => id).join(', ')}`, 'no-such-broker')
-  if (requested !== undefined && !from.includes(requested.state)) throw nothingToBreakError(`broker ${requested.id} of ${cluster} is ${requested.state}`)
+    throw impossibleFaultError(
+      `${cluster} has no broker ${requestedId}: it has ${brokers.map(({ id }) => id).join(', ')}`,
+      'no-such-broker',
+    )
+  if (requested !== undefined && !from.includes(requested.state))
+    throw nothingToBreakError(`broker ${requested.id} of ${cluster} is ${requested.state}`)
   const others = brokers.filter((broker) => broker.state === 'running' && broker !== requested)
   const chosen = compact([requested, ...others]).slice(0, count)
-  if (chosen.length < count) throw nothingToBreakError(`only ${chosen.length} brokers of ${cluster} run; ${count} are needed`)
+  if (chosen.length < count)
+    throw nothingToBreakError(`only ${chosen.length} brokers of ${cluster} run; ${count} are needed`)
   return chosen
 }
 
 /** Returns the nodes. Throws `no-such-role` if there are none. */
-export const requireRoleNodes = <Nodes extends readonly unknown[]>(nodes: Nodes, cluster: string, role: NodeRole, zookeeper: boolean): Nodes => {
+export const requireRoleNodes = <Nodes extends readonly unknown[]>(
+  nodes: Nodes,
+  cluster: string,
+  role: NodeRole,
+  zookeeper: boolean,
+): Nodes => {
   if (nodes.length > 0) return nodes
-  const why = role === 'schema-registry' ? 'start the lab with one (kdr lab up --with schema-registry)' : `it runs with ${zookeeper ? 'ZooKeeper' : 'KRaft'}`
+  const why =
+    role === 'schema-registry'
+      ? 'start the lab with one (kdr lab up --with schema-registry)'
+      : `it runs with ${zookeeper ? 'ZooKeeper' : 'KRaft'}`
   throw impossibleFaultError(`${cluster} has no separate ${role}: ${why}`, 'no-such-role')
 }
 
@@ -77,7 +99,10 @@ export const requireSupportedFault = (fault: Fault, platform: string, supported:
 }
 
 /** The last running node of a role. Throws `nothing-to-break` when none runs. */
-export const pickLastRunning = async <Target>({ listRunning }: FaultPlatform<Target>, role: NodeRole): Promise<Target> => {
+export const pickLastRunning = async <Target>(
+  { listRunning }: FaultPlatform<Target>,
+  role: NodeRole,
+): Promise<Target> => {
   const last = (await listRunning(role)).at(-1)
   if (last === undefined) throw nothingToBreakError(`no ${role} runs`)
   return last
@@ -87,12 +112,20 @@ export const FAULT_TIMEOUT_MS: Millis = minutes(2)
 export const FAULT_POLL_INTERVAL_MS: Millis = 300
 
 /** Throws `not-broken` with this message if the condition is not true in time. */
-export const requireFaultEffect = async (message: string, condition: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+export const requireFaultEffect = async (
+  message: string,
+  condition: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> => {
   const happened = await pollUntilTrue(condition, { every: FAULT_POLL_INTERVAL_MS, timeout: FAULT_TIMEOUT_MS, signal })
   if (!happened) throw new KdrError(message, { code: 'not-broken' })
 }
 
-export const waitForFaultEffect = (what: string, condition: () => Promise<boolean>, signal: AbortSignal): Promise<void> =>
+export const waitForFaultEffect = (
+  what: string,
+  condition: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> =>
   requireFaultEffect(`${what} did not happen within ${formatDuration(FAULT_TIMEOUT_MS)}`, condition, signal)
 
 /** A controlled shutdown tries three times, up to about 30 s each. */

@@ -2,17 +2,37 @@
 import { rmdirSync } from 'node:fs'
 import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../adapters/process/control.ts'
 import { listProcessNodes } from '../adapters/process/nodes.ts'
-import { hasFolderDisks, listRoleAddresses, type ProcessNode, type ProcessState, readProcessState } from '../adapters/process/state-file.ts'
+import {
+  hasFolderDisks,
+  listRoleAddresses,
+  type ProcessNode,
+  type ProcessState,
+  readProcessState,
+} from '../adapters/process/state-file.ts'
 import { listNodeDataDirs } from '../adapters/process/volumes.ts'
 import { pollUntilTrue } from '../adapters/system/clock.ts'
 import { compact } from '../collections.ts'
 import { KdrError } from '../errors.ts'
 import type { NodeRole } from '../model/node.ts'
 import { FAULTS_BY_PLATFORM, type Fault, type FaultInjector } from '../ports/faults.ts'
-import { canMountTmpfs, emptyLabFolder, fillLabDisks, mountLabDisks, unmountLabDisks, waitForBrokerReturn } from './disk-faults.ts'
+import {
+  canMountTmpfs,
+  emptyLabFolder,
+  fillLabDisks,
+  mountLabDisks,
+  unmountLabDisks,
+  waitForBrokerReturn,
+} from './disk-faults.ts'
 import { openDockerFaults } from './docker/faults.ts'
 import { isDockerLab } from './docker/lab-file.ts'
-import { type FaultPlatform, LAB_STOP_GRACE_MS, nothingToBreakError, requireRoleNodes, requireSupportedFault, toFaultCandidate } from './fault-targets.ts'
+import {
+  type FaultPlatform,
+  LAB_STOP_GRACE_MS,
+  nothingToBreakError,
+  requireRoleNodes,
+  requireSupportedFault,
+  toFaultCandidate,
+} from './fault-targets.ts'
 import { injectLabFault } from './inject-fault.ts'
 
 const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void> => {
@@ -20,20 +40,34 @@ const freezeNode = async (node: ProcessNode, signal: AbortSignal): Promise<void>
   if (running === null || running.shell) throw nothingToBreakError(`${node.name} does not run`)
   process.kill(running.pid, 'SIGSTOP')
   // The kernel accepts the signal before every thread has stopped: until then, the broker may still answer.
-  const paused = await pollUntilTrue(async () => (await readNodeProcess(node))?.paused === true, { every: 50, attempts: 102, signal })
+  const paused = await pollUntilTrue(async () => (await readNodeProcess(node))?.paused === true, {
+    every: 50,
+    attempts: 102,
+    signal,
+  })
   if (!paused) throw new KdrError(`${node.name} does not stop at SIGSTOP`, { code: 'not-stopped' })
 }
 
 const isCombined = ({ roles }: ProcessNode): boolean => roles.length > 1
 
 /** Faults that do not work on combined nodes: their disks also hold records, and no ISR shrinks without a quorum. */
-const FAULTS_NOT_FOR_COMBINED: readonly Fault[] = ['wipe-controller', 'wipe-controller-majority', 'lose-isr', 'isr-apart']
+const FAULTS_NOT_FOR_COMBINED: readonly Fault[] = [
+  'wipe-controller',
+  'wipe-controller-majority',
+  'lose-isr',
+  'isr-apart',
+]
 
 const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultPlatform<ProcessNode> => {
   const kill = (node: ProcessNode) => killNodeProcess(node, signal)
   const start = (node: ProcessNode) => startNodeProcess(node, { name: node.name, uid: null }, signal)
   const stop = async (node: ProcessNode) =>
-    stopNodeProcess(node, { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null }, LAB_STOP_GRACE_MS, signal)
+    stopNodeProcess(
+      node,
+      { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null },
+      LAB_STOP_GRACE_MS,
+      signal,
+    )
   const wipe = async (node: ProcessNode) => {
     await kill(node)
     // Keeps a ZooKeeper server's id: containers write it again at every start, but nothing does so here.
@@ -51,7 +85,8 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     const nodes = state.nodes.filter(({ roles }) => roles.some((each) => each === role))
     return requireRoleNodes(nodes, state.cluster, role, state.mode === 'zookeeper')
   }
-  const applyToAll = (nodes: readonly ProcessNode[], act: (node: ProcessNode) => Promise<void>) => Promise.all(nodes.map(act)).then(() => nodes)
+  const applyToAll = (nodes: readonly ProcessNode[], act: (node: ProcessNode) => Promise<void>) =>
+    Promise.all(nodes.map(act)).then(() => nodes)
   /** Kills all nodes before it removes disks: a node that still ran would write again. Applications run on and fail. */
   const loseEverything = async () => {
     const nodes = state.nodes.filter(({ roles }) => !roles.includes('service'))
@@ -71,13 +106,19 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
     actions: { kill, start, stop, wipe, fill, freeze: (node) => freezeNode(node, signal) },
     listBrokers: async () => {
       const views = await listProcessNodes(state)
-      return state.nodes.flatMap((node, at) => (views[at]?.roles.includes('broker') ? [toFaultCandidate(views[at], node)] : []))
+      return state.nodes.flatMap((node, at) =>
+        views[at]?.roles.includes('broker') ? [toFaultCandidate(views[at], node)] : [],
+      )
     },
-    listRunning: async (role) => compact(await Promise.all(listRole(role).map(async (node) => (await readNodeProcess(node)) && node))),
+    listRunning: async (role) =>
+      compact(await Promise.all(listRole(role).map(async (node) => (await readNodeProcess(node)) && node))),
     killQuorum: async (role) => {
       const all = listRole(role)
       // Of combined nodes only a majority, so that the others still serve.
-      return applyToAll(role === 'controller' && all.some(isCombined) ? all.slice(-Math.ceil((all.length + 1) / 2)) : all, kill)
+      return applyToAll(
+        role === 'controller' && all.some(isCombined) ? all.slice(-Math.ceil((all.length + 1) / 2)) : all,
+        kill,
+      )
     },
     stopRegistries: async () => applyToAll(listRole('schema-registry'), stop),
     wipeStopped: (nodes) => applyToAll(nodes, wipe),
@@ -89,7 +130,9 @@ const createProcessPlatform = (state: ProcessState, signal: AbortSignal): FaultP
 
 const openProcessFaults = (state: ProcessState): FaultInjector => {
   const impossible = state.nodes.some(isCombined) ? FAULTS_NOT_FOR_COMBINED : []
-  const supported = FAULTS_BY_PLATFORM.process.filter((fault) => !impossible.includes(fault) && (fault !== 'fill-disk' || canMountTmpfs()))
+  const supported = FAULTS_BY_PLATFORM.process.filter(
+    (fault) => !impossible.includes(fault) && (fault !== 'fill-disk' || canMountTmpfs()),
+  )
   return {
     supported,
     inject: async (fault, { broker }, signal) => {
@@ -101,8 +144,9 @@ const openProcessFaults = (state: ProcessState): FaultInjector => {
 }
 
 /**
- * Faults of the lab, or of any other cluster, that a state file describes. Without a chosen broker, they hit the running one
- * with the highest id. Throws `not-on-this-platform`, `no-such-broker`, `nothing-to-break`, `no-such-role`, all exit usage.
+ * Faults of the lab, or of any other cluster, that a state file describes. Without a chosen broker, they hit the
+ * running one with the highest id. Throws `not-on-this-platform`, `no-such-broker`, `nothing-to-break`, `no-such-role`,
+ * all exit usage.
  */
 export const openLabFaults = (stateFile: string): FaultInjector =>
   isDockerLab(stateFile) ? openDockerFaults(stateFile) : openProcessFaults(readProcessState(stateFile))

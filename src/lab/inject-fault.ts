@@ -1,4 +1,5 @@
-// Composes the faults of the fault table from a platform's primitives, those in several steps included: loss of the ISR, and damage to `_schemas`.
+// Composes the faults of the fault table from a platform's primitives, those in several steps included: loss of the
+// ISR, and damage to `_schemas`.
 import { connect } from 'node:net'
 import { alterResourceConfigs } from '../adapters/kafka/admin/configs.ts'
 import { alterReassignments } from '../adapters/kafka/admin/controller.ts'
@@ -23,22 +24,33 @@ import { probeBrokerIds } from './probe.ts'
 /** The controller shrinks ISRs and informs the brokers in one step, but not at the same moment. */
 const ISR_SETTLE_MS: Millis = seconds(2)
 
-const applyAction = <Target>({ actions }: FaultPlatform<Target>, action: NodeFaultAction | 'start', target: Target, address = ''): Promise<unknown> => {
+const applyAction = <Target>(
+  { actions }: FaultPlatform<Target>,
+  action: NodeFaultAction | 'start',
+  target: Target,
+  address = '',
+): Promise<unknown> => {
   const act = actions[action]
   if (act === undefined) throw new RangeError(`this platform has no action ${action}`)
   return act(target, address)
 }
 
 /**
- * Which brokers are lost, and in which order, decides which replica can become leader. Only `survivor` comes back. Returns the stopped brokers.
- * `lose-isr` shrinks the ISRs to `last` and wipes it. With `isr-apart`, `survivor` falls behind before the others die at once, so it is in no ISR.
+ * Which brokers are lost, and in which order, decides which replica can become leader. Only `survivor` comes back.
+ * Returns the stopped brokers. `lose-isr` shrinks the ISRs to `last` and wipes it. With `isr-apart`, `survivor` falls
+ * behind before the others die at once, so it is in no ISR.
  */
-const injectIsrFault = async <Target>(platform: FaultPlatform<Target>, fault: 'lose-isr' | 'isr-apart', requestedId: number | undefined) => {
+const injectIsrFault = async <Target>(
+  platform: FaultPlatform<Target>,
+  fault: 'lose-isr' | 'isr-apart',
+  requestedId: number | undefined,
+) => {
   const { cluster, signal } = platform
   const running = (await platform.listBrokers()).filter(({ state }) => state === 'running').sort((a, b) => a.id - b.id)
   const last = requestedId ?? running.at(-1)?.id ?? -1
   const [survivor, ...others] = running.map(({ id }) => id).filter((id) => id !== last)
-  if (survivor === undefined || others.length === 0) throw nothingToBreakError(`only ${running.length} brokers run; 3 are needed`)
+  if (survivor === undefined || others.length === 0)
+    throw nothingToBreakError(`only ${running.length} brokers run; 3 are needed`)
   const getBroker = (id: number): FaultCandidate<Target> => {
     const found = running.find((broker) => broker.id === id)
     if (found === undefined) throw nothingToBreakError(`broker ${id} of ${cluster} does not run`)
@@ -47,8 +59,13 @@ const injectIsrFault = async <Target>(platform: FaultPlatform<Target>, fault: 'l
   const apply = (action: 'kill' | 'wipe' | 'start', ...ids: readonly number[]) =>
     Promise.all(ids.map((id) => applyAction(platform, action, getBroker(id).target)))
   const waitForBrokerList = async (id: number, expected: readonly number[]) => {
-    const isListed = async () => (await probeBrokerIds(getBroker(id).address))?.toSorted().join() === expected.toSorted().join()
-    await requireFaultEffect(`broker ${id} does not list exactly ${expected.join(', ')} after ${FAULT_TIMEOUT_MS / 1000} s`, isListed, signal)
+    const isListed = async () =>
+      (await probeBrokerIds(getBroker(id).address))?.toSorted().join() === expected.toSorted().join()
+    await requireFaultEffect(
+      `broker ${id} does not list exactly ${expected.join(', ')} after ${FAULT_TIMEOUT_MS / 1000} s`,
+      isListed,
+      signal,
+    )
     await systemClock.sleep(ISR_SETTLE_MS, signal)
   }
   const stopped = [last, ...others]
@@ -70,7 +87,11 @@ const injectIsrFault = async <Target>(platform: FaultPlatform<Target>, fault: 'l
 const SCHEMAS_TOPIC_NAME = '_schemas'
 const REASSIGN_TIMEOUT_MS: Millis = seconds(60)
 
-export const withLabCluster = async <T>(access: LabKafkaAccess, use: (cluster: ClusterClient) => Promise<T>, requestTimeout = seconds(15)): Promise<T> => {
+export const withLabCluster = async <T>(
+  access: LabKafkaAccess,
+  use: (cluster: ClusterClient) => Promise<T>,
+  requestTimeout = seconds(15),
+): Promise<T> => {
   const { bootstrap, dial = (host: string, port: number) => connect({ host, port }) } = access
   const cluster = new ClusterClient(bootstrap, { clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout })
   return use(cluster).finally(() => cluster.close())
@@ -81,7 +102,10 @@ const readSchemasReplicas = async (cluster: ClusterClient, signal: AbortSignal) 
   const { answer } = await cluster.metadata([SCHEMAS_TOPIC_NAME], signal)
   const row = answer.topics.find(({ name }) => name === SCHEMAS_TOPIC_NAME)?.partitions[0]
   if (row === undefined) throw nothingToBreakError(`there is no topic ${SCHEMAS_TOPIC_NAME}`)
-  return { replicas: [...row.replicas].sort((a, b) => Number(b === row.leader) - Number(a === row.leader)), isr: row.isr }
+  return {
+    replicas: [...row.replicas].sort((a, b) => Number(b === row.leader) - Number(a === row.leader)),
+    isr: row.isr,
+  }
 }
 
 /** Stop the registries first. The first one that starts again silently creates an empty topic. */
@@ -89,23 +113,42 @@ export const deleteLabSchemasTopic = (access: LabKafkaAccess, signal: AbortSigna
   withLabCluster(access, (cluster) => deleteCanaryTopic(cluster, SCHEMAS_TOPIC_NAME, signal))
 
 /**
- * Leaves `_schemas` on one broker alone, with min ISR 1, as in clusters where the replication factor was never set. Returns that broker: the requested one,
- * else the last that has a replica. Without it, `_schemas` is offline, and all other topics keep a majority. Throws `nothing-to-break` (exit usage),
- * `not-reassigned`.
+ * Leaves `_schemas` on one broker alone, with min ISR 1, as in clusters where the replication factor was never set.
+ * Returns that broker: the requested one, else the last that has a replica. Without it, `_schemas` is offline, and all
+ * other topics keep a majority. Throws `nothing-to-break` (exit usage), `not-reassigned`.
  */
-export const shrinkSchemasToOneReplica = (access: LabKafkaAccess, requestedId: number | undefined, signal: AbortSignal): Promise<number> =>
+export const shrinkSchemasToOneReplica = (
+  access: LabKafkaAccess,
+  requestedId: number | undefined,
+  signal: AbortSignal,
+): Promise<number> =>
   withLabCluster(access, async (cluster) => {
     const { replicas } = await readSchemasReplicas(cluster, signal)
     const chosen = requestedId ?? replicas.at(-1) ?? -1
-    await alterResourceConfigs(cluster, { type: 'topic', name: SCHEMAS_TOPIC_NAME }, { 'min.insync.replicas': '1' }, signal)
-    const [why] = (await alterReassignments(cluster, [{ topic: SCHEMAS_TOPIC_NAME, partition: 0, replicas: [chosen] }], signal)).values()
-    if (why !== undefined) throw nothingToBreakError(`cannot move ${SCHEMAS_TOPIC_NAME} to broker ${chosen} alone: ${why}`)
-    const isAlone = () => readSchemasReplicas(cluster, signal).then((now) => now.replicas.length === 1 && now.isr.includes(chosen))
+    await alterResourceConfigs(
+      cluster,
+      { type: 'topic', name: SCHEMAS_TOPIC_NAME },
+      { 'min.insync.replicas': '1' },
+      signal,
+    )
+    const [why] = (
+      await alterReassignments(cluster, [{ topic: SCHEMAS_TOPIC_NAME, partition: 0, replicas: [chosen] }], signal)
+    ).values()
+    if (why !== undefined)
+      throw nothingToBreakError(`cannot move ${SCHEMAS_TOPIC_NAME} to broker ${chosen} alone: ${why}`)
+    const isAlone = () =>
+      readSchemasReplicas(cluster, signal).then((now) => now.replicas.length === 1 && now.isr.includes(chosen))
     if (await pollUntilTrue(isAlone, { every: 200, timeout: REASSIGN_TIMEOUT_MS, signal })) return chosen
-    throw new KdrError(`${SCHEMAS_TOPIC_NAME} is not on broker ${chosen} alone after ${REASSIGN_TIMEOUT_MS / 1000} s`, { code: 'not-reassigned' })
+    throw new KdrError(`${SCHEMAS_TOPIC_NAME} is not on broker ${chosen} alone after ${REASSIGN_TIMEOUT_MS / 1000} s`, {
+      code: 'not-reassigned',
+    })
   })
 
-const injectSequence = async <Target>(platform: FaultPlatform<Target>, fault: Fault, broker: number | undefined): Promise<readonly Target[]> => {
+const injectSequence = async <Target>(
+  platform: FaultPlatform<Target>,
+  fault: Fault,
+  broker: number | undefined,
+): Promise<readonly Target[]> => {
   switch (fault) {
     case 'lose-isr':
     case 'isr-apart':
@@ -121,21 +164,33 @@ const injectSequence = async <Target>(platform: FaultPlatform<Target>, fault: Fa
     }
     case 'schemas-leaderless':
       await platform.listRunning('schema-registry') // refuses a lab without one
-      return injectLabFault(platform, 'kill-broker', await shrinkSchemasToOneReplica(await platform.getKafkaAccess(), broker, platform.signal))
+      return injectLabFault(
+        platform,
+        'kill-broker',
+        await shrinkSchemasToOneReplica(await platform.getKafkaAccess(), broker, platform.signal),
+      )
     default:
       throw new RangeError(`this platform does not compose the fault ${fault}`)
   }
 }
 
 /** Returns the nodes that were hit. Several nodes are hit at the same time, as in a real disaster. */
-export const injectLabFault = async <Target>(platform: FaultPlatform<Target>, fault: Fault, broker: number | undefined): Promise<readonly Target[]> => {
+export const injectLabFault = async <Target>(
+  platform: FaultPlatform<Target>,
+  fault: Fault,
+  broker: number | undefined,
+): Promise<readonly Target[]> => {
   const own = platform.own[fault]
   if (own !== undefined) return own(broker)
   const recipe = getFaultRecipe(fault)
   switch (recipe.hits) {
     case 'brokers': {
       const from = recipe.from.filter((state) => !platform.refuses?.(recipe.action, state))
-      const chosen = chooseFaultTargets(platform.cluster, await platform.listBrokers(), { count: recipe.count, broker, from })
+      const chosen = chooseFaultTargets(platform.cluster, await platform.listBrokers(), {
+        count: recipe.count,
+        broker,
+        from,
+      })
       await Promise.all(chosen.map(({ target, address }) => applyAction(platform, recipe.action, target, address)))
       return chosen.map(({ target }) => target)
     }

@@ -1,6 +1,17 @@
 // What a lab needs to run Kafka on this machine: Java, Maven, Kafka's jars, and a class archive for faster starts.
 import { createHash } from 'node:crypto'
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { pollUntilTrue } from '../adapters/system/clock.ts'
@@ -16,7 +27,10 @@ import type { KafkaRelease } from './versions.ts'
 export const MIN_JAVA_VERSION = 17
 
 const findOnPath = (program: string, first: readonly string[]): string | null =>
-  findProgram(program, [...first, ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/'))])
+  findProgram(program, [
+    ...first,
+    ...(process.env.PATH ?? '').split(delimiter).filter((folder) => folder.startsWith('/')),
+  ])
 
 /** `17` from `openjdk version "17.0.15"`, `8` from `"1.8.0_392"`; null for other texts. */
 export const parseJavaVersion = (text: string): number | null => {
@@ -38,21 +52,28 @@ export const findJava = async (): Promise<{ readonly path: string; readonly majo
 
 export const findMaven = (): string | null => findOnPath('mvn', [])
 
-const INSTALL_JAVA_HINT = 'Install one: apt-get install openjdk-17-jre-headless, brew install openjdk@17, or https://adoptium.net; then set JAVA_HOME'
+const INSTALL_JAVA_HINT =
+  'Install one: apt-get install openjdk-17-jre-headless, brew install openjdk@17, or https://adoptium.net; ' +
+  'then set JAVA_HOME'
 
 /** Path of a Java that runs Kafka. Throws `java-missing`. */
 export const requireJava = async (): Promise<string> => {
   const java = await findJava()
   if (java !== null && java.major >= MIN_JAVA_VERSION) return java.path
   const found = java === null ? ', and there is none' : `; ${java.path} is ${java.major}`
-  throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer${found}`, { code: 'java-missing', hint: INSTALL_JAVA_HINT })
+  throw new KdrError(`a lab of processes needs Java ${MIN_JAVA_VERSION} or newer${found}`, {
+    code: 'java-missing',
+    hint: INSTALL_JAVA_HINT,
+  })
 }
 
 /** Throws `maven-missing`. */
 const requireMaven = (): string => {
   const maven = findMaven()
   if (maven !== null) return maven
-  const hint = 'Install it (apt-get install maven, brew install maven), or set KAFKA_HOME to an unpacked Kafka of the wanted version'
+  const hint =
+    'Install it (apt-get install maven, brew install maven), ' +
+    'or set KAFKA_HOME to an unpacked Kafka of the wanted version'
   throw new KdrError('kdr fetches Kafka with Maven, and there is no mvn on the PATH', { code: 'maven-missing', hint })
 }
 
@@ -68,14 +89,20 @@ export interface LabTask {
   readonly signal: AbortSignal
 }
 
-const listJars = (folder: string): readonly string[] => (existsSync(folder) ? readdirSync(folder).filter((name) => name.endsWith('.jar')) : [])
+const listJars = (folder: string): readonly string[] =>
+  existsSync(folder) ? readdirSync(folder).filter((name) => name.endsWith('.jar')) : []
 
 /** Whether every fetched jar still exists, with its size. */
 const isCacheComplete = (folder: string): boolean => {
   try {
-    const sizes = Object.entries(JSON.parse(readFileSync(join(folder, COMPLETE_MARKER_FILE), 'utf8')) as Record<string, number>)
+    const sizes = Object.entries(
+      JSON.parse(readFileSync(join(folder, COMPLETE_MARKER_FILE), 'utf8')) as Record<string, number>,
+    )
     // A cache without Connect is from an earlier kdr.
-    return sizes.some(([name]) => name.startsWith('connect-file-')) && sizes.every(([name, size]) => statSync(join(folder, name)).size === size)
+    return (
+      sizes.some(([name]) => name.startsWith('connect-file-')) &&
+      sizes.every(([name, size]) => statSync(join(folder, name)).size === size)
+    )
   } catch {
     return false
   }
@@ -87,7 +114,9 @@ const renderDependency = (coordinates: string): string => {
 }
 
 const renderPom = (release: KafkaRelease): string => {
-  const kafka = ['kafka_2.13', 'kafka-tools', 'connect-runtime', 'connect-file'].map((artifact) => `org.apache.kafka:${artifact}:${release.version}`)
+  const kafka = ['kafka_2.13', 'kafka-tools', 'connect-runtime', 'connect-file'].map(
+    (artifact) => `org.apache.kafka:${artifact}:${release.version}`,
+  )
   const dependencies = [...kafka, release.logging]
   return `<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
@@ -104,11 +133,15 @@ const renderPom = (release: KafkaRelease): string => {
 /** Runs Maven in `folder` and reports its progress. Throws `download-failed`, or the signal's reason. */
 const runMaven = async (folder: string, release: KafkaRelease, { progress, signal }: LabTask): Promise<void> => {
   const started = performance.now()
-  const { child, exit } = await startProgram(requireMaven(), ['-B', 'dependency:copy-dependencies'], { cwd: folder, signal })
+  const { child, exit } = await startProgram(requireMaven(), ['-B', 'dependency:copy-dependencies'], {
+    cwd: folder,
+    signal,
+  })
   const errors: string[] = []
   let fetched = 0
   const elapsed = () => `${Math.round((performance.now() - started) / 1000)} s`
-  const reportProgress = () => progress(`Kafka ${release.version}: ${Math.max(fetched, listJars(folder).length)} jars so far, ${elapsed()}`)
+  const reportProgress = () =>
+    progress(`Kafka ${release.version}: ${Math.max(fetched, listJars(folder).length)} jars so far, ${elapsed()}`)
   const timer = setInterval(reportProgress, PROGRESS_INTERVAL_MS)
   createInterface({ input: child.stdout }).on('line', (line) => {
     if (/Downloaded from .*\.jar( |$)/.test(line)) fetched += 1
@@ -122,15 +155,22 @@ const runMaven = async (folder: string, release: KafkaRelease, { progress, signa
   signal.throwIfAborted()
   if (code === 0) return
   const why = errors.join(' ') || (error?.message ?? `it ended with ${code}`)
-  const hint = 'Check that Maven Central, or the mirror in ~/.m2/settings.xml, can be reached; or set KAFKA_HOME to an unpacked Kafka'
-  throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${why}`, { code: 'download-failed', hint, cause: error ?? undefined })
+  const hint =
+    'Check that Maven Central, or the mirror in ~/.m2/settings.xml, can be reached; ' +
+    'or set KAFKA_HOME to an unpacked Kafka'
+  throw new KdrError(`Maven cannot fetch Kafka ${release.version}: ${why}`, {
+    code: 'download-failed',
+    hint,
+    cause: error ?? undefined,
+  })
 }
 
 /** Removes folders of killed downloads after a day; before that, the download may still run. */
 const removeStaleDownloads = (root: string): void => {
   for (const name of readdirSync(root).filter((each) => each.startsWith('.'))) {
     const folder = join(root, name)
-    if (Date.now() - (statSync(folder, { throwIfNoEntry: false })?.mtimeMs ?? Date.now()) > STALE_DOWNLOAD_MS) rmSync(folder, { recursive: true, force: true })
+    if (Date.now() - (statSync(folder, { throwIfNoEntry: false })?.mtimeMs ?? Date.now()) > STALE_DOWNLOAD_MS)
+      rmSync(folder, { recursive: true, force: true })
   }
 }
 
@@ -177,7 +217,12 @@ const resolveKafkaHomeJars = (kafkaHome: string, release: KafkaRelease): string 
  * Folder of the jars. `cache` is kdr's own cache folder; jars are in `<cache>/kafka/<version>`.
  * Throws `maven-missing`, `download-failed`, `kafka-home-unfit`.
  */
-export const ensureKafkaJars = async (release: KafkaRelease, cache: string, kafkaHome: string | null, task: LabTask): Promise<string> => {
+export const ensureKafkaJars = async (
+  release: KafkaRelease,
+  cache: string,
+  kafkaHome: string | null,
+  task: LabTask,
+): Promise<string> => {
   if (kafkaHome !== null) return resolveKafkaHomeJars(kafkaHome, release)
   const root = join(cache, 'kafka')
   const folder = join(root, release.version)
@@ -185,8 +230,9 @@ export const ensureKafkaJars = async (release: KafkaRelease, cache: string, kafk
   return folder
 }
 
-// Keeps the classes that Kafka loads at its start as an archive for the JVM (JEP 350). A lab's node then needs little more
-// than half of the processor time to start, and a drill starts dozens. It is optional: without an archive, a start is slower.
+// Keeps the classes that Kafka loads at its start as an archive for the JVM (JEP 350). A lab's node then needs little
+// more than half of the processor time to start, and a drill starts dozens. It is optional: without an archive, a start
+// is slower.
 
 interface ClassArchiveInput {
   readonly release: KafkaRelease
@@ -201,12 +247,20 @@ const TRAINING_TIMEOUT_MS = 120_000
 /** The JVM silently ignores an archive of another Java or of newer jars, so the name covers both. */
 const computeArchiveName = ({ release, java, jars }: ClassArchiveInput): string => {
   const path = realpathSync(java)
-  const parts = [path, statSync(path).mtimeMs, ...readdirSync(jars).map((name) => `${name} ${statSync(join(jars, name)).mtimeMs}`)]
+  const parts = [
+    path,
+    statSync(path).mtimeMs,
+    ...readdirSync(jars).map((name) => `${name} ${statSync(join(jars, name)).mtimeMs}`),
+  ]
   return `${release.version}-${createHash('sha256').update(parts.join('\n')).digest('hex').slice(0, 12)}.jsa`
 }
 
 /** Starts a combined broker and controller in any mode: most of a broker's classes are the same with ZooKeeper. */
-const recordClassArchive = async ({ java, jars }: ClassArchiveInput, folder: string, signal: AbortSignal): Promise<string> => {
+const recordClassArchive = async (
+  { java, jars }: ClassArchiveInput,
+  folder: string,
+  signal: AbortSignal,
+): Promise<string> => {
   const [client, quorum] = [await probeLoopbackPort(0), await probeLoopbackPort(0)]
   const [properties, archive] = [join(folder, 'node.properties'), join(folder, 'classes.jsa')]
   const settings = {
@@ -221,12 +275,36 @@ const recordClassArchive = async ({ java, jars }: ClassArchiveInput, folder: str
   writeFileSync(properties, renderLabProperties(settings))
   const jvm = ['-Xmx320m', '-XX:+UseSerialGC', '-XX:TieredStopAtLevel=1']
   const kafka = ['-cp', `${jars}/*`]
-  const options = { signal, killSignal: 'SIGKILL', env: { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' } } as const
-  await runProgram(java, [...jvm, ...kafka, 'kafka.tools.StorageTool', 'format', '--cluster-id', generateClusterId(), '--config', properties], options)
+  const options = {
+    signal,
+    killSignal: 'SIGKILL',
+    env: { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' },
+  } as const
+  await runProgram(
+    java,
+    [
+      ...jvm,
+      ...kafka,
+      'kafka.tools.StorageTool',
+      'format',
+      '--cluster-id',
+      generateClusterId(),
+      '--config',
+      properties,
+    ],
+    options,
+  )
   signal.throwIfAborted()
-  const { child, exit } = await startProgram(java, [...jvm, `-XX:ArchiveClassesAtExit=${archive}`, ...kafka, 'kafka.Kafka', properties], options)
+  const { child, exit } = await startProgram(
+    java,
+    [...jvm, `-XX:ArchiveClassesAtExit=${archive}`, ...kafka, 'kafka.Kafka', properties],
+    options,
+  )
   child.stdout.resume()
-  await pollUntilTrue(async () => child.exitCode !== null || (await probeBrokerIds(`${LAB_LOOPBACK}:${client}`))?.length === 1, { every: 200, signal })
+  await pollUntilTrue(
+    async () => child.exitCode !== null || (await probeBrokerIds(`${LAB_LOOPBACK}:${client}`))?.length === 1,
+    { every: 200, signal },
+  )
   child.kill('SIGTERM')
   await exit
   signal.throwIfAborted()
@@ -238,7 +316,11 @@ const recordClassArchive = async ({ java, jars }: ClassArchiveInput, folder: str
  * Path of the archive below kdr's own cache folder. Creates the archive where it is missing (about 10 s,
  * once). null where that fails; the progress line then says why. Throws only the signal's reason.
  */
-export const ensureClassArchive = async (input: ClassArchiveInput, cache: string, { progress, signal }: LabTask): Promise<string | null> => {
+export const ensureClassArchive = async (
+  input: ClassArchiveInput,
+  cache: string,
+  { progress, signal }: LabTask,
+): Promise<string | null> => {
   const { version } = input.release
   let folder: string | null = null
   try {
@@ -248,7 +330,10 @@ export const ensureClassArchive = async (input: ClassArchiveInput, cache: string
     progress(`Kafka ${version}: saving its classes for faster starts (once)`)
     mkdirSync(root, { recursive: true })
     folder = mkdtempSync(join(root, `.${version}-`))
-    renameSync(await recordClassArchive(input, folder, AbortSignal.any([signal, AbortSignal.timeout(TRAINING_TIMEOUT_MS)])), file)
+    renameSync(
+      await recordClassArchive(input, folder, AbortSignal.any([signal, AbortSignal.timeout(TRAINING_TIMEOUT_MS)])),
+      file,
+    )
     return file
   } catch (error) {
     signal.throwIfAborted()

@@ -20,7 +20,13 @@ export interface LabInfo {
   /** How to open its platform, in the form of a cluster's settings. */
   readonly settings:
     | { readonly kind: 'process'; readonly state: string }
-    | { readonly kind: 'docker'; readonly project: string; readonly host: string | null; readonly context: string | null; readonly files: readonly string[] }
+    | {
+        readonly kind: 'docker'
+        readonly project: string
+        readonly host: string | null
+        readonly context: string | null
+        readonly files: readonly string[]
+      }
   /** `host:port` of every broker. */
   readonly bootstrap: readonly string[]
   /** `host:port` of every ZooKeeper server; empty in KRaft mode. */
@@ -34,20 +40,45 @@ export interface LabInfo {
 /** A name becomes a folder, so it has no separators and no leading dot. Throws `bad-lab-name`, exit usage. */
 export const resolveLabFolder = (name: string, home: string): string => {
   if (!/^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name))
-    throw usageError(`${JSON.stringify(name)} is not a valid lab name`, 'Use letters, digits, dots, dashes and underscores', 'bad-lab-name')
+    throw usageError(
+      `${JSON.stringify(name)} is not a valid lab name`,
+      'Use letters, digits, dots, dashes and underscores',
+      'bad-lab-name',
+    )
   // kdr recognises processes by their paths, so each path must have one spelling.
   return join(existsSync(home) ? realpathSync(home) : resolve(home), name)
 }
 
 export const getLabStateFile = (folder: string): string => join(folder, 'lab.json')
 
-export const labNotFoundError = (name: string): KdrError => usageError(`there is no lab named ${name}`, `Start one: kdr lab up --name ${name}`, 'lab-not-found')
+export const labNotFoundError = (name: string): KdrError =>
+  usageError(`there is no lab named ${name}`, `Start one: kdr lab up --name ${name}`, 'lab-not-found')
 
 const describeDockerLab = (name: string, stateFile: string): LabInfo => {
-  const { project, host, context, files, kafka, bootstrap, zookeeper, application: address, settingUp } = readDockerLab(stateFile)
+  const {
+    project,
+    host,
+    context,
+    files,
+    kafka,
+    bootstrap,
+    zookeeper,
+    application: address,
+    settingUp,
+  } = readDockerLab(stateFile)
   const settings = { kind: 'docker', project, host, context, files } as const
   const application = address === undefined ? null : { name: DOCKER_APP_SERVICE, address }
-  return { name, platform: 'docker', kafka, stateFile, settings, bootstrap, zookeeper, application, complete: settingUp === null }
+  return {
+    name,
+    platform: 'docker',
+    kafka,
+    stateFile,
+    settings,
+    bootstrap,
+    zookeeper,
+    application,
+    complete: settingUp === null,
+  }
 }
 
 const describeProcessLab = (name: string, stateFile: string): LabInfo => {
@@ -56,7 +87,17 @@ const describeProcessLab = (name: string, stateFile: string): LabInfo => {
   const settings = { kind: 'process', state: stateFile } as const
   const service = state.nodes.find(({ roles }) => roles.includes('service'))
   const application = service?.listeners[0] === undefined ? null : { name: service.name, address: service.listeners[0] }
-  return { name, platform: 'process', kafka: state.kafka, stateFile, settings, bootstrap, zookeeper, application, complete: state.settingUp === null }
+  return {
+    name,
+    platform: 'process',
+    kafka: state.kafka,
+    stateFile,
+    settings,
+    bootstrap,
+    zookeeper,
+    application,
+    complete: state.settingUp === null,
+  }
 }
 
 /** null when there is no such lab. Throws `state-file-invalid` when its state file is damaged. */
@@ -70,11 +111,16 @@ export const findLab = (name: string, home: string): LabInfo | null => {
 export const listLabs = (home: string): readonly string[] => {
   // A path below a file makes statSync throw: existsSync says no.
   if (!existsSync(home) || !statSync(home).isDirectory()) return []
-  const folders = readdirSync(home, { withFileTypes: true }).filter((entry) => entry.isDirectory() && !entry.name.startsWith('.'))
+  const folders = readdirSync(home, { withFileTypes: true }).filter(
+    (entry) => entry.isDirectory() && !entry.name.startsWith('.'),
+  )
   return folders.map((entry) => entry.name).sort()
 }
 
-const toLabNode = ({ name, roles, id, uid, state, addresses }: ClusterNode, { platform }: LabInfo): LabStatus['members'][number] => ({
+const toLabNode = (
+  { name, roles, id, uid, state, addresses }: ClusterNode,
+  { platform }: LabInfo,
+): LabStatus['members'][number] => ({
   name,
   role: roles[0] ?? 'broker',
   id: valueOr(id, null),
@@ -92,5 +138,13 @@ export const readLabStatus = async (name: string, home: string): Promise<LabStat
       ? await (await import('./docker/project.ts')).listDockerLabNodes(lab.stateFile)
       : await listProcessNodes(readProcessState(lab.stateFile))
   const { platform, kafka, complete, bootstrap } = lab
-  return { schema: 'kdr/lab/1', name, platform, kafka, complete, bootstrap: bootstrap.join(','), members: nodes.map((node) => toLabNode(node, lab)) }
+  return {
+    schema: 'kdr/lab/1',
+    name,
+    platform,
+    kafka,
+    complete,
+    bootstrap: bootstrap.join(','),
+    members: nodes.map((node) => toLabNode(node, lab)),
+  }
 }

@@ -7,7 +7,13 @@ import { hasKafkaRole } from '../adapters/nodes/environment.ts'
 import { runAllFailFast, startNodeProcess, waitForNodeServing } from '../adapters/process/control.ts'
 import { type ProcessTableRow, readProcessTable } from '../adapters/process/process-table.ts'
 import { writeStartScript } from '../adapters/process/start-script.ts'
-import { listRoleAddresses, type ProcessNode, type ProcessState, readProcessState, writeProcessState } from '../adapters/process/state-file.ts'
+import {
+  listRoleAddresses,
+  type ProcessNode,
+  type ProcessState,
+  readProcessState,
+  writeProcessState,
+} from '../adapters/process/state-file.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { generateClusterId } from '../adapters/system/cluster-id.ts'
 import { SIGKILL_TIMEOUT_MS } from '../adapters/system/platforms.ts'
@@ -41,13 +47,24 @@ import { getKafkaRelease, LAB_PROFILE_SPECS } from './versions.ts'
 // Removes a lab completely, even if it is half-started or damaged, or has lost its state file. It uses
 // SIGKILL, because a graceful stop is slow without the other nodes, and the data is thrown away.
 
-/** Recognises the lab's processes by a node's properties file or start script inside its folder, never by a stored process id. */
+/**
+ * Recognises the lab's processes by a node's properties file or start script inside its folder, never by a stored
+ * process id.
+ */
 export const isLabProcess = (row: ProcessTableRow, folder: string): boolean => {
   const args = row.args ?? row.command.split(' ')
   const program = basename(args[0] ?? '')
   const hasLabFile = (file: string) =>
-    args.slice(1).some((arg) => arg.startsWith(`${folder}/`) && /^[^/]+$/.test(arg.slice(folder.length + 1, -file.length - 1)) && arg.endsWith(`/${file}`))
-  if (program === 'java' || program === 'node') return hasLabFile('node.properties') && args.some((arg) => arg.startsWith('-Dkdr.lab='))
+    args
+      .slice(1)
+      .some(
+        (arg) =>
+          arg.startsWith(`${folder}/`) &&
+          /^[^/]+$/.test(arg.slice(folder.length + 1, -file.length - 1)) &&
+          arg.endsWith(`/${file}`),
+      )
+  if (program === 'java' || program === 'node')
+    return hasLabFile('node.properties') && args.some((arg) => arg.startsWith('-Dkdr.lab='))
   return program.endsWith('sh') && hasLabFile('start.sh')
 }
 
@@ -66,8 +83,13 @@ const killLabProcesses = async (folder: string): Promise<number> => {
     }
     return pids
   }
-  const left = await poll(systemClock, killAll, { until: ({ length }) => length === 0, every: 50, timeout: SIGKILL_TIMEOUT_MS })
-  if (left.length > 0) throw new KdrError(`processes ${left.join(', ')} of ${folder} do not end`, { code: 'not-stopped' })
+  const left = await poll(systemClock, killAll, {
+    until: ({ length }) => length === 0,
+    every: 50,
+    timeout: SIGKILL_TIMEOUT_MS,
+  })
+  if (left.length > 0)
+    throw new KdrError(`processes ${left.join(', ')} of ${folder} do not end`, { code: 'not-stopped' })
   return killed.size
 }
 
@@ -100,7 +122,8 @@ const writeLabFiles = (folder: string, plan: ProcessLabPlan): void => {
       mkdirSync(dirname(toTemporaryPath(path)), { recursive: true, mode: 0o700 })
       writeFileSync(toTemporaryPath(path), content, { mode: dirname(path) === plan.state.tools ? 0o755 : 0o600 })
     }
-    for (const node of plan.state.nodes) for (const data of node.dataDirs) mkdirSync(toTemporaryPath(data), { recursive: true })
+    for (const node of plan.state.nodes)
+      for (const data of node.dataDirs) mkdirSync(toTemporaryPath(data), { recursive: true })
     writeProcessState(toTemporaryPath(getLabStateFile(folder)), plan.state)
     renameSync(temporary, folder)
   } catch (cause) {
@@ -124,7 +147,11 @@ const startLabNodes = async (plan: ProcessLabPlan, { progress, signal }: LabTask
   }
   const withRole = (role: ProcessNode['roles'][number]) => nodes.filter(({ roles }) => roles.includes(role))
   /** `getLabel` names a node that serves in the progress; null: no line for it. */
-  const start = async (group: readonly ProcessNode[], serves: (address: string, node: ProcessNode) => Promise<boolean>, getLabel: LabelNode) => {
+  const start = async (
+    group: readonly ProcessNode[],
+    serves: (address: string, node: ProcessNode) => Promise<boolean>,
+    getLabel: LabelNode,
+  ) => {
     if (group.length === 0) return
     progress(`starting ${group.map(({ name }) => name).join(', ')}`)
     await runAllFailFast(group, signal, startOne)
@@ -136,7 +163,8 @@ const startLabNodes = async (plan: ProcessLabPlan, { progress, signal }: LabTask
   }
   const [brokers, zookeepers, registries] = [withRole('broker'), withRole('zookeeper'), withRole('schema-registry')]
   const kafkaNodes = nodes.filter(({ roles }) => hasKafkaRole(roles))
-  const listsAllBrokers = async (address: string, node: ProcessNode) => !brokers.includes(node) || (await probeBrokerIds(address))?.length === brokers.length
+  const listsAllBrokers = async (address: string, node: ProcessNode) =>
+    !brokers.includes(node) || (await probeBrokerIds(address))?.length === brokers.length
   await start(zookeepers, isZooKeeperServing, (node) => (node === zookeepers.at(-1) ? 'ZooKeeper' : null))
   await start(kafkaNodes, listsAllBrokers, (node) => (brokers.includes(node) ? node.name : null))
   await start(registries, isRegistryServing, (node) => (node === registries.at(-1) ? 'Schema Registry' : null))
@@ -152,20 +180,27 @@ const toServiceFlags = ({ with: requested = [] }: LabUpOptions) => ({
 const requireSameLab = (state: ProcessState, options: LabUpOptions): void => {
   const requested = options.profile ?? 'tidy'
   const { version } = getKafkaRelease(options.kafka, requested)
-  const actual = state.nodes.filter((node) => node.roles.includes('broker')).length === LAB_PROFILE_SPECS.tidy.ids.length ? 'tidy' : 'messy'
+  const actual =
+    state.nodes.filter((node) => node.roles.includes('broker')).length === LAB_PROFILE_SPECS.tidy.ids.length
+      ? 'tidy'
+      : 'messy'
   if (actual !== requested) throw labExistsError(options.name, `a ${actual} cluster`, `a ${requested} one`)
   const { registries, application } = toServiceFlags(options)
   const roles = state.nodes.flatMap((node) => node.roles)
-  const missing = compact([registries && !roles.includes('schema-registry') && 'Schema Registry', application && !roles.includes('service') && 'application'])
+  const missing = compact([
+    registries && !roles.includes('schema-registry') && 'Schema Registry',
+    application && !roles.includes('service') && 'application',
+  ])
   if (state.kafka === version && missing.length === 0) return
   const without = missing.length === 0 ? '' : ` without ${missing.join(' and ')}`
   throw labExistsError(options.name, `Kafka ${state.kafka}${without}`, `${version}${without && ' with it'}`)
 }
 
 /**
- * Resolves when every broker lists all brokers. Returns an existing lab of that name and version as it is, stopped nodes
- * included. Removes one whose setup was interrupted, and starts again. Throws `lab-exists`, `lab-busy`, `java-missing`,
- * `maven-missing`, `download-failed`, `kafka-home-unfit`, `no-free-ports`, `start-failed`, or the signal's reason.
+ * Resolves when every broker lists all brokers. Returns an existing lab of that name and version as it is, stopped
+ * nodes included. Removes one whose setup was interrupted, and starts again. Throws `lab-exists`, `lab-busy`,
+ * `java-missing`, `maven-missing`, `download-failed`, `kafka-home-unfit`, `no-free-ports`, `start-failed`, or the
+ * signal's reason.
  */
 export const startLab = async (options: LabUpOptions): Promise<LabStatus> => {
   const { name, home, platform } = options
@@ -187,20 +222,41 @@ const startProcessLab = async (options: LabUpOptions): Promise<void> => {
   const controllers = options.controllers ?? (profile.name === 'messy' && release.mode === 'kraft' ? 'combined' : 'own')
   const services = toServiceFlags(options)
   const folder = resolveLabFolder(name, home)
-  const existing = await findCompleteLab(folder, options, () => readProcessState(getLabStateFile(folder)), removeProcessLab)
+  const existing = await findCompleteLab(
+    folder,
+    options,
+    () => readProcessState(getLabStateFile(folder)),
+    removeProcessLab,
+  )
   if (existing !== null) return requireSameLab(existing, options)
   const java = await requireJava()
   const jars = await ensureKafkaJars(release, options.cache, options.kafkaHome, options)
-  const classArchive = options.kafkaHome === null ? await ensureClassArchive({ release, java, jars }, options.cache, options) : null
+  const classArchive =
+    options.kafkaHome === null ? await ensureClassArchive({ release, java, jars }, options.cache, options) : null
   signal.throwIfAborted()
   const base = await claimLabPorts(folder, listLabPortOffsets({ release, controllers, profile }, services))
   const [id, clusterId, settingUp] = [randomUUID(), generateClusterId(), await getOwnSetupOwner()]
-  const plan = planProcessLab({ name, id, folder, release, controllers, profile, services, java, jars, classArchive, base, clusterId, settingUp })
+  const plan = planProcessLab({
+    name,
+    id,
+    folder,
+    release,
+    controllers,
+    profile,
+    services,
+    java,
+    jars,
+    classArchive,
+    base,
+    clusterId,
+    settingUp,
+  })
   writeLabFiles(folder, plan)
   await setUpOrRollBack(folder, name, removeProcessLab, async () => {
     for (const node of plan.state.nodes) writeStartScript(node)
     await startLabNodes(plan, options)
-    if (options.sample) await writeLabSampleData(listRoleAddresses(plan.state, 'broker'), { profile: profile.name, release }, options)
+    if (options.sample)
+      await writeLabSampleData(listRoleAddresses(plan.state, 'broker'), { profile: profile.name, release }, options)
     writeProcessState(getLabStateFile(folder), { ...plan.state, settingUp: null })
   })
 }

@@ -57,12 +57,24 @@ interface LabNodeSpec {
   readonly format?: boolean
 }
 
-const planNode = (input: ProcessLabInput, { name, roles, port, command, dirs, properties, format }: LabNodeSpec): PlannedLabNode => {
+const planNode = (
+  input: ProcessLabInput,
+  { name, roles, port, command, dirs, properties, format }: LabNodeSpec,
+): PlannedLabNode => {
   const home = join(input.folder, name)
   const file = join(home, 'node.properties')
   const dataDirs = dirs.map((dir) => join(home, dir))
   const listeners = [`${LAB_LOOPBACK}:${port}`]
-  const node = { name, roles, file, home, dataDirs, listeners, argv: [...command, file], format: format ? buildFormatArgv(input, file) : null }
+  const node = {
+    name,
+    roles,
+    file,
+    home,
+    dataDirs,
+    listeners,
+    argv: [...command, file],
+    format: format ? buildFormatArgv(input, file) : null,
+  }
   return { node, files: [[file, renderLabProperties(properties(dataDirs))]] }
 }
 
@@ -91,7 +103,14 @@ const planRegistry = (input: ProcessLabInput, id: number): PlannedLabNode => {
     'kafkastore.timeout.ms': 5000,
   })
   const command = buildProgramCommand(input, 'registry', 'schema-registry')
-  return planNode(input, { name: `schema-registry${id}`, roles: ['schema-registry'], port, command, dirs: [], properties })
+  return planNode(input, {
+    name: `schema-registry${id}`,
+    roles: ['schema-registry'],
+    port,
+    command,
+    dirs: [],
+    properties,
+  })
 }
 
 /** The application has a topic and a consumer group of its own. */
@@ -104,7 +123,14 @@ const planApplication = (input: ProcessLabInput, name: string): PlannedLabNode =
     'group.id': name,
     'replication.factor': 3,
   })
-  return planNode(input, { name, roles: ['service'], port, command: buildProgramCommand(input, 'application', 'application'), dirs: [], properties })
+  return planNode(input, {
+    name,
+    roles: ['service'],
+    port,
+    command: buildProgramCommand(input, 'application', 'application'),
+    dirs: [],
+    properties,
+  })
 }
 
 /** Registries first, because applications read their schemas there. */
@@ -152,14 +178,28 @@ const planZooKeeper = (input: ProcessLabInput, id: number): PlannedLabNode => {
   const command = buildServerCommand(input, '128m', 'org.apache.zookeeper.server.quorum.QuorumPeerMain')
   const properties = ([data = '']: readonly string[]) => buildZooKeeperProperties(input, id, data)
   const port = getLabPorts(input.base).zookeeper(id)
-  const { node, files } = planNode(input, { name: `zk${id}`, roles: ['zookeeper'], port, command, dirs: ['data'], properties })
+  const { node, files } = planNode(input, {
+    name: `zk${id}`,
+    roles: ['zookeeper'],
+    port,
+    command,
+    dirs: ['data'],
+    properties,
+  })
   return { node, files: [...files, [getMyidPath(node), `${id}\n`]] }
 }
 
 const planController = (input: ProcessLabInput, id: number): PlannedLabNode => {
   const command = buildServerCommand(input, '128m', 'kafka.Kafka')
   const properties = ([data = '']: readonly string[]) => buildControllerProperties(input, id, data)
-  return planNode(input, { name: `ctl${id}`, roles: ['controller'], port: getLabPorts(input.base).controller(id), command, dirs: ['data'], properties })
+  return planNode(input, {
+    name: `ctl${id}`,
+    roles: ['controller'],
+    port: getLabPorts(input.base).controller(id),
+    command,
+    dirs: ['data'],
+    properties,
+  })
 }
 
 const planBroker = (input: ProcessLabInput, number: number): PlannedLabNode =>
@@ -195,12 +235,16 @@ const quoteArg = (each: string): string => `'${each.replaceAll("'", `'\\''`)}'`
 
 /** Kafka's tools as scripts. `zookeeper-shell` takes its server as the first argument, like Kafka's own script. */
 const renderToolScript = (input: ProcessLabInput, main: string): string =>
-  `#!/bin/sh\nexec ${buildJvmArgs(input, '256m', 'WARN').map(quoteArg).join(' ')} ${main} ${main.endsWith('ZooKeeperMain') ? '-server ' : ''}"$@"\n`
+  `#!/bin/sh\nexec ${buildJvmArgs(input, '256m', 'WARN').map(quoteArg).join(' ')} ${main} ` +
+  `${main.endsWith('ZooKeeperMain') ? '-server ' : ''}"$@"\n`
 
 /** The lab's state file, its other files, and what to format before the first start. */
 export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
   const zookeepers = input.release.mode === 'zookeeper' ? LAB_NODE_NUMBERS.map((id) => planZooKeeper(input, id)) : []
-  const controllers = input.release.mode === 'kraft' && input.controllers === 'own' ? LAB_NODE_NUMBERS.map((id) => planController(input, id)) : []
+  const controllers =
+    input.release.mode === 'kraft' && input.controllers === 'own'
+      ? LAB_NODE_NUMBERS.map((id) => planController(input, id))
+      : []
   const brokers = listLabBrokerNumbers(input.profile).map((number) => planBroker(input, number))
   const all = [...zookeepers, ...controllers, ...brokers, ...planPrograms(input)]
   const nodes = all.map((each) => each.node)
@@ -222,7 +266,10 @@ export const planProcessLab = (input: ProcessLabInput): ProcessLabPlan => {
     files: new Map([
       [join(input.folder, 'log4j.properties'), LOG4J_CONFIG],
       [join(input.folder, 'log4j2.properties'), LOG4J2_CONFIG],
-      ...Object.entries(getToolClasses(input.release)).map(([tool, main]): [string, string] => [join(tools, tool), renderToolScript(input, main)]),
+      ...Object.entries(getToolClasses(input.release)).map(([tool, main]): [string, string] => [
+        join(tools, tool),
+        renderToolScript(input, main),
+      ]),
       ...all.flatMap((each) => each.files),
     ]),
     formats: voters.map(({ name, file }) => ({ node: name, argv: buildFormatArgv(input, file) })),

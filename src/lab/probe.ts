@@ -7,7 +7,10 @@ import { LAB_LOOPBACK } from './properties.ts'
 
 const PROBE_TIMEOUT_MS = 3000
 
-/** Metadata v1 without topics: Kafka 3.5 to 4.x answers it (KIP-896 kept it). After the length, only key, version and correlation id are not 0. */
+/**
+ * Metadata v1 without topics: Kafka 3.5 to 4.x answers it (KIP-896 kept it). After the length, only key, version and
+ * correlation id are not 0.
+ */
 const encodeMetadataRequest = (): Buffer => {
   const request = Buffer.alloc(18)
   request.writeInt32BE(request.length - 4, 0)
@@ -38,9 +41,14 @@ const decodeBrokerIds = (response: Buffer): readonly number[] => {
 }
 
 /** Sends the request and reads until `isComplete`, or to the end. null: the server does not answer. */
-const exchange = async (address: string, request: Buffer, isComplete: (response: Buffer) => boolean): Promise<Buffer | null> => {
+const exchange = async (
+  address: string,
+  request: Buffer,
+  isComplete: (response: Buffer) => boolean,
+): Promise<Buffer | null> => {
   const [host, port] = address.split(':')
-  if (host === undefined || port === undefined) throw new KdrError(`${address} is not host:port`, { code: 'bad-address', exit: 'usage' })
+  if (host === undefined || port === undefined)
+    throw new KdrError(`${address} is not host:port`, { code: 'bad-address', exit: 'usage' })
   const socket = connect({ host, port: Number(port) })
   socket.setTimeout(PROBE_TIMEOUT_MS, () => socket.destroy(new Error('no answer')))
   try {

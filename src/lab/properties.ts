@@ -42,11 +42,19 @@ export const LAB_REGISTRY_NUMBERS = [1, 2] as const
 export const listLabBrokerNumbers = ({ ids }: LabProfileSpec): readonly number[] => ids.map((_, at) => at + 1)
 
 /** Numbers of the nodes that are voters of a KRaft quorum, and their ids. */
-const listVoters = ({ controllers, profile }: Omit<LabTopology, 'base'>): readonly (readonly [number: number, id: number])[] =>
-  controllers === 'own' ? LAB_NODE_NUMBERS.map((number) => [number, 100 + number]) : profile.ids.map((id, at) => [at + 1, id])
+const listVoters = ({
+  controllers,
+  profile,
+}: Omit<LabTopology, 'base'>): readonly (readonly [number: number, id: number])[] =>
+  controllers === 'own'
+    ? LAB_NODE_NUMBERS.map((number) => [number, 100 + number])
+    : profile.ids.map((id, at) => [at + 1, id])
 
 /** Ports on which a lab of this topology listens, as offsets from its base. */
-export const listLabPortOffsets = (topology: Omit<LabTopology, 'base'>, { registries = false, application = false }: LabServiceFlags): readonly number[] => {
+export const listLabPortOffsets = (
+  topology: Omit<LabTopology, 'base'>,
+  { registries = false, application = false }: LabServiceFlags,
+): readonly number[] => {
   const at = getLabPorts(0)
   const quorum =
     topology.release.mode === 'zookeeper'
@@ -76,7 +84,10 @@ export const buildZooKeeperProperties = (topology: LabTopology, id: number, data
   'admin.enableServer': false,
   ...(topology.profile.fourLetterWords === null ? {} : { '4lw.commands.whitelist': topology.profile.fourLetterWords }),
   ...Object.fromEntries(
-    LAB_NODE_NUMBERS.map((peer) => [`server.${peer}`, `${LAB_LOOPBACK}:${getLabPorts(topology.base).peer(peer)}:${getLabPorts(topology.base).election(peer)}`]),
+    LAB_NODE_NUMBERS.map((peer) => [
+      `server.${peer}`,
+      `${LAB_LOOPBACK}:${getLabPorts(topology.base).peer(peer)}:${getLabPorts(topology.base).election(peer)}`,
+    ]),
   ),
 })
 
@@ -115,7 +126,11 @@ export const buildControllerProperties = (topology: LabTopology, id: number, dat
 })
 
 /** `number` is the node's number, which may differ from the broker's id. */
-export const buildBrokerProperties = (topology: LabTopology, number: number, logDirs: readonly string[]): LabProperties => {
+export const buildBrokerProperties = (
+  topology: LabTopology,
+  number: number,
+  logDirs: readonly string[],
+): LabProperties => {
   const { ids, racks, chroot } = topology.profile
   const id = ids[number - 1] ?? number
   const rack = racks[number - 1]
@@ -132,7 +147,9 @@ export const buildBrokerProperties = (topology: LabTopology, number: number, log
       : {
           'node.id': id,
           'process.roles': combined ? 'broker,controller' : 'broker',
-          listeners: combined ? `${client},CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}` : client,
+          listeners: combined
+            ? `${client},CONTROLLER://${LAB_LOOPBACK}:${getLabPorts(topology.base).controller(number)}`
+            : client,
           'advertised.listeners': client,
           'broker.session.timeout.ms': 6000,
           'broker.heartbeat.interval.ms': 1000,

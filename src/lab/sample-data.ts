@@ -40,13 +40,26 @@ export const writeLabSampleData = async (
   const dial = (host: string, port: number) => connect({ host, port })
   const kafka = openKafka({ bootstrap, clientId: 'kdr-lab', tls: null, sasl: null, dial, requestTimeout: seconds(15) })
   const topics = TOPICS_BY_PROFILE[profile]
-  const partitions = topics.flatMap(({ name, partitions: count }) => Array.from({ length: count }, (_, partition) => ({ topic: name, partition })))
+  const partitions = topics.flatMap(({ name, partitions: count }) =>
+    Array.from({ length: count }, (_, partition) => ({ topic: name, partition })),
+  )
   try {
-    const newTopics = topics.map(({ name, partitions: count, replicas }) => ({ name, partitions: count, replicationFactor: replicas, configs: {} }))
+    const newTopics = topics.map(({ name, partitions: count, replicas }) => ({
+      name,
+      partitions: count,
+      replicationFactor: replicas,
+      configs: {},
+    }))
     const [refused] = await kafka.createTopics(newTopics, signal)
-    if (refused !== undefined) throw new KdrError(`topic ${refused[0]} was not created: ${refused[1]}`, { code: 'lab-not-filled' })
+    if (refused !== undefined)
+      throw new KdrError(`topic ${refused[0]} was not created: ${refused[1]}`, { code: 'lab-not-filled' })
     for (const at of partitions) await kafka.append(at, buildRecords(at.topic, at.partition), signal)
-    const offsets = partitions.map((at) => ({ ...at, offset: BigInt(RECORDS_PER_PARTITION / 2), leaderEpoch: -1, metadata: '' }))
+    const offsets = partitions.map((at) => ({
+      ...at,
+      offset: BigInt(RECORDS_PER_PARTITION / 2),
+      leaderEpoch: -1,
+      metadata: '',
+    }))
     if (profile === 'messy') await kafka.commitOffsets(SAMPLE_GROUP, offsets, signal)
     for (const { name, replicas } of topics) {
       // Above the number of replicas only where Kafka accepts it: otherwise no producer could write.

@@ -44,14 +44,25 @@ const isSetupOwnerAlive = async ({ pid, start }: LabSetupOwner): Promise<boolean
   (await readProcessTable()).some((row) => row.pid === pid && row.start === start)
 
 export const labBusyError = (name: string, owner: LabSetupOwner | null, cause?: unknown): KdrError =>
-  new KdrError(`lab ${name} is being set up by another kdr${owner === null ? '' : ` (process ${owner.pid})`}`, { code: 'lab-busy', exit: 'locked', cause })
+  new KdrError(`lab ${name} is being set up by another kdr${owner === null ? '' : ` (process ${owner.pid})`}`, {
+    code: 'lab-busy',
+    exit: 'locked',
+    cause,
+  })
 
 export const labExistsError = (name: string, actual: string, requested: string): KdrError =>
-  usageError(`lab ${name} exists and runs ${actual}, not ${requested}`, `Choose another name, or remove it first: kdr lab down --name ${name}`, 'lab-exists')
+  usageError(
+    `lab ${name} exists and runs ${actual}, not ${requested}`,
+    `Choose another name, or remove it first: kdr lab down --name ${name}`,
+    'lab-exists',
+  )
 
 type RemoveLab = (folder: string) => Promise<unknown>
 
-/** The state of the lab in this folder; null: there is none. Removes a lab that is damaged or incomplete. Throws `lab-busy`. */
+/**
+ * The state of the lab in this folder; null: there is none. Removes a lab that is damaged or incomplete. Throws
+ * `lab-busy`.
+ */
 export const findCompleteLab = async <State extends { readonly settingUp: LabSetupOwner | null }>(
   folder: string,
   { name, progress }: LabUpOptions,
@@ -73,11 +84,20 @@ export const findCompleteLab = async <State extends { readonly settingUp: LabSet
 }
 
 /** After a failure, removes what was started. If that fails, too, the error names both failures. */
-export const setUpOrRollBack = (folder: string, name: string, remove: RemoveLab, setUp: () => Promise<void>): Promise<void> =>
+export const setUpOrRollBack = (
+  folder: string,
+  name: string,
+  remove: RemoveLab,
+  setUp: () => Promise<void>,
+): Promise<void> =>
   setUp().catch(async (error: unknown) => {
     await remove(folder).catch((cleanupError: unknown) => {
       const message = `${errorMessage(error)}; then the lab could not be removed: ${errorMessage(cleanupError)}`
-      throw new KdrError(message, { code: 'lab-not-removed', hint: `Remove it: kdr lab down --name ${name}`, cause: error })
+      throw new KdrError(message, {
+        code: 'lab-not-removed',
+        hint: `Remove it: kdr lab down --name ${name}`,
+        cause: error,
+      })
     })
     throw error
   })
@@ -129,7 +149,10 @@ const tryClaim = (file: string, lab: string): boolean => {
   }
 }
 
-/** First port of a block in which every port at `offsets` is free. Claims it for the lab at `lab`. Throws `no-free-ports`. */
+/**
+ * First port of a block in which every port at `offsets` is free. Claims it for the lab at `lab`. Throws
+ * `no-free-ports`.
+ */
 export const claimLabPorts = async (lab: string, offsets: readonly number[]): Promise<number> => {
   mkdirSync(getClaimsFolder(), { recursive: true, mode: 0o700 })
   for (let base = FIRST_PORT; base < LAST_PORT; base += PORTS_PER_BLOCK) {
@@ -138,7 +161,10 @@ export const claimLabPorts = async (lab: string, offsets: readonly number[]): Pr
     rmSync(join(getClaimsFolder(), String(base)), { force: true })
   }
   const hint = 'Take a lab down: kdr lab status, kdr lab down --name NAME'
-  throw new KdrError(`there is no block of free ports on 127.0.0.1 between ${FIRST_PORT} and ${LAST_PORT}`, { code: 'no-free-ports', hint })
+  throw new KdrError(`there is no block of free ports on 127.0.0.1 between ${FIRST_PORT} and ${LAST_PORT}`, {
+    code: 'no-free-ports',
+    hint,
+  })
 }
 
 /** Releases all ports that the lab at `lab` has claimed. */

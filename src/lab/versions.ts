@@ -23,7 +23,9 @@ export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, s
   return {
     'kafka-topics': `${moved}.TopicCommand`,
     'kafka-leader-election': `${moved}.LeaderElectionCommand`,
-    'kafka-reassign-partitions': old ? `${moved}.ReassignPartitionsCommand` : `${moved}.reassign.ReassignPartitionsCommand`,
+    'kafka-reassign-partitions': old
+      ? `${moved}.ReassignPartitionsCommand`
+      : `${moved}.reassign.ReassignPartitionsCommand`,
     'kafka-log-dirs': `${moved}.LogDirsCommand`,
     'kafka-consumer-groups': old ? `${moved}.ConsumerGroupCommand` : `${moved}.consumer.group.ConsumerGroupCommand`,
     'kafka-acls': release.version.startsWith('4') ? `${moved}.AclCommand` : 'kafka.admin.AclCommand',
@@ -33,7 +35,9 @@ export const getToolClasses = (release: KafkaRelease): Readonly<Record<string, s
     'kafka-producer-perf-test': 'org.apache.kafka.tools.ProducerPerformance',
     'kafka-metadata-quorum': 'org.apache.kafka.tools.MetadataQuorumCommand',
     'kafka-configs': 'kafka.admin.ConfigCommand',
-    'kafka-broker-api-versions': release.version.startsWith('4') ? `${moved}.BrokerApiVersionsCommand` : 'kafka.admin.BrokerApiVersionsCommand',
+    'kafka-broker-api-versions': release.version.startsWith('4')
+      ? `${moved}.BrokerApiVersionsCommand`
+      : 'kafka.admin.BrokerApiVersionsCommand',
     'kafka-storage': 'kafka.tools.StorageTool',
     'kafka-console-producer': old ? 'kafka.tools.ConsoleProducer' : 'org.apache.kafka.tools.ConsoleProducer',
     'kafka-console-consumer': old ? 'kafka.tools.ConsoleConsumer' : 'org.apache.kafka.tools.consumer.ConsoleConsumer',

@@ -1,5 +1,6 @@
-// The checksum of the JSON files that a later command relies on. It is the first field of the file and covers the values, not the text: a file
-// that was indented, sorted or given other line ends reads alike. Files of an older kdr have none.
+// The checksum of the JSON files that a later command relies on. It is the first field of the file and covers the
+// values, not the text: a file that was indented, sorted or given other line ends reads alike. Files of an older kdr
+// have none.
 import { createHash } from 'node:crypto'
 import { isPlainObject } from '../collections.ts'
 
@@ -44,7 +45,10 @@ export interface ChecksummedJson {
   readonly checksum: unknown
 }
 
-/** Finds the checksum also by its prefix: damage to the name of its field must not turn the file into one of an older kdr. */
+/**
+ * Finds the checksum also by its prefix: damage to the name of its field must not turn the file into one of an older
+ * kdr.
+ */
 export const splitChecksum = (json: unknown): ChecksummedJson => {
   if (!isPlainObject(json)) return { content: json, checksum: undefined }
   const { checksum, ...content } = json

@@ -1,9 +1,13 @@
 // What a connection needs: addresses as `host:port`, with an IPv6 host in brackets, and SASL logins for brokers.
 // Secrets are in memory only.
 
-export const formatHostPort = (host: string, port: number | string): string => `${host.includes(':') && !host.startsWith('[') ? `[${host}]` : host}:${port}`
+export const formatHostPort = (host: string, port: number | string): string =>
+  `${host.includes(':') && !host.startsWith('[') ? `[${host}]` : host}:${port}`
 
-/** The address in a URL. URLs normalise hosts (lower case, the shortest IPv6 form), so compare addresses with `isSameAddress`. */
+/**
+ * The address in a URL. URLs normalise hosts (lower case, the shortest IPv6 form), so compare addresses with
+ * `isSameAddress`.
+ */
 export const urlToHostPort = (url: string): string => {
   // URLs do not allow a name that ends in a number, but a container may have one.
   if (!URL.canParse(url)) return url.replace(/^\w+:\/\//, '').toLowerCase()
@@ -11,7 +15,8 @@ export const urlToHostPort = (url: string): string => {
   return `${hostname}:${port === '' ? (protocol === 'https:' ? 443 : 80) : port}`
 }
 
-export const isSameAddress = (one: string, other: string): boolean => one === other || urlToHostPort(`http://${one}`) === urlToHostPort(`http://${other}`)
+export const isSameAddress = (one: string, other: string): boolean =>
+  one === other || urlToHostPort(`http://${one}`) === urlToHostPort(`http://${other}`)
 
 interface PasswordLogin {
   readonly mechanism: 'plain' | 'scram-sha-256' | 'scram-sha-512'
@@ -56,4 +61,6 @@ export interface ExpiringToken extends BearerToken {
 }
 
 /** What a connection uses. It fetches the token again for each login. */
-export type SaslCredentials = PasswordLogin | { readonly mechanism: 'oauthbearer'; readonly token: () => Promise<BearerToken> }
+export type SaslCredentials =
+  | PasswordLogin
+  | { readonly mechanism: 'oauthbearer'; readonly token: () => Promise<BearerToken> }

@@ -16,8 +16,14 @@ export interface TopicContents {
   readonly overrides: Known<ReadonlyMap<string, string | null>>
 }
 
-/** Topics of Strimzi's older (bidirectional) Topic Operator with its own list of topics. If they were restored, it would delete topics that are missing. */
-export const STRIMZI_OPERATOR_TOPICS: ReadonlySet<string> = new Set(['__strimzi_store_topic', '__strimzi-topic-operator-kstreams-topic-store-changelog'])
+/**
+ * Topics of Strimzi's older (bidirectional) Topic Operator with its own list of topics. If they were restored, it would
+ * delete topics that are missing.
+ */
+export const STRIMZI_OPERATOR_TOPICS: ReadonlySet<string> = new Set([
+  '__strimzi_store_topic',
+  '__strimzi-topic-operator-kstreams-topic-store-changelog',
+])
 
 export interface ClusterContents {
   readonly brokers: number
@@ -55,7 +61,15 @@ export interface AclBinding {
   readonly permission: string
 }
 
-export const toAclKey = ({ resourceType, resourceName, patternType, principal, host, operation, permission }: AclBinding): string =>
+export const toAclKey = ({
+  resourceType,
+  resourceName,
+  patternType,
+  principal,
+  host,
+  operation,
+  permission,
+}: AclBinding): string =>
   JSON.stringify([resourceType, resourceName, patternType, principal, host, operation, permission])
 
 export interface ClientQuota {
@@ -70,11 +84,14 @@ export const toQuotaKeys = ({ entity, values }: ClientQuota): readonly string[] 
   return Object.entries(values).map(([key, value]) => JSON.stringify([sortedEntity, key, value]))
 }
 
-export const toScramUserKey = (user: string, { mechanism, iterations }: { readonly mechanism: string; readonly iterations: number }): string =>
-  JSON.stringify([user, mechanism, iterations])
+export const toScramUserKey = (
+  user: string,
+  { mechanism, iterations }: { readonly mechanism: string; readonly iterations: number },
+): string => JSON.stringify([user, mechanism, iterations])
 
 /** `broker` null: for all brokers. A secret has no value to compare. */
-export const toBrokerSettingKey = (broker: number | null, key: string, value: string | null): string => JSON.stringify([broker, key, value])
+export const toBrokerSettingKey = (broker: number | null, key: string, value: string | null): string =>
+  JSON.stringify([broker, key, value])
 
 interface GroupMember {
   readonly id: string
@@ -105,7 +122,10 @@ export interface GroupProgress {
 
 export const OFFSETS_TOPIC = '__consumer_offsets'
 
-/** The partition of `__consumer_offsets` whose leader coordinates the group: Utils.abs(groupId.hashCode) % partitions (GroupMetadataManager.partitionFor). */
+/**
+ * The partition of `__consumer_offsets` whose leader coordinates the group: Utils.abs(groupId.hashCode) % partitions
+ * (GroupMetadataManager.partitionFor).
+ */
 export const computeCoordinatorPartition = (group: string, partitions: number): number => {
   let hash = 0
   for (let at = 0; at < group.length; at += 1) hash = (Math.imul(hash, 31) + group.charCodeAt(at)) | 0

@@ -5,10 +5,13 @@ import { type Known, known, unknown, valueOr } from './known.ts'
 import type { NodeRole, NodeVolume } from './node.ts'
 import { isProbeTopic } from './partitions.ts'
 
-// Decides by file names whether a node's data directories have data: a server that starts on an empty disk also writes files, and none of them
-// is data. An empty or missing directory proves a loss only if it is a separate disk.
+// Decides by file names whether a node's data directories have data: a server that starts on an empty disk also writes
+// files, and none of them is data. An empty or missing directory proves a loss only if it is a separate disk.
 
-/** Contents of ZooKeeper's `version-2`. `begun`: the files of a server that started empty (db.autocreate, ZOOKEEPER-3644). */
+/**
+ * Contents of ZooKeeper's `version-2`. `begun`: the files of a server that started empty (db.autocreate,
+ * ZOOKEEPER-3644).
+ */
 export type ZooKeeperContent = 'data' | 'begun' | 'nothing'
 
 /** Only a server that took part writes a transaction log, or a snapshot later than transaction 0 (FileTxnSnapLog). */
@@ -21,13 +24,23 @@ export const classifyZooKeeperFiles = (names: readonly string[] | null): ZooKeep
   return names.some((name) => name.startsWith('snapshot.')) ? 'begun' : 'nothing'
 }
 
-/** If snapshots and transaction logs are on separate disks, the first snapshot also counts as data if there are logs after it. */
-export const computeZooKeeperDiskState = (own: ZooKeeperContent, all: readonly ZooKeeperContent[], by: string): Known<'intact' | 'blank'> =>
+/**
+ * If snapshots and transaction logs are on separate disks, the first snapshot also counts as data if there are logs
+ * after it.
+ */
+export const computeZooKeeperDiskState = (
+  own: ZooKeeperContent,
+  all: readonly ZooKeeperContent[],
+  by: string,
+): Known<'intact' | 'blank'> =>
   known(own === 'data' || (own === 'begun' && all.includes('data')) ? 'intact' : 'blank', by)
 
 const ZXID_NAME_PATTERN = /^(?:log|snapshot)\.([0-9a-f]+)(?:\.\w+)?$/
 
-/** The highest transaction in a file name: a log has its first, a snapshot its last (FileTxnLog, FileSnap). The disk has at least that one; null: not known. */
+/**
+ * The highest transaction in a file name: a log has its first, a snapshot its last (FileTxnLog, FileSnap). The disk has
+ * at least that one; null: not known.
+ */
 export const findLastZxid = (names: readonly string[]): bigint | null =>
   names.reduce<bigint | null>((last, name) => {
     const hex = ZXID_NAME_PATTERN.exec(name)?.[1]
@@ -40,7 +53,10 @@ export const METADATA_LOG_DIR = '__cluster_metadata-0'
 
 const META_PROPERTIES = 'meta.properties'
 
-/** Files that are no data: from a formatter before it writes meta.properties, from `mkfs`, and from ZooKeeper images at every start. */
+/**
+ * Files that are no data: from a formatter before it writes meta.properties, from `mkfs`, and from ZooKeeper images at
+ * every start.
+ */
 export const NON_DATA_FILES = ['bootstrap.checkpoint', 'meta.properties.tmp', 'lost+found', 'myid'] as const
 
 export const isDataFileName = (name: string): boolean => !NON_DATA_FILES.some((prefix) => name.startsWith(prefix))
@@ -49,17 +65,26 @@ type DataDirState = Known<'intact' | 'blank' | 'gone'>
 
 const NOT_MOUNTED_TEXT = 'is its disk not mounted?'
 
-/** For a missing or empty directory that is no separate disk. Kafka creates such directories itself, so they say nothing about the data. */
-export const unknownIfUnmounted = (path: string, how: 'missing' | 'empty', by: string): Known<never> => unknown(`${path} is ${how}: ${NOT_MOUNTED_TEXT}`, by)
+/**
+ * For a missing or empty directory that is no separate disk. Kafka creates such directories itself, so they say nothing
+ * about the data.
+ */
+export const unknownIfUnmounted = (path: string, how: 'missing' | 'empty', by: string): Known<never> =>
+  unknown(`${path} is ${how}: ${NOT_MOUNTED_TEXT}`, by)
 
 export const mayBeUnmounted = (state: Known<unknown>): boolean => !state.known && state.why.includes(NOT_MOUNTED_TEXT)
 
 /** One data directory, as the platform sees it. */
 export interface DataDirListing {
   readonly path: string
-  /** The relevant names in it: its identity, the controller's log, and any one data file; null: there is no such directory. */
+  /**
+   * The relevant names in it: its identity, the controller's log, and any one data file; null: there is no such
+   * directory.
+   */
   readonly names: readonly string[] | null
-  /** If it is missing or empty, this proves a loss: it is the root of a file system, a named volume or a volume claim. */
+  /**
+   * If it is missing or empty, this proves a loss: it is the root of a file system, a named volume or a volume claim.
+   */
   readonly own: boolean
   /** Why the directory could not be listed. Its state is then unknown. */
   readonly unread?: string
@@ -86,23 +111,36 @@ const classifyUnmarkedDir = (dir: DataDirListing, markerFile: string, by: string
   return isSeparateDisk(dir) ? known('blank', by) : unknownIfUnmounted(path, 'empty', by)
 }
 
-/** The state of a ZooKeeper directory without `version-2`. A myid file proves no disk: images and playbooks write it into dataDir in any case. */
-export const classifyUnusedZooKeeperDir = (dir: DataDirListing, by: string): DataDirState => classifyUnmarkedDir(dir, 'version-2', by)
+/**
+ * The state of a ZooKeeper directory without `version-2`. A myid file proves no disk: images and playbooks write it
+ * into dataDir in any case.
+ */
+export const classifyUnusedZooKeeperDir = (dir: DataDirListing, by: string): DataDirState =>
+  classifyUnmarkedDir(dir, 'version-2', by)
 
 /** Formatted and never used: a new disk, or a directory that was formatted while the real disk was not mounted. */
 const classifyFormattedDir = (dir: DataDirListing, what: string, by: string): DataDirState =>
-  isSeparateDisk(dir) ? known('blank', `${by}: formatted, without ${what}`) : unknown(`${dir.path} is formatted, without ${what}`, by)
+  isSeparateDisk(dir)
+    ? known('blank', `${by}: formatted, without ${what}`)
+    : unknown(`${dir.path} is formatted, without ${what}`, by)
 
 const classifyBrokerDir = (dir: DataDirListing, by: string): DataDirState => {
   if (!dir.names?.includes(META_PROPERTIES)) return classifyUnmarkedDir(dir, META_PROPERTIES, by)
-  return dir.names.some((name) => name !== META_PROPERTIES && isDataFileName(name)) ? known('intact', by) : classifyFormattedDir(dir, 'data', by)
+  return dir.names.some((name) => name !== META_PROPERTIES && isDataFileName(name))
+    ? known('intact', by)
+    : classifyFormattedDir(dir, 'data', by)
 }
 
-/** `orders-3`, or `orders-3.0f5c…-stray` once a broker has found no such partition in the metadata (LocalLog.StrayDirPattern). */
+/**
+ * `orders-3`, or `orders-3.0f5c…-stray` once a broker has found no such partition in the metadata
+ * (LocalLog.StrayDirPattern).
+ */
 const PARTITION_DIR_PATTERN = /^\S+-\d+(?:\.\w+-stray)?$/
 
 const computeBrokerDirStatus = (dir: DataDirListing, by: string): DataDirStatus => {
-  const partitionFolder = dir.names?.find((name) => PARTITION_DIR_PATTERN.test(name) && name !== METADATA_LOG_DIR && !isProbeTopic(name))
+  const partitionFolder = dir.names?.find(
+    (name) => PARTITION_DIR_PATTERN.test(name) && name !== METADATA_LOG_DIR && !isProbeTopic(name),
+  )
   return { state: classifyBrokerDir(dir, by), ...omitUndefined({ partitionFolder }) }
 }
 
@@ -113,9 +151,9 @@ const classifyControllerDir = (dir: DataDirListing, by: string): DataDirState =>
 }
 
 /**
- * A state for each of `dirs`, in the order of log.dirs. `metadataDir`: metadata.log.dir, or null if that is not set. The controller's log is in
- * metadata.log.dir, otherwise in the first of log.dirs (KRaftConfigs), but every directory is formatted. The other directories of a controller
- * need no data, so they have the state of that one.
+ * A state for each of `dirs`, in the order of log.dirs. `metadataDir`: metadata.log.dir, or null if that is not set.
+ * The controller's log is in metadata.log.dir, otherwise in the first of log.dirs (KRaftConfigs), but every directory
+ * is formatted. The other directories of a controller need no data, so they have the state of that one.
  */
 export const classifyKafkaDirs = (
   { roles, metadataDir }: { readonly roles: readonly NodeRole[]; readonly metadataDir: string | null },
@@ -126,7 +164,8 @@ export const classifyKafkaDirs = (
   if (!roles.includes('controller') || logDir === undefined) return dirs.map((dir) => computeBrokerDirStatus(dir, by))
   const log = classifyControllerDir(logDir, by)
   const metadata = log.known ? { metadata: log.value === 'intact' } : {}
-  if (roles.includes('broker')) return dirs.map((dir) => ({ ...computeBrokerDirStatus(dir, by), ...(dir === logDir ? metadata : {}) }))
+  if (roles.includes('broker'))
+    return dirs.map((dir) => ({ ...computeBrokerDirStatus(dir, by), ...(dir === logDir ? metadata : {}) }))
   const otherDirState = log.known && log.value === 'gone' ? known('blank' as const, log.by) : log
   return dirs.map((dir) =>
     dir === logDir
@@ -138,15 +177,19 @@ export const classifyKafkaDirs = (
 /** Enough free space for a broker to start and write for a while, on a disk of any size. */
 export const ENOUGH_FREE_BYTES = GIB
 /**
- * A broker that starts or writes on a full disk dies. A disk with less than this share free counts as full, unless a segment still fits (log.segment.bytes is 1
- * GiB): 1 % of 16 TB is a lot.
+ * A broker that starts or writes on a full disk dies. A disk with less than this share free counts as full, unless a
+ * segment still fits (log.segment.bytes is 1 GiB): 1 % of 16 TB is a lot.
  */
 const MIN_FREE_RATIO = 0.01
 
 export const isDiskFull = (usable: number | null, total: number | null): boolean =>
   usable !== null && total !== null && total > 0 && usable < Math.min(ENOUGH_FREE_BYTES, total * MIN_FREE_RATIO)
 
-export const isFullVolume = ({ usableBytes, totalBytes, readOnly }: Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly'>): boolean =>
+export const isFullVolume = ({
+  usableBytes,
+  totalBytes,
+  readOnly,
+}: Pick<NodeVolume, 'usableBytes' | 'totalBytes' | 'readOnly'>): boolean =>
   readOnly !== true && isDiskFull(valueOr(usableBytes, null), valueOr(totalBytes, null))
 
 // The replica of a partition on the disks of one broker is read from its files, for when the broker does not answer.
@@ -158,17 +201,29 @@ export interface ReplicaOnDisk {
   readonly topicId: string | null
   /** The offset after the last record. */
   readonly end: number
-  /** From the last checkpoint, which is a few seconds old (replica.high.watermark.checkpoint.interval.ms); null: no checkpoint has it. */
+  /**
+   * From the last checkpoint, which is a few seconds old (replica.high.watermark.checkpoint.interval.ms); null: no
+   * checkpoint has it.
+   */
   readonly highWatermark: number | null
-  /** The latest leader epoch that the replica knows (leader-epoch-checkpoint), with or without records; null: it never had a leader, or the log is empty. */
+  /**
+   * The latest leader epoch that the replica knows (leader-epoch-checkpoint), with or without records; null: it never
+   * had a leader, or the log is empty.
+   */
   readonly epoch: number | null
-  /** The log end offset when that epoch began. On the leader of that epoch, every record committed before is below it. null: as for `epoch`. */
+  /**
+   * The log end offset when that epoch began. On the leader of that epoch, every record committed before is below it.
+   * null: as for `epoch`.
+   */
   readonly epochStart: number | null
   /** The leader epoch of the last record; null: the last segment has none. */
   readonly written: number | null
   /** The latest timestamp of the last records, from the producer's or the broker's clock; null: they have none. */
   readonly writtenAt: Instant | null
-  /** The last boot time of the machine with the disk. Records that a broker wrote since then survive if it is killed. null: not known. */
+  /**
+   * The last boot time of the machine with the disk. Records that a broker wrote since then survive if it is killed.
+   * null: not known.
+   */
   readonly machineSince: Instant | null
   /** The highest producer id in the last segment; null: none. */
   readonly producerId: bigint | null

@@ -1,8 +1,8 @@
 // People who are called during an incident, step by step, and the message that they get.
 
 /**
- * Why kdr calls: the time that is used, a question without an answer, an unknown outcome, or a person. `over`: the run has ended with a verified
- * recovery. `unresolved`: it has ended without one.
+ * Why kdr calls: the time that is used, a question without an answer, an unknown outcome, or a person. `over`: the run
+ * has ended with a verified recovery. `unresolved`: it has ended without one.
  */
 export type PageCause = 'time' | 'waiting' | 'unknown' | 'over' | 'unresolved' | 'asked' | 'test'
 

@@ -12,10 +12,12 @@ const formatCharEscape = (character: string): string => {
 }
 
 /** The text as one line that cannot move the cursor, clear the screen or begin a new line. */
-export const escapeControlChars = (text: string): string => text.replace(LINE_BREAK_PATTERN, ' ').replace(CONTROL_CHAR_PATTERN, formatCharEscape)
+export const escapeControlChars = (text: string): string =>
+  text.replace(LINE_BREAK_PATTERN, ' ').replace(CONTROL_CHAR_PATTERN, formatCharEscape)
 
 /** Within a word, as in `app_events`, an underscore is only a letter. */
-const MARKDOWN_INLINE_PATTERN = /[\\`*[\]<>|~]|(?<![\p{L}\p{N}])_|_(?![\p{L}\p{N}])|&(?=#?\w+;)|:(?=\/\/)|(?<=\bwww)\./gu
+const MARKDOWN_INLINE_PATTERN =
+  /[\\`*[\]<>|~]|(?<![\p{L}\p{N}])_|_(?![\p{L}\p{N}])|&(?=#?\w+;)|:(?=\/\/)|(?<=\bwww)\./gu
 /** Begins a heading, a list or a rule at the start of a block. */
 const MARKDOWN_BLOCK_PATTERN = /^(\s*\d*)([#+=-]+|[.)])(?=\s|$)/
 
@@ -25,13 +27,21 @@ export const escapeMarkdown = (text: string): string =>
     .replace(MARKDOWN_INLINE_PATTERN, (mark) => `\\${mark}`)
     .replace(MARKDOWN_BLOCK_PATTERN, '$1\\$2')
 
-const HTML_ENTITIES: Readonly<Record<string, string>> = { '&': '&amp;', '<': '&lt;', '>': '&gt;', '"': '&quot;', "'": '&#39;' }
+const HTML_ENTITIES: Readonly<Record<string, string>> = {
+  '&': '&amp;',
+  '<': '&lt;',
+  '>': '&gt;',
+  '"': '&quot;',
+  "'": '&#39;',
+}
 
 /** The text in an element of HTML, or in an attribute with quotes. */
-export const escapeHtml = (text: string): string => escapeControlChars(text).replace(/[&<>"']/g, (character) => HTML_ENTITIES[character] ?? character)
+export const escapeHtml = (text: string): string =>
+  escapeControlChars(text).replace(/[&<>"']/g, (character) => HTML_ENTITIES[character] ?? character)
 
 /** No `=` at the beginning: zsh would look for a command after it. */
 const SHELL_SAFE_PATTERN = /^[\w./:@%+,-][\w./:=@%+,-]*$/
 
 /** The text in a form that a shell reads as one word. */
-export const shellQuote = (word: string): string => (SHELL_SAFE_PATTERN.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`)
+export const shellQuote = (word: string): string =>
+  SHELL_SAFE_PATTERN.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`

@@ -1,5 +1,6 @@
-// Good news is measured, never inferred. A reassuring word has a type that only `claimGoodNews` can make, and that needs evidence: what kdr examined, and how
-// many. An empty set gives no evidence, so the caller has to say "not checked" or "unknown" instead.
+// Good news is measured, never inferred. A reassuring word has a type that only `claimGoodNews` can make, and that
+// needs evidence: what kdr examined, and how many. An empty set gives no evidence, so the caller has to say "not
+// checked" or "unknown" instead.
 import { plural } from '../units.ts'
 
 declare const MEASURED: unique symbol
@@ -13,7 +14,16 @@ export interface Evidence {
   readonly [MEASURED]: true
 }
 
-type GoodWord = 'PASS' | 'healthy' | 'complete' | 'intact' | 'no impact' | 'nothing lost' | 'finished' | 'recovered' | 'delivered'
+type GoodWord =
+  | 'PASS'
+  | 'healthy'
+  | 'complete'
+  | 'intact'
+  | 'no impact'
+  | 'nothing lost'
+  | 'finished'
+  | 'recovered'
+  | 'delivered'
 
 /** A reassuring word that rests on evidence. At run time and in JSON it is the plain word. */
 export type GoodNews<Word extends GoodWord> = Word & { readonly [MEASURED]: true }
@@ -22,10 +32,12 @@ export type GoodNews<Word extends GoodWord> = Word & { readonly [MEASURED]: true
 export type PlainWord<Words> = Words extends GoodNews<infer Word> ? Word : Words
 
 /** Count the things that were read and judged, not those that were asked for. null: nothing was examined. */
-export const toEvidence = (count: number, what: string): Evidence | null => (count > 0 ? ({ what, count } as Evidence) : null)
+export const toEvidence = (count: number, what: string): Evidence | null =>
+  count > 0 ? ({ what, count } as Evidence) : null
 
 /** The only way to make `GoodNews`. */
-export const claimGoodNews = <Word extends GoodWord>(word: Word, _evidence: Evidence): GoodNews<Word> => word as GoodNews<Word>
+export const claimGoodNews = <Word extends GoodWord>(word: Word, _evidence: Evidence): GoodNews<Word> =>
+  word as GoodNews<Word>
 
 /** `24 partitions`. */
 export const describeEvidence = ({ count, what }: Evidence): string => plural(count, what)

@@ -12,7 +12,9 @@ interface GuardDescription {
 export const GUARDS = {
   G1: {
     name: 'min-isr',
-    refuses: 'a stop or a move of replicas that leaves a partition below min.insync.replicas; a stop while another broker is down or replicas are moving',
+    refuses:
+      'a stop or a move of replicas that leaves a partition below min.insync.replicas; ' +
+      'a stop while another broker is down or replicas are moving',
     force: 'partitions with one replica; you type the loss',
   },
   G2: {
@@ -22,7 +24,8 @@ export const GUARDS = {
   },
   G5: {
     name: 'quorum-majority',
-    refuses: 'a stop that leaves fewer than a majority of the quorum; a start that must fail because the quorum is lost',
+    refuses:
+      'a stop that leaves fewer than a majority of the quorum; a start that must fail because the quorum is lost',
     force: null,
   },
   UNCLEAN: {
@@ -41,7 +44,11 @@ export const GUARDS = {
   KAFKA: { name: 'registry-topic', refuses: 'restarting a Schema Registry while its topic is unhealthy', force: null },
   URLS: { name: 'registry-urls', refuses: 'restarting registries that advertise the same URL', force: null },
   READS: { name: 'last-registry', refuses: 'restarting the last registry that answers', force: null },
-  MEMORY: { name: 'schemas-in-memory', refuses: 'restarting the only registry that still has some schemas', force: null },
+  MEMORY: {
+    name: 'schemas-in-memory',
+    refuses: 'restarting the only registry that still has some schemas',
+    force: null,
+  },
   EMPTY: { name: 'registry-empty', refuses: 'importing schemas into a registry that has others', force: null },
   STOPPED: { name: 'registry-stopped', refuses: 'restoring the schemas topic while a registry runs', force: null },
   'only-ours': { name: 'only-ours', refuses: 'deleting records that kdr did not write itself', force: null },

@@ -2,7 +2,8 @@
 
 /** Java itself reads ISO-8859-1; Kafka's tools get UTF-8 as often. Text with a wrong byte for UTF-8 is ISO-8859-1. */
 export const decodeJavaProperties = (bytes: Uint8Array): string => {
-  const encoding = bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : 'utf-8'
+  const encoding =
+    bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : 'utf-8'
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch {
@@ -17,17 +18,22 @@ const BLANK_CLASS = '[ \\t\\f]'
 const LEADING_BLANKS_PATTERN = new RegExp(`^${BLANK_CLASS}+`)
 const COMMENT_PATTERN = /^[#!]/
 /** The key ends at the first separator without a backslash: `=`, `:` or a blank. */
-const KEY_VALUE_PATTERN = new RegExp(`^((?:\\\\[\\s\\S]|[^\\\\=: \\t\\f])*)${BLANK_CLASS}*[=:]?${BLANK_CLASS}*([\\s\\S]*)$`)
+const KEY_VALUE_PATTERN = new RegExp(
+  `^((?:\\\\[\\s\\S]|[^\\\\=: \\t\\f])*)${BLANK_CLASS}*[=:]?${BLANK_CLASS}*([\\s\\S]*)$`,
+)
 
 const PROPERTY_ESCAPES: Readonly<Record<string, string>> = { t: '\t', n: '\n', r: '\r', f: '\f' }
 
 /** Throws RangeError for `\u` without four hexadecimal digits. */
 const unescapeProperty = (text: string): string =>
-  text.replace(/\\(?:u([0-9A-Fa-f]{4})|([\s\S]))|\\$/g, (_, code: string | undefined, character: string | undefined) => {
-    if (code !== undefined) return String.fromCharCode(Number.parseInt(code, 16))
-    if (character === 'u') throw new RangeError('\\u without four hexadecimal digits')
-    return character === undefined ? '' : (PROPERTY_ESCAPES[character] ?? character)
-  })
+  text.replace(
+    /\\(?:u([0-9A-Fa-f]{4})|([\s\S]))|\\$/g,
+    (_, code: string | undefined, character: string | undefined) => {
+      if (code !== undefined) return String.fromCharCode(Number.parseInt(code, 16))
+      if (character === 'u') throw new RangeError('\\u without four hexadecimal digits')
+      return character === undefined ? '' : (PROPERTY_ESCAPES[character] ?? character)
+    },
+  )
 
 /** A line that ends with an odd number of backslashes goes on in the next one. */
 const isContinued = (line: string): boolean => (/\\*$/.exec(line)?.[0].length ?? 0) % 2 === 1
@@ -54,7 +60,8 @@ export const parseJavaProperties = (text: string): ReadonlyMap<string, string> =
     }),
   )
 
-// The files that Kafka and ZooKeeper write have one `key=value` in a line. They are read leniently: a damaged line is ignored and never throws.
+// The files that Kafka and ZooKeeper write have one `key=value` in a line. They are read leniently: a damaged line is
+// ignored and never throws.
 
 /** One entry, or none. */
 export const parsePropertyLine = (line: string): readonly [string, string][] => {
@@ -62,4 +69,5 @@ export const parsePropertyLine = (line: string): readonly [string, string][] => 
   return key === undefined || value === undefined ? [] : [[key, value.replace(/\\([:=#!\\])/g, '$1')]]
 }
 
-export const parseServerProperties = (text: string): ReadonlyMap<string, string> => new Map(text.split(/\r?\n/).flatMap(parsePropertyLine))
+export const parseServerProperties = (text: string): ReadonlyMap<string, string> =>
+  new Map(text.split(/\r?\n/).flatMap(parsePropertyLine))

@@ -6,7 +6,8 @@ export type KafkaToolInput = readonly string[] | { readonly version: 1; readonly
 
 const isLineInput = (input: KafkaToolInput): input is readonly string[] => Array.isArray(input)
 
-export const formatToolInput = (input: KafkaToolInput): string => (isLineInput(input) ? input.join('\n') : JSON.stringify(input))
+export const formatToolInput = (input: KafkaToolInput): string =>
+  isLineInput(input) ? input.join('\n') : JSON.stringify(input)
 
 /** The command that prints the input. */
 export const buildPrintCommand = (input: KafkaToolInput): string =>
@@ -45,7 +46,16 @@ export const addBootstrapArgs = (tool: string, args: readonly string[], brokers:
 }
 
 /**
- * Removes variables that a tool in a broker's container must not inherit: the JMX port is in use, the agents belong to the broker, and a second
- * heap of the same size would exceed the memory limit (Yolean/kubernetes-kafka#144).
+ * Removes variables that a tool in a broker's container must not inherit: the JMX port is in use, the agents belong to
+ * the broker, and a second heap of the same size would exceed the memory limit (Yolean/kubernetes-kafka#144).
  */
-export const KAFKA_TOOL_ENV_PREFIX = ['env', '-u', 'JMX_PORT', '-u', 'KAFKA_JMX_OPTS', '-u', 'KAFKA_OPTS', 'KAFKA_HEAP_OPTS=-Xmx256M'] as const
+export const KAFKA_TOOL_ENV_PREFIX = [
+  'env',
+  '-u',
+  'JMX_PORT',
+  '-u',
+  'KAFKA_JMX_OPTS',
+  '-u',
+  'KAFKA_OPTS',
+  'KAFKA_HEAP_OPTS=-Xmx256M',
+] as const

@@ -23,7 +23,8 @@ export const valueOr = <T, U>(observed: Known<T>, fallback: U): T | U => (observ
 export const isKnownAs = <T>(observed: Known<T>, value: T): boolean => observed.known && observed.value === value
 
 /** The values that could be read. */
-export const listKnownValues = <T>(all: readonly Known<T>[]): T[] => all.flatMap((observed) => (observed.known ? [observed.value] : []))
+export const listKnownValues = <T>(all: readonly Known<T>[]): T[] =>
+  all.flatMap((observed) => (observed.known ? [observed.value] : []))
 
 /** True only if the value is known and true. */
 export const isKnownTrue = (observed: Known<boolean>): boolean => observed.known && observed.value

@@ -3,8 +3,8 @@ import v8 from 'node:v8'
 import { MessageChannel } from 'node:worker_threads'
 import { KIB, MIB } from '../units.ts'
 
-// Reusable memory for reading and writing megabytes at a time: leaving Buffers of that size to the garbage collector costs more than all the
-// copying. The memory is shared, so a worker thread can hash its content without a copy.
+// Reusable memory for reading and writing megabytes at a time: leaving Buffers of that size to the garbage collector
+// costs more than all the copying. The memory is shared, so a worker thread can hash its content without a copy.
 
 export interface Slab {
   readonly bytes: Buffer
@@ -20,8 +20,8 @@ closedPort.unref()
 const NODE_POOL_BYTES = Math.max(64 * KIB, Buffer.poolSize)
 
 /**
- * Frees memory at once that is no longer used, by moving it to a closed port. A garbage collector would let 64 MiB of it pile up. Every view of
- * it is empty after that. Shared memory stays.
+ * Frees memory at once that is no longer used, by moving it to a closed port. A garbage collector would let 64 MiB of
+ * it pile up. Every view of it is empty after that. Shared memory stays.
  */
 export const freeBuffer = ({ buffer }: Buffer): void => {
   if (buffer instanceof ArrayBuffer && buffer.byteLength > NODE_POOL_BYTES) closedPort.postMessage(null, [buffer])
@@ -43,12 +43,18 @@ export const copyIntoShared = (memory: Buffer, at: number, bytes: Uint8Array): v
 /** The unit of memory in WebAssembly. Node has WebAssembly, but Node's types do not. */
 const WASM_PAGE_BYTES = 64 * KIB
 const { WebAssembly } = globalThis as unknown as {
-  WebAssembly: { readonly Memory: new (size: { initial: number; maximum: number; shared: true }) => { readonly buffer: SharedArrayBuffer } }
+  WebAssembly: {
+    readonly Memory: new (size: {
+      initial: number
+      maximum: number
+      shared: true
+    }) => { readonly buffer: SharedArrayBuffer }
+  }
 }
 
 /**
- * Memory that begins at a page boundary, which disks need to read and write without the page cache. Nothing else in Node guarantees that. Plain
- * memory if this is not available, for example because the address space is limited.
+ * Memory that begins at a page boundary, which disks need to read and write without the page cache. Nothing else in
+ * Node guarantees that. Plain memory if this is not available, for example because the address space is limited.
  */
 export const allocatePageAligned = (bytes: number): Buffer => {
   const units = Math.ceil(bytes / WASM_PAGE_BYTES)
@@ -127,17 +133,21 @@ export class AlignedBufferPool {
   }
 }
 
-// Keeps V8 from collecting garbage too late. While large input is read, its young generation doubles to 128 MiB on Node 24, and the old one
-// grows to four times what is in use. That is more than kdr needs for a cluster of 50,000 partitions.
+// Keeps V8 from collecting garbage too late. While large input is read, its young generation doubles to 128 MiB on Node
+// 24, and the old one grows to four times what is in use. That is more than kdr needs for a cluster of 50,000
+// partitions.
 
-/** The old generation may grow by this, in percent of what is in use. Less would cost time: V8 would look through everything too often. */
+/**
+ * The old generation may grow by this, in percent of what is in use. Less would cost time: V8 would look through
+ * everything too often.
+ */
 const OLD_HEAP_GROWTH_PERCENT = 100
 
 let isHeapLimited = false
 
 /**
- * From now on, the young generation does not grow, and the old one less. Call it when large input arrives: at the start of kdr, some growth
- * saves time. V8 reads its size limits only when the process starts, but these factors each time.
+ * From now on, the young generation does not grow, and the old one less. Call it when large input arrives: at the start
+ * of kdr, some growth saves time. V8 reads its size limits only when the process starts, but these factors each time.
  */
 export const limitHeapGrowth = (): void => {
   if (isHeapLimited) return

@@ -45,7 +45,10 @@ export interface NodeVolume {
   readonly zxid?: bigint
   /** The platform's storage behind it, if known; null: none that outlasts the node. */
   readonly backing: VolumeBacking | null
-  /** Set for the directory of the controller's log: whether the log is there. Omitted: the log belongs elsewhere, or the platform does not say. */
+  /**
+   * Set for the directory of the controller's log: whether the log is there. Omitted: the log belongs elsewhere, or the
+   * platform does not say.
+   */
   readonly metadata?: boolean
   /** The name of any one partition's folder on it; omitted if kdr saw none. */
   readonly partitionFolder?: string
@@ -113,7 +116,10 @@ export interface LogSignal {
   readonly line: string
 }
 
-/** Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable, PersistentVolumeClaim, ScaledDown, NodeLost, NoNetwork, … */
+/**
+ * Why the platform does not run the node, or cannot, if it says so: ImagePullBackOff, CrashLoopBackOff, Unschedulable,
+ * PersistentVolumeClaim, ScaledDown, NodeLost, NoNetwork, …
+ */
 interface WaitingReason {
   readonly reason: string
   readonly message: string
@@ -132,14 +138,20 @@ export interface ClusterNode {
   readonly roles: readonly NodeRole[]
   /** node.id, broker.id or myid as observed (meta.properties, advertised address), never derived from the name. */
   readonly id: Known<number>
-  /** Identifies this incarnation for preconditions: pod UID, container id and start, pid and start; null: it does not run. */
+  /**
+   * Identifies this incarnation for preconditions: pod UID, container id and start, pid and start; null: it does not
+   * run.
+   */
   readonly uid: Known<string | null>
   readonly state: Known<NodeState>
   readonly startedAt: Known<Instant | null>
   readonly restarts: Known<number>
   readonly lastExit: Known<NodeExitStatus | null>
   readonly waiting: Known<WaitingReason | null>
-  /** When the platform starts it again: `never`; after `crashes`, but not after a stop on purpose (Docker's restart policy); `always`, after every exit (Kubernetes). */
+  /**
+   * When the platform starts it again: `never`; after `crashes`, but not after a stop on purpose (Docker's restart
+   * policy); `always`, after every exit (Kubernetes).
+   */
   readonly revives: 'never' | 'crashes' | 'always'
   /** The machine on which it runs, or last ran. */
   readonly node: Known<string | null>
@@ -150,7 +162,10 @@ export interface ClusterNode {
   readonly workload: Known<NodeWorkload | null>
   /** Client listeners as `host:port`, as clients inside the platform use them. */
   readonly addresses: readonly string[]
-  /** If the stopped node starts now: how long other nodes may still look for another broker at its address. Omitted: they do not. */
+  /**
+   * If the stopped node starts now: how long other nodes may still look for another broker at its address. Omitted:
+   * they do not.
+   */
   readonly addressTaken?: Millis
   readonly volumes: readonly NodeVolume[]
   /** The settings in its file or environment that judgement needs; omitted if none could be read. */
@@ -166,7 +181,10 @@ export interface ClusterNode {
 export const filterNodesByRole = (nodes: Known<readonly ClusterNode[]>, role: NodeRole): readonly ClusterNode[] =>
   valueOr(nodes, []).filter(({ roles }) => roles.includes(role))
 
-/** The node is stopped and its volume claim exists, but kdr has not inspected its disk: only a pod that mounts it can read it. */
+/**
+ * The node is stopped and its volume claim exists, but kdr has not inspected its disk: only a pod that mounts it can
+ * read it.
+ */
 export const hasUninspectedDisks = ({ state, uid, volumes }: ClusterNode): boolean =>
   isKnownAs(state, 'stopped') && isKnownAs(uid, null) && volumes.length > 0 && volumes.every(isUninspectedVolume)
 
@@ -192,21 +210,29 @@ export interface NodePrecautions {
   readonly heap: Known<number | null>
   /** In bytes; null: it may take all memory of its machine. */
   readonly memory: Known<number | null>
-  /** Whether the platform starts the node after its machine has booted. Omitted: the platform does so, or does not say. */
+  /**
+   * Whether the platform starts the node after its machine has booted. Omitted: the platform does so, or does not say.
+   */
   readonly boots?: boolean
-  /** How long the node may take to start until a liveness probe kills it; null: no probe does. Omitted: the platform has no such probes. */
+  /**
+   * How long the node may take to start until a liveness probe kills it; null: no probe does. Omitted: the platform has
+   * no such probes.
+   */
   readonly start?: Known<Millis | null>
   /** Whether the platform puts nodes of this kind on different machines. Omitted: it does not choose machines. */
   readonly apart?: 'always' | 'preferred' | 'never'
   /** The zone of its machine; null: the machine names none. Omitted: the platform has no zones. */
   readonly zone?: Known<string | null>
-  /** How many nodes of this kind maintenance may stop at a time; null: any number. Omitted: the platform has no such limit. */
+  /**
+   * How many nodes of this kind maintenance may stop at a time; null: any number. Omitted: the platform has no such
+   * limit.
+   */
   readonly evictions?: Known<{ readonly by: string; readonly atOnce: number } | null>
   readonly remedies: Readonly<Partial<Record<PrecautionKind, PlatformRemedy>>>
 }
 
-// The configuration of a node, from its file or its environment. It has only the settings that judgement needs, and none that could be a
-// secret.
+// The configuration of a node, from its file or its environment. It has only the settings that judgement needs, and
+// none that could be a secret.
 
 const KAFKA_SETTING_KEYS = [
   'unclean.leader.election.enable',
@@ -237,14 +263,20 @@ const listSettingKeys = (roles: readonly NodeRole[]): readonly string[] => {
   return roles.includes('zookeeper') ? ZOOKEEPER_SETTING_KEYS : []
 }
 
-/** Environment variables for a key in the images of Confluent and Apache. Bitnami's begin with KAFKA_CFG_ instead of KAFKA_. */
+/**
+ * Environment variables for a key in the images of Confluent and Apache. Bitnami's begin with KAFKA_CFG_ instead of
+ * KAFKA_.
+ */
 const listEnvNames = (key: string, roles: readonly NodeRole[]): readonly string[] => {
   const name = key.toUpperCase().replaceAll('.', '_')
   if (ZOOKEEPER_SETTING_KEYS.includes(key)) return [`ZOOKEEPER_${name}`, `ZOO_${name}`]
   return roles.includes('schema-registry') ? [`SCHEMA_REGISTRY_${name}`] : [`KAFKA_${name}`, `KAFKA_CFG_${name}`]
 }
 
-export const collectNodeSettings = (roles: readonly NodeRole[], get: (key: string) => string | undefined): NodeSettings =>
+export const collectNodeSettings = (
+  roles: readonly NodeRole[],
+  get: (key: string) => string | undefined,
+): NodeSettings =>
   omitUndefined(Object.fromEntries(listSettingKeys(roles).map((key) => [key, get(key)]))) as NodeSettings
 
 /** Sources, in addition to its variables, from which the program in a container may read its configuration. */
@@ -258,10 +290,14 @@ interface ContainerConfigSources {
   readonly unread: readonly string[]
 }
 
-const CONFIG_PATH_PATTERN = /\.properties$|zoo\.cfg$|^\/etc\/(?:kafka|schema-registry|confluent)|\/config(?:\/|$)|^\/conf(?:\/|$)/
+const CONFIG_PATH_PATTERN =
+  /\.properties$|zoo\.cfg$|^\/etc\/(?:kafka|schema-registry|confluent)|\/config(?:\/|$)|^\/conf(?:\/|$)/
 
 /** The settings from the environment; unknown if a mounted file or the command line may override them. */
-export const readContainerSettings = (roles: readonly NodeRole[], { variable, mounts, args, unread }: ContainerConfigSources): Known<NodeSettings> => {
+export const readContainerSettings = (
+  roles: readonly NodeRole[],
+  { variable, mounts, args, unread }: ContainerConfigSources,
+): Known<NodeSettings> => {
   const by = 'environment of its container'
   const file = mounts.find((path) => CONFIG_PATH_PATTERN.test(path))
   if (file !== undefined) return unknown(`${file} is mounted into the container and may have the configuration`, by)
@@ -274,30 +310,43 @@ export const readContainerSettings = (roles: readonly NodeRole[], { variable, mo
   return known(collectNodeSettings(roles, get), by)
 }
 
-/** The common value of all nodes with a role; `fallback` (Kafka's default) if none of them sets it. Unknown if one of them could not be read or differs. */
-export const findCommonSetting = (nodes: Known<readonly ClusterNode[]>, role: NodeRole, key: string, fallback: string): Known<string> => {
+/**
+ * The common value of all nodes with a role; `fallback` (Kafka's default) if none of them sets it. Unknown if one of
+ * them could not be read or differs.
+ */
+export const findCommonSetting = (
+  nodes: Known<readonly ClusterNode[]>,
+  role: NodeRole,
+  key: string,
+  fallback: string,
+): Known<string> => {
   if (!nodes.known) return unknown(nodes.why, nodes.by)
   const own = filterNodesByRole(nodes, role)
   if (own.length === 0) return unknown(`kdr found no ${role}`, nodes.by)
   const values = new Set<string>()
   for (const { name, configured } of own) {
     if (configured?.known !== true)
-      return unknown(`the configuration of ${name} could not be read${configured === undefined ? '' : `: ${configured.why}`}`, nodes.by)
+      return unknown(
+        `the configuration of ${name} could not be read${configured === undefined ? '' : `: ${configured.why}`}`,
+        nodes.by,
+      )
     values.add((configured.value[key] ?? fallback).trim().toLowerCase())
   }
   const [value, ...others] = values
-  if (value === undefined || others.length > 0) return unknown(`${key} is not the same in the configuration of every ${role}`, nodes.by)
+  if (value === undefined || others.length > 0)
+    return unknown(`${key} is not the same in the configuration of every ${role}`, nodes.by)
   return known(value, `configuration of ${own.map(({ name }) => name).join(', ')}`)
 }
 
-// Which pods a StatefulSet must create for one node, and which others start or block it. Pods have ordinals and start in their order.
+// Which pods a StatefulSet must create for one node, and which others start or block it. Pods have ordinals and start
+// in their order.
 
 /** `kafka-2`: 2; NaN: the name has no number. */
 export const parsePodOrdinal = (name: string): number => Number(/-(\d+)$/.exec(name)?.[1] ?? Number.NaN)
 
 /**
- * The pods that a StatefulSet must create so that this node is among them. Of brokers, if none runs yet, only this one: the others may be stale
- * and must not start before it leads. A quorum starts from its lowest ordinal.
+ * The pods that a StatefulSet must create so that this node is among them. Of brokers, if none runs yet, only this one:
+ * the others may be stale and must not start before it leads. A quorum starts from its lowest ordinal.
  */
 export const extendOrdinalRange = (
   { first, replicas }: Pick<NodeWorkload, 'first' | 'replicas'>,
@@ -315,21 +364,33 @@ const getNodeStatefulSet = ({ workload }: ClusterNode): NodeWorkload | null =>
 const isSameStatefulSet = (a: ClusterNode, b: ClusterNode): boolean =>
   getNodeStatefulSet(a) !== null && getNodeStatefulSet(a)?.name === getNodeStatefulSet(b)?.name
 
-/** Nodes that start together with this scaled-down one: those between it and the pods that its StatefulSet already creates. */
+/**
+ * Nodes that start together with this scaled-down one: those between it and the pods that its StatefulSet already
+ * creates.
+ */
 export const listNodesStartedWith = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] => {
   const statefulSet = getNodeStatefulSet(node)
   if (statefulSet === null || node.revives !== 'never') return []
   const { first, replicas } = extendOrdinalRange(statefulSet, node)
-  const isCreated = (ordinal: number) => ordinal >= statefulSet.first && ordinal < statefulSet.first + statefulSet.replicas
+  const isCreated = (ordinal: number) =>
+    ordinal >= statefulSet.first && ordinal < statefulSet.first + statefulSet.replicas
   return all.filter((other) => {
     const ordinal = parsePodOrdinal(other.name)
-    return other.name !== node.name && isSameStatefulSet(node, other) && ordinal >= first && ordinal < first + replicas && !isCreated(ordinal)
+    return (
+      other.name !== node.name &&
+      isSameStatefulSet(node, other) &&
+      ordinal >= first &&
+      ordinal < first + replicas &&
+      !isCreated(ordinal)
+    )
   })
 }
 
 /** Earlier pods of an ordered StatefulSet that are not healthy. Each one blocks every later pod that does not exist. */
 export const listBlockingPods = (node: ClusterNode, all: readonly ClusterNode[]): readonly ClusterNode[] => {
   if (getNodeStatefulSet(node)?.ordered !== true) return []
-  const earlier = all.filter((other) => isSameStatefulSet(node, other) && parsePodOrdinal(other.name) < parsePodOrdinal(node.name))
+  const earlier = all.filter(
+    (other) => isSameStatefulSet(node, other) && parsePodOrdinal(other.name) < parsePodOrdinal(node.name),
+  )
   return earlier.filter(({ state, waiting }) => !isKnownAs(state, 'running') || !isKnownAs(waiting, null))
 }

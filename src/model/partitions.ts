@@ -43,7 +43,10 @@ export interface TopicInfo {
   readonly internal: boolean
   /** The effective value of the topic, never that of a broker's file (4.x with ELR ignores the file). */
   readonly minIsr: Known<number>
-  /** Kafka 3.7 and later never need more replicas in sync than the partition has (KAFKA-15583). Omitted: an older Kafka, which does. */
+  /**
+   * Kafka 3.7 and later never need more replicas in sync than the partition has (KAFKA-15583). Omitted: an older Kafka,
+   * which does.
+   */
   readonly minIsrCapped?: boolean
   readonly uncleanElection: Known<boolean>
   /** cleanup.policy: `delete`, `compact` or both, separated by a comma. */
@@ -62,7 +65,9 @@ export interface PartitionRow extends PartitionMapKey {
   readonly lastKnownElr: readonly number[] | null
 }
 
-/** A partition that is moving (KIP-455). `replicas` are all current ones, including those that are added and removed. */
+/**
+ * A partition that is moving (KIP-455). `replicas` are all current ones, including those that are added and removed.
+ */
 export interface OngoingReassignment extends PartitionMapKey {
   readonly replicas: readonly number[]
   readonly adding: readonly number[]
@@ -70,7 +75,8 @@ export interface OngoingReassignment extends PartitionMapKey {
 }
 
 /** The replicas after the move, preferred leader first. */
-export const getTargetReplicas = ({ replicas, removing }: OngoingReassignment): readonly number[] => replicas.filter((id) => !removing.includes(id))
+export const getTargetReplicas = ({ replicas, removing }: OngoingReassignment): readonly number[] =>
+  replicas.filter((id) => !removing.includes(id))
 
 /** Stands for the number of a list that could not be read. */
 const UNREAD_LIST = -1
@@ -88,7 +94,10 @@ const allocateColumns = (size: number) => ({
 })
 
 /** The rows of each topic. The last entry has those of missing topics. */
-const groupRowsByTopic = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): readonly (readonly PartitionRow[])[] => {
+const groupRowsByTopic = (
+  topics: readonly TopicInfo[],
+  rows: readonly PartitionRow[],
+): readonly (readonly PartitionRow[])[] => {
   const numbers = new Map(topics.map(({ name }, number) => [name, number]))
   const groups: PartitionRow[][] = Array.from({ length: topics.length + 1 }, () => [])
   for (const row of rows) groups[numbers.get(row.topic) ?? topics.length]?.push(row)
@@ -143,7 +152,11 @@ export class PartitionTable {
   }
 
   /** The same from the rows of each topic, by its index. So there is never a list of all rows. */
-  static byTopic(topics: readonly TopicInfo[], size: number, rowsOf: (topic: number) => readonly PartitionRow[]): PartitionTable {
+  static byTopic(
+    topics: readonly TopicInfo[],
+    size: number,
+    rowsOf: (topic: number) => readonly PartitionRow[],
+  ): PartitionTable {
     return new PartitionTable(topics, size, (topic) => (topic < topics.length ? rowsOf(topic) : []))
   }
 
@@ -183,7 +196,8 @@ export class PartitionTable {
     const topic = this.#topicIndex.get(name)
     if (topic === undefined) return undefined
     const first = this.#first[topic] ?? this.size
-    const matches = (at: number): boolean => this.#columns.topic[at] === topic && this.#columns.partition[at] === partition
+    const matches = (at: number): boolean =>
+      this.#columns.topic[at] === topic && this.#columns.partition[at] === partition
     // Kafka numbers partitions without gaps. A gap means that some are missing in the table.
     if (matches(first + partition)) return this.row(first + partition)
     for (let at = first; this.#columns.topic[at] === topic; at += 1) if (matches(at)) return this.row(at)
@@ -207,8 +221,14 @@ export class PartitionTable {
   }
 }
 
-/** The number of replicas in sync that acks=all needs for this partition. This is the only place with Kafka's rule (Partition.effectiveMinIsr). */
-export const getEffectiveMinIsr = (table: PartitionTable, { topic, replicas }: Pick<PartitionRow, 'topic' | 'replicas'>): Known<number> => {
+/**
+ * The number of replicas in sync that acks=all needs for this partition. This is the only place with Kafka's rule
+ * (Partition.effectiveMinIsr).
+ */
+export const getEffectiveMinIsr = (
+  table: PartitionTable,
+  { topic, replicas }: Pick<PartitionRow, 'topic' | 'replicas'>,
+): Known<number> => {
   const info = table.topic(topic)
   if (info === undefined) return unknown(`topic ${topic} could not be read`, 'partition table')
   return info.minIsrCapped === true ? mapKnown(info.minIsr, (value) => Math.min(value, replicas.length)) : info.minIsr
@@ -224,15 +244,19 @@ export const isProbeTopic = (name: string): boolean => name.startsWith('__kdr_')
 
 // Which replicas may lead a partition without loss, by Kafka's own records: ISR, ELR and last leader.
 
-/** The controller uses LastKnownElr only if it has a single last leader (PartitionChangeBuilder.canElectLastKnownLeader). */
+/**
+ * The controller uses LastKnownElr only if it has a single last leader
+ * (PartitionChangeBuilder.canElectLastKnownLeader).
+ */
 const findLastKnownLeader = ({ leader, isr, elr, lastKnownElr }: PartitionRow): number | null => {
   const [last, ...others] = lastKnownElr ?? []
   return leader < 0 && isr.length === 0 && elr?.length === 0 && last !== undefined && others.length === 0 ? last : null
 }
 
 /**
- * The last known ISR (ISR ∪ ELR): each of these replicas may lead without loss. null: none of it is left, or it could not be read (KIP-966: 4.x
- * shows an empty ISR when its last member dies). A single replica has every record, whatever its ELR says.
+ * The last known ISR (ISR ∪ ELR): each of these replicas may lead without loss. null: none of it is left, or it could
+ * not be read (KIP-966: 4.x shows an empty ISR when its last member dies). A single replica has every record, whatever
+ * its ELR says.
  */
 export const getLastKnownIsr = (row: PartitionRow): readonly number[] | null => {
   if (row.elr === null) return row.isr.length > 0 && row.leader >= 0 ? row.isr : null
@@ -242,13 +266,17 @@ export const getLastKnownIsr = (row: PartitionRow): readonly number[] | null => 
 }
 
 /**
- * The last leader of a partition whose replicas all crashed; otherwise null. The controller elects it as soon as it is back, whatever
- * `unclean.leader.election.enable` says. Kafka calls that unclean, because the leader may lack unflushed records
- * (PartitionChangeBuilder.electAnyLeader, KIP-966).
+ * The last leader of a partition whose replicas all crashed; otherwise null. The controller elects it as soon as it is
+ * back, whatever `unclean.leader.election.enable` says. Kafka calls that unclean, because the leader may lack unflushed
+ * records (PartitionChangeBuilder.electAnyLeader, KIP-966).
  */
-export const findCrashedLastLeader = (row: PartitionRow): number | null => (getLastKnownIsr(row) === null ? findLastKnownLeader(row) : null)
+export const findCrashedLastLeader = (row: PartitionRow): number | null =>
+  getLastKnownIsr(row) === null ? findLastKnownLeader(row) : null
 
-/** Replicas that the controller may elect while unclean election is off: the last known ISR, otherwise the last leader; null: none, or not known. */
+/**
+ * Replicas that the controller may elect while unclean election is off: the last known ISR, otherwise the last leader;
+ * null: none, or not known.
+ */
 export const listElectableReplicas = (row: PartitionRow): readonly number[] | null => {
   const last = findCrashedLastLeader(row)
   return last === null ? getLastKnownIsr(row) : [last]
@@ -288,6 +316,7 @@ export class PartitionMap<V> implements ReadonlyPartitionMap<V> {
   }
 
   *[Symbol.iterator](): Generator<readonly [at: PartitionMapKey, value: V]> {
-    for (const [topic, values] of this.#topics) for (const [partition, value] of values) yield [{ topic, partition }, value]
+    for (const [topic, values] of this.#topics)
+      for (const [partition, value] of values) yield [{ topic, partition }, value]
   }
 }

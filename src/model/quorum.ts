@@ -17,9 +17,15 @@ export interface QuorumVoter {
   /** Milliseconds since the last fetch by the leader's clock; null: the leader does not report it. */
   readonly lastFetchAgo: Millis | null
   readonly lastCaughtUpAgo: Millis | null
-  /** The voter has not fetched from this leader although there was time. This differs from a voter right after an election. */
+  /**
+   * The voter has not fetched from this leader although there was time. This differs from a voter right after an
+   * election.
+   */
   readonly neverFetched?: true
-  /** KIP-853: the id of the disk that votes, as kafka-metadata-quorum prints it; omitted if the leader does not report it. */
+  /**
+   * KIP-853: the id of the disk that votes, as kafka-metadata-quorum prints it; omitted if the leader does not report
+   * it.
+   */
   readonly directoryId?: string
   /** The voter's addresses in the metadata of the quorum (KIP-853). */
   readonly listeners?: readonly QuorumVoterListener[]
@@ -43,27 +49,40 @@ export interface KraftView {
   readonly expectedVoters: Known<readonly number[]>
 }
 
-/** A voter without a fetch for this long does not count. KRaft's own fetch time-out is 2 s (controller.quorum.fetch.timeout.ms). */
+/**
+ * A voter without a fetch for this long does not count. KRaft's own fetch time-out is 2 s
+ * (controller.quorum.fetch.timeout.ms).
+ */
 export const MAX_VOTER_SILENCE_MS: Millis = seconds(10)
 
 /**
- * Whether a voter takes part; null: not known yet. A leader begins each epoch with -1 for every other voter, and knows the truth after its first
- * fetch (LeaderState.ReplicaState). `neverFetched` means that there was enough time for one.
+ * Whether a voter takes part; null: not known yet. A leader begins each epoch with -1 for every other voter, and knows
+ * the truth after its first fetch (LeaderState.ReplicaState). `neverFetched` means that there was enough time for one.
  */
-export const isVoterActive = ({ leaderId }: Pick<KraftView, 'leaderId'>, { id, lastFetchAgo, neverFetched }: QuorumVoter): boolean | null => {
+export const isVoterActive = (
+  { leaderId }: Pick<KraftView, 'leaderId'>,
+  { id, lastFetchAgo, neverFetched }: QuorumVoter,
+): boolean | null => {
   if (isKnownAs(leaderId, id)) return true
   if (lastFetchAgo !== null) return lastFetchAgo <= MAX_VOTER_SILENCE_MS
   return neverFetched === true ? false : null
 }
 
-/** Whether the leader has lately answered a fetch of this node. It refuses a node of a later epoch, and one whose log differs from its own. */
+/**
+ * Whether the leader has lately answered a fetch of this node. It refuses a node of a later epoch, and one whose log
+ * differs from its own.
+ */
 export const isFollowingLeader = (view: KraftView, id: number): boolean =>
-  [...valueOr(view.voters, []), ...(view.observers ?? [])].some((replica) => replica.id === id && isVoterActive(view, replica) === true)
+  [...valueOr(view.voters, []), ...(view.observers ?? [])].some(
+    (replica) => replica.id === id && isVoterActive(view, replica) === true,
+  )
 
 export interface ZooKeeperServer {
   readonly member: string
   readonly id: Known<number>
-  /** The mode in the answer to `srvr`: `ruok` alone proves a process, not a quorum. An observer serves without a vote. */
+  /**
+   * The mode in the answer to `srvr`: `ruok` alone proves a process, not a quorum. An observer serves without a vote.
+   */
   readonly mode: Known<'leader' | 'follower' | 'observer' | 'standalone' | 'not-serving'>
   /** From `mntr` of the leader; null for other servers. */
   readonly syncedFollowers: Known<number | null>
@@ -75,9 +94,14 @@ export interface ZooKeeperView {
   readonly kind: 'zookeeper'
   readonly servers: readonly ZooKeeperServer[]
   readonly quorum: Known<boolean>
-  /** The number of voting servers that make a quorum; unknown if votes have weights or groups, because a count then says nothing. */
+  /**
+   * The number of voting servers that make a quorum; unknown if votes have weights or groups, because a count then says
+   * nothing.
+   */
   readonly majority?: Known<number>
-  /** The number of voting servers, from the configuration of the ensemble or of all its servers, never from counting. */
+  /**
+   * The number of voting servers, from the configuration of the ensemble or of all its servers, never from counting.
+   */
   readonly votes?: Known<number>
   /** The chroot of the cluster's znodes; '' or omitted: the root. */
   readonly chroot?: string
@@ -91,14 +115,15 @@ export interface ZooKeeperView {
   readonly migrating: Known<boolean>
 }
 
-export const hasServerMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean => mode.known && modes.includes(mode.value)
+export const hasServerMode = ({ mode }: ZooKeeperServer, ...modes: readonly string[]): boolean =>
+  mode.known && modes.includes(mode.value)
 
 /** The upper half counts elections. */
 const getZxidEpoch = (zxid: bigint): bigint => zxid >> 32n
 
 /**
- * Every serving server has all data of its leader. `srvr`, the only word that is permitted by default, is enough to tell: a follower reports its
- * mode only after the leader has told it that it is up to date (Learner.syncWithLeader).
+ * Every serving server has all data of its leader. `srvr`, the only word that is permitted by default, is enough to
+ * tell: a follower reports its mode only after the leader has told it that it is up to date (Learner.syncWithLeader).
  */
 export const isEnsembleInSync = ({ servers, quorum }: Pick<ZooKeeperView, 'servers' | 'quorum'>): Known<boolean> => {
   const withMode = (...modes: readonly string[]) => servers.filter((server) => hasServerMode(server, ...modes))
@@ -107,7 +132,8 @@ export const isEnsembleInSync = ({ servers, quorum }: Pick<ZooKeeperView, 'serve
   if (other !== undefined) return unknown(`${leader?.member} and ${other.member} both lead`, 'srvr')
   if (leader === undefined) return unknown('the leader could not be read', 'srvr')
   const behind = withMode('follower', 'observer').find(
-    ({ zxid }) => zxid?.known === true && leader.zxid?.known === true && getZxidEpoch(zxid.value) < getZxidEpoch(leader.zxid.value),
+    ({ zxid }) =>
+      zxid?.known === true && leader.zxid?.known === true && getZxidEpoch(zxid.value) < getZxidEpoch(leader.zxid.value),
   )
   return behind === undefined ? known(true, 'srvr') : known(false, `srvr: ${behind.member} is of an earlier election`)
 }
@@ -118,12 +144,17 @@ const KRAFT_VOTER_PATTERN = /(?:^|,)\s*\d+@/g
 const ZOOKEEPER_SERVER_PATTERN = /[^\s,;=]+:\d+:\d+(:observer)?/g
 
 /**
- * From the configuration of the nodes; null if they differ or have no such setting. There is no other source while no quorum answers, and ZooKeeper before 3.5
- * never reports the number.
+ * From the configuration of the nodes; null if they differ or have no such setting. There is no other source while no
+ * quorum answers, and ZooKeeper before 3.5 never reports the number.
  */
-export const countConfiguredVotes = (nodes: Known<readonly ClusterNode[]>, kind: 'zookeeper' | 'kraft'): number | null => {
+export const countConfiguredVotes = (
+  nodes: Known<readonly ClusterNode[]>,
+  kind: 'zookeeper' | 'kraft',
+): number | null => {
   const setting =
-    kind === 'kraft' ? findCommonSetting(nodes, 'controller', 'controller.quorum.voters', '') : findCommonSetting(nodes, 'zookeeper', 'servers', '')
+    kind === 'kraft'
+      ? findCommonSetting(nodes, 'controller', 'controller.quorum.voters', '')
+      : findCommonSetting(nodes, 'zookeeper', 'servers', '')
   if (!setting.known) return null
   const votes =
     kind === 'kraft'

@@ -8,7 +8,10 @@ export type ApplicationRole = (typeof APPLICATION_ROLES)[number]
 
 /** A program that uses Kafka: Schema Registry, Connect, or an application. */
 export interface KafkaApplication {
-  /** The name on the platform: `deployment/billing`, or `shop/deployment/billing` in another namespace than the cluster; the name of a compose service or a process. */
+  /**
+   * The name on the platform: `deployment/billing`, or `shop/deployment/billing` in another namespace than the cluster;
+   * the name of a compose service or a process.
+   */
   readonly name: string
   readonly role: ApplicationRole
   /** The version that kdr has seen. A write for another version is refused. */
@@ -52,7 +55,10 @@ export interface DeploymentPlan {
   readonly changes: readonly DeploymentChange[]
   /** Parts of the files that kdr does not apply, each with the reason. Omitted: there are none. */
   readonly skipped?: readonly string[]
-  /** An earlier run was interrupted, so data on the disks belongs to the cluster that it was building. Omitted: there was none. */
+  /**
+   * An earlier run was interrupted, so data on the disks belongs to the cluster that it was building. Omitted: there
+   * was none.
+   */
   readonly begun?: true
 }
 

@@ -1,5 +1,6 @@
-// A saved survey: start and end of every log, topic ids, and the committed offsets of consumer groups. kdr counts losses against it later. It is
-// saved every minute, so partitions are stored in columns, topic by topic, in order of their numbers.
+// A saved survey: start and end of every log, topic ids, and the committed offsets of consumer groups. kdr counts
+// losses against it later. It is saved every minute, so partitions are stored in columns, topic by topic, in order of
+// their numbers.
 import { formatInstant, type Instant } from '../units.ts'
 import { withChecksum } from './checksum.ts'
 

@@ -1,5 +1,5 @@
-// Computes the current schemas from the records of `_schemas`, in the format of Confluent's registry (io.confluent.kafka.schemaregistry.storage:
-// SchemaKey, SchemaValue, ConfigKey, ModeKey, DeleteSubjectKey, NoopKey).
+// Computes the current schemas from the records of `_schemas`, in the format of Confluent's registry
+// (io.confluent.kafka.schemaregistry.storage: SchemaKey, SchemaValue, ConfigKey, ModeKey, DeleteSubjectKey, NoopKey).
 import { parseJsonObject } from '../collections.ts'
 import {
   compareSchemaVersions,
@@ -68,10 +68,14 @@ export class SchemasTopicState {
 
   #deleteUpTo(subject: string, last: number): void {
     const versions = this.#versions.get(subject)
-    for (const [version, registered] of versions ?? []) if (version <= last) versions?.set(version, { ...registered, deleted: true })
+    for (const [version, registered] of versions ?? [])
+      if (version <= last) versions?.set(version, { ...registered, deleted: true })
   }
 
-  /** Written before mode IMPORT: removes soft-deleted versions of the subject, of all subjects of a context, or of all subjects (InMemoryCache.clearSubjects). */
+  /**
+   * Written before mode IMPORT: removes soft-deleted versions of the subject, of all subjects of a context, or of all
+   * subjects (InMemoryCache.clearSubjects).
+   */
   #clear(cleared: string): void {
     for (const [subject, versions] of this.#versions) {
       if (cleared !== GLOBAL_SUBJECT && cleared !== subject && cleared !== getSubjectContext(subject)) continue
@@ -93,4 +97,5 @@ const setOrDelete = (map: Map<string, string>, subject: string, value: unknown):
   else map.delete(subject)
 }
 
-const toSortedRecord = (map: ReadonlyMap<string, string>): SettingsBySubject => Object.fromEntries([...map].sort(([a], [b]) => (a < b ? -1 : 1)))
+const toSortedRecord = (map: ReadonlyMap<string, string>): SettingsBySubject =>
+  Object.fromEntries([...map].sort(([a], [b]) => (a < b ? -1 : 1)))

@@ -22,7 +22,10 @@ export interface SchemaVersion extends SchemaKey {
   readonly type: string
   readonly schema: string
   readonly references: readonly SchemaReference[]
-  /** Properties, tags and sensitive fields (Confluent 7.4 and later), and rules such as encryption; omitted if there are none. Copied unchanged. */
+  /**
+   * Properties, tags and sensitive fields (Confluent 7.4 and later), and rules such as encryption; omitted if there are
+   * none. Copied unchanged.
+   */
   readonly metadata?: unknown
   readonly ruleSet?: unknown
 }
@@ -30,7 +33,10 @@ export interface SchemaVersion extends SchemaKey {
 /** `:.ctx:orders-value` → `:.ctx:`; empty for the default context. */
 export const getSubjectContext = (subject: string): string => /^:\.[^:]*:/.exec(subject)?.[0] ?? ''
 
-/** A reference without a context is in the context of the schema that refers to it (QualifiedSubject.qualifySubjectWithParent). */
+/**
+ * A reference without a context is in the context of the schema that refers to it
+ * (QualifiedSubject.qualifySubjectWithParent).
+ */
 export const qualifyReference = (reference: string, parent: string): string =>
   getSubjectContext(reference) === '' ? `${getSubjectContext(parent)}${reference}` : reference
 
@@ -69,30 +75,44 @@ export interface SchemaManifest extends SchemaSet {
 /** Subjects that kdr creates to test writes. They are never compared. */
 export const CANARY_SUBJECT_PREFIX = '__kdr_canary_'
 
-export const isCanarySubject = ({ subject }: { readonly subject: string }): boolean => subject.startsWith(CANARY_SUBJECT_PREFIX)
+export const isCanarySubject = ({ subject }: { readonly subject: string }): boolean =>
+  subject.startsWith(CANARY_SUBJECT_PREFIX)
 
 /** `orders-value 3 (id 17)`, in the words of an operator. */
-export const describeSchemaVersion = ({ subject, version, id }: Pick<SchemaKey, 'subject' | 'version' | 'id'>): string => `${subject} ${version} (id ${id})`
+export const describeSchemaVersion = ({
+  subject,
+  version,
+  id,
+}: Pick<SchemaKey, 'subject' | 'version' | 'id'>): string => `${subject} ${version} (id ${id})`
 
 /** Equal for the same subject, version, id and deletion. */
-export const toSchemaIdentity = ({ subject, version, id, deleted }: SchemaKey): string => JSON.stringify([subject, version, id, deleted])
+export const toSchemaIdentity = ({ subject, version, id, deleted }: SchemaKey): string =>
+  JSON.stringify([subject, version, id, deleted])
 
 export const compareSchemaVersions = (a: SchemaKey, b: SchemaKey): number => {
   if (a.subject === b.subject) return a.version - b.version
   return a.subject < b.subject ? -1 : 1
 }
 
-export const toSchemaKey = ({ subject, version, id, deleted }: SchemaKey): SchemaKey => ({ subject, version, id, deleted })
+export const toSchemaKey = ({ subject, version, id, deleted }: SchemaKey): SchemaKey => ({
+  subject,
+  version,
+  id,
+  deleted,
+})
 
-// The Schema Registry in a survey: the answers of each instance, the group that elects their leader, and the contents of `_schemas`. HTTP 200
-// proves neither a leader nor working writes.
+// The Schema Registry in a survey: the answers of each instance, the group that elects their leader, and the contents
+// of `_schemas`. HTTP 200 proves neither a leader nor working writes.
 
 export interface RegistryInstance {
   /** The address that kdr asked, `http://host:port`. */
   readonly url: string
   /** The node at that address; null: the platform shows none. */
   readonly member: string | null
-  /** GET /subjects was answered. False after a refused connection or an error of the registry; unknown without an answer or after a refused login. */
+  /**
+   * GET /subjects was answered. False after a refused connection or an error of the registry; unknown without an answer
+   * or after a refused login.
+   */
   readonly reads: Known<boolean>
   /** It answered that it has no subject. */
   readonly empty?: true
@@ -102,7 +122,9 @@ export interface RegistryInstance {
   readonly held: Known<readonly SchemaKey[]>
 }
 
-/** The topic and the group that Confluent's registry uses by default for its schemas and for the election of its leader. */
+/**
+ * The topic and the group that Confluent's registry uses by default for its schemas and for the election of its leader.
+ */
 export const REGISTRY_DEFAULTS = { topic: '_schemas', group: 'schema-registry' } as const
 
 /** An instance with its advertised URL, from the group. */
@@ -133,7 +155,10 @@ export interface RegistryView {
   readonly leader: Known<RegistryLeader | null>
   /** Aspect `schemas`. */
   readonly stored: Known<SchemasTopicContents>
-  /** Another product with Confluent's API (Apicurio): every instance can write, and its schemas are in no topic that kdr knows. */
+  /**
+   * Another product with Confluent's API (Apicurio): every instance can write, and its schemas are in no topic that kdr
+   * knows.
+   */
   readonly standalone?: true
 }
 
@@ -141,7 +166,10 @@ export interface RegistryView {
 export interface RegistryProbeResult {
   /** Topics with a real record that could be decoded with the schema of its id. */
   readonly decoded: readonly string[]
-  /** Topics whose schema type kdr cannot decode (JSON, PROTOBUF): the registry knows the id, and nothing else was tested. */
+  /**
+   * Topics whose schema type kdr cannot decode (JSON, PROTOBUF): the registry knows the id, and nothing else was
+   * tested.
+   */
   readonly undecoded: readonly string[]
   /** Topics with a subject but without a record to decode. */
   readonly withoutRecords: readonly string[]

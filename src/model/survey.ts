@@ -31,7 +31,10 @@ export interface SurveyedBroker {
   readonly rack: string | null
   /** The `host:port` that the broker advertises to clients. */
   readonly endpoint: string | null
-  /** Whether the broker answers at its advertised address; false: nothing answers there, or another broker does. Omitted if it answers nowhere, or has no known address. */
+  /**
+   * Whether the broker answers at its advertised address; false: nothing answers there, or another broker does. Omitted
+   * if it answers nowhere, or has no known address.
+   */
   readonly advertised?: Known<boolean>
   /** It answers, and knows nothing of its cluster: no controller has reached it since its start. */
   readonly uninformed?: true
@@ -85,7 +88,10 @@ export interface LogEndOffsets {
   readonly highWatermark: number | null
   /** The leader epoch that the brokers report. Without a quorum it comes from a frozen cache. */
   readonly leaderEpoch: number
-  /** Every replica that answered for itself, with or without a leader; `epoch` is that of its last record, null: not known, or the log is empty. */
+  /**
+   * Every replica that answered for itself, with or without a leader; `epoch` is that of its last record, null: not
+   * known, or the log is empty.
+   */
   readonly local: readonly { readonly broker: number; readonly end: number; readonly epoch: number | null }[]
 }
 
@@ -114,7 +120,10 @@ export interface OpenTransaction {
   readonly openSince: bigint
   /** The state that a coordinator reports for this producer; null: no coordinator knows it. */
   readonly state: string | null
-  /** No coordinator will end it on this partition. Omitted: only `state` decides; `unclear`: its coordinator may be hidden from this principal. */
+  /**
+   * No coordinator will end it on this partition. Omitted: only `state` decides; `unclear`: its coordinator may be
+   * hidden from this principal.
+   */
   readonly hangs?: boolean | 'unclear'
 }
 
@@ -162,7 +171,10 @@ export type SurveyAspect =
   | 'partitions'
   /** Only a part of `brokers`: their registration, as Metadata lists them. For a partial survey while kdr waits. */
   | 'registered'
-  /** Only a part of `partitions`: leaders and ISRs of topics that lacked one in the last survey. For a partial survey while kdr waits. */
+  /**
+   * Only a part of `partitions`: leaders and ISRs of topics that lacked one in the last survey. For a partial survey
+   * while kdr waits.
+   */
   | 'behind'
   | 'log-dirs'
   | 'reassigning'
@@ -181,8 +193,13 @@ export type SurveyAspect =
   | 'volumes'
   | 'deployment'
 
-/** For an aspect, the cheaper one that reads a part of it: for the surveys between the first and the last one of a wait. */
-export const PARTIAL_ASPECTS: Readonly<Partial<Record<SurveyAspect, SurveyAspect>>> = { brokers: 'registered', partitions: 'behind' }
+/**
+ * For an aspect, the cheaper one that reads a part of it: for the surveys between the first and the last one of a wait.
+ */
+export const PARTIAL_ASPECTS: Readonly<Partial<Record<SurveyAspect, SurveyAspect>>> = {
+  brokers: 'registered',
+  partitions: 'behind',
+}
 
 export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
   'members',
@@ -197,14 +214,18 @@ export const STANDARD_ASPECTS: readonly SurveyAspect[] = [
 ]
 
 /** Empty also if the brokers could not be read. */
-export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] => valueOr(brokers, []).map(({ id }) => id)
+export const listSurveyedBrokerIds = ({ brokers }: Survey): readonly number[] =>
+  valueOr(brokers, []).map(({ id }) => id)
 
-export const findBrokerById = ({ brokers }: Survey, id: number): SurveyedBroker | undefined => valueOr(brokers, []).find((broker) => broker.id === id)
+export const findBrokerById = ({ brokers }: Survey, id: number): SurveyedBroker | undefined =>
+  valueOr(brokers, []).find((broker) => broker.id === id)
 
-export const findNodeByName = ({ members }: Survey, name: string): ClusterNode | undefined => valueOr(members, []).find((node) => node.name === name)
+export const findNodeByName = ({ members }: Survey, name: string): ClusterNode | undefined =>
+  valueOr(members, []).find((node) => node.name === name)
 
 /** Empty also if the partitions could not be read. */
-export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] => (partitions.known ? [...partitions.value.rows()] : [])
+export const listPartitionRows = ({ partitions }: Survey): readonly PartitionRow[] =>
+  partitions.known ? [...partitions.value.rows()] : []
 
 /** The node that runs broker `id`, as observed. */
 export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefined => {
@@ -215,13 +236,18 @@ export const findBrokerNode = (survey: Survey, id: number): ClusterNode | undefi
 /** Broker nodes whose broker id is not known. Each may run a broker that counts as missing. */
 export const listUnmatchedBrokerNodes = ({ members: nodes, brokers }: Survey): readonly string[] => {
   const matched = new Set(listKnownValues(valueOr(brokers, []).map(({ member }) => member)))
-  return filterNodesByRole(nodes, 'broker').flatMap((node) => (matched.has(node.name) || isScaleDownLeftover(node) ? [] : [node.name]))
+  return filterNodesByRole(nodes, 'broker').flatMap((node) =>
+    matched.has(node.name) || isScaleDownLeftover(node) ? [] : [node.name],
+  )
 }
 
 /** Part of every later survey of the run. */
 export type ProbeResults = Partial<Pick<Survey, 'canary' | 'schemas'>>
 
-/** One word for the state of the whole cluster, from the diagnosis. If a scenario can repair it, the word names the scenario. */
+/**
+ * One word for the state of the whole cluster, from the diagnosis. If a scenario can repair it, the word names the
+ * scenario.
+ */
 export type Verdict =
   | 'single-broker'
   | 'multi-broker'
@@ -280,6 +306,7 @@ export interface Diagnosis extends DiagnosisAdvice {
 
 /** Whether Kafka itself does not work. Services that depend on it are repaired later. */
 export const isKafkaFailing = ({ verdict, incidents }: Diagnosis): boolean =>
-  verdict !== 'at-risk' && incidents.some((each) => each.verdict === verdict && (each.layer === 'quorum' || each.layer === 'brokers'))
+  verdict !== 'at-risk' &&
+  incidents.some((each) => each.verdict === verdict && (each.layer === 'quorum' || each.layer === 'brokers'))
 
 export const NOT_ASKED_REASON = 'not asked'

@@ -19,7 +19,10 @@ const ZOOKEEPER_CLIENT_PORT = 2181
 /** `/kafka/` and `//kafka` become `/kafka`; `/` is the root. */
 const normalizeChroot = (path: string): string => path.replace(/\/+/g, '/').replace(/\/$/, '')
 
-/** In the same way as ZooKeeper's own client (ConnectStringParser): the path comes once, at the end, and applies to all servers. */
+/**
+ * In the same way as ZooKeeper's own client (ConnectStringParser): the path comes once, at the end, and applies to all
+ * servers.
+ */
 export const parseZooKeeperConnect = (text: string): ZooKeeperConnect => {
   const slash = text.indexOf('/')
   const hosts = slash < 0 ? text : text.slice(0, slash)
@@ -58,7 +61,13 @@ export const findKafkaChroots = (data: ReadonlyMap<string, Buffer>): readonly Ka
 
 /** The znodes of one cluster, with paths relative to its chroot. */
 export const selectChroot = (data: ReadonlyMap<string, Buffer>, chroot: string): ReadonlyMap<string, Buffer> =>
-  chroot === '' ? data : new Map([...data].flatMap(([path, content]) => (path.startsWith(`${chroot}/`) ? [[path.slice(chroot.length), content] as const] : [])))
+  chroot === ''
+    ? data
+    : new Map(
+        [...data].flatMap(([path, content]) =>
+          path.startsWith(`${chroot}/`) ? [[path.slice(chroot.length), content] as const] : [],
+        ),
+      )
 
 const ADLER_MODULUS = 65_521
 /** The number of bytes that can be added before a sum no longer fits into 32 bits (NMAX in zlib). */
@@ -91,7 +100,10 @@ export const MAX_ZK_SNAPSHOT_BYTES = 256 * MIB
 /** For all files of a copy together. */
 export const MAX_ZK_COPY_BYTES = 512 * MIB
 
-/** Reads the binary format of ZooKeeper's files (jute's BinaryOutputArchive): big-endian. Throws RangeError after the end. */
+/**
+ * Reads the binary format of ZooKeeper's files (jute's BinaryOutputArchive): big-endian. Throws RangeError after the
+ * end.
+ */
 class JuteFileReader {
   readonly #body: Buffer
   at = 0
@@ -138,15 +150,16 @@ const FILE_MAGIC = { snapshot: 'ZKSN', log: 'ZKLG' } as const
 
 /** After magic, version and database id. Throws RangeError. */
 const skipFileHeader = (content: Buffer, kind: keyof typeof FILE_MAGIC): JuteFileReader => {
-  if (content.subarray(0, 4).toString('latin1') !== FILE_MAGIC[kind]) throw new RangeError(`the file does not begin like a ${kind}`)
+  if (content.subarray(0, 4).toString('latin1') !== FILE_MAGIC[kind])
+    throw new RangeError(`the file does not begin like a ${kind}`)
   const cursor = new JuteFileReader(content)
   cursor.skip(16)
   return cursor
 }
 
-// Rebuilds the tree from a copied ZooKeeper data directory: its newest complete snapshot, and the transactions logged since, in the same way as a
-// server at its start (FileTxnSnapLog.restore). Transactions that a server would ignore do not count. Formats of ZooKeeper 3.4 to 3.9: FileSnap,
-// SnapStream, FileTxnLog, SerializeUtils, zookeeper.jute.
+// Rebuilds the tree from a copied ZooKeeper data directory: its newest complete snapshot, and the transactions logged
+// since, in the same way as a server at its start (FileTxnSnapLog.restore). Transactions that a server would ignore do
+// not count. Formats of ZooKeeper 3.4 to 3.9: FileSnap, SnapStream, FileTxnLog, SerializeUtils, zookeeper.jute.
 
 interface ReplayPosition {
   /** The last transaction in the tree. */
@@ -160,7 +173,8 @@ interface ReplayedZnodes extends ReplayPosition {
   readonly data: ReadonlyMap<string, Buffer>
 }
 
-const badSnapshotError = (what: string, cause?: unknown): KdrError => new KdrError(what, { code: 'bad-snapshot', exit: 'usage', cause })
+const badSnapshotError = (what: string, cause?: unknown): KdrError =>
+  new KdrError(what, { code: 'bad-snapshot', exit: 'usage', cause })
 
 const skipAcls = (cursor: JuteFileReader): void => {
   for (let lists = cursor.int32(); lists > 0; lists -= 1) {
@@ -186,8 +200,9 @@ const checkSeal = (content: Buffer, cursor: JuteFileReader): void => {
 }
 
 /**
- * Sessions, ACLs, then every node up to the path `/`, which no node has (the root's path is empty). Version 3.6 and later write more after the
- * checksum (a digest, the last transaction), with another checksum. Throws RangeError for an incomplete or damaged snapshot.
+ * Sessions, ACLs, then every node up to the path `/`, which no node has (the root's path is empty). Version 3.6 and
+ * later write more after the checksum (a digest, the last transaction), with another checksum. Throws RangeError for an
+ * incomplete or damaged snapshot.
  */
 const readSnapshot = (content: Buffer): Map<string, Buffer> => {
   const cursor = skipFileHeader(content, 'snapshot')
@@ -219,7 +234,9 @@ const applyOperation = (data: Map<string, Buffer>, type: number, record: JuteFil
 /** A multi-operation never contains another one. */
 const applyTransaction = (data: Map<string, Buffer>, type: number, record: JuteFileReader): void => {
   if (type !== MULTI_OPCODE) applyOperation(data, type, record)
-  else for (let count = record.int32(); count > 0; count -= 1) applyOperation(data, record.int32(), new JuteFileReader(record.buffer()))
+  else
+    for (let count = record.int32(); count > 0; count -= 1)
+      applyOperation(data, record.int32(), new JuteFileReader(record.buffer()))
 }
 
 /** The byte after every entry ('B'). */
@@ -228,14 +245,15 @@ const END_OF_ENTRY = 0x42
 const MAX_ENTRY_BYTES = 64 * MIB
 
 /**
- * The next entry; null at the end of the log: the file is preallocated with zeros, and a crash may have left its last entry incomplete. Throws
- * RangeError for an entry that a server refuses (FileTxnLog.FileTxnIterator).
+ * The next entry; null at the end of the log: the file is preallocated with zeros, and a crash may have left its last
+ * entry incomplete. Throws RangeError for an entry that a server refuses (FileTxnLog.FileTxnIterator).
  */
 const readLogEntry = (log: JuteFileReader): JuteFileReader | null => {
   if (log.left < 12) return null
   const checksum = log.int64()
   const length = log.int32()
-  if (length < 0 || length > MAX_ENTRY_BYTES) throw new RangeError(`a transaction has an invalid length of ${length} bytes`)
+  if (length < 0 || length > MAX_ENTRY_BYTES)
+    throw new RangeError(`a transaction has an invalid length of ${length} bytes`)
   if (length === 0 || length + 1 > log.left) return null
   const entry = log.bytes(length)
   if (log.bytes(1)[0] !== END_OF_ENTRY) return null
@@ -276,12 +294,16 @@ const decompressSnapshot = (content: Buffer, compression: string | null): Buffer
   try {
     return gunzipSync(content, { maxOutputLength: MAX_ZK_SNAPSHOT_BYTES })
   } catch (error) {
-    throw error instanceof RangeError ? new RangeError(`its content is larger than ${formatBytes(MAX_ZK_SNAPSHOT_BYTES)}`) : error
+    throw error instanceof RangeError
+      ? new RangeError(`its content is larger than ${formatBytes(MAX_ZK_SNAPSHOT_BYTES)}`)
+      : error
   }
 }
 
 /** The newest complete snapshot. A server also uses an older one if it crashed while it wrote the newest. */
-const readNewestSnapshot = (files: readonly ZooKeeperFile[]): { readonly zxid: bigint; readonly data: Map<string, Buffer> } => {
+const readNewestSnapshot = (
+  files: readonly ZooKeeperFile[],
+): { readonly zxid: bigint; readonly data: Map<string, Buffer> } => {
   let why = 'this is not a copy of a ZooKeeper data directory: there is no snapshot'
   for (const { name, content, compression, zxid } of listByZxid(files, SNAPSHOT_NAME_PATTERN).reverse()) {
     try {
@@ -293,7 +315,9 @@ const readNewestSnapshot = (files: readonly ZooKeeperFile[]): { readonly zxid: b
   throw badSnapshotError(why)
 }
 
-/** The logs that a server reads after `zxid`: the last one that begins before the next transaction, and all later ones. */
+/**
+ * The logs that a server reads after `zxid`: the last one that begins before the next transaction, and all later ones.
+ */
 const listLogsAfter = (files: readonly ZooKeeperFile[], zxid: bigint) => {
   const logs = listByZxid(files, LOG_NAME_PATTERN)
   const first = logs.findLastIndex((log) => log.zxid <= zxid + 1n)

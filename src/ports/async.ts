@@ -9,7 +9,10 @@ export const awaitedLater = <T>(work: Promise<T>): Promise<T> => {
   return work
 }
 
-/** The result of the work, or the signal's reason as soon as it is aborted, even if a port ignores the signal. The work itself is not undone. */
+/**
+ * The result of the work, or the signal's reason as soon as it is aborted, even if a port ignores the signal. The work
+ * itself is not undone.
+ */
 export const raceAbort = <T>(work: Promise<T>, signal: AbortSignal): Promise<T> =>
   new Promise((resolve, reject) => {
     const onAbort = () => reject(signal.reason)
@@ -18,8 +21,15 @@ export const raceAbort = <T>(work: Promise<T>, signal: AbortSignal): Promise<T> 
     work.then(resolve, reject).finally(() => signal.removeEventListener('abort', onAbort))
   })
 
-/** The worker pool: runs `work` for each item, `concurrency` at a time. Rejects with the first error, while the other workers go on. */
-export const forEachConcurrently = async <T>(items: Iterable<T>, concurrency: number, work: (item: T, at: number) => Promise<void>): Promise<void> => {
+/**
+ * The worker pool: runs `work` for each item, `concurrency` at a time. Rejects with the first error, while the other
+ * workers go on.
+ */
+export const forEachConcurrently = async <T>(
+  items: Iterable<T>,
+  concurrency: number,
+  work: (item: T, at: number) => Promise<void>,
+): Promise<void> => {
   const queue = items[Symbol.iterator]()
   let at = 0
   const worker = async (): Promise<void> => {
@@ -78,7 +88,11 @@ export const startExtendableTimeout = (
 }
 
 /** The results in the order of the items. A thousand requests must not be open at once. */
-export const mapConcurrently = async <T, U>(items: readonly T[], concurrency: number, work: (item: T) => Promise<U>): Promise<readonly U[]> => {
+export const mapConcurrently = async <T, U>(
+  items: readonly T[],
+  concurrency: number,
+  work: (item: T) => Promise<U>,
+): Promise<readonly U[]> => {
   const results = new Array<U>(items.length)
   await forEachConcurrently(items, Math.min(concurrency, items.length), async (item, at) => {
     results[at] = await work(item)

@@ -1,5 +1,5 @@
-// A store for backups: a folder, or an S3 bucket with a prefix. Every object is written once and completely: it is not visible before `put` has
-// resolved, and it is never overwritten.
+// A store for backups: a folder, or an S3 bucket with a prefix. Every object is written once and completely: it is not
+// visible before `put` has resolved, and it is never overwritten.
 import type { Instant } from '../units.ts'
 
 export interface StoredObject {
@@ -15,10 +15,16 @@ export interface ByteRange {
   readonly end: number
 }
 
-/** Extra space after the requested bytes. A store can then read whole disk pages without the page cache into page-aligned memory. */
+/**
+ * Extra space after the requested bytes. A store can then read whole disk pages without the page cache into
+ * page-aligned memory.
+ */
 export const PAGE_PADDING_BYTES = 8192
 
-/** Errors: `no-such-store`, `no-such-object` (both exit `noSuchStore`), `store-denied`, `store-unreachable`, `store-failed`. */
+/**
+ * Errors: `no-such-store`, `no-such-object` (both exit `noSuchStore`), `store-denied`, `store-unreachable`,
+ * `store-failed`.
+ */
 export interface BackupStoreReader {
   /** The location as people write it: `/var/kafka-backups`, `s3://bucket/prefix`. */
   readonly location: string
@@ -27,8 +33,8 @@ export interface BackupStoreReader {
   /** null: there is no object with this name. */
   head(name: string, signal: AbortSignal): Promise<StoredObject | null>
   /**
-   * Exactly these bytes, in `into` if that is given and large enough. If `into` has `PAGE_PADDING_BYTES` more, they may begin later in it. Throws
-   * `store-failed` if the object is shorter.
+   * Exactly these bytes, in `into` if that is given and large enough. If `into` has `PAGE_PADDING_BYTES` more, they may
+   * begin later in it. Throws `store-failed` if the object is shorter.
    */
   read(name: string, range: ByteRange, signal: AbortSignal, into?: Buffer): Promise<Buffer>
   /** All bytes, or those of `range`. A chunk is valid only until the next one is requested. */
@@ -42,22 +48,37 @@ export interface ChunkSource extends AsyncIterable<Uint8Array> {
   readonly lasting?: number
 }
 
-/** Errors in addition to those of the reader: `object-exists`, `store-full`, `store-locked` (exit `locked`), `object-locked` (Object Lock, immutable). */
+/**
+ * Errors in addition to those of the reader: `object-exists`, `store-full`, `store-locked` (exit `locked`),
+ * `object-locked` (Object Lock, immutable).
+ */
 export interface BackupStoreWriter {
-  /** The size after which the caller should begin another object, because a larger one would need more memory. Omitted: no limit. */
+  /**
+   * The size after which the caller should begin another object, because a larger one would need more memory. Omitted:
+   * no limit.
+   */
   readonly partLimit?: number
   /** The size of the chunks that this store writes fastest. Omitted: any size will do. */
   readonly chunkBytes?: number
   /** The object is durable when this resolves. If it rejects, nothing remains. */
   put(name: string, source: ChunkSource, signal: AbortSignal): Promise<{ readonly bytes: number }>
   /**
-   * Deletes the objects one after the other, in this order. A missing object is no error. With `hide`, neither is an object under
-   * Object Lock, if the bucket keeps it as an older version. Then its name is free again.
+   * Deletes the objects one after the other, in this order. A missing object is no error. With `hide`, neither is an
+   * object under Object Lock, if the bucket keeps it as an older version. Then its name is free again.
    */
   remove(names: readonly string[], signal: AbortSignal, how?: { readonly hide: boolean }): Promise<void>
-  /** Deletes the remains of unfinished writes with names that match `ours`, if no process works on them: temporary files and open multipart uploads. Returns their number. */
-  removeUnfinished(options: { readonly olderThan: Instant; readonly ours: RegExp }, signal: AbortSignal): Promise<number>
-  /** One holder at a time for each `key` (create and prune of a chain). Throws `store-locked` (exit 8) with the holder. Renewed until released. */
+  /**
+   * Deletes the remains of unfinished writes with names that match `ours`, if no process works on them: temporary files
+   * and open multipart uploads. Returns their number.
+   */
+  removeUnfinished(
+    options: { readonly olderThan: Instant; readonly ours: RegExp },
+    signal: AbortSignal,
+  ): Promise<number>
+  /**
+   * One holder at a time for each `key` (create and prune of a chain). Throws `store-locked` (exit 8) with the holder.
+   * Renewed until released.
+   */
   lock(key: string, holder: string, signal: AbortSignal): Promise<{ release(): Promise<void> }>
 }
 

@@ -8,10 +8,18 @@ export type NodeFaultAction = 'kill' | 'stop' | 'freeze' | 'wipe' | 'fill' | 'pa
 /** Which nodes a fault hits, and how. */
 export type FaultRecipe =
   /** `from`: the states in which a named broker can be hit. Other brokers must run. */
-  | { readonly hits: 'brokers'; readonly action: NodeFaultAction; readonly from: readonly NodeState[]; readonly count: number }
+  | {
+      readonly hits: 'brokers'
+      readonly action: NodeFaultAction
+      readonly from: readonly NodeState[]
+      readonly count: number
+    }
   /** The last running node of the role. */
   | { readonly hits: 'one'; readonly role: NodeRole; readonly action: 'kill' | 'wipe' }
-  /** Kills all nodes of a quorum, then wipes all disks but the first `keptDisks`: a node that still ran would give its data to the others. */
+  /**
+   * Kills all nodes of a quorum, then wipes all disks but the first `keptDisks`: a node that still ran would give its
+   * data to the others.
+   */
   | { readonly hits: 'quorum'; readonly role: NodeRole; readonly keptDisks: number }
   /** Several steps, with waits between them. */
   | { readonly hits: 'sequence' }
@@ -19,9 +27,18 @@ export type FaultRecipe =
 const ALIVE: readonly NodeState[] = ['running', 'paused', 'pending']
 const ANY_STATE: readonly NodeState[] = [...ALIVE, 'stopped']
 
-const brokers = (action: NodeFaultAction, from: readonly NodeState[] = ['running'], count = 1): FaultRecipe => ({ hits: 'brokers', action, from, count })
+const brokers = (action: NodeFaultAction, from: readonly NodeState[] = ['running'], count = 1): FaultRecipe => ({
+  hits: 'brokers',
+  action,
+  from,
+  count,
+})
 const one = (role: NodeRole, action: 'kill' | 'wipe'): FaultRecipe => ({ hits: 'one', role, action })
-const quorum = (role: NodeRole, keptDisks = Number.POSITIVE_INFINITY): FaultRecipe => ({ hits: 'quorum', role, keptDisks })
+const quorum = (role: NodeRole, keptDisks = Number.POSITIVE_INFINITY): FaultRecipe => ({
+  hits: 'quorum',
+  role,
+  keptDisks,
+})
 const SEQUENCE: FaultRecipe = { hits: 'sequence' }
 
 /** Faults for every kind of cluster. */
@@ -36,14 +53,23 @@ const COMMON_TABLE = {
   'kill-zookeeper': [one('zookeeper', 'kill'), 'one ZooKeeper node is killed, the others still serve'],
   'kill-controller': [one('controller', 'kill'), 'one controller is killed, the others still serve'],
   'wipe-controller': [one('controller', 'wipe'), 'one controller is killed and its disk emptied'],
-  'wipe-zookeeper-majority': [quorum('zookeeper', 1), 'every ZooKeeper node is killed, and every disk except the first is emptied'],
-  'wipe-controller-majority': [quorum('controller', 1), 'every controller is killed, and every disk except the first is emptied'],
+  'wipe-zookeeper-majority': [
+    quorum('zookeeper', 1),
+    'every ZooKeeper node is killed, and every disk except the first is emptied',
+  ],
+  'wipe-controller-majority': [
+    quorum('controller', 1),
+    'every controller is killed, and every disk except the first is emptied',
+  ],
   'lose-zookeeper': [quorum('zookeeper', 0), 'every ZooKeeper node is killed, and every disk is emptied'],
   'lose-isr': [SEQUENCE, 'the ISR shrinks to one broker, whose disk is then lost'],
   'isr-apart': [SEQUENCE, 'one broker falls behind, the others are killed, and only the first comes back'],
 } as const
 const TOTAL_LOSS_TABLE = {
-  'lose-everything': [SEQUENCE, 'every broker, controller, ZooKeeper node and Schema Registry is killed, and every disk is lost'],
+  'lose-everything': [
+    SEQUENCE,
+    'every broker, controller, ZooKeeper node and Schema Registry is killed, and every disk is lost',
+  ],
 } as const
 const REGISTRY_TABLE = {
   'stop-registry': [SEQUENCE, 'every Schema Registry is stopped'],
@@ -52,8 +78,12 @@ const REGISTRY_TABLE = {
   'schemas-leaderless': [SEQUENCE, 'the topic with the schemas has one replica, and its broker is killed'],
 } as const
 /** Only for brokers that can get a separate disk, which is then really full. */
-const DISK_TABLE = { 'fill-disk': [brokers('fill'), 'the disk of one broker is full, and the broker dies of it'] } as const
-const STATEFULSET_TABLE = { 'scale-to-zero': [SEQUENCE, 'all brokers except one are killed, then the StatefulSet is scaled to 0'] } as const
+const DISK_TABLE = {
+  'fill-disk': [brokers('fill'), 'the disk of one broker is full, and the broker dies of it'],
+} as const
+const STATEFULSET_TABLE = {
+  'scale-to-zero': [SEQUENCE, 'all brokers except one are killed, then the StatefulSet is scaled to 0'],
+} as const
 const CONTAINER_TABLE = {
   'pause-broker': [brokers('pause'), 'one container is paused'],
   'disconnect-broker': [brokers('disconnect'), 'one container loses its networks'],
@@ -61,21 +91,34 @@ const CONTAINER_TABLE = {
   'oom-broker': [brokers('oom'), 'the kernel kills one broker because memory runs out'],
 } as const
 
-const FAULT_TABLE = { ...COMMON_TABLE, ...TOTAL_LOSS_TABLE, ...REGISTRY_TABLE, ...DISK_TABLE, ...STATEFULSET_TABLE, ...CONTAINER_TABLE }
+const FAULT_TABLE = {
+  ...COMMON_TABLE,
+  ...TOTAL_LOSS_TABLE,
+  ...REGISTRY_TABLE,
+  ...DISK_TABLE,
+  ...STATEFULSET_TABLE,
+  ...CONTAINER_TABLE,
+}
 export type Fault = keyof typeof FAULT_TABLE
 
 export const getFaultRecipe = (fault: Fault): FaultRecipe => FAULT_TABLE[fault][0]
 
-const listFaultNames = <Name extends Fault>(table: Readonly<Record<Name, unknown>>): readonly Name[] => Object.keys(table) as Name[]
+const listFaultNames = <Name extends Fault>(table: Readonly<Record<Name, unknown>>): readonly Name[] =>
+  Object.keys(table) as Name[]
 export const COMMON_FAULTS = listFaultNames(COMMON_TABLE)
 export const REGISTRY_FAULTS = listFaultNames(REGISTRY_TABLE)
 export const DISK_FAULTS = listFaultNames(DISK_TABLE)
 export const STATEFULSET_FAULTS = listFaultNames(STATEFULSET_TABLE)
 export const ALL_FAULTS = listFaultNames(FAULT_TABLE)
 
-export const FAULT_DESCRIPTIONS = Object.fromEntries(ALL_FAULTS.map((fault) => [fault, FAULT_TABLE[fault][1]])) as Readonly<Record<Fault, string>>
+export const FAULT_DESCRIPTIONS = Object.fromEntries(
+  ALL_FAULTS.map((fault) => [fault, FAULT_TABLE[fault][1]]),
+) as Readonly<Record<Fault, string>>
 
-/** The first process of a pod ignores SIGSTOP from inside, and a StatefulSet restarts a killed pod before the next action. */
+/**
+ * The first process of a pod ignores SIGSTOP from inside, and a StatefulSet restarts a killed pod before the next
+ * action.
+ */
 const FAULTS_IMPOSSIBLE_IN_PODS: readonly Fault[] = ['hang-broker', 'lose-isr', 'isr-apart']
 
 const LAB_FAULTS = [...COMMON_FAULTS, ...listFaultNames(TOTAL_LOSS_TABLE), ...REGISTRY_FAULTS, ...DISK_FAULTS]
@@ -87,7 +130,8 @@ export const FAULTS_BY_PLATFORM: Readonly<Record<Exclude<PlatformKind, 'simulate
 }
 
 /** This cluster cannot have the fault, or not now: nothing was broken. */
-export const impossibleFaultError = (message: string, code: string): KdrError => new KdrError(message, { code, exit: 'usage' })
+export const impossibleFaultError = (message: string, code: string): KdrError =>
+  new KdrError(message, { code, exit: 'usage' })
 
 export interface FaultInjector {
   /** The possible faults of this cluster. Others throw `not-on-this-platform`. */

@@ -1,5 +1,5 @@
-// What a backup reads from Kafka and what a restore writes: raw record batches, and everything about topics, groups and permissions that belongs
-// to them.
+// What a backup reads from Kafka and what a restore writes: raw record batches, and everything about topics, groups and
+// permissions that belongs to them.
 import type { AclBinding, ClientQuota } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { PartitionRow } from '../model/partitions.ts'
@@ -109,13 +109,19 @@ export interface KafkaBackupReader {
   scramUsers(signal: AbortSignal): Promise<Known<readonly ScramUser[]>>
   /** Asks every broker for its own settings. Brokers without any are omitted. */
   brokerSettings(signal: AbortSignal): Promise<Known<readonly DynamicBrokerSettings[]>>
-  /** null: every group of every broker, and each broker must answer; for named groups only their coordinators must. Throws `groups-incomplete` with the group whose offsets could not be read. */
+  /**
+   * null: every group of every broker, and each broker must answer; for named groups only their coordinators must.
+   * Throws `groups-incomplete` with the group whose offsets could not be read.
+   */
   groupOffsets(groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]>
   /** Bytes of each partition (`orders-3`) on disk, from brokers that answer. Omitted where it is not known. */
   readonly sizes?: (signal: AbortSignal) => Promise<ReadonlyMap<string, number>>
   /** Groups of every broker that answers, so the list may be incomplete. */
   groupNames(signal: AbortSignal): Promise<readonly string[]>
-  /** read_committed, from the leader or from a follower in `rack` (KIP-392), which the adapter finds itself. It always asks the current leader; `no-leader` after the request's time. */
+  /**
+   * read_committed, from the leader or from a follower in `rack` (KIP-392), which the adapter finds itself. It always
+   * asks the current leader; `no-leader` after the request's time.
+   */
   fetchRaw(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult>
 }
 
@@ -128,9 +134,19 @@ export interface NewTopic {
 
 /** What a restore reads in addition: whether it has the permissions. */
 export interface KafkaRestoreReader extends KafkaBackupReader {
-  /** The operations that this principal may do (KIP-430). Creates no topic, not even `__consumer_offsets`: if that is missing, the operations on groups are unknown. */
-  authorizedOperations(topics: readonly string[], groups: readonly string[], signal: AbortSignal): Promise<AuthorizedOperations>
-  /** Whether these topics could be created (CreateTopics with validation only): Kafka's error name and message for each refused one. */
+  /**
+   * The operations that this principal may do (KIP-430). Creates no topic, not even `__consumer_offsets`: if that is
+   * missing, the operations on groups are unknown.
+   */
+  authorizedOperations(
+    topics: readonly string[],
+    groups: readonly string[],
+    signal: AbortSignal,
+  ): Promise<AuthorizedOperations>
+  /**
+   * Whether these topics could be created (CreateTopics with validation only): Kafka's error name and message for each
+   * refused one.
+   */
   validateTopics(topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
 }
 
@@ -140,7 +156,9 @@ export interface ProducerIdentity {
   readonly epoch: number
 }
 
-/** A batch ready to be stored: base offset 0, leader epoch -1, the producer's id, epoch and sequence, and a correct CRC. */
+/**
+ * A batch ready to be stored: base offset 0, leader epoch -1, the producer's id, epoch and sequence, and a correct CRC.
+ */
 export interface RawProduceBatch extends TopicPartition {
   readonly batch: Buffer
 }
@@ -152,12 +170,21 @@ export interface RawProduceResult extends TopicPartition {
   readonly baseOffset: bigint
 }
 
-/** The part that changes the cluster. Every refusal throws Kafka's own error by name (`kafka-topic-already-exists`) unless stated otherwise. */
+/**
+ * The part that changes the cluster. Every refusal throws Kafka's own error by name (`kafka-topic-already-exists`)
+ * unless stated otherwise.
+ */
 export interface KafkaRestoreWriter {
   /** Resolves when all their leaders serve. Returns Kafka's error name and message for each refused topic. */
   createTopics(topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
-  /** IncrementalAlterConfigs for many topics: changes only the named keys; null deletes a setting. Returns Kafka's error name and message for each refused topic. */
-  alterTopics(changes: ReadonlyMap<string, Readonly<Record<string, string | null>>>, signal: AbortSignal): Promise<ReadonlyMap<string, string>>
+  /**
+   * IncrementalAlterConfigs for many topics: changes only the named keys; null deletes a setting. Returns Kafka's error
+   * name and message for each refused topic.
+   */
+  alterTopics(
+    changes: ReadonlyMap<string, Readonly<Record<string, string | null>>>,
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, string>>
   /** Resolves when every broker that answers has deleted them. */
   deleteTopics(topics: readonly string[], signal: AbortSignal): Promise<void>
   /** DeleteRecords: afterwards the log starts at `before`; -1 means its end. */
@@ -169,6 +196,10 @@ export interface KafkaRestoreWriter {
   /** Kafka accepts this only while the group has no running consumers (otherwise `kafka-unknown-member-id`). */
   commitOffsets(group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void>
   producer(signal: AbortSignal): Promise<ProducerIdentity>
-  /** acks=all, one batch for each partition, in one request to each leader; never repeats by itself. Rejects only if there is no known answer (`broker-silent`, `broker-refused`, `broker-unreachable`). Up to 5 may run at a time for each partition. */
+  /**
+   * acks=all, one batch for each partition, in one request to each leader; never repeats by itself. Rejects only if
+   * there is no known answer (`broker-silent`, `broker-refused`, `broker-unreachable`). Up to 5 may run at a time for
+   * each partition.
+   */
   produceRaw(rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]>
 }

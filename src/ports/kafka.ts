@@ -1,5 +1,5 @@
-// The requests that kdr sends to Kafka. A partition without a leader or a hung broker never makes a call fail: missing values are reported for each
-// broker or partition.
+// The requests that kdr sends to Kafka. A partition without a leader or a hung broker never makes a call fail: missing
+// values are reported for each broker or partition.
 import type { GroupDescription } from '../model/contents.ts'
 import type { Known } from '../model/known.ts'
 import type { OngoingReassignment, PartitionRow, PartitionTable } from '../model/partitions.ts'
@@ -31,7 +31,10 @@ export interface PartialMetadata extends Omit<MetadataView, 'partitions' | 'comp
   readonly rows: readonly PartitionRow[]
 }
 
-/** `ready`: answered ApiVersions. `refused`: nothing listens there, or the connection was reset. `silent`: no answer in time. */
+/**
+ * `ready`: answered ApiVersions. `refused`: nothing listens there, or the connection was reset. `silent`: no answer in
+ * time.
+ */
 export interface BrokerPing {
   readonly endpoint: string
   readonly answer: 'ready' | 'refused' | 'silent'
@@ -50,10 +53,11 @@ export interface TopicPartition {
 }
 
 /**
- * The leader answers `high-watermark`, `last-stable` and `log-start`. It also answers `latest-time`, with the record that has the latest timestamp
- * (Kafka 3.0 and later), and `since`, with the first record of that time or later; -1 means none. `local-…` asks one broker about its own log
- * (replica id -2), with or without a leader. `local-epoch` is for the record with the latest timestamp, and only its epoch has a meaning; an empty
- * log has none. A replica that has led since may report the epoch in which it led, even without a record of that epoch (3.5). Before Kafka 3.0 this
+ * The leader answers `high-watermark`, `last-stable` and `log-start`. It also answers `latest-time`, with the record
+ * that has the latest timestamp (Kafka 3.0 and later), and `since`, with the first record of that time or later; -1
+ * means none. `local-…` asks one broker about its own log (replica id -2), with or without a leader. `local-epoch` is
+ * for the record with the latest timestamp, and only its epoch has a meaning; an empty log has none. A replica that has
+ * led since may report the epoch in which it led, even without a record of that epoch (3.5). Before Kafka 3.0 this
  * works only for partitions without a leader.
  */
 export type OffsetQuery =
@@ -121,13 +125,18 @@ export interface TransactionState {
   readonly producerId: bigint
   /** Ongoing, PrepareCommit, PrepareAbort, CompleteCommit, CompleteAbort, Empty, Dead, PrepareEpochFence. */
   readonly state: string
-  /** `orders-3`: partitions of the open transaction, from its coordinator (DescribeTransactions); omitted if not known. */
+  /**
+   * `orders-3`: partitions of the open transaction, from its coordinator (DescribeTransactions); omitted if not known.
+   */
   readonly partitions?: readonly string[]
 }
 
 /** What a broker reveals when kdr connects. */
 export interface BrokerServerInfo {
-  /** The newest release that offers no more APIs than the broker, as `3.9`: it may run an older one. null: later than kdr knows. */
+  /**
+   * The newest release that offers no more APIs than the broker, as `3.9`: it may run an older one. null: later than
+   * kdr knows.
+   */
   readonly release: string | null
   /** When its certificate expires; null: the connection has no TLS. */
   readonly certificateUntil: Instant | null
@@ -139,41 +148,71 @@ export type ConfigValues = ReadonlyMap<string, string | null>
 export interface KafkaReader {
   /** Asks all these endpoints (`host:port`) in parallel. */
   ping(endpoints: readonly string[], signal: AbortSignal): Promise<readonly BrokerPing[]>
-  /** Metadata of all topics with ids, effective min.insync.replicas, and ELR if the cluster supports it (API 75). Tolerates missing leaders. Throws `no-broker-answered`. */
+  /**
+   * Metadata of all topics with ids, effective min.insync.replicas, and ELR if the cluster supports it (API 75).
+   * Tolerates missing leaders. Throws `no-broker-answered`.
+   */
   metadata(signal: AbortSignal): Promise<MetadataView>
-  /** Metadata of the brokers and of these topics only. In a large cluster this costs little. Throws `no-broker-answered`. */
+  /**
+   * Metadata of the brokers and of these topics only. In a large cluster this costs little. Throws
+   * `no-broker-answered`.
+   */
   partialMetadata(topics: readonly string[], signal: AbortSignal): Promise<PartialMetadata>
   /** Log directories of each broker, from DescribeLogDirs. */
   logDirs(brokers: readonly number[], signal: AbortSignal): Promise<ReadonlyMap<number, Known<readonly LogDir[]>>>
   /**
-   * DescribeQuorum; null: the cluster does not use KRaft. Asks the brokers (`controllers` null) or these controllers (`host:port`), which answer on
-   * their own listener even if no broker is up. Throws if no leader answers.
+   * DescribeQuorum; null: the cluster does not use KRaft. Asks the brokers (`controllers` null) or these controllers
+   * (`host:port`), which answer on their own listener even if no broker is up. Throws if no leader answers.
    */
   quorum(controllers: readonly string[] | null, signal: AbortSignal): Promise<QuorumState | null>
-  /** KRaft: the offset of the last record of the metadata log that this broker has applied; null: it does not say. Throws if it does not answer. */
+  /**
+   * KRaft: the offset of the last record of the metadata log that this broker has applied; null: it does not say.
+   * Throws if it does not answer.
+   */
   metadataOffset(endpoint: string, signal: AbortSignal): Promise<bigint | null>
   /**
-   * Partitions, ISRs and settings from the log of these controllers (`host:port`), even if no broker is up. A setting is the value that the controllers
-   * use (KIP-919, Kafka 3.7 and later), otherwise the recorded one; unknown if only a file could have it. Throws `no-quorum-leader`,
-   * `metadata-record-unknown`, and Kafka's own errors by name.
+   * Partitions, ISRs and settings from the log of these controllers (`host:port`), even if no broker is up. A setting
+   * is the value that the controllers use (KIP-919, Kafka 3.7 and later), otherwise the recorded one; unknown if only a
+   * file could have it. Throws `no-quorum-leader`, `metadata-record-unknown`, and Kafka's own errors by name.
    */
   controllerMetadata(controllers: readonly string[], signal: AbortSignal): Promise<ControllerMetadata>
   /** An answer for each partition, in this order. */
-  offsets(query: OffsetQuery, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly OffsetResult[]>
+  offsets(
+    query: OffsetQuery,
+    partitions: readonly TopicPartition[],
+    signal: AbortSignal,
+  ): Promise<readonly OffsetResult[]>
   /** OffsetForLeaderEpoch. Only leaders answer. */
-  endOfEpoch(partitions: readonly (TopicPartition & { readonly epoch: number })[], signal: AbortSignal): Promise<readonly EpochEndResult[]>
+  endOfEpoch(
+    partitions: readonly (TopicPartition & { readonly epoch: number })[],
+    signal: AbortSignal,
+  ): Promise<readonly EpochEndResult[]>
   /** ListPartitionReassignments. */
   reassigning(signal: AbortSignal): Promise<readonly OngoingReassignment[]>
-  /** Effective values of `keys` from DescribeConfigs. Each broker answers for itself, any broker for topics. Unreadable names are unknown. */
-  configs(type: 'topic' | 'broker', names: readonly string[], keys: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<ConfigValues>>>
+  /**
+   * Effective values of `keys` from DescribeConfigs. Each broker answers for itself, any broker for topics. Unreadable
+   * names are unknown.
+   */
+  configs(
+    type: 'topic' | 'broker',
+    names: readonly string[],
+    keys: readonly string[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, Known<ConfigValues>>>
   /** DescribeProducers. Only leaders answer. */
   producers(partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly ProducersResult[]>
-  /** ListTransactions from every broker, because each coordinates its own. Throws `transactions-incomplete` if one did not answer, `api-not-offered` before Kafka 3.0. */
+  /**
+   * ListTransactions from every broker, because each coordinates its own. Throws `transactions-incomplete` if one did
+   * not answer, `api-not-offered` before Kafka 3.0.
+   */
   transactions(signal: AbortSignal): Promise<readonly TransactionState[]>
   groups(signal: AbortSignal): Promise<readonly GroupInfo[]>
   /** By the id of each registered broker. Throws `no-broker-answered`. */
   servers?(signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>>
-  /** DescribeGroups from the coordinator. A group that does not exist is `Dead`. Never creates `__consumer_offsets`. Throws `no-coordinator`. */
+  /**
+   * DescribeGroups from the coordinator. A group that does not exist is `Dead`. Never creates `__consumer_offsets`.
+   * Throws `no-coordinator`.
+   */
   describeGroup(group: string, signal: AbortSignal): Promise<GroupDescription>
   /** Records from `offset` on, read_committed; empty at the end. With every codec (none, gzip, snappy, lz4, zstd). */
   fetch(
@@ -188,7 +227,12 @@ export interface KafkaReader {
 /** What probes may do: only on topics that kdr created for them, whose names begin with `__kdr_`. */
 export interface KafkaProbe {
   /** Partition i gets `assignments[i]`, preferred leader first. Resolves when Metadata shows every leader. */
-  createTopic(name: string, assignments: readonly (readonly number[])[], configs: Readonly<Record<string, string>>, signal: AbortSignal): Promise<void>
+  createTopic(
+    name: string,
+    assignments: readonly (readonly number[])[],
+    configs: Readonly<Record<string, string>>,
+    signal: AbortSignal,
+  ): Promise<void>
   /** Also deletes topics that an earlier run of kdr left, recognised by their prefix. */
   deleteTopic(name: string, signal: AbortSignal): Promise<void>
   /** acks=all. Resolves to the base offset after the acknowledgement. Throws on any error and never retries. */
@@ -196,26 +240,46 @@ export interface KafkaProbe {
 }
 
 export interface KafkaWriter {
-  /** Restores lost records with acks=all, in any topic; a null value is a tombstone. Resolves to the base offset. Throws on any error and never retries. */
-  append(at: TopicPartition, records: readonly RecordInput[], signal: AbortSignal): Promise<bigint>
-  /** ElectLeaders (KIP-460) once for these partitions, never for all. Returns Kafka's error name for each partition without an elected leader. */
-  electLeaders(kind: 'preferred' | 'unclean', partitions: readonly TopicPartition[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
   /**
-   * IncrementalAlterConfigs: changes only the named keys; null deletes a setting. If no broker answers, topic settings go to the leading controller that
-   * `controllerMetadata` has found (KIP-919).
+   * Restores lost records with acks=all, in any topic; a null value is a tombstone. Resolves to the base offset. Throws
+   * on any error and never retries.
+   */
+  append(at: TopicPartition, records: readonly RecordInput[], signal: AbortSignal): Promise<bigint>
+  /**
+   * ElectLeaders (KIP-460) once for these partitions, never for all. Returns Kafka's error name for each partition
+   * without an elected leader.
+   */
+  electLeaders(
+    kind: 'preferred' | 'unclean',
+    partitions: readonly TopicPartition[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, string>>
+  /**
+   * IncrementalAlterConfigs: changes only the named keys; null deletes a setting. If no broker answers, topic settings
+   * go to the leading controller that `controllerMetadata` has found (KIP-919).
    */
   alterConfigs(
     resource: { readonly type: 'topic' | 'broker'; readonly name: string },
     changes: Readonly<Record<string, string | null>>,
     signal: AbortSignal,
   ): Promise<void>
-  /** AlterPartitionReassignments (KIP-455): replicas, preferred leader first; null cancels. Returns Kafka's error name for each refused partition. */
-  reassign(moves: readonly (TopicPartition & { readonly replicas: readonly number[] | null })[], signal: AbortSignal): Promise<ReadonlyMap<string, string>>
+  /**
+   * AlterPartitionReassignments (KIP-455): replicas, preferred leader first; null cancels. Returns Kafka's error name
+   * for each refused partition.
+   */
+  reassign(
+    moves: readonly (TopicPartition & { readonly replicas: readonly number[] | null })[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, string>>
   /** Removes the vote of a controller's disk (KIP-853). Throws Kafka's error by name. */
   removeVoter?(voter: { readonly id: number; readonly directoryId: string }, signal: AbortSignal): Promise<void>
   /** Gives a vote to a controller that has caught up (KIP-853). Throws Kafka's error by name. */
   addVoter?(
-    voter: { readonly id: number; readonly directoryId: string; readonly listeners: NonNullable<QuorumVoter['listeners']> },
+    voter: {
+      readonly id: number
+      readonly directoryId: string
+      readonly listeners: NonNullable<QuorumVoter['listeners']>
+    },
     signal: AbortSignal,
   ): Promise<void>
 }

@@ -10,8 +10,8 @@ import type { ZooKeeperFile } from '../model/zookeeper-data.ts'
 import type { Instant, Millis } from '../units.ts'
 
 /**
- * G4: a controlled shutdown tries three times, up to about 30 s each plus backoff (KafkaServer.controlledShutdown). A shorter time, such as Docker's
- * default of 10 s or 30 s in Kubernetes, may end in SIGKILL half-way.
+ * G4: a controlled shutdown tries three times, up to about 30 s each plus backoff (KafkaServer.controlledShutdown). A
+ * shorter time, such as Docker's default of 10 s or 30 s in Kubernetes, may end in SIGKILL half-way.
  */
 export const GRACEFUL_STOP_MS: Millis = 120_000
 
@@ -39,11 +39,17 @@ export interface PlatformCommands {
   reconnect(node: string): string
   /** The command that formats a controller's empty disk for this cluster; null: its start does that. */
   format(node: string, clusterId: string): string | null
-  /** The command line of a Kafka tool on this platform: `tool` is the script without .sh, and reads `input` from /dev/stdin. */
+  /**
+   * The command line of a Kafka tool on this platform: `tool` is the script without .sh, and reads `input` from
+   * /dev/stdin.
+   */
   kafka(tool: string, args: readonly string[], input?: KafkaToolInput): string
 }
 
-/** One data directory as a tar. It is gzipped, because ZooKeeper's logs are mostly preallocated zeros. Reading it throws if it is incomplete. */
+/**
+ * One data directory as a tar. It is gzipped, because ZooKeeper's logs are mostly preallocated zeros. Reading it throws
+ * if it is incomplete.
+ */
 export interface DataDirArchive {
   /** The path at which the node has it. */
   readonly path: string
@@ -61,9 +67,9 @@ export interface PlatformPermission {
 }
 
 /**
- * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do; `recreate`: also recreate a workload; `restore`:
- * also put a copy on the disk of a stopped node; `roll`: also restart and scale services. `everything`: all of them. `workers`, alone: to run kdr itself in the
- * cluster.
+ * `look`: diagnosis, pages, dry runs. Each of the others includes it. `recover`: what every scenario may do;
+ * `recreate`: also recreate a workload; `restore`: also put a copy on the disk of a stopped node; `roll`: also restart
+ * and scale services. `everything`: all of them. `workers`, alone: to run kdr itself in the cluster.
  */
 export type PermissionScope = 'look' | 'recover' | 'recreate' | 'restore' | 'roll' | 'everything' | 'workers'
 
@@ -81,23 +87,32 @@ export interface PlatformReader {
   identity(signal: AbortSignal): Promise<TargetIdentity>
   /** Every node, running or not. `signals` is unknown here; the survey reads the logs for it. */
   members(signal: AbortSignal): Promise<readonly ClusterNode[]>
-  /** At most `tail` lines, oldest first. `previous` reads the incarnation before the current one (empty if there is none). */
-  logs(node: string, options: { readonly tail: number; readonly previous: boolean }, signal: AbortSignal): Promise<readonly string[]>
   /**
-   * All data directories of a node, each as a tar, to save them. The data of quorum nodes is small. For a stopped node this works only if the platform
-   * can still reach its disk; otherwise throws `data-unreachable`.
+   * At most `tail` lines, oldest first. `previous` reads the incarnation before the current one (empty if there is
+   * none).
+   */
+  logs(
+    node: string,
+    options: { readonly tail: number; readonly previous: boolean },
+    signal: AbortSignal,
+  ): Promise<readonly string[]>
+  /**
+   * All data directories of a node, each as a tar, to save them. The data of quorum nodes is small. For a stopped node
+   * this works only if the platform can still reach its disk; otherwise throws `data-unreachable`.
    */
   archiveDataDirs(node: string, signal: AbortSignal): Promise<readonly DataDirArchive[]>
   /**
-   * The replicas on a broker's disks, from their files, and those that only a checkpoint still names. Also for a stopped broker, if necessary from the last
-   * `PlatformWriter.inspect`. Throws `data-unreachable` if the platform cannot reach its disks.
+   * The replicas on a broker's disks, from their files, and those that only a checkpoint still names. Also for a
+   * stopped broker, if necessary from the last `PlatformWriter.inspect`. Throws `data-unreachable` if the platform
+   * cannot reach its disks.
    */
   replicas(node: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]>
   /** Events on the platform since then; empty if it does not record them. */
   events(since: Instant, signal: AbortSignal): Promise<readonly PlatformEvent[]>
   /**
-   * Connects in the background, and errors arrive as the stream's `error`. Host and port are the advertised ones inside the platform. Incoming bytes go
-   * to `intake` if it is given and the platform supports that, and then never appear as `data`.
+   * Connects in the background, and errors arrive as the stream's `error`. Host and port are the advertised ones inside
+   * the platform. Incoming bytes go to `intake` if it is given and the platform supports that, and then never appear as
+   * `data`.
    */
   dial(host: string, port: number, intake?: ReceiveBuffer): Duplex
   /** Every operation that this scope needs; empty if the platform has no permissions. */
@@ -117,12 +132,19 @@ export interface ExecResult {
   readonly stderr: string
 }
 
-/** Objects with replicas and a template, on platforms that have them. Every call throws `workload-changed` if the object no longer has this `version`. */
+/**
+ * Objects with replicas and a template, on platforms that have them. Every call throws `workload-changed` if the object
+ * no longer has this `version`.
+ */
 export interface WorkloadWriter {
-  scale(workload: { readonly kind: string; readonly name: string; readonly version: string }, replicas: number, signal: AbortSignal): Promise<void>
+  scale(
+    workload: { readonly kind: string; readonly name: string; readonly version: string },
+    replicas: number,
+    signal: AbortSignal,
+  ): Promise<void>
   /**
-   * Deletes a StatefulSet without its pods (orphan) and creates it again with these immutable fields changed. Before that it passes the manifest to
-   * `saveManifest`.
+   * Deletes a StatefulSet without its pods (orphan) and creates it again with these immutable fields changed. Before
+   * that it passes the manifest to `saveManifest`.
    */
   recreate(
     workload: { readonly name: string; readonly version: string },
@@ -134,25 +156,33 @@ export interface WorkloadWriter {
 
 export interface PlatformWriter {
   /**
-   * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform always restarts nodes, the next one may
-   * already run by then. `hopeless`: the node cannot stop cleanly in any case, so `grace` applies as given; otherwise it is at least `GRACEFUL_STOP_MS`.
+   * Asks the node to stop, and kills it after `grace`. Resolves when this incarnation no longer runs. If the platform
+   * always restarts nodes, the next one may already run by then. `hopeless`: the node cannot stop cleanly in any case,
+   * so `grace` applies as given; otherwise it is at least `GRACEFUL_STOP_MS`.
    */
   stop(node: NodeRef, options: { readonly grace: Millis; readonly hopeless?: true }, signal: AbortSignal): Promise<void>
   /** Starts a stopped node. Resolves when the platform has started it, which is before it serves. */
   start(node: NodeRef, signal: AbortSignal): Promise<void>
-  /** Reconnects a node to the networks of the other nodes. Throws `not-on-this-platform` if nodes cannot lose their network. */
+  /**
+   * Reconnects a node to the networks of the other nodes. Throws `not-on-this-platform` if nodes cannot lose their
+   * network.
+   */
   reconnect(node: NodeRef, signal: AbortSignal): Promise<void>
-  /** Runs a command in the node, without standard input. Throws `outcome-unknown` if its end is not known, `not-on-this-platform` if that is not possible here. */
+  /**
+   * Runs a command in the node, without standard input. Throws `outcome-unknown` if its end is not known,
+   * `not-on-this-platform` if that is not possible here.
+   */
   exec(node: NodeRef, argv: readonly string[], signal: AbortSignal): Promise<ExecResult>
   /**
-   * Reads the disks of a stopped node, if that needs an object of kdr (a pod that mounts its volume claims read-only). The object is deleted when this
-   * resolves. From then on `members` shows the result. With `replicas` it also reads the replicas of a broker, which the method `replicas` then returns. Throws
-   * `member-changed`, `disk-unreachable`, and `not-on-this-platform` where disks can be read without this.
+   * Reads the disks of a stopped node, if that needs an object of kdr (a pod that mounts its volume claims read-only).
+   * The object is deleted when this resolves. From then on `members` shows the result. With `replicas` it also reads
+   * the replicas of a broker, which the method `replicas` then returns. Throws `member-changed`, `disk-unreachable`,
+   * and `not-on-this-platform` where disks can be read without this.
    */
   inspect(node: NodeRef, options: { readonly replicas: boolean }, signal: AbortSignal): Promise<void>
   /**
-   * Puts a copy of ZooKeeper's `version-2` on a stopped node, completely or not at all. The old data stays next to it, under the returned name (null:
-   * there was none). Throws `member-changed`, `data-unreachable`.
+   * Puts a copy of ZooKeeper's `version-2` on a stopped node, completely or not at all. The old data stays next to it,
+   * under the returned name (null: there was none). Throws `member-changed`, `data-unreachable`.
    */
   installZooKeeperData(node: NodeRef, files: readonly ZooKeeperFile[], signal: AbortSignal): Promise<string | null>
   /** null: the platform has none. */
@@ -163,7 +193,8 @@ export interface PlatformWriter {
   readonly diskSpace?: DiskSpaceWriter
 }
 
-// What fills the disks of one broker, and how to free space on them. Only platforms that reach a disk, or can grow it, have this.
+// What fills the disks of one broker, and how to free space on them. Only platforms that reach a disk, or can grow it,
+// have this.
 
 export interface PartitionSize {
   /** Its log directory, or the volume that has it. */
@@ -190,8 +221,8 @@ export interface PathSize {
 export interface BrokerDiskUsage {
   readonly partitions: readonly PartitionSize[]
   /**
-   * By log directory, where there are any: what Kafka deletes itself when it starts, and nothing else. These are files that end in `.deleted` (LogLoader) and partition folders that end
-   * in `-delete` (LogManager).
+   * By log directory, where there are any: what Kafka deletes itself when it starts, and nothing else. These are files
+   * that end in `.deleted` (LogLoader) and partition folders that end in `-delete` (LogManager).
    */
   readonly leftovers: readonly DeletableFiles[]
   /** The largest files and folders on the same disks that Kafka does not use. kdr never deletes them. */
@@ -214,7 +245,10 @@ export interface VolumeClaimSize {
 }
 
 export interface DiskUsageReader {
-  /** By the files on its disks, whether it runs or not. `others` and `reserved` may be empty unless `all` is set: they take long. Throws `data-unreachable`. */
+  /**
+   * By the files on its disks, whether it runs or not. `others` and `reserved` may be empty unless `all` is set: they
+   * take long. Throws `data-unreachable`.
+   */
   usage(node: string, all: boolean, signal: AbortSignal): Promise<BrokerDiskUsage>
   /** null: this platform has no volume claims. Throws what the platform refuses. */
   readonly claim: ((name: string, signal: AbortSignal) => Promise<VolumeClaimSize>) | null
@@ -231,7 +265,10 @@ export interface DiskCleanupResult {
 export interface DiskSpaceWriter {
   /** Deletes the leftovers of a broker that does not run. Throws `member-changed` where it does. */
   clear(node: string, signal: AbortSignal): Promise<DiskCleanupResult>
-  /** Resolves when the volume has that size. Throws `claim-changed` where the claim is no longer as it was seen, `not-grown`. */
+  /**
+   * Resolves when the volume has that size. Throws `claim-changed` where the claim is no longer as it was seen,
+   * `not-grown`.
+   */
   grow(claim: VolumeClaimSize, bytes: number, signal: AbortSignal): Promise<void>
 }
 
@@ -239,34 +276,50 @@ export interface DiskSpaceWriter {
 
 /** The input of `deploy`. */
 export interface DeployRequest extends Pick<DeploymentPlan, 'digest'> {
-  /** What is lost for good, as the operator says: nodes and volumes by name, brokers by id. Other names have no effect. */
+  /**
+   * What is lost for good, as the operator says: nodes and volumes by name, brokers by id. Other names have no effect.
+   */
   readonly lost?: readonly string[]
-  /** Whether every broker is registered, which only Kafka can tell. Until then the rebuild is not finished. Omitted: a running broker is enough. */
+  /**
+   * Whether every broker is registered, which only Kafka can tell. Until then the rebuild is not finished. Omitted: a
+   * running broker is enough.
+   */
   readonly registered?: () => Promise<boolean>
 }
 
 export interface RebuildReader {
   /**
-   * Programs that use Kafka: the named ones, or, if none is named, those whose settings have a bootstrap address of this cluster. Schema Registry and
-   * Connect are always included, because they would create their own topics if they started before the restore. Unknown names are omitted.
+   * Programs that use Kafka: the named ones, or, if none is named, those whose settings have a bootstrap address of
+   * this cluster. Schema Registry and Connect are always included, because they would create their own topics if they
+   * started before the restore. Unknown names are omitted.
    */
   applications(named: readonly string[], signal: AbortSignal): Promise<readonly KafkaApplication[]>
   /** Volumes that no node uses now and that may have data of this cluster. */
   looseVolumes(signal: AbortSignal): Promise<readonly UnusedVolume[]>
-  /** What the deployment would create or change; changes nothing. `files`: absolute paths; empty: kdr uses what the platform knows about the cluster. Throws `no-deployment`, `bad-deployment` (exit usage). */
+  /**
+   * What the deployment would create or change; changes nothing. `files`: absolute paths; empty: kdr uses what the
+   * platform knows about the cluster. Throws `no-deployment`, `bad-deployment` (exit usage).
+   */
   plan(files: readonly string[], signal: AbortSignal): Promise<DeploymentPlan>
 }
 
 export interface RebuildWriter {
-  /** Scales the application to 0 and stores its old number of instances on the object, in a single write. Throws `application-changed`. */
+  /**
+   * Scales the application to 0 and stores its old number of instances on the object, in a single write. Throws
+   * `application-changed`.
+   */
   hold(application: Pick<KafkaApplication, 'name' | 'version'>, signal: AbortSignal): Promise<void>
   /** Scales the application up again and removes the stored number. Throws `application-changed`. */
   release(application: Pick<KafkaApplication, 'name' | 'version'>, replicas: number, signal: AbortSignal): Promise<void>
-  /** Creates and changes what `plan` showed, including disks, and starts every node. Applications that `hold` has scaled to 0 stay stopped. Throws `deployment-changed` if the changes would now be different. */
+  /**
+   * Creates and changes what `plan` showed, including disks, and starts every node. Applications that `hold` has scaled
+   * to 0 stay stopped. Throws `deployment-changed` if the changes would now be different.
+   */
   deploy(files: readonly string[], plan: DeployRequest, signal: AbortSignal): Promise<void>
 }
 
-// A port can say what a request still waits for. If the request times out, the survey reports this and not only the timeout.
+// A port can say what a request still waits for. If the request times out, the survey reports this and not only the
+// timeout.
 
 export interface PendingReason {
   /** Completes "no answer within 4 s: …". */

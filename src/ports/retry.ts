@@ -1,5 +1,6 @@
-// The two ways to try again: `poll` until a value is right, and `retry` while a call throws. Both follow one rule. They try at least
-// once, check their limits after each attempt, and never sleep after the last one. So the last attempt is at or after the timeout.
+// The two ways to try again: `poll` until a value is right, and `retry` while a call throws. Both follow one rule. They
+// try at least once, check their limits after each attempt, and never sleep after the last one. So the last attempt is
+// at or after the timeout.
 import type { Millis } from '../units.ts'
 import type { Clock } from './clock.ts'
 
@@ -28,9 +29,23 @@ interface RetryOptions extends RetrySchedule<unknown> {
   readonly when?: (error: unknown) => boolean
 }
 
-/** Reads until the value is right or a limit is reached, and returns the last value: the caller says what a timeout means. An error ends it. */
-export const poll = async <T>(clock: RetryClock, read: (attempt: number) => T | Promise<T>, options: PollOptions<T>): Promise<T> => {
-  const { until, every, timeout = Number.POSITIVE_INFINITY, attempts = Number.POSITIVE_INFINITY, signal, onWait } = options
+/**
+ * Reads until the value is right or a limit is reached, and returns the last value: the caller says what a timeout
+ * means. An error ends it.
+ */
+export const poll = async <T>(
+  clock: RetryClock,
+  read: (attempt: number) => T | Promise<T>,
+  options: PollOptions<T>,
+): Promise<T> => {
+  const {
+    until,
+    every,
+    timeout = Number.POSITIVE_INFINITY,
+    attempts = Number.POSITIVE_INFINITY,
+    signal,
+    onWait,
+  } = options
   const start = clock.monotonic()
   let previous: T | undefined
   for (let attempt = 1; ; attempt += 1) {
@@ -44,8 +59,19 @@ export const poll = async <T>(clock: RetryClock, read: (attempt: number) => T | 
 }
 
 /** Calls `work` until it succeeds. Throws its last error at a limit, or if `when` refuses that error. */
-export const retry = async <T>(clock: RetryClock, work: (attempt: number) => T | Promise<T>, options: RetryOptions): Promise<T> => {
-  const { when, every, timeout = Number.POSITIVE_INFINITY, attempts = Number.POSITIVE_INFINITY, signal, onWait } = options
+export const retry = async <T>(
+  clock: RetryClock,
+  work: (attempt: number) => T | Promise<T>,
+  options: RetryOptions,
+): Promise<T> => {
+  const {
+    when,
+    every,
+    timeout = Number.POSITIVE_INFINITY,
+    attempts = Number.POSITIVE_INFINITY,
+    signal,
+    onWait,
+  } = options
   const start = clock.monotonic()
   for (let attempt = 1; ; attempt += 1) {
     try {

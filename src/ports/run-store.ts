@@ -52,7 +52,10 @@ export interface HeldLock {
 export interface RunLock {
   /** What the lock covers, as text: a lock file covers one host. */
   readonly covers: string
-  /** Throws `locked` (exit 8) with the holder; `takeOver` is the run whose lock may be taken. A run always gets its own lock back once its old process has ended. */
+  /**
+   * Throws `locked` (exit 8) with the holder; `takeOver` is the run whose lock may be taken. A run always gets its own
+   * lock back once its old process has ended.
+   */
   acquire(target: TargetIdentity, run: string, takeOver: string | null): Promise<HeldLock>
   /** The current holder, and whether its process is still alive (unknown on another host). */
   inspect(target: TargetIdentity): Promise<{ readonly holder: LockHolder; readonly alive: boolean | 'unknown' } | null>

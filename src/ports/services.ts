@@ -32,38 +32,55 @@ interface EnsembleReader extends ZNodeReader {
 /** Paths are those of Kafka, for example `/brokers/ids`. The chroot is added to them. */
 export interface ZooKeeperReader extends ZNodeReader {
   /** Asks all servers in parallel for `srvr`, `mntr` or `ruok`; the answers are by `host:port`. */
-  fourLetterWord(word: 'srvr' | 'mntr' | 'ruok', servers: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, Known<string>>>
+  fourLetterWord(
+    word: 'srvr' | 'mntr' | 'ruok',
+    servers: readonly string[],
+    signal: AbortSignal,
+  ): Promise<ReadonlyMap<string, Known<string>>>
   /** Omitted: the whole ensemble belongs to this cluster. */
   readonly ensemble?: EnsembleReader
   close(): Promise<void>
 }
 
-// Kafka Connect, read only: the state of connectors and of every task. A connector may be RUNNING although all its tasks have failed.
+// Kafka Connect, read only: the state of connectors and of every task. A connector may be RUNNING although all its
+// tasks have failed.
 
 export interface ConnectReader {
   /**
-   * Every connector in the group of the worker at `url` (`http://host:port`). Throws `connect-unreachable`, `connect-silent`, `connect-failed`,
-   * `connect-forbidden`, `connect-odd-answer`.
+   * Every connector in the group of the worker at `url` (`http://host:port`). Throws `connect-unreachable`,
+   * `connect-silent`, `connect-failed`, `connect-forbidden`, `connect-odd-answer`.
    */
   connectors(url: string, signal: AbortSignal): Promise<readonly Connector[]>
 }
 
-// The requests that kdr sends to a Schema Registry (Confluent's REST v1). Every call names the instance, because the answer of another one would prove
-// nothing about it.
+// The requests that kdr sends to a Schema Registry (Confluent's REST v1). Every call names the instance, because the
+// answer of another one would prove nothing about it.
 
 /** The schema with a given id. */
 export type SchemaText = Pick<SchemaVersion, 'type' | 'schema' | 'references'>
 
 /**
- * `url` is the instance, `http://host:port`. Errors: `registry-unreachable` (nothing listens there), `registry-silent`, `registry-failed` (TLS, an incomplete
- * answer, an unknown format), `registry-unauthorized`, `registry-<error_code>` with Confluent's numbers, otherwise `registry-<status>`.
+ * `url` is the instance, `http://host:port`. Errors: `registry-unreachable` (nothing listens there), `registry-silent`,
+ * `registry-failed` (TLS, an incomplete answer, an unknown format), `registry-unauthorized`, `registry-<error_code>`
+ * with Confluent's numbers, otherwise `registry-<status>`.
  */
 export interface SchemaRegistryReader {
   subjects(url: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly string[]>
-  /** Every version of every subject with its schema; null: the registry does not support `GET /schemas` (before 6.0). */
-  list(url: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly Omit<SchemaVersion, 'deleted'>[] | null>
+  /**
+   * Every version of every subject with its schema; null: the registry does not support `GET /schemas` (before 6.0).
+   */
+  list(
+    url: string,
+    options: { readonly deleted: boolean },
+    signal: AbortSignal,
+  ): Promise<readonly Omit<SchemaVersion, 'deleted'>[] | null>
   /** Ascending. With `deleted` also soft-deleted versions. Empty if the subject does not exist. */
-  versions(url: string, subject: string, options: { readonly deleted: boolean }, signal: AbortSignal): Promise<readonly number[]>
+  versions(
+    url: string,
+    subject: string,
+    options: { readonly deleted: boolean },
+    signal: AbortSignal,
+  ): Promise<readonly number[]>
   /** Also for soft-deleted versions. */
   schema(url: string, subject: string, version: number, signal: AbortSignal): Promise<Omit<SchemaVersion, 'deleted'>>
   /** null: no schema has this id. */
@@ -76,9 +93,14 @@ export interface SchemaRegistryReader {
   compatible(url: string, subject: string, schema: SchemaText, signal: AbortSignal): Promise<boolean>
 }
 
-/** Any instance accepts changes and forwards them to its leader. Without a leader: `registry-50004` or `registry-50003`. */
+/**
+ * Any instance accepts changes and forwards them to its leader. Without a leader: `registry-50004` or `registry-50003`.
+ */
 export interface SchemaRegistryWriter {
-  /** Never forced: a registry that is not empty refuses IMPORT with `registry-42205`. A null subject means the global mode. */
+  /**
+   * Never forced: a registry that is not empty refuses IMPORT with `registry-42205`. A null subject means the global
+   * mode.
+   */
   setMode(url: string, subject: string | null, mode: string, signal: AbortSignal): Promise<void>
   setConfig(url: string, subject: string | null, level: string, signal: AbortSignal): Promise<void>
   /** With its original id and version, only in mode IMPORT. */
@@ -96,10 +118,13 @@ export interface SchemaRegistryProbe {
   remove(url: string, subject: string, signal: AbortSignal): Promise<void>
 }
 
-// Tests applications once Kafka has its records again: whether they are healthy, and whether an event passes through them.
+// Tests applications once Kafka has its records again: whether they are healthy, and whether an event passes through
+// them.
 
 export interface ServiceProbe {
-  /** The status of GET `url`. Throws `service-unreachable` (nothing listens there), `service-silent`, `service-failed`. */
+  /**
+   * The status of GET `url`. Throws `service-unreachable` (nothing listens there), `service-silent`, `service-failed`.
+   */
   health(url: string, signal: AbortSignal): Promise<number>
   /** The status of POST `url` with this event as JSON. Errors as above. */
   send(url: string, event: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<number>
@@ -109,7 +134,10 @@ export interface ServiceProbe {
 
 export interface MetricsReader {
   readonly url: string
-  /** The current value of a PromQL expression; null: it has none. Throws `prometheus-…` if the server does not answer, or refuses. */
+  /**
+   * The current value of a PromQL expression; null: it has none. Throws `prometheus-…` if the server does not answer,
+   * or refuses.
+   */
   value(expression: string, signal: AbortSignal): Promise<number | null>
   /** Label matchers of this cluster, as `namespace="kafka"`; empty: every metric belongs to it. */
   readonly selector: string
@@ -125,8 +153,8 @@ export interface Notifier {
   /** Whether the service keeps an alert open until kdr resolves it. Such a service takes one key in each message. */
   keepsAlerts(level: number, channel: number): boolean
   /**
-   * One attempt. Resolves when the service has accepted the message. Throws `page-failed`, as a `TransientError` if a retry may help, and `bad-reference`.
-   * `level` and `channel` are indexes into the lists.
+   * One attempt. Resolves when the service has accepted the message. Throws `page-failed`, as a `TransientError` if a
+   * retry may help, and `bad-reference`. `level` and `channel` are indexes into the lists.
    */
   send(level: number, channel: number, page: PageMessage, signal: AbortSignal): Promise<void>
 }

@@ -35,9 +35,10 @@ export interface JobRunner {
   /** Creates the Job of this manifest. Throws what the API refuses. */
   start(manifest: Readonly<Record<string, unknown>>, signal: AbortSignal): Promise<void>
   /**
-   * Resolves when the Job has ended and `onEvent` has had every line. A second `follow` gets the lines again. Throws as soon as it is clear that the Job cannot
-   * begin, all exit 5: `image-missing`, `secret-missing`, `account-missing`, `start-failed`, `pods-refused`, `quota-exceeded`, `no-room`. Throws `job-gone` if
-   * the Job was deleted from outside, and `outcome-unknown` if the API server does not answer for long: then the Job keeps running.
+   * Resolves when the Job has ended and `onEvent` has had every line. A second `follow` gets the lines again. Throws as
+   * soon as it is clear that the Job cannot begin, all exit 5: `image-missing`, `secret-missing`, `account-missing`,
+   * `start-failed`, `pods-refused`, `quota-exceeded`, `no-room`. Throws `job-gone` if the Job was deleted from outside,
+   * and `outcome-unknown` if the API server does not answer for long: then the Job keeps running.
    */
   follow(job: string, onEvent: (event: WorkerEvent) => void, signal: AbortSignal): Promise<JobResult>
   /** Resolves when the Job and its pods are gone; a missing Job is no error. Throws `not-removed`. */
@@ -56,11 +57,15 @@ export interface RestoreWorkerPods {
   /** The command that lists them. */
   readonly command: string
   /**
-   * Starts the pods of this run, unless they already run. Pods first read the whole backup. Resolves when the pods wait for records to load, or already load
-   * them. Throws `archive-corrupt`, and the reason why pods cannot start: then no pod is left.
+   * Starts the pods of this run, unless they already run. Pods first read the whole backup. Resolves when the pods wait
+   * for records to load, or already load them. Throws `archive-corrupt`, and the reason why pods cannot start: then no
+   * pod is left.
    */
   start(run: string, onProgress: (detail: string) => void, signal: AbortSignal): Promise<void>
-  /** Whether every pod has loaded its share and compared it with the backup. Throws the error with which they have failed. */
+  /**
+   * Whether every pod has loaded its share and compared it with the backup. Throws the error with which they have
+   * failed.
+   */
   done(): boolean
   /** Like `done`, also for pods that finished while no kdr coordinated them. */
   finished(run: string, signal: AbortSignal): Promise<boolean>
@@ -71,7 +76,10 @@ export interface RestoreWorkerPods {
 export interface ProcessIdentity {
   readonly user: string
   readonly host: string
-  /** Needed in addition to the host name, because those repeat (`localhost`, containers): process ids belong to one machine. */
+  /**
+   * Needed in addition to the host name, because those repeat (`localhost`, containers): process ids belong to one
+   * machine.
+   */
   readonly machine: string
   readonly namespace: string
   readonly boot: string
@@ -83,6 +91,9 @@ export interface ProcessLiveness {
   readonly own: ProcessIdentity
   /** Proven, which is possible only on the same machine, in the same namespace. No process survives a reboot. */
   isGone(process: ProcessIdentity): boolean
-  /** Whether Kubernetes started this process to replace that one, which it does only after that one has ended. Omitted: the platform replaces none. */
+  /**
+   * Whether Kubernetes started this process to replace that one, which it does only after that one has ended. Omitted:
+   * the platform replaces none.
+   */
   readonly replaces?: (process: ProcessIdentity) => boolean
 }

@@ -6,7 +6,14 @@ import type { Clock } from './clock.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from './kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from './kafka-backup.ts'
 import type { PlatformReader, PlatformWriter } from './platform.ts'
-import type { ConnectReader, SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, ServiceProbe, ZooKeeperReader } from './services.ts'
+import type {
+  ConnectReader,
+  SchemaRegistryProbe,
+  SchemaRegistryReader,
+  SchemaRegistryWriter,
+  ServiceProbe,
+  ZooKeeperReader,
+} from './services.ts'
 
 /** All ports that a survey uses. */
 export interface ReadPorts {
@@ -44,7 +51,10 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
   readonly diagnose: (now: Survey) => Diagnosis
   /** A fresh survey, or only these aspects, with the rest from the last one. */
   survey(aspects?: readonly SurveyAspect[]): Promise<Survey>
-  /** Saves redacted evidence in the run's folder and returns its path. A dry run saves nothing, and does not call `content`. */
+  /**
+   * Saves redacted evidence in the run's folder and returns its path. A dry run saves nothing, and does not call
+   * `content`.
+   */
   saveEvidence(name: string, content: string | (() => string)): string
   /** Saves bytes unchanged and without redaction, and returns the path. A dry run does not read `source`. */
   saveFile(name: string, source: AsyncIterable<Uint8Array>): Promise<string>
@@ -53,7 +63,10 @@ export interface ReadWorld extends Pick<ReadPorts, 'clock' | 'platform' | 'backu
 }
 
 export interface WriteWorld extends ReadWorld {
-  /** Aborted by the first Ctrl-C. An act may then stop at any point if it loses nothing by that, because the target shows its progress. */
+  /**
+   * Aborted by the first Ctrl-C. An act may then stop at any point if it loses nothing by that, because the target
+   * shows its progress.
+   */
   readonly interruptSignal: AbortSignal
   /** The id of the run. Objects that probes create have it in their name, so that a resumed run finds them. */
   readonly run: string
@@ -70,10 +83,13 @@ export interface InputFileReader {
   /** Lower-case hexadecimal SHA-256. */
   digest(text: string): Promise<string>
   /**
-   * Snapshots, logs and epochs of a ZooKeeper data directory, by name. `paths` may be folders (the directory, or its `version-2`) and tars of them (`.tar.gz`,
-   * as a run saves them). They are combined, because data and logs may be on separate disks. `sha256` covers names and contents. Zeros at the end of a
-   * preallocated log are omitted. If a directory is larger than `MAX_ZK_COPY_BYTES`, only the files that a starting server needs are read. Throws
+   * Snapshots, logs and epochs of a ZooKeeper data directory, by name. `paths` may be folders (the directory, or its
+   * `version-2`) and tars of them (`.tar.gz`, as a run saves them). They are combined, because data and logs may be on
+   * separate disks. `sha256` covers names and contents. Zeros at the end of a preallocated log are omitted. If a
+   * directory is larger than `MAX_ZK_COPY_BYTES`, only the files that a starting server needs are read. Throws
    * `file-unreadable`, `bad-snapshot`, `copy-too-large`, exit usage.
    */
-  readZooKeeperFiles(paths: readonly string[]): Promise<{ readonly files: readonly ZooKeeperFile[]; readonly sha256: string }>
+  readZooKeeperFiles(
+    paths: readonly string[],
+  ): Promise<{ readonly files: readonly ZooKeeperFile[]; readonly sha256: string }>
 }

@@ -1,4 +1,5 @@
-// What the next shift needs to know about a run: what happened, what stands now, what is under way, what comes next, and what not to do.
+// What the next shift needs to know about a run: what happened, what stands now, what is under way, what comes next,
+// and what not to do.
 import { compact } from '../collections.ts'
 import type { RunActor } from '../engine/events.ts'
 import type { JournalLine } from '../engine/journal.ts'
@@ -78,9 +79,11 @@ export interface Handover {
   readonly lockUnknown: string | null
 }
 
-const isWorking = ({ run, lock }: HandoverRequest): boolean => lock !== null && typeof lock !== 'string' && lock.run === run && lock.alive === true
+const isWorking = ({ run, lock }: HandoverRequest): boolean =>
+  lock !== null && typeof lock !== 'string' && lock.run === run && lock.alive === true
 
-const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean => hasRunSucceeded(finished) || hasVerifiedRecovery(finished)
+const hasReachedEnd = (finished: JournalLineOf<'run.finished'>): boolean =>
+  hasRunSucceeded(finished) || hasVerifiedRecovery(finished)
 
 const isChangeLine = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean => !isHarmlessEffect(effect)
 
@@ -110,16 +113,21 @@ const describeHistory = ({ lines, finished, unreadable }: HandoverRequest): read
 const findOpenIntent = (lines: readonly JournalLine[]): JournalLineOf<'step.intent'> | undefined =>
   lines
     .filter(isLineType('step.intent'))
-    .findLast((line) => isChangeLine(line) && findNextLine(lines, line, 'step.settled', 'step.nothing', 'step.skipped') === undefined)
+    .findLast(
+      (line) =>
+        isChangeLine(line) && findNextLine(lines, line, 'step.settled', 'step.nothing', 'step.skipped') === undefined,
+    )
 
 const describeCurrentWork = (request: HandoverRequest): string | null => {
   const { lines, finished, at } = request
   if (finished !== null && hasReachedEnd(finished)) return null
   const last = lines.findLast(isLineType('gate.asked', 'gate.answered', 'run.resumed', 'run.finished'))
   const ago = (since: string): string => `${formatSeconds(Math.round(secondsBetween(since, at)))} ago`
-  if (last?.type === 'gate.asked') return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? formatStepName(lines, last)}`
+  if (last?.type === 'gate.asked')
+    return `kdr asked ${ago(last.at)} and waits for an answer: ${last.gate.text[0] ?? formatStepName(lines, last)}`
   const open = findOpenIntent(lines)
-  if (open !== undefined) return `${capitalizeSentence(open.preview.sentence)}: begun ${ago(open.at)}, not yet seen to work`
+  if (open !== undefined)
+    return `${capitalizeSentence(open.preview.sentence)}: begun ${ago(open.at)}, not yet seen to work`
   const phase = lines.findLast(isLineType('phase.started'))
   return phase === undefined || finished !== null ? null : `${phase.title}, since ${phase.at.slice(11, 16)} UTC`
 }
@@ -136,7 +144,9 @@ const listDoNots = (request: HandoverRequest): readonly string[] => {
   const open = request.finished === null || request.resumable !== null ? findOpenIntent(request.lines) : undefined
   return compact([
     isWorking(request) && 'do not start another recovery of this cluster',
-    open !== undefined && !isWorking(request) && `do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`,
+    open !== undefined &&
+      !isWorking(request) &&
+      `do not ${open.preview.sentence} by hand: kdr checks first whether it has worked`,
     ...(typeof request.now === 'string' ? request.doNot : request.now.doNot),
   ])
 }
@@ -165,7 +175,9 @@ export const buildHandover = (request: HandoverRequest): Handover => {
   const current = typeof now === 'string' ? `kdr cannot look at the cluster: ${now}` : `${now.verdict}: ${now.because}`
   const showsSample = typeof now === 'string' && sample !== undefined && sample.underReplicated !== null
   const before =
-    showsSample && `At ${sample.at.slice(11, 16)} UTC, ${sample.underReplicated} partitions lacked replicas and ${sample.leaderless ?? 0} had no leader`
+    showsSample &&
+    `At ${sample.at.slice(11, 16)} UTC, ` +
+      `${sample.underReplicated} partitions lacked replicas and ${sample.leaderless ?? 0} had no leader`
   return {
     schema: 'kdr/handover/1',
     run,

@@ -14,8 +14,8 @@ import {
 } from './page.ts'
 import { type IncidentReport, type ReportSample, sumSpanSeconds } from './report-data.ts'
 
-// HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup: nothing from a journal
-// can become an element by mistake.
+// HTML as a type of its own. Everything that is put into a template is text and gets escaped, except other markup:
+// nothing from a journal can become an element by mistake.
 
 interface HtmlMarkup {
   readonly markup: string
@@ -106,11 +106,13 @@ thead{display:table-header-group}
 details::details-content{content-visibility:visible;block-size:auto}
 }`
 
-// The pictures as inline SVG. Positions are in percent and text has its own size, so they are as easy to read on a phone as on paper.
-// Every picture has its numbers as text beside it.
+// The pictures as inline SVG. Positions are in percent and text has its own size, so they are as easy to read on a
+// phone as on paper. Every picture has its numbers as text beside it.
 
 /** Lengths that people count in, in seconds. */
-const TICK_STEPS_SECONDS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200, 86_400]
+const TICK_STEPS_SECONDS = [
+  1, 2, 5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10_800, 21_600, 43_200, 86_400,
+]
 
 interface ChartScale {
   /** The whole length in seconds. */
@@ -132,9 +134,17 @@ const createScale = (length: number): ChartScale => {
 }
 
 const computeRunSeconds = ({ timeline, phases, samples }: IncidentReport): number =>
-  Math.max(timeline.at(-1)?.seconds ?? 0, samples.at(-1)?.seconds ?? 0, ...phases.flatMap(({ spans }) => spans.map(({ to }) => to)))
+  Math.max(
+    timeline.at(-1)?.seconds ?? 0,
+    samples.at(-1)?.seconds ?? 0,
+    ...phases.flatMap(({ spans }) => spans.map(({ to }) => to)),
+  )
 
-const computeSpan = ({ at, length }: ChartScale, from: number, to: number): { readonly x: string; readonly width: string } => ({
+const computeSpan = (
+  { at, length }: ChartScale,
+  from: number,
+  to: number,
+): { readonly x: string; readonly width: string } => ({
   x: at(from),
   width: `${((Math.max(0, Math.min(to, length) - from) / length) * 100).toFixed(3)}%`,
 })
@@ -150,8 +160,13 @@ const renderRtoChart = ({ budget, kind }: IncidentReport): HtmlMarkup => {
   if (budget === null || !hasObjectives(kind)) return EMPTY_MARKUP
   const { usedSeconds: used, targetSeconds: target } = budget
   const scale = createScale(Math.max(used, target))
-  const [inside, over] = [computeSpan(scale, 0, Math.min(used, target)), computeSpan(scale, target, Math.max(used, target))]
-  const caption = `${formatSeconds(used)} of the time target of ${formatSeconds(target)}: ${Math.round((used / target) * 100)} % used`
+  const [inside, over] = [
+    computeSpan(scale, 0, Math.min(used, target)),
+    computeSpan(scale, target, Math.max(used, target)),
+  ]
+  const caption =
+    `${formatSeconds(used)} of the time target of ${formatSeconds(target)}: ` +
+    `${Math.round((used / target) * 100)} % used`
   return html`<figure><svg class="budget" height="26" role="img" aria-label="${caption}">
 <rect class="track" x="0" width="${scale.at(target)}" height="26" rx="3"/>
 <rect class="used" width="${inside.width}" height="26" rx="3"/>
@@ -177,12 +192,18 @@ const renderPhasesChart = (report: IncidentReport): HtmlMarkup => {
 const CHART_HEIGHT_PX = 120
 
 /** Each number holds until the next one. Where nothing was seen, the picture says so with a pattern of its own. */
-const renderSampleBars = (samples: readonly ReportSample[], measure: SampleMeasure, scale: ChartScale, peak: number): readonly HtmlMarkup[] =>
+const renderSampleBars = (
+  samples: readonly ReportSample[],
+  measure: SampleMeasure,
+  scale: ChartScale,
+  peak: number,
+): readonly HtmlMarkup[] =>
   samples.map((sample, at) => {
     const { x, width } = computeSpan(scale, sample.seconds, samples[at + 1]?.seconds ?? scale.length)
     const value = sample[measure]
     if (value === null) return html`<rect class="unseen" x="${x}" width="${width}" height="${CHART_HEIGHT_PX}"/>`
-    // The line at the bottom says that everything had its replicas. It would say the opposite in the colour of partitions without a leader.
+    // The line at the bottom says that everything had its replicas. It would say the opposite in the colour of
+    // partitions without a leader.
     if (value === 0 && measure === 'leaderless') return EMPTY_MARKUP
     const height = peak === 0 ? 0 : (value / peak) * (CHART_HEIGHT_PX - 20)
     return html`<rect class="${measure}" x="${x}" width="${width}" y="${(CHART_HEIGHT_PX - height - 2).toFixed(1)}" height="${(height + 2).toFixed(1)}"/>`
@@ -194,32 +215,50 @@ interface SampleChart {
   readonly measures: readonly (readonly [measure: SampleMeasure, name: string])[]
 }
 
-const renderSampleChart = (samples: readonly ReportSample[], scale: ChartScale, { title, measures }: SampleChart): HtmlMarkup => {
+const renderSampleChart = (
+  samples: readonly ReportSample[],
+  scale: ChartScale,
+  { title, measures }: SampleChart,
+): HtmlMarkup => {
   const peak = Math.max(...measures.map(([measure]) => findPeakSample(samples, measure)?.[measure] ?? 0))
   const main = measures[0]?.[0] ?? 'underReplicated'
-  const keys = [...measures, ...(samples.some((sample) => sample[main] === null) ? ([['unseen', 'not seen']] as const) : [])]
+  const keys = [
+    ...measures,
+    ...(samples.some((sample) => sample[main] === null) ? ([['unseen', 'not seen']] as const) : []),
+  ]
   return html`<figure><svg height="${CHART_HEIGHT_PX}" role="img" aria-label="${title}: at most ${peak}">
 ${measures.flatMap(([measure]) => renderSampleBars(samples, measure, scale, peak))}
 <line x1="0" x2="100%" y1="18" y2="18"/><text x="2" y="13">${peak}</text></svg>${renderAxis(scale)}
 <figcaption>${keys.map(([name, text]) => html`<span class="key"><i class="${name}"></i>${text}</span> `)}</figcaption></figure>`
 }
 
-/** Without a picture of what was always fine: the text above says that. A time in which no partition was seen is part of the outage. */
+/**
+ * Without a picture of what was always fine: the text above says that. A time in which no partition was seen is part of
+ * the outage.
+ */
 const renderPartitionsChart = (report: IncidentReport): HtmlMarkup => {
   const { samples } = report
   const scale = createScale(computeRunSeconds(report))
   const peak = (measure: SampleMeasure): number => findPeakSample(samples, measure)?.[measure] ?? 0
   const leaderless = peak('leaderless') > 0 ? ([['leaderless', 'Partitions without a leader']] as const) : []
-  const partitions: SampleChart = { title: 'Partitions that lack replicas', measures: [['underReplicated', 'Partitions that lack replicas'], ...leaderless] }
-  const lag: SampleChart = { title: 'Consumer lag in records', measures: [['consumerLag', 'Records that consumer groups have not read']] }
+  const partitions: SampleChart = {
+    title: 'Partitions that lack replicas',
+    measures: [['underReplicated', 'Partitions that lack replicas'], ...leaderless],
+  }
+  const lag: SampleChart = {
+    title: 'Consumer lag in records',
+    measures: [['consumerLag', 'Records that consumer groups have not read']],
+  }
   const hasOutage = peak('underReplicated') + peak('leaderless') > 0 || samples.some(isEmptySample)
   return html`${hasOutage ? renderSampleChart(samples, scale, partitions) : EMPTY_MARKUP}${peak('consumerLag') > 0 ? renderSampleChart(samples, scale, lag) : EMPTY_MARKUP}`
 }
 
-const CONTENT_SECURITY_POLICY = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'"
+const CONTENT_SECURITY_POLICY =
+  "default-src 'none'; style-src 'unsafe-inline'; img-src data:; base-uri 'none'; form-action 'none'"
 
 /** Empty, and people can write into it before they print or save the page. */
-const renderEditableField = (label: string): HtmlMarkup => html`<span contenteditable="plaintext-only" role="textbox" aria-label="${label}"></span>`
+const renderEditableField = (label: string): HtmlMarkup =>
+  html`<span contenteditable="plaintext-only" role="textbox" aria-label="${label}"></span>`
 
 /** The style knows tables by their use. */
 const TABLE_CLASSES: Readonly<Record<string, string>> = {
@@ -233,15 +272,24 @@ const renderTable = ({ title, head, rows }: ReportTable): HtmlMarkup => {
     head === null
       ? html`<tr><th scope="row">${row[0] ?? ''}</th><td>${row[1] || renderEditableField(row[0] ?? '')}</td></tr>`
       : html`<tr>${row.map((cell) => html`<td>${cell}</td>`)}</tr>`
-  const top = head === null ? EMPTY_MARKUP : html`<thead><tr>${head.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>`
+  const top =
+    head === null
+      ? EMPTY_MARKUP
+      : html`<thead><tr>${head.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>`
   return html`<table class="${TABLE_CLASSES[title] ?? 'plain'}"><caption>${title}</caption>${top}<tbody>${rows.map(cells)}</tbody></table>`
 }
 
-const renderActions = ({ title, items }: Extract<ReportBlock, { readonly kind: 'actions' }>): HtmlMarkup => html`<h3>${title}</h3>
+const renderActions = ({
+  title,
+  items,
+}: Extract<ReportBlock, { readonly kind: 'actions' }>): HtmlMarkup => html`<h3>${title}</h3>
 <table class="actions"><caption>${title}</caption><thead><tr><th scope="col">Action</th><th scope="col">Owner</th><th scope="col">Due</th></tr></thead>
 <tbody>${[...items, ''].map((item) => html`<tr><td>${item || renderEditableField('Action')}</td><td>${renderEditableField('Owner')}</td><td>${renderEditableField('Due')}</td></tr>`)}</tbody></table>`
 
-const renderPicture = ({ picture, table }: Extract<ReportBlock, { readonly kind: 'picture' }>, report: IncidentReport): HtmlMarkup => {
+const renderPicture = (
+  { picture, table }: Extract<ReportBlock, { readonly kind: 'picture' }>,
+  report: IncidentReport,
+): HtmlMarkup => {
   if (picture === 'phases') return renderPhasesChart(report)
   if (picture === 'budget') return html`${renderRtoChart(report)}${renderTable(table)}`
   return html`${renderPartitionsChart(report)}<details><summary>The numbers as a table</summary>${renderTable(table)}</details>`

@@ -20,11 +20,17 @@ export const isStepResult = isLineType('step.settled', 'step.failed')
 type StepLine = { readonly seq: number; readonly key: string }
 
 /** The next line of one of these types about the same step. */
-export const findNextLine = <T extends JournalLine['type']>(lines: readonly JournalLine[], { seq, key }: StepLine, ...types: readonly T[]) =>
-  lines.slice(seq + 1).find(isAboutStep(key, types))
+export const findNextLine = <T extends JournalLine['type']>(
+  lines: readonly JournalLine[],
+  { seq, key }: StepLine,
+  ...types: readonly T[]
+) => lines.slice(seq + 1).find(isAboutStep(key, types))
 
-export const findPreviousLine = <T extends JournalLine['type']>(lines: readonly JournalLine[], { seq, key }: StepLine, ...types: readonly T[]) =>
-  lines.slice(0, seq).findLast(isAboutStep(key, types))
+export const findPreviousLine = <T extends JournalLine['type']>(
+  lines: readonly JournalLine[],
+  { seq, key }: StepLine,
+  ...types: readonly T[]
+) => lines.slice(0, seq).findLast(isAboutStep(key, types))
 
 const isAboutStep =
   <T extends JournalLine['type']>(key: string, types: readonly T[]) =>
@@ -44,9 +50,11 @@ export const formatDetailWithTime = ({ detail, seconds }: JournalLineOf<'step.se
   seconds < 1 || detail.includes(formatSeconds(seconds)) ? detail : `${detail} (${formatSeconds(seconds)})`
 
 /** A name such as `kafka3` stays in lower case. */
-export const capitalizeSentence = (text: string): string => (/^[a-z]+[ ,:]/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text)
+export const capitalizeSentence = (text: string): string =>
+  /^[a-z]+[ ,:]/.test(text) ? text.charAt(0).toUpperCase() + text.slice(1) : text
 
-export const secondsBetween = (from: string, to: string): number => Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)
+export const secondsBetween = (from: string, to: string): number =>
+  Math.max(0, (parseInstant(to) - parseInstant(from)) / 1000)
 
 /** Who ran kdr when it wrote this line. */
 export const findActorAt = (lines: readonly JournalLine[], line: JournalLine): string => {
@@ -55,8 +63,13 @@ export const findActorAt = (lines: readonly JournalLine[], line: JournalLine): s
 }
 
 /** The step as a person reads it. Journals of older versions have only ids, which are words, too. */
-export const formatStepName = (lines: readonly JournalLine[], { step, key }: { readonly step: string; readonly key: string }): string => {
-  const titled = lines.find((line): line is StepResultLine => isStepResult(line) && line.step === step && line.title !== undefined)
+export const formatStepName = (
+  lines: readonly JournalLine[],
+  { step, key }: { readonly step: string; readonly key: string },
+): string => {
+  const titled = lines.find(
+    (line): line is StepResultLine => isStepResult(line) && line.step === step && line.title !== undefined,
+  )
   return `${titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()}${key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')}`
 }
 
@@ -67,7 +80,8 @@ export const describeStepFailure = (lines: readonly JournalLine[], line: Journal
 type PageRunEvent<T extends 'page.begun' | 'page.ended'> = Extract<RunEvent, { readonly type: T }>
 
 /** An older kdr wrote no keys, and resolved with every message about the end of a run. */
-export const isResolvePage = ({ cause, resolves }: PageRunEvent<'page.begun' | 'page.ended'>): boolean => resolves !== undefined || cause === 'over'
+export const isResolvePage = ({ cause, resolves }: PageRunEvent<'page.begun' | 'page.ended'>): boolean =>
+  resolves !== undefined || cause === 'over'
 
 /** What became of a message: `called On call, Slack`, `resolved 2 alerts of On call, PagerDuty`. */
 export const describePageDelivery = (event: PageRunEvent<'page.ended'>): string => {
@@ -87,8 +101,8 @@ export const describeDrillScore = ({ acknowledged, lost, problems }: JournalLine
     ? `The drill failed: ${problems.join('; ')}`
     : `The drill passed: its ledger lost ${lost} of ${plural(acknowledged, 'acknowledged record')}`
 
-// What a run has achieved, for every command that reads journals. Not every run is a recovery, and an older kdr wrote `recovered` for each
-// one that went well. So the kind of the run decides the word.
+// What a run has achieved, for every command that reads journals. Not every run is a recovery, and an older kdr wrote
+// `recovered` for each one that went well. So the kind of the run decides the word.
 
 export const ESCALATE_RUNBOOK_ID = 'escalate'
 export const PRUNE_RUNBOOK_ID = 'prune-backups'
@@ -102,32 +116,48 @@ const RUN_KINDS: ReadonlyMap<string, RunKind> = new Map([
   [PRUNE_RUNBOOK_ID, 'prune'],
 ])
 
-export const getRunKind = ({ scenario, platform }: Pick<JournalLineOf<'run.started'>, 'scenario' | 'platform'>): RunKind =>
+export const getRunKind = ({
+  scenario,
+  platform,
+}: Pick<JournalLineOf<'run.started'>, 'scenario' | 'platform'>): RunKind =>
   RUN_KINDS.get(scenario) ?? (platform === 'store' ? 'job' : 'recovery')
 
 /** Only these have a time target and a loss target. */
 export const hasObjectives = (kind: RunKind | null): boolean => kind === 'recovery' || kind === 'restore'
 
 /** The run did all that it set out to do. */
-export const hasRunSucceeded = ({ outcome }: { readonly outcome: string }): boolean => ['recovered', 'delivered', 'finished', 'ended'].includes(outcome)
+export const hasRunSucceeded = ({ outcome }: { readonly outcome: string }): boolean =>
+  ['recovered', 'delivered', 'finished', 'ended'].includes(outcome)
 
-/** The cluster was seen to work at the end. A run that passed a verification and then failed or stopped has met no target. */
-export const hasVerifiedRecovery = (finished: Pick<JournalLineOf<'run.finished'>, 'outcome' | 'exitCode' | 'rtoSeconds'> | null): boolean =>
-  finished !== null && finished.rtoSeconds !== null && isRunFinal(finished)
+/**
+ * The cluster was seen to work at the end. A run that passed a verification and then failed or stopped has met no
+ * target.
+ */
+export const hasVerifiedRecovery = (
+  finished: Pick<JournalLineOf<'run.finished'>, 'outcome' | 'exitCode' | 'rtoSeconds'> | null,
+): boolean => finished !== null && finished.rtoSeconds !== null && isRunFinal(finished)
 
-/** Why a drill failed although its run may have recovered: the drill's ledger is the better evidence. null: it passed, or this is no drill. */
+/**
+ * Why a drill failed although its run may have recovered: the drill's ledger is the better evidence. null: it passed,
+ * or this is no drill.
+ */
 export const findDrillFailure = (lines: readonly JournalLine[]): JournalLineOf<'drill.scored'> | null => {
   const scored = lines.findLast(isLineType('drill.scored', 'run.resumed'))
   return scored?.type === 'drill.scored' && scored.problems.length > 0 ? scored : null
 }
 
 const isIncompleteRestore = (lines: readonly JournalLine[]): boolean => {
-  const report = lines.filter(isLineType('step.settled')).findLast(({ target }) => typeof target === 'object' && target !== null && 'notRestored' in target)
+  const report = lines
+    .filter(isLineType('step.settled'))
+    .findLast(({ target }) => typeof target === 'object' && target !== null && 'notRestored' in target)
   return (report?.target as { readonly status?: unknown } | undefined)?.status === 'incomplete'
 }
 
 /** What spoils the good outcome of a run; empty: nothing. */
-export const listRunCaveats = (lines: readonly JournalLine[], finished: JournalLineOf<'run.finished'>): readonly string[] => {
+export const listRunCaveats = (
+  lines: readonly JournalLine[],
+  finished: JournalLineOf<'run.finished'>,
+): readonly string[] => {
   const { rpoRecords, rpoSeconds, rtoSeconds, exitCode } = finished
   const target = lines.find(isLineType('run.started'))?.rtoTargetSeconds ?? Number.POSITIVE_INFINITY
   const caveats = compact([

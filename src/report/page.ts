@@ -5,15 +5,25 @@ import type { AchievedObjectives } from '../judgement/run-statistics.ts'
 import { escapeMarkdown } from '../model/escaping.ts'
 import { plural } from '../units.ts'
 import { formatElapsed, formatSeconds, hasObjectives, secondsBetween } from './journal-summary.ts'
-import { type IncidentReport, type ReportLoss, type ReportSample, type RtoUsage, sumSpanSeconds } from './report-data.ts'
+import {
+  type IncidentReport,
+  type ReportLoss,
+  type ReportSample,
+  type RtoUsage,
+  sumSpanSeconds,
+} from './report-data.ts'
 
-// The numbers of partitions and consumers over the run, as text. What the run did not read is named, never shown as zero.
+// The numbers of partitions and consumers over the run, as text. What the run did not read is named, never shown as
+// zero.
 
 export type SampleMeasure = Exclude<keyof ReportSample, 'at' | 'seconds'>
 
 /** The highest value of a number; null: it was never seen. */
 export const findPeakSample = (samples: readonly ReportSample[], measure: SampleMeasure): ReportSample | null =>
-  samples.reduce<ReportSample | null>((peak, sample) => (sample[measure] !== null && sample[measure] > (peak?.[measure] ?? -1) ? sample : peak), null)
+  samples.reduce<ReportSample | null>(
+    (peak, sample) => (sample[measure] !== null && sample[measure] > (peak?.[measure] ?? -1) ? sample : peak),
+    null,
+  )
 
 export const isEmptySample = ({ underReplicated }: ReportSample): boolean => underReplicated === null
 
@@ -24,18 +34,29 @@ const describeBlindPeriod = (samples: readonly ReportSample[]): string | null =>
   if (from === undefined) return null
   const until = samples.slice(first).find((sample) => !isEmptySample(sample))
   const end = until === undefined ? 'its end' : `${formatElapsed(until.seconds)} after the start`
-  return `The run saw no partition from ${first === 0 ? 'its start' : formatElapsed(from.seconds)} until ${end}: they may all have been offline.`
+  return (
+    `The run saw no partition from ${first === 0 ? 'its start' : formatElapsed(from.seconds)} until ${end}: ` +
+    'they may all have been offline.'
+  )
 }
 
 const describeUnderReplication = (samples: readonly ReportSample[], peak: ReportSample): string => {
   if (peak.underReplicated === 0) {
     const total = findPeakSample(samples, 'partitions')?.partitions ?? null
-    if (total === null) return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
-    return `Of the ${plural(total, 'partition')} that the run saw${samples.some(isEmptySample) ? ' at other times' : ''}, none lacked replicas.`
+    if (total === null)
+      return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
+    return (
+      `Of the ${plural(total, 'partition')} that the run ` +
+      `saw${samples.some(isEmptySample) ? ' at other times' : ''}, none lacked replicas.`
+    )
   }
   const last = samples.at(-1)?.underReplicated ?? null
-  const ended = last === null ? 'At the end they could not be seen.' : `At the end ${last === 0 ? 'none' : `${last} still`} did.`
-  return `Up to ${plural(peak.underReplicated ?? 0, 'partition')} lacked replicas, ${formatElapsed(peak.seconds)} after the start. ${ended}`
+  const ended =
+    last === null ? 'At the end they could not be seen.' : `At the end ${last === 0 ? 'none' : `${last} still`} did.`
+  return (
+    `Up to ${plural(peak.underReplicated ?? 0, 'partition')} lacked replicas, ` +
+    `${formatElapsed(peak.seconds)} after the start. ${ended}`
+  )
 }
 
 const describePartitionHealth = (samples: readonly ReportSample[]): string => {
@@ -51,12 +72,16 @@ const describePartitionHealth = (samples: readonly ReportSample[]): string => {
 
 const describeLag = (samples: readonly ReportSample[]): string => {
   const peak = findPeakSample(samples, 'consumerLag')
-  return peak === null ? 'This run did not look at consumer lag.' : `Consumer groups were up to ${plural(peak.consumerLag ?? 0, 'record')} behind.`
+  return peak === null
+    ? 'This run did not look at consumer lag.'
+    : `Consumer groups were up to ${plural(peak.consumerLag ?? 0, 'record')} behind.`
 }
 
 /** One or two sentences for people who do not see the picture. */
 export const summarizeSamples = (samples: readonly ReportSample[]): string =>
-  samples.length === 0 ? 'This journal has no numbers about partitions and consumer lag.' : `${describePartitionHealth(samples)} ${describeLag(samples)}`
+  samples.length === 0
+    ? 'This journal has no numbers about partitions and consumer lag.'
+    : `${describePartitionHealth(samples)} ${describeLag(samples)}`
 
 const MAX_SAMPLE_ROWS = 12
 
@@ -101,7 +126,10 @@ const formatTimeOfDay = (at: string, { startedAt }: IncidentReport): string =>
 const describeEarlierRuns = ({ runs, recovered, rtoSeconds }: AchievedObjectives, one: string): string => {
   if (runs === 0) return 'none on this machine'
   const times =
-    rtoSeconds === null ? '' : `; last ${formatSeconds(rtoSeconds.last)}, median ${formatSeconds(rtoSeconds.median)}, worst ${formatSeconds(rtoSeconds.worst)}`
+    rtoSeconds === null
+      ? ''
+      : `; last ${formatSeconds(rtoSeconds.last)}, median ${formatSeconds(rtoSeconds.median)}, ` +
+        `worst ${formatSeconds(rtoSeconds.worst)}`
   return `${recovered === runs ? plural(runs, one) : `${recovered} of ${plural(runs, one)} recovered`}${times}`
 }
 
@@ -113,27 +141,41 @@ const describeLostAmount = ({ records, seconds }: ReportLoss): string => {
 
 const describeRpo = (loss: ReportLoss): string => {
   const { targetRecords, targetSeconds, accepted } = loss
-  const target = targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${formatSeconds(targetSeconds)}`
-  return `${describeLostAmount(loss)}; target: ${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
+  const target =
+    targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${formatSeconds(targetSeconds)}`
+  return (
+    `${describeLostAmount(loss)}; target: ` +
+    `${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
+  )
 }
 
 const describeRto = ({ state }: IncidentReport, { usedSeconds, verified }: RtoUsage): string => {
   if (verified) return formatSeconds(usedSeconds)
-  return state === 'finished' ? `not recovered; the run ended after ${formatSeconds(usedSeconds)}` : `${formatSeconds(usedSeconds)} so far`
+  return state === 'finished'
+    ? `not recovered; the run ended after ${formatSeconds(usedSeconds)}`
+    : `${formatSeconds(usedSeconds)} so far`
 }
 
 const buildOverviewRows = (report: IncidentReport): readonly ReportCells[] => {
   const { budget, loss, earlier, detectedAt, startedAt, resolvedAt } = report
-  const cluster = ['Cluster', `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`]
-  if (startedAt !== null && !hasObjectives(report.kind)) return [cluster, ['Started', formatUtcTimestamp(startedAt)], ['Run', report.run]]
+  const cluster = [
+    'Cluster',
+    `${report.cluster ?? 'not known'}${report.platform === null ? '' : ` (${report.platform})`}`,
+  ]
+  if (startedAt !== null && !hasObjectives(report.kind))
+    return [cluster, ['Started', formatUtcTimestamp(startedAt)], ['Run', report.run]]
   return compact([
     report.cause.text !== null && ['What failed', report.cause.text],
     cluster,
     ['First alert', detectedAt === null ? '' : formatUtcTimestamp(detectedAt)],
     ['Recovery started', startedAt === null ? 'not known' : formatUtcTimestamp(startedAt)],
     ['Recovery verified', resolvedAt === null ? 'no' : formatUtcTimestamp(resolvedAt)],
-    detectedAt !== null && resolvedAt !== null && ['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))],
-    budget !== null && ['Recovery time (RTO)', `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`],
+    detectedAt !== null &&
+      resolvedAt !== null && ['From alert to recovery', formatSeconds(secondsBetween(detectedAt, resolvedAt))],
+    budget !== null && [
+      'Recovery time (RTO)',
+      `${describeRto(report, budget)}; target: ${formatSeconds(budget.targetSeconds)}`,
+    ],
     loss !== null && ['Records lost (RPO)', describeRpo(loss)],
     earlier !== null && ['Earlier runs', describeEarlierRuns(earlier.runs, 'run')],
     earlier !== null && ['Earlier drills', describeEarlierRuns(earlier.drills, 'drill')],
@@ -152,15 +194,24 @@ const describeIdleTime = ({ budget }: IncidentReport): string => {
 const buildSampleTable = ({ samples }: IncidentReport): ReportTable => {
   const columns = findPeakSample(samples, 'consumerLag') === null ? 3 : 4
   const toCells = ({ seconds, underReplicated, leaderless, consumerLag }: ReportSample) =>
-    [formatElapsed(seconds), underReplicated, leaderless, consumerLag].slice(0, columns).map((value) => `${value ?? 'not seen'}`)
+    [formatElapsed(seconds), underReplicated, leaderless, consumerLag]
+      .slice(0, columns)
+      .map((value) => `${value ?? 'not seen'}`)
   const head = ['After', 'Lack replicas', 'Without a leader', 'Consumer lag'].slice(0, columns)
   return { title: 'Partitions and consumers over the run', head, rows: thinSamples(samples).map(toCells) }
 }
 
 /** What happened, and what the run has seen. */
 const buildTimelineSection = (report: IncidentReport): readonly ReportBlock[] => {
-  const rows = report.timeline.map(({ at, seconds, text }) => [formatTimeOfDay(at, report), formatElapsed(seconds), text])
-  return [buildHeading(2, 'Incident timeline'), { kind: 'table', title: 'What happened', head: ['Time (UTC)', 'After', 'What happened'], rows }]
+  const rows = report.timeline.map(({ at, seconds, text }) => [
+    formatTimeOfDay(at, report),
+    formatElapsed(seconds),
+    text,
+  ])
+  return [
+    buildHeading(2, 'Incident timeline'),
+    { kind: 'table', title: 'What happened', head: ['Time (UTC)', 'After', 'What happened'], rows },
+  ]
 }
 
 const buildPhasesSection = (report: IncidentReport): readonly ReportBlock[] => {
@@ -184,7 +235,10 @@ const buildPartitionsSection = (report: IncidentReport): readonly ReportBlock[] 
 const buildDecisionsSection = (report: IncidentReport): readonly ReportBlock[] => {
   if (report.decisions.length === 0) return []
   const rows = report.decisions.map(({ at, what, who, why }) => [formatTimeOfDay(at, report), what, who, why ?? ''])
-  return [buildHeading(3, 'Decisions'), { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who', 'Why'], rows }]
+  return [
+    buildHeading(3, 'Decisions'),
+    { kind: 'table', title: 'Decisions', head: ['Time (UTC)', 'Decision', 'Who', 'Why'], rows },
+  ]
 }
 
 const buildListWithBlank = (items: ReportCells, question: string): readonly ReportBlock[] =>
@@ -203,7 +257,8 @@ const buildAnalysisSection = (report: IncidentReport): readonly ReportBlock[] =>
     buildHeading(3, 'Primary cause'),
     { kind: 'text', text: describeCause(report) },
     cause.evidence.length > 0 && ({ kind: 'list', items: cause.evidence } as const),
-    cause.files.length > 0 && ({ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const),
+    cause.files.length > 0 &&
+      ({ kind: 'text', text: `Evidence in the folder of the run: ${cause.files.join(', ')}.` } as const),
     { kind: 'blank', question: 'Why did it happen?' },
     buildHeading(3, 'Contributing factors'),
     ...buildListWithBlank(factors, 'What else contributed?'),
@@ -223,7 +278,8 @@ const buildLessonsSection = ({ actions, prevention }: IncidentReport): readonly 
   { kind: 'actions', title: 'Training needs', items: prevention.training },
 ]
 
-export const formatReportTitle = ({ title, mode }: IncidentReport): string => `Lessons learned: ${title}${mode === 'drill' ? ' (drill)' : ''}`
+export const formatReportTitle = ({ title, mode }: IncidentReport): string =>
+  `Lessons learned: ${title}${mode === 'drill' ? ' (drill)' : ''}`
 
 export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[] =>
   compact([
@@ -242,7 +298,9 @@ export const buildReportBlocks = (report: IncidentReport): readonly ReportBlock[
 
 const renderTable = (head: ReportTable['head'], rows: ReportTable['rows']): readonly string[] => {
   const names = head ?? ['', '']
-  return [names, names.map(() => '---'), ...rows.map((cells) => cells.map(escapeMarkdown))].map((cells) => `| ${cells.join(' | ')} |`)
+  return [names, names.map(() => '---'), ...rows.map((cells) => cells.map(escapeMarkdown))].map(
+    (cells) => `| ${cells.join(' | ')} |`,
+  )
 }
 
 const renderBlock = (block: ReportBlock): readonly string[] => {
@@ -260,7 +318,11 @@ const renderBlock = (block: ReportBlock): readonly string[] => {
     case 'picture':
       return renderTable(block.table.head, block.table.rows)
     case 'actions':
-      return [`### ${block.title}`, '', ...renderTable(['Action', 'Owner', 'Due'], [...block.items.map((item) => [item, '', '']), ['', '', '']])]
+      return [
+        `### ${block.title}`,
+        '',
+        ...renderTable(['Action', 'Owner', 'Due'], [...block.items.map((item) => [item, '', '']), ['', '', '']]),
+      ]
     case 'blank':
       return [`**${block.question}** ____________`]
   }

@@ -24,7 +24,8 @@ export interface PhaseTime {
   readonly spans: readonly { readonly from: number; readonly to: number }[]
 }
 
-export const sumSpanSeconds = (spans: PhaseTime['spans']): number => spans.reduce((sum, { from, to }) => sum + to - from, 0)
+export const sumSpanSeconds = (spans: PhaseTime['spans']): number =>
+  spans.reduce((sum, { from, to }) => sum + to - from, 0)
 
 export interface ReportSample extends Omit<TimelineEntry, 'text'> {
   /** How many partitions the run saw; null: none, or an older kdr has not counted them. */
@@ -82,10 +83,22 @@ export interface IncidentReport {
   readonly timeline: readonly TimelineEntry[]
   readonly phases: readonly PhaseTime[]
   readonly samples: readonly ReportSample[]
-  readonly cause: { readonly text: string | null; readonly evidence: readonly string[]; readonly files: readonly string[] }
+  readonly cause: {
+    readonly text: string | null
+    readonly evidence: readonly string[]
+    readonly files: readonly string[]
+  }
   readonly factors: readonly string[]
   readonly detectionGaps: readonly string[]
   readonly decisions: readonly ReportDecision[]
-  readonly actions: { readonly immediate: readonly string[]; readonly process: readonly string[]; readonly monitoring: readonly string[] }
-  readonly prevention: { readonly infrastructure: readonly string[]; readonly automation: readonly string[]; readonly training: readonly string[] }
+  readonly actions: {
+    readonly immediate: readonly string[]
+    readonly process: readonly string[]
+    readonly monitoring: readonly string[]
+  }
+  readonly prevention: {
+    readonly infrastructure: readonly string[]
+    readonly automation: readonly string[]
+    readonly training: readonly string[]
+  }
 }

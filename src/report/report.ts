@@ -19,11 +19,24 @@ import {
   listRunCaveats,
   secondsBetween,
 } from './journal-summary.ts'
-import { type IncidentReport, type ReportLoss, type RtoUsage, sumSpanSeconds, type TimelineEntry } from './report-data.ts'
-import { buildTimeline, computePhaseTimes, computeRtoUsage, findIncidentCause, listDecisions, listSamples } from './timeline.ts'
+import {
+  type IncidentReport,
+  type ReportLoss,
+  type RtoUsage,
+  sumSpanSeconds,
+  type TimelineEntry,
+} from './report-data.ts'
+import {
+  buildTimeline,
+  computePhaseTimes,
+  computeRtoUsage,
+  findIncidentCause,
+  listDecisions,
+  listSamples,
+} from './timeline.ts'
 
-// First drafts of what to learn from a run: contributing factors, detection gaps, action items and prevention. Each one follows from the journal. People know
-// more, so the page has blanks for their own.
+// First drafts of what to learn from a run: contributing factors, detection gaps, action items and prevention. Each one
+// follows from the journal. People know more, so the page has blanks for their own.
 
 type IncidentReportDraft = Omit<IncidentReport, 'factors' | 'detectionGaps' | 'actions' | 'prevention'>
 
@@ -40,13 +53,18 @@ const listContributingFactors = (lines: readonly JournalLine[], { budget }: Inci
   const earlier = findEarlierProblems(lines)
   const refused = lines
     .filter(isLineType('guard.refused'))
-    .map(({ guard, because, forced }) => `The guard ${getGuardName(guard)} ${forced ? 'was overridden' : 'refused'}: ${because}`)
+    .map(
+      ({ guard, because, forced }) =>
+        `The guard ${getGuardName(guard)} ${forced ? 'was overridden' : 'refused'}: ${because}`,
+    )
   const failed = lines.filter(isLineType('step.failed')).filter(({ kind }) => kind !== 'refused')
   return compact([
     earlier !== null && `Already wrong before the run: ${earlier}`,
     ...unique(refused),
     ...unique(failed.map((line) => `Failed: ${describeStepFailure(lines, line)}`)),
-    budget !== null && budget.interruptedSeconds > 0 && `kdr was stopped or crashed, and did not run for ${formatSeconds(budget.interruptedSeconds)}`,
+    budget !== null &&
+      budget.interruptedSeconds > 0 &&
+      `kdr was stopped or crashed, and did not run for ${formatSeconds(budget.interruptedSeconds)}`,
     budget !== null && budget.answersSeconds >= 30 && `kdr waited ${formatSeconds(budget.answersSeconds)} for answers`,
   ])
 }
@@ -54,8 +72,11 @@ const listContributingFactors = (lines: readonly JournalLine[], { budget }: Inci
 /** Logs that could not be saved. An empty log hides nothing. */
 const listUnsavedLogs = (lines: readonly JournalLine[]): readonly string[] =>
   lines.filter(isLineType('step.settled')).flatMap(({ target }) => {
-    const missing = typeof target === 'object' && target !== null && 'missing' in target && 'files' in target ? target.missing : []
-    return Array.isArray(missing) ? missing.filter((name): name is string => typeof name === 'string' && !name.endsWith('(empty)')) : []
+    const missing =
+      typeof target === 'object' && target !== null && 'missing' in target && 'files' in target ? target.missing : []
+    return Array.isArray(missing)
+      ? missing.filter((name): name is string => typeof name === 'string' && !name.endsWith('(empty)'))
+      : []
   })
 
 /** From the first alert until kdr was started; null: people have not given the time of the alert. */
@@ -70,11 +91,15 @@ const listDetectionGaps = (lines: readonly JournalLine[], draft: IncidentReportD
     late !== null && `${formatSeconds(late)} passed from the first alert until kdr was started`,
     logs.length > 0 && `These logs could not be saved: ${logs.join(', ')}`,
     ...unique(unknownFailures.map(({ why }) => `kdr could not see enough: ${why}`)),
-    ...lines.filter(isLineType('note')).flatMap(({ text }) => (text.startsWith('no survey was saved') ? [capitalizeSentence(text)] : [])),
+    ...lines
+      .filter(isLineType('note'))
+      .flatMap(({ text }) => (text.startsWith('no survey was saved') ? [capitalizeSentence(text)] : [])),
   ])
 }
 
-const findLongestPhase = ({ phases }: IncidentReportDraft): { readonly title: string; readonly seconds: number } | undefined =>
+const findLongestPhase = ({
+  phases,
+}: IncidentReportDraft): { readonly title: string; readonly seconds: number } | undefined =>
   phases.map(({ title, spans }) => ({ title, seconds: sumSpanSeconds(spans) })).sort((a, b) => b.seconds - a.seconds)[0]
 
 const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
@@ -83,18 +108,30 @@ const listProcessActions = (draft: IncidentReportDraft): readonly string[] => {
   const longestPhase = findLongestPhase(draft)
   const late = budget.usedSeconds > budget.targetSeconds
   return compact([
-    late && longestPhase !== undefined && `Shorten the recovery: the phase “${longestPhase.title}” took ${formatSeconds(longestPhase.seconds)}`,
-    budget.answersSeconds >= 30 && `Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`,
+    late &&
+      longestPhase !== undefined &&
+      `Shorten the recovery: the phase “${longestPhase.title}” took ${formatSeconds(longestPhase.seconds)}`,
+    budget.answersSeconds >= 30 &&
+      `Agree on who answers kdr at night: it waited ${formatSeconds(budget.answersSeconds)}`,
     ((loss?.records ?? 0) > 0 || (loss?.seconds ?? 0) > 0) && 'Back up more often, so that fewer records can be lost',
   ])
 }
 
 const listMonitoringActions = (delay: number | null): readonly string[] => {
   if (delay === null) return ['Find out which alert reported this failure, and when. If none did, add one']
-  return delay < 300 ? [] : [`Make sure that alerts reach the on-call engineer sooner: ${formatSeconds(delay)} passed until the recovery began`]
+  return delay < 300
+    ? []
+    : [
+        'Make sure that alerts reach the on-call engineer sooner: ' +
+          `${formatSeconds(delay)} passed until the recovery began`,
+      ]
 }
 
-const listActionItems = (lines: readonly JournalLine[], draft: IncidentReportDraft, next: string | null): IncidentReport['actions'] => {
+const listActionItems = (
+  lines: readonly JournalLine[],
+  draft: IncidentReportDraft,
+  next: string | null,
+): IncidentReport['actions'] => {
   const earlier = findEarlierProblems(lines)
   return {
     immediate: compact([
@@ -110,7 +147,9 @@ const listActionItems = (lines: readonly JournalLine[], draft: IncidentReportDra
 
 const listPreventionMeasures = ({ earlier, scenario, kind }: IncidentReportDraft): IncidentReport['prevention'] => {
   const drills = earlier?.drills.runs ?? 0
-  const practice = `Practise this recovery every month: kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`
+  const practice =
+    'Practise this recovery every month: ' +
+    `kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`
   return { infrastructure: [], automation: [], training: kind === 'recovery' ? [practice] : [] }
 }
 
@@ -138,7 +177,11 @@ const OUTCOME_LABELS: Readonly<Record<string, string>> = {
 }
 
 /** A loss that the run has found stays true. That there is none is known only after a verified recovery. */
-const computeLoss = (lines: ReportRequest['lines'], started: JournalLineOf<'run.started'>, finished: JournalLineOf<'run.finished'> | null): ReportLoss => {
+const computeLoss = (
+  lines: ReportRequest['lines'],
+  started: JournalLineOf<'run.started'>,
+  finished: JournalLineOf<'run.finished'> | null,
+): ReportLoss => {
   const lostInDrill = findDrillFailure(lines)?.lost ?? 0
   const isFinal = finished?.outcome === 'recovered' && lostInDrill === 0
   const provenLoss = (loss: number | null = null): number | null => (loss === 0 && !isFinal ? null : loss)
@@ -153,40 +196,66 @@ const computeLoss = (lines: ReportRequest['lines'], started: JournalLineOf<'run.
 
 const listJournalGaps = ({ torn, broken, unreadable, finished }: ReportRequest): readonly string[] =>
   compact([
-    broken !== null && `The journal is damaged: ${broken}. This page shows what comes before, and the last line of that may be wrong`,
+    broken !== null &&
+      `The journal is damaged: ${broken}. This page shows what comes before, and the last line of that may be wrong`,
     broken === null && unreadable !== null && `kdr does not go by this journal: ${unreadable}`,
     torn && 'A crash cut off the last line of the journal. The change in that line did not happen',
-    finished === null && broken === null && 'The run has not finished: this page shows it up to the last line of its journal',
+    finished === null &&
+      broken === null &&
+      'The run has not finished: this page shows it up to the last line of its journal',
   ])
 
-const formatSummary = ({ finished, unreadable, lines }: ReportRequest, budget: RtoUsage | null, isTimed: boolean, caveats: readonly string[]): string => {
+const formatSummary = (
+  { finished, unreadable, lines }: ReportRequest,
+  budget: RtoUsage | null,
+  isTimed: boolean,
+  caveats: readonly string[],
+): string => {
   if (budget === null) return 'The beginning of the journal is missing.'
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is damaged.'
   const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
   if (finished === null) return `Not finished after ${time}.`
   const word = formatRunOutcome(lines, finished)
   const ended = `${capitalizeSentence(`${OUTCOME_LABELS[word] ?? word} `).trim()}${isTimed && budget.verified ? `, in ${time}` : ''}`
-  if (finished.outcome === 'unverified' && budget.verified) return `${ended}: kdr cannot tell whether records were lost.`
+  if (finished.outcome === 'unverified' && budget.verified)
+    return `${ended}: kdr cannot tell whether records were lost.`
   return caveats.length === 0 ? `${ended}.` : `${ended}, but: ${caveats.join('; ')}.`
 }
 
 /** The timeline begins with the first alert, if people gave its time. */
-const insertFirstAlert = (entries: readonly TimelineEntry[], detected: Instant | null, startedAt: string | undefined): readonly TimelineEntry[] => {
+const insertFirstAlert = (
+  entries: readonly TimelineEntry[],
+  detected: Instant | null,
+  startedAt: string | undefined,
+): readonly TimelineEntry[] => {
   if (detected === null || startedAt === undefined) return entries
-  const alert = { at: formatInstant(detected), seconds: (detected - parseInstant(startedAt)) / 1000, text: 'The first alert came' }
+  const alert = {
+    at: formatInstant(detected),
+    seconds: (detected - parseInstant(startedAt)) / 1000,
+    text: 'The first alert came',
+  }
   return [...entries, alert].sort((one, other) => one.seconds - other.seconds)
 }
 
 /** A resume repeats the proof. The one that counts is nearest to the end of the recovery time. */
-const findProofTime = (lines: ReportRequest['lines'], started: JournalLineOf<'run.started'>, { usedSeconds }: RtoUsage): string | null => {
+const findProofTime = (
+  lines: ReportRequest['lines'],
+  started: JournalLineOf<'run.started'>,
+  { usedSeconds }: RtoUsage,
+): string | null => {
   const distance = (at: string) => Math.abs(secondsBetween(started.at, at) - usedSeconds)
-  const times = lines.filter(isLineType('step.settled')).flatMap(({ proves, at }) => (proves === 'recovery' ? [at] : []))
+  const times = lines
+    .filter(isLineType('step.settled'))
+    .flatMap(({ proves, at }) => (proves === 'recovery' ? [at] : []))
   return times.sort((one, other) => distance(one) - distance(other))[0] ?? null
 }
 
 export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
   // The last line before a break may be the one that was changed, so a damaged journal gives no good news.
-  const request = given.broken !== null && given.finished !== null && hasRunSucceeded(given.finished) ? { ...given, finished: null } : given
+  const request =
+    given.broken !== null && given.finished !== null && hasRunSucceeded(given.finished)
+      ? { ...given, finished: null }
+      : given
   const { lines, run, finished, detected, earlier, next, unreadable } = request
   const started = lines.find(isLineType('run.started'))
   const kind = started === undefined ? null : getRunKind(started)
@@ -201,7 +270,12 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     cluster: started?.cluster ?? null,
     platform: started?.platform ?? null,
     mode: started?.mode ?? null,
-    state: unreadable !== null ? ('unreadable' as const) : finished === null ? ('unfinished' as const) : ('finished' as const),
+    state:
+      unreadable !== null
+        ? ('unreadable' as const)
+        : finished === null
+          ? ('unfinished' as const)
+          : ('finished' as const),
     outcome: finished?.outcome ?? null,
     summary: formatSummary(request, budget, hasObjectives(kind), caveats),
     caveats,

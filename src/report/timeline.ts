@@ -22,10 +22,20 @@ import {
 } from './journal-summary.ts'
 import type { IncidentReport, PhaseTime, ReportDecision, ReportSample, RtoUsage, TimelineEntry } from './report-data.ts'
 
-// The cause comes from the steps that read before anything is changed. kdr sees how something failed, and seldom why: people add that.
+// The cause comes from the steps that read before anything is changed. kdr sees how something failed, and seldom why:
+// people add that.
 
 /** Steps that say what was wrong. The first of them in this list is the cause, the others are evidence. */
-const DIAGNOSTIC_STEP_IDS = ['classify-failure', 'measure-disk', 'check-loss', 'check-quorum', 'check-outage', 'prove-loss', 'check-registry', 'check-status']
+const DIAGNOSTIC_STEP_IDS = [
+  'classify-failure',
+  'measure-disk',
+  'check-loss',
+  'check-quorum',
+  'check-outage',
+  'prove-loss',
+  'check-registry',
+  'check-status',
+]
 
 /** The first answer of each step: a resumed run finds the cluster already half repaired. */
 const findFirstResult = (lines: readonly JournalLine[], step: string): StepResultLine | undefined =>
@@ -39,7 +49,8 @@ export const getStepDetail = (line: StepResultLine): string => {
 
 export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport['cause'] => {
   const [cause, ...others] = DIAGNOSTIC_STEP_IDS.flatMap((step) => findFirstResult(lines, step) ?? [])
-  const changed = lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
+  const changed =
+    lines.find((line) => line.type === 'step.intent' && !isHarmlessEffect(line.effect))?.seq ?? Number.POSITIVE_INFINITY
   return {
     text: cause === undefined ? null : capitalizeSentence(getStepDetail(cause)),
     evidence: others.map((line) => `${formatStepName(lines, line)}: ${getStepDetail(line)}`),
@@ -52,7 +63,11 @@ export const findIncidentCause = (lines: readonly JournalLine[]): IncidentReport
 /** A read step is worth a line if it took this share of the run, and this many seconds. */
 const LONG_STEP = { share: 0.05, seconds: 5 }
 
-const MODE_SUFFIXES: Readonly<Record<string, string>> = { interactive: '', scripted: ' unattended', drill: ' as a drill' }
+const MODE_SUFFIXES: Readonly<Record<string, string>> = {
+  interactive: '',
+  scripted: ' unattended',
+  drill: ' as a drill',
+}
 
 /** `ada@laptop resumed the run unattended` */
 const describeActorAction = ({ actor, mode }: JournalLineOf<'run.started' | 'run.resumed'>, action: string): string =>
@@ -69,7 +84,8 @@ const describeIntentResult = (lines: readonly JournalLine[], intent: JournalLine
 }
 
 /** Tests that touch only what kdr made for them. */
-const isProbeOrNotify = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean => effect !== 'read' && isHarmlessEffect(effect)
+const isProbeOrNotify = ({ effect }: JournalLineOf<'step.settled' | 'step.intent'>): boolean =>
+  effect !== 'read' && isHarmlessEffect(effect)
 
 /** The line of the change itself already shows its first result. */
 const isReportedByIntent = (lines: readonly JournalLine[], line: StepResultLine): boolean => {
@@ -78,12 +94,15 @@ const isReportedByIntent = (lines: readonly JournalLine[], line: StepResultLine)
 }
 
 /** Some findings begin with a word of their own: `down: broker 2`. */
-const describeFinding = (detail: string): string => (/^[a-z ]+: /.test(detail) ? capitalizeSentence(detail) : `Found: ${detail}`)
+const describeFinding = (detail: string): string =>
+  /^[a-z ]+: /.test(detail) ? capitalizeSentence(detail) : `Found: ${detail}`
 
 const describeSettled = (lines: readonly JournalLine[], line: JournalLineOf<'step.settled'>): string | null => {
   if (isProbeOrNotify(line)) return null
-  if (line.effect !== 'read') return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
-  if (DIAGNOSTIC_STEP_IDS.includes(line.step) && findFirstResult(lines, line.step) === line) return describeFinding(getStepDetail(line))
+  if (line.effect !== 'read')
+    return isReportedByIntent(lines, line) ? null : `${formatStepName(lines, line)}: ${formatDetailWithTime(line)}`
+  if (DIAGNOSTIC_STEP_IDS.includes(line.step) && findFirstResult(lines, line.step) === line)
+    return describeFinding(getStepDetail(line))
   const name = formatStepName(lines, line)
   return line.proves !== null || isLongStep(lines, line.seconds) ? `${name}: ${formatDetailWithTime(line)}` : null
 }
@@ -100,7 +119,9 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
     case 'run.resumed':
       return `${describeActorAction(line, 'resumed the run')}${line.reason === null ? '' : `: ${line.reason}`}`
     case 'step.intent':
-      return isProbeOrNotify(line) ? null : `${capitalizeSentence(line.preview.sentence)}: ${describeIntentResult(lines, line)}`
+      return isProbeOrNotify(line)
+        ? null
+        : `${capitalizeSentence(line.preview.sentence)}: ${describeIntentResult(lines, line)}`
     case 'step.settled':
       return describeSettled(lines, line)
     case 'step.failed':
@@ -116,7 +137,9 @@ const describeLine = (lines: readonly JournalLine[], line: JournalLine): string 
     case 'drill.scored':
       return describeDrillScore(line)
     case 'rto.used':
-      return line.percent < 100 ? `${line.percent} % of the time target was used` : `The time target of ${formatSeconds(line.rtoTargetSeconds)} was missed`
+      return line.percent < 100
+        ? `${line.percent} % of the time target was used`
+        : `The time target of ${formatSeconds(line.rtoTargetSeconds)} was missed`
     case 'note':
       return capitalizeSentence(line.text)
     case 'run.finished':
@@ -132,7 +155,8 @@ export const buildTimeline = (lines: readonly JournalLine[]): readonly TimelineE
     return text === null ? [] : [{ at: line.at, seconds: secondsBetween(lines[0]?.at ?? line.at, line.at), text }]
   })
 
-// Who decided what, and why: answers at questions, flags that stood for an answer, overridden guards, and choices that kdr made itself.
+// Who decided what, and why: answers at questions, flags that stood for an answer, overridden guards, and choices that
+// kdr made itself.
 
 /** Without the effect and the cluster, which the question names at its end. */
 const stripGateSuffix = (text: string): string => capitalizeSentence(text.replace(/ \([a-z-]+, on [^()]*\)$/, ''))
@@ -143,8 +167,12 @@ const describeApprover = (lines: readonly JournalLine[], line: JournalLineOf<'ga
   return line.by === 'drill' ? 'the drill' : `${actor}, beforehand by ${line.answer}`
 }
 
-const toGateDecision = (lines: readonly JournalLine[], line: JournalLineOf<'gate.answered'>): Omit<ReportDecision, 'at'> => {
-  const [sentence = formatStepName(lines, line), ...changes] = findPreviousLine(lines, line, 'gate.asked')?.gate.text ?? []
+const toGateDecision = (
+  lines: readonly JournalLine[],
+  line: JournalLineOf<'gate.answered'>,
+): Omit<ReportDecision, 'at'> => {
+  const [sentence = formatStepName(lines, line), ...changes] =
+    findPreviousLine(lines, line, 'gate.asked')?.gate.text ?? []
   return {
     who: describeApprover(lines, line),
     what: `${line.approved ? '' : 'Declined: '}${stripGateSuffix(sentence)}`,
@@ -152,9 +180,17 @@ const toGateDecision = (lines: readonly JournalLine[], line: JournalLineOf<'gate
   }
 }
 
-const FAILURE_CHOICE_LABELS: Readonly<Record<string, string>> = { retry: 'Try again', look: 'Look at the cluster again', skip: 'Skip', stop: 'Stop' }
+const FAILURE_CHOICE_LABELS: Readonly<Record<string, string>> = {
+  retry: 'Try again',
+  look: 'Look at the cluster again',
+  skip: 'Skip',
+  stop: 'Stop',
+}
 
-const toFailureDecision = (lines: readonly JournalLine[], line: JournalLineOf<'failure.answered'>): Omit<ReportDecision, 'at'> => {
+const toFailureDecision = (
+  lines: readonly JournalLine[],
+  line: JournalLineOf<'failure.answered'>,
+): Omit<ReportDecision, 'at'> => {
   const next = lines[line.seq + 1]
   return {
     who: line.by === 'operator' ? findActorAt(lines, line) : 'kdr, unattended',
@@ -167,9 +203,17 @@ const toDecision = (lines: readonly JournalLine[], line: JournalLine): Omit<Repo
   if (line.type === 'gate.answered') return toGateDecision(lines, line)
   if (line.type === 'failure.answered') return toFailureDecision(lines, line)
   if (line.type === 'choice.made')
-    return { who: 'kdr', what: line.title ?? capitalizeSentence(`${line.choose} `).trim(), why: capitalizeSentence(line.because) }
+    return {
+      who: 'kdr',
+      what: line.title ?? capitalizeSentence(`${line.choose} `).trim(),
+      why: capitalizeSentence(line.because),
+    }
   if (line.type !== 'guard.refused' || !line.forced) return null
-  return { who: findActorAt(lines, line), what: `Override the guard ${getGuardName(line.guard)}`, why: capitalizeSentence(line.because) }
+  return {
+    who: findActorAt(lines, line),
+    what: `Override the guard ${getGuardName(line.guard)}`,
+    why: capitalizeSentence(line.because),
+  }
 }
 
 export const listDecisions = (lines: readonly JournalLine[]): readonly ReportDecision[] =>
@@ -178,7 +222,8 @@ export const listDecisions = (lines: readonly JournalLine[]): readonly ReportDec
     return decision === null ? [] : [{ at: line.at, ...decision }]
   })
 
-// Where the time of a run went: its phases, the target, the questions to the operator, and the time in which kdr did not run.
+// Where the time of a run went: its phases, the target, the questions to the operator, and the time in which kdr did
+// not run.
 
 /** A crash writes no end. A phase ends at the latest with the last line before kdr was started again. */
 export const computePhaseTimes = (lines: readonly JournalLine[]): readonly PhaseTime[] => {
@@ -211,10 +256,19 @@ const LATE_SAMPLE_SECONDS = 3
 
 export const listSamples = (lines: readonly JournalLine[]): readonly ReportSample[] => {
   const start = lines[0]?.at ?? ''
-  const samples = lines.filter(isLineType('cluster.sampled')).map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => {
-    return { at, seconds: secondsBetween(start, at), partitions, underReplicated, leaderless, consumerLag }
-  })
-  const emptySample = { at: start, seconds: 0, partitions: null, underReplicated: null, leaderless: null, consumerLag: null }
+  const samples = lines
+    .filter(isLineType('cluster.sampled'))
+    .map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => {
+      return { at, seconds: secondsBetween(start, at), partitions, underReplicated, leaderless, consumerLag }
+    })
+  const emptySample = {
+    at: start,
+    seconds: 0,
+    partitions: null,
+    underReplicated: null,
+    leaderless: null,
+    consumerLag: null,
+  }
   return (samples[0]?.seconds ?? 0) > LATE_SAMPLE_SECONDS ? [emptySample, ...samples] : samples
 }
 
@@ -232,7 +286,11 @@ const sumAnswerSeconds = (lines: readonly JournalLine[]): number => {
 
 /** From the last line before a resume until kdr went on. */
 const sumInterruptedSeconds = (lines: readonly JournalLine[]): number =>
-  lines.reduce((sum, line, at) => (line.type === 'run.resumed' ? sum + secondsBetween(lines[at - 1]?.at ?? line.at, line.at) : sum), 0)
+  lines.reduce(
+    (sum, line, at) =>
+      line.type === 'run.resumed' ? sum + secondsBetween(lines[at - 1]?.at ?? line.at, line.at) : sum,
+    0,
+  )
 
 /** What counts towards the time target: until the recovery was verified, otherwise the time so far. */
 export const computeRtoUsage = (

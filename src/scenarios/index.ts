@@ -17,4 +17,6 @@ export const SCENARIOS: readonly Scenario[] = [
 ]
 
 /** The order for help and printed pages: the quickest recovery first. */
-export const SCENARIOS_BY_RTO: readonly Scenario[] = [...SCENARIOS].sort((one, other) => one.objectives.rto - other.objectives.rto)
+export const SCENARIOS_BY_RTO: readonly Scenario[] = [...SCENARIOS].sort(
+  (one, other) => one.objectives.rto - other.objectives.rto,
+)

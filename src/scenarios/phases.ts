@@ -4,16 +4,29 @@ import { captureBrokerEvidence } from '../steps/brokers/evidence.ts'
 import type { identifyFailedBroker } from '../steps/brokers/failed-broker.ts'
 import { sendCanaryRecords } from '../steps/checks/canary.ts'
 import { createLossMeter } from '../steps/checks/loss-meter.ts'
-import { checkStability, type RecoveryCriteria, recordPriorProblems, verifyRecovery } from '../steps/checks/verify-recovery.ts'
+import {
+  checkStability,
+  type RecoveryCriteria,
+  recordPriorProblems,
+  verifyRecovery,
+} from '../steps/checks/verify-recovery.ts'
 import { electPreferredLeaders } from '../steps/partitions/preferred-leaders.ts'
 import { createReplicaDisks } from '../steps/partitions/replica-disks.ts'
 import type { Millis } from '../units.ts'
 import type { RecoveryOptions } from './scenario.ts'
 
-export const buildLookPhase = (...parts: readonly RunbookPart[]): RunbookPhase => phase('look', 'Look before touching anything', ...parts)
+export const buildLookPhase = (...parts: readonly RunbookPart[]): RunbookPhase =>
+  phase('look', 'Look before touching anything', ...parts)
 
-/** Records prove that the cluster serves, then leaders move back, and it stays healthy. `leads`: the broker that gets its partitions back; null: all. */
-export const buildVerifyPhase = (proof: RecoveryCriteria, leads: () => number | null, stability: Millis): RunbookPhase =>
+/**
+ * Records prove that the cluster serves, then leaders move back, and it stays healthy. `leads`: the broker that gets
+ * its partitions back; null: all.
+ */
+export const buildVerifyPhase = (
+  proof: RecoveryCriteria,
+  leads: () => number | null,
+  stability: Millis,
+): RunbookPhase =>
   phase(
     'verify',
     'Verify',
@@ -24,10 +37,18 @@ export const buildVerifyPhase = (proof: RecoveryCriteria, leads: () => number | 
   )
 
 /** What the recoveries of one broker share. */
-export const prepareBrokerRecovery = (failed: ReturnType<typeof identifyFailedBroker>, { thresholds, stability }: RecoveryOptions) => {
+export const prepareBrokerRecovery = (
+  failed: ReturnType<typeof identifyFailedBroker>,
+  { thresholds, stability }: RecoveryOptions,
+) => {
   const disks = createReplicaDisks(() => [failed.value()])
   const from = { from: failed, disks }
-  const proof = { through: () => [failed.value().broker], before: failed.before, loss: createLossMeter(disks), thresholds }
+  const proof = {
+    through: () => [failed.value().broker],
+    before: failed.before,
+    loss: createLossMeter(disks),
+    thresholds,
+  }
   const priorProblems = recordPriorProblems(proof)
   return {
     from,

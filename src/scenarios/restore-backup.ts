@@ -1,5 +1,6 @@
-// Restores topics from a backup: kdr checks everything before it creates anything, loads records while retention and limits are
-// suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has no page for it.
+// Restores topics from a backup: kdr checks everything before it creates anything, loads records while retention and
+// limits are suspended, restores the settings, and verifies the result. `kdr backup restore` runs it; the runbook has
+// no page for it.
 import type { ArchiveSource, RestoreOptions } from '../backup/restore/options.ts'
 import type { ShardedLoadSetup } from '../backup/restore/shard-markers.ts'
 import { omitUndefined } from '../collections.ts'
@@ -18,8 +19,8 @@ import { hours } from '../units.ts'
 export const RESTORE_RUNBOOK_ID = 'restore-backup'
 
 /**
- * `source` has the key of encrypted archives, which no journal may have: a resumed run opens it again through `options.store`. `sharing`: how workers take
- * part.
+ * `source` has the key of encrypted archives, which no journal may have: a resumed run opens it again through
+ * `options.store`. `sharing`: how workers take part.
  */
 export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoadSetup): Runbook<RestoreOptions> => {
   // A plan and its run read the archives only once.
@@ -37,7 +38,13 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     steps: (options) => {
       const seen = trackRestoreTopics(options, opening(options.name))
       const { open } = seen
-      const from = { options, open, chosen: chooseBackupChain(options, open), plan: checkRestoreTarget(options, open), ...omitUndefined({ sharing }) }
+      const from = {
+        options,
+        open,
+        chosen: chooseBackupChain(options, open),
+        plan: checkRestoreTarget(options, open),
+        ...omitUndefined({ sharing }),
+      }
       const alone = stopEarlierLoadsFirst(sharing)
       topics = () => seen.topics(from.plan.valueOrNull())
       const groups = translateGroupOffsets(from)
@@ -53,10 +60,22 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
         phase(
           'metadata',
           'Topics, ACLs and quotas',
-          ...[deleteReplacedTopics(from), createRestoredTopics(from), enterLoadMode(from), restoreAcls(from), restoreQuotas(from)].map(alone),
+          ...[
+            deleteReplacedTopics(from),
+            createRestoredTopics(from),
+            enterLoadMode(from),
+            restoreAcls(from),
+            restoreQuotas(from),
+          ].map(alone),
         ),
         phase('data', 'Records', alone(preserveOffsets(from)), alone(loadRecords(from)), compareRestoredRecords(from)),
-        phase('finish', 'Settings and consumer groups', restoreTopicConfigs(from), groups.step, commitGroupOffsets(groups)),
+        phase(
+          'finish',
+          'Settings and consumer groups',
+          restoreTopicConfigs(from),
+          groups.step,
+          commitGroupOffsets(groups),
+        ),
         phase('verify', 'Verify', verifyRestoredTopics(from), reportRestore(from, groups)),
       ]
     },

@@ -20,7 +20,10 @@ import type { Millis } from '../units.ts'
 
 // The options of all scenarios. Each scenario reads those that concern it.
 
-/** An application to start once Kafka has its data. The order of the list is the start order: each waits until the one before is ready. */
+/**
+ * An application to start once Kafka has its data. The order of the list is the start order: each waits until the one
+ * before is ready.
+ */
 interface ApplicationToStart {
   /** Its name on the platform, for example `deployment/billing`. */
   readonly name: string
@@ -69,7 +72,10 @@ interface DrillExpectation {
   readonly refusedOn?: readonly PlatformKind[]
   /** The recovery itself may lose acknowledged records: the drill must permit that. */
   readonly loses?: true
-  /** What the drill prepares before the fault: schemas to lose and their manifest, or backups, after which the drill continues to write. */
+  /**
+   * What the drill prepares before the fault: schemas to lose and their manifest, or backups, after which the drill
+   * continues to write.
+   */
   readonly prepares?: 'schemas' | 'backups'
   /** On this platform, what the fault kills is restarted before a recovery could begin. */
   readonly undoneOn?: PlatformKind
@@ -87,7 +93,10 @@ export interface ScenarioSources {
 
 /** For pages without a chosen backup: steps that would read one have no preview. */
 export const NO_ARCHIVES: ArchiveSource = { open: () => Promise.reject(new UndecidedError('the choice of a backup')) }
-export const NO_SCENARIO_SOURCES: ScenarioSources = { archives: NO_ARCHIVES, passwordOf: () => unknown('no password is configured', 'configuration') }
+export const NO_SCENARIO_SOURCES: ScenarioSources = {
+  archives: NO_ARCHIVES,
+  passwordOf: () => unknown('no password is configured', 'configuration'),
+}
 
 export interface Scenario {
   /** The name that people type: `kdr recover <id>`. */
@@ -101,7 +110,10 @@ export interface Scenario {
   readonly flags: Readonly<Partial<Record<ScenarioFlag, string>>>
   /** Its rules in the diagnosis table; empty: only the operator can choose this scenario. */
   readonly diagnosis: readonly DiagnosisRule[]
-  /** The cluster with this disaster, for the printed page; null: too little of the cluster is known. `broker` is the one that fails. */
+  /**
+   * The cluster with this disaster, for the printed page; null: too little of the cluster is known. `broker` is the one
+   * that fails.
+   */
   readonly example: (now: Survey, broker: number | null) => ProjectedDisaster | null
   /** The permissions on the platform that it may need, depending on the options. */
   readonly need: (options: RecoveryOptions) => PermissionScope
@@ -129,8 +141,20 @@ export interface Scenario {
 }
 
 /** The runbook that the engine runs. */
-export const loadRunbook = async (scenario: Scenario, sources: ScenarioSources = NO_SCENARIO_SOURCES): Promise<Runbook<RecoveryOptions>> => {
+export const loadRunbook = async (
+  scenario: Scenario,
+  sources: ScenarioSources = NO_SCENARIO_SOURCES,
+): Promise<Runbook<RecoveryOptions>> => {
   const { id, title, verdict, symptoms, objectives, aspects, about: rebuildQuery } = scenario
   const steps = await scenario.steps(sources)
-  return { id, title, verdict, symptoms, objectives, ...(aspects && { aspects }), ...(rebuildQuery && { rebuildQuery }), steps }
+  return {
+    id,
+    title,
+    verdict,
+    symptoms,
+    objectives,
+    ...(aspects && { aspects }),
+    ...(rebuildQuery && { rebuildQuery }),
+    steps,
+  }
 }

@@ -1,4 +1,5 @@
-// What steps on all kinds of nodes share: how they read a node from a survey, project it, and stop, start or reconnect it.
+// What steps on all kinds of nodes share: how they read a node from a survey, project it, and stop, start or reconnect
+// it.
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { act, type Step, type StepPreview, type StepProgress, type WriteStepSpec } from '../engine/step.ts'
 import { getBrokerStatus } from '../judgement/brokers/status.ts'
@@ -13,7 +14,8 @@ export const isBrokerUp = (now: Survey, broker: number): boolean => getBrokerSta
 /** null: the node or its state could not be read. */
 export const getNodeState = (node: ClusterNode | undefined) => (node === undefined ? null : valueOr(node.state, null))
 
-export const listNodeVolumes = (now: Survey, name: string): readonly NodeVolume[] => findNodeByName(now, name)?.volumes ?? []
+export const listNodeVolumes = (now: Survey, name: string): readonly NodeVolume[] =>
+  findNodeByName(now, name)?.volumes ?? []
 
 /** null: its state or its incarnation could not be read. */
 export const observeNode = (now: Survey, name: string) => {
@@ -37,7 +39,11 @@ export const withNodeStopped = (now: Survey, name: string, state: 'stopped' | 'p
   projectNode(now, name, { state: known(state, 'projected'), uid: known(null, 'projected') })
 
 export const withNodeRunning = (now: Survey, name: string): Survey =>
-  projectNode(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected'), waiting: known(null, 'projected') })
+  projectNode(now, name, {
+    state: known('running', 'projected'),
+    uid: known('projected', 'projected'),
+    waiting: known(null, 'projected'),
+  })
 
 export const withVolumesChanged = (now: Survey, name: string, change: (volume: NodeVolume) => NodeVolume): Survey =>
   projectNode(now, name, { volumes: listNodeVolumes(now, name).map(change) })
@@ -49,25 +55,38 @@ export interface NodeTarget {
 }
 
 /** The builder adds the action and its command, and the fields in `Given`. */
-type NodeStepSpec<T, Given extends keyof WriteStepSpec<T>> = Omit<WriteStepSpec<T>, 'effect' | 'preview' | 'act' | Given> & {
+type NodeStepSpec<T, Given extends keyof WriteStepSpec<T>> = Omit<
+  WriteStepSpec<T>,
+  'effect' | 'preview' | 'act' | Given
+> & {
   readonly describe: (target: T) => Omit<StepPreview, 'commands'>
 } & NoOptionalFields<T>
 
 const checkIncarnationEnded = (now: Survey, { member, uid }: NodeTarget): StepProgress => {
   const observed = observeNode(now, member)
   if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
-  return observed.uid === uid ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
+  return observed.uid === uid
+    ? { state: 'not-started', detail: `${member} still runs` }
+    : { state: 'done', detail: `${member} no longer runs` }
 }
 
-/** By default the step is done when the incarnation of its target has ended. `expect` gets the survey in which the node is stopped. */
+/**
+ * By default the step is done when the incarnation of its target has ended. `expect` gets the survey in which the node
+ * is stopped.
+ */
 export const buildStopStep = <T extends NodeTarget>(
-  spec: NodeStepSpec<T, 'done' | 'expect'> & { readonly stop: Parameters<PlatformWriter['stop']>[1] } & Partial<Pick<WriteStepSpec<T>, 'done' | 'expect'>>,
+  spec: NodeStepSpec<T, 'done' | 'expect'> & { readonly stop: Parameters<PlatformWriter['stop']>[1] } & Partial<
+      Pick<WriteStepSpec<T>, 'done' | 'expect'>
+    >,
 ): Step =>
   act<T>({
     ...spec,
     effect: 'stop',
     challenge: ({ member }) => member,
-    preview: (target, commands) => ({ ...spec.describe(target), commands: [commands.stop(target.member, spec.stop.grace)] }),
+    preview: (target, commands) => ({
+      ...spec.describe(target),
+      commands: [commands.stop(target.member, spec.stop.grace)],
+    }),
     act: (world, { member, uid }, signal) => world.change.platform.stop({ name: member, uid }, spec.stop, signal),
     expect: (now, target) => {
       const stopped = withNodeStopped(now, target.member)
@@ -77,7 +96,9 @@ export const buildStopStep = <T extends NodeTarget>(
   })
 
 /** Starts a node that does not run. */
-export const buildStartStep = <T extends { readonly member: string }>(spec: NodeStepSpec<T, never> & { readonly onStart: (target: T) => void }): Step =>
+export const buildStartStep = <T extends { readonly member: string }>(
+  spec: NodeStepSpec<T, never> & { readonly onStart: (target: T) => void },
+): Step =>
   act<T>({
     ...spec,
     effect: 'restart',
@@ -99,6 +120,8 @@ export const buildReconnectStep = <T extends NodeTarget>(spec: NodeStepSpec<T, n
     done: (now, target) => {
       const waiting = findNodeByName(now, target.member)?.waiting
       if (waiting?.known !== true) return { state: 'unknown', detail: `${target.member} could not be read` }
-      return waiting.value?.reason === 'NoNetwork' ? { state: 'not-started', detail: waiting.value.message } : spec.done(now, target)
+      return waiting.value?.reason === 'NoNetwork'
+        ? { state: 'not-started', detail: waiting.value.message }
+        : spec.done(now, target)
     },
   })

@@ -1,4 +1,5 @@
-// How steps read again. One bad survey must not end a recovery: a node that is just starting, stopping or voting does not answer for a few seconds.
+// How steps read again. One bad survey must not end a recovery: a node that is just starting, stopping or voting does
+// not answer for a few seconds.
 import type { NoOptionalFields } from '../engine/journal-values.ts'
 import { type Decision, decide, type ReadStepSpec, type StepResolution } from '../engine/step.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
@@ -17,7 +18,10 @@ interface SurveyUntilOptions extends Partial<Omit<PollOptions<Survey>, 'until' |
   readonly every?: Millis
 }
 
-/** Takes surveys until one is good enough or a limit is reached, and returns the last. A dry run has only one survey, so the same one again ends the wait. */
+/**
+ * Takes surveys until one is good enough or a limit is reached, and returns the last. A dry run has only one survey, so
+ * the same one again ends the wait.
+ */
 export const surveyUntil = async (
   world: Pick<ReadWorld, 'clock' | 'survey'>,
   isEnough: (now: Survey) => boolean | Promise<boolean>,
@@ -36,13 +40,18 @@ export const surveyUntil = async (
 type SurveyResolver<T> = (now: Survey, world: ReadWorld) => StepResolution<T> | Promise<StepResolution<T>>
 
 /** Takes new surveys while the result is `unknown`, by default for 20 s. */
-export const retryWhileUnknown = async <T>(world: ReadWorld, resolve: SurveyResolver<T>, options: SurveyUntilOptions = {}): Promise<StepResolution<T>> => {
+export const retryWhileUnknown = async <T>(
+  world: ReadWorld,
+  resolve: SurveyResolver<T>,
+  options: SurveyUntilOptions = {},
+): Promise<StepResolution<T>> => {
   let resolution: StepResolution<T> = { unknown: 'no survey was taken' }
   const isResolved = async (now: Survey) => {
     resolution = await resolve(now, world)
     return !('unknown' in resolution)
   }
-  const onWait = () => 'unknown' in resolution && world.reportProgress({ detail: `looking again: ${resolution.unknown}` })
+  const onWait = () =>
+    'unknown' in resolution && world.reportProgress({ detail: `looking again: ${resolution.unknown}` })
   await surveyUntil(world, isResolved, { timeout: seconds(20), ...options, onWait })
   return resolution
 }
@@ -71,7 +80,11 @@ export const decideIncident = <T>(spec: IncidentSpec<T> & NoOptionalFields<T>): 
 }
 
 /** Ends at the timeout, even if the port ignores its signal. */
-export const callWithin = async <T>(clock: Pick<Clock, 'deadline'>, timeout: Millis, call: (signal: AbortSignal) => Promise<T>): Promise<T> => {
+export const callWithin = async <T>(
+  clock: Pick<Clock, 'deadline'>,
+  timeout: Millis,
+  call: (signal: AbortSignal) => Promise<T>,
+): Promise<T> => {
   const signal = clock.deadline(timeout)
   return raceAbort(call(signal), signal)
 }

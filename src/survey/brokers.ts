@@ -22,21 +22,28 @@ export interface BrokerSources {
   readonly logDirs: ReadonlyMap<number, Known<readonly LogDir[]>>
   /** Brokers that the KRaft controllers report as alive, if no broker answers; null: not asked. */
   readonly unfenced: Known<readonly number[]> | null
-  /** Recorded partitions, for their replica lists: if no broker answers Metadata and no node shows the owner of its disk, these name the expected brokers. */
+  /**
+   * Recorded partitions, for their replica lists: if no broker answers Metadata and no node shows the owner of its
+   * disk, these name the expected brokers.
+   */
   readonly recorded: Known<PartitionTable>
 }
 
 const getRegistrations = ({ registrations }: Pick<BrokerSources, 'registrations'>): readonly BrokerRegistration[] =>
   registrations?.known ? registrations.value : []
-const getListedBrokers = ({ metadata }: Pick<BrokerSources, 'metadata'>): MetadataView['brokers'] => (metadata.known ? metadata.value.brokers : [])
+const getListedBrokers = ({ metadata }: Pick<BrokerSources, 'metadata'>): MetadataView['brokers'] =>
+  metadata.known ? metadata.value.brokers : []
 
-const findRegistration = (id: number, sources: BrokerSources) => getRegistrations(sources).find((registration) => registration.id === id)
-const findListedBroker = (id: number, sources: BrokerSources) => getListedBrokers(sources).find((broker) => broker.id === id)
+const findRegistration = (id: number, sources: BrokerSources) =>
+  getRegistrations(sources).find((registration) => registration.id === id)
+const findListedBroker = (id: number, sources: BrokerSources) =>
+  getListedBrokers(sources).find((broker) => broker.id === id)
 
 /** Ids from nodes, registrations, Metadata and replica lists. Unknown only if none of them could be read. */
 const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
   const { members: nodes, metadata, registrations, recorded } = sources
-  if (!nodes.known && !metadata.known && registrations?.known !== true && !recorded.known) return unknown(nodes.why, `${nodes.by}, ${metadata.by}`)
+  if (!nodes.known && !metadata.known && registrations?.known !== true && !recorded.known)
+    return unknown(nodes.why, `${nodes.by}, ${metadata.by}`)
   const ids = unique([
     ...listKnownValues(filterNodesByRole(nodes, 'broker').map(({ id }) => id)),
     ...[...getRegistrations(sources), ...getListedBrokers(sources)].map(({ id }) => id),
@@ -44,16 +51,24 @@ const collectBrokerIds = (sources: BrokerSources): Known<readonly number[]> => {
     ...(recorded.known ? recorded.value.hosts() : []),
   ])
   const sorted = ids.filter((id) => id >= 0).sort((a, b) => a - b)
-  return known(sorted, [nodes, metadata, registrations, recorded].flatMap((source) => (source?.known ? [source.by] : [])).join(', '))
+  return known(
+    sorted,
+    [nodes, metadata, registrations, recorded].flatMap((source) => (source?.known ? [source.by] : [])).join(', '),
+  )
 }
 
 /** Advertised addresses, from the registration and from Metadata. */
 const listAdvertisedAddresses = (id: number, sources: BrokerSources): readonly string[] =>
   unique(compact([findListedBroker(id, sources)?.endpoint, ...(findRegistration(id, sources)?.endpoints ?? [])]))
 
-const joinNames = (nodes: readonly ClusterNode[], separator: string): string => nodes.map(({ name }) => name).join(separator)
+const joinNames = (nodes: readonly ClusterNode[], separator: string): string =>
+  nodes.map(({ name }) => name).join(separator)
 
-const matchBrokerToNode = (id: number, endpoints: readonly string[], nodes: Known<readonly ClusterNode[]>): Known<string> => {
+const matchBrokerToNode = (
+  id: number,
+  endpoints: readonly string[],
+  nodes: Known<readonly ClusterNode[]>,
+): Known<string> => {
   if (!nodes.known) return unknown(nodes.why, nodes.by)
   const all = filterNodesByRole(nodes, 'broker')
   const byId = all.filter((node) => isKnownAs(node.id, id))
@@ -64,24 +79,45 @@ const matchBrokerToNode = (id: number, endpoints: readonly string[], nodes: Know
   if (byId.length > 1) return unknown(`${joinNames(byId, ' and ')} both have broker id ${id}`, nodes.by)
   if (owner !== undefined) {
     if (byAddress.length === 0 || byAddress.includes(owner)) return known(owner.name, owner.id.by)
-    return unknown(`its disk belongs to ${owner.name}, but it advertises ${advertised}, the address of ${joinNames(byAddress, ', ')}`, nodes.by)
+    return unknown(
+      `its disk belongs to ${owner.name}, but it advertises ${advertised}, ` +
+        `the address of ${joinNames(byAddress, ', ')}`,
+      nodes.by,
+    )
   }
   if (listener === undefined) return unknown('no node has its id or listens at its advertised address', nodes.by)
-  if (byAddress.length > 1) return unknown(`${joinNames(byAddress, ' and ')} both listen at its advertised address`, nodes.by)
-  if (listener.id.known) return unknown(`the broker advertises ${advertised}, but ${listener.name} has broker id ${listener.id.value}`, nodes.by)
+  if (byAddress.length > 1)
+    return unknown(`${joinNames(byAddress, ' and ')} both listen at its advertised address`, nodes.by)
+  if (listener.id.known)
+    return unknown(
+      `the broker advertises ${advertised}, but ${listener.name} has broker id ${listener.id.value}`,
+      nodes.by,
+    )
   return known(listener.name, `advertised ${advertised}`)
 }
 
-/** On most platforms ids and node names have a fixed distance (pod kafka-2 is broker 3). The distance of the other brokers must also fit this one. */
+/**
+ * On most platforms ids and node names have a fixed distance (pod kafka-2 is broker 3). The distance of the other
+ * brokers must also fit this one.
+ */
 const fitsOrdinalOffset = (id: number, name: string, matched: ReadonlyMap<number, string>): boolean => {
-  const offsets = new Set([...matched].map(([each, node]) => each - parsePodOrdinal(node)).filter((offset) => !Number.isNaN(offset)))
+  const offsets = new Set(
+    [...matched].map(([each, node]) => each - parsePodOrdinal(node)).filter((offset) => !Number.isNaN(offset)),
+  )
   const own = id - parsePodOrdinal(name)
   return offsets.size === 0 || Number.isNaN(own) || (offsets.size === 1 && offsets.has(own))
 }
 
-/** The only broker and the only node that are left belong together, because a deleted pod can no longer report its id. */
-const matchByElimination = (matches: ReadonlyMap<number, Known<string>>, nodes: Known<readonly ClusterNode[]>): ReadonlyMap<number, Known<string>> => {
-  const matched = new Map([...matches].flatMap(([id, match]): [number, string][] => (match.known ? [[id, match.value]] : [])))
+/**
+ * The only broker and the only node that are left belong together, because a deleted pod can no longer report its id.
+ */
+const matchByElimination = (
+  matches: ReadonlyMap<number, Known<string>>,
+  nodes: Known<readonly ClusterNode[]>,
+): ReadonlyMap<number, Known<string>> => {
+  const matched = new Map(
+    [...matches].flatMap(([id, match]): [number, string][] => (match.known ? [[id, match.value]] : [])),
+  )
   const taken = new Set(matched.values())
   const left = filterNodesByRole(nodes, 'broker').filter((node) => !taken.has(node.name))
   const [id, ...others] = [...matches.keys()].filter((each) => !matched.has(each))
@@ -90,15 +126,21 @@ const matchByElimination = (matches: ReadonlyMap<number, Known<string>>, nodes: 
   const [node, ...more] = expected.length > 0 ? expected : left
   if (id === undefined || others.length > 0 || node === undefined || more.length > 0 || node.id.known) return matches
   if (!fitsOrdinalOffset(id, node.name, matched)) return matches
-  return new Map([...matches, [id, known(node.name, `the only unmatched node; broker ${id} is the only unmatched broker`)]])
+  return new Map([
+    ...matches,
+    [id, known(node.name, `the only unmatched node; broker ${id} is the only unmatched broker`)],
+  ])
 }
 
 const matchBrokersToNodes = (ids: readonly number[], sources: BrokerSources): ReadonlyMap<number, Known<string>> =>
-  matchByElimination(new Map(ids.map((id) => [id, matchBrokerToNode(id, listAdvertisedAddresses(id, sources), sources.members)])), sources.members)
+  matchByElimination(
+    new Map(ids.map((id) => [id, matchBrokerToNode(id, listAdvertisedAddresses(id, sources), sources.members)])),
+    sources.members,
+  )
 
 /**
- * In an ISR with other replicas: the controller removes a fenced broker from every ISR (ReplicationControlManager), so this one is alive.
- * The last replica of an ISR stays in it, dead or not.
+ * In an ISR with other replicas: the controller removes a fenced broker from every ISR (ReplicationControlManager), so
+ * this one is alive. The last replica of an ISR stays in it, dead or not.
  */
 const isInSharedIsr = (id: number, table: PartitionTable): boolean => {
   for (const { isr } of table.rows()) if (isr.length > 1 && isr.includes(id)) return true
@@ -106,13 +148,14 @@ const isInSharedIsr = (id: number, table: PartitionTable): boolean => {
 }
 
 /**
- * ZooKeeper reports registrations only while it has a quorum. In KRaft, Metadata lists only unfenced brokers (KIP-631), and only those that
- * have the listener through which kdr asks (KRaftMetadataCache.getAliveBrokerNodes).
+ * ZooKeeper reports registrations only while it has a quorum. In KRaft, Metadata lists only unfenced brokers (KIP-631),
+ * and only those that have the listener through which kdr asks (KRaftMetadataCache.getAliveBrokerNodes).
  */
 const checkRegistered = (id: number, sources: BrokerSources, refusedPing: BrokerPing | undefined): Known<boolean> => {
   const { quorum, registrations, metadata, unfenced } = sources
   if (!isKnownTrue(quorum)) return unknown(quorum.known ? 'the quorum is lost' : quorum.why, quorum.by)
-  if (registrations !== null) return mapKnown(registrations, (all) => all.some((registration) => registration.id === id))
+  if (registrations !== null)
+    return mapKnown(registrations, (all) => all.some((registration) => registration.id === id))
   if (!metadata.known) return unfenced === null ? metadata : mapKnown(unfenced, (ids) => ids.includes(id))
   if (metadata.value.brokers.some((broker) => broker.id === id)) return known(true, metadata.by)
   if (sources.quick !== true && isInSharedIsr(id, metadata.value.partitions))
@@ -120,11 +163,20 @@ const checkRegistered = (id: number, sources: BrokerSources, refusedPing: Broker
   return refusedPing === undefined ? known(false, metadata.by) : unknownAfterRefusedLogin(refusedPing)
 }
 
-/** Whether a broker answers that Metadata does not list. It has just started, or it lacks the listener that kdr uses: then only ISRs show that it is registered. */
-export const hasUnlistedLiveBroker = (nodes: Known<readonly ClusterNode[]>, { brokers }: MetadataView, pings: readonly BrokerPing[]): boolean =>
+/**
+ * Whether a broker answers that Metadata does not list. It has just started, or it lacks the listener that kdr uses:
+ * then only ISRs show that it is registered.
+ */
+export const hasUnlistedLiveBroker = (
+  nodes: Known<readonly ClusterNode[]>,
+  { brokers }: MetadataView,
+  pings: readonly BrokerPing[],
+): boolean =>
   filterNodesByRole(nodes, 'broker').some(
     ({ id, addresses }) =>
-      id.known && !brokers.some((broker) => broker.id === id.value) && pings.some(({ endpoint, answer }) => answer === 'ready' && addresses.includes(endpoint)),
+      id.known &&
+      !brokers.some((broker) => broker.id === id.value) &&
+      pings.some(({ endpoint, answer }) => answer === 'ready' && addresses.includes(endpoint)),
   )
 
 const unknownAfterRefusedLogin = ({ endpoint, detail }: BrokerPing, hint?: string): Known<never> =>
@@ -138,13 +190,25 @@ const checkReachable = (own: readonly BrokerPing[], other: BrokerPing | undefine
   const ready = own.find((ping) => ping.answer === 'ready' && ping.loginRefused !== true)
   if (ready !== undefined) return known(true, `ApiVersions from ${ready.endpoint}`)
   const refusedPing = own.find((ping) => ping.loginRefused === true)
-  if (refusedPing !== undefined) return unknownAfterRefusedLogin(refusedPing, 'in kafka.bootstrap, name a listener that every broker has, with its login')
-  if (own.length === 0) return unknown(other === undefined ? 'its address is not known' : `broker ${other.id} answers at ${other.endpoint}`, 'ApiVersions')
+  if (refusedPing !== undefined)
+    return unknownAfterRefusedLogin(
+      refusedPing,
+      'in kafka.bootstrap, name a listener that every broker has, with its login',
+    )
+  if (own.length === 0)
+    return unknown(
+      other === undefined ? 'its address is not known' : `broker ${other.id} answers at ${other.endpoint}`,
+      'ApiVersions',
+    )
   const silent = own.find((ping) => ping.answer === 'silent')
-  return silent === undefined ? known(false, `connection to ${own.map((ping) => ping.endpoint).join(', ')}`) : unknownAfterSilence(silent)
+  return silent === undefined
+    ? known(false, `connection to ${own.map((ping) => ping.endpoint).join(', ')}`)
+    : unknownAfterSilence(silent)
 }
 
-/** Whether clients reach the broker at its advertised address. An answer at its node's own address does not help them. */
+/**
+ * Whether clients reach the broker at its advertised address. An answer at its node's own address does not help them.
+ */
 const checkAdvertised = (id: number, sources: BrokerSources): Known<boolean> | null => {
   const endpoint = findListedBroker(id, sources)?.endpoint
   const ping = sources.pings.find((one) => one.endpoint === endpoint)
@@ -155,23 +219,35 @@ const checkAdvertised = (id: number, sources: BrokerSources): Known<boolean> | n
   return ping.answer === 'refused' ? known(false, `connection to ${endpoint}`) : unknownAfterSilence(ping)
 }
 
-/** Changes with every start: ZooKeeper's czxid of the registration, in KRaft the start time of the registered process. */
-const findIncarnation = (id: number, registered: Known<boolean>, node: ClusterNode | undefined, sources: BrokerSources): Known<bigint> => {
+/**
+ * Changes with every start: ZooKeeper's czxid of the registration, in KRaft the start time of the registered process.
+ */
+const findIncarnation = (
+  id: number,
+  registered: Known<boolean>,
+  node: ClusterNode | undefined,
+  sources: BrokerSources,
+): Known<bigint> => {
   if (!isKnownTrue(registered)) return unknown('the broker may not be registered', registered.by)
   if (sources.registrations !== null) {
     const registration = findRegistration(id, sources)
-    return registration === undefined ? unknown('its registration was not read', registered.by) : known(registration.czxid, `czxid of /brokers/ids/${id}`)
+    return registration === undefined
+      ? unknown('its registration was not read', registered.by)
+      : known(registration.czxid, `czxid of /brokers/ids/${id}`)
   }
   if (node === undefined) return unknown('its node could not be read', registered.by)
   const { startedAt } = node
   if (!startedAt.known) return unknown(startedAt.why, startedAt.by)
-  return startedAt.value === null ? unknown('its process does not run', startedAt.by) : known(BigInt(Math.trunc(startedAt.value)), startedAt.by)
+  return startedAt.value === null
+    ? unknown('its process does not run', startedAt.by)
+    : known(BigInt(Math.trunc(startedAt.value)), startedAt.by)
 }
 
 const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): SurveyedBroker => {
   const endpoints = listAdvertisedAddresses(id, sources)
   const node = filterNodesByRole(sources.members, 'broker').find(({ name }) => isKnownAs(match, name))
-  const isAtOwnAddress = ({ endpoint }: BrokerPing) => endpoints.includes(endpoint) || node?.addresses.includes(endpoint) === true
+  const isAtOwnAddress = ({ endpoint }: BrokerPing) =>
+    endpoints.includes(endpoint) || node?.addresses.includes(endpoint) === true
   const own = sources.pings.filter((ping) => ping.id === id || (ping.id === null && isAtOwnAddress(ping)))
   const other = sources.pings.find((ping) => ping.id !== null && ping.id !== id && isAtOwnAddress(ping))
   const refusedPing = own.find((ping) => ping.loginRefused === true)
@@ -195,11 +271,18 @@ const buildBroker = (id: number, match: Known<string>, sources: BrokerSources): 
 }
 
 export const buildSurveyedBrokers = (sources: BrokerSources): Known<readonly SurveyedBroker[]> =>
-  mapKnown(collectBrokerIds(sources), (ids) => [...matchBrokersToNodes(ids, sources)].map(([id, match]) => buildBroker(id, match, sources)))
+  mapKnown(collectBrokerIds(sources), (ids) =>
+    [...matchBrokersToNodes(ids, sources)].map(([id, match]) => buildBroker(id, match, sources)),
+  )
 
 /** Advertised addresses: endpoints to connect to in addition to those of `listBrokerNodeAddresses`. */
-export const listAdvertisedEndpoints = (sources: Pick<BrokerSources, 'metadata' | 'registrations'>): readonly string[] =>
-  unique([...getListedBrokers(sources).map(({ endpoint }) => endpoint), ...getRegistrations(sources).flatMap(({ endpoints }) => endpoints)])
+export const listAdvertisedEndpoints = (
+  sources: Pick<BrokerSources, 'metadata' | 'registrations'>,
+): readonly string[] =>
+  unique([
+    ...getListedBrokers(sources).map(({ endpoint }) => endpoint),
+    ...getRegistrations(sources).flatMap(({ endpoints }) => endpoints),
+  ])
 
 /** The addresses of broker nodes, with the first of their names. */
 export const listBrokerNodeAddresses = (nodes: Known<readonly ClusterNode[]>): readonly string[] =>

@@ -44,12 +44,20 @@ type ContentsPorts = Pick<ReadPorts, 'kafka' | 'backup'>
 
 const UNANSWERED_OFFSET = unknown<never>('no answer', 'ListOffsets')
 
-const toExtent = (start: Known<bigint> = UNANSWERED_OFFSET, end: Known<bigint> = UNANSWERED_OFFSET): Known<OffsetExtent> =>
-  start.known ? mapKnown(end, (value) => ({ start: start.value, end: value })) : start
+const toExtent = (
+  start: Known<bigint> = UNANSWERED_OFFSET,
+  end: Known<bigint> = UNANSWERED_OFFSET,
+): Known<OffsetExtent> => (start.known ? mapKnown(end, (value) => ({ start: start.value, end: value })) : start)
 
 /** For all partitions of these topics, in order. */
-const readExtents = async ({ kafka }: ContentsPorts, topics: readonly TopicMetadata[], signal: AbortSignal): Promise<readonly Known<OffsetExtent>[]> => {
-  const all = topics.flatMap(({ name, partitions }) => partitions.map(({ partition, leader }) => ({ topic: name, partition, leader })))
+const readExtents = async (
+  { kafka }: ContentsPorts,
+  topics: readonly TopicMetadata[],
+  signal: AbortSignal,
+): Promise<readonly Known<OffsetExtent>[]> => {
+  const all = topics.flatMap(({ name, partitions }) =>
+    partitions.map(({ partition, leader }) => ({ topic: name, partition, leader })),
+  )
   const listOffsets = createLeaderOffsetReader(kafka, signal)
   const extents: Known<OffsetExtent>[] = []
   for (const at of inChunks(all, LIST_OFFSETS_CHUNK_SIZE)) {
@@ -59,7 +67,10 @@ const readExtents = async ({ kafka }: ContentsPorts, topics: readonly TopicMetad
   return extents
 }
 
-/** `topicNames`: the topics to read, as far as they exist; null: all. `onPartitionCount` is called before kdr asks about their partitions. */
+/**
+ * `topicNames`: the topics to read, as far as they exist; null: all. `onPartitionCount` is called before kdr asks about
+ * their partitions.
+ */
 export const readClusterContents = async (
   ports: ContentsPorts,
   topicNames: readonly string[] | null,
@@ -86,7 +97,8 @@ export const readClusterContents = async (
     next += partitions.length
   }
   const answers = [...defaults.values()]
-  const readable = answers.find((answer) => answer.known) ?? answers[0] ?? unknown('no broker answers', 'DescribeConfigs')
+  const readable =
+    answers.find((answer) => answer.known) ?? answers[0] ?? unknown('no broker answers', 'DescribeConfigs')
   return { brokers: brokers.length, topics: contents, complete, defaults: readable }
 }
 
@@ -95,12 +107,22 @@ const toGroupContents = ({ state, offsets }: GroupOffsets): GroupContents => ({
   offsets: new PartitionMap(offsets.map((row) => [row, { offset: row.offset, metadata: row.metadata }])),
 })
 
-const toKeySet = <T>(items: Known<readonly T[]>, toKeys: (item: T) => string | readonly string[]): Known<ReadonlySet<string>> =>
-  mapKnown(items, (all) => new Set(all.flatMap(toKeys)))
+const toKeySet = <T>(
+  items: Known<readonly T[]>,
+  toKeys: (item: T) => string | readonly string[],
+): Known<ReadonlySet<string>> => mapKnown(items, (all) => new Set(all.flatMap(toKeys)))
 
-export const readAccessAndGroups = async ({ backup }: Pick<ReadPorts, 'backup'>, signal: AbortSignal): Promise<AccessAndGroups> => {
-  const orUnknown = async <T>(read: Promise<Known<T>>, by: string): Promise<Known<T>> => read.catch((error: unknown) => unknown(errorMessage(error), by))
-  const readGroups = async () => known(new Map((await backup.groupOffsets(null, signal)).map((each) => [each.group, toGroupContents(each)])), 'OffsetFetch')
+export const readAccessAndGroups = async (
+  { backup }: Pick<ReadPorts, 'backup'>,
+  signal: AbortSignal,
+): Promise<AccessAndGroups> => {
+  const orUnknown = async <T>(read: Promise<Known<T>>, by: string): Promise<Known<T>> =>
+    read.catch((error: unknown) => unknown(errorMessage(error), by))
+  const readGroups = async () =>
+    known(
+      new Map((await backup.groupOffsets(null, signal)).map((each) => [each.group, toGroupContents(each)])),
+      'OffsetFetch',
+    )
   const [acls, quotas, users, settings, groups] = await Promise.all([
     backup.acls(signal),
     backup.quotas(signal),
@@ -112,22 +134,35 @@ export const readAccessAndGroups = async ({ backup }: Pick<ReadPorts, 'backup'>,
     acls: toKeySet(acls, toAclKey),
     quotas: toKeySet(quotas, toQuotaKeys),
     users: toKeySet(users, ({ user, mechanisms }) => mechanisms.map((each) => toScramUserKey(user, each))),
-    settings: toKeySet(settings, ({ broker, configs }) => Object.entries(configs).map(([key, value]) => toBrokerSettingKey(broker, key, value))),
+    settings: toKeySet(settings, ({ broker, configs }) =>
+      Object.entries(configs).map(([key, value]) => toBrokerSettingKey(broker, key, value)),
+    ),
     groups,
   }
 }
 
 /** Reads the committed offsets first: a group that reads on never looks as if it were beyond the end. */
-export const readGroupProgress = async ({ backup, kafka }: Pick<ReadPorts, 'backup' | 'kafka'>, signal: AbortSignal): Promise<readonly GroupProgress[]> => {
+export const readGroupProgress = async (
+  { backup, kafka }: Pick<ReadPorts, 'backup' | 'kafka'>,
+  signal: AbortSignal,
+): Promise<readonly GroupProgress[]> => {
   const groups = await backup.groupOffsets(null, signal)
   const partitions = new Map(
-    groups.flatMap(({ offsets }) => offsets.map(({ topic, partition }) => [formatPartition({ topic, partition }), { topic, partition }])),
+    groups.flatMap(({ offsets }) =>
+      offsets.map(({ topic, partition }) => [formatPartition({ topic, partition }), { topic, partition }]),
+    ),
   )
-  const answers = partitions.size === 0 ? [] : await kafka.offsets({ ask: 'high-watermark' }, [...partitions.values()], signal)
+  const answers =
+    partitions.size === 0 ? [] : await kafka.offsets({ ask: 'high-watermark' }, [...partitions.values()], signal)
   const ends = new PartitionMap(answers.map((answer) => [answer, valueOr(answer.offset, null)]))
   return groups.map(({ group, state, offsets }) => ({
     group,
     state,
-    partitions: offsets.map(({ topic, partition, offset }) => ({ topic, partition, committed: offset, end: ends.get({ topic, partition }) ?? null })),
+    partitions: offsets.map(({ topic, partition, offset }) => ({
+      topic,
+      partition,
+      committed: offset,
+      end: ends.get({ topic, partition }) ?? null,
+    })),
   }))
 }

@@ -5,37 +5,74 @@ import { type ClusterNode, filterNodesByRole, isNodeDown, type TargetIdentity } 
 import { type ConnectWorker, type LogDir, NOT_ASKED_REASON, type Survey } from '../model/survey.ts'
 import { awaitedLater, mapConcurrently } from '../ports/async.ts'
 import type { BrokerPing, ControllerMetadata, MetadataView } from '../ports/kafka.ts'
-import { type BrokerSources, buildSurveyedBrokers, hasUnlistedLiveBroker, listAdvertisedEndpoints, listBrokerNodeAddresses } from './brokers.ts'
+import {
+  type BrokerSources,
+  buildSurveyedBrokers,
+  hasUnlistedLiveBroker,
+  listAdvertisedEndpoints,
+  listBrokerNodeAddresses,
+} from './brokers.ts'
 import { readControllerLog, readKraft } from './kraft.ts'
-import { buildPartitionTable, readFullMetadata, readLeaderlessStates, readZnodePartitionTable, toControllerPartitionTable } from './partitions.ts'
+import {
+  buildPartitionTable,
+  readFullMetadata,
+  readLeaderlessStates,
+  readZnodePartitionTable,
+  toControllerPartitionTable,
+} from './partitions.ts'
 import { checkZooKeeperConsistency } from './quorum-consistency.ts'
 import { type RequestWave, readAspect, readInWave, readKnown, type SurveyContext, unknownNotAsked } from './requests.ts'
 import { buildZooKeeperView, readZooKeeper, resolveZooKeeperAddresses } from './zookeeper.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
-/** The configured addresses, otherwise those of the platform's workers. kdr does not ask a worker that does not run. `url` null: not known. */
-const listConnectWorkers = (urls: readonly string[] | null, nodes: Known<readonly ClusterNode[]>): readonly { member: string; url: string | null }[] =>
+/**
+ * The configured addresses, otherwise those of the platform's workers. kdr does not ask a worker that does not run.
+ * `url` null: not known.
+ */
+const listConnectWorkers = (
+  urls: readonly string[] | null,
+  nodes: Known<readonly ClusterNode[]>,
+): readonly { member: string; url: string | null }[] =>
   urls?.map((url) => ({ member: url, url })) ??
   filterNodesByRole(nodes, 'connect')
     .filter((node) => !isNodeDown(node))
-    .map(({ name, addresses: [address] }) => ({ member: name, url: address === undefined ? null : `http://${address}` }))
+    .map(({ name, addresses: [address] }) => ({
+      member: name,
+      url: address === undefined ? null : `http://${address}`,
+    }))
 
-/** Asks every worker, so that one which does not answer shows up. Without nodes and addresses it is not known whether there is a Connect. */
-const readConnect = async (context: SurveyContext, listing: Promise<Known<readonly ClusterNode[]>>): Promise<Survey['connect']> => {
+/**
+ * Asks every worker, so that one which does not answer shows up. Without nodes and addresses it is not known whether
+ * there is a Connect.
+ */
+const readConnect = async (
+  context: SurveyContext,
+  listing: Promise<Known<readonly ClusterNode[]>>,
+): Promise<Survey['connect']> => {
   const { connect } = context.ports
   if (connect === null) return known(null, 'configuration')
   const nodes = await listing
   const urls = context.settings.connect ?? null
   if (urls === null && !nodes.known) return nodes
   const timeout = context.timeLeft('second')
-  const workers = await mapConcurrently(listConnectWorkers(urls, nodes), 8, async ({ member, url }): Promise<ConnectWorker> => {
-    if (url === null) return { member, connectors: unknown('its address is not known', 'platform') }
-    return { member, connectors: await readKnown(context, timeout, `GET ${url}/connectors`, (signal) => connect.connectors(url, signal)) }
-  })
+  const workers = await mapConcurrently(
+    listConnectWorkers(urls, nodes),
+    8,
+    async ({ member, url }): Promise<ConnectWorker> => {
+      if (url === null) return { member, connectors: unknown('its address is not known', 'platform') }
+      return {
+        member,
+        connectors: await readKnown(context, timeout, `GET ${url}/connectors`, (signal) =>
+          connect.connectors(url, signal),
+        ),
+      }
+    },
+  )
   return known(workers, 'Connect')
 }
 
-export interface DiscoveryResult extends Pick<Survey, 'target' | 'members' | 'coordination' | 'reassigning' | 'groups' | 'connect'> {
+export interface DiscoveryResult
+  extends Pick<Survey, 'target' | 'members' | 'coordination' | 'reassigning' | 'groups' | 'connect'> {
   readonly metadata: Known<MetadataView>
   readonly zookeeper: ZooKeeperResponses | null
   readonly earlyPings: Promise<readonly BrokerPing[]>
@@ -65,7 +102,13 @@ const readCoordination = async (
   const zookeeper = await readZooKeeper(context, zk, addresses, context.timeLeft('first'), { members, clusterId })
   const view = buildZooKeeperView(zookeeper, addresses, members)
   const served = isKnownTrue(view.quorum) ? valueOr(await metadata, null) : null
-  return { coordination: known(served === null ? view : await checkZooKeeperConsistency(context, zk, view, zookeeper.topics, served), 'ZooKeeper'), zookeeper }
+  return {
+    coordination: known(
+      served === null ? view : await checkZooKeeperConsistency(context, zk, view, zookeeper.topics, served),
+      'ZooKeeper',
+    ),
+    zookeeper,
+  }
 }
 
 const readTargetIdentity = async (context: SurveyContext): Promise<TargetIdentity> => {
@@ -75,7 +118,11 @@ const readTargetIdentity = async (context: SurveyContext): Promise<TargetIdentit
   return result.known ? result.value : (context.base?.target ?? { platform: platform.kind, cluster: '', identity: '' })
 }
 
-const readPings = async (context: SurveyContext, endpoints: readonly string[], wave: RequestWave): Promise<readonly BrokerPing[]> => {
+const readPings = async (
+  context: SurveyContext,
+  endpoints: readonly string[],
+  wave: RequestWave,
+): Promise<readonly BrokerPing[]> => {
   if (endpoints.length === 0 || !context.wants('brokers')) return []
   const pings = await readInWave(context, wave, 'ApiVersions', (signal) => context.ports.kafka.ping(endpoints, signal))
   if (pings.known) return pings.value
@@ -83,12 +130,20 @@ const readPings = async (context: SurveyContext, endpoints: readonly string[], w
 }
 
 /** Asked as soon as Metadata has named the brokers. */
-const readLogDirs = async (context: SurveyContext, pendingMetadata: Promise<Known<MetadataView>>): Promise<BrokerSources['logDirs']> => {
-  if (!context.wants('log-dirs')) return new Map((context.base?.brokers.known ? context.base.brokers.value : []).map((broker) => [broker.id, broker.logDirs]))
+const readLogDirs = async (
+  context: SurveyContext,
+  pendingMetadata: Promise<Known<MetadataView>>,
+): Promise<BrokerSources['logDirs']> => {
+  if (!context.wants('log-dirs'))
+    return new Map(
+      (context.base?.brokers.known ? context.base.brokers.value : []).map((broker) => [broker.id, broker.logDirs]),
+    )
   const metadata = await pendingMetadata
   const ids = metadata.known ? metadata.value.brokers.map((broker) => broker.id) : []
   if (ids.length === 0) return new Map()
-  const result = await readInWave(context, 'second', 'DescribeLogDirs', (signal) => context.ports.kafka.logDirs(ids, signal))
+  const result = await readInWave(context, 'second', 'DescribeLogDirs', (signal) =>
+    context.ports.kafka.logDirs(ids, signal),
+  )
   return result.known ? result.value : new Map(ids.map((id): [number, Known<readonly LogDir[]>] => [id, result]))
 }
 
@@ -97,34 +152,50 @@ const listUnconfiguredEndpoints = ({ settings }: SurveyContext, endpoints: reado
   endpoints.filter((endpoint) => !settings.endpoints.includes(endpoint))
 
 /** If there can be no controller, brokers wait for one in vain. kdr then does not wait for the brokers. */
-const skipIfQuorumLost = <T>(request: Promise<Known<T>>, coordination: Promise<Pick<DiscoveryResult, 'coordination'>>): Promise<Known<T>> => {
+const skipIfQuorumLost = <T>(
+  request: Promise<Known<T>>,
+  coordination: Promise<Pick<DiscoveryResult, 'coordination'>>,
+): Promise<Known<T>> => {
   const lost = coordination.then(({ coordination: result }) =>
-    result.known && isKnownFalse(result.value.quorum) ? unknown<T>('the quorum is lost', result.value.quorum.by) : request,
+    result.known && isKnownFalse(result.value.quorum)
+      ? unknown<T>('the quorum is lost', result.value.quorum.by)
+      : request,
   )
   return Promise.race([request, lost])
 }
 
 /** `pendingMetadata` is already being read. */
-export const discoverCluster = async (context: SurveyContext, pendingMetadata: Promise<Known<MetadataView>>): Promise<DiscoveryResult> => {
+export const discoverCluster = async (
+  context: SurveyContext,
+  pendingMetadata: Promise<Known<MetadataView>>,
+): Promise<DiscoveryResult> => {
   const { kafka } = context.ports
   const timeout = context.timeLeft('first')
   const nodes = readNodes(context)
-  // kdr waits for a hung broker in parallel with the second group of requests, and brokers that answer do not wait for it.
+  // kdr waits for a hung broker in parallel with the second group of requests, and brokers that answer do not wait for
+  // it.
   const earlyPings = Promise.all([
     readPings(context, context.settings.endpoints, 'first'),
-    nodes.then((result) => readPings(context, listUnconfiguredEndpoints(context, listBrokerNodeAddresses(result)), 'second')),
+    nodes.then((result) =>
+      readPings(context, listUnconfiguredEndpoints(context, listBrokerNodeAddresses(result)), 'second'),
+    ),
   ]).then((pings) => pings.flat())
   void awaitedLater(earlyPings)
   const logDirs = awaitedLater(readLogDirs(context, pendingMetadata))
   const quorum = readCoordination(context, nodes, pendingMetadata)
-  const readReassignments = () => readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))
+  const readReassignments = () =>
+    readKnown(context, timeout, 'ListPartitionReassignments', (signal) => kafka.reassigning(signal))
   const [target, members, metadata, coordination, reassigning, groups, connect] = await Promise.all([
     readTargetIdentity(context),
     nodes,
     pendingMetadata,
     quorum,
-    readAspect(context, 'reassigning', 'ListPartitionReassignments', () => skipIfQuorumLost(readReassignments(), quorum)),
-    readAspect(context, 'groups', 'ListGroups', () => readKnown(context, timeout, 'ListGroups', (signal) => kafka.groups(signal))),
+    readAspect(context, 'reassigning', 'ListPartitionReassignments', () =>
+      skipIfQuorumLost(readReassignments(), quorum),
+    ),
+    readAspect(context, 'groups', 'ListGroups', () =>
+      readKnown(context, timeout, 'ListGroups', (signal) => kafka.groups(signal)),
+    ),
     readAspect(context, 'connect', 'Connect', () => readConnect(context, nodes)),
   ])
   return { target, members, metadata, ...coordination, reassigning, groups, connect, earlyPings, logDirs }
@@ -140,7 +211,10 @@ const getMetadataClusterId = (metadata: Known<MetadataView>): Known<string> => {
 }
 
 /** The ids of ZooKeeper and Metadata must match. If they differ, the reason names both. */
-export const resolveClusterId = ({ wants, base }: SurveyContext, { metadata, coordination }: DiscoveryResult): Known<string> => {
+export const resolveClusterId = (
+  { wants, base }: SurveyContext,
+  { metadata, coordination }: DiscoveryResult,
+): Known<string> => {
   if (!wants('brokers', 'partitions', 'coordination') && base !== null) return base.clusterId
   const fromMetadata = getMetadataClusterId(metadata)
   // If a wait did not ask for Metadata, the cluster id of the previous survey still counts.
@@ -149,16 +223,29 @@ export const resolveClusterId = ({ wants, base }: SurveyContext, { metadata, coo
   if (!coordination.value.clusterId.known) return fromMetadata
   const { value: id, by } = coordination.value.clusterId
   if (fromMetadata.known && id !== fromMetadata.value)
-    return unknown(`ZooKeeper ${id === null ? 'has none' : `says ${id}`}, Metadata says ${fromMetadata.value}`, `${by}, ${fromMetadata.by}`)
+    return unknown(
+      `ZooKeeper ${id === null ? 'has none' : `says ${id}`}, Metadata says ${fromMetadata.value}`,
+      `${by}, ${fromMetadata.by}`,
+    )
   return id === null ? unknown('ZooKeeper has none', by) : known(id, by)
 }
 
-// Reads brokers and partitions from the best source that answers: live brokers, else the znodes or the log of the controllers.
+// Reads brokers and partitions from the best source that answers: live brokers, else the znodes or the log of the
+// controllers.
 
 /** null: the cluster has ZooKeeper, or a broker answers. */
-const readControllerFallback = async (context: SurveyContext, first: DiscoveryResult): Promise<Known<ControllerMetadata> | null> => {
+const readControllerFallback = async (
+  context: SurveyContext,
+  first: DiscoveryResult,
+): Promise<Known<ControllerMetadata> | null> => {
   const kraft = first.coordination.known && first.coordination.value.kind === 'kraft'
-  if (first.metadata.known || !kraft || !isKnownTrue(getDiscoveredQuorum(first)) || !context.wants('brokers', 'partitions')) return null
+  if (
+    first.metadata.known ||
+    !kraft ||
+    !isKnownTrue(getDiscoveredQuorum(first)) ||
+    !context.wants('brokers', 'partitions')
+  )
+    return null
   return readControllerLog(context, first.members)
 }
 
@@ -173,9 +260,17 @@ const readBrokers = async (
   const nodeEndpoints = listBrokerNodeAddresses(first.members)
   const advertised = listAdvertisedEndpoints({ metadata: first.metadata, registrations })
   const late = listUnconfiguredEndpoints(context, advertised).filter((endpoint) => !nodeEndpoints.includes(endpoint))
-  const [early, latest, logDirs] = await Promise.all([first.earlyPings, readPings(context, late, 'second'), first.logDirs])
+  const [early, latest, logDirs] = await Promise.all([
+    first.earlyPings,
+    readPings(context, late, 'second'),
+    first.logDirs,
+  ])
   const pings = [...early, ...latest]
-  const unlisted = context.quick && registrations === null && first.metadata.known && hasUnlistedLiveBroker(first.members, first.metadata.value, pings)
+  const unlisted =
+    context.quick &&
+    registrations === null &&
+    first.metadata.known &&
+    hasUnlistedLiveBroker(first.members, first.metadata.value, pings)
   const brokers = buildSurveyedBrokers({
     members: first.members,
     metadata: unlisted ? await readFullMetadata(context) : first.metadata,
@@ -191,7 +286,10 @@ const readBrokers = async (
   if (context.wants('brokers') || context.base?.brokers.known !== true) return brokers
   // Only log directories were requested: all other values of the brokers come from the previous survey.
   return mapKnown(context.base.brokers, (all) =>
-    all.map((broker) => ({ ...broker, logDirs: logDirs.get(broker.id) ?? unknown('the broker is not listed in Metadata', 'DescribeLogDirs') })),
+    all.map((broker) => ({
+      ...broker,
+      logDirs: logDirs.get(broker.id) ?? unknown('the broker is not listed in Metadata', 'DescribeLogDirs'),
+    })),
   )
 }
 
@@ -206,7 +304,9 @@ const readPartitions = async (
   const quorum = getDiscoveredQuorum(first)
   if (zk === null || zookeeper === null) {
     const recorded = await controllerLog
-    return recorded === null ? buildPartitionTable({ metadata, quorum, zookeeper: null }) : toControllerPartitionTable(recorded)
+    return recorded === null
+      ? buildPartitionTable({ metadata, quorum, zookeeper: null })
+      : toControllerPartitionTable(recorded)
   }
   const { registrations } = zookeeper
   // Without any broker the recorded partitions are the only source. They decide the start order of the brokers.
@@ -218,7 +318,10 @@ const readPartitions = async (
   return buildPartitionTable({ metadata, quorum, zookeeper: { topics: zookeeper.topics, persisted } })
 }
 
-export const readBrokersAndPartitions = (context: SurveyContext, first: DiscoveryResult): Promise<[Survey['brokers'], Survey['partitions']]> => {
+export const readBrokersAndPartitions = (
+  context: SurveyContext,
+  first: DiscoveryResult,
+): Promise<[Survey['brokers'], Survey['partitions']]> => {
   const controllerLog = readControllerFallback(context, first)
   const table = readPartitions(context, first, controllerLog)
   return Promise.all([readBrokers(context, first, table, controllerLog), table])

@@ -1,8 +1,14 @@
-// The controller quorum of KRaft. The answer to DescribeQuorum counts as long as a majority of the voters is there. A missing answer proves
-// nothing by itself: the platform must confirm it.
+// The controller quorum of KRaft. The answer to DescribeQuorum counts as long as a majority of the voters is there. A
+// missing answer proves nothing by itself: the platform must confirm it.
 import { isKnownAs, isKnownTrue, type Known, known, listKnownValues, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
-import { countConfiguredVotes, countMajority, isVoterActive, type KraftView, type QuorumVoter } from '../model/quorum.ts'
+import {
+  countConfiguredVotes,
+  countMajority,
+  isVoterActive,
+  type KraftView,
+  type QuorumVoter,
+} from '../model/quorum.ts'
 import { awaitedLater } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView, QuorumState } from '../ports/kafka.ts'
 import { poll } from '../ports/retry.ts'
@@ -20,27 +26,37 @@ const listControllerAddresses = (nodes: Known<readonly ClusterNode[]>): readonly
     .flatMap(({ addresses }) => addresses.slice(0, 1))
 
 /** If no broker answers Metadata, the log of the controllers is the only source. Otherwise kdr does not read it. */
-export const readControllerLog = async (context: SurveyContext, nodes: Known<readonly ClusterNode[]>): Promise<Known<ControllerMetadata>> => {
+export const readControllerLog = async (
+  context: SurveyContext,
+  nodes: Known<readonly ClusterNode[]>,
+): Promise<Known<ControllerMetadata>> => {
   const addresses = listControllerAddresses(nodes)
   if (addresses.length === 0) return unknown('there is no dedicated controller to ask', nodes.by)
-  return readInWave(context, 'second', 'the log of the controllers', (signal) => context.ports.kafka.controllerMetadata(addresses, signal))
+  return readInWave(context, 'second', 'the log of the controllers', (signal) =>
+    context.ports.kafka.controllerMetadata(addresses, signal),
+  )
 }
 
 const checkKraftQuorum = (state: Known<QuorumState>, nodes: Known<readonly ClusterNode[]>): Known<boolean> => {
   const controllers = filterNodesByRole(nodes, 'controller')
   const notRunning = controllers.filter(isNodeDown)
   const voting = state.known ? state.value.voters.length : 0
-  const total = voting > 0 ? voting : Math.min(countConfiguredVotes(nodes, 'kraft') ?? controllers.length, controllers.length)
-  // Standby controllers, and volume claims that an old scale-down left behind, have no vote, so it does not matter that they do not run.
+  const total =
+    voting > 0 ? voting : Math.min(countConfiguredVotes(nodes, 'kraft') ?? controllers.length, controllers.length)
+  // Standby controllers, and volume claims that an old scale-down left behind, have no vote, so it does not matter that
+  // they do not run.
   const down = notRunning.length - Math.max(0, controllers.length - total)
   const names = notRunning.map((node) => node.name).join(', ')
-  if (controllers.length > 0 && total - down < countMajority(total)) return known(false, `${nodes.by}: ${names} not running`)
+  if (controllers.length > 0 && total - down < countMajority(total))
+    return known(false, `${nodes.by}: ${names} not running`)
   if (!state.known) return state
   const { voters, leaderId } = state.value
   if (leaderId < 0) return unknown('no controller leads', state.by)
-  // A leader that has lost its followers may still answer as leader (KAFKA-15489, fixed in 3.7). Their fetches show the truth.
+  // A leader that has lost its followers may still answer as leader (KAFKA-15489, fixed in 3.7). Their fetches show the
+  // truth.
   const present = voters.filter((voter) => isFetching({ leaderId }, voter) !== false)
-  if (present.length < countMajority(voters.length)) return unknown(`only ${present.length} of ${voters.length} voters have fetched recently`, state.by)
+  if (present.length < countMajority(voters.length))
+    return unknown(`only ${present.length} of ${voters.length} voters have fetched recently`, state.by)
   return known(true, state.by)
 }
 
@@ -54,7 +70,9 @@ export const buildKraftView = (state: Known<QuorumState>, nodes: Known<readonly 
     ...(state.known ? { epoch: state.value.leaderEpoch, observers: state.value.observers } : {}),
     voters: mapKnown(state, ({ voters }) => voters),
     expectedVoters:
-      controllers.length > 0 && ids.length === controllers.length ? known(ids, nodes.by) : unknown('some ids of the controllers could not be read', nodes.by),
+      controllers.length > 0 && ids.length === controllers.length
+        ? known(ids, nodes.by)
+        : unknown('some ids of the controllers could not be read', nodes.by),
   }
 }
 
@@ -67,12 +85,16 @@ const POLL_INTERVAL_MS = seconds(0.25)
 /** Whether the leader has not heard yet from a voter that may run. */
 const hasUnheardVoter = (state: QuorumState, nodes: Known<readonly ClusterNode[]>): boolean => {
   const down = filterNodesByRole(nodes, 'controller').filter(isNodeDown)
-  return state.voters.some((voter) => isFetching(state, voter) === null && !down.some(({ id }) => isKnownAs(id, voter.id)))
+  return state.voters.some(
+    (voter) => isFetching(state, voter) === null && !down.some(({ id }) => isKnownAs(id, voter.id)),
+  )
 }
 
 const markNeverFetched = (state: QuorumState): QuorumState => ({
   ...state,
-  voters: state.voters.map((voter) => (isFetching(state, voter) === null ? { ...voter, neverFetched: true as const } : voter)),
+  voters: state.voters.map((voter) =>
+    isFetching(state, voter) === null ? { ...voter, neverFetched: true as const } : voter,
+  ),
 })
 
 /** Right after an election no voter has fetched yet, and a disconnected one never does. Only time tells them apart. */
@@ -92,10 +114,17 @@ const waitForVoterFetches = async (
     if (next.value.leaderEpoch !== state.value.leaderEpoch) since = clock.monotonic()
     state = { ...next, value: next.value }
     if (state.value.leaderId < 0) return state
-    if (!hasUnheardVoter(state.value, nodes) || clock.monotonic() - since >= FETCH_TIMEOUT_MS) return known(markNeverFetched(state.value), state.by)
+    if (!hasUnheardVoter(state.value, nodes) || clock.monotonic() - since >= FETCH_TIMEOUT_MS)
+      return known(markNeverFetched(state.value), state.by)
     return context.timeLeft('first') <= POLL_INTERVAL_MS ? state : null
   }
-  return (await poll(clock, check, { until: (result) => result !== null, every: POLL_INTERVAL_MS, signal: context.surveySignal })) ?? state
+  return (
+    (await poll(clock, check, {
+      until: (result) => result !== null,
+      every: POLL_INTERVAL_MS,
+      signal: context.surveySignal,
+    })) ?? state
+  )
 }
 
 const KRAFT_SOURCE = 'DescribeQuorum, platform'
@@ -103,15 +132,28 @@ const KRAFT_SOURCE = 'DescribeQuorum, platform'
 /** null: the cluster does not use KRaft. */
 type QuorumAnswer = Promise<Known<QuorumState | null>>
 
-/** Volume claims that an old scale-down left behind are ignored at first. They count only if no leader answers in the end. */
+/**
+ * Volume claims that an old scale-down left behind are ignored at first. They count only if no leader answers in the
+ * end.
+ */
 const dropLeftovers = (nodes: Known<readonly ClusterNode[]>): Known<readonly ClusterNode[]> =>
-  filterNodesByRole(nodes, 'controller').every(isScaleDownLeftover) ? nodes : mapKnown(nodes, (all) => all.filter((node) => !isScaleDownLeftover(node)))
+  filterNodesByRole(nodes, 'controller').every(isScaleDownLeftover)
+    ? nodes
+    : mapKnown(nodes, (all) => all.filter((node) => !isScaleDownLeftover(node)))
 
-/** Brokers forward the request, and would wait in vain for a leader if the platform already shows that there is none. */
-const limitIfQuorumLost = async ({ clock, surveySignal }: SurveyContext, nodes: Known<readonly ClusterNode[]>, request: QuorumAnswer): QuorumAnswer => {
+/**
+ * Brokers forward the request, and would wait in vain for a leader if the platform already shows that there is none.
+ */
+const limitIfQuorumLost = async (
+  { clock, surveySignal }: SurveyContext,
+  nodes: Known<readonly ClusterNode[]>,
+  request: QuorumAnswer,
+): QuorumAnswer => {
   const lost = checkKraftQuorum(unknown('not asked yet', 'DescribeQuorum'), dropLeftovers(nodes))
   if (!lost.known) return request
-  const late = clock.sleep(LOST_QUORUM_TIMEOUT_MS, surveySignal).then(() => unknown('no leader of the controller quorum answered', 'DescribeQuorum'))
+  const late = clock
+    .sleep(LOST_QUORUM_TIMEOUT_MS, surveySignal)
+    .then(() => unknown('no leader of the controller quorum answered', 'DescribeQuorum'))
   return Promise.race([request, late])
 }
 
@@ -119,8 +161,15 @@ const CONTROLLERS_SOURCE = 'DescribeQuorum of the controllers'
 /** A broker that does not know the present leader holds the request until it times out. */
 const FORWARD_TIMEOUT_MS = seconds(1)
 
-/** The first answer; `direct` is asked only if `forwarded` fails or is late. Without any answer, the reason of `forwarded`. */
-const raceForwardedAndDirect = async ({ clock, surveySignal }: SurveyContext, forwarded: QuorumAnswer, direct: () => QuorumAnswer): QuorumAnswer => {
+/**
+ * The first answer; `direct` is asked only if `forwarded` fails or is late. Without any answer, the reason of
+ * `forwarded`.
+ */
+const raceForwardedAndDirect = async (
+  { clock, surveySignal }: SurveyContext,
+  forwarded: QuorumAnswer,
+  direct: () => QuorumAnswer,
+): QuorumAnswer => {
   const timer = new AbortController()
   const late = clock.sleep(FORWARD_TIMEOUT_MS, AbortSignal.any([surveySignal, timer.signal])).catch(() => undefined)
   const early = await Promise.race([forwarded, late]).finally(() => timer.abort())
@@ -132,7 +181,10 @@ const raceForwardedAndDirect = async ({ clock, surveySignal }: SurveyContext, fo
   return directResult.known ? directResult : forwardedResult
 }
 
-/** Any broker forwards the request to the leader. If none knows the quorum, kdr asks the controllers on their own listeners. */
+/**
+ * Any broker forwards the request to the leader. If none knows the quorum, kdr asks the controllers on their own
+ * listeners.
+ */
 export const readKraft = async (
   context: SurveyContext,
   listing: Promise<Known<readonly ClusterNode[]>>,
@@ -140,7 +192,9 @@ export const readKraft = async (
 ): Promise<Known<KraftView>> => {
   const { kafka } = context.ports
   const describeQuorum = (controllers: readonly string[] | null, wave: RequestWave = 'first'): QuorumAnswer =>
-    readInWave(context, wave, controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE, (signal) => kafka.quorum(controllers, signal))
+    readInWave(context, wave, controllers === null ? 'DescribeQuorum' : CONTROLLERS_SOURCE, (signal) =>
+      kafka.quorum(controllers, signal),
+    )
   const request = awaitedLater(describeQuorum(null))
   const nodes = await listing
   const addresses = listControllerAddresses(nodes)
@@ -148,7 +202,8 @@ export const readKraft = async (
   const direct = () => limitIfQuorumLost(context, nodes, describeQuorum(addresses))
   const state = addresses.length === 0 ? await forwarded : await raceForwardedAndDirect(context, forwarded, direct)
   const via = state.by === CONTROLLERS_SOURCE ? addresses : null
-  if (state.known && state.value === null) return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
+  if (state.known && state.value === null)
+    return unknown('the cluster does not use KRaft, and no ZooKeeper server is configured', state.by)
   const quorum = await waitForVoterFetches(context, nodes, state as Known<QuorumState>, () => describeQuorum(via))
   const view = buildKraftView(quorum, nodes)
   const served = isKnownTrue(view.quorum) ? await metadata : null
@@ -156,8 +211,14 @@ export const readKraft = async (
   const describeAgain = async () => {
     const next = await describeQuorum(via, 'second')
     if (!next.known || next.value === null) return null
-    return buildKraftView(known(next.value.leaderEpoch === view.epoch ? markNeverFetched(next.value) : next.value, next.by), nodes)
+    return buildKraftView(
+      known(next.value.leaderEpoch === view.epoch ? markNeverFetched(next.value) : next.value, next.by),
+      nodes,
+    )
   }
   const readLog = () => readControllerLog(context, nodes)
-  return known(await checkKraftConsistency(context, view, { members: nodes, metadata: served.value, describeAgain, readLog }), KRAFT_SOURCE)
+  return known(
+    await checkKraftConsistency(context, view, { members: nodes, metadata: served.value, describeAgain, readLog }),
+    KRAFT_SOURCE,
+  )
 }

@@ -12,18 +12,29 @@ type LogSignalKind = LogSignal['kind']
 const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
   ['out-of-memory', /java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime Environment/],
   // The last is SIGBUS: the broker wrote to an index that it had mapped, and the disk had no space for that page.
-  ['disk-full', /No space left on device|Disk quota exceeded|InternalError: a fault occurred in an? (?:recent )?unsafe memory access operation/],
-  // ZooKeeper: an exception at the start. 3.7 and later: MetaPropertiesEnsemble.verify. KRaft: in every fetch response, without end.
+  [
+    'disk-full',
+    /No space left on device|Disk quota exceeded|InternalError: a fault occurred in an? (?:recent )?unsafe memory access operation/,
+  ],
+  // ZooKeeper: an exception at the start. 3.7 and later: MetaPropertiesEnsemble.verify. KRaft: in every fetch response,
+  // without end.
   ['inconsistent-cluster-id', /InconsistentClusterIdException|Invalid cluster\.id in: |INCONSISTENT_CLUSTER_ID/],
   [
     'inconsistent-broker-id',
     /InconsistentBrokerIdException|Stored node id -?\d+ doesn't match previous node id|Configured (?:node|broker)\.id .{0,40}doesn't match stored/,
   ],
-  // ZooKeeper: /brokers/ids/N of the old session. KRaft: the registration of the old incarnation; the broker retries until it expires.
-  ['node-exists', /Error while creating ephemeral at \/brokers\/ids\/|KeeperException\$NodeExistsException|DUPLICATE_BROKER_REGISTRATION/],
+  // ZooKeeper: /brokers/ids/N of the old session. KRaft: the registration of the old incarnation; the broker retries
+  // until it expires.
+  [
+    'node-exists',
+    /Error while creating ephemeral at \/brokers\/ids\/|KeeperException\$NodeExistsException|DUPLICATE_BROKER_REGISTRATION/,
+  ],
   ['not-formatted', /No readable meta\.properties files found|No `?meta\.properties`? found in /],
   ['port-in-use', /Address already in use|Socket server failed to bind to/],
-  ['bad-configuration', /config\.ConfigException|in advertised listeners are already registered by broker|InconsistentBrokerMetadataException/],
+  [
+    'bad-configuration',
+    /config\.ConfigException|in advertised listeners are already registered by broker|InconsistentBrokerMetadataException/,
+  ],
   [
     'log-dir-failure',
     /all log dirs in .{0,400} have failed|LogDirFailureChannel\)|Too many open files|Failed to acquire lock on file \.lock|AccessDeniedException/,
@@ -34,7 +45,10 @@ const SIGNAL_PATTERNS: readonly (readonly [LogSignalKind, RegExp])[] = [
     /Recovering unflushed segment (?!.*__cluster_metadata)|(?:Recovering \d+|Attempting recovery for all) logs (?:from|in) .{0,400} since no clean shutdown file/,
   ],
   ['started', /\[KafkaServer id=-?\d+\] started|\[KafkaRaftServer nodeId=-?\d+\] Kafka Server started/],
-  ['controlled-shutdown', /Terminating process due to signal SIG(?:TERM|INT)|Starting controlled shutdown|Beginning controlled shutdown/],
+  [
+    'controlled-shutdown',
+    /Terminating process due to signal SIG(?:TERM|INT)|Starting controlled shutdown|Beginning controlled shutdown/,
+  ],
   [
     'fatal',
     /Exiting Kafka due to fatal exception|Received a fatal error while |Fatal error during \S+ startup|Encountered fatal fault|Unexpected exception, exiting abnormally|Severe unrecoverable error, exiting|ZooKeeperClientTimeoutException|unable to register with the controller quorum/,
@@ -58,13 +72,17 @@ const MAX_LINE_CHARS = 400
 
 /** Cuts between words, because redaction would not recognise half a secret. */
 const truncateLine = (line: string): string =>
-  line.length <= MAX_LINE_CHARS ? line : line.slice(0, Math.max(0, line.lastIndexOf(' ', MAX_LINE_CHARS)) || MAX_LINE_CHARS)
+  line.length <= MAX_LINE_CHARS
+    ? line
+    : line.slice(0, Math.max(0, line.lastIndexOf(' ', MAX_LINE_CHARS)) || MAX_LINE_CHARS)
 
-const classifyLine = (line: string): LogSignalKind | null => SIGNAL_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
+const classifyLine = (line: string): LogSignalKind | null =>
+  SIGNAL_PATTERNS.find(([, pattern]) => pattern.test(line))?.[0] ?? null
 
 /**
- * Signals of the latest incarnation in `lines` (oldest first), in order. Repeated signals appear once, but every fatal line is kept with its
- * cause. Finished log recovery is no signal. For a running one the newest line is kept, because it shows the progress.
+ * Signals of the latest incarnation in `lines` (oldest first), in order. Repeated signals appear once, but every fatal
+ * line is kept with its cause. Finished log recovery is no signal. For a running one the newest line is kept, because
+ * it shows the progress.
  */
 export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] => {
   let signals: LogSignal[] = []
@@ -86,7 +104,10 @@ export const parseLogSignals = (lines: readonly string[]): readonly LogSignal[] 
 
 /** How many log lines are searched for signals. */
 const RUNNING_TAIL_LINES = 200
-/** More for a broker that does not run: the cause may come before the stack traces of every partition, and the log no longer changes. */
+/**
+ * More for a broker that does not run: the cause may come before the stack traces of every partition, and the log no
+ * longer changes.
+ */
 const STOPPED_TAIL_LINES = 5000
 
 /** Only brokers that are not certainly up have relevant log lines. The logs of the others are not read. */
@@ -97,12 +118,21 @@ export const readLogSignals = async (
 ): Promise<Known<readonly ClusterNode[]>> => {
   if (!nodes.known) return nodes
   const before = context.base?.members.known ? context.base.members.value : []
-  const findPrevious = ({ name, uid }: ClusterNode) => before.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
-  if (!context.wants('signals')) return mapKnown(nodes, (all) => all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })))
-  const serving = valueOr(brokers, []).filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
-  const isCertainlyUp = ({ name, state }: ClusterNode) => isKnownAs(state, 'running') && serving.some(({ member }) => isKnownAs(member, name))
+  const findPrevious = ({ name, uid }: ClusterNode) =>
+    before.find((old) => old.name === name && uid.known && isKnownAs(old.uid, uid.value))
+  if (!context.wants('signals'))
+    return mapKnown(nodes, (all) =>
+      all.map((node) => ({ ...node, signals: findPrevious(node)?.signals ?? node.signals })),
+    )
+  const serving = valueOr(brokers, []).filter(
+    ({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable),
+  )
+  const isCertainlyUp = ({ name, state }: ClusterNode) =>
+    isKnownAs(state, 'running') && serving.some(({ member }) => isKnownAs(member, name))
   const read = await mapConcurrently(nodes.value, 8, async (node) =>
-    !node.roles.includes('broker') || isCertainlyUp(node) ? node : { ...node, signals: await readNodeSignals(context, node) },
+    !node.roles.includes('broker') || isCertainlyUp(node)
+      ? node
+      : { ...node, signals: await readNodeSignals(context, node) },
   )
   return known(read, nodes.by)
 }

@@ -13,7 +13,12 @@ import { readAccessAndGroups, readClusterContents, readGroupProgress } from './c
 import { discoverCluster, readBrokersAndPartitions, resolveClusterId } from './discovery.ts'
 import { readLogSignals } from './log-signals.ts'
 import { isPartialSurvey, readSurveyMetadata } from './partitions.ts'
-import { readLaggingReplicas, readLogEndOffsets, readOpenTransactions, readReplicationThrottles } from './replica-details.ts'
+import {
+  readLaggingReplicas,
+  readLogEndOffsets,
+  readOpenTransactions,
+  readReplicationThrottles,
+} from './replica-details.ts'
 import {
   createTimeBudget,
   readAspect,
@@ -29,15 +34,30 @@ import { DEFAULT_REGISTRY_SURVEY, readRegistryView } from './schema-registry.ts'
 const REBUILD_UNSUPPORTED = unknown<never>('kdr cannot rebuild clusters on this platform', 'platform')
 const EMPTY_REBUILD_QUERY: RebuildQuery = { applications: [], deployment: [] }
 
-/** What the platform knows apart from the cluster: applications that use it, volumes that no node uses, and its deployment. */
-const readRebuildAspects = async (context: SurveyContext, query = EMPTY_REBUILD_QUERY): Promise<Pick<Survey, 'applications' | 'volumes' | 'deployment'>> => {
+/**
+ * What the platform knows apart from the cluster: applications that use it, volumes that no node uses, and its
+ * deployment.
+ */
+const readRebuildAspects = async (
+  context: SurveyContext,
+  query = EMPTY_REBUILD_QUERY,
+): Promise<Pick<Survey, 'applications' | 'volumes' | 'deployment'>> => {
   const { rebuild } = context.ports.platform
-  const ask = async <T>(what: string, read: (reader: RebuildReader, signal: AbortSignal) => Promise<T>): Promise<Known<T>> =>
-    rebuild === null ? REBUILD_UNSUPPORTED : readInWave(context, 'last', `${what} of the platform`, (signal) => read(rebuild, signal))
+  const ask = async <T>(
+    what: string,
+    read: (reader: RebuildReader, signal: AbortSignal) => Promise<T>,
+  ): Promise<Known<T>> =>
+    rebuild === null
+      ? REBUILD_UNSUPPORTED
+      : readInWave(context, 'last', `${what} of the platform`, (signal) => read(rebuild, signal))
   const [applications, volumes, deployment] = await Promise.all([
-    readAspect(context, 'applications', 'platform', () => ask('applications', (reader, signal) => reader.applications(query.applications, signal))),
+    readAspect(context, 'applications', 'platform', () =>
+      ask('applications', (reader, signal) => reader.applications(query.applications, signal)),
+    ),
     readAspect(context, 'volumes', 'platform', () => ask('volumes', (reader, signal) => reader.looseVolumes(signal))),
-    readAspect(context, 'deployment', 'platform', () => ask('deployment', (reader, signal) => reader.plan(query.deployment, signal))),
+    readAspect(context, 'deployment', 'platform', () =>
+      ask('deployment', (reader, signal) => reader.plan(query.deployment, signal)),
+    ),
   ])
   return { applications, volumes, deployment }
 }
@@ -46,7 +66,12 @@ const readRegistryAspect = async (context: SurveyContext, nodes: Survey['members
   const { settings, wants, timeLeft, base } = context
   if (!wants('registry', 'schemas')) return base?.registry ?? unknownNotAsked('Schema Registry')
   return readRegistryView(
-    { ...context, settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY, timeout: timeLeft('second'), readsSchemas: wants('schemas') },
+    {
+      ...context,
+      settings: settings.registry ?? DEFAULT_REGISTRY_SURVEY,
+      timeout: timeLeft('second'),
+      readsSchemas: wants('schemas'),
+    },
     nodes,
   )
 }
@@ -56,38 +81,62 @@ const readReplicaDetails = async (
   context: SurveyContext,
   pendingMetadata: Promise<Known<MetadataView>>,
 ): Promise<Pick<Survey, 'logs' | 'lagging' | 'throttles' | 'transactions'>> => {
-  const readDetail = <T>(aspect: SurveyAspect & keyof Survey, by: string, read: (kafka: KafkaReader, view: MetadataView, signal: AbortSignal) => Promise<T>) =>
+  const readDetail = <T>(
+    aspect: SurveyAspect & keyof Survey,
+    by: string,
+    read: (kafka: KafkaReader, view: MetadataView, signal: AbortSignal) => Promise<T>,
+  ) =>
     readAspect<T>(context, aspect, by, async () => {
       const metadata = await pendingMetadata
-      return metadata.known ? readInWave(context, 'last', by, (signal) => read(context.ports.kafka, metadata.value, signal)) : metadata
+      return metadata.known
+        ? readInWave(context, 'last', by, (signal) => read(context.ports.kafka, metadata.value, signal))
+        : metadata
     })
   const [logs, lagging, throttles, transactions] = await Promise.all([
     readDetail('logs', 'ListOffsets', readLogEndOffsets),
     readDetail('lagging', 'ListOffsets', readLaggingReplicas),
     readDetail('throttles', 'DescribeConfigs', readReplicationThrottles),
-    readDetail('transactions', 'DescribeProducers, ListTransactions', (kafka, view, signal) => readOpenTransactions(kafka, view, context.clock, signal)),
+    readDetail('transactions', 'DescribeProducers, ListTransactions', (kafka, view, signal) =>
+      readOpenTransactions(kafka, view, context.clock, signal),
+    ),
   ])
   return { logs, lagging, throttles, transactions }
 }
 
 /** Values that only a restore or a verification needs. */
-const readContentAspects = async (context: SurveyContext): Promise<Pick<Survey, 'contents' | 'rights' | 'progress'>> => {
+const readContentAspects = async (
+  context: SurveyContext,
+): Promise<Pick<Survey, 'contents' | 'rights' | 'progress'>> => {
   const { ports, topics = null, setPartitionCount } = context
-  const ask = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) => readKnown(context, context.timeLeft('last'), by, read, context.extension('last'))
+  const ask = <T>(by: string, read: (signal: AbortSignal) => Promise<T>) =>
+    readKnown(context, context.timeLeft('last'), by, read, context.extension('last'))
   const [contents, rights, progress] = await Promise.all([
-    readAspect(context, 'contents', 'contents', () => ask('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, setPartitionCount))),
-    readAspect(context, 'rights', 'rights', () => ask('ACLs, quotas, groups', (signal) => readAccessAndGroups(ports, signal))),
-    readAspect(context, 'progress', 'OffsetFetch', () => ask('OffsetFetch, ListOffsets', (signal) => readGroupProgress(ports, signal))),
+    readAspect(context, 'contents', 'contents', () =>
+      ask('Metadata, ListOffsets', (signal) => readClusterContents(ports, topics, signal, setPartitionCount)),
+    ),
+    readAspect(context, 'rights', 'rights', () =>
+      ask('ACLs, quotas, groups', (signal) => readAccessAndGroups(ports, signal)),
+    ),
+    readAspect(context, 'progress', 'OffsetFetch', () =>
+      ask('OffsetFetch, ListOffsets', (signal) => readGroupProgress(ports, signal)),
+    ),
   ])
   return { contents, rights, progress }
 }
 
-/** The time budget of one survey after another. A survey without a base gets its time from the size that earlier ones saw. */
+/**
+ * The time budget of one survey after another. A survey without a base gets its time from the size that earlier ones
+ * saw.
+ */
 const createBudgetFactory = (clock: ReadPorts['clock'], settings: SurveySettings) => {
   let deadline = settings.firstDeadline ?? settings.deadline
   let size = 0
   return (base: Survey | null): SurveyTimeBudget => {
-    const budget = createTimeBudget(clock, { ...settings, deadline }, Math.max(size, base?.partitions.known === true ? base.partitions.value.size : 0))
+    const budget = createTimeBudget(
+      clock,
+      { ...settings, deadline },
+      Math.max(size, base?.partitions.known === true ? base.partitions.value.size : 0),
+    )
     deadline = settings.deadline
     const setPartitionCount = (partitions: number): void => {
       size = Math.max(size, partitions)
@@ -98,9 +147,9 @@ const createBudgetFactory = (clock: ReadPorts['clock'], settings: SurveySettings
 }
 
 /**
- * The only way to take a survey. With `base`, only `aspects` are read again and everything else is copied from it. Values that were never
- * read are unknown. Throws only the reason of an aborted `signal`. Takes longer than its deadline only in a large cluster, while busy brokers
- * answer pings, after late Metadata, or to read all schemas.
+ * The only way to take a survey. With `base`, only `aspects` are read again and everything else is copied from it.
+ * Values that were never read are unknown. Throws only the reason of an aborted `signal`. Takes longer than its
+ * deadline only in a large cluster, while busy brokers answer pings, after late Metadata, or to read all schemas.
  */
 export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) => {
   const nextBudget = createBudgetFactory(ports.clock, settings)
@@ -116,7 +165,17 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const wants = (...candidates: readonly SurveyAspect[]) =>
       candidates.some((aspect) => aspects.includes(aspect) || aspects.includes(PARTIAL_ASPECTS[aspect] ?? aspect))
     const quick = isPartialSurvey(aspects, base)
-    const context: SurveyContext = { clock: ports.clock, surveySignal: signal, ports, settings, wants, quick, base, topics, ...budget }
+    const context: SurveyContext = {
+      clock: ports.clock,
+      surveySignal: signal,
+      ports,
+      settings,
+      wants,
+      quick,
+      base,
+      topics,
+      ...budget,
+    }
     const metadata = awaitedLater(readSurveyMetadata(context))
     const pendingDetails = awaitedLater(readReplicaDetails(context, metadata))
     const first = await discoverCluster(context, metadata)
@@ -125,7 +184,11 @@ export const createSurveyTaker = (ports: ReadPorts, settings: SurveySettings) =>
     const contents = awaitedLater(readContentAspects(context))
     const rebuilding = awaitedLater(readRebuildAspects(context, rebuildQuery))
     const [brokers, partitions] = await readBrokersAndPartitions(context, first)
-    const [nodes, details, registry] = await Promise.all([readLogSignals(context, first.members, brokers), pendingDetails, schemas])
+    const [nodes, details, registry] = await Promise.all([
+      readLogSignals(context, first.members, brokers),
+      pendingDetails,
+      schemas,
+    ])
     return {
       takenAt,
       target: first.target,

@@ -4,7 +4,13 @@ import { parseJsonObject } from '../collections.ts'
 import { errorMessage, hasCode } from '../errors.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown } from '../model/known.ts'
 import { type ClusterNode, findCommonSetting } from '../model/node.ts'
-import { formatPartition, isUnderReplicated, type PartitionRow, PartitionTable, type TopicInfo } from '../model/partitions.ts'
+import {
+  formatPartition,
+  isUnderReplicated,
+  type PartitionRow,
+  PartitionTable,
+  type TopicInfo,
+} from '../model/partitions.ts'
 import type { Survey, SurveyAspect } from '../model/survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ControllerMetadata, MetadataView, PartialMetadata } from '../ports/kafka.ts'
@@ -13,13 +19,23 @@ import { type Millis, minutes } from '../units.ts'
 import { readInWave, readKnown, type SurveyContext, unknownNotAsked, type WaveScope } from './requests.ts'
 import type { ZooKeeperResponses } from './zookeeper-tree.ts'
 
-// Metadata is read in full, or only for what a wait is about. In a large cluster all of it takes seconds, even if every broker is healthy.
+// Metadata is read in full, or only for what a wait is about. In a large cluster all of it takes seconds, even if every
+// broker is healthy.
 
 /** As long as Kafka's own tools wait for an answer (default.api.timeout.ms). */
 const MAX_METADATA_WAIT_MS = minutes(1)
 
-/** Aspects that need every topic: also registrations, because ISRs show brokers that lack the listener that kdr uses. */
-const FULL_METADATA_ASPECTS: readonly SurveyAspect[] = ['brokers', 'partitions', 'logs', 'lagging', 'throttles', 'transactions']
+/**
+ * Aspects that need every topic: also registrations, because ISRs show brokers that lack the listener that kdr uses.
+ */
+const FULL_METADATA_ASPECTS: readonly SurveyAspect[] = [
+  'brokers',
+  'partitions',
+  'logs',
+  'lagging',
+  'throttles',
+  'transactions',
+]
 
 export const isPartialSurvey = (aspects: readonly SurveyAspect[], base: Survey | null): boolean =>
   base?.partitions.known === true && !FULL_METADATA_ASPECTS.some((aspect) => aspects.includes(aspect))
@@ -29,14 +45,22 @@ const extendWhileBrokersAnswer = ({ ports, settings, surveySignal, clock }: Surv
   const end = clock.monotonic() + MAX_METADATA_WAIT_MS
   return async (): Promise<Millis> => {
     if (settings.fixed === true || clock.monotonic() >= end) return 0
-    const pings = await readKnown({ clock, surveySignal }, timeout / 2, 'ApiVersions', (signal) => ports.kafka.ping(settings.endpoints, signal))
+    const pings = await readKnown({ clock, surveySignal }, timeout / 2, 'ApiVersions', (signal) =>
+      ports.kafka.ping(settings.endpoints, signal),
+    )
     return pings.known && pings.value.some(({ answer }) => answer === 'ready') ? timeout : 0
   }
 }
 
 export const readFullMetadata = async (context: SurveyContext): Promise<Known<MetadataView>> => {
   const timeout = context.timeLeft('first')
-  const result = await readKnown(context, timeout, 'Metadata', (signal) => context.ports.kafka.metadata(signal), extendWhileBrokersAnswer(context, timeout))
+  const result = await readKnown(
+    context,
+    timeout,
+    'Metadata',
+    (signal) => context.ports.kafka.metadata(signal),
+    extendWhileBrokersAnswer(context, timeout),
+  )
   if (result.known) context.setPartitionCount(result.value.partitions.size)
   return result
 }
@@ -62,7 +86,11 @@ export const readSurveyMetadata = async (context: SurveyContext): Promise<Known<
   const { value: table, by } = base.partitions
   const topics = wants('partitions') ? listUnhealthyTopics(table) : []
   const result = await readInWave(context, 'first', 'Metadata', (signal) => ports.kafka.partialMetadata(topics, signal))
-  return mapKnown(result, (partial) => ({ ...partial, partitions: mergePartialMetadata(table, partial), complete: { known: true, value: true, by } }))
+  return mapKnown(result, (partial) => ({
+    ...partial,
+    partitions: mergePartialMetadata(table, partial),
+    complete: { known: true, value: true, by },
+  }))
 }
 
 /** /brokers/topics/T/partitions/P/state, kafka.zk.TopicPartitionStateZNode. */
@@ -75,7 +103,12 @@ export const parsePartitionState = (data: Buffer): PartitionStateZnode | null =>
   return { leader, leaderEpoch, isr: isr.filter((id): id is number => typeof id === 'number') }
 }
 
-const readPartitionState = async (zk: ZooKeeperReader, topic: string, partition: number | string, signal: AbortSignal): Promise<PartitionStateZnode | null> => {
+const readPartitionState = async (
+  zk: ZooKeeperReader,
+  topic: string,
+  partition: number | string,
+  signal: AbortSignal,
+): Promise<PartitionStateZnode | null> => {
   const node = await zk.get(`/brokers/topics/${topic}/partitions/${partition}/state`, signal)
   return node === null ? null : parsePartitionState(node.data)
 }
@@ -98,19 +131,29 @@ export const readLeaderlessStates = async (
   return found
 }
 
-/** A partition without a leader and without a persisted state has no known ISR, which `elr: null` expresses (src/model/partitions.ts). */
+/**
+ * A partition without a leader and without a persisted state has no known ISR, which `elr: null` expresses
+ * (src/model/partitions.ts).
+ */
 const applyZnodeState = (row: PartitionRow, persisted: ReadonlyMap<string, PartitionStateZnode>): PartitionRow => {
   if (row.leader >= 0) return row
   const state = persisted.get(formatPartition(row))
   return state === undefined ? { ...row, elr: null } : { ...row, ...state, elr: [], lastKnownElr: [] }
 }
 
-/** A broker that the controllers still consider alive may still lead its partitions, so the table is unknown until its session ends. */
+/**
+ * A broker that the controllers still consider alive may still lead its partitions, so the table is unknown until its
+ * session ends.
+ */
 export const toControllerPartitionTable = (controllerLog: Known<ControllerMetadata>): Known<PartitionTable> => {
   if (!controllerLog.known) return controllerLog
   const { registered, partitions, by } = controllerLog.value
   const source = `the log of controller ${by}; no broker answers`
-  if (registered.length > 0) return unknown(`no broker answers, and the controllers still consider broker ${registered.join(', ')} alive`, source)
+  if (registered.length > 0)
+    return unknown(
+      `no broker answers, and the controllers still consider broker ${registered.join(', ')} alive`,
+      source,
+    )
   return known(partitions, source)
 }
 
@@ -118,7 +161,10 @@ interface PartitionSources {
   readonly metadata: Known<MetadataView>
   readonly quorum: Known<boolean>
   /** null: the cluster has no ZooKeeper. */
-  readonly zookeeper: { readonly topics: Known<readonly string[]>; readonly persisted: ReadonlyMap<string, PartitionStateZnode> } | null
+  readonly zookeeper: {
+    readonly topics: Known<readonly string[]>
+    readonly persisted: ReadonlyMap<string, PartitionStateZnode>
+  } | null
 }
 
 const explainHiddenTopics = ({ zookeeper }: PartitionSources, view: MetadataView): string | null => {
@@ -126,14 +172,17 @@ const explainHiddenTopics = ({ zookeeper }: PartitionSources, view: MetadataView
   if (zookeeper === null || !zookeeper.topics.known) return view.complete.why
   const shown = new Set(view.partitions.topics.map((topic) => topic.name))
   const hidden = zookeeper.topics.value.filter((topic) => !shown.has(topic))
-  return hidden.length === 0 ? null : `${hidden.length} topics are in ZooKeeper but not in Metadata (${hidden.slice(0, 3).join(', ')})`
+  return hidden.length === 0
+    ? null
+    : `${hidden.length} topics are in ZooKeeper but not in Metadata (${hidden.slice(0, 3).join(', ')})`
 }
 
 export const buildPartitionTable = (sources: PartitionSources): Known<PartitionTable> => {
   const { metadata, quorum, zookeeper } = sources
   if (!metadata.known) return metadata
   const by = `Metadata from ${metadata.value.by}`
-  if (!isKnownTrue(quorum)) return unknown('Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum', by)
+  if (!isKnownTrue(quorum))
+    return unknown('Metadata may come from a frozen cache, because kdr cannot tell whether there is a quorum', by)
   const why = explainHiddenTopics(sources, metadata.value)
   if (why !== null) return unknown(`topics may be hidden: ${why}`, by)
   if (zookeeper === null) return known(metadata.value.partitions, by)
@@ -141,8 +190,8 @@ export const buildPartitionTable = (sources: PartitionSources): Known<PartitionT
   return known(table, `${by}, znodes for partitions without a leader`)
 }
 
-// The partition table in ZooKeeper, for a cluster without any live broker: replica assignments, the persisted leader and ISR, and the settings
-// stored there. Paths and JSON as in kafka.zk.ZkData.
+// The partition table in ZooKeeper, for a cluster without any live broker: replica assignments, the persisted leader
+// and ISR, and the settings stored there. Paths and JSON as in kafka.zk.ZkData.
 
 const ZNODE_SOURCE = 'znodes; no broker answers'
 const ZNODE_CONCURRENCY = 32
@@ -173,41 +222,70 @@ interface TopicConfigDefaults {
   readonly members: Known<readonly ClusterNode[]>
 }
 
-const KAFKA_DEFAULTS: Readonly<Record<string, string>> = { 'unclean.leader.election.enable': 'false', 'min.insync.replicas': '1' }
+const KAFKA_DEFAULTS: Readonly<Record<string, string>> = {
+  'unclean.leader.election.enable': 'false',
+  'min.insync.replicas': '1',
+}
 
-/** The topic's own setting, or else the dynamic default of the brokers, or else the common value of all their configuration files. */
-const resolveTopicSetting = (key: string, own: ZnodeConfig, { dynamic, members: nodes }: TopicConfigDefaults): Known<string> => {
+/**
+ * The topic's own setting, or else the dynamic default of the brokers, or else the common value of all their
+ * configuration files.
+ */
+const resolveTopicSetting = (
+  key: string,
+  own: ZnodeConfig,
+  { dynamic, members: nodes }: TopicConfigDefaults,
+): Known<string> => {
   const topicValue = own[key]
   if (typeof topicValue === 'string') return known(topicValue, ZNODE_SOURCE)
-  if (!dynamic.known) return unknown(`${key} is not set for the topic, and the dynamic defaults of the brokers could not be read: ${dynamic.why}`, dynamic.by)
+  if (!dynamic.known)
+    return unknown(
+      `${key} is not set for the topic, and the dynamic defaults of the brokers could not be read: ${dynamic.why}`,
+      dynamic.by,
+    )
   const { defaults, single } = dynamic.value
-  if (single.has(key)) return unknown(`${key} is set in ZooKeeper for single brokers, and no broker answers`, ZNODE_SOURCE)
+  if (single.has(key))
+    return unknown(`${key} is set in ZooKeeper for single brokers, and no broker answers`, ZNODE_SOURCE)
   const value = defaults[key]
   if (typeof value === 'string') return known(value, ZNODE_SOURCE)
   const fallback = KAFKA_DEFAULTS[key]
-  if (fallback === undefined) return unknown(`${key} is not set in ZooKeeper, and no broker answers to show its configuration file`, ZNODE_SOURCE)
+  if (fallback === undefined)
+    return unknown(`${key} is not set in ZooKeeper, and no broker answers to show its configuration file`, ZNODE_SOURCE)
   const file = findCommonSetting(nodes, 'broker', key, fallback)
   return file.known ? file : unknown(`${key} is not set in ZooKeeper, no broker answers, and ${file.why}`, ZNODE_SOURCE)
 }
 
-const readZnodeTopic = async (zk: ZooKeeperReader, name: string, defaults: TopicConfigDefaults, live: ReadonlySet<number>, signal: AbortSignal) => {
+const readZnodeTopic = async (
+  zk: ZooKeeperReader,
+  name: string,
+  defaults: TopicConfigDefaults,
+  live: ReadonlySet<number>,
+  signal: AbortSignal,
+) => {
   const path = `/brokers/topics/${name}`
   const [node, own] = await Promise.all([zk.get(path, signal), readZnodeConfig(zk, `/config/topics/${name}`, signal)])
   const { partitions, topic_id: id } = parseRequiredZnode(node, path)
   const assignments = Object.entries((partitions ?? {}) as Record<string, readonly number[]>)
-  const rows = await mapConcurrently(assignments, ZNODE_CONCURRENCY, async ([index, replicas]): Promise<PartitionRow> => {
-    const state = await readPartitionState(zk, name, index, signal)
-    const row = { topic: name, partition: Number(index), replicas }
-    if (state === null) return { ...row, leader: -1, leaderEpoch: -1, isr: [], elr: null, lastKnownElr: null }
-    // The leader at the time of the last controller's death stays recorded.
-    return { ...row, ...state, leader: live.has(state.leader) ? state.leader : -1, elr: [], lastKnownElr: [] }
-  })
+  const rows = await mapConcurrently(
+    assignments,
+    ZNODE_CONCURRENCY,
+    async ([index, replicas]): Promise<PartitionRow> => {
+      const state = await readPartitionState(zk, name, index, signal)
+      const row = { topic: name, partition: Number(index), replicas }
+      if (state === null) return { ...row, leader: -1, leaderEpoch: -1, isr: [], elr: null, lastKnownElr: null }
+      // The leader at the time of the last controller's death stays recorded.
+      return { ...row, ...state, leader: live.has(state.leader) ? state.leader : -1, elr: [], lastKnownElr: [] }
+    },
+  )
   const info: TopicInfo = {
     name,
     id: typeof id === 'string' ? id : null,
     internal: name.startsWith('__'),
     minIsr: mapKnown(resolveTopicSetting('min.insync.replicas', own, defaults), Number),
-    uncleanElection: mapKnown(resolveTopicSetting('unclean.leader.election.enable', own, defaults), (value) => value === 'true'),
+    uncleanElection: mapKnown(
+      resolveTopicSetting('unclean.leader.election.enable', own, defaults),
+      (value) => value === 'true',
+    ),
     cleanupPolicy: resolveTopicSetting('cleanup.policy', own, defaults),
   }
   return { info, rows }
@@ -215,11 +293,19 @@ const readZnodeTopic = async (zk: ZooKeeperReader, name: string, defaults: Topic
 
 const DEFAULT_BROKER_ZNODE = '<default>'
 
-/** With zookeeper.set.acl only brokers may read these znodes. The others are readable for everyone (ZkData.SensitiveRootPaths). */
-const readDynamicBrokerConfigs = async (zk: ZooKeeperReader, signal: AbortSignal): Promise<Known<DynamicBrokerConfigs>> => {
+/**
+ * With zookeeper.set.acl only brokers may read these znodes. The others are readable for everyone
+ * (ZkData.SensitiveRootPaths).
+ */
+const readDynamicBrokerConfigs = async (
+  zk: ZooKeeperReader,
+  signal: AbortSignal,
+): Promise<Known<DynamicBrokerConfigs>> => {
   try {
     const names = ((await zk.children('/config/brokers', signal)) ?? []).filter((name) => name !== DEFAULT_BROKER_ZNODE)
-    const [defaults, ...single] = await Promise.all([DEFAULT_BROKER_ZNODE, ...names].map((name) => readZnodeConfig(zk, `/config/brokers/${name}`, signal)))
+    const [defaults, ...single] = await Promise.all(
+      [DEFAULT_BROKER_ZNODE, ...names].map((name) => readZnodeConfig(zk, `/config/brokers/${name}`, signal)),
+    )
     return known({ defaults: defaults ?? {}, single: new Set(single.flatMap((own) => Object.keys(own))) }, ZNODE_SOURCE)
   } catch (error) {
     if (hasCode(error, 'zookeeper-no-auth')) return unknown(errorMessage(error), ZNODE_SOURCE)
@@ -239,7 +325,9 @@ export const readZnodePartitionTable = (
     if (!read.registrations.known) throw new Error(read.registrations.why)
     const live = new Set(read.registrations.value.map(({ id }) => id))
     const defaults = { dynamic: await readDynamicBrokerConfigs(zk, signal), members: nodes }
-    const topics = await mapConcurrently(read.topics.value, ZNODE_CONCURRENCY, (name) => readZnodeTopic(zk, name, defaults, live, signal))
+    const topics = await mapConcurrently(read.topics.value, ZNODE_CONCURRENCY, (name) =>
+      readZnodeTopic(zk, name, defaults, live, signal),
+    )
     return PartitionTable.of(
       topics.map(({ info }) => info),
       topics.flatMap(({ rows }) => rows),

@@ -5,7 +5,16 @@ import { type ClusterNode, filterNodesByRole, type NodeRole } from '../model/nod
 import { PartitionTable } from '../model/partitions.ts'
 import type { ZooKeeperView } from '../model/quorum.ts'
 import { findBrokerNode, listSurveyedBrokerIds, type Survey, type SurveyedBroker } from '../model/survey.ts'
-import { asProjected, PROJECTED_SOURCE, projectBrokerDown, projectNode, projectPart, projectQuorumNodeUp, projectVolumes, RUNNING_NODE } from './projection.ts'
+import {
+  asProjected,
+  PROJECTED_SOURCE,
+  projectBrokerDown,
+  projectNode,
+  projectPart,
+  projectQuorumNodeUp,
+  projectVolumes,
+  RUNNING_NODE,
+} from './projection.ts'
 
 export interface ProjectedDisaster {
   readonly survey: Survey
@@ -14,21 +23,34 @@ export interface ProjectedDisaster {
 }
 const QUORUM_LOST = unknown('the quorum is lost', PROJECTED_SOURCE)
 
-const STOPPED_NODE: Partial<ClusterNode> = { state: asProjected('stopped'), uid: asProjected(null), startedAt: asProjected(null), waiting: asProjected(null) }
+const STOPPED_NODE: Partial<ClusterNode> = {
+  state: asProjected('stopped'),
+  uid: asProjected(null),
+  startedAt: asProjected(null),
+  waiting: asProjected(null),
+}
 
-const projectNodesStopped = (survey: Survey, names: readonly string[]): Survey => names.reduce((now, name) => projectNode(now, name, STOPPED_NODE), survey)
+const projectNodesStopped = (survey: Survey, names: readonly string[]): Survey =>
+  names.reduce((now, name) => projectNode(now, name, STOPPED_NODE), survey)
 
 const projectBrokersDown = (survey: Survey, ids: readonly number[]): Survey =>
   ids.reduce((now, id) => {
     const node = findBrokerNode(now, id)
-    return node === undefined ? projectBrokerDown(now, id) : projectNodesStopped(projectBrokerDown(now, id), [node.name])
+    return node === undefined
+      ? projectBrokerDown(now, id)
+      : projectNodesStopped(projectBrokerDown(now, id), [node.name])
   }, survey)
 
-const listNodeNames = ({ members }: Survey, role: NodeRole): readonly string[] => filterNodesByRole(members, role).map(({ name }) => name)
+const listNodeNames = ({ members }: Survey, role: NodeRole): readonly string[] =>
+  filterNodesByRole(members, role).map(({ name }) => name)
 
 const projectEnsembleLost = (view: ZooKeeperView): ZooKeeperView => ({
   ...view,
-  servers: view.servers.map((server) => ({ ...server, mode: asProjected('not-serving'), syncedFollowers: asProjected(null) })),
+  servers: view.servers.map((server) => ({
+    ...server,
+    mode: asProjected('not-serving'),
+    syncedFollowers: asProjected(null),
+  })),
   quorum: asProjected(false),
   brokerIds: QUORUM_LOST,
   controller: QUORUM_LOST,
@@ -39,20 +61,32 @@ export const projectQuorumLost = (survey: Survey): ProjectedDisaster | null => {
   const view = survey.coordination.value
   const names = listNodeNames(survey, view.kind === 'zookeeper' ? 'zookeeper' : 'controller')
   if (names.length === 0) return null
-  const lost = view.kind === 'zookeeper' ? projectEnsembleLost(view) : { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
-  const now = projectPart(projectNodesStopped(survey, names), 'brokers', (all) => all.map((broker) => ({ ...broker, registered: QUORUM_LOST })))
+  const lost =
+    view.kind === 'zookeeper'
+      ? projectEnsembleLost(view)
+      : { ...view, quorum: asProjected(false), leaderId: QUORUM_LOST, voters: QUORUM_LOST }
+  const now = projectPart(projectNodesStopped(survey, names), 'brokers', (all) =>
+    all.map((broker) => ({ ...broker, registered: QUORUM_LOST })),
+  )
   return { survey: { ...now, coordination: asProjected(lost) }, words: `as if ${names.join(', ')} had failed` }
 }
 
 /** `select` chooses some of the existing brokers. */
-export const projectBrokersLost = (survey: Survey, select: (ids: readonly number[]) => readonly number[]): ProjectedDisaster | null => {
+export const projectBrokersLost = (
+  survey: Survey,
+  select: (ids: readonly number[]) => readonly number[],
+): ProjectedDisaster | null => {
   const ids = select(listSurveyedBrokerIds(survey))
-  return ids.length === 0 ? null : { survey: projectBrokersDown(survey, ids), words: `as if broker ${ids.join(' and ')} had failed` }
+  return ids.length === 0
+    ? null
+    : { survey: projectBrokersDown(survey, ids), words: `as if broker ${ids.join(' and ')} had failed` }
 }
 
 export const projectRegistryLost = (survey: Survey): ProjectedDisaster | null => {
   const names = listNodeNames(survey, 'schema-registry')
-  return names.length === 0 ? null : { survey: projectNodesStopped(survey, names), words: `as if ${names.join(', ')} had failed` }
+  return names.length === 0
+    ? null
+    : { survey: projectNodesStopped(survey, names), words: `as if ${names.join(', ')} had failed` }
 }
 
 /** All nodes with every disk. A disk that is not marked as lost could still have its data. */
@@ -60,7 +94,10 @@ export const projectEverythingLost = (survey: Survey): ProjectedDisaster | null 
   const nodes = valueOr(survey.members, [])
   const quorum = projectQuorumLost(projectBrokersDown(survey, listSurveyedBrokerIds(survey)))
   if (nodes.length === 0 || quorum === null) return null
-  const lost = nodes.reduce((now, node) => projectNode(now, node.name, { ...STOPPED_NODE, volumes: projectVolumes(node, 'gone') }), quorum.survey)
+  const lost = nodes.reduce(
+    (now, node) => projectNode(now, node.name, { ...STOPPED_NODE, volumes: projectVolumes(node, 'gone') }),
+    quorum.survey,
+  )
   return { survey: lost, words: 'as if every node were lost with its disk' }
 }
 
@@ -86,7 +123,9 @@ const listRebuiltBrokers = (nodes: readonly ClusterNode[]): readonly SurveyedBro
     : nodes.map(({ id, name }, at) => buildRebuiltBroker(valueOr(id, at + 1), name))
 
 export const projectRebuiltCluster = (now: Survey): Survey => {
-  const quorumNodes = valueOr(now.members, []).filter(({ roles }) => roles.includes('zookeeper') || roles.includes('controller'))
+  const quorumNodes = valueOr(now.members, []).filter(
+    ({ roles }) => roles.includes('zookeeper') || roles.includes('controller'),
+  )
   const brokerNodes = filterNodesByRole(now.members, 'broker')
   const voting = quorumNodes.reduce((survey, { name }) => projectQuorumNodeUp(survey, name), now)
   const started = brokerNodes.reduce((survey, { name }) => projectNode(survey, name, RUNNING_NODE), voting)

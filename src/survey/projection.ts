@@ -3,7 +3,13 @@
 import type { AccessAndGroups, OffsetExtent, TopicContents } from '../model/contents.ts'
 import { isKnownAs, type Known, known, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeVolume, parsePodOrdinal } from '../model/node.ts'
-import { formatPartition, PartitionMap, type PartitionRow, PartitionTable, type TopicInfo } from '../model/partitions.ts'
+import {
+  formatPartition,
+  PartitionMap,
+  type PartitionRow,
+  PartitionTable,
+  type TopicInfo,
+} from '../model/partitions.ts'
 import type { KraftView, ZooKeeperView } from '../model/quorum.ts'
 import type { KafkaApplication } from '../model/rebuild.ts'
 import type { RegistryView } from '../model/schema-registry.ts'
@@ -18,31 +24,48 @@ type SurveyPart = Exclude<keyof Survey, 'takenAt' | 'target'>
 type PartValue<Part extends SurveyPart> = Extract<Survey[Part], { readonly known: true }>['value']
 
 /** The survey with one part changed. An unknown part stays unknown. */
-export const projectPart = <Part extends SurveyPart>(survey: Survey, part: Part, change: (value: PartValue<Part>) => PartValue<Part>): Survey => {
+export const projectPart = <Part extends SurveyPart>(
+  survey: Survey,
+  part: Part,
+  change: (value: PartValue<Part>) => PartValue<Part>,
+): Survey => {
   const observed: Known<unknown> = survey[part]
   return { ...survey, [part]: observed.known ? asProjected(change(observed.value as PartValue<Part>)) : observed }
 }
 
 /** Marks every known value of a change as projected. */
 const markProjected = <T extends object>(change: Partial<T>): Partial<T> => {
-  const isKnown = (value: unknown): value is Known<unknown> => typeof value === 'object' && value !== null && 'known' in value && 'by' in value
-  return Object.fromEntries(Object.entries(change).map(([key, value]) => [key, isKnown(value) ? { ...value, by: PROJECTED_SOURCE } : value])) as Partial<T>
+  const isKnown = (value: unknown): value is Known<unknown> =>
+    typeof value === 'object' && value !== null && 'known' in value && 'by' in value
+  return Object.fromEntries(
+    Object.entries(change).map(([key, value]) => [key, isKnown(value) ? { ...value, by: PROJECTED_SOURCE } : value]),
+  ) as Partial<T>
 }
 
-const projectEachNode = (survey: Survey, change: (node: ClusterNode) => ClusterNode): Survey => projectPart(survey, 'members', (nodes) => nodes.map(change))
+const projectEachNode = (survey: Survey, change: (node: ClusterNode) => ClusterNode): Survey =>
+  projectPart(survey, 'members', (nodes) => nodes.map(change))
 
 export const projectNode = (survey: Survey, name: string, change: Partial<ClusterNode>): Survey =>
   projectEachNode(survey, (node) => (node.name === name ? { ...node, ...markProjected(change) } : node))
 
 export const projectBroker = (survey: Survey, id: number, change: Partial<SurveyedBroker>): Survey =>
-  projectPart(survey, 'brokers', (brokers) => brokers.map((broker) => (broker.id === id ? { ...broker, ...markProjected(change) } : broker)))
+  projectPart(survey, 'brokers', (brokers) =>
+    brokers.map((broker) => (broker.id === id ? { ...broker, ...markProjected(change) } : broker)),
+  )
 
-export const RUNNING_NODE: Partial<ClusterNode> = { state: asProjected('running'), uid: asProjected(PROJECTED_SOURCE), waiting: asProjected(null) }
+export const RUNNING_NODE: Partial<ClusterNode> = {
+  state: asProjected('running'),
+  uid: asProjected(PROJECTED_SOURCE),
+  waiting: asProjected(null),
+}
 
 export const projectVolumes = ({ volumes }: ClusterNode, state: 'intact' | 'gone'): readonly NodeVolume[] =>
   volumes.map((volume) => ({ ...volume, state: asProjected(state) }))
 
-/** The disks have the expected data. If the broker of a disk is not known, kdr can only guess: in the order of both lists. */
+/**
+ * The disks have the expected data. If the broker of a disk is not known, kdr can only guess: in the order of both
+ * lists.
+ */
 export const projectDisksInspected = (survey: Survey, names: readonly string[]): Survey => {
   const all = valueOr(survey.brokers, [])
   const owners = new Map(all.flatMap(({ id, member: node }) => (node.known ? [[node.value, id] as const] : [])))
@@ -54,7 +77,9 @@ export const projectDisksInspected = (survey: Survey, names: readonly string[]):
     const id = ids.get(node.name)
     return id === undefined ? node : { ...node, id: asProjected(id), volumes: projectVolumes(node, 'intact') }
   })
-  return projectPart(now, 'brokers', (brokers) => [...brokers, ...added].map((broker) => ({ ...broker, member: nodeById.get(broker.id) ?? broker.member })))
+  return projectPart(now, 'brokers', (brokers) =>
+    [...brokers, ...added].map((broker) => ({ ...broker, member: nodeById.get(broker.id) ?? broker.member })),
+  )
 }
 
 const buildAbsentBroker = (id: number): SurveyedBroker => ({
@@ -88,7 +113,8 @@ const projectEnsemble = (view: ZooKeeperView, running: ReadonlySet<string>): Zoo
   const hasQuorum = running.size > view.servers.length / 2
   const up = view.servers.filter(({ member: node }) => running.has(node))
   const leader = up.find(({ mode }) => isKnownAs(mode, 'leader')) ?? up[0]
-  const modeOf = (node: string) => (!hasQuorum || !running.has(node) ? 'not-serving' : node === leader?.member ? 'leader' : 'follower')
+  const modeOf = (node: string) =>
+    !hasQuorum || !running.has(node) ? 'not-serving' : node === leader?.member ? 'leader' : 'follower'
   return {
     ...view,
     servers: view.servers.map((server) => ({
@@ -110,7 +136,10 @@ const projectVoters = (view: KraftView, ids: readonly number[], total: number): 
 /** The node runs and has copied the data of the others. If that completes a majority, there is a quorum. */
 export const projectQuorumNodeUp = (survey: Survey, name: string): Survey => {
   const before = findNodeByName(survey, name)
-  const now = before === undefined ? survey : projectNode(survey, name, { ...RUNNING_NODE, volumes: projectVolumes(before, 'intact') })
+  const now =
+    before === undefined
+      ? survey
+      : projectNode(survey, name, { ...RUNNING_NODE, volumes: projectVolumes(before, 'intact') })
   const running = valueOr(now.members, []).filter(({ state }) => isKnownAs(state, 'running'))
   return projectPart(now, 'coordination', (view) => {
     if (view.kind === 'zookeeper') return projectEnsemble(view, new Set(running.map((node) => node.name)))
@@ -146,11 +175,13 @@ export const projectTopics = (
     return { ...contents, topics: all }
   })
 
-export const projectAccessAndGroups = (survey: Survey, change: (rights: AccessAndGroups) => AccessAndGroups): Survey => projectPart(survey, 'rights', change)
+export const projectAccessAndGroups = (survey: Survey, change: (rights: AccessAndGroups) => AccessAndGroups): Survey =>
+  projectPart(survey, 'rights', change)
 
 // Predicts the partitions after a step has worked, as the controller would change them: leaders, ISRs and replicas.
 
-const projectRows = (survey: Survey, change: (row: PartitionRow) => PartitionRow): Survey => projectPart(survey, 'partitions', (table) => table.map(change))
+const projectRows = (survey: Survey, change: (row: PartitionRow) => PartitionRow): Survey =>
+  projectPart(survey, 'partitions', (table) => table.map(change))
 
 /** Changes only the rows of these partitions. */
 const projectSelectedRows = <T extends TopicPartition>(
@@ -180,25 +211,34 @@ const rejoinIsr = (row: PartitionRow, id: number): PartitionRow => {
   }
 }
 
-/** The broker is registered, reachable and in the ISR of all its partitions, and leads those without a leader that it may lead. */
+/**
+ * The broker is registered, reachable and in the ISR of all its partitions, and leads those without a leader that it
+ * may lead.
+ */
 export const projectBrokerBack = (survey: Survey, id: number): Survey =>
-  projectRows(projectBroker(survey, id, { registered: asProjected(true), reachable: asProjected(true) }), (row) => rejoinIsr(row, id))
+  projectRows(projectBroker(survey, id, { registered: asProjected(true), reachable: asProjected(true) }), (row) =>
+    rejoinIsr(row, id),
+  )
 
 /** The controller elects the broker at once for partitions without a leader that have it in their last known ISR. */
-export const projectBrokerLeading = (id: number, survey: Survey): Survey => projectRows(survey, (row) => (row.leader < 0 ? rejoinIsr(row, id) : row))
+export const projectBrokerLeading = (id: number, survey: Survey): Survey =>
+  projectRows(survey, (row) => (row.leader < 0 ? rejoinIsr(row, id) : row))
 
 const leaveIsr = (row: PartitionRow, id: number): PartitionRow => {
   if (!row.replicas.includes(id)) return row
   const isr = row.isr.filter((replica) => replica !== id)
   const leader = row.leader === id ? (row.replicas.find((replica) => isr.includes(replica)) ?? -1) : row.leader
   const epoch = leader === row.leader ? row.leaderEpoch : row.leaderEpoch + 1
-  // The controller keeps the last member of the ISR and elects no leader (PartitionStateMachine, offline leader election).
+  // The controller keeps the last member of the ISR and elects no leader (PartitionStateMachine, offline leader
+  // election).
   return { ...row, isr: isr.length === 0 ? row.isr : isr, leader, leaderEpoch: epoch }
 }
 
 /** The broker is not registered, not reachable, and in no ISR except those where it is the last member. */
 export const projectBrokerDown = (survey: Survey, id: number): Survey =>
-  projectRows(projectBroker(survey, id, { registered: asProjected(false), reachable: asProjected(false) }), (row) => leaveIsr(row, id))
+  projectRows(projectBroker(survey, id, { registered: asProjected(false), reachable: asProjected(false) }), (row) =>
+    leaveIsr(row, id),
+  )
 
 /** The preferred leader leads if it is in the ISR. */
 export const projectPreferredLeaders = (survey: Survey, partitions: readonly TopicPartition[]): Survey =>
@@ -209,15 +249,30 @@ export const projectPreferredLeaders = (survey: Survey, partitions: readonly Top
   })
 
 /** Partitions with a newly elected leader, which leads alone until others have caught up. */
-export const projectElectedLeaders = (survey: Survey, elected: readonly (TopicPartition & { readonly leader: number })[]): Survey =>
-  projectSelectedRows(survey, elected, (row, { leader }) => ({ ...row, leader, leaderEpoch: row.leaderEpoch + 1, isr: [leader], elr: [], lastKnownElr: [] }))
+export const projectElectedLeaders = (
+  survey: Survey,
+  elected: readonly (TopicPartition & { readonly leader: number })[],
+): Survey =>
+  projectSelectedRows(survey, elected, (row, { leader }) => ({
+    ...row,
+    leader,
+    leaderEpoch: row.leaderEpoch + 1,
+    isr: [leader],
+    elr: [],
+    lastKnownElr: [],
+  }))
 
 /** The same replicas in another order. The first one is preferred. */
-export const projectReplicaOrders = (survey: Survey, orders: readonly (TopicPartition & { readonly replicas: readonly number[] })[]): Survey =>
-  projectSelectedRows(survey, orders, (row, { replicas }) => ({ ...row, replicas }))
+export const projectReplicaOrders = (
+  survey: Survey,
+  orders: readonly (TopicPartition & { readonly replicas: readonly number[] })[],
+): Survey => projectSelectedRows(survey, orders, (row, { replicas }) => ({ ...row, replicas }))
 
 /** The newly assigned replicas, all in sync. */
-export const projectReassigned = (survey: Survey, moves: readonly (TopicPartition & { readonly after: readonly number[] })[]): Survey =>
+export const projectReassigned = (
+  survey: Survey,
+  moves: readonly (TopicPartition & { readonly after: readonly number[] })[],
+): Survey =>
   projectSelectedRows(survey, moves, (row, { after }) => ({
     ...row,
     replicas: after,
@@ -230,14 +285,18 @@ export const projectCancelledMoves = (survey: Survey, cancelled: readonly TopicP
   const names = new Set(cancelled.map(formatPartition))
   const isCancelled = (move: TopicPartition) => names.has(formatPartition(move))
   const now = projectSelectedRows(survey, valueOr(survey.reassigning, []).filter(isCancelled), (row, { adding }) =>
-    adding.length === 0 ? row : { ...adding.reduce(leaveIsr, row), replicas: row.replicas.filter((id) => !adding.includes(id)) },
+    adding.length === 0
+      ? row
+      : { ...adding.reduce(leaveIsr, row), replicas: row.replicas.filter((id) => !adding.includes(id)) },
   )
   return projectPart(now, 'reassigning', (all) => all.filter((move) => !isCancelled(move)))
 }
 
 const switchUncleanOff = (survey: Survey, isSelected: (topic: TopicInfo) => boolean): Survey =>
   projectPart(survey, 'partitions', (table) => {
-    const topics = table.topics.map((topic) => (isSelected(topic) ? { ...topic, uncleanElection: asProjected(false) } : topic))
+    const topics = table.topics.map((topic) =>
+      isSelected(topic) ? { ...topic, uncleanElection: asProjected(false) } : topic,
+    )
     return PartitionTable.of(topics, [...table.rows()])
   })
 
@@ -245,4 +304,5 @@ const switchUncleanOff = (survey: Survey, isSelected: (topic: TopicInfo) => bool
 export const projectUncleanOff = (survey: Survey): Survey => switchUncleanOff(survey, () => true)
 
 /** Unknown values count as off, because a step switches unclean election off before any other broker starts. */
-export const projectUnknownUncleanOff = (survey: Survey): Survey => switchUncleanOff(survey, ({ uncleanElection }) => !uncleanElection.known)
+export const projectUnknownUncleanOff = (survey: Survey): Survey =>
+  switchUncleanOff(survey, ({ uncleanElection }) => !uncleanElection.known)

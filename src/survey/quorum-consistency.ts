@@ -1,5 +1,5 @@
-// Compares what serving brokers know with what their quorum knows. Brokers answer from memory, so they seem healthy beside a quorum that came back empty. In a
-// healthy cluster the first answers agree, and kdr sends no further request.
+// Compares what serving brokers know with what their quorum knows. Brokers answer from memory, so they seem healthy
+// beside a quorum that came back empty. In a healthy cluster the first answers agree, and kdr sends no further request.
 import { unique } from '../collections.ts'
 import { isKnownAs, isKnownTrue, type Known } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown } from '../model/node.ts'
@@ -12,7 +12,10 @@ import type { ZooKeeperReader } from '../ports/services.ts'
 import { type Millis, plural, seconds } from '../units.ts'
 import { readInWave, readKnown, type SurveyContext } from './requests.ts'
 
-/** After an election, a broker asks for the new leader when its fetch times out (controller.quorum.fetch.timeout.ms is 2 s). */
+/**
+ * After an election, a broker asks for the new leader when its fetch times out (controller.quorum.fetch.timeout.ms is 2
+ * s).
+ */
 const FOLLOW_TIMEOUT_MS = seconds(3)
 const OFFSET_TIMEOUT_MS = seconds(1)
 const POLL_INTERVAL_MS = seconds(0.25)
@@ -26,7 +29,8 @@ const subtractNames = (names: readonly string[], others: readonly string[]): rea
 }
 
 /** A broker may keep a few deleted topics in its cache. */
-const isMostlyMissing = (missing: readonly string[], served: readonly string[]): boolean => missing.length * 2 > served.length
+const isMostlyMissing = (missing: readonly string[], served: readonly string[]): boolean =>
+  missing.length * 2 > served.length
 
 const describeMissingTopics = (missing: readonly string[]): string =>
   `the brokers serve ${plural(missing.length, 'topic')} that the quorum does not know, such as ${missing[0]}`
@@ -38,10 +42,15 @@ interface AppliedMetadataOffset {
 }
 
 /** Brokers that do not answer are left out: they do not serve. */
-const readMetadataOffsets = async (context: SurveyContext, brokers: MetadataView['brokers']): Promise<readonly AppliedMetadataOffset[]> => {
+const readMetadataOffsets = async (
+  context: SurveyContext,
+  brokers: MetadataView['brokers'],
+): Promise<readonly AppliedMetadataOffset[]> => {
   const timeout = Math.min(OFFSET_TIMEOUT_MS, context.timeLeft('second'))
   const answers = await mapConcurrently(brokers, 32, async ({ id, endpoint }) => {
-    const offset = await readKnown(context, timeout, 'ApiVersions', (signal) => context.ports.kafka.metadataOffset(endpoint, signal))
+    const offset = await readKnown(context, timeout, 'ApiVersions', (signal) =>
+      context.ports.kafka.metadataOffset(endpoint, signal),
+    )
     return offset.known ? [{ id, offset: offset.value }] : []
   })
   return answers.flat()
@@ -50,9 +59,15 @@ const readMetadataOffsets = async (context: SurveyContext, brokers: MetadataView
 /** A broker applies only committed records, and every leader has those. `view` must be newer than the offsets. */
 const describeBrokerAhead = (view: KraftView, brokers: readonly AppliedMetadataOffset[]): string | null => {
   const { leaderId, voters } = view
-  const end = leaderId.known && voters.known ? voters.value.find(({ id }) => id === leaderId.value)?.logEndOffset : undefined
-  const ahead = brokers.find(({ id, offset }) => !isFollowingLeader(view, id) && end !== undefined && end >= 0n && offset !== null && offset > end)
-  return ahead === undefined ? null : `broker ${ahead.id} is at offset ${ahead.offset} of the metadata log, and the log of the leader ends at ${end}`
+  const end =
+    leaderId.known && voters.known ? voters.value.find(({ id }) => id === leaderId.value)?.logEndOffset : undefined
+  const ahead = brokers.find(
+    ({ id, offset }) =>
+      !isFollowingLeader(view, id) && end !== undefined && end >= 0n && offset !== null && offset > end,
+  )
+  return ahead === undefined
+    ? null
+    : `broker ${ahead.id} is at offset ${ahead.offset} of the metadata log, and the log of the leader ends at ${end}`
 }
 
 const isBrokerStopped = (nodes: Known<readonly ClusterNode[]>, broker: number): boolean =>
@@ -60,7 +75,11 @@ const isBrokerStopped = (nodes: Known<readonly ClusterNode[]>, broker: number): 
 
 /** How long the leader of this epoch is known to lead. */
 export const computeLeaderAge = ({ base, clock }: SurveyContext, epoch: number | undefined): Millis =>
-  base?.coordination.known === true && base.coordination.value.kind === 'kraft' && base.coordination.value.epoch === epoch ? clock.now() - base.takenAt : 0
+  base?.coordination.known === true &&
+  base.coordination.value.kind === 'kraft' &&
+  base.coordination.value.epoch === epoch
+    ? clock.now() - base.takenAt
+    : 0
 
 interface ConsistencySources {
   readonly members: Known<readonly ClusterNode[]>
@@ -72,7 +91,11 @@ interface ConsistencySources {
 }
 
 /** No broker follows, and none is ahead: the new log may have grown past them. Only its content can tell. */
-const compareWithControllerLog = async (view: KraftView, { metadata, readLog }: ConsistencySources, detached: readonly number[]): Promise<KraftView> => {
+const compareWithControllerLog = async (
+  view: KraftView,
+  { metadata, readLog }: ConsistencySources,
+  detached: readonly number[],
+): Promise<KraftView> => {
   const record = await readLog()
   const served = listServedTopics(metadata)
   if (!record.known || served.length === 0) return { ...view, detached }
@@ -81,7 +104,11 @@ const compareWithControllerLog = async (view: KraftView, { metadata, readLog }: 
 }
 
 /** A newer view, with `forgot` or `detached` where serving brokers do not follow its leader. */
-export const checkKraftConsistency = async (context: SurveyContext, first: KraftView, sources: ConsistencySources): Promise<KraftView> => {
+export const checkKraftConsistency = async (
+  context: SurveyContext,
+  first: KraftView,
+  sources: ConsistencySources,
+): Promise<KraftView> => {
   const { clock } = context
   const listed = sources.metadata.brokers.filter(({ id }) => !isBrokerStopped(sources.members, id))
   const absent = listed.filter(({ id }) => !isFollowingLeader(first, id))
@@ -95,15 +122,22 @@ export const checkKraftConsistency = async (context: SurveyContext, first: Kraft
     if (next === null) return true
     const forgot = describeBrokerAhead(next, answering)
     view = forgot === null ? next : { ...next, forgot }
-    return forgot !== null || allFollow() || clock.monotonic() >= deadline || context.timeLeft('first') <= POLL_INTERVAL_MS
+    return (
+      forgot !== null || allFollow() || clock.monotonic() >= deadline || context.timeLeft('first') <= POLL_INTERVAL_MS
+    )
   }
-  if (!allFollow()) await poll(clock, isDecided, { until: Boolean, every: POLL_INTERVAL_MS, signal: context.surveySignal })
-  if (view.forgot !== undefined || answering.length === 0 || listed.some(({ id }) => isFollowingLeader(view, id))) return view
+  if (!allFollow())
+    await poll(clock, isDecided, { until: Boolean, every: POLL_INTERVAL_MS, signal: context.surveySignal })
+  if (view.forgot !== undefined || answering.length === 0 || listed.some(({ id }) => isFollowingLeader(view, id)))
+    return view
   const detached = answering.map(({ id }) => id)
   return compareWithControllerLog(view, sources, detached)
 }
 
-/** `topics`: those of the tree. Kafka creates and deletes topics meanwhile, so kdr asks both sides again before it trusts a difference. */
+/**
+ * `topics`: those of the tree. Kafka creates and deletes topics meanwhile, so kdr asks both sides again before it
+ * trusts a difference.
+ */
 export const checkZooKeeperConsistency = async (
   context: SurveyContext,
   zk: ZooKeeperReader,
@@ -120,6 +154,12 @@ export const checkZooKeeperConsistency = async (
     return unique(rows.map(({ topic }) => topic))
   })
   if (!confirmed.known)
-    return { ...view, quorum: { ...confirmed, why: `${describeMissingTopics(subtractNames(served, topics.value))}; a second look failed: ${confirmed.why}` } }
+    return {
+      ...view,
+      quorum: {
+        ...confirmed,
+        why: `${describeMissingTopics(subtractNames(served, topics.value))}; a second look failed: ${confirmed.why}`,
+      },
+    }
   return isMostlyMissing(confirmed.value, served) ? { ...view, forgot: describeMissingTopics(confirmed.value) } : view
 }

@@ -6,11 +6,22 @@ import { type Known, valueOr } from '../model/known.ts'
 import { formatPartition, PartitionMap, type PartitionRow } from '../model/partitions.ts'
 import type { LaggingReplica, LogEndOffsets, OpenTransaction, ReplicationThrottle, Survey } from '../model/survey.ts'
 import type { Clock } from '../ports/clock.ts'
-import type { KafkaReader, MetadataView, OffsetResult, ProducerState, TopicPartition, TransactionState } from '../ports/kafka.ts'
+import type {
+  KafkaReader,
+  MetadataView,
+  OffsetResult,
+  ProducerState,
+  TopicPartition,
+  TransactionState,
+} from '../ports/kafka.ts'
 import { minutes } from '../units.ts'
 
 /** Asks every registered broker for its own replicas. Replicas without an answer are omitted. */
-export const readLogEndOffsets = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<ReadonlyMap<string, LogEndOffsets>> => {
+export const readLogEndOffsets = async (
+  kafka: KafkaReader,
+  view: MetadataView,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, LogEndOffsets>> => {
   const rows = [...view.partitions.rows()]
   const high = await kafka.offsets({ ask: 'high-watermark' }, rows, signal)
   const readCopies = async (broker: number) => {
@@ -19,7 +30,9 @@ export const readLogEndOffsets = async (kafka: KafkaReader, view: MetadataView, 
     const ask = (kind: 'local-end' | 'local-epoch') => kafka.offsets({ ask: kind, broker }, hosted, signal)
     const [ends, epochs] = await Promise.all([ask('local-end'), ask('local-epoch')])
     return ends.flatMap((at, index) =>
-      at.offset.known ? [{ at, copy: { broker, end: Number(at.offset.value), epoch: epochs[index]?.leaderEpoch ?? null } }] : [],
+      at.offset.known
+        ? [{ at, copy: { broker, end: Number(at.offset.value), epoch: epochs[index]?.leaderEpoch ?? null } }]
+        : [],
     )
   }
   const copies = await Promise.all(view.brokers.map(({ id }) => readCopies(id)))
@@ -44,43 +57,73 @@ export const THROTTLE_KEYS = {
 const isThrottleSet = (value: string): boolean => value !== '' && value !== '9223372036854775807'
 
 /** Throws the reason if one of them could not be read: an unread throttle does not count as removed. */
-export const readReplicationThrottles = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<readonly ReplicationThrottle[]> => {
-  const named = { broker: view.brokers.map(({ id }) => String(id)), topic: view.partitions.topics.map(({ name }) => name) }
+export const readReplicationThrottles = async (
+  kafka: KafkaReader,
+  view: MetadataView,
+  signal: AbortSignal,
+): Promise<readonly ReplicationThrottle[]> => {
+  const named = {
+    broker: view.brokers.map(({ id }) => String(id)),
+    topic: view.partitions.topics.map(({ name }) => name),
+  }
   const read = async (type: 'broker' | 'topic'): Promise<readonly ReplicationThrottle[]> => {
     const answers = await kafka.configs(type, named[type], THROTTLE_KEYS[type], signal)
     return [...answers].flatMap(([name, configs]) => {
       if (!configs.known) throw new Error(`${type} ${name}: ${configs.why}`)
-      const values = Object.fromEntries([...configs.value].flatMap(([key, value]) => (value !== null && isThrottleSet(value) ? [[key, value]] : [])))
+      const values = Object.fromEntries(
+        [...configs.value].flatMap(([key, value]) => (value !== null && isThrottleSet(value) ? [[key, value]] : [])),
+      )
       return Object.keys(values).length === 0 ? [] : [{ type, name, values }]
     })
   }
   return (await Promise.all([read('broker'), read('topic')])).flat()
 }
 
-/** The longest time that a coordinator leaves a transaction open. This is the default; where checkpoints commit streams it is hours. */
+/**
+ * The longest time that a coordinator leaves a transaction open. This is the default; where checkpoints commit streams
+ * it is hours.
+ */
 const MAX_TRANSACTION_TIMEOUT = { key: 'transaction.max.timeout.ms', otherwise: minutes(15) } as const
 
 type OpenProducer = TopicPartition & ProducerState & { readonly openSince: bigint }
 
-const readOpenProducers = async (kafka: KafkaReader, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<readonly OpenProducer[]> =>
+const readOpenProducers = async (
+  kafka: KafkaReader,
+  partitions: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<readonly OpenProducer[]> =>
   (await kafka.producers(partitions, signal)).flatMap(({ producers, ...at }) => {
     if (!producers.known) throw new Error(`${formatPartition(at)}: ${producers.why}`)
-    return producers.value.flatMap((producer) => (producer.openSince === null ? [] : [{ ...at, ...producer, openSince: producer.openSince }]))
+    return producers.value.flatMap((producer) =>
+      producer.openSince === null ? [] : [{ ...at, ...producer, openSince: producer.openSince }],
+    )
   })
 
 /**
- * An open transaction keeps the last stable offset below the high watermark. Both are read at the same time. A record between the two
- * answers only makes kdr ask for the producers of one partition more.
+ * An open transaction keeps the last stable offset below the high watermark. Both are read at the same time. A record
+ * between the two answers only makes kdr ask for the producers of one partition more.
  */
-const findUnstablePartitions = async (kafka: KafkaReader, led: readonly TopicPartition[], signal: AbortSignal): Promise<readonly TopicPartition[]> => {
-  const [high, stable] = await Promise.all([kafka.offsets({ ask: 'high-watermark' }, led, signal), kafka.offsets({ ask: 'last-stable' }, led, signal)])
+const findUnstablePartitions = async (
+  kafka: KafkaReader,
+  led: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<readonly TopicPartition[]> => {
+  const [high, stable] = await Promise.all([
+    kafka.offsets({ ask: 'high-watermark' }, led, signal),
+    kafka.offsets({ ask: 'last-stable' }, led, signal),
+  ])
   return led.filter((_, at) => {
     const [end, last] = [high[at]?.offset, stable[at]?.offset]
     return end?.known !== true || last?.known !== true || last.value < end.value
   })
 }
 
-const readBrokerConfig = async (kafka: KafkaReader, view: MetadataView, key: string, signal: AbortSignal): Promise<string | null | undefined> => {
+const readBrokerConfig = async (
+  kafka: KafkaReader,
+  view: MetadataView,
+  key: string,
+  signal: AbortSignal,
+): Promise<string | null | undefined> => {
   const names = view.brokers.slice(0, 1).map(({ id }) => String(id))
   const [configs] = (await kafka.configs('broker', names, [key], signal)).values()
   return configs?.known === true ? (configs.value.get(key) ?? null) : undefined
@@ -92,7 +135,11 @@ const seesAllTransactions = async (kafka: KafkaReader, view: MetadataView, signa
   return authorizer !== undefined && (authorizer ?? '') === ''
 }
 
-const classifyTransaction = (open: OpenProducer, coordinated: TransactionState | undefined, hidden: boolean): OpenTransaction => {
+const classifyTransaction = (
+  open: OpenProducer,
+  coordinated: TransactionState | undefined,
+  hidden: boolean,
+): OpenTransaction => {
   const partition = formatPartition(open)
   const one = { partition, producerId: open.producerId, openSince: open.openSince, state: coordinated?.state ?? null }
   if (coordinated === undefined) return { ...one, hangs: hidden ? 'unclear' : true }
@@ -100,8 +147,9 @@ const classifyTransaction = (open: OpenProducer, coordinated: TransactionState |
 }
 
 /**
- * Open transactions of partitions that have a leader. Throws the reason if one of those could not be asked. Leaders are asked before and after the
- * coordinators, so a transaction in both answers was open when its coordinator was asked (TransactionsCommand.filterHangingTransactions).
+ * Open transactions of partitions that have a leader. Throws the reason if one of those could not be asked. Leaders are
+ * asked before and after the coordinators, so a transaction in both answers was open when its coordinator was asked
+ * (TransactionsCommand.filterHangingTransactions).
  */
 export const readOpenTransactions = async (
   kafka: KafkaReader,
@@ -118,18 +166,26 @@ export const readOpenTransactions = async (
   const still = new Set((await readOpenProducers(kafka, first, signal)).map(key))
   const stillOpen = first.filter((each) => still.has(key(each)))
   if (listed === null) {
-    // A transaction younger than the longest allowed one does not hang. An old time proves nothing, because the producer sets it.
+    // A transaction younger than the longest allowed one does not hang. An old time proves nothing, because the
+    // producer sets it.
     const now = clock.now()
-    const longest = Number((await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.otherwise)
-    return stillOpen.map((each) => ({ ...classifyTransaction(each, undefined, true), hangs: now - each.lastTimestamp < longest ? false : 'unclear' }))
+    const longest = Number(
+      (await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.otherwise,
+    )
+    return stillOpen.map((each) => ({
+      ...classifyTransaction(each, undefined, true),
+      hangs: now - each.lastTimestamp < longest ? false : 'unclear',
+    }))
   }
   const coordinated = new Map(listed.map((each) => [each.producerId, each]))
-  const hidden = stillOpen.some(({ producerId }) => !coordinated.has(producerId)) && !(await seesAllTransactions(kafka, view, signal))
+  const hidden =
+    stillOpen.some(({ producerId }) => !coordinated.has(producerId)) &&
+    !(await seesAllTransactions(kafka, view, signal))
   return stillOpen.map((each) => classifyTransaction(each, coordinated.get(each.producerId), hidden))
 }
 
-// Live replicas outside the ISR, and how many records each one still has to copy. This shows that a copy of terabytes makes progress, long
-// before the partition is in sync.
+// Live replicas outside the ISR, and how many records each one still has to copy. This shows that a copy of terabytes
+// makes progress, long before the partition is in sync.
 
 const indexOffsets = (answers: readonly OffsetResult[]): PartitionMap<number> => {
   const offsets = new PartitionMap<number>()
@@ -140,7 +196,11 @@ const indexOffsets = (answers: readonly OffsetResult[]): PartitionMap<number> =>
 const isOutOfSync = (id: number, { replicas, isr }: PartitionRow): boolean => replicas.includes(id) && !isr.includes(id)
 
 /** Only for partitions with a leader to copy from. */
-export const readLaggingReplicas = async (kafka: KafkaReader, view: MetadataView, signal: AbortSignal): Promise<readonly LaggingReplica[]> => {
+export const readLaggingReplicas = async (
+  kafka: KafkaReader,
+  view: MetadataView,
+  signal: AbortSignal,
+): Promise<readonly LaggingReplica[]> => {
   const live = view.brokers.map(({ id }) => id)
   const rows = [...view.partitions.rows()].filter((row) => row.leader >= 0 && live.some((id) => isOutOfSync(id, row)))
   if (rows.length === 0) return []
@@ -151,21 +211,29 @@ export const readLaggingReplicas = async (kafka: KafkaReader, view: MetadataView
     const local = indexOffsets(await kafka.offsets({ ask: 'local-end', broker }, own, signal))
     return own.map((row) => {
       const [end, copied] = [ends.get(row), local.get(row)]
-      return { partition: formatPartition(row), broker, behind: end === undefined || copied === undefined ? null : Math.max(0, end - copied) }
+      return {
+        partition: formatPartition(row),
+        broker,
+        behind: end === undefined || copied === undefined ? null : Math.max(0, end - copied),
+      }
     })
   })
   return (await Promise.all(copies)).flat()
 }
 
 /** The total number of records that these replicas still have to copy; empty if one of them is not known. */
-export const countRecordsToCopy = ({ lagging }: Survey, isIncluded: (one: LaggingReplica) => boolean): { readonly left?: number } => {
+export const countRecordsToCopy = (
+  { lagging }: Survey,
+  isIncluded: (one: LaggingReplica) => boolean,
+): { readonly left?: number } => {
   const behind = valueOr(lagging, [])
     .filter(isIncluded)
     .map((one) => one.behind)
   return behind.length === 0 || behind.includes(null) ? {} : { left: sumBy(behind, Number) }
 }
 
-// kdr asks for the offsets of a large cluster in parts. Without a memory of silent brokers, each part would wait for them again.
+// kdr asks for the offsets of a large cluster in parts. Without a memory of silent brokers, each part would wait for
+// them again.
 
 type LeaderOffsetKind = 'last-stable' | 'high-watermark' | 'log-start'
 
@@ -181,10 +249,14 @@ export const LIST_OFFSETS_CHUNK_SIZE = 5000
 const KAFKA_ERROR_PATTERN = /^[A-Z][A-Z_\d]+$/
 
 /** A reason from Metadata means that kdr did not ask the broker. */
-const isUnanswered = (offset: Known<bigint>): boolean => !offset.known && offset.by !== 'Metadata' && !KAFKA_ERROR_PATTERN.test(offset.why)
+const isUnanswered = (offset: Known<bigint>): boolean =>
+  !offset.known && offset.by !== 'Metadata' && !KAFKA_ERROR_PATTERN.test(offset.why)
 
 /** The leaders that were silent for all their partitions, with the reason. */
-const findSilentLeaders = (rows: readonly PartitionWithLeader[], answers: readonly OffsetResult[]): ReadonlyMap<number, Known<bigint>> => {
+const findSilentLeaders = (
+  rows: readonly PartitionWithLeader[],
+  answers: readonly OffsetResult[],
+): ReadonlyMap<number, Known<bigint>> => {
   const silent = new Map<number, Known<bigint>>()
   const others = new Set([-1])
   for (const [at, { leader }] of rows.entries()) {
@@ -197,12 +269,15 @@ const findSilentLeaders = (rows: readonly PartitionWithLeader[], answers: readon
 }
 
 /**
- * Asks leaders for offsets; the answers are in the order of `rows`. A leader that was silent is not asked again by the same function: its
- * partitions are unknown for the same reason.
+ * Asks leaders for offsets; the answers are in the order of `rows`. A leader that was silent is not asked again by the
+ * same function: its partitions are unknown for the same reason.
  */
 export const createLeaderOffsetReader = (kafka: Pick<KafkaReader, 'offsets'>, signal: AbortSignal) => {
   const silent = new Map<number, Known<bigint>>()
-  return async (ask: LeaderOffsetKind, rows: readonly PartitionWithLeader[]): Promise<readonly (OffsetResult | undefined)[]> => {
+  return async (
+    ask: LeaderOffsetKind,
+    rows: readonly PartitionWithLeader[],
+  ): Promise<readonly (OffsetResult | undefined)[]> => {
     // A parallel request may find another silent leader meanwhile.
     const skipped = new Map(silent)
     const asked = rows.filter(({ leader }) => !skipped.has(leader))

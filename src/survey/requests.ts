@@ -27,7 +27,10 @@ export interface RequestScope {
 
 type SurveyRequest<T> = (signal: AbortSignal) => Promise<T>
 
-/** `extend`: how much more time the request gets when it times out. Throws the error of the request, or that of `buildTimeoutError`. */
+/**
+ * `extend`: how much more time the request gets when it times out. Throws the error of the request, or that of
+ * `buildTimeoutError`.
+ */
 export const readOrThrow = async <T>(
   { clock, surveySignal }: RequestScope,
   timeout: Millis,
@@ -40,7 +43,8 @@ export const readOrThrow = async <T>(
     granted += Math.max(0, more)
     return more
   }
-  const extendable = extend && startExtendableTimeout(clock, timeout, surveySignal, { extend: () => extend().then(grant) })
+  const extendable =
+    extend && startExtendableTimeout(clock, timeout, surveySignal, { extend: () => extend().then(grant) })
   const signal = extendable?.signal ?? clock.deadline(timeout, surveySignal)
   try {
     return await raceAbort(read(signal), signal)
@@ -55,7 +59,9 @@ export const readOrThrow = async <T>(
 /** Adds what the port still waited for. */
 const explainTimeout = (message: string, signal: AbortSignal): Error => {
   const pending = getPendingReason(signal)
-  return pending === null ? new Error(message) : new KdrError(`${message}: ${pending.what}`, { code: 'timeout', hint: pending.hint })
+  return pending === null
+    ? new Error(message)
+    : new KdrError(`${message}: ${pending.what}`, { code: 'timeout', hint: pending.hint })
 }
 
 /** Like `readOrThrow`, but throws only the reason of the survey's signal. */
@@ -132,7 +138,9 @@ export interface SurveyContext extends RequestScope, SurveyTimeBudget {
   readonly ports: ReadPorts
   readonly settings: SurveySettings
   readonly wants: (...aspects: readonly SurveyAspect[]) => boolean
-  /** Metadata is read only for brokers and for topics that lack a leader or a replica. The rest is copied from `base`. */
+  /**
+   * Metadata is read only for brokers and for topics that lack a leader or a replica. The rest is copied from `base`.
+   */
   readonly quick: boolean
   readonly base: Survey | null
   /** The topics whose contents are read; omitted or null: all. */
@@ -144,8 +152,12 @@ export const unknownNotAsked = (by: string): Known<never> => unknown(NOT_ASKED_R
 export type WaveScope = RequestScope & Pick<SurveyTimeBudget, 'timeLeft'>
 
 /** A request that must end with its group of requests. */
-export const readInWave = <T>(context: WaveScope, wave: RequestWave, by: ValueSource, read: SurveyRequest<T>): Promise<Known<T>> =>
-  readKnown(context, context.timeLeft(wave), by, read)
+export const readInWave = <T>(
+  context: WaveScope,
+  wave: RequestWave,
+  by: ValueSource,
+  read: SurveyRequest<T>,
+): Promise<Known<T>> => readKnown(context, context.timeLeft(wave), by, read)
 
 /** Calls `read` if the aspect is requested. Otherwise the value is that of the previous survey. */
 export const readAspect = <T>(
@@ -153,4 +165,5 @@ export const readAspect = <T>(
   aspect: SurveyAspect & keyof Survey,
   by: ValueSource,
   read: () => Promise<Known<T>>,
-): Promise<Known<T>> | Known<T> => (wants(aspect) ? read() : ((base?.[aspect] as Known<T> | undefined) ?? unknownNotAsked(by)))
+): Promise<Known<T>> | Known<T> =>
+  wants(aspect) ? read() : ((base?.[aspect] as Known<T> | undefined) ?? unknownNotAsked(by))

@@ -4,7 +4,14 @@ import { compact, sumBy } from '../collections.ts'
 import { unlessAborted } from '../errors.ts'
 import { type Known, valueOr } from '../model/known.ts'
 import { formatPartition, PartitionMap } from '../model/partitions.ts'
-import { isLogRecreated, iterateSavedPartitions, type SavedGroup, type SavedPartition, type SavedSurvey, type SavedTopic } from '../model/saved-survey.ts'
+import {
+  isLogRecreated,
+  iterateSavedPartitions,
+  type SavedGroup,
+  type SavedPartition,
+  type SavedSurvey,
+  type SavedTopic,
+} from '../model/saved-survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaReader, OffsetQuery, OffsetResult, TopicPartition } from '../ports/kafka.ts'
 import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
@@ -27,16 +34,22 @@ interface SavedSurveyRequest {
   readonly fixed?: boolean
 }
 
-const toOffsetOrNull = (answer: OffsetResult | undefined): bigint | null => (answer?.offset.known === true ? answer.offset.value : null)
+const toOffsetOrNull = (answer: OffsetResult | undefined): bigint | null =>
+  answer?.offset.known === true ? answer.offset.value : null
 
 const toSavedGroup = ({ group, offsets }: GroupOffsets): SavedGroup => ({
   group,
   offsets: offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset })),
 })
 
-const describeGaps = (unanswered: readonly TopicPartition[], complete: Known<true>, groups: Known<unknown>): readonly string[] =>
+const describeGaps = (
+  unanswered: readonly TopicPartition[],
+  complete: Known<true>,
+  groups: Known<unknown>,
+): readonly string[] =>
   compact([
-    unanswered[0] && `${plural(unanswered.length, 'partition')} without an answer, the first is ${formatPartition(unanswered[0])}`,
+    unanswered[0] &&
+      `${plural(unanswered.length, 'partition')} without an answer, the first is ${formatPartition(unanswered[0])}`,
     !complete.known && `topics may be hidden: ${complete.why}`,
     !groups.known && `consumer groups: ${groups.why}`,
   ])
@@ -55,13 +68,20 @@ const collectSavedSurvey = async (
       budget.setPartitionCount(sumBy(all.topics, ({ partitions }) => partitions.length))
       return all
     }),
-    readKnown({ clock, surveySignal: signal }, budget.timeLeft('first'), 'OffsetFetch', readGroups, budget.extension('first')),
+    readKnown(
+      { clock, surveySignal: signal },
+      budget.timeLeft('first'),
+      'OffsetFetch',
+      readGroups,
+      budget.extension('first'),
+    ),
   ])
   const topics = [...listing.topics].sort((a, b) => (a.name < b.name ? -1 : 1))
   const names = topics.map(({ name }) => name)
   const rows = topics.flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
   const ask = (query: OffsetQuery) => kafka.offsets(query, rows, signal)
-  // The high watermark comes first: a lower last stable offset then means an open transaction, and the latest record covers every record before it.
+  // The high watermark comes first: a lower last stable offset then means an open transaction, and the latest record
+  // covers every record before it.
   const ends = await ask({ ask: 'high-watermark' })
   const [starts, stable, latest, policies] = await Promise.all([
     ask({ ask: 'log-start' }),
@@ -71,7 +91,12 @@ const collectSavedSurvey = async (
   ])
   const toSavedTopic = ({ name, id, partitions }: TopicMetadata): SavedTopic => {
     const configs = policies.get(name)
-    return { name, id, cleanupPolicy: configs?.known === true ? (configs.value.get(CLEANUP_POLICY_KEY) ?? null) : null, partitions: partitions.length }
+    return {
+      name,
+      id,
+      cleanupPolicy: configs?.known === true ? (configs.value.get(CLEANUP_POLICY_KEY) ?? null) : null,
+      partitions: partitions.length,
+    }
   }
   const highWatermark = ends.map(toOffsetOrNull)
   const unanswered = rows.filter((_, at) => highWatermark[at] === null)
@@ -80,13 +105,19 @@ const collectSavedSurvey = async (
     cluster,
     clusterId: listing.clusterId,
     complete: listing.complete.known,
-    transactions: topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC) ? true : listing.complete.known ? false : null,
+    transactions: topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC)
+      ? true
+      : listing.complete.known
+        ? false
+        : null,
     topics: topics.map(toSavedTopic),
     columns: {
       logStart: starts.map(toOffsetOrNull),
       highWatermark,
       lastStable: stable.map(toOffsetOrNull),
-      leaderEpoch: topics.flatMap(({ partitions }) => partitions.map(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch))),
+      leaderEpoch: topics.flatMap(({ partitions }) =>
+        partitions.map(({ leaderEpoch }) => (leaderEpoch < 0 ? null : leaderEpoch)),
+      ),
       lastTimestamp: latest.map(({ timestamp }) => timestamp ?? null),
     },
     groups: valueOr(groups, null)?.map(toSavedGroup) ?? null,
@@ -102,7 +133,12 @@ export const takeSavedSurvey = (
 ): Promise<SavedSurvey> => {
   const { clock } = ports
   const budget = createTimeBudget(clock, { deadline: timeout, fixed }, 0)
-  return readOrThrow({ clock, surveySignal }, timeout, (signal) => collectSavedSurvey(ports, cluster, budget, signal), budget.extension('last'))
+  return readOrThrow(
+    { clock, surveySignal },
+    timeout,
+    (signal) => collectSavedSurvey(ports, cluster, budget, signal),
+    budget.extension('last'),
+  )
 }
 
 // For partitions that may have lost records since a saved survey: up to which offset their log is still the same.
@@ -129,40 +165,68 @@ type Divergence = Omit<DivergencePoint, 'until'> & { readonly pair: PartitionThe
 
 /** With the same leader epoch, a log that is not shorter has lost nothing. */
 export const isLogUnbroken = ({ was, now }: Pick<PartitionThenAndNow, 'was' | 'now'>): boolean =>
-  was.leaderEpoch !== null && was.leaderEpoch === now.leaderEpoch && (now.highWatermark ?? -1n) >= (was.highWatermark ?? 0n)
+  was.leaderEpoch !== null &&
+  was.leaderEpoch === now.leaderEpoch &&
+  (now.highWatermark ?? -1n) >= (was.highWatermark ?? 0n)
 
 const pairPartitions = (was: SavedSurvey, now: SavedSurvey): readonly PartitionThenAndNow[] => {
-  const current = new Map(Array.from(iterateSavedPartitions(now), (row) => [formatPartition({ topic: row.topic.name, partition: row.partition }), row]))
+  const current = new Map(
+    Array.from(iterateSavedPartitions(now), (row) => [
+      formatPartition({ topic: row.topic.name, partition: row.partition }),
+      row,
+    ]),
+  )
   return Array.from(iterateSavedPartitions(was)).flatMap((row): PartitionThenAndNow[] => {
     const at = { topic: row.topic.name, partition: row.partition }
     const found = current.get(formatPartition(at))
-    return found === undefined || row.highWatermark === null || found.highWatermark === null ? [] : [{ ...at, was: row, now: found }]
+    return found === undefined || row.highWatermark === null || found.highWatermark === null
+      ? []
+      : [{ ...at, was: row, now: found }]
   })
 }
 
 /**
- * OffsetForLeaderEpoch returns the earlier epoch, or the next lower one, with its end offset. Records that a later leader lacked were deleted
- * there, even if the log has grown past that offset since (KIP-101).
+ * OffsetForLeaderEpoch returns the earlier epoch, or the next lower one, with its end offset. Records that a later
+ * leader lacked were deleted there, even if the log has grown past that offset since (KIP-101).
  */
-const findDivergenceByEpoch = async (kafka: KafkaReader, pairs: readonly PartitionThenAndNow[], signal: AbortSignal): Promise<readonly Divergence[]> => {
-  const asked = pairs.flatMap(({ topic, partition, was }) => (was.leaderEpoch === null ? [] : [{ topic, partition, epoch: was.leaderEpoch }]))
+const findDivergenceByEpoch = async (
+  kafka: KafkaReader,
+  pairs: readonly PartitionThenAndNow[],
+  signal: AbortSignal,
+): Promise<readonly Divergence[]> => {
+  const asked = pairs.flatMap(({ topic, partition, was }) =>
+    was.leaderEpoch === null ? [] : [{ topic, partition, epoch: was.leaderEpoch }],
+  )
   const answers = asked.length === 0 ? [] : await kafka.endOfEpoch(asked, signal)
   const found = new PartitionMap(answers.map((answer) => [answer, answer]))
   return pairs.map((pair) => {
     const { endOffset: end, epoch = null } = found.get(pair) ?? {}
     if (end?.known !== true) return { pair, end: null, why: end?.why ?? 'the leader epoch could not be read' }
-    // A lower epoch ended at or before the earlier log end. If it reaches further in this log, its last records are other ones.
+    // A lower epoch ended at or before the earlier log end. If it reaches further in this log, its last records are
+    // other ones.
     if (epoch !== null && epoch < (pair.was.leaderEpoch ?? 0) && end.value > (pair.was.highWatermark ?? 0n))
-      return { pair, end: null, why: `the log has no record of leader epoch ${pair.was.leaderEpoch}, and more records of epoch ${epoch} than it had` }
+      return {
+        pair,
+        end: null,
+        why:
+          `the log has no record of leader epoch ${pair.was.leaderEpoch}, ` +
+          `and more records of epoch ${epoch} than it had`,
+      }
     return { pair, end: end.value, why: null }
   })
 }
 
-/** Records written while a survey or a backup is taken also count as earlier ones. A time further ahead is a producer's error. */
+/**
+ * Records written while a survey or a backup is taken also count as earlier ones. A time further ahead is a producer's
+ * error.
+ */
 const SURVEY_WINDOW_MS = minutes(10)
 
 const findLatestTimestamp = ({ takenAt, columns }: SavedSurvey): Instant =>
-  columns.lastTimestamp.reduce<Instant>((latest, at) => (at !== null && at > latest && at < takenAt + SURVEY_WINDOW_MS ? at : latest), takenAt)
+  columns.lastTimestamp.reduce<Instant>(
+    (latest, at) => (at !== null && at > latest && at < takenAt + SURVEY_WINDOW_MS ? at : latest),
+    takenAt,
+  )
 
 /** In a recreated topic only the timestamps show which records are the earlier ones. */
 const findDivergenceByTime = async (
@@ -187,7 +251,9 @@ const readLastKeptTimestamp = async (
   if (end === null || end <= (now.logStart ?? 0n)) return null
   if (end === now.highWatermark) return now.lastTimestamp
   // If the time cannot be read, it stays unknown. Nothing else depends on it.
-  const page = await kafka.fetch({ topic, partition }, end - 1n, { maxBytes: 1, maxWait: seconds(1) }, signal).catch(unlessAborted(signal, () => null))
+  const page = await kafka
+    .fetch({ topic, partition }, end - 1n, { maxBytes: 1, maxWait: seconds(1) }, signal)
+    .catch(unlessAborted(signal, () => null))
   return page?.records.find(({ offset }) => offset === end - 1n)?.timestamp ?? null
 }
 
@@ -201,9 +267,14 @@ export const readDivergencePoints = async (
   const pairs = pairPartitions(was, now)
   const recreated = pairs.filter((pair) => isLogRecreated(pair.was, pair.now))
   const led = pairs.filter((pair) => !isLogRecreated(pair.was, pair.now) && !isLogUnbroken(pair))
-  const [ends, times] = await Promise.all([findDivergenceByEpoch(kafka, led, signal), findDivergenceByTime(kafka, recreated, findLatestTimestamp(was), signal)])
+  const [ends, times] = await Promise.all([
+    findDivergenceByEpoch(kafka, led, signal),
+    findDivergenceByTime(kafka, recreated, findLatestTimestamp(was), signal),
+  ])
   const all = [...ends, ...times]
-  const short = all.filter(({ pair, end }) => end !== null && (end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)))
+  const short = all.filter(
+    ({ pair, end }) => end !== null && (end < (pair.was.highWatermark ?? 0n) || isLogRecreated(pair.was, pair.now)),
+  )
   const until = new Map<PartitionThenAndNow, Instant | null>()
   await mapConcurrently(short.slice(0, MAX_TIMESTAMP_FETCHES), FETCH_CONCURRENCY, async (each) =>
     until.set(each.pair, await readLastKeptTimestamp(kafka, each, signal)),

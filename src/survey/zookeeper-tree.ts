@@ -5,7 +5,12 @@ import { errorMessage } from '../errors.ts'
 import { formatHostPort } from '../model/connection.ts'
 import { type Known, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../model/node.ts'
-import { CLUSTER_ID_ZNODE, type KafkaChroot, parseClusterIdZnode, parseZooKeeperConnect } from '../model/zookeeper-data.ts'
+import {
+  CLUSTER_ID_ZNODE,
+  type KafkaChroot,
+  parseClusterIdZnode,
+  parseZooKeeperConnect,
+} from '../model/zookeeper-data.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
 
@@ -13,12 +18,15 @@ import type { ZNode, ZNodeReader, ZooKeeperReader } from '../ports/services.ts'
 export interface EnsembleVotes {
   /** Server ids. */
   readonly voters: readonly number[]
-  /** Votes have weights or groups (QuorumHierarchical): a majority of servers may have no quorum, and a minority may have one. */
+  /**
+   * Votes have weights or groups (QuorumHierarchical): a majority of servers may have no quorum, and a minority may
+   * have one.
+   */
   readonly weighted: boolean
 }
 
-// Finds the znodes of this cluster. An ensemble may serve several Kafka clusters, each in its own chroot, and in the wrong chroot kdr would
-// see a healthy cluster without brokers. The cluster.id tells the clusters apart.
+// Finds the znodes of this cluster. An ensemble may serve several Kafka clusters, each in its own chroot, and in the
+// wrong chroot kdr would see a healthy cluster without brokers. The cluster.id tells the clusters apart.
 
 /** Other information about which cluster is meant. */
 export interface ClusterHints {
@@ -28,7 +36,9 @@ export interface ClusterHints {
 }
 
 const listZooKeeperConnects = ({ members }: ClusterHints) =>
-  filterNodesByRole(members, 'broker').flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : [parseZooKeeperConnect(zookeeperConnect)]))
+  filterNodesByRole(members, 'broker').flatMap(({ zookeeperConnect }) =>
+    zookeeperConnect === undefined ? [] : [parseZooKeeperConnect(zookeeperConnect)],
+  )
 
 /** From zookeeper.connect of the brokers; null: none could be read, or they differ. */
 const findConfiguredChroot = (hints: ClusterHints): string | null => {
@@ -38,9 +48,14 @@ const findConfiguredChroot = (hints: ClusterHints): string | null => {
 
 /** The cluster.ids on the brokers' disks. */
 const listClusterIdsOnDisk = ({ members }: ClusterHints): readonly string[] =>
-  filterNodesByRole(members, 'broker').flatMap(({ volumes }) => volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []))
+  filterNodesByRole(members, 'broker').flatMap(({ volumes }) =>
+    volumes.flatMap(({ clusterId }) => valueOr(clusterId, null) ?? []),
+  )
 
-/** Whether one of these servers certainly belongs to this cluster: the platform runs it, or a broker is configured to use it. */
+/**
+ * Whether one of these servers certainly belongs to this cluster: the platform runs it, or a broker is configured to
+ * use it.
+ */
 const isOwnEnsemble = (servers: readonly string[], hints: ClusterHints): boolean => {
   const own = filterNodesByRole(hints.members, 'zookeeper').flatMap(({ addresses }) => addresses)
   const used = listZooKeeperConnects(hints).flatMap((connect) => connect.servers)
@@ -69,11 +84,16 @@ const searchChroots = async (zk: ZNodeReader, signal: AbortSignal): Promise<Chro
   let visited = 0
   const visit = async (folder: string): Promise<readonly string[]> => {
     try {
-      const [node, names] = await Promise.all([zk.get(`${folder}${CLUSTER_ID_ZNODE}`, signal), zk.children(folder === '' ? '/' : folder, signal)])
+      const [node, names] = await Promise.all([
+        zk.get(`${folder}${CLUSTER_ID_ZNODE}`, signal),
+        zk.children(folder === '' ? '/' : folder, signal),
+      ])
       const clusterId = node === null ? null : parseClusterIdZnode(node.data)
       if (clusterId !== null) trees.push({ chroot: folder, clusterId })
       if (names === null && folder === '') incompleteReason ??= 'its root znode could not be listed'
-      const others = (names ?? []).filter((name) => !(folder === '' && name === 'zookeeper') && !(clusterId !== null && KAFKA_ZNODE_PATTERN.test(name)))
+      const others = (names ?? []).filter(
+        (name) => !(folder === '' && name === 'zookeeper') && !(clusterId !== null && KAFKA_ZNODE_PATTERN.test(name)),
+      )
       return others.map((name) => `${folder}/${name}`)
     } catch (error) {
       signal.throwIfAborted()
@@ -101,14 +121,23 @@ const formatChroots = (trees: readonly KafkaChroot[]): string =>
 const CHROOT_HINT = 'if the cluster uses a chroot, name it in zookeeper.servers of the configuration (zk-1:2181/kafka)'
 
 /** `ids`: known ids of the cluster; `own`: whether the ensemble certainly belongs to it. */
-const chooseChroot = ({ trees, incompleteReason }: ChrootSearch, ids: readonly string[], own: boolean): ChrootChoice => {
+const chooseChroot = (
+  { trees, incompleteReason }: ChrootSearch,
+  ids: readonly string[],
+  own: boolean,
+): ChrootChoice => {
   const [match, second] = trees.filter(({ clusterId }) => ids.includes(clusterId))
   if (match !== undefined && second === undefined) return { chroot: match.chroot }
   const [only] = trees
-  if (ids.length === 0 && own && incompleteReason === null && only !== undefined && trees.length === 1) return { chroot: only.chroot }
+  if (ids.length === 0 && own && incompleteReason === null && only !== undefined && trees.length === 1)
+    return { chroot: only.chroot }
   if (own && incompleteReason === null && (ids.length > 0 || trees.length === 0)) return { nowhere: true }
   const why =
-    incompleteReason !== null ? `kdr could not search all of ZooKeeper: ${incompleteReason}` : own ? null : 'this ZooKeeper may be that of another cluster'
+    incompleteReason !== null
+      ? `kdr could not search all of ZooKeeper: ${incompleteReason}`
+      : own
+        ? null
+        : 'this ZooKeeper may be that of another cluster'
   return { unsure: compact([CHROOT_HINT, trees.length > 0 && `found: ${formatChroots(trees)}`, why]).join('; ') }
 }
 
@@ -176,8 +205,8 @@ const parseControllerId = (node: ZNode | null): number | null => {
 }
 
 /**
- * KIP-866: /controller has the epoch of a KRaft controller, or /migration names one (ZkMigrationLeadershipState; NONE has controller id -1).
- * Any other unexpected value there also counts as a migration.
+ * KIP-866: /controller has the epoch of a KRaft controller, or /migration names one (ZkMigrationLeadershipState; NONE
+ * has controller id -1). Any other unexpected value there also counts as a migration.
  */
 const readMigrating = async (zk: ZooKeeperReader, controller: ZNode | null, signal: AbortSignal): Promise<boolean> => {
   const epoch = controller === null ? undefined : parseZnodeJson(controller).kraftControllerEpoch
@@ -196,7 +225,9 @@ const readClusterZnodes = async (request: ZooKeeperRequester, zk: ZooKeeperReade
     request('/brokers/ids', (signal) => readRegistrations(zk, signal)),
     request(CLUSTER_ID_ZNODE, (signal) => readClusterId(zk, signal)),
     request('/controller', async (signal) => parseControllerId(await zk.get('/controller', signal))),
-    request('/controller, /migration', async (signal) => readMigrating(zk, await zk.get('/controller', signal), signal)),
+    request('/controller, /migration', async (signal) =>
+      readMigrating(zk, await zk.get('/controller', signal), signal),
+    ),
     request('/brokers/topics', async (signal) => (await zk.children('/brokers/topics', signal)) ?? []),
   ])
   return { registrations, clusterId, controller, migrating, topics }
@@ -226,7 +257,11 @@ export const findAndReadClusterZnodes = async (
   const ids = unique(compact([await hints.clusterId, ...disks]))
   if (clusterId.value !== null && (ids.length === 0 || ids.includes(clusterId.value))) return found
   const search = await (earlySearch ?? searchEnsemble())
-  const choice = chooseChroot(search.known ? search.value : { trees: [], incompleteReason: search.why }, ids, isOwnEnsemble(servers, hints))
+  const choice = chooseChroot(
+    search.known ? search.value : { trees: [], incompleteReason: search.why },
+    ids,
+    isOwnEnsemble(servers, hints),
+  )
   if ('nowhere' in choice) return found
   const content = clusterId.value === null ? `no ${CLUSTER_ID_ZNODE}` : `cluster ${clusterId.value}`
   if ('unsure' in choice) return buildUnknownZnodes(`ZooKeeper has ${content}: ${choice.unsure}`)

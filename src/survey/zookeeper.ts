@@ -3,7 +3,13 @@
 import { unique } from '../collections.ts'
 import { isKnownTrue, type Known, known, mapKnown, unknown, valueOr } from '../model/known.ts'
 import { type ClusterNode, filterNodesByRole, isNodeDown, isScaleDownLeftover } from '../model/node.ts'
-import { countConfiguredVotes, countMajority, hasServerMode, type ZooKeeperServer, type ZooKeeperView } from '../model/quorum.ts'
+import {
+  countConfiguredVotes,
+  countMajority,
+  hasServerMode,
+  type ZooKeeperServer,
+  type ZooKeeperView,
+} from '../model/quorum.ts'
 import { parseZooKeeperConnect } from '../model/zookeeper-data.ts'
 import type { ZooKeeperReader } from '../ports/services.ts'
 import type { Millis } from '../units.ts'
@@ -31,9 +37,11 @@ const MODE_PATTERN = /^Mode: (leader|follower|observer|standalone|read-only)\s*$
 const parseServerMode = (answer: Known<string>, node: ClusterNode | undefined): ZooKeeperServer['mode'] => {
   if (answer.known) {
     const mode = MODE_PATTERN.exec(answer.value)?.[1]
-    if (mode === 'leader' || mode === 'follower' || mode === 'observer' || mode === 'standalone') return known(mode, answer.by)
+    if (mode === 'leader' || mode === 'follower' || mode === 'observer' || mode === 'standalone')
+      return known(mode, answer.by)
     // A server that is disconnected from the others may still answer reads from its memory.
-    if (mode === 'read-only' || /not currently serving requests/.test(answer.value)) return known('not-serving', answer.by)
+    if (mode === 'read-only' || /not currently serving requests/.test(answer.value))
+      return known('not-serving', answer.by)
     return unknown('srvr shows no mode', answer.by)
   }
   // After a refused connection or without an answer, the platform is the second witness.
@@ -48,13 +56,20 @@ const findZooKeeperNode = (address: string, nodes: Known<readonly ClusterNode[]>
   const own = filterNodesByRole(nodes, 'zookeeper')
   const exact = own.find(({ addresses }) => addresses.includes(address))
   if (exact !== undefined) return exact
-  const [near, ...more] = own.filter(({ addresses }) => addresses.some((each) => stripPort(each) === stripPort(address)))
+  const [near, ...more] = own.filter(({ addresses }) =>
+    addresses.some((each) => stripPort(each) === stripPort(address)),
+  )
   return more.length === 0 ? near : undefined
 }
 
-const buildZooKeeperServer = (address: string, replies: ZooKeeperResponses['words'], nodes: Known<readonly ClusterNode[]>): ZooKeeperServer => {
+const buildZooKeeperServer = (
+  address: string,
+  replies: ZooKeeperResponses['words'],
+  nodes: Known<readonly ClusterNode[]>,
+): ZooKeeperServer => {
   const node = findZooKeeperNode(address, nodes)
-  const getReply = (word: 'srvr' | 'mntr') => (replies.known ? (replies.value[word].get(address) ?? unknownNotAsked(address)) : replies)
+  const getReply = (word: 'srvr' | 'mntr') =>
+    replies.known ? (replies.value[word].get(address) ?? unknownNotAsked(address)) : replies
   const srvr = getReply('srvr')
   const zxid = srvr.known ? /^Zxid: (0x[0-9a-f]+)\s*$/m.exec(srvr.value)?.[1] : undefined
   return {
@@ -65,15 +80,23 @@ const buildZooKeeperServer = (address: string, replies: ZooKeeperResponses['word
       const count = /^zk_synced_followers\s+([\d.]+)/m.exec(text)?.[1]
       return count === undefined ? null : Math.trunc(Number(count))
     }),
-    zxid: zxid === undefined ? unknown(srvr.known ? 'srvr shows none' : srvr.why, srvr.by) : known(BigInt(zxid), srvr.by),
+    zxid:
+      zxid === undefined ? unknown(srvr.known ? 'srvr shows none' : srvr.why, srvr.by) : known(BigInt(zxid), srvr.by),
   }
 }
 
 /** Voting servers, from the ensemble's configuration, or else all servers that do not report to be observers. */
 const listVoters = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null): readonly ZooKeeperServer[] =>
-  servers.filter((server) => !hasServerMode(server, 'observer') && (votes === null || !server.id.known || votes.voters.includes(server.id.value)))
+  servers.filter(
+    (server) =>
+      !hasServerMode(server, 'observer') &&
+      (votes === null || !server.id.known || votes.voters.includes(server.id.value)),
+  )
 
-/** The number of votes, from the ensemble's configuration or else from that of all its servers (`configured`): before 3.5, and without a quorum, the ensemble does not report it. */
+/**
+ * The number of votes, from the ensemble's configuration or else from that of all its servers (`configured`): before
+ * 3.5, and without a quorum, the ensemble does not report it.
+ */
 const countEnsembleVotes = (votes: EnsembleVotes | null, configured: number | null): Known<number> => {
   if (votes?.weighted === true) return unknown('the votes have weights or groups', CONFIG_ZNODE)
   if (votes !== null) return known(votes.voters.length, CONFIG_ZNODE)
@@ -81,7 +104,11 @@ const countEnsembleVotes = (votes: EnsembleVotes | null, configured: number | nu
   return unknown('neither the ensemble nor its servers show which servers vote', CONFIG_ZNODE)
 }
 
-const computeEnsembleMajority = (servers: readonly ZooKeeperServer[], votes: EnsembleVotes | null, configured: number | null): Known<number> => {
+const computeEnsembleMajority = (
+  servers: readonly ZooKeeperServer[],
+  votes: EnsembleVotes | null,
+  configured: number | null,
+): Known<number> => {
   const count = countEnsembleVotes(votes, configured)
   if (!count.known && votes !== null) return count
   const { value, by } = count.known ? count : { value: listVoters(servers, votes).length, by: 'srvr' }
@@ -89,8 +116,9 @@ const computeEnsembleMajority = (servers: readonly ZooKeeperServer[], votes: Ens
 }
 
 /**
- * There is a quorum if a session could read after a sync, which needs a leader with a majority, or if enough servers lead and follow. It is
- * lost if the remaining voters are no majority. A single server that reports to follow may not have noticed yet that it is alone.
+ * There is a quorum if a session could read after a sync, which needs a leader with a majority, or if enough servers
+ * lead and follow. It is lost if the remaining voters are no majority. A single server that reports to follow may not
+ * have noticed yet that it is alone.
  */
 const checkZooKeeperQuorum = (
   servers: readonly ZooKeeperServer[],
@@ -108,17 +136,31 @@ const checkZooKeeperQuorum = (
   const left = Math.max(voters.length, votes?.voters.length ?? configured ?? 0) - out
   if (servers.length === 0) return unknown('no ZooKeeper server is known', by)
   if (second !== undefined) return unknown(`${leader?.member} and ${second.member} both lead`, by)
-  if ((voters.length > 0 && out === voters.length) || (majority.known && left < majority.value && (votes !== null || !served.known)))
+  if (
+    (voters.length > 0 && out === voters.length) ||
+    (majority.known && left < majority.value && (votes !== null || !served.known))
+  )
     // A leader has a majority and serves before its followers do: an election has just ended.
-    return leader === undefined ? known(false, by) : unknown(`${leader.member} leads, but its followers do not serve`, by)
+    return leader === undefined
+      ? known(false, by)
+      : unknown(`${leader.member} leads, but its followers do not serve`, by)
   if (served.known) return known(true, served.by)
   if (!majority.known) return majority
-  if (leader !== undefined && withMode('leader', 'standalone', 'follower').length >= majority.value) return known(true, by)
+  if (leader !== undefined && withMode('leader', 'standalone', 'follower').length >= majority.value)
+    return known(true, by)
   const unanswered = servers.filter((server) => !server.mode.known).map((server) => server.member)
-  return unknown(unanswered.length > 0 ? `${unanswered.join(', ')} did not answer` : `there are ${withMode('follower').length} followers and no leader`, by)
+  return unknown(
+    unanswered.length > 0
+      ? `${unanswered.join(', ')} did not answer`
+      : `there are ${withMode('follower').length} followers and no leader`,
+    by,
+  )
 }
 
-/** Reads everything in parallel. Each part that fails is unknown by itself. Without `hints`, the tree at the configured chroot counts as that of the cluster. */
+/**
+ * Reads everything in parallel. Each part that fails is unknown by itself. Without `hints`, the tree at the configured
+ * chroot counts as that of the cluster.
+ */
 export const readZooKeeper = async (
   scope: RequestScope,
   zk: ZooKeeperReader,
@@ -127,26 +169,37 @@ export const readZooKeeper = async (
   hints: ClusterHints = { members: unknown('not asked', 'platform'), clusterId: Promise.resolve(null) },
 ): Promise<ZooKeeperResponses> => {
   const start = scope.clock.monotonic()
-  const request: ZooKeeperRequester = (what, read) => readKnown(scope, timeout - (scope.clock.monotonic() - start), `${ZOOKEEPER_SOURCE} ${what}`, read)
+  const request: ZooKeeperRequester = (what, read) =>
+    readKnown(scope, timeout - (scope.clock.monotonic() - start), `${ZOOKEEPER_SOURCE} ${what}`, read)
   const { ensemble } = zk
   const [words, votes, tree] = await Promise.all([
     request('srvr, mntr', async (signal) => {
-      const [srvr, mntr] = await Promise.all([zk.fourLetterWord('srvr', servers, signal), zk.fourLetterWord('mntr', servers, signal)])
+      const [srvr, mntr] = await Promise.all([
+        zk.fourLetterWord('srvr', servers, signal),
+        zk.fourLetterWord('mntr', servers, signal),
+      ])
       return { srvr, mntr }
     }),
-    request(CONFIG_ZNODE, async (signal) => parseEnsembleVotes((await (ensemble ?? zk).get(CONFIG_ZNODE, signal))?.data.toString('utf8') ?? '')),
+    request(CONFIG_ZNODE, async (signal) =>
+      parseEnsembleVotes((await (ensemble ?? zk).get(CONFIG_ZNODE, signal))?.data.toString('utf8') ?? ''),
+    ),
     findAndReadClusterZnodes(request, zk, servers, hints),
   ])
   return { words, votes, chroot: ensemble?.chroot ?? '', ...tree }
 }
 
-export const buildZooKeeperView = (read: ZooKeeperResponses, addresses: readonly string[], nodes: Known<readonly ClusterNode[]>): ZooKeeperView => {
+export const buildZooKeeperView = (
+  read: ZooKeeperResponses,
+  addresses: readonly string[],
+  nodes: Known<readonly ClusterNode[]>,
+): ZooKeeperView => {
   const servers = addresses.map((address) => buildZooKeeperServer(address, read.words, nodes))
   const votes = read.votes?.known === true ? read.votes.value : null
   const configured = countConfiguredVotes(nodes, 'zookeeper')
   const quorum = checkZooKeeperQuorum(servers, votes, read.votes ?? unknownNotAsked(CONFIG_ZNODE), configured)
   // Without a quorum the tree is not reliable: a single server may have old data.
-  const tree = <T>(value: Known<T>): Known<T> => (isKnownTrue(quorum) || !value.known ? value : unknown('there may be no quorum', value.by))
+  const tree = <T>(value: Known<T>): Known<T> =>
+    isKnownTrue(quorum) || !value.known ? value : unknown('there may be no quorum', value.by)
   return {
     kind: 'zookeeper',
     servers,
@@ -163,24 +216,40 @@ export const buildZooKeeperView = (read: ZooKeeperResponses, addresses: readonly
 
 const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
 
-/** One server is enough to find an ensemble but does not report about the others. So kdr also asks the other servers of the same StatefulSet, on the configured port. */
-const listPeerAddresses = (named: readonly ClusterNode[], all: readonly ClusterNode[], [first = '']: readonly string[]): readonly string[] => {
+/**
+ * One server is enough to find an ensemble but does not report about the others. So kdr also asks the other servers of
+ * the same StatefulSet, on the configured port.
+ */
+const listPeerAddresses = (
+  named: readonly ClusterNode[],
+  all: readonly ClusterNode[],
+  [first = '']: readonly string[],
+): readonly string[] => {
   const statefulSets = new Set(named.flatMap((node) => getWorkloadName(node) ?? []))
-  const others = all.filter((node) => statefulSets.has(getWorkloadName(node) ?? '') && !named.includes(node) && !isScaleDownLeftover(node))
+  const others = all.filter(
+    (node) => statefulSets.has(getWorkloadName(node) ?? '') && !named.includes(node) && !isScaleDownLeftover(node),
+  )
   const port = first.slice(first.lastIndexOf(':'))
   return others.flatMap(({ addresses }) => addresses.slice(0, 1).map((address) => `${stripPort(address)}${port}`))
 }
 
 /**
- * The configured addresses if they belong to known nodes, or else the addresses that the brokers use. A published port belongs to no node: kdr
- * could not match its answers to a node, and the platform could not be the second witness.
+ * The configured addresses if they belong to known nodes, or else the addresses that the brokers use. A published port
+ * belongs to no node: kdr could not match its answers to a node, and the platform could not be the second witness.
  */
-export const resolveZooKeeperAddresses = (configured: readonly string[], nodes: Known<readonly ClusterNode[]>): readonly string[] => {
+export const resolveZooKeeperAddresses = (
+  configured: readonly string[],
+  nodes: Known<readonly ClusterNode[]>,
+): readonly string[] => {
   const servers = filterNodesByRole(nodes, 'zookeeper')
   const own = servers.flatMap(({ addresses }) => addresses.slice(0, 1))
   const named = configured.flatMap((address) => findZooKeeperNode(address, nodes) ?? [])
   if (named.length > 0) return [...configured, ...listPeerAddresses(named, servers, configured)]
   if (own.length > 0) return own
   if (configured.length > 0) return configured
-  return unique(valueOr(nodes, []).flatMap(({ zookeeperConnect }) => (zookeeperConnect === undefined ? [] : parseZooKeeperConnect(zookeeperConnect).servers)))
+  return unique(
+    valueOr(nodes, []).flatMap(({ zookeeperConnect }) =>
+      zookeeperConnect === undefined ? [] : parseZooKeeperConnect(zookeeperConnect).servers,
+    ),
+  )
 }

@@ -1,5 +1,6 @@
-// Every module that kdr loads on demand is used once through bin/kdr.js, here without a broker: on files, a simulated cluster, a cluster
-// that is down, and servers of this test. If the last test names a module, add a command that uses it.
+// Every module that kdr loads on demand is used once through bin/kdr.js, here without a broker: on files, a simulated
+// cluster, a cluster that is down, and servers of this test. If the last test names a module, add a command that uses
+// it.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, mkdirSync, writeFileSync } from 'node:fs'
@@ -29,7 +30,8 @@ const CONFIG = '--config=kdr.test.yaml'
 beforeAll(async () => {
   const closed = await findClosedAddress()
   const samples = unpackReleasedSamples('7d68559')
-  for (const folder of ['backups', 'unsealed']) cpSync(join(samples.folder, folder), join(home, folder), { recursive: true })
+  for (const folder of ['backups', 'unsealed'])
+    cpSync(join(samples.folder, folder), join(home, folder), { recursive: true })
   cpSync(join(samples.folder, 'survey.json'), join(home, 'survey.json'))
   cpSync(join(samples.folder, 'runs'), join(home, 'kdr', 'runs'), { recursive: true })
   samples.remove()
@@ -37,21 +39,43 @@ beforeAll(async () => {
   mkdirSync(join(home, 'kdr', 'labs', 'dead'), { recursive: true })
   writeDeadCluster(join(home, 'kdr', 'labs', 'dead'), Number(closed.split(':')[1]))
   mkdirSync(join(home, 'kdr', 'labs', 'box'))
-  const lab = { name: 'box', project: 'kdr-box', host: null, context: null, kafka: '4.0.0', mode: 'kraft', settingUp: null } as const
-  writeDockerLab(join(home, 'kdr', 'labs', 'box', 'lab.json'), { ...lab, files: ['compose.yaml'], bootstrap: [closed], zookeeper: [] })
+  const lab = {
+    name: 'box',
+    project: 'kdr-box',
+    host: null,
+    context: null,
+    kafka: '4.0.0',
+    mode: 'kraft',
+    settingUp: null,
+  } as const
+  writeDockerLab(join(home, 'kdr', 'labs', 'box', 'lab.json'), {
+    ...lab,
+    files: ['compose.yaml'],
+    bootstrap: [closed],
+    zookeeper: [],
+  })
   await around.kubernetes([['kafka', { app: 'kafka' }]], { labels: { kafka: { 'kdr.dev/disposable': 'true' } } })
   await around.docker([['shop', ['KAFKA_BROKER_ID=1', 'KAFKA_ZOOKEEPER_CONNECT=zk:2181']]])
   mkdirSync(join(home, 'bin'))
-  writeFileSync(join(home, 'bin', 'ssh'), '#!/bin/sh\necho "no such host in this test" >&2\nexit 255\n', { mode: 0o755 })
+  writeFileSync(join(home, 'bin', 'ssh'), '#!/bin/sh\necho "no such host in this test" >&2\nexit 255\n', {
+    mode: 0o755,
+  })
   const clusters = {
     down: { platform: { process: { state: 'lab.json' } }, prometheus: { url: `http://${closed}` } },
     pods: { platform: { kubernetes: { namespace: 'kafka' } } },
     containers: { platform: { docker: { project: 'shop' } }, kafka: { bootstrap: [closed] } },
-    hosts: { platform: { hosts: { ssh: ['127.0.0.1'] } }, kafka: { bootstrap: [closed] }, zookeeper: { servers: [closed] } },
+    hosts: {
+      platform: { hosts: { ssh: ['127.0.0.1'] } },
+      kafka: { bootstrap: [closed] },
+      zookeeper: { servers: [closed] },
+    },
     managed: { kafka: { bootstrap: [closed] }, schemaRegistry: { urls: [`http://${closed}`] } },
   }
   const escalation = { levels: [{ role: 'on call', contacts: ['desk 7'] }] }
-  writeFileSync(join(home, 'kdr.test.yaml'), JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, clusters }))
+  writeFileSync(
+    join(home, 'kdr.test.yaml'),
+    JSON.stringify({ default: 'down', backup: { store: 'backups' }, escalation, clusters }),
+  )
 })
 afterAll(() => around.close())
 
@@ -77,7 +101,11 @@ const COMMANDS: readonly (readonly [line: string, code: number, words: string])[
   [`assess ${CONFIG}`, 7, 'no broker answered'],
   ['drill complete-loss --simulated', 0, 'DRILL PASSED'],
   ['drill single-broker --platform kubernetes', 5, 'is not marked disposable'],
-  [`drill single-broker --platform kubernetes ${CONFIG} --cluster pods --fault hang-broker`, 2, 'is not possible on pods'],
+  [
+    `drill single-broker --platform kubernetes ${CONFIG} --cluster pods --fault hang-broker`,
+    2,
+    'is not possible on pods',
+  ],
   [`readiness ${CONFIG}`, 1, 'CRITICAL'],
   ['runs list', 0, `kdr runs resume ${KILLED}`],
   [`runs show ${KILLED}`, 0, 'Single broker failure on rel'],
@@ -108,7 +136,8 @@ it.each(COMMANDS)('kdr %s', async (line, code, words) => {
   const text = `${ran.out}${ran.err}`.replaceAll(/\s+/g, ' ')
   expect(ran.code, text).toBe(code)
   expect(text).toContain(words)
-  // kdr reports what an adapter throws as something that it could not see, so the exit code alone does not show a broken import.
+  // kdr reports what an adapter throws as something that it could not see, so the exit code alone does not show a
+  // broken import.
   expect(text).not.toMatch(/is not a (?:function|constructor)|Cannot read properties|is not defined|a bug in kdr/)
 })
 
@@ -116,7 +145,15 @@ it('kdr readiness --serve', async () => {
   const [, port] = (await findClosedAddress()).split(':')
   const server = spawn(
     process.execPath,
-    [join(import.meta.dirname, '..', '..', 'bin', 'kdr.js'), 'readiness', CONFIG, '--format', 'prometheus', '--serve', `${port}`],
+    [
+      join(import.meta.dirname, '..', '..', 'bin', 'kdr.js'),
+      'readiness',
+      CONFIG,
+      '--format',
+      'prometheus',
+      '--serve',
+      `${port}`,
+    ],
     { cwd: home, env },
   )
   try {

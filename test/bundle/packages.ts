@@ -1,5 +1,5 @@
-// Uses every package that kdr loads on demand once, through bin/kdr.js, and checks a result that only the working package gives.
-// This file starts the servers itself.
+// Uses every package that kdr loads on demand once, through bin/kdr.js, and checks a result that only the working
+// package gives. This file starts the servers itself.
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -27,7 +27,11 @@ export interface BundledKdr {
   run(line: string, env?: Readonly<Record<string, string>>): ReturnType<KdrRunner>
 }
 
-const expectSuccess = async (kdr: BundledKdr, line: string, env: Readonly<Record<string, string>> = {}): Promise<string> => {
+const expectSuccess = async (
+  kdr: BundledKdr,
+  line: string,
+  env: Readonly<Record<string, string>> = {},
+): Promise<string> => {
   const { code, out, err } = await kdr.run(line, env)
   expect(code, out + err).toBe(0)
   return out
@@ -37,7 +41,11 @@ const expectSuccess = async (kdr: BundledKdr, line: string, env: Readonly<Record
 const writeConfig = ({ home }: BundledKdr, settings: object): string => {
   writeFileSync(
     join(home, 'package.yaml'),
-    JSON.stringify({ default: 'any', clusters: { any: { platform: { process: { state: 'lab.json' } } } }, ...settings }),
+    JSON.stringify({
+      default: 'any',
+      clusters: { any: { platform: { process: { state: 'lab.json' } } } },
+      ...settings,
+    }),
   )
   return '--config package.yaml'
 }
@@ -53,7 +61,11 @@ const startHttpServer = async (listener: RequestListener): Promise<Server> => {
   return server
 }
 
-const writeSampleBackup = async ({ home }: BundledKdr, folder: string, options: Omit<SampleArchiveOptions, 'store'> = {}): Promise<void> => {
+const writeSampleBackup = async (
+  { home }: BundledKdr,
+  folder: string,
+  options: Omit<SampleArchiveOptions, 'store'> = {},
+): Promise<void> => {
   const store = openDirectoryStore({ path: join(home, folder), create: true })
   await writeSampleArchive({ store, ...options })
   await store.close()
@@ -68,31 +80,49 @@ const makeZstdFrame = (data: Buffer): Buffer => {
 
 const checkBatchDecoding = (codec: number) => async (kdr: BundledKdr) => {
   const batch = (base: bigint, count: number): Buffer => {
-    const records = Array.from({ length: count }, (_, at) => makeStoredRecord(BigInt(at), 'value', 1_700_000_000_000 + (at === 0 ? 0 : 500)))
+    const records = Array.from({ length: count }, (_, at) =>
+      makeStoredRecord(BigInt(at), 'value', 1_700_000_000_000 + (at === 0 ? 0 : 500)),
+    )
     const [plain] = encodeBatches(records, { codec: 0, maxBytes: 1000 })
     const payload = plain?.batch.subarray(BATCH_FIELD_OFFSET.records) ?? Buffer.alloc(0)
-    return makeRawBatch(base, count, codec === CODEC_ZSTD ? makeZstdFrame(payload) : compressRecords(codec, payload), codec)
+    return makeRawBatch(
+      base,
+      count,
+      codec === CODEC_ZSTD ? makeZstdFrame(payload) : compressRecords(codec, payload),
+      codec,
+    )
   }
   await writeSampleBackup(kdr, `codec-${codec}`, { batch })
-  expect(await expectSuccess(kdr, `backup verify latest --store codec-${codec} --level record`)).toContain('decoded 40 records')
+  expect(await expectSuccess(kdr, `backup verify latest --store codec-${codec} --level record`)).toContain(
+    'decoded 40 records',
+  )
 }
 
 /** The credentials come from a profile: the SDK loads the code for that on demand, too. */
 const writeAwsProfile = ({ home }: BundledKdr): Readonly<Record<string, string>> => {
-  writeFileSync(join(home, 'aws-credentials'), '[default]\naws_access_key_id = AKIDEXAMPLE\naws_secret_access_key = secret\n')
+  writeFileSync(
+    join(home, 'aws-credentials'),
+    '[default]\naws_access_key_id = AKIDEXAMPLE\naws_secret_access_key = secret\n',
+  )
   return { AWS_SHARED_CREDENTIALS_FILE: join(home, 'aws-credentials'), AWS_EC2_METADATA_DISABLED: 'true' }
 }
 
 const checkMskLogin = async (kdr: BundledKdr): Promise<void> => {
   const logins: string[] = []
-  const broker = trackServer(await startRefusingBroker('Access denied', (request) => logins.push(request.toString('latin1'))))
-  const config = writeConfig(kdr, { clusters: { any: { kafka: { bootstrap: [broker], sasl: { mechanism: 'aws-msk-iam', region: 'eu-west-1' } } } } })
+  const broker = trackServer(
+    await startRefusingBroker('Access denied', (request) => logins.push(request.toString('latin1'))),
+  )
+  const config = writeConfig(kdr, {
+    clusters: { any: { kafka: { bootstrap: [broker], sasl: { mechanism: 'aws-msk-iam', region: 'eu-west-1' } } } },
+  })
   const { out, err } = await kdr.run(`diagnose ${config} --timeout 30s`, writeAwsProfile(kdr))
   const [, token = ''] = /auth=Bearer ([\w-]+)/.exec(logins[0] ?? '') ?? []
   expect(token, out + err).not.toBe('')
   const signed = new URL(Buffer.from(token, 'base64url').toString())
   expect(signed.host).toBe('kafka.eu-west-1.amazonaws.com')
-  expect(signed.searchParams.get('X-Amz-Credential')).toMatch(/^AKIDEXAMPLE\/\d{8}\/eu-west-1\/kafka-cluster\/aws4_request$/)
+  expect(signed.searchParams.get('X-Amz-Credential')).toMatch(
+    /^AKIDEXAMPLE\/\d{8}\/eu-west-1\/kafka-cluster\/aws4_request$/,
+  )
   expect(signed.searchParams.get('X-Amz-Signature')).toMatch(/^[0-9a-f]{64}$/)
 }
 
@@ -100,29 +130,53 @@ const checkBucketListing = async (kdr: BundledKdr): Promise<void> => {
   const signatures: unknown[] = []
   const server = await startHttpServer((request, response) => {
     signatures.push(request.headers.authorization)
-    response.writeHead(200, { 'content-type': 'application/xml' }).end('<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>')
+    response
+      .writeHead(200, { 'content-type': 'application/xml' })
+      .end('<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>')
   })
   const config = writeConfig(kdr, {
-    backup: { store: 's3://backups', s3: { endpoint: `http://${trackServer(server)}`, region: 'eu-west-1', pathStyle: true } },
+    backup: {
+      store: 's3://backups',
+      s3: { endpoint: `http://${trackServer(server)}`, region: 'eu-west-1', pathStyle: true },
+    },
   })
-  expect(JSON.parse(await expectSuccess(kdr, `backup list ${config} --output json`, writeAwsProfile(kdr)))).toMatchObject({ backups: [] })
+  expect(
+    JSON.parse(await expectSuccess(kdr, `backup list ${config} --output json`, writeAwsProfile(kdr))),
+  ).toMatchObject({ backups: [] })
   expect(signatures[0]).toContain('Credential=AKIDEXAMPLE/')
 }
 
 const checkDecryption = async (kdr: BundledKdr): Promise<void> => {
   const identity = await generateIdentity()
-  await writeSampleBackup(kdr, 'encrypted', { sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null }) })
+  await writeSampleBackup(kdr, 'encrypted', {
+    sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(identity)], passphrase: null }),
+  })
   const verify = `backup verify latest ${writeConfig(kdr, { backup: { store: 'encrypted', encryption: { identity: { env: 'IDENTITY' } } } })} --output json`
-  expect(JSON.parse(await expectSuccess(kdr, verify, { IDENTITY: identity }))).toMatchObject({ outcome: 'intact', warnings: [] })
+  expect(JSON.parse(await expectSuccess(kdr, verify, { IDENTITY: identity }))).toMatchObject({
+    outcome: 'intact',
+    warnings: [],
+  })
 }
 
 const checkLegacyArchive = async (kdr: BundledKdr): Promise<void> => {
   const name = 'full_backup_20250102_030405'
   const at = join(kdr.home, 'legacy', name)
   mkdirSync(join(at, 'orders'), { recursive: true })
-  writeFileSync(join(at, 'orders', 'orders-metadata.txt'), 'Topic: orders\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: \n')
-  writeFileSync(join(at, 'orders', 'orders-data.jsonl.gz'), gzipSync('CreateTime:1700000000000\tPartition:0\tOffset:0\tk\tv\n'))
-  const manifest = { backup_date: '20250102_030405', backup_type: 'full', kafka_brokers: 'k:9092', topics_count: 1, topics: ['orders'] }
+  writeFileSync(
+    join(at, 'orders', 'orders-metadata.txt'),
+    'Topic: orders\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: \n',
+  )
+  writeFileSync(
+    join(at, 'orders', 'orders-data.jsonl.gz'),
+    gzipSync('CreateTime:1700000000000\tPartition:0\tOffset:0\tk\tv\n'),
+  )
+  const manifest = {
+    backup_date: '20250102_030405',
+    backup_type: 'full',
+    kafka_brokers: 'k:9092',
+    topics_count: 1,
+    topics: ['orders'],
+  }
   writeFileSync(join(at, 'backup-manifest.json'), JSON.stringify(manifest))
   execFileSync('tar', ['-czf', `${at}.tar.gz`, '-C', join(kdr.home, 'legacy'), name])
   expect((await kdr.run(`backup show ${name} --store legacy`)).out).toMatch(/orders +1 +1\b/)
@@ -137,19 +191,30 @@ const checkHttpProxy = async (kdr: BundledKdr): Promise<void> => {
     socket.write('HTTP/1.1 200 OK\r\n\r\n')
     proxy.emit('connection', socket)
   })
-  const config = writeConfig(kdr, { escalation: { levels: [{ role: 'on call', notify: [{ webhook: 'http://pager.invalid/kdr' }] }] } })
-  expect(await expectSuccess(kdr, `escalate --test ${config}`, { HTTP_PROXY: `http://${trackServer(proxy)}` })).toContain('delivered')
+  const config = writeConfig(kdr, {
+    escalation: { levels: [{ role: 'on call', notify: [{ webhook: 'http://pager.invalid/kdr' }] }] },
+  })
+  expect(
+    await expectSuccess(kdr, `escalate --test ${config}`, { HTTP_PROXY: `http://${trackServer(proxy)}` }),
+  ).toContain('delivered')
   expect(tunnels).toEqual(['pager.invalid:80'])
 }
 
 const checkNotifyCommand = async (kdr: BundledKdr): Promise<void> => {
   const page = join(kdr.home, 'page.json')
-  await expectSuccess(kdr, `escalate --test ${writeConfig(kdr, { escalation: { levels: [{ role: 'on call', notify: [{ command: ['tee', page] }] }] } })}`)
+  await expectSuccess(
+    kdr,
+    `escalate --test ${writeConfig(kdr, { escalation: { levels: [{ role: 'on call', notify: [{ command: ['tee', page] }] }] } })}`,
+  )
   expect(JSON.parse(readFileSync(page, 'utf8'))).toMatchObject({ schema: 'kdr/page/1' })
 }
 
 const checkPrunePrompt = async (kdr: BundledKdr): Promise<void> => {
-  await writeSampleBackup(kdr, 'pruned', { name: 'full_backup_20250101_000000', date: '2025-01-01T00:00:00Z', chain: { id: 'old', sequence: 0, parent: null } })
+  await writeSampleBackup(kdr, 'pruned', {
+    name: 'full_backup_20250101_000000',
+    date: '2025-01-01T00:00:00Z',
+    chain: { id: 'old', sequence: 0, parent: null },
+  })
   await writeSampleBackup(kdr, 'pruned')
   const config = writeConfig(kdr, { backup: { store: 'pruned' } })
   const challenge = join(kdr.home, 'pruned')
@@ -180,11 +245,15 @@ export const PACKAGE_CHECKS: Readonly<Record<string, (kdr: BundledKdr) => Promis
   fzstd: checkBatchDecoding(CODEC_ZSTD),
   'age-encryption': checkDecryption,
   avsc: checkAvroDecoding,
-  chalk: async (kdr) => expect(await expectSuccess(kdr, 'contacts --config kdr.test.yaml', { FORCE_COLOR: '1' })).toContain('\u001b['),
+  chalk: async (kdr) =>
+    expect(await expectSuccess(kdr, 'contacts --config kdr.test.yaml', { FORCE_COLOR: '1' })).toContain('\u001b['),
   dockerode: async (kdr) => expect(await expectSuccess(kdr, 'clusters --timeout 30s')).toContain('--project shop'),
   execa: checkNotifyCommand,
   hpagent: checkHttpProxy,
   inquirer: checkPrunePrompt,
   tar: checkLegacyArchive,
-  yaml: async (kdr) => expect(await expectSuccess(kdr, `readiness install alerts ${writeConfig(kdr, {})}`)).toMatch(/^groups:\n {2}- name: /m),
+  yaml: async (kdr) =>
+    expect(await expectSuccess(kdr, `readiness install alerts ${writeConfig(kdr, {})}`)).toMatch(
+      /^groups:\n {2}- name: /m,
+    ),
 }

@@ -3,7 +3,12 @@
 import { createHash } from 'node:crypto'
 import { beforeEach, describe, expect, it } from 'vitest'
 import { allocatePageAligned } from '../../src/model/memory.ts'
-import { type BackupStore, type ChunkSource, PAGE_PADDING_BYTES, type StoredObject } from '../../src/ports/backup-store.ts'
+import {
+  type BackupStore,
+  type ChunkSource,
+  PAGE_PADDING_BYTES,
+  type StoredObject,
+} from '../../src/ports/backup-store.ts'
 import { captureErrorCode } from './subject.ts'
 
 export interface BackupStoreSubject {
@@ -30,7 +35,11 @@ export const listObjectNames = async (store: BackupStore, prefix?: string): Prom
   return objects.map(({ name }) => name)
 }
 
-export const readObject = async (store: BackupStore, name: string, range: { start: number; end: number } | null = null): Promise<Buffer> => {
+export const readObject = async (
+  store: BackupStore,
+  name: string,
+  range: { start: number; end: number } | null = null,
+): Promise<Buffer> => {
   const chunks: Buffer[] = []
   for await (const chunk of store.stream(name, range, signal)) chunks.push(Buffer.from(chunk))
   return Buffer.concat(chunks)
@@ -44,7 +53,11 @@ export const makeRecycledSource = (
     seen = () => {},
     make = Buffer.alloc,
     lasting = 1,
-  }: { readonly seen?: (chunk: Buffer) => void; readonly make?: (bytes: number) => Buffer; readonly lasting?: number } = {},
+  }: {
+    readonly seen?: (chunk: Buffer) => void
+    readonly make?: (bytes: number) => Buffer
+    readonly lasting?: number
+  } = {},
 ): ChunkSource => {
   const memory = Array.from({ length: lasting + 1 }, () => make(chunk))
   const chunks = async function* () {
@@ -75,7 +88,9 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
     })
 
     it('returns the object that was put', async () => {
-      expect(await store.put('a.tar.gz', toSource('one', new Uint8Array([0, 255]), '', 'two'), signal)).toEqual({ bytes: 8 })
+      expect(await store.put('a.tar.gz', toSource('one', new Uint8Array([0, 255]), '', 'two'), signal)).toEqual({
+        bytes: 8,
+      })
       expect((await readObject(subject.reopen(), 'a.tar.gz')).toString('latin1')).toBe('one\0\xfftwo')
       const head = await store.head('a.tar.gz', signal)
       expect(head).toMatchObject({ name: 'a.tar.gz', bytes: 8 })
@@ -109,13 +124,17 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
 
     it('reports a missing object', async () => {
       expect(await store.head('a', signal)).toBeNull()
-      await expect(store.read('a', { start: 0, end: 1 }, signal)).rejects.toMatchObject({ code: 'no-such-object', exit: 'noSuchStore' })
+      await expect(store.read('a', { start: 0, end: 1 }, signal)).rejects.toMatchObject({
+        code: 'no-such-object',
+        exit: 'noSuchStore',
+      })
       await expect(readObject(store, 'a')).rejects.toMatchObject({ code: 'no-such-object' })
       expect(await listObjectNames(store)).toEqual([])
     })
 
     it('lists its own objects in order, and those of a prefix', async () => {
-      for (const each of ['b', 'a_2', 'a.1', 'A', 'sub/x', 'sub/y', 'a-0']) await store.put(each, toSource(each), signal)
+      for (const each of ['b', 'a_2', 'a.1', 'A', 'sub/x', 'sub/y', 'a-0'])
+        await store.put(each, toSource(each), signal)
       expect(await listObjectNames(store)).toEqual(['A', 'a-0', 'a.1', 'a_2', 'b'])
       expect(await listObjectNames(store, 'a')).toEqual(['a-0', 'a.1', 'a_2'])
       expect(await listObjectNames(store, 'sub/')).toEqual(['sub/x', 'sub/y'])
@@ -124,7 +143,8 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
 
     it('lists more than a page holds', async () => {
       const names = Array.from({ length: 1010 }, (_, at) => `full_backup_${String(at).padStart(5, '0')}`)
-      for (let at = 0; at < names.length; at += 24) await Promise.all(names.slice(at, at + 24).map((each) => store.put(each, toSource(each), signal)))
+      for (let at = 0; at < names.length; at += 24)
+        await Promise.all(names.slice(at, at + 24).map((each) => store.put(each, toSource(each), signal)))
       expect(await listObjectNames(store)).toEqual(names)
     })
 
@@ -138,9 +158,12 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
 
     it('lets one of several concurrent puts of the same name win', async () => {
       const chunk = Buffer.alloc(6 * MIB)
-      const puts = await Promise.allSettled(['1', '2', '3'].map((writer) => subject.reopen().put('a', toSource(writer, chunk, writer), signal)))
+      const puts = await Promise.allSettled(
+        ['1', '2', '3'].map((writer) => subject.reopen().put('a', toSource(writer, chunk, writer), signal)),
+      )
       const winner = puts.findIndex(({ status }) => status === 'fulfilled')
-      for (const [at, put] of puts.entries()) if (at !== winner) expect(put).toMatchObject({ status: 'rejected', reason: { code: 'object-exists' } })
+      for (const [at, put] of puts.entries())
+        if (at !== winner) expect(put).toMatchObject({ status: 'rejected', reason: { code: 'object-exists' } })
       expect((await store.read('a', { start: 0, end: 1 }, signal)).toString()).toBe(String(winner + 1))
     })
 
@@ -163,8 +186,12 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
         [11 * MIB + 1, bytes],
       ] as const)
         for (const into of [undefined, Buffer.alloc(5 * MIB), allocatePageAligned(end - start + PAGE_PADDING_BYTES)])
-          expect((await store.read('large', { start, end }, signal, into)).equals(content.subarray(start, end))).toBe(true)
-      await expect(store.read('large', { start: 12 * MIB, end: 13 * MIB }, signal, allocatePageAligned(2 * MIB))).rejects.toMatchObject({
+          expect((await store.read('large', { start, end }, signal, into)).equals(content.subarray(start, end))).toBe(
+            true,
+          )
+      await expect(
+        store.read('large', { start: 12 * MIB, end: 13 * MIB }, signal, allocatePageAligned(2 * MIB)),
+      ).rejects.toMatchObject({
         code: 'store-failed',
       })
     })
@@ -255,7 +282,9 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
     })
 
     it('gives a lock to one of many concurrent callers', async () => {
-      const taken = await Promise.allSettled(Array.from({ length: 8 }, (_, at) => subject.reopen().lock('chain', `kdr ${at}`, signal)))
+      const taken = await Promise.allSettled(
+        Array.from({ length: 8 }, (_, at) => subject.reopen().lock('chain', `kdr ${at}`, signal)),
+      )
       expect(taken.filter(({ status }) => status === 'fulfilled')).toHaveLength(1)
     })
 
@@ -272,17 +301,21 @@ export const describeBackupStoreContract = (name: string, setUp: () => Promise<B
         () => missing.removeUnfinished({ olderThan: 0, ours: /./ }, signal),
         () => missing.lock('chain', 'ann', signal),
       ]
-      for (const attempt of attempts) await expect(attempt()).rejects.toMatchObject({ code: 'no-such-store', exit: 'noSuchStore' })
+      for (const attempt of attempts)
+        await expect(attempt()).rejects.toMatchObject({ code: 'no-such-store', exit: 'noSuchStore' })
     })
 
-    it.each(['../a', '/etc/passwd', 'a/../../b', '.hidden', 'a//b', '', 'a\0b', 'a\\b'])('refuses a name that leads out of the store: %j', async (bad) => {
-      for (const attempt of [
-        () => store.put(bad, toSource('x'), signal),
-        () => store.head(bad, signal),
-        () => readObject(store, bad),
-        () => store.remove([bad], signal),
-      ])
-        expect(await captureErrorCode(attempt())).toBe('bad-object-name')
-    })
+    it.each(['../a', '/etc/passwd', 'a/../../b', '.hidden', 'a//b', '', 'a\0b', 'a\\b'])(
+      'refuses a name that leads out of the store: %j',
+      async (bad) => {
+        for (const attempt of [
+          () => store.put(bad, toSource('x'), signal),
+          () => store.head(bad, signal),
+          () => readObject(store, bad),
+          () => store.remove([bad], signal),
+        ])
+          expect(await captureErrorCode(attempt())).toBe('bad-object-name')
+      },
+    )
   })
 }

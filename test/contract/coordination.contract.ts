@@ -44,7 +44,10 @@ const getCoordination = (subject: ClusterSubject): ZooKeeperReader => {
   return coordination
 }
 
-const sendFourLetterWord = async (subject: ClusterSubject, word: 'srvr' | 'mntr' | 'ruok'): Promise<readonly string[]> => {
+const sendFourLetterWord = async (
+  subject: ClusterSubject,
+  word: 'srvr' | 'mntr' | 'ruok',
+): Promise<readonly string[]> => {
   const answers = await getCoordination(subject).fourLetterWord(word, subject.zookeeperServers, newDeadline(subject))
   return subject.zookeeperServers.map((server) => {
     const answer = answers.get(server)
@@ -127,12 +130,18 @@ const testQuorumLoss = (get: () => ClusterSubject): void => {
     const zookeepers = nodes.filter((node) => node.roles.includes('zookeeper'))
     for (const node of zookeepers.slice(0, 2)) await stopClusterNode(get(), node)
     const last = get().zookeeperServers[2] as string
-    await eventually(get(), 'the last server stops serving', async () => !(await sendFourLetterWord(get(), 'srvr'))[2]?.includes('Mode:'))
+    await eventually(
+      get(),
+      'the last server stops serving',
+      async () => !(await sendFourLetterWord(get(), 'srvr'))[2]?.includes('Mode:'),
+    )
     const ruok = await getCoordination(get()).fourLetterWord('ruok', [last], newDeadline(get()))
     const answer = ruok.get(last)
     expect(answer && requireKnown(answer).trim()).toBe('imok')
     expect((await sendFourLetterWord(get(), 'srvr')).slice(0, 2)).toEqual(['unknown', 'unknown'])
-    expect(await captureErrorCode(getCoordination(get()).get('/cluster/id', newDeadline(get())))).toBe('zookeeper-unreachable')
+    expect(await captureErrorCode(getCoordination(get()).get('/cluster/id', newDeadline(get())))).toBe(
+      'zookeeper-unreachable',
+    )
   })
 
   it('keeps listing a dead broker while there is no quorum', async () => {

@@ -9,7 +9,10 @@ import { describePlatformContract } from './platform.contract.ts'
 import { describeRebuildContract } from './rebuild.contract.ts'
 import { type ClusterSubject, toClusterSubject } from './subject.ts'
 
-/** Needs a lab with all its services. It leaves out the Kafka contracts: Kafka answers the same in a container as in a process. */
+/**
+ * Needs a lab with all its services. It leaves out the Kafka contracts: Kafka answers the same in a container as in a
+ * process.
+ */
 export const describeDockerContracts = (lab: SharedDockerLab): void => {
   describe(`Kafka ${lab.kafka} in containers`, () => {
     let clients: DockerLabClients

@@ -2,12 +2,22 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import type { Fault } from '../../src/ports/faults.ts'
 import { minutes } from '../../src/units.ts'
-import { type ClusterSubject, captureErrorCode, eventually, healCluster, newDeadline, readBrokerNode, requireKnown, waitForHealthy } from './subject.ts'
+import {
+  type ClusterSubject,
+  captureErrorCode,
+  eventually,
+  healCluster,
+  newDeadline,
+  readBrokerNode,
+  requireKnown,
+  waitForHealthy,
+} from './subject.ts'
 
 export const describeFaultsContract = (name: string, setUp: () => Promise<ClusterSubject>): void => {
   describe(`${name}: faults`, () => {
     let subject: ClusterSubject
-    const inject = (fault: Fault, broker?: number) => subject.faults.inject(fault, broker === undefined ? {} : { broker }, newDeadline(subject, 180_000))
+    const inject = (fault: Fault, broker?: number) =>
+      subject.faults.inject(fault, broker === undefined ? {} : { broker }, newDeadline(subject, 180_000))
     const readBrokerState = async (id: number) => requireKnown((await readBrokerNode(subject, id)).state)
     beforeAll(async () => {
       subject = await setUp()
@@ -16,7 +26,9 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
 
     it('refuses a broker or a role that does not exist', async () => {
       expect(await captureErrorCode(inject('kill-broker', 9))).toBe('no-such-broker')
-      expect(await captureErrorCode(inject(subject.mode === 'zookeeper' ? 'stop-controllers' : 'stop-zookeeper'))).toBe('no-such-role')
+      expect(await captureErrorCode(inject(subject.mode === 'zookeeper' ? 'stop-controllers' : 'stop-zookeeper'))).toBe(
+        'no-such-role',
+      )
     })
 
     it('hangs a broker, which a stop still ends', async () => {
@@ -33,7 +45,10 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       const { name: node } = await readBrokerNode(subject, 3)
       expect(await inject('wipe-broker', 3)).toEqual([node])
       const wiped = await readBrokerNode(subject, 3)
-      expect([requireKnown(wiped.state), wiped.volumes[0] && requireKnown(wiped.volumes[0].state)]).toEqual(['stopped', 'blank'])
+      expect([requireKnown(wiped.state), wiped.volumes[0] && requireKnown(wiped.volumes[0].state)]).toEqual([
+        'stopped',
+        'blank',
+      ])
       expect(wiped.volumes[0] && requireKnown(wiped.volumes[0].clusterId)).toBeNull()
       await healCluster(subject)
       const back = await readBrokerNode(subject, 3)
@@ -53,17 +68,24 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
     it('chooses the highest running ids when no broker is named', async () => {
       const names = [(await readBrokerNode(subject, 3)).name, (await readBrokerNode(subject, 2)).name]
       expect(await inject('kill-two')).toEqual(names)
-      expect([await readBrokerState(1), await readBrokerState(2), await readBrokerState(3)]).toEqual(['running', 'stopped', 'stopped'])
+      expect([await readBrokerState(1), await readBrokerState(2), await readBrokerState(3)]).toEqual([
+        'running',
+        'stopped',
+        'stopped',
+      ])
       expect(await captureErrorCode(inject('kill-two'))).toBe('nothing-to-break')
       await healCluster(subject)
     })
 
     const listQuorumNodes = async () => {
       const role = subject.mode === 'zookeeper' ? 'zookeeper' : 'controller'
-      const nodes = (await subject.ports.platform.members(newDeadline(subject))).filter(({ roles }) => roles.includes(role))
+      const nodes = (await subject.ports.platform.members(newDeadline(subject))).filter(({ roles }) =>
+        roles.includes(role),
+      )
       return nodes.sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
     }
-    const getDiskStates = (nodes: Awaited<ReturnType<typeof listQuorumNodes>>) => nodes.map(({ volumes }) => volumes.map(({ state }) => requireKnown(state)))
+    const getDiskStates = (nodes: Awaited<ReturnType<typeof listQuorumNodes>>) =>
+      nodes.map(({ volumes }) => volumes.map(({ state }) => requireKnown(state)))
 
     it('shows the state of the disks of the quorum, and copies one', async () => {
       const nodes = await listQuorumNodes()
@@ -71,24 +93,34 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       // The zxid of a disk never exceeds the last transaction that the servers report.
       const addresses = nodes.flatMap((node) => node.addresses.slice(0, 1))
       const responses = await subject.ports.coordination?.fourLetterWord('srvr', addresses, newDeadline(subject))
-      const zxids = [...(responses?.values() ?? [])].flatMap((word) => (word.known ? [BigInt(/^Zxid: (0x[0-9a-f]+)/m.exec(word.value)?.[1] ?? '0')] : []))
+      const zxids = [...(responses?.values() ?? [])].flatMap((word) =>
+        word.known ? [BigInt(/^Zxid: (0x[0-9a-f]+)/m.exec(word.value)?.[1] ?? '0')] : [],
+      )
       const last = zxids.sort((a, b) => Number(a - b)).at(-1) ?? 0n
-      for (const { zxid } of nodes.flatMap(({ volumes }) => volumes)) expect(zxid === undefined || (zxid <= last && zxid >= 0n)).toBe(true)
-      const copies = await subject.ports.platform.archiveDataDirs(nodes[0]?.name ?? '', newDeadline(subject, minutes(2)))
+      for (const { zxid } of nodes.flatMap(({ volumes }) => volumes))
+        expect(zxid === undefined || (zxid <= last && zxid >= 0n)).toBe(true)
+      const copies = await subject.ports.platform.archiveDataDirs(
+        nodes[0]?.name ?? '',
+        newDeadline(subject, minutes(2)),
+      )
       expect(copies.map(({ path }) => path)).toEqual(nodes[0]?.volumes.map(({ path }) => path))
       for (const { tar } of copies) {
         let bytes = 0
         for await (const chunk of tar) bytes += chunk.length
         expect(bytes).toBeGreaterThan(0)
       }
-      expect(await captureErrorCode(subject.ports.platform.archiveDataDirs('nobody', newDeadline(subject)))).toBe('no-such-member')
+      expect(await captureErrorCode(subject.ports.platform.archiveDataDirs('nobody', newDeadline(subject)))).toBe(
+        'no-such-member',
+      )
     })
 
     it('kills one node of the quorum, and the others keep running', async () => {
       const names = (await listQuorumNodes()).map((node) => node.name)
       const killed = await inject(subject.mode === 'zookeeper' ? 'kill-zookeeper' : 'kill-controller')
       expect(killed).toEqual([names.at(-1)])
-      expect((await listQuorumNodes()).map((node) => requireKnown(node.state))).toEqual(names.map((name) => (name === killed[0] ? 'stopped' : 'running')))
+      expect((await listQuorumNodes()).map((node) => requireKnown(node.state))).toEqual(
+        names.map((name) => (name === killed[0] ? 'stopped' : 'running')),
+      )
       await healCluster(subject)
     })
 
@@ -99,7 +131,11 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       const quorum = nodes.filter((node) => node.roles.includes(role))
       expect([...stopped].sort()).toEqual(quorum.map((node) => node.name).sort())
       expect(quorum.map((node) => requireKnown(node.state))).toEqual(quorum.map(() => 'stopped'))
-      expect([await readBrokerState(1), await readBrokerState(2), await readBrokerState(3)]).toEqual(['running', 'running', 'running'])
+      expect([await readBrokerState(1), await readBrokerState(2), await readBrokerState(3)]).toEqual([
+        'running',
+        'running',
+        'running',
+      ])
       // The disks of a stopped node can still be read.
       expect(getDiskStates(await listQuorumNodes()).flat()).toEqual(
         getDiskStates(await listQuorumNodes())
@@ -115,14 +151,22 @@ export const describeFaultsContract = (name: string, setUp: () => Promise<Cluste
       expect(await inject('wipe-zookeeper-majority')).toHaveLength(all.length)
       const nodes = await listQuorumNodes()
       expect(nodes.map((node) => requireKnown(node.state))).toEqual(all.map(() => 'stopped'))
-      expect(getDiskStates(nodes).map((states) => [...new Set(states)])).toEqual(all.map((_, at) => [at === 0 ? 'intact' : 'blank']))
-      // Start the survivor first, then one blank server after the other: together the blank ones would elect each other.
+      expect(getDiskStates(nodes).map((states) => [...new Set(states)])).toEqual(
+        all.map((_, at) => [at === 0 ? 'intact' : 'blank']),
+      )
+      // Start the survivor first, then one blank server after the other: together the blank ones would elect each
+      // other.
       for (const name of all) {
         await subject.write.platform.start({ name, uid: null }, newDeadline(subject, minutes(2)))
         await eventually(subject, `${name} has data`, async () => {
           const now = (await listQuorumNodes()).find((node) => node.name === name)
-          // In containers the transaction log has its own disk, which stays empty until the first transaction after the sync.
-          return now?.state.known === true && now.state.value === 'running' && now.volumes.some(({ state }) => state.known && state.value === 'intact')
+          // In containers the transaction log has its own disk, which stays empty until the first transaction after the
+          // sync.
+          return (
+            now?.state.known === true &&
+            now.state.value === 'running' &&
+            now.volumes.some(({ state }) => state.known && state.value === 'intact')
+          )
         })
       }
       await waitForHealthy(subject)

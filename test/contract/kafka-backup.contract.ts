@@ -1,7 +1,16 @@
-// What a backup reads from Kafka and a restore puts back, apart from records: topics, overrides, groups, ACLs and quotas.
+// What a backup reads from Kafka and a restore puts back, apart from records: topics, overrides, groups, ACLs and
+// quotas.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { GroupOffset, NewTopic } from '../../src/ports/kafka-backup.ts'
-import { type ClusterSubject, captureErrorCode, eventually, healCluster, newDeadline, readMetadata, requireKnown } from './subject.ts'
+import {
+  type ClusterSubject,
+  captureErrorCode,
+  eventually,
+  healCluster,
+  newDeadline,
+  readMetadata,
+  requireKnown,
+} from './subject.ts'
 
 const PREFIX = 'backup-contract'
 const TOPIC = `${PREFIX}.orders`
@@ -10,7 +19,13 @@ const GROUP = `${PREFIX}-group`
 /** Longer than a small response, and not ASCII: Kafka Streams stores its own bytes there. */
 const OFFSET_METADATA = `AQAAAYr5π${'x'.repeat(300)}`
 
-const makeNewTopic = (name: string, more: Partial<NewTopic> = {}): NewTopic => ({ name, partitions: 2, replicationFactor: 3, configs: {}, ...more })
+const makeNewTopic = (name: string, more: Partial<NewTopic> = {}): NewTopic => ({
+  name,
+  partitions: 2,
+  replicationFactor: 3,
+  configs: {},
+  ...more,
+})
 const makeGroupOffset = (partition: number, at: bigint, committedMetadata: string | null = ''): GroupOffset => ({
   topic: TOPIC,
   partition,
@@ -42,7 +57,9 @@ const testTopics = (get: () => ClusterSubject): void => {
     const { restore } = get().write
     const refused = await restore.createTopics(
       [
-        makeNewTopic(TOPIC, { configs: { 'retention.ms': '-1', 'cleanup.policy': 'delete', 'min.insync.replicas': '2' } }),
+        makeNewTopic(TOPIC, {
+          configs: { 'retention.ms': '-1', 'cleanup.policy': 'delete', 'min.insync.replicas': '2' },
+        }),
         makeNewTopic(OTHER_TOPIC, { partitions: 1, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }),
         makeNewTopic(`${PREFIX}.too-many-replicas`, { replicationFactor: 9 }),
         makeNewTopic(`${PREFIX} no name`),
@@ -54,13 +71,21 @@ const testTopics = (get: () => ClusterSubject): void => {
     expect(refused.get(`${PREFIX} no name`)).toMatch(/^INVALID_TOPIC_EXCEPTION: ./)
     const again = await restore.createTopics([makeNewTopic(TOPIC)], newDeadline(get()))
     expect(again.get(TOPIC)).toMatch(/^TOPIC_ALREADY_EXISTS/)
-    const ends = await get().ports.kafka.offsets({ ask: 'high-watermark' }, [{ topic: TOPIC, partition: 1 }], newDeadline(get()))
+    const ends = await get().ports.kafka.offsets(
+      { ask: 'high-watermark' },
+      [{ topic: TOPIC, partition: 1 }],
+      newDeadline(get()),
+    )
     expect(ends.map((end) => requireKnown(end.offset))).toEqual([0n])
   })
 
   it('says which topics could be created, and creates none', async () => {
     const { backup } = get().ports
-    const requested = [makeNewTopic(TOPIC), makeNewTopic(`${PREFIX}.possible`), makeNewTopic(`${PREFIX}.too-many-replicas`, { replicationFactor: 9 })]
+    const requested = [
+      makeNewTopic(TOPIC),
+      makeNewTopic(`${PREFIX}.possible`),
+      makeNewTopic(`${PREFIX}.too-many-replicas`, { replicationFactor: 9 }),
+    ]
     const refused = await backup.validateTopics(requested, newDeadline(get()))
     expect([...refused].map(([name, message]) => [name, message.split(':')[0]]).sort()).toEqual([
       [TOPIC, 'TOPIC_ALREADY_EXISTS'],
@@ -70,17 +95,25 @@ const testTopics = (get: () => ClusterSubject): void => {
   })
 
   it('has every permission without an authorizer', async () => {
-    const permits = await get().ports.backup.authorizedOperations([TOPIC, `${PREFIX}.none`], [GROUP], newDeadline(get()))
+    const permits = await get().ports.backup.authorizedOperations(
+      [TOPIC, `${PREFIX}.none`],
+      [GROUP],
+      newDeadline(get()),
+    )
     expect(permits.principal).toBe('User:ANONYMOUS')
-    for (const operation of ['ALTER', 'ALTER_CONFIGS', 'CREATE']) expect(requireKnown(permits.cluster).has(operation)).toBe(true)
+    for (const operation of ['ALTER', 'ALTER_CONFIGS', 'CREATE'])
+      expect(requireKnown(permits.cluster).has(operation)).toBe(true)
     expect([...permits.topics.keys(), ...permits.groups.keys()]).toEqual([TOPIC, `${PREFIX}.none`, GROUP])
-    for (const allowed of [...permits.topics.values(), ...permits.groups.values()]) expect(requireKnown(allowed).has('READ')).toBe(true)
+    for (const allowed of [...permits.topics.values(), ...permits.groups.values()])
+      expect(requireKnown(allowed).has('READ')).toBe(true)
   })
 
   it('reads topics with their ids, and names those that are not there', async () => {
     const read = await get().ports.backup.topics([TOPIC, `${PREFIX}.none`], newDeadline(get()))
     expect(read.clusterId).toMatch(/^[\w-]{22}$/)
-    expect(read.brokers.map(({ id, endpoint }) => [id, endpoint]).sort()).toEqual(get().endpoints.map((endpoint, at) => [at + 1, endpoint]))
+    expect(read.brokers.map(({ id, endpoint }) => [id, endpoint]).sort()).toEqual(
+      get().endpoints.map((endpoint, at) => [at + 1, endpoint]),
+    )
     expect(read.missing).toEqual([{ topic: `${PREFIX}.none`, error: 'UNKNOWN_TOPIC_OR_PARTITION' }])
     expect(requireKnown(read.complete)).toBe(true)
     const [only, ...more] = read.topics
@@ -97,7 +130,8 @@ const testTopics = (get: () => ClusterSubject): void => {
   it('reads every topic, with the same ids as Metadata', async () => {
     const { topics: all, missing } = await get().ports.backup.topics(null, newDeadline(get()))
     const { partitions } = await readMetadata(get())
-    const ids = (list: readonly { readonly name: string; readonly id: string | null }[]) => list.map(({ name, id }) => `${name} ${id}`).sort()
+    const ids = (list: readonly { readonly name: string; readonly id: string | null }[]) =>
+      list.map(({ name, id }) => `${name} ${id}`).sort()
     expect(ids(all)).toEqual(ids(partitions.topics))
     expect(missing).toEqual([])
   })
@@ -110,30 +144,45 @@ const testTopics = (get: () => ClusterSubject): void => {
       [OTHER_TOPIC, { 'segment.ms': '3600000' }],
     ])
     const refused = await restore.alterTopics(changes, newDeadline(get()))
-    expect([...refused].map(([name, message]) => [name, message.split(':')[0]])).toEqual([[`${PREFIX}.none`, 'UNKNOWN_TOPIC_OR_PARTITION']])
+    expect([...refused].map(([name, message]) => [name, message.split(':')[0]])).toEqual([
+      [`${PREFIX}.none`, 'UNKNOWN_TOPIC_OR_PARTITION'],
+    ])
     const readSetting = async (key: string) => {
       const overrides = await get().ports.backup.topicOverrides([TOPIC, OTHER_TOPIC], newDeadline(get()))
       return [...overrides.values()].map((configs) => requireKnown(configs).get(key))
     }
     // With KRaft, brokers learn of a change after the controller has answered.
     const waitForSegmentMs = (values: readonly (string | undefined)[]) =>
-      eventually(get(), `segment.ms is ${values.join()}`, async () => (await readSetting('segment.ms')).join() === values.join())
+      eventually(
+        get(),
+        `segment.ms is ${values.join()}`,
+        async () => (await readSetting('segment.ms')).join() === values.join(),
+      )
     await waitForSegmentMs(['86400000', '3600000'])
     const removed = { 'max.message.bytes': null, 'segment.ms': null }
-    expect((await restore.alterTopics(new Map([TOPIC, OTHER_TOPIC].map((name) => [name, removed])), newDeadline(get()))).size).toBe(0)
+    expect(
+      (await restore.alterTopics(new Map([TOPIC, OTHER_TOPIC].map((name) => [name, removed])), newDeadline(get())))
+        .size,
+    ).toBe(0)
     await waitForSegmentMs([undefined, undefined])
     expect(await readSetting('min.insync.replicas')).toEqual(['2', '1'])
   })
 
   it('reads only what was set on a topic itself', async () => {
-    const overrides = await get().ports.backup.topicOverrides([TOPIC, OTHER_TOPIC, `${PREFIX}.none`], newDeadline(get()))
+    const overrides = await get().ports.backup.topicOverrides(
+      [TOPIC, OTHER_TOPIC, `${PREFIX}.none`],
+      newDeadline(get()),
+    )
     const own = (name: string) => {
       const configs = overrides.get(name)
       return configs === undefined ? undefined : Object.fromEntries(requireKnown(configs))
     }
     expect(own(TOPIC)).toEqual({ 'retention.ms': '-1', 'cleanup.policy': 'delete', 'min.insync.replicas': '2' })
     expect(own(OTHER_TOPIC)).toEqual({ 'min.insync.replicas': '1' })
-    expect(overrides.get(`${PREFIX}.none`)).toMatchObject({ known: false, why: expect.stringContaining('UNKNOWN_TOPIC_OR_PARTITION') })
+    expect(overrides.get(`${PREFIX}.none`)).toMatchObject({
+      known: false,
+      why: expect.stringContaining('UNKNOWN_TOPIC_OR_PARTITION'),
+    })
   })
 }
 
@@ -156,29 +205,48 @@ const testDeleteRecords = (get: () => ClusterSubject): void => {
       newDeadline(get()),
     )
     expect(await start()).toBe(4n)
-    const { records: left } = await get().ports.kafka.fetch(at, 4n, { maxBytes: 1 << 20, maxWait: 200 }, newDeadline(get()))
+    const { records: left } = await get().ports.kafka.fetch(
+      at,
+      4n,
+      { maxBytes: 1 << 20, maxWait: 200 },
+      newDeadline(get()),
+    )
     expect(left.map(({ offset: each }) => each).at(0)).toBe(4n)
-    expect(await captureErrorCode(get().ports.kafka.fetch(at, 3n, { maxBytes: 1 << 20, maxWait: 200 }, newDeadline(get())))).toBe('kafka-offset-out-of-range')
+    expect(
+      await captureErrorCode(get().ports.kafka.fetch(at, 3n, { maxBytes: 1 << 20, maxWait: 200 }, newDeadline(get()))),
+    ).toBe('kafka-offset-out-of-range')
     await deleteRecords([{ ...at, before: -1n }], newDeadline(get()))
     expect(await start()).toBe(10n)
   })
 
   it('does not delete beyond the log end offset', async () => {
-    expect(await captureErrorCode(get().write.restore.deleteRecords([{ ...at, before: 11n }], newDeadline(get())))).toBe('kafka-offset-out-of-range')
-    expect(await captureErrorCode(get().write.restore.deleteRecords([{ topic: `${PREFIX}.none`, partition: 0, before: 0n }], newDeadline(get())))).toBe(
-      'kafka-unknown-topic-or-partition',
-    )
+    expect(
+      await captureErrorCode(get().write.restore.deleteRecords([{ ...at, before: 11n }], newDeadline(get()))),
+    ).toBe('kafka-offset-out-of-range')
+    expect(
+      await captureErrorCode(
+        get().write.restore.deleteRecords([{ topic: `${PREFIX}.none`, partition: 0, before: 0n }], newDeadline(get())),
+      ),
+    ).toBe('kafka-unknown-topic-or-partition')
   })
 }
 
 const testGroupOffsets = (get: () => ClusterSubject): void => {
-  const read = async (names: readonly string[] | null) => get().ports.backup.groupOffsets(names, newDeadline(get(), 60_000))
+  const read = async (names: readonly string[] | null) =>
+    get().ports.backup.groupOffsets(names, newDeadline(get(), 60_000))
 
   it('commits for an empty group, and reads the offsets back with their metadata', async () => {
-    await get().write.restore.commitOffsets(GROUP, [makeGroupOffset(0, 7n, OFFSET_METADATA), makeGroupOffset(1, 0n)], newDeadline(get(), 60_000))
+    await get().write.restore.commitOffsets(
+      GROUP,
+      [makeGroupOffset(0, 7n, OFFSET_METADATA), makeGroupOffset(1, 0n)],
+      newDeadline(get(), 60_000),
+    )
     const [group] = await read([GROUP])
     expect(group).toMatchObject({ group: GROUP, state: 'Empty' })
-    expect([...(group?.offsets ?? [])].sort((a, b) => a.partition - b.partition)).toEqual([makeGroupOffset(0, 7n, OFFSET_METADATA), makeGroupOffset(1, 0n)])
+    expect([...(group?.offsets ?? [])].sort((a, b) => a.partition - b.partition)).toEqual([
+      makeGroupOffset(0, 7n, OFFSET_METADATA),
+      makeGroupOffset(1, 0n),
+    ])
   })
 
   it('commits again, to one partition only', async () => {
@@ -189,13 +257,18 @@ const testGroupOffsets = (get: () => ClusterSubject): void => {
 
   it('finds the groups of every broker, and reports an unknown group as dead', async () => {
     const names = Array.from({ length: 12 }, (_, at) => `${GROUP}-${at}`)
-    for (const name of names) await get().write.restore.commitOffsets(name, [makeGroupOffset(0, 3n)], newDeadline(get()))
+    for (const name of names)
+      await get().write.restore.commitOffsets(name, [makeGroupOffset(0, 3n)], newDeadline(get()))
     const all = await read(null)
     const found = all.filter(({ group }) => group.startsWith(GROUP))
     expect(found.map(({ group }) => group)).toEqual([GROUP, ...names].sort())
     expect(found.every(({ offsets }) => offsets.length > 0)).toBe(true)
-    expect((await get().ports.backup.groupNames(newDeadline(get()))).filter((name) => name.startsWith(GROUP))).toEqual([GROUP, ...names].sort())
-    expect(await read([`${PREFIX}-nobody`])).toEqual([{ group: `${PREFIX}-nobody`, state: 'Dead', protocolType: '', offsets: [] }])
+    expect((await get().ports.backup.groupNames(newDeadline(get()))).filter((name) => name.startsWith(GROUP))).toEqual(
+      [GROUP, ...names].sort(),
+    )
+    expect(await read([`${PREFIX}-nobody`])).toEqual([
+      { group: `${PREFIX}-nobody`, state: 'Dead', protocolType: '', offsets: [] },
+    ])
   })
 }
 
@@ -211,7 +284,9 @@ const testAclsAndQuotas = (get: () => ClusterSubject): void => {
       operation: 'READ',
       permission: 'ALLOW',
     }
-    expect(await captureErrorCode(get().write.restore.createAcls([acl], newDeadline(get())))).toBe('kafka-security-disabled')
+    expect(await captureErrorCode(get().write.restore.createAcls([acl], newDeadline(get())))).toBe(
+      'kafka-security-disabled',
+    )
   })
 
   it('sets quotas, of users, clients and defaults, and reads them back', async () => {
@@ -222,16 +297,25 @@ const testAclsAndQuotas = (get: () => ClusterSubject): void => {
       { entity: [{ type: 'client-id', name: `${PREFIX}-client` }], values: { consumer_byte_rate: 4096 } },
     ]
     await get().write.restore.alterQuotas(quotas, newDeadline(get()))
-    const formatQuotas = (list: readonly { readonly entity: readonly { readonly type: string; readonly name: string | null }[]; readonly values: object }[]) =>
+    const formatQuotas = (
+      list: readonly {
+        readonly entity: readonly { readonly type: string; readonly name: string | null }[]
+        readonly values: object
+      }[],
+    ) =>
       list
         .filter(({ entity }) => entity.some(({ name }) => name?.startsWith(PREFIX)))
-        .map(({ entity, values }) => JSON.stringify([entity.map(({ type, name }) => `${type}=${name}`).sort(), Object.entries(values).sort()]))
+        .map(({ entity, values }) =>
+          JSON.stringify([entity.map(({ type, name }) => `${type}=${name}`).sort(), Object.entries(values).sort()]),
+        )
         .sort()
     // The read may go to another broker than the write did.
     await eventually(
       get(),
       'the quotas are read back',
-      async () => formatQuotas(requireKnown(await get().ports.backup.quotas(newDeadline(get())))).join() === formatQuotas(quotas).join(),
+      async () =>
+        formatQuotas(requireKnown(await get().ports.backup.quotas(newDeadline(get())))).join() ===
+        formatQuotas(quotas).join(),
     )
   })
 

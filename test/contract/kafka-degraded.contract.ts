@@ -142,8 +142,12 @@ const testLeaderlessPartition = (get: () => ClusterSubject): void => {
   it('does not acknowledge a record without a leader or below min ISR', async () => {
     const { probe, kafka } = get().write
     expect(await captureErrorCode(probe.produce(two, [makeKeyedRecord('x')], newDeadline(get())))).toBe('no-leader')
-    expect(await captureErrorCode(probe.produce(all, [makeKeyedRecord('x')], newDeadline(get())))).toBe('kafka-not-enough-replicas')
-    expect([...(await kafka.electLeaders('preferred', [two], newDeadline(get()))).values()]).toEqual(['PREFERRED_LEADER_NOT_AVAILABLE'])
+    expect(await captureErrorCode(probe.produce(all, [makeKeyedRecord('x')], newDeadline(get())))).toBe(
+      'kafka-not-enough-replicas',
+    )
+    expect([...(await kafka.electLeaders('preferred', [two], newDeadline(get()))).values()]).toEqual([
+      'PREFERRED_LEADER_NOT_AVAILABLE',
+    ])
     const answers = await get().ports.kafka.offsets({ ask: 'high-watermark' }, [two, all], newDeadline(get()))
     expect(answers.map((answer) => answer.offset.known)).toEqual([false, true])
   })
@@ -156,7 +160,9 @@ const testLeaderlessPartition = (get: () => ClusterSubject): void => {
 }
 
 const listControllerAddresses = async (subject: ClusterSubject): Promise<readonly string[]> =>
-  (await subject.ports.platform.members(newDeadline(subject))).filter(({ roles }) => roles.includes('controller')).flatMap(({ addresses }) => addresses)
+  (await subject.ports.platform.members(newDeadline(subject)))
+    .filter(({ roles }) => roles.includes('controller'))
+    .flatMap(({ addresses }) => addresses)
 
 const serializeTable = (table: PartitionTable): string =>
   JSON.stringify(
@@ -215,7 +221,11 @@ const testAllBrokersDown = (get: () => ClusterSubject): void => {
 
   it('changes a topic setting through the controllers', async ({ skip }) => {
     skip(get().mode === 'zookeeper', 'needs KRaft controllers')
-    await get().write.kafka.alterConfigs({ type: 'topic', name: loose.topic }, { 'unclean.leader.election.enable': 'false' }, newDeadline(get()))
+    await get().write.kafka.alterConfigs(
+      { type: 'topic', name: loose.topic },
+      { 'unclean.leader.election.enable': 'false' },
+      newDeadline(get()),
+    )
     await eventually(get(), 'it is off', async () => {
       const view = await get().ports.kafka.controllerMetadata(await listControllerAddresses(get()), newDeadline(get()))
       const setting = view.partitions.topic(loose.topic)?.uncleanElection
@@ -256,7 +266,9 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
     await eventually(
       get(),
       'broker 1 answers',
-      async () => (await get().ports.kafka.offsets({ ask: 'local-end', broker: 1 }, [stale], newDeadline(get())))[0]?.offset.known,
+      async () =>
+        (await get().ports.kafka.offsets({ ask: 'local-end', broker: 1 }, [stale], newDeadline(get())))[0]?.offset
+          .known,
     )
     const [local] = await get().ports.kafka.offsets({ ask: 'local-end', broker: 1 }, [stale], newDeadline(get()))
     expect(local && requireKnown(local.offset)).toBe(1n)
@@ -273,7 +285,12 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
         const row = await readPartitionRow(get(), stale.topic)
         return row.replicas.join() === replicas.join() && row
       })
-      expect([after.leader, after.isr, after.elr, after.lastKnownElr]).toEqual([-1, before.isr, before.elr, before.lastKnownElr])
+      expect([after.leader, after.isr, after.elr, after.lastKnownElr]).toEqual([
+        -1,
+        before.isr,
+        before.elr,
+        before.lastKnownElr,
+      ])
     }
     expect(await get().ports.kafka.reassigning(newDeadline(get()))).toEqual([])
   })
@@ -290,7 +307,8 @@ const testStaleReplica = (get: () => ClusterSubject): void => {
   })
 
   it('leaves nothing behind', async () => {
-    for (const topic of ['__kdr_all', '__kdr_two', '__kdr_stale']) await get().write.probe.deleteTopic(topic, newDeadline(get()))
+    for (const topic of ['__kdr_all', '__kdr_two', '__kdr_stale'])
+      await get().write.probe.deleteTopic(topic, newDeadline(get()))
     await waitForKdrTopicsDeleted(get())
   })
 }

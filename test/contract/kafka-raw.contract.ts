@@ -1,6 +1,12 @@
 // How leaders accept, serve and reject raw record batches. A restore relies on this.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
-import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, type BatchView, crc32c, walkBatches } from '../../src/model/batches/batch.ts'
+import {
+  BATCH_ATTRIBUTE,
+  BATCH_FIELD_OFFSET,
+  type BatchView,
+  crc32c,
+  walkBatches,
+} from '../../src/model/batches/batch.ts'
 import { decodeRecords, encodeBatches } from '../../src/model/batches/records.ts'
 import { buildFillerBatch, patchForProduce } from '../../src/model/batches/rewrite.ts'
 import type { TopicPartition } from '../../src/ports/kafka.ts'
@@ -13,7 +19,13 @@ const TIMESTAMP = 1_767_225_600_000 // 2026-01-01: older than any clock here, so
 
 const makeBatch = (texts: readonly string[], codec = 0): Buffer => {
   const headers = [{ key: Buffer.from('h'), value: null }]
-  const records = texts.map((text, index) => ({ offset: BigInt(index), timestamp: TIMESTAMP + index, key: null, value: Buffer.from(text), headers }))
+  const records = texts.map((text, index) => ({
+    offset: BigInt(index),
+    timestamp: TIMESTAMP + index,
+    key: null,
+    value: Buffer.from(text),
+    headers,
+  }))
   const [only] = encodeBatches(records, { codec, maxBytes: 1 << 20 })
   if (only === undefined) throw new Error('no batch')
   return only.batch
@@ -28,7 +40,9 @@ const editBatch = (batch: Buffer, change: (copy: Buffer) => void): Buffer => {
 }
 
 const withAttributeBit = (batch: Buffer, bit: number): Buffer =>
-  editBatch(batch, (copy) => copy.writeInt16BE(copy.readInt16BE(BATCH_FIELD_OFFSET.attributes) | bit, BATCH_FIELD_OFFSET.attributes))
+  editBatch(batch, (copy) =>
+    copy.writeInt16BE(copy.readInt16BE(BATCH_FIELD_OFFSET.attributes) | bit, BATCH_FIELD_OFFSET.attributes),
+  )
 
 export const describeKafkaRawContract = (name: string, setUp: () => Promise<ClusterSubject>): void => {
   describe(`${name}: raw batches`, () => {
@@ -41,12 +55,17 @@ export const describeKafkaRawContract = (name: string, setUp: () => Promise<Clus
       return batch
     }
     const send = (partition: number, batch: Buffer): Promise<RawProduceResult> =>
-      subject.write.restore.produceRaw([{ ...toPartition(partition), batch }], newDeadline(subject)).then(([row]) => row as RawProduceResult)
+      subject.write.restore
+        .produceRaw([{ ...toPartition(partition), batch }], newDeadline(subject))
+        .then(([row]) => row as RawProduceResult)
     beforeAll(async () => {
       subject = await setUp()
       await healCluster(subject)
       const configs = { 'retention.ms': '-1', 'cleanup.policy': 'delete' }
-      const refused = await subject.write.restore.createTopics([{ name: TOPIC, partitions: 6, replicationFactor: 3, configs }], newDeadline(subject, 60_000))
+      const refused = await subject.write.restore.createTopics(
+        [{ name: TOPIC, partitions: 6, replicationFactor: 3, configs }],
+        newDeadline(subject, 60_000),
+      )
       expect([...refused]).toEqual([])
       producer = await subject.write.restore.producer(newDeadline(subject, 60_000))
     })
@@ -63,14 +82,20 @@ type SendBatch = (partition: number, batch: Buffer) => Promise<RawProduceResult>
 
 /** Every batch from `offset` on, copied out of the pooled buffer. */
 const fetchBatches = async (subject: ClusterSubject, partition: number, offset: bigint, maxBytes = 1 << 20) => {
-  const fetched = await subject.ports.backup.fetchRaw(toPartition(partition), offset, { maxBytes, rack: null }, newDeadline(subject))
+  const fetched = await subject.ports.backup.fetchRaw(
+    toPartition(partition),
+    offset,
+    { maxBytes, rack: null },
+    newDeadline(subject),
+  )
   const batches = [...walkBatches(Buffer.from(fetched.batches))]
   fetched.release()
   const { error, logStart, lastStable, highWatermark } = fetched
   return { error, logStart, lastStable, highWatermark, batches }
 }
 
-const formatRecords = (batches: readonly BatchView[]) => batches.flatMap((batch) => decodeRecords(batch)).map(({ offset, value }) => `${offset} ${value}`)
+const formatRecords = (batches: readonly BatchView[]) =>
+  batches.flatMap((batch) => decodeRecords(batch)).map(({ offset, value }) => `${offset} ${value}`)
 
 const getChecksummedHex = (batch: Buffer): string => batch.subarray(BATCH_FIELD_OFFSET.crc).toString('hex')
 
@@ -89,7 +114,9 @@ const testStoredBatches = (get: () => ClusterSubject, makeProducerBatch: MakePro
       const read = await fetchBatches(get(), partition, 0n)
       const end = partition === 0 ? 4n : 2n
       expect(read).toMatchObject({ error: null, logStart: 0n, lastStable: end, highWatermark: end })
-      expect(getChecksummedHex(read.batches[0]?.bytes ?? Buffer.alloc(99))).toBe(getChecksummedHex(batches[partition] as Buffer))
+      expect(getChecksummedHex(read.batches[0]?.bytes ?? Buffer.alloc(99))).toBe(
+        getChecksummedHex(batches[partition] as Buffer),
+      )
     }
     expect(formatRecords((await fetchBatches(get(), 0, 0n)).batches)).toEqual(['0 a', '1 b', '2 c', '3 d'])
   })
@@ -101,7 +128,12 @@ const testStoredBatches = (get: () => ClusterSubject, makeProducerBatch: MakePro
   })
 
   it('shows consumers the same records, and says what is out of range', async () => {
-    const { records } = await get().ports.kafka.fetch(toPartition(1), 0n, { maxBytes: 1 << 20, maxWait: 200 }, newDeadline(get()))
+    const { records } = await get().ports.kafka.fetch(
+      toPartition(1),
+      0n,
+      { maxBytes: 1 << 20, maxWait: 200 },
+      newDeadline(get()),
+    )
     expect(records.map(({ value, timestamp }) => [`${value}`, timestamp])).toEqual([
       ['x', TIMESTAMP],
       ['y', TIMESTAMP + 1],
@@ -113,16 +145,28 @@ const testStoredBatches = (get: () => ClusterSubject, makeProducerBatch: MakePro
 const testIdempotence = (makeProducerBatch: MakeProducerBatch, send: SendBatch): void => {
   it('deduplicates the last five batches of a producer, and refuses gaps and older ones', async () => {
     for (let sequence = 0; sequence < 6; sequence += 1)
-      expect(await send(2, makeProducerBatch([`${sequence}`], sequence))).toMatchObject({ error: null, baseOffset: BigInt(sequence) })
+      expect(await send(2, makeProducerBatch([`${sequence}`], sequence))).toMatchObject({
+        error: null,
+        baseOffset: BigInt(sequence),
+      })
     for (const sequence of [5, 3, 1])
-      expect(await send(2, makeProducerBatch([`${sequence}`], sequence))).toMatchObject({ error: null, baseOffset: BigInt(sequence) })
-    expect((await send(2, makeProducerBatch(['0'], 0))).error).toMatch(/^(OUT_OF_ORDER_SEQUENCE_NUMBER|DUPLICATE_SEQUENCE_NUMBER)$/)
+      expect(await send(2, makeProducerBatch([`${sequence}`], sequence))).toMatchObject({
+        error: null,
+        baseOffset: BigInt(sequence),
+      })
+    expect((await send(2, makeProducerBatch(['0'], 0))).error).toMatch(
+      /^(OUT_OF_ORDER_SEQUENCE_NUMBER|DUPLICATE_SEQUENCE_NUMBER)$/,
+    )
     expect(await send(2, makeProducerBatch(['9'], 9))).toMatchObject({ error: 'OUT_OF_ORDER_SEQUENCE_NUMBER' })
     expect(await send(2, makeProducerBatch(['6'], 6))).toMatchObject({ error: null, baseOffset: 6n })
   })
 }
 
-const testRejectedBatches = (get: () => ClusterSubject, makeProducerBatch: MakeProducerBatch, send: SendBatch): void => {
+const testRejectedBatches = (
+  get: () => ClusterSubject,
+  makeProducerBatch: MakeProducerBatch,
+  send: SendBatch,
+): void => {
   it('refuses invalid batches', async () => {
     const good = makeProducerBatch(['r', 's'], 0)
     const damaged = Buffer.from(good)

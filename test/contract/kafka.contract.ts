@@ -29,7 +29,12 @@ export const makeKeyedRecord = (text: string) => ({ key: Buffer.from(`key of ${t
 export const readAllValues = async (subject: ClusterSubject, at: TopicPartition): Promise<readonly string[]> => {
   const values: string[] = []
   for (let offset = 0n; ; ) {
-    const { records, next } = await subject.ports.kafka.fetch(at, offset, { maxBytes: 1 << 20, maxWait: 200 }, newDeadline(subject))
+    const { records, next } = await subject.ports.kafka.fetch(
+      at,
+      offset,
+      { maxBytes: 1 << 20, maxWait: 200 },
+      newDeadline(subject),
+    )
     if (next === offset) return values
     values.push(...records.map((each) => each.value?.toString() ?? 'null'))
     offset = next
@@ -61,7 +66,9 @@ export const describeKafkaContract = (name: string, setUp: () => Promise<Cluster
 const testClusterReads = (get: () => ClusterSubject): void => {
   it('pings every broker', async () => {
     const pings = await get().ports.kafka.ping(get().endpoints, newDeadline(get()))
-    expect(pings.map((ping) => [ping.endpoint, ping.answer, ping.id])).toEqual(get().endpoints.map((endpoint, at) => [endpoint, 'ready', at + 1]))
+    expect(pings.map((ping) => [ping.endpoint, ping.answer, ping.id])).toEqual(
+      get().endpoints.map((endpoint, at) => [endpoint, 'ready', at + 1]),
+    )
   })
 
   it('reports a closed port as refused', async () => {
@@ -72,7 +79,9 @@ const testClusterReads = (get: () => ClusterSubject): void => {
 
   it('lists brokers and proves that no topic is hidden', async () => {
     const view = await readMetadata(get())
-    expect(view.brokers.map((broker) => [broker.id, broker.endpoint]).sort()).toEqual(get().endpoints.map((endpoint, at) => [at + 1, endpoint]))
+    expect(view.brokers.map((broker) => [broker.id, broker.endpoint]).sort()).toEqual(
+      get().endpoints.map((endpoint, at) => [at + 1, endpoint]),
+    )
     expect(view.clusterId).toMatch(/^[\w-]{22}$/)
     expect(view.complete.known).toBe(true)
     if (get().mode === 'zookeeper') expect(BROKER_IDS).toContain(view.controllerId)
@@ -102,14 +111,22 @@ const testClusterReads = (get: () => ClusterSubject): void => {
   it('reads the same quorum from the controllers as from the brokers', async ({ skip }) => {
     const { kafka, platform } = get().ports
     skip(get().mode === 'zookeeper', 'needs KRaft controllers')
-    skip(platform.kind !== 'process' && platform.kind !== 'simulated', 'the controller listener is not reachable from outside a container network')
+    skip(
+      platform.kind !== 'process' && platform.kind !== 'simulated',
+      'the controller listener is not reachable from outside a container network',
+    )
     const quorum = await kafka.quorum(null, newDeadline(get()))
     const nodes = await platform.members(newDeadline(get()))
     const controllers = nodes.filter(({ roles }) => roles.join() === 'controller').flatMap(({ addresses }) => addresses)
     expect(controllers).toHaveLength(3)
     const own = await kafka.quorum(controllers, newDeadline(get()))
-    expect([own?.leaderId, own?.voters.map(({ id }) => id).sort()]).toEqual([quorum?.leaderId, quorum?.voters.map(({ id }) => id).sort()])
-    expect(await captureErrorCode(kafka.quorum([await findClosedAddress()], newDeadline(get())))).toBe('no-quorum-leader')
+    expect([own?.leaderId, own?.voters.map(({ id }) => id).sort()]).toEqual([
+      quorum?.leaderId,
+      quorum?.voters.map(({ id }) => id).sort(),
+    ])
+    expect(await captureErrorCode(kafka.quorum([await findClosedAddress()], newDeadline(get())))).toBe(
+      'no-quorum-leader',
+    )
   })
 
   it('finds nothing being reassigned, and lists groups', async () => {
@@ -118,7 +135,8 @@ const testClusterReads = (get: () => ClusterSubject): void => {
   })
 
   it('describes an empty group if a coordinator exists, and creates no topic for it', async () => {
-    const exists = async () => (await readMetadata(get())).partitions.topics.some((topic) => topic.name === '__consumer_offsets')
+    const exists = async () =>
+      (await readMetadata(get())).partitions.topics.some((topic) => topic.name === '__consumer_offsets')
     const before = await exists()
     const described = get().ports.kafka.describeGroup('__kdr_nobody', newDeadline(get()))
     if (before) expect(await described).toMatchObject({ state: 'Dead', members: [] })
@@ -155,23 +173,44 @@ const testCanaryTopics = (get: () => ClusterSubject): void => {
   })
 
   it('does not create it twice', async () => {
-    expect(await captureErrorCode(get().write.probe.createTopic(TOPIC, ROTATED_REPLICAS, {}, newDeadline(get())))).toBe('kafka-topic-already-exists')
+    expect(await captureErrorCode(get().write.probe.createTopic(TOPIC, ROTATED_REPLICAS, {}, newDeadline(get())))).toBe(
+      'kafka-topic-already-exists',
+    )
   })
 
   it('touches no topic that is not its own', async () => {
     const { probe } = get().write
-    expect(await captureErrorCode(probe.createTopic('orders', ROTATED_REPLICAS, {}, newDeadline(get())))).toBe('not-a-canary')
+    expect(await captureErrorCode(probe.createTopic('orders', ROTATED_REPLICAS, {}, newDeadline(get())))).toBe(
+      'not-a-canary',
+    )
     expect(await captureErrorCode(probe.deleteTopic('orders', newDeadline(get())))).toBe('not-a-canary')
-    expect(await captureErrorCode(probe.produce({ topic: 'orders', partition: 0 }, [makeKeyedRecord('x')], newDeadline(get())))).toBe('not-a-canary')
+    expect(
+      await captureErrorCode(
+        probe.produce({ topic: 'orders', partition: 0 }, [makeKeyedRecord('x')], newDeadline(get())),
+      ),
+    ).toBe('not-a-canary')
   })
 }
 
 const testRecords = (get: () => ClusterSubject): void => {
   it('reads back what was acknowledged, nulls included', async () => {
     const { probe } = get().write
-    expect(await probe.produce(FIRST_PARTITION, [makeKeyedRecord('one'), { key: Buffer.from('gone'), value: null }], newDeadline(get()))).toBe(0n)
-    expect(await probe.produce(FIRST_PARTITION, [{ key: null, value: Buffer.from('three') }], newDeadline(get()))).toBe(2n)
-    const { records: read, next } = await get().ports.kafka.fetch(FIRST_PARTITION, 0n, { maxBytes: 1 << 20, maxWait: 500 }, newDeadline(get()))
+    expect(
+      await probe.produce(
+        FIRST_PARTITION,
+        [makeKeyedRecord('one'), { key: Buffer.from('gone'), value: null }],
+        newDeadline(get()),
+      ),
+    ).toBe(0n)
+    expect(await probe.produce(FIRST_PARTITION, [{ key: null, value: Buffer.from('three') }], newDeadline(get()))).toBe(
+      2n,
+    )
+    const { records: read, next } = await get().ports.kafka.fetch(
+      FIRST_PARTITION,
+      0n,
+      { maxBytes: 1 << 20, maxWait: 500 },
+      newDeadline(get()),
+    )
     expect(read.map((each) => [each.offset, each.key?.toString() ?? null, each.value?.toString() ?? null])).toEqual([
       [0n, 'key of one', 'one'],
       [1n, 'gone', null],
@@ -184,16 +223,33 @@ const testRecords = (get: () => ClusterSubject): void => {
 
   it('has nothing at the end, and refuses to read beyond it', async () => {
     const { kafka } = get().ports
-    expect(await kafka.fetch(FIRST_PARTITION, 3n, { maxBytes: 1 << 20, maxWait: 100 }, newDeadline(get()))).toEqual({ records: [], next: 3n })
-    expect(await captureErrorCode(kafka.fetch(FIRST_PARTITION, 99n, { maxBytes: 1 << 20, maxWait: 100 }, newDeadline(get())))).toBe('kafka-offset-out-of-range')
-    expect(await captureErrorCode(kafka.fetch({ topic: '__kdr_none', partition: 0 }, 0n, { maxBytes: 1024, maxWait: 100 }, newDeadline(get())))).toBe(
-      'no-leader',
-    )
+    expect(await kafka.fetch(FIRST_PARTITION, 3n, { maxBytes: 1 << 20, maxWait: 100 }, newDeadline(get()))).toEqual({
+      records: [],
+      next: 3n,
+    })
+    expect(
+      await captureErrorCode(
+        kafka.fetch(FIRST_PARTITION, 99n, { maxBytes: 1 << 20, maxWait: 100 }, newDeadline(get())),
+      ),
+    ).toBe('kafka-offset-out-of-range')
+    expect(
+      await captureErrorCode(
+        kafka.fetch({ topic: '__kdr_none', partition: 0 }, 0n, { maxBytes: 1024, maxWait: 100 }, newDeadline(get())),
+      ),
+    ).toBe('no-leader')
   })
 
   it('wakes a reader that waits at the end', async () => {
-    const waiting = get().ports.kafka.fetch(FIRST_PARTITION, 3n, { maxBytes: 1 << 20, maxWait: 10_000 }, newDeadline(get()))
-    const [{ records: woken }] = await Promise.all([waiting, get().write.probe.produce(FIRST_PARTITION, [makeKeyedRecord('four')], newDeadline(get()))])
+    const waiting = get().ports.kafka.fetch(
+      FIRST_PARTITION,
+      3n,
+      { maxBytes: 1 << 20, maxWait: 10_000 },
+      newDeadline(get()),
+    )
+    const [{ records: woken }] = await Promise.all([
+      waiting,
+      get().write.probe.produce(FIRST_PARTITION, [makeKeyedRecord('four')], newDeadline(get())),
+    ])
     expect(woken.map((each) => each.value?.toString())).toEqual(['four'])
   })
 
@@ -202,7 +258,11 @@ const testRecords = (get: () => ClusterSubject): void => {
       const [answer] = await get().ports.kafka.offsets(question, [FIRST_PARTITION], newDeadline(get()))
       return answer && requireKnown(answer.offset)
     }
-    expect([await ask({ ask: 'log-start' }), await ask({ ask: 'high-watermark' }), await ask({ ask: 'last-stable' })]).toEqual([0n, 4n, 4n])
+    expect([
+      await ask({ ask: 'log-start' }),
+      await ask({ ask: 'high-watermark' }),
+      await ask({ ask: 'last-stable' }),
+    ]).toEqual([0n, 4n, 4n])
     for (const broker of BROKER_IDS) {
       expect([await ask({ ask: 'local-start', broker }), await ask({ ask: 'local-end', broker })]).toEqual([0n, 4n])
     }
@@ -214,7 +274,12 @@ const testRecords = (get: () => ClusterSubject): void => {
       return answer && { offset: requireKnown(answer.offset), timestamp: answer.timestamp }
     }
     const latest = await ask({ ask: 'latest-time' })
-    const { records } = await get().ports.kafka.fetch(FIRST_PARTITION, 0n, { maxBytes: 1 << 20, maxWait: 100 }, newDeadline(get()))
+    const { records } = await get().ports.kafka.fetch(
+      FIRST_PARTITION,
+      0n,
+      { maxBytes: 1 << 20, maxWait: 100 },
+      newDeadline(get()),
+    )
     const times = records.map(({ timestamp }) => timestamp)
     expect(latest?.timestamp).toBe(Math.max(...times))
     expect(await ask({ ask: 'since', time: 0 })).toEqual({ offset: 0n, timestamp: times[0] })
@@ -244,18 +309,30 @@ const testRecords = (get: () => ClusterSubject): void => {
       ),
     ).toBe(0n)
     expect(await kafka.append(at, [{ key: Buffer.from('a'), value: null }], newDeadline(get()))).toBe(2n)
-    const { records: read } = await get().ports.kafka.fetch(at, 0n, { maxBytes: 1 << 20, maxWait: 500 }, newDeadline(get()))
+    const { records: read } = await get().ports.kafka.fetch(
+      at,
+      0n,
+      { maxBytes: 1 << 20, maxWait: 500 },
+      newDeadline(get()),
+    )
     expect(read.map((each) => [each.offset, each.key?.toString() ?? null, each.value?.toString() ?? null])).toEqual([
       [0n, 'a', '1'],
       [1n, null, null],
       [2n, 'a', null],
     ])
-    expect(await captureErrorCode(kafka.append({ topic: '__kdr_none', partition: 0 }, [makeKeyedRecord('x')], newDeadline(get())))).toBe('no-leader')
+    expect(
+      await captureErrorCode(
+        kafka.append({ topic: '__kdr_none', partition: 0 }, [makeKeyedRecord('x')], newDeadline(get())),
+      ),
+    ).toBe('no-leader')
   })
 
   it('reads the end offset of a leader epoch', async () => {
     const { leaderEpoch } = await readPartitionRow(get(), TOPIC)
-    const [answer] = await get().ports.kafka.endOfEpoch([{ ...FIRST_PARTITION, epoch: leaderEpoch }], newDeadline(get()))
+    const [answer] = await get().ports.kafka.endOfEpoch(
+      [{ ...FIRST_PARTITION, epoch: leaderEpoch }],
+      newDeadline(get()),
+    )
     expect(answer && [requireKnown(answer.endOffset), answer.epoch]).toEqual([4n, leaderEpoch])
   })
 }
@@ -268,23 +345,43 @@ const testTopicConfigs = (get: () => ClusterSubject): void => {
 
   it('changes only the key it names', async () => {
     const { probe, kafka } = get().write
-    await probe.createTopic('__kdr_policy', [[1, 2, 3]], { 'min.insync.replicas': '3', 'unclean.leader.election.enable': 'true' }, newDeadline(get()))
+    await probe.createTopic(
+      '__kdr_policy',
+      [[1, 2, 3]],
+      { 'min.insync.replicas': '3', 'unclean.leader.election.enable': 'true' },
+      newDeadline(get()),
+    )
     expect(await policy()).toEqual([3, true])
-    await kafka.alterConfigs({ type: 'topic', name: '__kdr_policy' }, { 'min.insync.replicas': '1' }, newDeadline(get()))
+    await kafka.alterConfigs(
+      { type: 'topic', name: '__kdr_policy' },
+      { 'min.insync.replicas': '1' },
+      newDeadline(get()),
+    )
     await expect.poll(policy, { timeout: 30_000 }).toEqual([1, true])
-    await kafka.alterConfigs({ type: 'topic', name: '__kdr_policy' }, { 'unclean.leader.election.enable': null }, newDeadline(get()))
+    await kafka.alterConfigs(
+      { type: 'topic', name: '__kdr_policy' },
+      { 'unclean.leader.election.enable': null },
+      newDeadline(get()),
+    )
     await expect.poll(policy, { timeout: 30_000 }).toEqual([1, false])
   })
 
   it('refuses a topic that is not there', async () => {
-    const attempt = get().write.kafka.alterConfigs({ type: 'topic', name: '__kdr_none' }, { 'min.insync.replicas': '1' }, newDeadline(get()))
+    const attempt = get().write.kafka.alterConfigs(
+      { type: 'topic', name: '__kdr_none' },
+      { 'min.insync.replicas': '1' },
+      newDeadline(get()),
+    )
     expect(await captureErrorCode(attempt)).toBe('kafka-unknown-topic-or-partition')
   })
 
   it('names why a partition was not elected', async () => {
     const requested = [FIRST_PARTITION, { topic: '__kdr_none', partition: 0 }]
     const refused = await get().write.kafka.electLeaders('preferred', requested, newDeadline(get()))
-    expect(Object.fromEntries(refused)).toEqual({ [formatPartition(FIRST_PARTITION)]: 'ELECTION_NOT_NEEDED', '__kdr_none-0': 'UNKNOWN_TOPIC_OR_PARTITION' })
+    expect(Object.fromEntries(refused)).toEqual({
+      [formatPartition(FIRST_PARTITION)]: 'ELECTION_NOT_NEEDED',
+      '__kdr_none-0': 'UNKNOWN_TOPIC_OR_PARTITION',
+    })
   })
 }
 
@@ -295,14 +392,21 @@ const testReassignment = (get: () => ClusterSubject): void => {
   it('reads effective configuration by key, and names the resources that it cannot read', async () => {
     const { kafka } = get().ports
     await get().write.probe.createTopic(at.topic, [[1, 2]], { 'min.insync.replicas': '1' }, newDeadline(get()))
-    const topics = await kafka.configs('topic', [at.topic, '__kdr_none'], ['min.insync.replicas', 'unclean.leader.election.enable'], newDeadline(get()))
+    const topics = await kafka.configs(
+      'topic',
+      [at.topic, '__kdr_none'],
+      ['min.insync.replicas', 'unclean.leader.election.enable'],
+      newDeadline(get()),
+    )
     const own = topics.get(at.topic)
     expect(own && [...requireKnown(own)].sort()).toEqual([
       ['min.insync.replicas', '1'],
       ['unclean.leader.election.enable', 'false'],
     ])
     expect(topics.get('__kdr_none')?.known).toBe(false)
-    expect((await kafka.configs('broker', ['9'], ['leader.replication.throttled.rate'], newDeadline(get()))).get('9')?.known).toBe(false)
+    expect(
+      (await kafka.configs('broker', ['9'], ['leader.replication.throttled.rate'], newDeadline(get()))).get('9')?.known,
+    ).toBe(false)
   })
 
   it('throttles brokers and topics, and removes the throttles', async () => {
@@ -319,10 +423,18 @@ const testReassignment = (get: () => ClusterSubject): void => {
     }
     await kafka.alterConfigs({ type: 'broker', name: '3' }, { [rate]: '10000000' }, newDeadline(get()))
     await kafka.alterConfigs({ type: 'topic', name: at.topic }, { [list]: '*' }, newDeadline(get()))
-    await eventually(get(), 'both are throttled', async () => (await readBrokerThrottle()) === '10000000' && (await readTopicThrottle()) === '*')
+    await eventually(
+      get(),
+      'both are throttled',
+      async () => (await readBrokerThrottle()) === '10000000' && (await readTopicThrottle()) === '*',
+    )
     await kafka.alterConfigs({ type: 'broker', name: '3' }, { [rate]: null }, newDeadline(get()))
     await kafka.alterConfigs({ type: 'topic', name: at.topic }, { [list]: null }, newDeadline(get()))
-    await eventually(get(), 'neither is throttled', async () => (await readBrokerThrottle()) === null && (await readTopicThrottle()) === null)
+    await eventually(
+      get(),
+      'neither is throttled',
+      async () => (await readBrokerThrottle()) === null && (await readTopicThrottle()) === null,
+    )
   })
 
   it('moves a partition with its records to other replicas', async () => {
@@ -367,14 +479,19 @@ const testReassignment = (get: () => ClusterSubject): void => {
   it('lists producers with open transactions, and transactions of every coordinator', async () => {
     const { kafka } = get().ports
     const answers = await kafka.producers([at, { topic: '__kdr_none', partition: 0 }], newDeadline(get()))
-    expect(answers.map(({ producers }) => (producers.known ? producers.value.filter(({ openSince }) => openSince !== null) : null))).toEqual([[], null])
+    expect(
+      answers.map(({ producers }) =>
+        producers.known ? producers.value.filter(({ openSince }) => openSince !== null) : null,
+      ),
+    ).toEqual([[], null])
     expect(await kafka.transactions(newDeadline(get()))).toEqual([])
   })
 }
 
 const testCleanup = (get: () => ClusterSubject): void => {
   it('deletes its own topics, and ignores a missing one', async () => {
-    for (const topic of [TOPIC, '__kdr_policy', '__kdr_moving', '__kdr_empty', '__kdr_none']) await get().write.probe.deleteTopic(topic, newDeadline(get()))
+    for (const topic of [TOPIC, '__kdr_policy', '__kdr_moving', '__kdr_empty', '__kdr_none'])
+      await get().write.probe.deleteTopic(topic, newDeadline(get()))
     await waitForKdrTopicsDeleted(get())
   })
 }

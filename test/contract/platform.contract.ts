@@ -24,7 +24,11 @@ import {
  * `crashes`: the platform restarts a node that exited by itself, but none that was stopped or killed on purpose.
  * `always`: it restarts every node that ended, so none stays stopped and none has to be started.
  */
-export const describePlatformContract = (name: string, setUp: () => Promise<ClusterSubject>, revives: ClusterNode['revives'] = 'never'): void => {
+export const describePlatformContract = (
+  name: string,
+  setUp: () => Promise<ClusterSubject>,
+  revives: ClusterNode['revives'] = 'never',
+): void => {
   describe(`${name}: platform`, () => {
     let subject: ClusterSubject
     beforeAll(async () => {
@@ -110,8 +114,12 @@ const testPlatformReads = (get: () => ClusterSubject): void => {
   })
 
   it('refuses a node that does not exist', async () => {
-    expect(await captureErrorCode(get().ports.platform.logs('nobody', { tail: 1, previous: false }, newDeadline(get())))).toBe('no-such-member')
-    expect(await captureErrorCode(get().write.platform.start({ name: 'nobody', uid: null }, newDeadline(get())))).toBe('no-such-member')
+    expect(
+      await captureErrorCode(get().ports.platform.logs('nobody', { tail: 1, previous: false }, newDeadline(get()))),
+    ).toBe('no-such-member')
+    expect(await captureErrorCode(get().write.platform.start({ name: 'nobody', uid: null }, newDeadline(get())))).toBe(
+      'no-such-member',
+    )
   })
 
   it('ends a call with the reason of its signal', async () => {
@@ -132,10 +140,20 @@ const testPreconditions = (get: () => ClusterSubject): void => {
     const node = await readBrokerNode(get(), 1)
     const { platform } = get().write
     const grace = { grace: minutes(1) }
-    expect(await captureErrorCode(platform.stop({ name: node.name, uid: `${requireKnown(node.uid)}0` }, grace, newDeadline(get())))).toBe('member-changed')
-    expect(await captureErrorCode(platform.stop({ name: node.name, uid: null }, grace, newDeadline(get())))).toBe('member-changed')
-    expect(await captureErrorCode(platform.start({ name: node.name, uid: null }, newDeadline(get())))).toBe('member-changed')
-    expect(await captureErrorCode(platform.installZooKeeperData({ name: node.name, uid: null }, [], newDeadline(get())))).toBe('member-changed')
+    expect(
+      await captureErrorCode(
+        platform.stop({ name: node.name, uid: `${requireKnown(node.uid)}0` }, grace, newDeadline(get())),
+      ),
+    ).toBe('member-changed')
+    expect(await captureErrorCode(platform.stop({ name: node.name, uid: null }, grace, newDeadline(get())))).toBe(
+      'member-changed',
+    )
+    expect(await captureErrorCode(platform.start({ name: node.name, uid: null }, newDeadline(get())))).toBe(
+      'member-changed',
+    )
+    expect(
+      await captureErrorCode(platform.installZooKeeperData({ name: node.name, uid: null }, [], newDeadline(get()))),
+    ).toBe('member-changed')
     const after = await readBrokerNode(get(), 1)
     expect([after.uid, after.state]).toEqual([node.uid, node.state])
   })
@@ -146,7 +164,11 @@ const testAutoRestartLifeCycle = (get: () => ClusterSubject): void => {
     eventually(get(), `${before.name} runs anew`, async () => {
       const nodes = await get().ports.platform.members(newDeadline(get()))
       const now = nodes.find(({ name }) => name === before.name)
-      const restarted = now?.state.known === true && now.state.value === 'running' && now.uid.known && now.uid.value !== requireKnown(before.uid)
+      const restarted =
+        now?.state.known === true &&
+        now.state.value === 'running' &&
+        now.uid.known &&
+        now.uid.value !== requireKnown(before.uid)
       return restarted && now.id.known && now
     })
 
@@ -158,9 +180,11 @@ const testAutoRestartLifeCycle = (get: () => ClusterSubject): void => {
     expect(Number(requireKnown(after.startedAt))).toBeGreaterThan(Number(requireKnown(before.startedAt)))
     expect([requireKnown(after.id), after.volumes[0] && requireKnown(after.volumes[0].state)]).toEqual([3, 'intact'])
     const { platform } = get().write
-    expect(await captureErrorCode(platform.stop({ name: before.name, uid: requireKnown(before.uid) }, { grace: minutes(1) }, newDeadline(get())))).toBe(
-      'member-changed',
-    )
+    expect(
+      await captureErrorCode(
+        platform.stop({ name: before.name, uid: requireKnown(before.uid) }, { grace: minutes(1) }, newDeadline(get())),
+      ),
+    ).toBe('member-changed')
     await waitForHealthy(get())
   })
 
@@ -178,12 +202,18 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
     const before = await readBrokerNode(get(), 3)
     await stopClusterNode(get(), before)
     const stopped = await readBrokerNode(get(), 3)
-    expect([requireKnown(stopped.state), requireKnown(stopped.uid), requireKnown(stopped.startedAt)]).toEqual(['stopped', null, null])
+    expect([requireKnown(stopped.state), requireKnown(stopped.uid), requireKnown(stopped.startedAt)]).toEqual([
+      'stopped',
+      null,
+      null,
+    ])
     expect(requireKnown(stopped.lastExit)).toMatchObject({ code: 143, oomKilled: false })
 
     const { platform } = get().write
     await platform.stop({ name: stopped.name, uid: null }, { grace: minutes(1) }, newDeadline(get()))
-    expect(await captureErrorCode(platform.start({ name: stopped.name, uid: requireKnown(before.uid) }, newDeadline(get())))).toBe('member-changed')
+    expect(
+      await captureErrorCode(platform.start({ name: stopped.name, uid: requireKnown(before.uid) }, newDeadline(get()))),
+    ).toBe('member-changed')
 
     // Controlled shutdown ended the session: nothing has to expire first.
     await startBrokerNode(get(), 3)
@@ -191,9 +221,11 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
     expect(requireKnown(started.state)).toBe('running')
     expect(requireKnown(started.uid)).not.toBe(requireKnown(before.uid))
     expect(Number(requireKnown(started.startedAt))).toBeGreaterThan(Number(requireKnown(before.startedAt)))
-    expect(await captureErrorCode(platform.stop({ name: before.name, uid: requireKnown(before.uid) }, { grace: minutes(1) }, newDeadline(get())))).toBe(
-      'member-changed',
-    )
+    expect(
+      await captureErrorCode(
+        platform.stop({ name: before.name, uid: requireKnown(before.uid) }, { grace: minutes(1) }, newDeadline(get())),
+      ),
+    ).toBe('member-changed')
     await waitForHealthy(get())
   })
 
@@ -250,11 +282,16 @@ const testLifeCycle = (get: () => ClusterSubject, revives: 'never' | 'crashes'):
     const ended = await eventually(get(), 'it exits, or its old session is over before it registers', async () => {
       const node = await readBrokerNode(get(), 3)
       const log = await get().ports.platform.logs(name, { tail: 2000, previous: false }, newDeadline(get()))
-      return (requireKnown(node.state) === 'stopped' || log.some((line) => /started \(kafka\.server\.KafkaServer\)/.test(line))) && { member: node, log }
+      return (
+        (requireKnown(node.state) === 'stopped' ||
+          log.some((line) => /started \(kafka\.server\.KafkaServer\)/.test(line))) && { member: node, log }
+      )
     })
     // Either may come first on this machine. The broker exits exactly if it met its own old registration.
     const hitNodeExists = ended.log.some((line) => line.includes('NodeExists'))
-    expect([requireKnown(ended.member.state), hitNodeExists]).toEqual(hitNodeExists ? ['stopped', true] : ['running', false])
+    expect([requireKnown(ended.member.state), hitNodeExists]).toEqual(
+      hitNodeExists ? ['stopped', true] : ['running', false],
+    )
     if (hitNodeExists) expect(requireKnown(ended.member.lastExit)).toMatchObject({ code: 1, signal: null })
     await healCluster(get())
   })

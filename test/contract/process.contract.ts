@@ -27,7 +27,12 @@ interface ProcessSubject {
   close(): Promise<void>
 }
 
-const startProcessSubject = async (home: string, name: string, kafka: LabVersion, services: readonly LabService[]): Promise<ProcessSubject> => {
+const startProcessSubject = async (
+  home: string,
+  name: string,
+  kafka: LabVersion,
+  services: readonly LabService[],
+): Promise<ProcessSubject> => {
   const { signal } = new AbortController()
   await startLab({
     name,
@@ -43,11 +48,18 @@ const startProcessSubject = async (home: string, name: string, kafka: LabVersion
   const lab = findLab(name, home)
   if (lab === null) throw new Error(`lab ${name} did not come up`)
   const clients = connectLabClients(openProcess(lab.stateFile), lab)
-  return { subject: toClusterSubject(clients, KAFKA_RELEASES[kafka].mode, openLabFaults(lab.stateFile)), close: clients.close }
+  return {
+    subject: toClusterSubject(clients, KAFKA_RELEASES[kafka].mode, openLabFaults(lab.stateFile)),
+    close: clients.close,
+  }
 }
 
 /** Runs suites on their own lab. Use one lab per test file, so that two files can run in parallel. */
-const describeWithLab = (kafka: LabVersion, services: readonly LabService[], suites: (subject: () => Promise<ClusterSubject>) => void): void => {
+const describeWithLab = (
+  kafka: LabVersion,
+  services: readonly LabService[],
+  suites: (subject: () => Promise<ClusterSubject>) => void,
+): void => {
   describe(`Kafka ${kafka} as processes`, () => {
     const lab = ['contract', kafka, ...services].join('-')
     let home = ''
@@ -77,7 +89,9 @@ export const describeProcessContracts = (kafka: LabVersion): void =>
     describeKafkaBackupContract(kafka, subject)
     describeKafkaRawContract(kafka, subject)
     describeDegradedKafkaContract(kafka, subject)
-    describe.skipIf(KAFKA_RELEASES[kafka].mode !== 'zookeeper')('with ZooKeeper', () => describeCoordinationContract(kafka, subject))
+    describe.skipIf(KAFKA_RELEASES[kafka].mode !== 'zookeeper')('with ZooKeeper', () =>
+      describeCoordinationContract(kafka, subject),
+    )
   })
 
 /** The registry contract, then the rebuild contract, which replaces the cluster below the services. */

@@ -4,7 +4,16 @@ import { beforeAll, describe, expect, it } from 'vitest'
 import type { ClusterNode } from '../../src/model/node.ts'
 import type { KafkaApplication } from '../../src/model/rebuild.ts'
 import { minutes } from '../../src/units.ts'
-import { type ClusterSubject, captureErrorCode, eventually, healCluster, newDeadline, readMetadata, requireKnown, waitForHealthy } from './subject.ts'
+import {
+  type ClusterSubject,
+  captureErrorCode,
+  eventually,
+  healCluster,
+  newDeadline,
+  readMetadata,
+  requireKnown,
+  waitForHealthy,
+} from './subject.ts'
 
 const listApplications = async (subject: ClusterSubject): Promise<readonly KafkaApplication[]> =>
   (await subject.ports.platform.rebuild?.applications([], newDeadline(subject))) ?? []
@@ -16,7 +25,9 @@ const getBuilder = ({ write }: ClusterSubject) => {
 
 const waitForApplications = (subject: ClusterSubject): Promise<true> =>
   eventually(subject, 'every application is ready', async () =>
-    (await listApplications(subject)).every(({ replicas, ready: count }) => replicas > 0 && count.known && count.value >= replicas),
+    (await listApplications(subject)).every(
+      ({ replicas, ready: count }) => replicas > 0 && count.known && count.value >= replicas,
+    ),
   )
 
 /** The names under which a plan may list this node: its own, or that of its StatefulSet. */
@@ -26,7 +37,8 @@ const listPlanEntries = ({ name, workload }: ClusterNode): readonly string[] => 
 ]
 
 /** The id of a KRaft cluster is fixed in its manifests or compose file. */
-const keepsClusterId = ({ mode, ports }: ClusterSubject): boolean => mode === 'kraft' && ['docker', 'kubernetes'].includes(ports.platform.kind)
+const keepsClusterId = ({ mode, ports }: ClusterSubject): boolean =>
+  mode === 'kraft' && ['docker', 'kubernetes'].includes(ports.platform.kind)
 
 /** Needs a Schema Registry and at least one application. */
 export const describeRebuildContract = (name: string, setUp: () => Promise<ClusterSubject>): void => {
@@ -51,18 +63,32 @@ export const describeRebuildContract = (name: string, setUp: () => Promise<Clust
       const before = await listApplications(subject)
       for (const application of before) await getBuilder(subject).hold(application, newDeadline(subject, minutes(1)))
       const held = await listApplications(subject)
-      expect(held.map((each) => [each.name, each.replicas, each.held])).toEqual(before.map((each) => [each.name, 0, each.replicas]))
+      expect(held.map((each) => [each.name, each.replicas, each.held])).toEqual(
+        before.map((each) => [each.name, 0, each.replicas]),
+      )
       const [first] = before
-      if (first !== undefined) expect(await captureErrorCode(getBuilder(subject).release(first, 1, newDeadline(subject)))).toBe('application-changed')
+      if (first !== undefined)
+        expect(await captureErrorCode(getBuilder(subject).release(first, 1, newDeadline(subject)))).toBe(
+          'application-changed',
+        )
 
       await subject.faults.inject('lose-everything', {}, newDeadline(subject, minutes(3)))
       const plan = await subject.ports.platform.rebuild?.plan([], newDeadline(subject))
       if (plan === undefined) throw new Error('this platform plans no cluster')
-      const nodes = (await subject.ports.platform.members(newDeadline(subject))).filter(({ volumes }) => volumes.length > 0)
-      expect(nodes.flatMap(({ volumes }) => volumes.map(({ state }) => requireKnown(state))).filter((state) => state === 'intact')).toEqual([])
+      const nodes = (await subject.ports.platform.members(newDeadline(subject))).filter(
+        ({ volumes }) => volumes.length > 0,
+      )
+      expect(
+        nodes
+          .flatMap(({ volumes }) => volumes.map(({ state }) => requireKnown(state)))
+          .filter((state) => state === 'intact'),
+      ).toEqual([])
       const changes = plan.changes.map(({ what }) => what)
-      for (const node of nodes) expect(listPlanEntries(node).filter((builder) => changes.includes(builder))).not.toEqual([])
-      expect(await captureErrorCode(getBuilder(subject).deploy([], { digest: 'another' }, newDeadline(subject)))).toBe('deployment-changed')
+      for (const node of nodes)
+        expect(listPlanEntries(node).filter((builder) => changes.includes(builder))).not.toEqual([])
+      expect(await captureErrorCode(getBuilder(subject).deploy([], { digest: 'another' }, newDeadline(subject)))).toBe(
+        'deployment-changed',
+      )
       await getBuilder(subject).deploy([], plan, newDeadline(subject, minutes(5)))
       await waitForHealthy(subject)
       const built = await readMetadata(subject)
@@ -70,8 +96,11 @@ export const describeRebuildContract = (name: string, setUp: () => Promise<Clust
       expect([...built.partitions.rows()]).toEqual([])
 
       const waiting = await listApplications(subject)
-      expect(waiting.map((each) => [each.name, each.replicas, each.held])).toEqual(held.map((each) => [each.name, 0, each.held]))
-      for (const application of waiting) await getBuilder(subject).release(application, application.held ?? 0, newDeadline(subject, minutes(3)))
+      expect(waiting.map((each) => [each.name, each.replicas, each.held])).toEqual(
+        held.map((each) => [each.name, 0, each.held]),
+      )
+      for (const application of waiting)
+        await getBuilder(subject).release(application, application.held ?? 0, newDeadline(subject, minutes(3)))
       await waitForApplications(subject)
       expect((await listApplications(subject)).map((each) => each.held)).toEqual(before.map(() => null))
     })

@@ -11,7 +11,13 @@ const makeAvroSchema = (name: string, ...fields: readonly object[]): SchemaText 
   schema: JSON.stringify({ type: 'record', name, fields }),
   references: [],
 })
-const makeSchemaVersion = (subject: string, number: number, id: number, text: SchemaText, deleted = false): SchemaVersion => ({
+const makeSchemaVersion = (
+  subject: string,
+  number: number,
+  id: number,
+  text: SchemaText,
+  deleted = false,
+): SchemaVersion => ({
   subject,
   version: number,
   id,
@@ -49,7 +55,9 @@ export const describeRegistryContract = (name: string, setUp: () => Promise<Clus
       subject = await setUp()
       await healCluster(subject)
       const nodes = await subject.ports.platform.members(newDeadline(subject))
-      urls = nodes.flatMap(({ roles, addresses }) => (roles.includes('schema-registry') ? [`http://${addresses[0]}`] : []))
+      urls = nodes.flatMap(({ roles, addresses }) =>
+        roles.includes('schema-registry') ? [`http://${addresses[0]}`] : [],
+      )
       expect(urls).toHaveLength(2)
       await waitForWritable(subject, urls)
     })
@@ -97,8 +105,14 @@ const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly st
       expect(await registry.list(url, { deleted: true }, signal)).toEqual([])
       expect(await registry.versions(url, 'nobody', { deleted: true }, signal)).toEqual([])
       expect(await registry.byId(url, 999, signal)).toBeNull()
-      expect([await registry.config(url, null, signal), await registry.mode(url, null, signal)]).toEqual(['BACKWARD', 'READWRITE'])
-      expect([await registry.config(url, 'nobody', signal), await registry.mode(url, 'nobody', signal)]).toEqual([null, null])
+      expect([await registry.config(url, null, signal), await registry.mode(url, null, signal)]).toEqual([
+        'BACKWARD',
+        'READWRITE',
+      ])
+      expect([await registry.config(url, 'nobody', signal), await registry.mode(url, 'nobody', signal)]).toEqual([
+        null,
+        null,
+      ])
       expect(await captureErrorCode(registry.schema(url, 'nobody', 1, signal))).toBe('registry-40401')
     }
   })
@@ -110,11 +124,21 @@ const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly st
     })
     expect(group.protocolType).toBe('sr')
     const groupMembers = group.members.map(({ metadata, assignment }) => ({
-      own: JSON.parse(metadata.toString('utf8')) as { host: string; port: number; scheme: string; master_eligibility: boolean },
-      assigned: JSON.parse(assignment.toString('utf8')) as { error: number; master_identity: { host: string; port: number } },
+      own: JSON.parse(metadata.toString('utf8')) as {
+        host: string
+        port: number
+        scheme: string
+        master_eligibility: boolean
+      },
+      assigned: JSON.parse(assignment.toString('utf8')) as {
+        error: number
+        master_identity: { host: string; port: number }
+      },
     }))
     expect(groupMembers.map(({ own }) => `${own.scheme}://${own.host}:${own.port}`).sort()).toEqual([...urls()].sort())
-    const leaders = new Set(groupMembers.map(({ assigned }) => `http://${assigned.master_identity.host}:${assigned.master_identity.port}`))
+    const leaders = new Set(
+      groupMembers.map(({ assigned }) => `http://${assigned.master_identity.host}:${assigned.master_identity.port}`),
+    )
     expect(groupMembers.map(({ assigned }) => assigned.error)).toEqual([0, 0])
     expect(leaders.size).toBe(1)
     expect(urls()).toContain([...leaders][0])
@@ -122,9 +146,11 @@ const testEmptyRegistry = (get: Getter<ClusterSubject>, urls: Getter<readonly st
 
   it('fails at a closed port, and ends a call with the reason of its signal', async () => {
     const { registry } = get().ports
-    expect(await captureErrorCode(registry.subjects(`http://${await findClosedAddress()}`, { deleted: false }, newDeadline(get())))).toBe(
-      'registry-unreachable',
-    )
+    expect(
+      await captureErrorCode(
+        registry.subjects(`http://${await findClosedAddress()}`, { deleted: false }, newDeadline(get())),
+      ),
+    ).toBe('registry-unreachable')
     const reason = new Error('enough')
     await expect(registry.subjects(urls()[0] ?? '', { deleted: false }, AbortSignal.abort(reason))).rejects.toBe(reason)
   })
@@ -148,7 +174,9 @@ const waitForImport = (get: Getter<ClusterSubject>, urls: readonly string[]): Pr
       eventually(get(), `${url} serves what was imported`, async () => {
         const { registry } = get().ports
         const live = await registry.list(url, { deleted: false }, newDeadline(get()))
-        return live?.length === LIVE_VERSIONS.length && (await registry.mode(url, null, newDeadline(get()))) === 'READWRITE'
+        return (
+          live?.length === LIVE_VERSIONS.length && (await registry.mode(url, null, newDeadline(get()))) === 'READWRITE'
+        )
       }),
     ),
   )
@@ -156,7 +184,10 @@ const waitForImport = (get: Getter<ClusterSubject>, urls: readonly string[]): Pr
 const expectAllVersions = async (get: Getter<ClusterSubject>, urls: readonly string[]): Promise<void> => {
   const { registry } = get().ports
   for (const url of urls) {
-    const [all, live] = [await registry.list(url, { deleted: true }, newDeadline(get())), await registry.list(url, { deleted: false }, newDeadline(get()))]
+    const [all, live] = [
+      await registry.list(url, { deleted: true }, newDeadline(get())),
+      await registry.list(url, { deleted: false }, newDeadline(get())),
+    ]
     expect([...(all ?? [])].sort(compareVersions)).toEqual(ALL_VERSIONS.map(omitDeletedFlag).sort(compareVersions))
     expect([...(live ?? [])].sort(compareVersions)).toEqual(LIVE_VERSIONS.map(omitDeletedFlag).sort(compareVersions))
   }
@@ -179,19 +210,41 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
     const { registry } = get().ports
     for (const url of urls()) {
       const signal = newDeadline(get())
-      expect([...(await registry.subjects(url, { deleted: false }, signal))].sort()).toEqual(['basket-value', 'customer', 'orders-value'])
-      expect([...(await registry.subjects(url, { deleted: true }, signal))].sort()).toEqual(['basket-value', 'customer', 'orders-value', 'retired'])
+      expect([...(await registry.subjects(url, { deleted: false }, signal))].sort()).toEqual([
+        'basket-value',
+        'customer',
+        'orders-value',
+      ])
+      expect([...(await registry.subjects(url, { deleted: true }, signal))].sort()).toEqual([
+        'basket-value',
+        'customer',
+        'orders-value',
+        'retired',
+      ])
       expect(await registry.versions(url, 'orders-value', { deleted: false }, signal)).toEqual([1, 3])
       expect(await registry.versions(url, 'retired', { deleted: false }, signal)).toEqual([])
       expect(await registry.versions(url, 'retired', { deleted: true }, signal)).toEqual([1])
       for (const each of ALL_VERSIONS) {
         expect(await registry.schema(url, each.subject, each.version, signal)).toEqual(omitDeletedFlag(each))
-        expect(await registry.byId(url, each.id, signal)).toEqual({ type: each.type, schema: each.schema, references: each.references })
+        expect(await registry.byId(url, each.id, signal)).toEqual({
+          type: each.type,
+          schema: each.schema,
+          references: each.references,
+        })
       }
       expect(await captureErrorCode(registry.schema(url, 'orders-value', 2, signal))).toBe('registry-40402')
-      expect([await registry.config(url, 'customer', signal), await registry.mode(url, 'customer', signal)]).toEqual(['FULL', 'READONLY'])
-      expect([await registry.config(url, null, signal), await registry.mode(url, null, signal)]).toEqual(['FORWARD', 'READWRITE'])
-      expect([await registry.config(url, 'orders-value', signal), await registry.mode(url, 'orders-value', signal)]).toEqual([null, null])
+      expect([await registry.config(url, 'customer', signal), await registry.mode(url, 'customer', signal)]).toEqual([
+        'FULL',
+        'READONLY',
+      ])
+      expect([await registry.config(url, null, signal), await registry.mode(url, null, signal)]).toEqual([
+        'FORWARD',
+        'READWRITE',
+      ])
+      expect([
+        await registry.config(url, 'orders-value', signal),
+        await registry.mode(url, 'orders-value', signal),
+      ]).toEqual([null, null])
     }
   })
 
@@ -199,7 +252,11 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
     const { registry } = get().write
     for (const url of urls()) {
       expect(await captureErrorCode(registry.setMode(url, null, 'IMPORT', newDeadline(get())))).toBe('registry-42205')
-      expect(await captureErrorCode(registry.importVersion(url, { ...CUSTOMER, subject: 'another', id: 50 }, newDeadline(get())))).toBe('registry-42205')
+      expect(
+        await captureErrorCode(
+          registry.importVersion(url, { ...CUSTOMER, subject: 'another', id: 50 }, newDeadline(get())),
+        ),
+      ).toBe('registry-42205')
     }
     await expectAllVersions(get, urls())
   })
@@ -207,7 +264,9 @@ const testImport = (get: Getter<ClusterSubject>, urls: Getter<readonly string[]>
   it('keeps a schema that others refer to', async () => {
     const { registry } = get().write
     await registry.setMode(urls()[0] ?? '', 'customer', 'READWRITE', newDeadline(get()))
-    expect(await captureErrorCode(registry.deleteVersion(urls()[0] ?? '', 'customer', 1, newDeadline(get())))).toBe('registry-42206')
+    expect(await captureErrorCode(registry.deleteVersion(urls()[0] ?? '', 'customer', 1, newDeadline(get())))).toBe(
+      'registry-42206',
+    )
     await expectAllVersions(get, urls())
   })
 }
@@ -220,15 +279,33 @@ const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly st
     await registry.configure(first, CANARY_SUBJECT, 'BACKWARD', newDeadline(get()))
     const id = await registry.register(first, CANARY_SUBJECT, makeAvroSchema('Canary', ID_FIELD), newDeadline(get()))
     expect(id).toBeGreaterThan(Math.max(...ALL_VERSIONS.map((each) => each.id)))
-    expect(await registry.register(second, CANARY_SUBJECT, makeAvroSchema('Canary', ID_FIELD), newDeadline(get()))).toBe(id)
+    expect(
+      await registry.register(second, CANARY_SUBJECT, makeAvroSchema('Canary', ID_FIELD), newDeadline(get())),
+    ).toBe(id)
     for (const url of urls()) {
       await eventually(
         get(),
         `${url} knows the canary`,
-        async () => (await reader.config(url, CANARY_SUBJECT, newDeadline(get()))) === 'BACKWARD' && reader.byId(url, id, newDeadline(get())),
+        async () =>
+          (await reader.config(url, CANARY_SUBJECT, newDeadline(get()))) === 'BACKWARD' &&
+          reader.byId(url, id, newDeadline(get())),
       )
-      expect(await reader.compatible(url, CANARY_SUBJECT, makeAvroSchema('Canary', ID_FIELD, NOTE_FIELD), newDeadline(get()))).toBe(true)
-      expect(await reader.compatible(url, CANARY_SUBJECT, makeAvroSchema('Canary', { ...ID_FIELD, type: 'long' }), newDeadline(get()))).toBe(false)
+      expect(
+        await reader.compatible(
+          url,
+          CANARY_SUBJECT,
+          makeAvroSchema('Canary', ID_FIELD, NOTE_FIELD),
+          newDeadline(get()),
+        ),
+      ).toBe(true)
+      expect(
+        await reader.compatible(
+          url,
+          CANARY_SUBJECT,
+          makeAvroSchema('Canary', { ...ID_FIELD, type: 'long' }),
+          newDeadline(get()),
+        ),
+      ).toBe(false)
     }
     await registry.remove(second, CANARY_SUBJECT, newDeadline(get()))
     await registry.remove(first, CANARY_SUBJECT, newDeadline(get()))
@@ -246,8 +323,14 @@ const testCanarySubject = (get: Getter<ClusterSubject>, urls: Getter<readonly st
   it('touches no subject that is not its own', async () => {
     const { registry } = get().write
     const [url = ''] = urls()
-    expect(await captureErrorCode(registry.register(url, 'orders-value', makeAvroSchema('Order', ID_FIELD), newDeadline(get())))).toBe('not-a-canary')
-    expect(await captureErrorCode(registry.configure(url, 'orders-value', 'NONE', newDeadline(get())))).toBe('not-a-canary')
+    expect(
+      await captureErrorCode(
+        registry.register(url, 'orders-value', makeAvroSchema('Order', ID_FIELD), newDeadline(get())),
+      ),
+    ).toBe('not-a-canary')
+    expect(await captureErrorCode(registry.configure(url, 'orders-value', 'NONE', newDeadline(get())))).toBe(
+      'not-a-canary',
+    )
     expect(await captureErrorCode(registry.remove(url, 'orders-value', newDeadline(get())))).toBe('not-a-canary')
     await expectAllVersions(get, urls())
   })
@@ -257,7 +340,8 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
   const startAll = async () => {
     const nodes = await get().ports.platform.members(newDeadline(get()))
     for (const { name, roles, uid } of nodes)
-      if (roles.includes('schema-registry') && requireKnown(uid) === null) await get().write.platform.start({ name, uid: null }, newDeadline(get(), minutes(2)))
+      if (roles.includes('schema-registry') && requireKnown(uid) === null)
+        await get().write.platform.start({ name, uid: null }, newDeadline(get(), minutes(2)))
   }
 
   it('keeps serving without one instance, which catches up afterwards', async () => {
@@ -265,7 +349,9 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
     const nodes = await get().ports.platform.members(newDeadline(get()))
     const gone = `http://${nodes.find(({ name }) => name === killed)?.addresses[0]}`
     const [left = ''] = urls().filter((url) => url !== gone)
-    expect(await captureErrorCode(get().ports.registry.subjects(gone, { deleted: false }, newDeadline(get())))).toBe('registry-unreachable')
+    expect(await captureErrorCode(get().ports.registry.subjects(gone, { deleted: false }, newDeadline(get())))).toBe(
+      'registry-unreachable',
+    )
     await expectAllVersions(get, [left])
     await waitForWritable(get(), [left])
     await startAll()
@@ -276,7 +362,8 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
   it('is empty after its topic was lost, and imports every version under its old id', async () => {
     await get().faults.inject('lose-schemas', {}, newDeadline(get(), minutes(2)))
     await waitForWritable(get(), urls())
-    for (const url of urls()) expect(await get().ports.registry.list(url, { deleted: true }, newDeadline(get()))).toEqual([])
+    for (const url of urls())
+      expect(await get().ports.registry.list(url, { deleted: true }, newDeadline(get()))).toEqual([])
     await importAllVersions(get, urls()[0] ?? '')
     await waitForImport(get, urls())
     await expectAllVersions(get, urls())
@@ -285,7 +372,9 @@ const testRegistryFaults = (get: Getter<ClusterSubject>, urls: Getter<readonly s
   it('serves every version again after all instances were stopped', async () => {
     await get().faults.inject('stop-registry', {}, newDeadline(get(), minutes(1)))
     for (const url of urls())
-      expect(await captureErrorCode(get().ports.registry.subjects(url, { deleted: false }, newDeadline(get())))).toBe('registry-unreachable')
+      expect(await captureErrorCode(get().ports.registry.subjects(url, { deleted: false }, newDeadline(get())))).toBe(
+        'registry-unreachable',
+      )
     await startAll()
     await waitForWritable(get(), urls())
     await expectAllVersions(get, urls())

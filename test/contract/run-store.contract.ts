@@ -54,7 +54,9 @@ export const describeRunStoreContract = (name: string, setUp: () => RunStoreSubj
     })
 
     it('does not find a missing run, and does not create a run twice', async () => {
-      expect(await captureErrorCode(Promise.resolve().then(() => subject.store.find('20260115-none')))).toBe('run-not-found')
+      expect(await captureErrorCode(Promise.resolve().then(() => subject.store.find('20260115-none')))).toBe(
+        'run-not-found',
+      )
       subject.store.create('20260115-d')
       expect(() => subject.store.create('20260115-d')).toThrow()
     })
@@ -102,7 +104,11 @@ export const describeLockContract = (name: string, setUp: () => LockSubject): vo
       expect(await subject.lock.inspect(TARGET)).toBeNull()
       const held = await subject.lock.acquire(TARGET, 'run-1', null)
       expect(await subject.lock.inspect(TARGET)).toMatchObject({ holder: held.holder, alive: true })
-      expect(await tryAcquire('run-2')).toMatchObject({ code: 'locked', exit: 'locked', message: expect.stringContaining('run-1') })
+      expect(await tryAcquire('run-2')).toMatchObject({
+        code: 'locked',
+        exit: 'locked',
+        message: expect.stringContaining('run-1'),
+      })
       held.check()
       await held.release()
       expect(await subject.lock.inspect(TARGET)).toBeNull()
@@ -131,7 +137,9 @@ export const describeLockContract = (name: string, setUp: () => LockSubject): vo
       const second = await subject.lock.acquire(TARGET, 'run-2', 'run-1')
       expect(second.holder.fence).toBeGreaterThan(first.holder.fence)
       // A lock file shows the takeover at once, a Lease at its next renewal.
-      await expect.poll(() => captureErrorCode(Promise.resolve().then(() => first.check())), { timeout: 15_000 }).toBe('lock-lost')
+      await expect
+        .poll(() => captureErrorCode(Promise.resolve().then(() => first.check())), { timeout: 15_000 })
+        .toBe('lock-lost')
       await first.release()
       second.check()
     })

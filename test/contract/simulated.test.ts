@@ -25,9 +25,16 @@ for (const mode of ['zookeeper', 'kraft'] as const) {
   describeDegradedKafkaContract(name, setUp)
   if (mode === 'zookeeper') describeCoordinationContract(name, setUp)
   const applications = [{ name: 'billing', topic: 'bills', replicas: 2 }]
-  describeRebuildContract(name, async () => ({ mode, ...createSimulation({ seed: 7, mode, registries: 2, applications }) }))
+  describeRebuildContract(name, async () => ({
+    mode,
+    ...createSimulation({ seed: 7, mode, registries: 2, applications }),
+  }))
   describeRegistryContract(name, async () => ({ mode, ...createSimulation({ seed: 7, mode, registries: 2 }) }))
-  describePlatformContract(`${name}, reviving`, async () => ({ mode, ...createSimulation({ seed: 7, mode, revives: 'always' }) }), 'always')
+  describePlatformContract(
+    `${name}, reviving`,
+    async () => ({ mode, ...createSimulation({ seed: 7, mode, revives: 'always' }) }),
+    'always',
+  )
   const set = () => createSimulation({ seed: 7, mode, set: true })
   describePlatformContract(`${name}, made by a set`, async () => ({ mode, ...set() }), 'always')
   describeStatefulSetContract(name, async () => {

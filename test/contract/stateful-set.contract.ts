@@ -49,27 +49,46 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       expect(await poll(subject.clock, () => read(), { until, every: 500, attempts: 241 })).toEqual(expected)
     }
     const disks = async () =>
-      (await listNodes()).map(({ id, volumes }) => [id.known ? id.value : null, volumes.map(({ state }) => (state.known ? state.value : '')).join()])
+      (await listNodes()).map(({ id, volumes }) => [
+        id.known ? id.value : null,
+        volumes.map(({ state }) => (state.known ? state.value : '')).join(),
+      ])
 
     it('reports the disks of nodes without a pod as not read', async () => {
       await workloads.scale(await readStatefulSet(), 0, subject.newDeadline())
       await waitForValues(['stopped', 'stopped', 'stopped'])
       // A container ends a moment before its pod is gone.
-      await waitForValues(Array(3).fill('ScaledDown'), async () => (await listNodes()).map(({ waiting }) => requireKnown(waiting)?.reason ?? ''))
+      await waitForValues(Array(3).fill('ScaledDown'), async () =>
+        (await listNodes()).map(({ waiting }) => requireKnown(waiting)?.reason ?? ''),
+      )
       const nodes = await listNodes()
-      expect(nodes.map(({ waiting, revives }) => [requireKnown(waiting)?.reason, revives])).toEqual(Array(3).fill(['ScaledDown', 'never']))
-      expect(nodes.flatMap(({ volumes }) => volumes.map(({ state, backing }) => [state.known, backing?.phase]))).toEqual(Array(3).fill([false, 'Bound']))
+      expect(nodes.map(({ waiting, revives }) => [requireKnown(waiting)?.reason, revives])).toEqual(
+        Array(3).fill(['ScaledDown', 'never']),
+      )
+      expect(
+        nodes.flatMap(({ volumes }) => volumes.map(({ state, backing }) => [state.known, backing?.phase])),
+      ).toEqual(Array(3).fill([false, 'Bound']))
       expect(await readStatefulSet()).toMatchObject({ kind: 'StatefulSet', replicas: 0, first: 0, ordered: true })
     })
 
     it('reads the disk of a node, unless a pod has mounted it', async () => {
-      expect(await captureErrorCode(subject.write.inspect({ name: subject.names[2], uid: 'another' }, WITHOUT_REPLICAS, subject.newDeadline()))).toBe(
-        'member-changed',
+      expect(
+        await captureErrorCode(
+          subject.write.inspect({ name: subject.names[2], uid: 'another' }, WITHOUT_REPLICAS, subject.newDeadline()),
+        ),
+      ).toBe('member-changed')
+      expect(
+        await captureErrorCode(
+          subject.write.inspect({ name: 'nobody', uid: null }, WITHOUT_REPLICAS, subject.newDeadline()),
+        ),
+      ).toBe('no-such-member')
+      expect(await captureErrorCode(subject.platform.replicas(subject.names[2], subject.newDeadline()))).toBe(
+        'data-unreachable',
       )
-      expect(await captureErrorCode(subject.write.inspect({ name: 'nobody', uid: null }, WITHOUT_REPLICAS, subject.newDeadline()))).toBe('no-such-member')
-      expect(await captureErrorCode(subject.platform.replicas(subject.names[2], subject.newDeadline()))).toBe('data-unreachable')
       await subject.write.inspect({ name: subject.names[2], uid: null }, WITHOUT_REPLICAS, subject.newDeadline(120_000))
-      expect(await captureErrorCode(subject.platform.replicas(subject.names[2], subject.newDeadline()))).toBe('data-unreachable')
+      expect(await captureErrorCode(subject.platform.replicas(subject.names[2], subject.newDeadline()))).toBe(
+        'data-unreachable',
+      )
       expect((await disks())[2]).toEqual([3, 'intact'])
       expect((await disks())[1]).toEqual([null, ''])
     })
@@ -78,9 +97,11 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
       await subject.write.start({ name: subject.names[2], uid: null }, subject.newDeadline(120_000))
       await waitForValues(['stopped', 'stopped', 'running'])
       expect(await readStatefulSet()).toMatchObject({ first: 2, replicas: 1 })
-      expect(await captureErrorCode(subject.write.inspect({ name: subject.names[2], uid: null }, WITHOUT_REPLICAS, subject.newDeadline()))).toBe(
-        'member-changed',
-      )
+      expect(
+        await captureErrorCode(
+          subject.write.inspect({ name: subject.names[2], uid: null }, WITHOUT_REPLICAS, subject.newDeadline()),
+        ),
+      ).toBe('member-changed')
     })
 
     it('recreates the StatefulSet under its running pods, and saves its manifest first', async () => {
@@ -93,9 +114,11 @@ export const describeStatefulSetContract = (name: string, setUp: () => Promise<S
         (manifest) => savedManifests.push(manifest),
         subject.newDeadline(120_000),
       )
-      expect(await captureErrorCode(workloads.recreate(stale, { podManagementPolicy: 'Parallel', replicas: 1 }, () => {}, subject.newDeadline()))).toBe(
-        'workload-changed',
-      )
+      expect(
+        await captureErrorCode(
+          workloads.recreate(stale, { podManagementPolicy: 'Parallel', replicas: 1 }, () => {}, subject.newDeadline()),
+        ),
+      ).toBe('workload-changed')
       expect(await readStatefulSet()).toMatchObject({ first: 2, replicas: 1, ordered: false })
       expect(requireKnown((await readNode(2)).uid)).toBe(requireKnown(uid))
       expect(savedManifests).toHaveLength(1)

@@ -22,7 +22,11 @@ export interface ClusterSubject {
   readonly zookeeperServers: readonly string[]
 }
 
-export const toClusterSubject = ({ ports, write, endpoints, zookeeper }: LabClients, mode: ClusterSubject['mode'], faults: FaultInjector): ClusterSubject => ({
+export const toClusterSubject = (
+  { ports, write, endpoints, zookeeper }: LabClients,
+  mode: ClusterSubject['mode'],
+  faults: FaultInjector,
+): ClusterSubject => ({
   mode,
   ports,
   write,
@@ -35,11 +39,15 @@ export const BROKER_IDS = [1, 2, 3] as const
 /** A machine under load needs minutes for what takes seconds. */
 const WAIT_TIMEOUT_MS: Millis = minutes(2)
 
-export const newDeadline = (subject: ClusterSubject, timeoutMs: Millis = seconds(30)): AbortSignal => subject.ports.clock.deadline(timeoutMs)
+export const newDeadline = (subject: ClusterSubject, timeoutMs: Millis = seconds(30)): AbortSignal =>
+  subject.ports.clock.deadline(timeoutMs)
 
 /** `waitForValue` on the subject's clock. */
-export const eventually = <T>(subject: ClusterSubject, what: string, check: () => Promise<T | null | undefined | false>): Promise<T> =>
-  waitForValue<T>(what, check, { clock: subject.ports.clock, every: 500, timeout: WAIT_TIMEOUT_MS })
+export const eventually = <T>(
+  subject: ClusterSubject,
+  what: string,
+  check: () => Promise<T | null | undefined | false>,
+): Promise<T> => waitForValue<T>(what, check, { clock: subject.ports.clock, every: 500, timeout: WAIT_TIMEOUT_MS })
 
 /** The code of the KdrError that `attempt` rejects with. */
 export const captureErrorCode = async (attempt: Promise<unknown>): Promise<string> => {
@@ -52,21 +60,30 @@ export const captureErrorCode = async (attempt: Promise<unknown>): Promise<strin
 }
 
 /** Fails the test with the reason if the value is unknown. */
-export const requireKnown = <T>(known: { readonly known: true; readonly value: T } | { readonly known: false; readonly why: string }): T => {
+export const requireKnown = <T>(
+  known: { readonly known: true; readonly value: T } | { readonly known: false; readonly why: string },
+): T => {
   if (!known.known) throw new Error(`unknown: ${known.why}`)
   return known.value
 }
 
 export const readBrokerNode = async (subject: ClusterSubject, id: number): Promise<ClusterNode> => {
   const nodes = await subject.ports.platform.members(newDeadline(subject))
-  const node = nodes.find((candidate) => candidate.roles.includes('broker') && candidate.id.known && candidate.id.value === id)
+  const node = nodes.find(
+    (candidate) => candidate.roles.includes('broker') && candidate.id.known && candidate.id.value === id,
+  )
   if (node === undefined) throw new Error(`no member runs broker ${id}`)
   return node
 }
 
-export const readMetadata = (subject: ClusterSubject): Promise<MetadataView> => subject.ports.kafka.metadata(newDeadline(subject))
+export const readMetadata = (subject: ClusterSubject): Promise<MetadataView> =>
+  subject.ports.kafka.metadata(newDeadline(subject))
 
-export const readPartitionRow = async (subject: ClusterSubject, topic: string, partition = 0): Promise<PartitionRow> => {
+export const readPartitionRow = async (
+  subject: ClusterSubject,
+  topic: string,
+  partition = 0,
+): Promise<PartitionRow> => {
   const { partitions } = await readMetadata(subject)
   const row = [...partitions.rows()].find((candidate) => candidate.topic === topic && candidate.partition === partition)
   if (row === undefined) throw new Error(`Metadata lacks ${formatPartition({ topic, partition })}`)
@@ -75,7 +92,9 @@ export const readPartitionRow = async (subject: ClusterSubject, topic: string, p
 
 /** Waits until Metadata no longer lists the broker: its session has expired. */
 export const waitForUnregistered = (subject: ClusterSubject, id: number): Promise<true> =>
-  eventually(subject, `broker ${id} is no longer registered`, async () => (await readMetadata(subject)).brokers.every((broker) => broker.id !== id))
+  eventually(subject, `broker ${id} is no longer registered`, async () =>
+    (await readMetadata(subject)).brokers.every((broker) => broker.id !== id),
+  )
 
 export const startBrokerNode = async (subject: ClusterSubject, id: number): Promise<void> => {
   const node = await readBrokerNode(subject, id)
@@ -83,7 +102,11 @@ export const startBrokerNode = async (subject: ClusterSubject, id: number): Prom
 }
 
 export const stopClusterNode = async (subject: ClusterSubject, node: ClusterNode): Promise<void> => {
-  await subject.write.platform.stop({ name: node.name, uid: requireKnown(node.uid) }, { grace: minutes(2) }, newDeadline(subject, minutes(3)))
+  await subject.write.platform.stop(
+    { name: node.name, uid: requireKnown(node.uid) },
+    { grace: minutes(2) },
+    newDeadline(subject, minutes(3)),
+  )
 }
 
 export const hasFullIsr = (row: PartitionRow): boolean => row.leader >= 0 && row.isr.length === row.replicas.length
@@ -91,7 +114,10 @@ export const hasFullIsr = (row: PartitionRow): boolean => row.leader >= 0 && row
 /** Brokers answer from cached metadata. Only requests that the controller answers show that it is active. */
 const isControllerActive = async (subject: ClusterSubject): Promise<boolean> => {
   const { kafka } = subject.ports
-  const answers = [kafka.reassigning(newDeadline(subject)), ...(subject.mode === 'kraft' ? [kafka.quorum(null, newDeadline(subject))] : [])]
+  const answers = [
+    kafka.reassigning(newDeadline(subject)),
+    ...(subject.mode === 'kraft' ? [kafka.quorum(null, newDeadline(subject))] : []),
+  ]
   const settled = await Promise.allSettled(answers)
   return settled.every((answer) => answer.status === 'fulfilled')
 }
@@ -106,13 +132,17 @@ export const waitForHealthy = (subject: ClusterSubject): Promise<true> =>
     return view.brokers.length === BROKER_IDS.length && [...view.partitions.rows()].every(hasFullIsr)
   })
 
-/** Starts every stopped or paused node, brokers once their old sessions have expired, and waits until the cluster is healthy. */
+/**
+ * Starts every stopped or paused node, brokers once their old sessions have expired, and waits until the cluster is
+ * healthy.
+ */
 export const healCluster = async (subject: ClusterSubject): Promise<void> => {
   const nodes = await subject.ports.platform.members(newDeadline(subject))
   for (const node of nodes) if (node.state.known && node.state.value === 'paused') await stopClusterNode(subject, node)
   const now = await subject.ports.platform.members(newDeadline(subject))
   const stopped = now.filter((node) => node.state.known && node.state.value === 'stopped')
-  const start = (node: ClusterNode) => subject.write.platform.start({ name: node.name, uid: null }, newDeadline(subject, minutes(2)))
+  const start = (node: ClusterNode) =>
+    subject.write.platform.start({ name: node.name, uid: null }, newDeadline(subject, minutes(2)))
   await Promise.all(stopped.filter((node) => !node.roles.includes('broker')).map(start))
   const dead = stopped.filter((node) => node.roles.includes('broker'))
   if (dead.length > 0) await subject.ports.clock.sleep(seconds(8))

@@ -12,7 +12,8 @@ import { newDeadline } from '../real/waiting.ts'
 import { type ShellProject, startShellProject } from './shell-project.ts'
 
 const PROJECT = 'kdr-adapter-test'
-const valueOrReason = <T>(fact: { known: true; value: T } | { known: false; why: string }): T | string => (fact.known ? fact.value : `unknown: ${fact.why}`)
+const valueOrReason = <T>(fact: { known: true; value: T } | { known: false; why: string }): T | string =>
+  fact.known ? fact.value : `unknown: ${fact.why}`
 const captureCode = (attempt: Promise<unknown>): Promise<string> =>
   attempt.then(
     () => 'it did not throw',
@@ -28,12 +29,23 @@ describe('a project of containers', () => {
     if (found === undefined) throw new Error(`${service} is not listed`)
     return found
   }
-  const refOf = async (service: string) => ({ name: nameOf(service), uid: valueOrReason((await member(service)).uid) as string | null })
-  const logs = (service: string, previous: boolean) => platform.logs(nameOf(service), { tail: 100, previous }, newDeadline())
+  const refOf = async (service: string) => ({
+    name: nameOf(service),
+    uid: valueOrReason((await member(service)).uid) as string | null,
+  })
+  const logs = (service: string, previous: boolean) =>
+    platform.logs(nameOf(service), { tail: 100, previous }, newDeadline())
 
   beforeAll(async () => {
     shells = await startShellProject(PROJECT)
-    platform = openDocker({ cluster: 'shells', project: PROJECT, host: null, context: null, files: [], env: process.env })
+    platform = openDocker({
+      cluster: 'shells',
+      project: PROJECT,
+      host: null,
+      context: null,
+      files: [],
+      env: process.env,
+    })
   })
   afterAll(async () => {
     await platform?.close()
@@ -42,7 +54,9 @@ describe('a project of containers', () => {
 
   it('finds brokers by their configuration, not by their names', async () => {
     const members = await platform.members(newDeadline())
-    expect(Object.fromEntries(members.map(({ name, roles }) => [name.slice(PROJECT.length + 1, -2), roles.join()]))).toEqual({
+    expect(
+      Object.fromEntries(members.map(({ name, roles }) => [name.slice(PROJECT.length + 1, -2), roles.join()])),
+    ).toEqual({
       blank: 'broker',
       gone: 'broker',
       intact: 'broker',
@@ -55,11 +69,21 @@ describe('a project of containers', () => {
 
   it('believes the disk, not the environment', async () => {
     const named = await member('named')
-    expect([valueOrReason(named.id), named.id.by]).toEqual([7, `/var/lib/kafka/data/meta.properties of ${nameOf('named')}`])
-    expect(named.volumes[0]).toMatchObject({ state: { value: 'intact' }, clusterId: { value: 'abc' }, backing: { claim: `${PROJECT}_data`, phase: 'Bound' } })
+    expect([valueOrReason(named.id), named.id.by]).toEqual([
+      7,
+      `/var/lib/kafka/data/meta.properties of ${nameOf('named')}`,
+    ])
+    expect(named.volumes[0]).toMatchObject({
+      state: { value: 'intact' },
+      clusterId: { value: 'abc' },
+      backing: { claim: `${PROJECT}_data`, phase: 'Bound' },
+    })
     expect(named.revives).toBe('crashes')
     const blank = await member('blank')
-    expect([valueOrReason(blank.id), blank.id.by]).toEqual([2, `KAFKA_BROKER_ID of ${nameOf('blank')}, as no meta.properties was found`])
+    expect([valueOrReason(blank.id), blank.id.by]).toEqual([
+      2,
+      `KAFKA_BROKER_ID of ${nameOf('blank')}, as no meta.properties was found`,
+    ])
     expect(blank.revives).toBe('never')
   })
 
@@ -75,7 +99,9 @@ describe('a project of containers', () => {
       'gone',
     ])
     const [volume] = members[0]?.volumes ?? []
-    expect(volume && valueOrReason(volume.usableBytes)).toEqual(state === 'running' ? expect.any(Number) : 'unknown: df needs a running container')
+    expect(volume && valueOrReason(volume.usableBytes)).toEqual(
+      state === 'running' ? expect.any(Number) : 'unknown: df needs a running container',
+    )
     expect(volume?.backing).toBeNull()
   })
 
@@ -88,7 +114,11 @@ describe('a project of containers', () => {
 
   it('reports a restart after a crash, with the exit status and the previous log', async () => {
     const before = await member('named')
-    await platform.exec(await refOf('named'), ['bash', '-c', 'echo last words > /proc/1/fd/1; kill -TERM 1'], newDeadline())
+    await platform.exec(
+      await refOf('named'),
+      ['bash', '-c', 'echo last words > /proc/1/fd/1; kill -TERM 1'],
+      newDeadline(),
+    )
     await expect.poll(async () => valueOrReason((await member('named')).restarts), { timeout: 20_000 }).toBe(1)
     await expect.poll(async () => valueOrReason((await member('named')).state), { timeout: 20_000 }).toBe('running')
     const after = await member('named')
@@ -101,10 +131,16 @@ describe('a project of containers', () => {
   it('runs a command with its exit code and both outputs, and without the broker’s JMX port', async () => {
     const ref = await refOf('named')
     const script = 'echo out; echo err >&2; echo "[$KAFKA_HEAP_OPTS$JMX_PORT]"; read -r line || echo "no input"; exit 3'
-    expect(await platform.exec(ref, ['bash', '-c', script], newDeadline())).toEqual({ code: 3, stdout: 'out\n[-Xmx256M]\nno input\n', stderr: 'err\n' })
+    expect(await platform.exec(ref, ['bash', '-c', script], newDeadline())).toEqual({
+      code: 3,
+      stdout: 'out\n[-Xmx256M]\nno input\n',
+      stderr: 'err\n',
+    })
     expect((await platform.exec(ref, ['no-such-program'], newDeadline())).code).toBe(127)
     expect(await captureCode(platform.exec({ ...ref, uid: 'another' }, ['true'], newDeadline()))).toBe('member-changed')
-    expect(await captureCode(platform.exec({ name: nameOf('blank'), uid: null }, ['true'], newDeadline()))).toBe('member-not-running')
+    expect(await captureCode(platform.exec({ name: nameOf('blank'), uid: null }, ['true'], newDeadline()))).toBe(
+      'member-not-running',
+    )
   })
 
   it('reports the result of an interrupted exec as unknown', async () => {
@@ -125,7 +161,11 @@ describe('a project of containers', () => {
     await shells.docker('pause', nameOf('named'))
     const paused = await member('named')
     expect(valueOrReason(paused.state)).toBe('paused')
-    await platform.stop({ name: paused.name, uid: valueOrReason(paused.uid) as string }, { grace: minutes(2) }, newDeadline())
+    await platform.stop(
+      { name: paused.name, uid: valueOrReason(paused.uid) as string },
+      { grace: minutes(2) },
+      newDeadline(),
+    )
     expect(valueOrReason((await member('named')).lastExit)).toEqual({ code: 137, signal: 'SIGKILL', oomKilled: false })
     expect(await logs('named', false)).not.toContain('stopped')
     // Stopped on purpose: its policy leaves it alone.
@@ -138,19 +178,35 @@ describe('a project of containers', () => {
     const network = `${PROJECT}_default`
     await shells.docker('network', 'disconnect', network, nameOf('named'))
     const cutOff = await member('named')
-    expect([valueOrReason(cutOff.state), valueOrReason(cutOff.waiting)]).toMatchObject(['running', { reason: 'NoNetwork' }])
-    expect(platform.commands.reconnect(nameOf('named'))).toBe(`docker network connect --alias named --alias ${nameOf('named')} ${network} ${nameOf('named')}`)
+    expect([valueOrReason(cutOff.state), valueOrReason(cutOff.waiting)]).toMatchObject([
+      'running',
+      { reason: 'NoNetwork' },
+    ])
+    expect(platform.commands.reconnect(nameOf('named'))).toBe(
+      `docker network connect --alias named --alias ${nameOf('named')} ${network} ${nameOf('named')}`,
+    )
     await platform.reconnect(await refOf('named'), newDeadline())
     const back = await member('named')
     expect([valueOrReason(back.waiting), valueOrReason(back.uid)]).toEqual([null, valueOrReason(cutOff.uid)])
-    const aliases = JSON.parse(await shells.docker('inspect', '--format', `{{json (index .NetworkSettings.Networks "${network}").Aliases}}`, nameOf('named')))
+    const aliases = JSON.parse(
+      await shells.docker(
+        'inspect',
+        '--format',
+        `{{json (index .NetworkSettings.Networks "${network}").Aliases}}`,
+        nameOf('named'),
+      ),
+    )
     expect(aliases).toEqual(expect.arrayContaining(['named', nameOf('named'), 'also-named']))
   })
 
   it('inspects a container again before a change, and needs no compose for it', async () => {
     const script = join(shells.folder, 'compose')
     // As a restart policy may do it, while compose reads its files.
-    writeFileSync(script, `#!/bin/sh\ndocker restart --time 5 ${nameOf('named')} && echo asked > ${script}.asked\nexit 1\n`, { mode: 0o755 })
+    writeFileSync(
+      script,
+      `#!/bin/sh\ndocker restart --time 5 ${nameOf('named')} && echo asked > ${script}.asked\nexit 1\n`,
+      { mode: 0o755 },
+    )
     const env = { ...process.env, KDR_DOCKER_COMPOSE: script }
     const slow = openDocker({ cluster: 'shells', project: PROJECT, host: null, context: null, files: [], env })
     await slow.stop(await refOf('named'), { grace: 0 }, newDeadline())
@@ -165,7 +221,9 @@ describe('a project of containers', () => {
     const since = Date.now() - minutes(10)
     const events = await platform.events(since, newDeadline())
     const of = events.filter(({ member: name }) => name === nameOf('named')).map(({ what }) => what)
-    expect(of).toEqual(expect.arrayContaining(['pause', 'die (exit code 137)', `network disconnect ${PROJECT}_default`]))
+    expect(of).toEqual(
+      expect.arrayContaining(['pause', 'die (exit code 137)', `network disconnect ${PROJECT}_default`]),
+    )
     expect(events.map(({ what }) => what).filter((what) => /exec|health|archive/.test(what))).toEqual([])
     const before = events.length
     await platform.members(newDeadline())
@@ -176,13 +234,20 @@ describe('a project of containers', () => {
     const { name } = await member('named')
     await shells.docker('rm', '--force', name)
     const removed = await member('named')
-    expect([valueOrReason(removed.state), valueOrReason(removed.uid), removed.roles]).toEqual(['stopped', null, ['broker']])
+    expect([valueOrReason(removed.state), valueOrReason(removed.uid), removed.roles]).toEqual([
+      'stopped',
+      null,
+      ['broker'],
+    ])
     expect(removed.volumes).toHaveLength(1)
-    expect(['intact', 'unknown: its container is gone: kdr can read this volume once a container mounts it again']).toContain(
-      valueOrReason(removed.volumes[0]!.state),
-    )
+    expect([
+      'intact',
+      'unknown: its container is gone: kdr can read this volume once a container mounts it again',
+    ]).toContain(valueOrReason(removed.volumes[0]!.state))
     expect(await logs('named', false)).toEqual([])
-    expect(await captureCode(platform.stop({ name, uid: 'what it was' }, { grace: 0 }, newDeadline()))).toBe('member-changed')
+    expect(await captureCode(platform.stop({ name, uid: 'what it was' }, { grace: 0 }, newDeadline()))).toBe(
+      'member-changed',
+    )
 
     await shells.docker('volume', 'rm', `${PROJECT}_data`)
     const lost = await member('named')
@@ -196,11 +261,25 @@ describe('a project of containers', () => {
   })
 
   it('reports removed services as unknown without compose', async () => {
-    const blind = openDocker({ cluster: 'shells', project: PROJECT, host: null, context: null, files: ['/nowhere/compose.yml'], env: process.env })
+    const blind = openDocker({
+      cluster: 'shells',
+      project: PROJECT,
+      host: null,
+      context: null,
+      files: ['/nowhere/compose.yml'],
+      env: process.env,
+    })
     const [any] = await blind.members(newDeadline())
     expect(any && valueOrReason(any.workload)).toContain('unknown: kdr cannot see services without a container')
     await blind.close()
-    const nobody = openDocker({ cluster: 'x', project: 'no-such-project', host: null, context: null, files: [], env: process.env })
+    const nobody = openDocker({
+      cluster: 'x',
+      project: 'no-such-project',
+      host: null,
+      context: null,
+      files: [],
+      env: process.env,
+    })
     expect(await captureCode(nobody.members(newDeadline()))).toBe('no-such-project')
     await nobody.close()
   })

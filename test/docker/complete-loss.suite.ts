@@ -1,4 +1,5 @@
-// A complete loss in Docker, caused by plain Docker calls: what kdr must not build over, and what it rebuilds from a backup.
+// A complete loss in Docker, caused by plain Docker calls: what kdr must not build over, and what it rebuilds from a
+// backup.
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { DockerEngine } from '../../src/adapters/docker/engine.ts'
@@ -32,7 +33,17 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
     })
 
     const recover = () =>
-      sandbox.kdr(['recover', 'complete-loss', '--cluster', name, '--backup', `${store}/latest`, ...grantRecovery(name, 'lose-data'), '--accept-loss', 'all'])
+      sandbox.kdr([
+        'recover',
+        'complete-loss',
+        '--cluster',
+        name,
+        '--backup',
+        `${store}/latest`,
+        ...grantRecovery(name, 'lose-data'),
+        '--accept-loss',
+        'all',
+      ])
     const expectRefused = async (...phrases: readonly string[]) => {
       const before = await snapshotProject(engine, clients.project)
       const output = flattenOutput(expectExit(await recover(), 5))
@@ -49,7 +60,9 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
       const kept = `${clients.project}_kafka-2-data`
       await Promise.all(nodes.map((node) => engine.docker.getContainer(node).remove({ force: true })))
       const { Volumes: volumes } = await engine.docker.listVolumes({ filters: { dangling: ['true'] } })
-      const lost = volumes.map(({ Name }) => Name).filter((each) => each.startsWith(`${clients.project}_`) && each !== kept)
+      const lost = volumes
+        .map(({ Name }) => Name)
+        .filter((each) => each.startsWith(`${clients.project}_`) && each !== kept)
       await Promise.all(lost.map((volume) => engine.docker.getVolume(volume).remove()))
       await expectRefused(kept, 'has its data')
       await engine.docker.getVolume(kept).remove()
@@ -58,7 +71,11 @@ export const describeDockerCompleteLoss = (lab: SharedDockerLab) =>
     it('rebuilds the cluster and its applications once no volume is left', async () => {
       expectExit(await recover(), 0)
       const nodes = await clients.platform.members(AbortSignal.timeout(60_000))
-      expect(nodes.filter(({ state }) => !state.known || state.value !== 'running').map((each) => each.name)).toEqual([])
-      expect(Object.keys(await snapshotProject(engine, clients.project)).filter((each) => each.includes('_kdr-'))).toEqual([])
+      expect(nodes.filter(({ state }) => !state.known || state.value !== 'running').map((each) => each.name)).toEqual(
+        [],
+      )
+      expect(
+        Object.keys(await snapshotProject(engine, clients.project)).filter((each) => each.includes('_kdr-')),
+      ).toEqual([])
     })
   })

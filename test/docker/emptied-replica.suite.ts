@@ -15,10 +15,19 @@ import type { SharedDockerLab } from './shared-lab.ts'
 
 /** A tar archive rounds the times, and a remote engine does not report them. */
 const indexWithoutTimes = (replicas: readonly ReplicaOnDisk[]) =>
-  new Map(replicas.map(({ modifiedAt: _, machineSince: __, writtenAt: ___, ...replica }) => [`${replica.topic}-${replica.partition}`, replica]))
+  new Map(
+    replicas.map(({ modifiedAt: _, machineSince: __, writtenAt: ___, ...replica }) => [
+      `${replica.topic}-${replica.partition}`,
+      replica,
+    ]),
+  )
 
 /** Over TCP, kdr treats the engine as remote and reads its volumes through the Docker API. */
-const readReplicasOverTcp = async ({ endpoint }: DockerEngine, project: string, nodeName: string): Promise<readonly ReplicaOnDisk[]> => {
+const readReplicasOverTcp = async (
+  { endpoint }: DockerEngine,
+  project: string,
+  nodeName: string,
+): Promise<readonly ReplicaOnDisk[]> => {
   const server = createServer((client) => {
     const engine = endpoint.socket === null ? connect(endpoint.port ?? 0, endpoint.hostname) : connect(endpoint.socket)
     pipeline(client, engine, client, () => undefined)
@@ -61,10 +70,13 @@ export const describeDockerEmptiedReplica = (lab: SharedDockerLab) =>
           await getContainer(1).stop({ t: 0 })
         },
         removeFolder: async (folder) => {
-          const volume = (await getContainer(1).inspect()).Mounts.find(({ Destination }) => Destination === '/var/lib/kafka/data')
+          const volume = (await getContainer(1).inspect()).Mounts.find(
+            ({ Destination }) => Destination === '/var/lib/kafka/data',
+          )
           rmSync(path.join(volume?.Source ?? '/no/volume', folder), { recursive: true })
           const nodes = await clients.platform.members(newDeadline())
-          const nodeName = nodes.find(({ id, roles }) => roles.includes('broker') && id.known && id.value === 1)?.name ?? ''
+          const nodeName =
+            nodes.find(({ id, roles }) => roles.includes('broker') && id.known && id.value === 1)?.name ?? ''
           const direct = indexWithoutTimes(await clients.platform.replicas(nodeName, newDeadline()))
           expect(direct.size).toBeGreaterThan(1)
           expect(indexWithoutTimes(await readReplicasOverTcp(engine, clients.project, nodeName))).toEqual(direct)

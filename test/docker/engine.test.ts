@@ -45,7 +45,15 @@ describe('an engine is reached', () => {
     return (server.address() as AddressInfo).port
   }
   const open = (said: { host?: string; context?: string }, env: Readonly<Record<string, string>> = {}) =>
-    openDocker({ cluster: 'far', project: PROJECT, host: null, context: null, files: [], env: { ...process.env, ...env }, ...said })
+    openDocker({
+      cluster: 'far',
+      project: PROJECT,
+      host: null,
+      context: null,
+      files: [],
+      env: { ...process.env, ...env },
+      ...said,
+    })
 
   /** What it says of itself and of a container: everything the adapter asks for goes over the connection. */
   const tell = async (said: { host?: string; context?: string }, env: Readonly<Record<string, string>> = {}) => {
@@ -55,7 +63,11 @@ describe('an engine is reached', () => {
       const members = await platform.members(newDeadline())
       const named = members.find(({ name }) => name.includes('named'))
       const uid = named?.uid.known ? named.uid.value : null
-      const ran = await platform.exec({ name: named?.name ?? '', uid }, ['bash', '-c', 'echo through; exit 4'], newDeadline())
+      const ran = await platform.exec(
+        { name: named?.name ?? '', uid },
+        ['bash', '-c', 'echo through; exit 4'],
+        newDeadline(),
+      )
       const log = await platform.logs(named?.name ?? '', { tail: 5, previous: false }, newDeadline())
       return { identity, names: members.map(({ name }) => name), id: named?.id, ran, log }
     } finally {
@@ -103,12 +115,20 @@ describe('an engine is reached', () => {
       'subjectAltName=DNS:localhost',
     )
     const [key, cert] = [readFileSync(join(home, 'key.pem')), readFileSync(join(home, 'cert.pem'))]
-    const port = await listen(createTlsServer({ key, cert, ca: cert, requestCert: true, rejectUnauthorized: true }, forward))
+    const port = await listen(
+      createTlsServer({ key, cert, ca: cert, requestCert: true, rejectUnauthorized: true }, forward),
+    )
     const context = (name: string, hostname: string) => {
       const id = createHash('sha256').update(name).digest('hex')
       const [meta, tls] = [join(home, 'contexts', 'meta', id), join(home, 'contexts', 'tls', id, 'docker')]
       for (const folder of [meta, tls]) mkdirSync(folder, { recursive: true })
-      writeFileSync(join(meta, 'meta.json'), JSON.stringify({ Name: name, Endpoints: { docker: { Host: `tcp://${hostname}:${port}`, SkipTLSVerify: false } } }))
+      writeFileSync(
+        join(meta, 'meta.json'),
+        JSON.stringify({
+          Name: name,
+          Endpoints: { docker: { Host: `tcp://${hostname}:${port}`, SkipTLSVerify: false } },
+        }),
+      )
       for (const [file, pem] of [
         ['ca.pem', cert],
         ['cert.pem', cert],
@@ -118,7 +138,10 @@ describe('an engine is reached', () => {
     }
     context('secure', 'localhost')
     context('wrong-name', '127.0.0.1')
-    expect(await tell({ context: 'secure' }, { DOCKER_CONFIG: home })).toMatchObject({ id: { value: 7 }, ran: { code: 4 } })
+    expect(await tell({ context: 'secure' }, { DOCKER_CONFIG: home })).toMatchObject({
+      id: { value: 7 },
+      ran: { code: 4 },
+    })
     await expect(tell({ context: 'wrong-name' }, { DOCKER_CONFIG: home })).rejects.toThrow(/does not match|altnames/i)
   })
 
@@ -126,27 +149,43 @@ describe('an engine is reached', () => {
     // A stand-in for sshd only: what the ssh command is given is run here.
     const bin = join(home, 'bin')
     mkdirSync(bin)
-    writeFileSync(join(bin, 'ssh'), `#!/bin/bash\necho "$@" >> ${home}/asked\nwhile [[ $1 != docker ]]; do shift; done\nDOCKER_HOST=${real.host} exec "$@"\n`)
+    writeFileSync(
+      join(bin, 'ssh'),
+      `#!/bin/bash\necho "$@" >> ${home}/asked\nwhile [[ $1 != docker ]]; do shift; done\nDOCKER_HOST=${real.host} exec "$@"\n`,
+    )
     chmodSync(join(bin, 'ssh'), 0o755)
     const path = process.env['PATH']
     process.env['PATH'] = `${bin}:${path}`
     try {
-      expect(await tell({ host: 'ssh://me@box.example:2222' })).toMatchObject({ id: { value: 7 }, ran: { code: 4, stdout: 'through\n' }, log: ['begins'] })
+      expect(await tell({ host: 'ssh://me@box.example:2222' })).toMatchObject({
+        id: { value: 7 },
+        ran: { code: 4, stdout: 'through\n' },
+        log: ['begins'],
+      })
     } finally {
       process.env['PATH'] = path
     }
-    expect(readFileSync(join(home, 'asked'), 'utf8').split('\n')[0]).toBe('-o BatchMode=yes -T -- ssh://me@box.example:2222 docker system dial-stdio')
+    expect(readFileSync(join(home, 'asked'), 'utf8').split('\n')[0]).toBe(
+      '-o BatchMode=yes -T -- ssh://me@box.example:2222 docker system dial-stdio',
+    )
   })
 
   it('and names the one container for which it does not answer', async () => {
     const name = `${PROJECT}-named-1`
     const id = await shells.docker('inspect', '--format', '{{.Id}}', name)
     const holding = (client: Socket): void => {
-      const held = new Transform({ transform: (chunk, _, next) => (String(chunk).includes(`/containers/${id}/json`) ? next() : next(null, chunk)) })
+      const held = new Transform({
+        transform: (chunk, _, next) => (String(chunk).includes(`/containers/${id}/json`) ? next() : next(null, chunk)),
+      })
       forward(client, client.pipe(held))
     }
     const platform = open({ host: `tcp://127.0.0.1:${await listen(createServer(holding))}` })
-    const seen = await readKnown({ clock: systemClock, surveySignal: newDeadline() }, seconds(5), 'platform', platform.members)
+    const seen = await readKnown(
+      { clock: systemClock, surveySignal: newDeadline() },
+      seconds(5),
+      'platform',
+      platform.members,
+    )
     await platform.close()
     expect(seen).toMatchObject({
       known: false,

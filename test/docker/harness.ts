@@ -25,7 +25,11 @@ export const createDockerSandbox = (): KdrSandbox => {
   const sandbox = createSandbox()
   const inherited = INHERITED_VARIABLES.flatMap((name): [string, string][] => (env[name] ? [[name, env[name]]] : []))
   // Another home would hide the compose plugin and the current context.
-  const dockerEnv = { DOCKER_HOST: '', DOCKER_CONFIG: env['DOCKER_CONFIG'] ?? path.join(homedir(), '.docker'), ...Object.fromEntries(inherited) }
+  const dockerEnv = {
+    DOCKER_HOST: '',
+    DOCKER_CONFIG: env['DOCKER_CONFIG'] ?? path.join(homedir(), '.docker'),
+    ...Object.fromEntries(inherited),
+  }
   return {
     ...sandbox,
     kdr: (args, options = {}) => sandbox.kdr(args, { ...options, env: { ...dockerEnv, ...options.env } }),
@@ -33,16 +37,26 @@ export const createDockerSandbox = (): KdrSandbox => {
   }
 }
 
-export const openTestEngine = (): DockerEngine => openDockerEngine(resolveDockerEndpoint({ host: null, context: null }, process.env))
+export const openTestEngine = (): DockerEngine =>
+  openDockerEngine(resolveDockerEndpoint({ host: null, context: null }, process.env))
 
-/** The id, status, start time and networks of every container of the project, and its volumes. It stays equal unless something was changed. */
-export const snapshotProject = async ({ docker }: DockerEngine, project: string): Promise<Readonly<Record<string, string>>> => {
+/**
+ * The id, status, start time and networks of every container of the project, and its volumes. It stays equal unless
+ * something was changed.
+ */
+export const snapshotProject = async (
+  { docker }: DockerEngine,
+  project: string,
+): Promise<Readonly<Record<string, string>>> => {
   const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`] }
   const containers = await docker.listContainers({ all: true, filters })
   const entries = await Promise.all(
     containers.map(async ({ Id }) => {
       const { Name, State, NetworkSettings } = await docker.getContainer(Id).inspect()
-      return [Name.slice(1), `${Id} ${State.Status} ${State.StartedAt} ${Object.keys(NetworkSettings.Networks).join()}`] as const
+      return [
+        Name.slice(1),
+        `${Id} ${State.Status} ${State.StartedAt} ${Object.keys(NetworkSettings.Networks).join()}`,
+      ] as const
     }),
   )
   const { Volumes: volumes } = await docker.listVolumes({ filters })
@@ -57,10 +71,18 @@ interface EngineEvent {
 
 /** Matches the project's containers and those of no project. Networks and volumes match by the project's prefix. */
 const concernsProject = (project: string, { Type, Actor: { ID, Attributes } }: EngineEvent): boolean =>
-  Type === 'container' ? (Attributes[COMPOSE_PROJECT_LABEL] ?? project) === project : (Attributes['name'] ?? ID).startsWith(project)
+  Type === 'container'
+    ? (Attributes[COMPOSE_PROJECT_LABEL] ?? project) === project
+    : (Attributes['name'] ?? ID).startsWith(project)
 
-/** Records events live, because the engine keeps few. The returned function stops that and lists the project's actions, without health checks. */
-export const watchProjectEvents = async ({ docker }: DockerEngine, project: string): Promise<() => Promise<readonly string[]>> => {
+/**
+ * Records events live, because the engine keeps few. The returned function stops that and lists the project's actions,
+ * without health checks.
+ */
+export const watchProjectEvents = async (
+  { docker }: DockerEngine,
+  project: string,
+): Promise<() => Promise<readonly string[]>> => {
   const stream = await docker.getEvents({ filters: JSON.stringify({ type: ['container', 'network', 'volume'] }) })
   let text = ''
   stream.on('data', (chunk) => {

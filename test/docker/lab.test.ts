@@ -33,7 +33,11 @@ const makeLabOptions = (name: string, more: Partial<LabUpOptions> = {}): LabUpOp
   ...more,
 })
 const listLeftovers = async (name: string) => {
-  const { containers, networks, volumes } = await listProjectResources(engine, toLabProjectName(name), AbortSignal.timeout(30_000))
+  const { containers, networks, volumes } = await listProjectResources(
+    engine,
+    toLabProjectName(name),
+    AbortSignal.timeout(30_000),
+  )
   return { containers: [...containers].sort(), networks: [...networks].sort(), volumes: [...volumes].sort() }
 }
 const NO_LEFTOVERS = { containers: [], networks: [], volumes: [] }
@@ -51,12 +55,20 @@ describe('a lab', () => {
       ])
       const lab = findLab(name, home)
       // Whoever works with the project by hand needs no variable of kdr's.
-      expect(readFileSync(lab?.settings.kind === 'docker' ? (lab.settings.files[0] ?? '') : '', 'utf8')).not.toMatch(/\$\{/)
+      expect(readFileSync(lab?.settings.kind === 'docker' ? (lab.settings.files[0] ?? '') : '', 'utf8')).not.toMatch(
+        /\$\{/,
+      )
       const found = await listLeftovers(name)
       expect([found.containers.length, found.networks.length, found.volumes.length]).toEqual([6, 1, 6])
       expect(await startLab(makeLabOptions(name))).toEqual(up)
-      await expect(startLab(makeLabOptions(name, { kafka: '3.5' }))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
-      await expect(startLab(makeLabOptions(name, { platform: 'process' }))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
+      await expect(startLab(makeLabOptions(name, { kafka: '3.5' }))).rejects.toMatchObject({
+        code: 'lab-exists',
+        exit: 'usage',
+      })
+      await expect(startLab(makeLabOptions(name, { platform: 'process' }))).rejects.toMatchObject({
+        code: 'lab-exists',
+        exit: 'usage',
+      })
       expect(await listLeftovers(name)).toEqual(found)
     } finally {
       await takeLabDown(name, home)
@@ -78,9 +90,15 @@ describe('a lab', () => {
 
   it('does not take over a project that it did not create', async () => {
     const volume = 'kdr-test-foreign-data'
-    await engine.docker.createVolume({ Name: volume, Labels: { [COMPOSE_PROJECT_LABEL]: toLabProjectName('kdr-test-foreign') } })
+    await engine.docker.createVolume({
+      Name: volume,
+      Labels: { [COMPOSE_PROJECT_LABEL]: toLabProjectName('kdr-test-foreign') },
+    })
     try {
-      await expect(startLab(makeLabOptions('kdr-test-foreign'))).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
+      await expect(startLab(makeLabOptions('kdr-test-foreign'))).rejects.toMatchObject({
+        code: 'lab-exists',
+        exit: 'usage',
+      })
       expect((await listLeftovers('kdr-test-foreign')).volumes).toEqual([volume])
     } finally {
       await engine.docker.getVolume(volume).remove()
@@ -92,7 +110,9 @@ describe('without its prerequisites', () => {
   const up = ['lab', 'up', '--platform', 'docker', '--name', 'kdr-test-none']
 
   it('says that there is no engine, and what to do', async () => {
-    const result = await sandbox.kdr(up, { env: { DOCKER_HOST: 'unix:///nonexistent/docker.sock', DOCKER_CONTEXT: '' } })
+    const result = await sandbox.kdr(up, {
+      env: { DOCKER_HOST: 'unix:///nonexistent/docker.sock', DOCKER_CONTEXT: '' },
+    })
     expectExit(result, 1)
     expect(result.err).toMatch(/needs a Docker engine[\s\S]*DOCKER_HOST/)
   })

@@ -1,5 +1,5 @@
-// What the adapter does where a compose project is built again: applications held back whatever restarts the engine, volumes that still
-// have data refused, and a rebuild that was cut short known as one. With shells instead of servers.
+// What the adapter does where a compose project is built again: applications held back whatever restarts the engine,
+// volumes that still have data refused, and a rebuild that was cut short known as one. With shells instead of servers.
 import { afterAll, assert, beforeAll, describe, expect, it } from 'vitest'
 import { openDocker } from '../../src/adapters/docker/open-docker.ts'
 import type { KafkaApplication } from '../../src/model/rebuild.ts'
@@ -14,7 +14,12 @@ const getContainerName = (service: string) => `${PROJECT}-${service}-1`
 /** A broker writes its disk at its first start; one on another cluster's disk would not. */
 const makeBrokerService = (image: string, id: number, volume: string) => ({
   image,
-  environment: { KAFKA_BROKER_ID: id, KAFKA_ZOOKEEPER_CONNECT: 'nowhere:2181', KAFKA_LOG_DIRS: '/var/lib/kafka/data', KAFKA_LISTENERS: 'PLAINTEXT://:29092' },
+  environment: {
+    KAFKA_BROKER_ID: id,
+    KAFKA_ZOOKEEPER_CONNECT: 'nowhere:2181',
+    KAFKA_LOG_DIRS: '/var/lib/kafka/data',
+    KAFKA_LISTENERS: 'PLAINTEXT://:29092',
+  },
   volumes: [`${volume}:/var/lib/kafka/data`],
   entrypoint: makeShellEntrypoint(
     `printf "version=0\\nbroker.id=${id}\\ncluster.id=abc\\n" > /var/lib/kafka/data/meta.properties; mkdir -p /var/lib/kafka/data/orders-0`,
@@ -23,7 +28,13 @@ const makeBrokerService = (image: string, id: number, volume: string) => ({
 const makeServices = (image: string) => ({
   one: makeBrokerService(image, 1, 'data'),
   two: makeBrokerService(image, 2, 'more'),
-  billing: { image, restart: 'always', scale: 2, environment: { BROKERS: 'one:29092' }, entrypoint: makeShellEntrypoint('true') },
+  billing: {
+    image,
+    restart: 'always',
+    scale: 2,
+    environment: { BROKERS: 'one:29092' },
+    entrypoint: makeShellEntrypoint('true'),
+  },
   'create-topics': { image, environment: { BROKERS: 'one:29092' }, entrypoint: ['true'] },
   database: { image, entrypoint: makeShellEntrypoint('true') },
 })
@@ -31,7 +42,15 @@ const makeServices = (image: string) => ({
 describe('the rebuild of a compose project', () => {
   let shells: ShellProject
   let platform: PlatformReader & PlatformWriter
-  const open = () => openDocker({ cluster: 'shells', project: PROJECT, host: null, context: null, files: [shells.file], env: process.env })
+  const open = () =>
+    openDocker({
+      cluster: 'shells',
+      project: PROJECT,
+      host: null,
+      context: null,
+      files: [shells.file],
+      env: process.env,
+    })
   const builder = () => {
     if (platform.builder === null || platform.rebuild === null) throw new Error('Docker builds clusters')
     return { ...platform.rebuild, ...platform.builder }
@@ -51,7 +70,13 @@ describe('the rebuild of a compose project', () => {
   it('stops an application and saves its replica count, from which another kdr starts it again', async () => {
     const [billing, ...others] = await applications()
     expect(others).toEqual([])
-    expect(billing).toMatchObject({ name: 'billing', role: 'application', replicas: 2, held: null, because: 'BROKERS names one:29092' })
+    expect(billing).toMatchObject({
+      name: 'billing',
+      role: 'application',
+      replicas: 2,
+      held: null,
+      because: 'BROKERS names one:29092',
+    })
     assert(billing !== undefined)
     await builder().hold(billing, newDeadline())
     await platform.close()
@@ -80,10 +105,14 @@ describe('the rebuild of a compose project', () => {
       `create volume ${PROJECT}_more`,
       `create node ${getContainerName('two')}`,
     ])
-    expect(await captureErrorCode(builder().deploy([], { digest: 'another' }, newDeadline()))).toBe('deployment-changed')
+    expect(await captureErrorCode(builder().deploy([], { digest: 'another' }, newDeadline()))).toBe(
+      'deployment-changed',
+    )
     expect(await captureErrorCode(builder().deploy([], plan, newDeadline()))).toBe('old-data')
     // The operator's word is no match for what is seen.
-    expect(await captureErrorCode(builder().deploy([], { ...plan, lost: ['1', getContainerName('one')] }, newDeadline()))).toBe('old-data')
+    expect(
+      await captureErrorCode(builder().deploy([], { ...plan, lost: ['1', getContainerName('one')] }, newDeadline())),
+    ).toBe('old-data')
     expect(await shells.docker('ps', '--all', '--quiet', '--filter', `name=${getContainerName('one')}`)).toBe('')
   })
 
@@ -110,7 +139,11 @@ describe('the rebuild of a compose project', () => {
     expect(others).toEqual([])
     expect(found?.name).toBe(`${PROJECT}_old`)
     // On an engine elsewhere nothing can look into it.
-    if (found?.state.known) expect(found).toMatchObject({ state: { value: 'intact' }, giveBack: expect.stringContaining(`-v ${PROJECT}_data:/to ${image}`) })
+    if (found?.state.known)
+      expect(found).toMatchObject({
+        state: { value: 'intact' },
+        giveBack: expect.stringContaining(`-v ${PROJECT}_data:/to ${image}`),
+      })
     await shells.docker('volume', 'rm', `${PROJECT}_old`)
   })
 
@@ -118,15 +151,21 @@ describe('the rebuild of a compose project', () => {
     await shells.docker('volume', 'rm', `${PROJECT}_data`)
     const plan = await builder().plan([], newDeadline())
     const cut = new Error('killed')
-    await expect(builder().deploy([], { ...plan, registered: async () => Promise.reject(cut) }, newDeadline())).rejects.toBe(cut)
+    await expect(
+      builder().deploy([], { ...plan, registered: async () => Promise.reject(cut) }, newDeadline()),
+    ).rejects.toBe(cut)
     const members = await platform.members(newDeadline())
-    expect(members.filter(({ roles }) => roles.includes('broker')).map(({ state }) => requireKnown(state))).toEqual(['running', 'running'])
+    expect(members.filter(({ roles }) => roles.includes('broker')).map(({ state }) => requireKnown(state))).toEqual([
+      'running',
+      'running',
+    ])
     expect((await applications()).map(({ replicas }) => replicas)).toEqual([2])
     // Its own disks have no topics; these shells make one at once, as a cluster that was used since would have it.
     const used = await builder().plan([], newDeadline())
     expect(used).toMatchObject({ changes: [], digest: plan.digest })
     expect(used.begun).toBeUndefined()
-    for (const name of ['one', 'two']) await shells.docker('exec', getContainerName(name), 'rm', '-r', '/var/lib/kafka/data/orders-0')
+    for (const name of ['one', 'two'])
+      await shells.docker('exec', getContainerName(name), 'rm', '-r', '/var/lib/kafka/data/orders-0')
     const begun = await builder().plan([], newDeadline())
     expect([begun.begun, begun.changes.length]).toEqual([true, 1])
     await builder().deploy([], { ...begun, registered: async () => true }, newDeadline())

@@ -1,4 +1,5 @@
-// The recovery in Docker that CI runs. Its lab starts the compose file for ZooKeeper and the images of Kafka and the registry.
+// The recovery in Docker that CI runs. Its lab starts the compose file for ZooKeeper and the images of Kafka and the
+// registry.
 import { beforeAll } from 'vitest'
 import { testDrills } from '../lab/drills.suite.ts'
 import { shareDockerLab } from './shared-lab.ts'

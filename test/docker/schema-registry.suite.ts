@@ -1,4 +1,5 @@
-// The Schema Registry suite in Docker, on the lab of a drill, and what only containers show: Connect down too, brokers paused or disconnected.
+// The Schema Registry suite in Docker, on the lab of a drill, and what only containers show: Connect down too, brokers
+// paused or disconnected.
 import { afterAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import {
@@ -9,7 +10,14 @@ import {
   testRegistryRecovery,
   waitForScenarios,
 } from '../lab/schema-registry.suite.ts'
-import { expectRecovery, expectRefusal, getLabQuorumRole, runDiagnose, useLab, waitForHealthyLab } from '../lab/test-lab.ts'
+import {
+  expectRecovery,
+  expectRefusal,
+  getLabQuorumRole,
+  runDiagnose,
+  useLab,
+  waitForHealthyLab,
+} from '../lab/test-lab.ts'
 import type { KdrSandbox } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 import { waitUntil } from '../real/waiting.ts'
@@ -46,7 +54,14 @@ const openDrilledLab = async (sandbox: KdrSandbox, kafka: LabVersion): Promise<D
       '--output',
       'json',
     ])
-    const report = { platform: 'docker', fault: 'lose-schemas', broken: workloads, ledger: { lost: 0 }, outcome: 'recovered', problems: [] }
+    const report = {
+      platform: 'docker',
+      fault: 'lose-schemas',
+      broken: workloads,
+      ledger: { lost: 0 },
+      outcome: 'recovered',
+      problems: [],
+    }
     expect(JSON.parse(expectExit(result, 0).out)).toMatchObject(report)
   }
   const lab = await openDockerTestLab({ name, kafka, sandbox, up: drill })
@@ -110,18 +125,27 @@ const testContainerFaults = (getLab: () => DockerRegistryLab, scope: RegistrySco
 
   const network = () => getLab().engine.docker.getNetwork(getNetworkName(getLab()))
   it.skipIf(scope === 'essentials').each([
-    ['paused', (service: string) => getLab().container(service).pause(), (service: string) => getLab().container(service).unpause()],
+    [
+      'paused',
+      (service: string) => getLab().container(service).pause(),
+      (service: string) => getLab().container(service).unpause(),
+    ],
     [
       'disconnected',
       (service: string) => network().disconnect({ Container: `${getLab().name}-${service}`, Force: true }),
-      (service: string) => network().connect({ Container: `${getLab().name}-${service}`, EndpointConfig: { Aliases: [service] } }),
+      (service: string) =>
+        network().connect({ Container: `${getLab().name}-${service}`, EndpointConfig: { Aliases: [service] } }),
     ],
   ])('diagnoses two %s brokers of three within 10 s', async (_, lose, repair) => {
     const lab = getLab()
     await waitForHealthyLab(lab)
     for (const id of [1, 2]) await lose(`kafka-${id}`)
     try {
-      await waitUntil('kdr diagnoses multi-broker', async () => (await runDiagnose(lab)).verdict === 'multi-broker', 60_000)
+      await waitUntil(
+        'kdr diagnoses multi-broker',
+        async () => (await runDiagnose(lab)).verdict === 'multi-broker',
+        60_000,
+      )
       const diagnosis = await runDiagnose(lab)
       expect(diagnosis).toMatchObject({ verdict: 'multi-broker' })
       expect(diagnosis.seconds).toBeLessThan(10)

@@ -13,14 +13,32 @@ export interface SharedDockerLab {
   up(): Promise<void>
 }
 
-/** The lab is removed after the last test of the file or `describe` that calls this. Labs that run at the same time need different names. */
-export const shareDockerLab = (kafka: LabVersion, services: readonly LabService[] = [], name = `test-docker-${kafka}`): SharedDockerLab => {
+/**
+ * The lab is removed after the last test of the file or `describe` that calls this. Labs that run at the same time need
+ * different names.
+ */
+export const shareDockerLab = (
+  kafka: LabVersion,
+  services: readonly LabService[] = [],
+  name = `test-docker-${kafka}`,
+): SharedDockerLab => {
   const sandbox = createDockerSandbox()
   let starting: Promise<void> | null = null
   afterAll(() => sandbox.clear())
   const start = async (): Promise<void> => {
     const extra = services.length === 0 ? [] : ['--with', services.join()]
-    const result = await sandbox.kdr(['lab', 'up', '--platform', 'docker', '--name', name, '--kafka', kafka, '--empty', ...extra])
+    const result = await sandbox.kdr([
+      'lab',
+      'up',
+      '--platform',
+      'docker',
+      '--name',
+      name,
+      '--kafka',
+      kafka,
+      '--empty',
+      ...extra,
+    ])
     expectExit(result, 0)
   }
   return {

@@ -22,12 +22,19 @@ export interface ShellProject {
   down(): Promise<void>
 }
 
-export const makeShellEntrypoint = (script: string) => ['bash', '-c', `${script}; trap 'echo stopped; exit 0' TERM; while :; do sleep 0.2; done`]
+export const makeShellEntrypoint = (script: string) => [
+  'bash',
+  '-c',
+  `${script}; trap 'echo stopped; exit 0' TERM; while :; do sleep 0.2; done`,
+]
 /** What a broker writes to its disk at the first start. */
 const PRINT_META_PROPERTIES = 'echo "# made by a shell"; printf "version=0\\nbroker.id=7\\ncluster.id=abc\\n"'
 
 const makeDefaultServices = (image: string) => {
-  const broker = { image, environment: { KAFKA_BROKER_ID: 2, KAFKA_ZOOKEEPER_CONNECT: 'nowhere:2181', KAFKA_LOG_DIRS: '/var/lib/kafka/data' } }
+  const broker = {
+    image,
+    environment: { KAFKA_BROKER_ID: 2, KAFKA_ZOOKEEPER_CONNECT: 'nowhere:2181', KAFKA_LOG_DIRS: '/var/lib/kafka/data' },
+  }
   const inside = (folder: string) => ({ ...broker, environment: { ...broker.environment, KAFKA_LOG_DIRS: folder } })
   return {
     // Its disk says 7, whatever its environment says.
@@ -43,7 +50,9 @@ const makeDefaultServices = (image: string) => {
     // Folders inside the container: only the engine can read them.
     intact: {
       ...inside('/tmp/logs'),
-      entrypoint: makeShellEntrypoint(`mkdir -p /tmp/logs/orders-0; { ${PRINT_META_PROPERTIES}; } > /tmp/logs/meta.properties`),
+      entrypoint: makeShellEntrypoint(
+        `mkdir -p /tmp/logs/orders-0; { ${PRINT_META_PROPERTIES}; } > /tmp/logs/meta.properties`,
+      ),
     },
     blank: { ...inside('/tmp/logs'), entrypoint: makeShellEntrypoint('mkdir -p /tmp/logs/lost+found') },
     odd: { ...inside('/tmp/logs'), entrypoint: makeShellEntrypoint('mkdir -p /tmp/logs/topic-0') },
@@ -56,19 +65,34 @@ const makeDefaultServices = (image: string) => {
 }
 
 /** `make` returns the project's services, given an image that has a shell. */
-export const startShellProject = async (project: string, make: (image: string) => object = makeDefaultServices): Promise<ShellProject> => {
+export const startShellProject = async (
+  project: string,
+  make: (image: string) => object = makeDefaultServices,
+): Promise<ShellProject> => {
   const endpoint = resolveDockerEndpoint({ host: null, context: null }, process.env)
   const cache = join(process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache'), 'kdr')
   const engine = openDockerEngine(endpoint)
   const { signal } = new AbortController()
-  const images = await resolveLabImages(engine, { kafka: '3.5', release: KAFKA_RELEASES['3.5'], cache, kafkaHome: null, with: [], progress: () => {}, signal })
+  const images = await resolveLabImages(engine, {
+    kafka: '3.5',
+    release: KAFKA_RELEASES['3.5'],
+    cache,
+    kafkaHome: null,
+    with: [],
+    progress: () => {},
+    signal,
+  })
   engine.close()
   const folder = mkdtempSync(join(tmpdir(), 'kdr-shells-'))
   const file = join(folder, 'compose.json')
-  writeFileSync(file, JSON.stringify({ services: make(images['KDR_KAFKA_IMAGE'] ?? ''), volumes: { data: {}, more: {} } }))
+  writeFileSync(
+    file,
+    JSON.stringify({ services: make(images['KDR_KAFKA_IMAGE'] ?? ''), volumes: { data: {}, more: {} } }),
+  )
   const env = { ...process.env, DOCKER_HOST: endpoint.host }
   const [program = '', ...first] = (await findComposeCommand(process.env)) ?? []
-  const compose = async (...args: readonly string[]) => execFileAsync(program, [...first, '-p', project, '-f', file, ...args], { env })
+  const compose = async (...args: readonly string[]) =>
+    execFileAsync(program, [...first, '-p', project, '-f', file, ...args], { env })
   const down = async () => {
     await compose('--profile', '*', 'down', '--volumes', '--timeout', '1')
     rmSync(folder, { recursive: true, force: true })
@@ -77,5 +101,11 @@ export const startShellProject = async (project: string, make: (image: string) =
     await down()
     throw error
   })
-  return { project, file, folder, down, docker: async (...args) => (await execFileAsync('docker', args, { env })).stdout.trim() }
+  return {
+    project,
+    file,
+    folder,
+    down,
+    docker: async (...args) => (await execFileAsync('docker', args, { env })).stdout.trim(),
+  }
 }

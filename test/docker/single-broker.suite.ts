@@ -21,9 +21,14 @@ const testContainerFaults = (getLab: () => DockerTestLab): void => {
     const { docker } = lab.engine
     const broker = await lab.container('kafka-1').inspect()
     const lookalikes = [
-      // The first is configured as a broker on the same network, but is in no project. The second is in the project, but has no configuration.
+      // The first is configured as a broker on the same network, but is in no project. The second is in the project,
+      // but has no configuration.
       { name: `${name}-kafka-4`, Env: broker.Config.Env, Labels: {} },
-      { name: `${name}-kafka-5`, Env: [], Labels: { ...broker.Config.Labels, 'com.docker.compose.service': 'kafka-5' } },
+      {
+        name: `${name}-kafka-5`,
+        Env: [],
+        Labels: { ...broker.Config.Labels, 'com.docker.compose.service': 'kafka-5' },
+      },
     ]
     const created = await Promise.all(
       lookalikes.map((each) =>
@@ -39,7 +44,9 @@ const testContainerFaults = (getLab: () => DockerTestLab): void => {
     try {
       await Promise.all(created.map((container) => container.start()))
       await waitForHealthyLab(lab)
-      const status = (await sandbox.json(['lab', 'status', '--name', name])) as { members: { name: string; role: string; id: number | null }[] }
+      const status = (await sandbox.json(['lab', 'status', '--name', name])) as {
+        members: { name: string; role: string; id: number | null }[]
+      }
       expect(status.members.filter(({ role }) => role === 'broker').map(({ name: node, id }) => [node, id])).toEqual(
         [1, 2, 3].map((id) => [lab.nodeName('broker', id), id]),
       )

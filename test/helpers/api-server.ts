@@ -31,8 +31,8 @@ interface FakeApiServer {
 }
 
 /**
- * `firstResponses`: the response to the first request of each HTTP method. With `lost`, the request is carried out and gets no response.
- * `user`: the user of the kubeconfig, as JSON. `forwarded` gets every port-forward that opens.
+ * `firstResponses`: the response to the first request of each HTTP method. With `lost`, the request is carried out and
+ * gets no response. `user`: the user of the kubeconfig, as JSON. `forwarded` gets every port-forward that opens.
  */
 export const startFakeApiServer = async (
   firstResponses: Readonly<Record<string, ScriptedResponse>>,
@@ -45,10 +45,18 @@ export const startFakeApiServer = async (
   const seenMethods = new Set<string>()
   let set: Record<string, unknown> | null = STATEFUL_SET
   const send = (response: ServerResponse, code: number, value: object, after?: string) => {
-    response.writeHead(code, { 'content-type': 'application/json', ...(after === undefined ? {} : { 'retry-after': after }) })
+    response.writeHead(code, {
+      'content-type': 'application/json',
+      ...(after === undefined ? {} : { 'retry-after': after }),
+    })
     response.end(JSON.stringify(value))
   }
-  const status = (code: number) => ({ kind: 'Status', status: code < 400 ? 'Success' : 'Failure', code, message: `status ${code}` })
+  const status = (code: number) => ({
+    kind: 'Status',
+    status: code < 400 ? 'Success' : 'Failure',
+    code,
+    message: `status ${code}`,
+  })
   const handle = (method: string, dry: boolean, body: string): readonly [number, object] => {
     if (method === 'DELETE') {
       const existed = set !== null
@@ -57,7 +65,8 @@ export const startFakeApiServer = async (
     }
     if (method === 'POST' && !dry && set !== null) return [409, status(409)]
     const created = { ...JSON.parse(body || '{}') }
-    if (method === 'POST' && !dry) set = { ...created, metadata: { ...created.metadata, uid: 'u2', generation: 1, resourceVersion: '99' } }
+    if (method === 'POST' && !dry)
+      set = { ...created, metadata: { ...created.metadata, uid: 'u2', generation: 1, resourceVersion: '99' } }
     return method === 'POST' ? [201, created] : set === null ? [404, status(404)] : [200, set]
   }
   const server = createServer((request, response) => {
@@ -87,7 +96,8 @@ export const startFakeApiServer = async (
   const sockets = new WebSocketServer({ noServer: true })
   server.on('upgrade', (request, socket, head) => {
     headers.push(request.headers)
-    if (!accepts(request.headers.authorization ?? '')) return socket.end('HTTP/1.1 401 Unauthorized\r\nconnection: close\r\ncontent-length: 0\r\n\r\n')
+    if (!accepts(request.headers.authorization ?? ''))
+      return socket.end('HTTP/1.1 401 Unauthorized\r\nconnection: close\r\ncontent-length: 0\r\n\r\n')
     sockets.handleUpgrade(request, socket, head, (channels) => {
       if (!request.url?.includes('/exec?')) return forwarded(channels)
       channels.send(Buffer.from('\u0003{"status":"Success"}'))

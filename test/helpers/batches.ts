@@ -21,7 +21,8 @@ export const toStoredBatch = (batch: Buffer, offset: bigint, change: BatchHeader
   batch.writeInt32BE(7, BATCH_FIELD_OFFSET.leaderEpoch)
   if (change.attributes !== undefined) batch.writeInt16BE(change.attributes, BATCH_FIELD_OFFSET.attributes)
   if (change.producerId !== undefined) batch.writeBigInt64BE(change.producerId, BATCH_FIELD_OFFSET.producerId)
-  if (change.lastOffsetDelta !== undefined) batch.writeInt32BE(change.lastOffsetDelta, BATCH_FIELD_OFFSET.lastOffsetDelta)
+  if (change.lastOffsetDelta !== undefined)
+    batch.writeInt32BE(change.lastOffsetDelta, BATCH_FIELD_OFFSET.lastOffsetDelta)
   if (change.maxTimestamp !== undefined) batch.writeBigInt64BE(change.maxTimestamp, BATCH_FIELD_OFFSET.maxTimestamp)
   return updateBatchCrc(batch)
 }
@@ -41,12 +42,20 @@ const recordFieldsArbitrary = fc.record({
   key: nullableBytesArbitrary,
   value: nullableBytesArbitrary,
   // Few names, so that they repeat.
-  headers: fc.array(fc.record({ key: fc.constantFrom('', 'a', 'trace-ü').map((name) => Buffer.from(name)), value: nullableBytesArbitrary }), { maxLength: 4 }),
+  headers: fc.array(
+    fc.record({
+      key: fc.constantFrom('', 'a', 'trace-ü').map((name) => Buffer.from(name)),
+      value: nullableBytesArbitrary,
+    }),
+    { maxLength: 4 },
+  ),
 })
 
 /** With the offsets a dense batch at 0 has. */
 export const recordsArbitrary = (maxLength = 30): fc.Arbitrary<DecodedRecord[]> =>
-  fc.array(recordFieldsArbitrary, { minLength: 1, maxLength }).map((list) => list.map((one, at) => ({ ...one, offset: BigInt(at) })))
+  fc
+    .array(recordFieldsArbitrary, { minLength: 1, maxLength })
+    .map((list) => list.map((one, at) => ({ ...one, offset: BigInt(at) })))
 
 export const makeStoredRecord = (offset: bigint, value: string | null, when = 1_700_000_000_000): DecodedRecord => ({
   offset,

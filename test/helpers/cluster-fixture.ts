@@ -1,4 +1,5 @@
-// A cluster of processes that are not JVMs but keep the same files on their disks: identity, quorum state, registration.
+// A cluster of processes that are not JVMs but keep the same files on their disks: identity, quorum state,
+// registration.
 import { mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -60,15 +61,24 @@ const ZOOKEEPER_MODE_NODES: readonly NodeSpec[] = [
 ]
 
 const renderProperties = (mode: ProcessState['mode'], role: NodeSpec[1], at: number, data: string): string => {
-  const quorum = role === 'zookeeper' ? `dataDir=${data}\nserver.1=localhost:0:0\nserver.2=localhost:0:0\n` : `log.dirs=${data}\n`
-  const kraft = mode === 'kraft' && role !== 'service' ? `node.id=${at}\nprocess.roles=${role}\ncontroller.quorum.voters=0@localhost:0\n` : ''
+  const quorum =
+    role === 'zookeeper' ? `dataDir=${data}\nserver.1=localhost:0:0\nserver.2=localhost:0:0\n` : `log.dirs=${data}\n`
+  const kraft =
+    mode === 'kraft' && role !== 'service'
+      ? `node.id=${at}\nprocess.roles=${role}\ncontroller.quorum.voters=0@localhost:0\n`
+      : ''
   return `role=${role}\n${quorum}${kraft}`
 }
 
 /** A cluster whose disks are lost and whose nodes are stopped. They have no listeners. */
 export const createClusterFixture = (mode: ProcessState['mode']): ClusterFixture => {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "kdr cluster's-")))
-  const [java, server, tools, stateFile] = [join(folder, 'java'), join(folder, 'server.cjs'), join(folder, 'bin'), join(folder, 'lab.json')]
+  const [java, server, tools, stateFile] = [
+    join(folder, 'java'),
+    join(folder, 'server.cjs'),
+    join(folder, 'bin'),
+    join(folder, 'lab.json'),
+  ]
   mkdirSync(tools)
   symlinkSync(process.execPath, java)
   writeFileSync(server, FAKE_SERVER_SCRIPT)
@@ -78,8 +88,20 @@ export const createClusterFixture = (mode: ProcessState['mode']): ClusterFixture
     const [file, data] = [join(home, 'node.properties'), join(home, 'data')]
     mkdirSync(home)
     writeFileSync(file, renderProperties(mode, role, at, data))
-    const format = mode === 'kraft' && role === 'broker' ? [join(tools, 'kafka-storage'), 'format', '--cluster-id', 'old', '--config', file] : null
-    return { name, roles: [role], file, home, dataDirs: role === 'service' ? [] : [data], listeners: [], argv: [java, server, 'main', file], format }
+    const format =
+      mode === 'kraft' && role === 'broker'
+        ? [join(tools, 'kafka-storage'), 'format', '--cluster-id', 'old', '--config', file]
+        : null
+    return {
+      name,
+      roles: [role],
+      file,
+      home,
+      dataDirs: role === 'service' ? [] : [data],
+      listeners: [],
+      argv: [java, server, 'main', file],
+      format,
+    }
   })
   const state: ProcessState = {
     schema: 'kdr/process/1',

@@ -9,7 +9,10 @@ export const writeDeadCluster = (home: string, port: number, log = ''): void => 
     const file = join(nodeHome, 'kafka.properties')
     mkdirSync(join(nodeHome, 'data', '__cluster_metadata-0'), { recursive: true })
     writeFileSync(file, `node.id=${id}\nprocess.roles=broker,controller\n`)
-    writeFileSync(join(nodeHome, 'data', 'meta.properties'), `version=1\nnode.id=${id}\ncluster.id=abcdefghijklmnopqrstuv\n`)
+    writeFileSync(
+      join(nodeHome, 'data', 'meta.properties'),
+      `version=1\nnode.id=${id}\ncluster.id=abcdefghijklmnopqrstuv\n`,
+    )
     writeFileSync(join(nodeHome, 'out.log'), log)
     writeFileSync(join(nodeHome, 'exit'), '1\n')
     return {
@@ -24,6 +27,16 @@ export const writeDeadCluster = (home: string, port: number, log = ''): void => 
     }
   })
   const tools = join(home, 'tools')
-  const cluster = { schema: 'kdr/process/1', cluster: 'mine', id: 'abc', kafka: '4.0.0', mode: 'kraft', ports: [port], tools, settingUp: null, nodes }
+  const cluster = {
+    schema: 'kdr/process/1',
+    cluster: 'mine',
+    id: 'abc',
+    kafka: '4.0.0',
+    mode: 'kraft',
+    ports: [port],
+    tools,
+    settingUp: null,
+    nodes,
+  }
   writeFileSync(join(home, 'lab.json'), JSON.stringify(cluster))
 }

@@ -1,10 +1,16 @@
-// A cluster in memory for the ports of a backup. Tests build the batches themselves, so that they control every byte and every
-// fetch.
+// A cluster in memory for the ports of a backup. Tests build the batches themselves, so that they control every byte
+// and every fetch.
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, crc32c } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { type Known, known } from '../../src/model/known.ts'
 import type { OffsetQuery, ProducerState, TopicPartition, TransactionState } from '../../src/ports/kafka.ts'
-import type { AbortedTransaction, GroupOffsets, RawFetchOptions, RawFetchResult, TopicListing } from '../../src/ports/kafka-backup.ts'
+import type {
+  AbortedTransaction,
+  GroupOffsets,
+  RawFetchOptions,
+  RawFetchResult,
+  TopicListing,
+} from '../../src/ports/kafka-backup.ts'
 
 interface FakeBatchOptions {
   readonly codec?: number
@@ -33,7 +39,10 @@ export const makeBatch = (from: number, to: number, options: FakeBatchOptions = 
   const batch = created?.batch ?? Buffer.alloc(0)
   batch.writeBigInt64BE(BigInt(from), BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt32BE(options.epoch ?? 0, BATCH_FIELD_OFFSET.leaderEpoch)
-  batch.writeInt16BE(batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) | (options.attributes ?? 0), BATCH_FIELD_OFFSET.attributes)
+  batch.writeInt16BE(
+    batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) | (options.attributes ?? 0),
+    BATCH_FIELD_OFFSET.attributes,
+  )
   batch.writeBigInt64BE(options.producerId ?? -1n, BATCH_FIELD_OFFSET.producerId)
   return resealBatch(batch)
 }
@@ -55,7 +64,10 @@ export const TRANSACTIONAL_BIT = BATCH_ATTRIBUTE.transactional
 
 export const makeTransactionMarker = (offset: number, producerId: bigint, commit: boolean): Buffer => {
   const key = Buffer.from([0, 0, 0, commit ? 1 : 0])
-  const [created] = encodeBatches([{ offset: BigInt(offset), timestamp: 1, key, value: Buffer.alloc(6), headers: [] }], { codec: 0, maxBytes: 1000 })
+  const [created] = encodeBatches(
+    [{ offset: BigInt(offset), timestamp: 1, key, value: Buffer.alloc(6), headers: [] }],
+    { codec: 0, maxBytes: 1000 },
+  )
   const batch = created?.batch ?? Buffer.alloc(0)
   batch.writeBigInt64BE(BigInt(offset), BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt16BE(BATCH_ATTRIBUTE.control | BATCH_ATTRIBUTE.transactional, BATCH_FIELD_OFFSET.attributes)
@@ -78,7 +90,9 @@ export interface FakePartition {
 }
 
 const getEndOffset = (batch: Buffer): bigint =>
-  batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) + BigInt(batch.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta)) + 1n
+  batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) +
+  BigInt(batch.readInt32BE(BATCH_FIELD_OFFSET.lastOffsetDelta)) +
+  1n
 
 export const makeFakePartition = (...batches: Buffer[]): FakePartition => {
   const last = batches.at(-1)
@@ -135,13 +149,20 @@ export class FakeCluster {
           name,
           id,
           internal: name.startsWith('__consumer'),
-          partitions: partitions.map(({ epoch }, partition) => ({ partition, replicas: [1], leader: 1, leaderEpoch: epoch })),
+          partitions: partitions.map(({ epoch }, partition) => ({
+            partition,
+            replicas: [1],
+            leader: 1,
+            leaderEpoch: epoch,
+          })),
         })),
       missing: [],
       complete: this.complete,
     }),
     topicOverrides: async (names: readonly string[]) =>
-      new Map(names.map((name) => [name, known(new Map(Object.entries(this.topics.get(name)?.configs ?? {})), 'fake')])),
+      new Map(
+        names.map((name) => [name, known(new Map(Object.entries(this.topics.get(name)?.configs ?? {})), 'fake')]),
+      ),
     acls: async () => known([], 'fake'),
     quotas: async () => known([], 'fake'),
     scramUsers: async () => known([], 'fake'),
@@ -154,9 +175,11 @@ export class FakeCluster {
       const partition = this.getPartition(at)
       if (partition === undefined) return this.#answer('UNKNOWN_TOPIC_OR_PARTITION', null, [])
       if (partition.error !== null) return this.#answer(partition.error, partition, [])
-      if (offset < partition.logStart || offset > partition.highWatermark) return this.#answer('OFFSET_OUT_OF_RANGE', null, [])
+      if (offset < partition.logStart || offset > partition.highWatermark)
+        return this.#answer('OFFSET_OUT_OF_RANGE', null, [])
       const found = partition.batches.filter(
-        (batch) => getEndOffset(batch) > offset && batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) < partition.lastStable,
+        (batch) =>
+          getEndOffset(batch) > offset && batch.readBigInt64BE(BATCH_FIELD_OFFSET.baseOffset) < partition.lastStable,
       )
       const sent: Buffer[] = []
       for (let bytes = 0; sent.length < found.length; ) {
@@ -173,8 +196,14 @@ export class FakeCluster {
     offsets: async ({ ask }: OffsetQuery, rows: readonly TopicPartition[]) =>
       rows.map((row) => {
         const partition = this.getPartition(row)
-        const value = ask === 'log-start' ? partition?.logStart : ask === 'last-stable' ? partition?.lastStable : partition?.highWatermark
-        const offset: Known<bigint> = value === undefined ? { known: false, why: 'no leader', by: 'fake' } : known(value, 'fake')
+        const value =
+          ask === 'log-start'
+            ? partition?.logStart
+            : ask === 'last-stable'
+              ? partition?.lastStable
+              : partition?.highWatermark
+        const offset: Known<bigint> =
+          value === undefined ? { known: false, why: 'no leader', by: 'fake' } : known(value, 'fake')
         return { topic: row.topic, partition: row.partition, offset, leaderEpoch: partition?.epoch ?? null }
       }),
     endOfEpoch: async (rows: readonly (TopicPartition & { readonly epoch: number })[]) =>
@@ -185,13 +214,22 @@ export class FakeCluster {
         epoch,
       })),
     producers: async (rows: readonly TopicPartition[]) =>
-      rows.map(({ topic, partition }) => ({ topic, partition, producers: this.getPartition({ topic, partition })?.producers ?? known([], 'fake') })),
+      rows.map(({ topic, partition }) => ({
+        topic,
+        partition,
+        producers: this.getPartition({ topic, partition })?.producers ?? known([], 'fake'),
+      })),
     transactions: async () => this.transactions,
     configs: async (_: 'topic' | 'broker', names: readonly string[], keys: readonly string[]) =>
       new Map(
         names.map((name) => [
           name,
-          known(new Map(keys.map((key) => [key, this.topics.get(name)?.configs[key] ?? DEFAULT_TOPIC_CONFIGS[key] ?? null])), 'fake'),
+          known(
+            new Map(
+              keys.map((key) => [key, this.topics.get(name)?.configs[key] ?? DEFAULT_TOPIC_CONFIGS[key] ?? null]),
+            ),
+            'fake',
+          ),
         ]),
       ),
   }
@@ -220,4 +258,7 @@ export class FakeCluster {
   }
 }
 
-const DEFAULT_TOPIC_CONFIGS: Readonly<Record<string, string>> = { 'cleanup.policy': 'delete', 'delete.retention.ms': '86400000' }
+const DEFAULT_TOPIC_CONFIGS: Readonly<Record<string, string>> = {
+  'cleanup.policy': 'delete',
+  'delete.retention.ms': '86400000',
+}

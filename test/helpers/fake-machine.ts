@@ -1,5 +1,5 @@
-// What kdr discovers on a machine without a configuration: an API server with a kubeconfig, and a Docker engine behind a socket.
-// The test runs both servers, and the environment names nothing else.
+// What kdr discovers on a machine without a configuration: an API server with a kubeconfig, and a Docker engine behind
+// a socket. The test runs both servers, and the environment names nothing else.
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import { tmpdir } from 'node:os'
@@ -17,7 +17,10 @@ export interface FakeMachine {
   /** The requests to the API server. */
   readonly requests: RecordedRequest[]
   /** Adds an API server. `pods`: namespaces with the labels of one pod each. */
-  kubernetes(pods: readonly (readonly [namespace: string, labels: Readonly<Record<string, string>>])[], options?: FakeApiOptions): Promise<void>
+  kubernetes(
+    pods: readonly (readonly [namespace: string, labels: Readonly<Record<string, string>>])[],
+    options?: FakeApiOptions,
+  ): Promise<void>
   /** Adds an engine. `containers`: compose projects with the environment of one container each. */
   docker(containers: readonly (readonly [project: string, env: readonly string[]])[]): Promise<void>
   close(): Promise<void>
@@ -35,19 +38,27 @@ interface FakeApiOptions {
 }
 
 const listen = async (server: Server, at: string | null): Promise<number> => {
-  await new Promise<void>((resolve) => (at === null ? server.listen(0, '127.0.0.1', resolve) : server.listen(at, resolve)))
+  await new Promise<void>((resolve) =>
+    at === null ? server.listen(0, '127.0.0.1', resolve) : server.listen(at, resolve),
+  )
   const address = server.address()
   return typeof address === 'object' && address !== null ? address.port : 0
 }
 
-export const renderKubeconfig = (context: string, server: string, { only, user = { token: 't' } }: FakeApiOptions = {}): string =>
+export const renderKubeconfig = (
+  context: string,
+  server: string,
+  { only, user = { token: 't' } }: FakeApiOptions = {},
+): string =>
   JSON.stringify({
     apiVersion: 'v1',
     kind: 'Config',
     'current-context': context,
     clusters: [{ name: 'c', cluster: { server, 'insecure-skip-tls-verify': true } }],
     users: [{ name: 'u', user }],
-    contexts: [{ name: context, context: { cluster: 'c', user: 'u', ...(only === undefined ? {} : { namespace: only }) } }],
+    contexts: [
+      { name: context, context: { cluster: 'c', user: 'u', ...(only === undefined ? {} : { namespace: only }) } },
+    ],
   })
 
 const matchesSelector = (labels: Readonly<Record<string, string>>, selector: string): boolean => {
@@ -79,21 +90,37 @@ export const createFakeMachine = (): FakeMachine => {
         const [, namespace] = /namespaces\/([^/]+)/.exec(url.pathname) ?? []
         const forbidden = options.only !== undefined && namespace !== options.only
         const items = pods
-          .filter(([at, labels]) => url.pathname.endsWith('/pods') && (namespace ?? at) === at && (selector === null || matchesSelector(labels, selector)))
-          .map(([at, labels], index) => ({ metadata: { name: `pod-${index}`, uid: `u${index}`, namespace: at, labels }, spec: { containers: [] } }))
+          .filter(
+            ([at, labels]) =>
+              url.pathname.endsWith('/pods') &&
+              (namespace ?? at) === at &&
+              (selector === null || matchesSelector(labels, selector)),
+          )
+          .map(([at, labels], index) => ({
+            metadata: { name: `pod-${index}`, uid: `u${index}`, namespace: at, labels },
+            spec: { containers: [] },
+          }))
         response.writeHead(forbidden ? 403 : 200, { 'content-type': 'application/json' })
         response.end(
           JSON.stringify(
-            forbidden ? { kind: 'Status', code: 403, message: 'forbidden' } : { kind: 'List', metadata: { labels: options.labels?.[namespace ?? ''] }, items },
+            forbidden
+              ? { kind: 'Status', code: 403, message: 'forbidden' }
+              : { kind: 'List', metadata: { labels: options.labels?.[namespace ?? ''] }, items },
           ),
         )
       })
       servers.push(server)
       const port = await listen(server, null)
-      writeFileSync(path.join(home, 'kubeconfig'), renderKubeconfig(options.context ?? 'production', `http://127.0.0.1:${port}`, options))
+      writeFileSync(
+        path.join(home, 'kubeconfig'),
+        renderKubeconfig(options.context ?? 'production', `http://127.0.0.1:${port}`, options),
+      )
     },
     docker: async (containers) => {
-      const makeLabels = (project: string) => ({ 'com.docker.compose.project': project, 'com.docker.compose.service': 'kafka' })
+      const makeLabels = (project: string) => ({
+        'com.docker.compose.project': project,
+        'com.docker.compose.service': 'kafka',
+      })
       const server = createServer((request, response) => {
         const [, id] = /\/containers\/(\d+)\/json/.exec(request.url ?? '') ?? []
         const [project = '', variables] = containers[Number(id ?? 0)] ?? []

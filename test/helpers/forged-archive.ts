@@ -21,7 +21,11 @@ export interface ForgedEntry {
 }
 
 const encodeGzipMember = async ({ path, content, head, member: gzipMember }: ForgedEntry): Promise<Buffer> => {
-  const tar = [head ?? buildTarHeader(path, content.length, FORGED_MTIME), content, Buffer.alloc(computeTarPadding(content.length))]
+  const tar = [
+    head ?? buildTarHeader(path, content.length, FORGED_MTIME),
+    content,
+    Buffer.alloc(computeTarPadding(content.length)),
+  ]
   return gzipMember === undefined ? Buffer.concat([...buildStoredMember(tar)]) : gzipMember(tar)
 }
 
@@ -32,9 +36,16 @@ export const forgeArchive = async (
   forged: readonly ForgedEntry[],
   change: (manifest: ArchiveManifest) => ArchiveManifest = (manifest) => manifest,
 ): Promise<MemoryStore> => {
-  const provisional = Buffer.concat([...serializeArchiveManifest(makeEmptyManifest(FORGED_BACKUP_NAME, { id: 'chain', sequence: 0, parent: null }))])
-  const gzipMembers = [await encodeGzipMember({ path: 'backup-manifest.json', content: provisional }), ...(await Promise.all(forged.map(encodeGzipMember)))]
-  const offsets = gzipMembers.map((_, index) => gzipMembers.slice(0, index).reduce((sum, { length }) => sum + length, 0))
+  const provisional = Buffer.concat([
+    ...serializeArchiveManifest(makeEmptyManifest(FORGED_BACKUP_NAME, { id: 'chain', sequence: 0, parent: null })),
+  ])
+  const gzipMembers = [
+    await encodeGzipMember({ path: 'backup-manifest.json', content: provisional }),
+    ...(await Promise.all(forged.map(encodeGzipMember))),
+  ]
+  const offsets = gzipMembers.map((_, index) =>
+    gzipMembers.slice(0, index).reduce((sum, { length }) => sum + length, 0),
+  )
   const entries = forged.map(({ path, content, bytes }, index) => ({
     path,
     part: 1,
@@ -44,9 +55,17 @@ export const forgeArchive = async (
     sha256: sha256(content),
     encrypted: false,
   }))
-  const manifest = change({ ...makeEmptyManifest(FORGED_BACKUP_NAME, { id: 'chain', sequence: 0, parent: null }), status: 'complete', entries })
+  const manifest = change({
+    ...makeEmptyManifest(FORGED_BACKUP_NAME, { id: 'chain', sequence: 0, parent: null }),
+    status: 'complete',
+    entries,
+  })
   const text = Buffer.from(`${JSON.stringify(manifest)}\n`)
-  const final = await encodeGzipMember({ path: 'backup-manifest.json', content: text, member: async (tar) => Buffer.concat(await buildDeflatedMember(tar)) })
+  const final = await encodeGzipMember({
+    path: 'backup-manifest.json',
+    content: text,
+    member: async (tar) => Buffer.concat(await buildDeflatedMember(tar)),
+  })
   const bytes = Buffer.concat([...gzipMembers, final, ...buildStoredMember([buildTarEndBlocks()])])
   const store = createMemoryStore()
   const manifestLocation = {
@@ -58,7 +77,15 @@ export const forgeArchive = async (
   store.objects.set(`${FORGED_BACKUP_NAME}.tar.gz`, bytes)
   store.objects.set(
     `${FORGED_BACKUP_NAME}.manifest.json`,
-    Buffer.from(serializeBackupManifest(buildBackupManifest(manifest, [{ name: `${FORGED_BACKUP_NAME}.tar.gz`, bytes: bytes.length }], manifestLocation))),
+    Buffer.from(
+      serializeBackupManifest(
+        buildBackupManifest(
+          manifest,
+          [{ name: `${FORGED_BACKUP_NAME}.tar.gz`, bytes: bytes.length }],
+          manifestLocation,
+        ),
+      ),
+    ),
   )
   return store
 }

@@ -1,4 +1,5 @@
-// Runs kdr's source in a separate Node process: start `node` with `FROM_SOURCE_FLAGS`, and import the URL from `getSourceUrl`.
+// Runs kdr's source in a separate Node process: start `node` with `FROM_SOURCE_FLAGS`, and import the URL from
+// `getSourceUrl`.
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 
@@ -9,7 +10,9 @@ export const getSourceUrl = (file: string): string => new URL(`../../src/${file}
 
 /** Runs `code` until `die`. Resolves when it has printed something, and rejects if it ends before. */
 export const spawnFromSource = async (code: string): Promise<{ die(): Promise<void> }> => {
-  const child = spawn(process.execPath, [...FROM_SOURCE_FLAGS, '--input-type=module', '--eval', code], { stdio: ['ignore', 'pipe', 'inherit'] })
+  const child = spawn(process.execPath, [...FROM_SOURCE_FLAGS, '--input-type=module', '--eval', code], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
   const gone = once(child, 'exit')
   const ended = gone.then(([status]) => Promise.reject(new Error(`the other process ended with ${status}`)))
   await Promise.race([once(child.stdout, 'data'), ended])

@@ -1,5 +1,5 @@
-// Fuzzing for kdr's own parsers. For mutated input, each must quickly return a value or throw an error that its callers expect.
-// KDR_DAMAGED=100000 sets the number of inputs for each parser, and KDR_SEED chooses other inputs.
+// Fuzzing for kdr's own parsers. For mutated input, each must quickly return a value or throw an error that its callers
+// expect. KDR_DAMAGED=100000 sets the number of inputs for each parser, and KDR_SEED chooses other inputs.
 import fc from 'fast-check'
 import { expect } from 'vitest'
 
@@ -11,7 +11,26 @@ const MAX_PARSE_MS = 2000
 const MAX_BUFFER_BYTES = 64 << 20
 
 const EDGE_LENGTHS = [0x7fffffff, -1, -2147483648, 0, 1 << 24, 1 << 30]
-const EDGE_TOKENS = ['\0', '\u001b[2J', '"', '{', '[', ']', '\n', 'null', '-1', '1e999', '9007199254740993', '__proto__', ',', ':', '*t', '&t ', '{}', '[]']
+const EDGE_TOKENS = [
+  '\0',
+  '\u001b[2J',
+  '"',
+  '{',
+  '[',
+  ']',
+  '\n',
+  'null',
+  '-1',
+  '1e999',
+  '9007199254740993',
+  '__proto__',
+  ',',
+  ':',
+  '*t',
+  '&t ',
+  '{}',
+  '[]',
+]
 
 type Mutation = (bytes: Buffer, at: number, value: number) => Buffer
 
@@ -27,10 +46,18 @@ const MUTATIONS: readonly Mutation[] = [
     if (at + 4 <= bytes.length) bytes.writeInt32BE(EDGE_LENGTHS[value % EDGE_LENGTHS.length] ?? 0, at)
     return bytes
   },
-  (bytes, at, value) => Buffer.concat([bytes.subarray(0, at), Buffer.from(EDGE_TOKENS[value % EDGE_TOKENS.length] ?? ''), bytes.subarray(at)]),
+  (bytes, at, value) =>
+    Buffer.concat([
+      bytes.subarray(0, at),
+      Buffer.from(EDGE_TOKENS[value % EDGE_TOKENS.length] ?? ''),
+      bytes.subarray(at),
+    ]),
 ]
 
-const mutationsArbitrary = fc.array(fc.record({ fault: fc.constantFrom(...MUTATIONS), place: fc.nat(), value: fc.nat() }), { minLength: 1, maxLength: 3 })
+const mutationsArbitrary = fc.array(
+  fc.record({ fault: fc.constantFrom(...MUTATIONS), place: fc.nat(), value: fc.nat() }),
+  { minLength: 1, maxLength: 3 },
+)
 
 /** `good` with one to three mutations. */
 export const mutatedArbitrary = (good: Buffer): fc.Arbitrary<Buffer> =>
@@ -42,12 +69,15 @@ export const mutatedArbitrary = (good: Buffer): fc.Arbitrary<Buffer> =>
 
 /** Random bytes, or small numbers, which get furthest into a decoder. */
 const noiseArbitrary = fc
-  .oneof(fc.uint8Array({ maxLength: 2000 }), fc.array(fc.constantFrom(0, 0, 0, 1, 2, 3, 5, 0x7f, 0xff), { maxLength: 2000 }))
+  .oneof(
+    fc.uint8Array({ maxLength: 2000 }),
+    fc.array(fc.constantFrom(0, 0, 0, 1, 2, 3, 5, 0x7f, 0xff), { maxLength: 2000 }),
+  )
   .map((bytes): Buffer => Buffer.from(bytes))
 
 /**
- * Checks that `parse` returns or throws an expected error, in bounded time and memory. The inputs are mutations of `good`, and noise; only noise if `good` is
- * null.
+ * Checks that `parse` returns or throws an expected error, in bounded time and memory. The inputs are mutations of
+ * `good`, and noise; only noise if `good` is null.
  */
 export const fuzzParser = async (
   good: Buffer | null,
@@ -56,7 +86,10 @@ export const fuzzParser = async (
   numRuns = FUZZ_RUNS,
 ): Promise<void> => {
   if (good !== null) await parse(Buffer.from(good))
-  const input = good === null ? noiseArbitrary : fc.oneof({ weight: 9, arbitrary: mutatedArbitrary(good) }, { weight: 1, arbitrary: noiseArbitrary })
+  const input =
+    good === null
+      ? noiseArbitrary
+      : fc.oneof({ weight: 9, arbitrary: mutatedArbitrary(good) }, { weight: 1, arbitrary: noiseArbitrary })
   await fc.assert(
     fc.asyncProperty(input, async (bytes) => {
       const startedAt = performance.now()

@@ -4,4 +4,5 @@ import { claimGoodNews, type Evidence, type PlainWord, toEvidence } from '../../
 
 export const SAMPLE_EVIDENCE = toEvidence(3, 'partition') as Evidence
 
-export const toGrade = (word: PlainWord<VerifyGrade>): VerifyGrade => (word === 'PASS' ? claimGoodNews(word, SAMPLE_EVIDENCE) : word)
+export const toGrade = (word: PlainWord<VerifyGrade>): VerifyGrade =>
+  word === 'PASS' ? claimGoodNews(word, SAMPLE_EVIDENCE) : word

@@ -20,7 +20,8 @@ export interface KdrRunner {
 }
 
 export const createKdrRunner = (home = mkdtempSync(join(tmpdir(), 'kdr-cli-'))): KdrRunner => {
-  if (!existsSync(fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url)))) throw new Error('dist is missing: npm run build')
+  if (!existsSync(fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))))
+    throw new Error('dist is missing: npm run build')
   const run = (args: readonly string[], env: Readonly<Record<string, string>> = {}, input = ''): Promise<CliResult> =>
     new Promise((done) => {
       const child = spawn(process.execPath, [KDR_BIN, ...args], {

@@ -16,7 +16,10 @@ interface PodOverrides {
   readonly status?: Partial<V1ContainerStatus>
 }
 
-const RUNNING_STATUS: Partial<V1ContainerStatus> = { state: { running: { startedAt: STARTED_AT } }, containerID: 'containerd://0123456789abcdef' }
+const RUNNING_STATUS: Partial<V1ContainerStatus> = {
+  state: { running: { startedAt: STARTED_AT } },
+  containerID: 'containerd://0123456789abcdef',
+}
 
 /** Pod `kafka-2` of StatefulSet `kafka`, running on node1 by default. */
 export const makePod = ({
@@ -31,7 +34,9 @@ export const makePod = ({
     name,
     labels,
     uid: `uid-of-${name}`,
-    ownerReferences: [{ apiVersion: 'apps/v1', kind: 'StatefulSet', name: 'kafka', uid: 'uid-of-set', controller: true }],
+    ownerReferences: [
+      { apiVersion: 'apps/v1', kind: 'StatefulSet', name: 'kafka', uid: 'uid-of-set', controller: true },
+    ],
   },
   spec: {
     ...(node === '' ? {} : { nodeName: node }),
@@ -45,13 +50,19 @@ export const makePod = ({
   },
 })
 
-export const makeStatefulSet = (spec: Partial<NonNullable<V1StatefulSet['spec']>> = {}, labels: Labels = { app: 'kafka' }): V1StatefulSet => ({
+export const makeStatefulSet = (
+  spec: Partial<NonNullable<V1StatefulSet['spec']>> = {},
+  labels: Labels = { app: 'kafka' },
+): V1StatefulSet => ({
   metadata: { name: 'kafka', uid: 'uid-of-set', generation: 42 },
   spec: {
     replicas: 3,
     serviceName: 'kafka-headless',
     selector: { matchLabels: labels },
-    template: { metadata: { labels }, spec: { containers: [{ name: 'kafka', volumeMounts: [{ name: 'data', mountPath: '/data' }] }] } },
+    template: {
+      metadata: { labels },
+      spec: { containers: [{ name: 'kafka', volumeMounts: [{ name: 'data', mountPath: '/data' }] }] },
+    },
     volumeClaimTemplates: [{ metadata: { name: 'data' } }],
     ...spec,
   },
@@ -59,9 +70,10 @@ export const makeStatefulSet = (spec: Partial<NonNullable<V1StatefulSet['spec']>
 
 export const makeVolumeClaim = (name: string, phase = 'Bound'): V1PersistentVolumeClaim => ({
   metadata: { name, uid: `uid-of-${name}` },
-  spec: { volumeName: phase === 'Bound' || phase === 'Lost' ? `pv-of-${name}` : undefined, storageClassName: 'fast' } as NonNullable<
-    V1PersistentVolumeClaim['spec']
-  >,
+  spec: {
+    volumeName: phase === 'Bound' || phase === 'Lost' ? `pv-of-${name}` : undefined,
+    storageClassName: 'fast',
+  } as NonNullable<V1PersistentVolumeClaim['spec']>,
   status: { phase },
 })
 
@@ -80,7 +92,9 @@ export const makeKubernetesNode = (name: string, ready: 'True' | 'False' | 'Unkn
   },
 })
 
-export const makeSnapshot = (overrides: Partial<{ [K in keyof KubeSnapshot]: KubeSnapshot[K] }> = {}): KubeSnapshot => ({
+export const makeSnapshot = (
+  overrides: Partial<{ [K in keyof KubeSnapshot]: KubeSnapshot[K] }> = {},
+): KubeSnapshot => ({
   pods: [],
   statefulSets: known([], 'StatefulSets'),
   deployments: known([], 'Deployments'),

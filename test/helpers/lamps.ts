@@ -3,7 +3,15 @@
 import type { Gate, RunEvent, StoredJournalEntry } from '../../src/engine/events.ts'
 import type { FailureChoice, GateAnswer, RunDeps } from '../../src/engine/interaction.ts'
 import { readJournal } from '../../src/engine/journal.ts'
-import { act, type Guard, inspect, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../src/engine/step.ts'
+import {
+  act,
+  type Guard,
+  inspect,
+  type Runbook,
+  type RunbookPart,
+  type Step,
+  type WriteStep,
+} from '../../src/engine/step.ts'
 import { toEvidence } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Survey } from '../../src/model/survey.ts'
@@ -18,7 +26,12 @@ export interface LampRoom {
   hooks: { before?: (lamp: string) => unknown; instead?: (lamp: string) => void }
 }
 
-export const createRoom = (...lamps: string[]): LampRoom => ({ lamps: new Map(lamps.map((name) => [name, 'off'])), switched: [], visible: true, hooks: {} })
+export const createRoom = (...lamps: string[]): LampRoom => ({
+  lamps: new Map(lamps.map((name) => [name, 'off'])),
+  switched: [],
+  visible: true,
+  hooks: {},
+})
 
 export interface LampTarget {
   readonly lamp: string
@@ -44,7 +57,11 @@ export interface SwitchOnOptions {
 }
 
 /** A step that switches a lamp on. A lamp that is `warming` counts as under way. */
-export const switchOn = (room: LampRoom, lamp: string, { effect = 'restart', guards = [] }: SwitchOnOptions = {}): Step =>
+export const switchOn = (
+  room: LampRoom,
+  lamp: string,
+  { effect = 'restart', guards = [] }: SwitchOnOptions = {},
+): Step =>
   act<LampTarget>({
     id: `switch-${lamp}`,
     title: `Switch ${lamp} on`,
@@ -89,7 +106,10 @@ export const verifyLight = (lamp: string): Step =>
     resolve: async () => ({ target: { lamp } }),
     preview: () => ({ sentence: `look at ${lamp}`, changes: [], commands: [] }),
     expect: (now) => now,
-    done: (now) => ({ state: getLampState(now, lamp) === 'on' ? 'done' : 'under-way', detail: `${lamp} is ${getLampState(now, lamp) ?? 'unseen'}` }),
+    done: (now) => ({
+      state: getLampState(now, lamp) === 'on' ? 'done' : 'under-way',
+      detail: `${lamp} is ${getLampState(now, lamp) ?? 'unseen'}`,
+    }),
     loss: () => known(0, 'lamps lose nothing'),
   })
 
@@ -145,7 +165,10 @@ export const prepareLampRun = (room: LampRoom, scenario: Runbook<null>, runOptio
     actor: { user: 'ada', host: 'laptop', pid: 1 },
     force: runOptions.force ?? [],
     approver: runOptions.approver ?? { ask },
-    failureHandler: { by: choices.length > 0 ? 'operator' : 'policy', choose: async () => choices.shift() ?? { choice: 'stop' } },
+    failureHandler: {
+      by: choices.length > 0 ? 'operator' : 'policy',
+      choose: async () => choices.shift() ?? { choice: 'stop' },
+    },
     takeOver: null,
     pastRunsSeconds: [],
     pace: { poll: 100, heartbeat: 1000 },
@@ -187,5 +210,7 @@ const surveyRoom = (room: LampRoom, simulation: Simulation): Survey => {
   }
 }
 
-export const readRunJournal = ({ simulation }: LampRun, run: string): readonly StoredJournalEntry[] => readJournal(simulation.store.find(run)).lines
-export const listEntryTypes = (entries: readonly { readonly type: string }[]): readonly string[] => entries.map(({ type }) => type)
+export const readRunJournal = ({ simulation }: LampRun, run: string): readonly StoredJournalEntry[] =>
+  readJournal(simulation.store.find(run)).lines
+export const listEntryTypes = (entries: readonly { readonly type: string }[]): readonly string[] =>
+  entries.map(({ type }) => type)

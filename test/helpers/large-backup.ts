@@ -3,7 +3,12 @@ import { createHash } from 'node:crypto'
 import { buildBackupManifest, serializeBackupManifest } from '../../src/backup/format/backup-manifest.ts'
 import { buildStoredMember, deflateMemberStream } from '../../src/backup/format/gzip-member.ts'
 import { buildTarEndBlocks, buildTarHeader, computeTarPadding, toTarMtime } from '../../src/backup/format/layout.ts'
-import type { ArchiveManifest, ArchiveSegment, ManifestEntry, PartitionBackup } from '../../src/backup/format/manifest.ts'
+import type {
+  ArchiveManifest,
+  ArchiveSegment,
+  ManifestEntry,
+  PartitionBackup,
+} from '../../src/backup/format/manifest.ts'
 import { serializeArchiveManifest } from '../../src/backup/format/manifest-json.ts'
 import { createLazyArray } from '../../src/backup/format/packed-rows.ts'
 import type { BackupStoreReader, ByteRange } from '../../src/ports/backup-store.ts'
@@ -71,14 +76,27 @@ const makeManifest = (name: string, topics: number, partitions: number, segments
     }
   }
   return {
-    ...{ ...makeEmptyManifest(name, { id: 'chain', sequence: 0, parent: null }), status: 'complete', topics_count: topics, topics: names },
+    ...{
+      ...makeEmptyManifest(name, { id: 'chain', sequence: 0, parent: null }),
+      status: 'complete',
+      topics_count: topics,
+      topics: names,
+    },
     partitions: createLazyArray(topics * partitions, makeRow),
     entries: createLazyArray(topics * partitions * segments, makeEntry),
   }
 }
 
 /** `partitions` of each topic, a multiple of 8, with `segments` of 12 MiB each. */
-export const makeLargeBackup = async ({ topics, partitions, segments }: { topics: number; partitions: number; segments: number }): Promise<LargeBackup> => {
+export const makeLargeBackup = async ({
+  topics,
+  partitions,
+  segments,
+}: {
+  topics: number
+  partitions: number
+  segments: number
+}): Promise<LargeBackup> => {
   const name = 'full_backup_20261123_031500'
   const part = `${name}.tar.gz`
   const manifest = makeManifest(name, topics, partitions, segments)
@@ -97,7 +115,11 @@ export const makeLargeBackup = async ({ topics, partitions, segments }: { topics
   const offset = FIRST_ENTRY_OFFSET + manifest.entries.length * ENTRY_BYTES
   const tail = Buffer.concat([gzipMember, ...buildStoredMember([buildTarEndBlocks()])])
   const manifestLocation = { offset, length: gzipMember.length, bytes, sha256: digest.digest('hex') }
-  const manifestFile = Buffer.from(serializeBackupManifest(buildBackupManifest(manifest, [{ name: part, bytes: offset + tail.length }], manifestLocation)))
+  const manifestFile = Buffer.from(
+    serializeBackupManifest(
+      buildBackupManifest(manifest, [{ name: part, bytes: offset + tail.length }], manifestLocation),
+    ),
+  )
   const read = async (object: string, { start, end }: ByteRange): Promise<Buffer> =>
     object === part ? tail.subarray(start - offset, end - offset) : manifestFile.subarray(start, end)
   const objects = [

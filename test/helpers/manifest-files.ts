@@ -4,7 +4,11 @@ import { ARCHIVE_FORMAT, type BackupManifest } from '../../src/backup/format/man
 export const SAMPLE_SHA256 = 'a'.repeat(64)
 
 /** The manifest of a full backup that begins the chain `<name>`. */
-export const makeFullManifestFile = (name: string, date: string, change: Partial<BackupManifest> = {}): BackupManifest => ({
+export const makeFullManifestFile = (
+  name: string,
+  date: string,
+  change: Partial<BackupManifest> = {},
+): BackupManifest => ({
   format: ARCHIVE_FORMAT,
   name,
   type: 'full',
@@ -22,9 +26,18 @@ export const makeFullManifestFile = (name: string, date: string, change: Partial
   ...change,
 })
 
-export const makeIncrementalManifestFile = (name: string, date: string, parent: BackupManifest, change: Partial<BackupManifest> = {}): BackupManifest =>
+export const makeIncrementalManifestFile = (
+  name: string,
+  date: string,
+  parent: BackupManifest,
+  change: Partial<BackupManifest> = {},
+): BackupManifest =>
   makeFullManifestFile(name, date, {
     type: 'incremental',
-    chain: { id: parent.chain.id, sequence: parent.chain.sequence + 1, parent: { name: parent.name, sha256: parent.manifest.sha256 } },
+    chain: {
+      id: parent.chain.id,
+      sequence: parent.chain.sequence + 1,
+      parent: { name: parent.name, sha256: parent.manifest.sha256 },
+    },
     ...change,
   })

@@ -10,7 +10,8 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
   const objects = new Map<string, Buffer>()
   const getObject = (name: string): Buffer => {
     const bytes = objects.get(name)
-    if (bytes === undefined) throw new KdrError(`memory has no ${name}`, { code: 'no-such-object', exit: 'noSuchStore' })
+    if (bytes === undefined)
+      throw new KdrError(`memory has no ${name}`, { code: 'no-such-object', exit: 'noSuchStore' })
     return bytes
   }
   const slice = (name: string, start: number, end: number): Buffer => {
@@ -24,7 +25,8 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
     location: 'memory',
     async *list({ prefix = '' }) {
       for (const [name, { length }] of [...objects].sort(([a], [b]) => (a < b ? -1 : 1)))
-        if (name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1)) yield { name, bytes: length, modified: 0 }
+        if (name.startsWith(prefix) && !name.includes('/', prefix.lastIndexOf('/') + 1))
+          yield { name, bytes: length, modified: 0 }
     },
     head: async (name) => {
       const bytes = objects.get(name)
@@ -52,7 +54,8 @@ export const createMemoryStore = (options: { readonly partLimit?: number } = {})
         signal.throwIfAborted()
         chunks.push(Buffer.from(chunk))
       }
-      if (objects.has(name)) throw new KdrError(`memory has ${name} already`, { code: 'object-exists', exit: 'refused' })
+      if (objects.has(name))
+        throw new KdrError(`memory has ${name} already`, { code: 'object-exists', exit: 'refused' })
       objects.set(name, Buffer.concat(chunks))
       return { bytes: objects.get(name)?.length ?? 0 }
     },

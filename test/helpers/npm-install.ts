@@ -14,15 +14,26 @@ export const createTempFolder = (name: string): string => realpathSync(mkdtempSy
 /** Without the variables by which `npm test` tells its children about the current project. */
 const getCleanEnvironment = (): NodeJS.ProcessEnv =>
   Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !/^npm_(config_(global|location|prefix|local_prefix|global_prefix)|package_|lifecycle_)/i.test(name)),
+    Object.entries(process.env).filter(
+      ([name]) => !/^npm_(config_(global|location|prefix|local_prefix|global_prefix)|package_|lifecycle_)/i.test(name),
+    ),
   )
 
 const runProgram = (cwd: string, command: string, ...args: readonly string[]): string =>
-  execFileSync(command, args, { cwd, env: getCleanEnvironment(), encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'], maxBuffer: 1 << 26 })
+  execFileSync(command, args, {
+    cwd,
+    env: getCleanEnvironment(),
+    encoding: 'utf8',
+    stdio: ['ignore', 'pipe', 'pipe'],
+    maxBuffer: 1 << 26,
+  })
 
 /** The built package as npm publishes it. */
 export const packKdr = (folder: string): string =>
-  path.join(folder, runProgram(PROJECT_ROOT, 'npm', 'pack', '--ignore-scripts', '--silent', '--pack-destination', folder).trim())
+  path.join(
+    folder,
+    runProgram(PROJECT_ROOT, 'npm', 'pack', '--ignore-scripts', '--silent', '--pack-destination', folder).trim(),
+  )
 
 /** The source in a git repository of its own, as `git+file:` takes it. */
 export const createSourceRepository = (folder: string): string => {
@@ -30,7 +41,18 @@ export const createSourceRepository = (folder: string): string => {
   cpSync(PROJECT_ROOT, folder, { recursive: true, filter: (file) => !skipped.has(file) })
   runProgram(folder, 'git', 'init', '--quiet')
   runProgram(folder, 'git', 'add', '--all')
-  runProgram(folder, 'git', '-c', 'user.name=kdr', '-c', 'user.email=kdr@localhost', 'commit', '--quiet', '--message', 'kdr')
+  runProgram(
+    folder,
+    'git',
+    '-c',
+    'user.name=kdr',
+    '-c',
+    'user.email=kdr@localhost',
+    'commit',
+    '--quiet',
+    '--message',
+    'kdr',
+  )
   return `git+file://${folder}`
 }
 
@@ -38,6 +60,16 @@ export const createSourceRepository = (folder: string): string => {
 export const installKdr = (spec: string, mode: InstallMode, folder: string): string => {
   const prefix = mkdtempSync(path.join(folder, 'installed-'))
   if (mode === 'in a project') writeFileSync(path.join(prefix, 'package.json'), '{ "private": true }')
-  runProgram(prefix, 'npm', 'install', ...(mode === 'globally' ? ['--global'] : []), '--prefix', prefix, '--no-audit', '--no-fund', spec)
+  runProgram(
+    prefix,
+    'npm',
+    'install',
+    ...(mode === 'globally' ? ['--global'] : []),
+    '--prefix',
+    prefix,
+    '--no-audit',
+    '--no-fund',
+    spec,
+  )
   return path.join(prefix, ...(mode === 'globally' ? ['bin'] : ['node_modules', '.bin']), 'kdr')
 }

@@ -1,5 +1,5 @@
-// A cluster of one real process that is not a JVM: Node.js under the name `java`. Tests start, stop and find real processes
-// within milliseconds.
+// A cluster of one real process that is not a JVM: Node.js under the name `java`. Tests start, stop and find real
+// processes within milliseconds.
 import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -27,11 +27,22 @@ export interface ProcessFixture {
   remove(): void
 }
 
-/** `format` formats a blank node: `ok` writes meta.properties, `held` does so after `releaseFormat` was called, `fails` exits with 9. */
-export const createProcessFixture = (mode: FakeServerMode = 'willing', format: 'none' | 'ok' | 'held' | 'fails' = 'none'): ProcessFixture => {
+/**
+ * `format` formats a blank node: `ok` writes meta.properties, `held` does so after `releaseFormat` was called, `fails`
+ * exits with 9.
+ */
+export const createProcessFixture = (
+  mode: FakeServerMode = 'willing',
+  format: 'none' | 'ok' | 'held' | 'fails' = 'none',
+): ProcessFixture => {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), "kdr process's-")))
   const home = join(folder, 'kafka1')
-  const [java, server, file, data] = [join(folder, 'java'), join(folder, 'server.cjs'), join(home, 'node.properties'), join(home, 'data')]
+  const [java, server, file, data] = [
+    join(folder, 'java'),
+    join(folder, 'server.cjs'),
+    join(home, 'node.properties'),
+    join(home, 'data'),
+  ]
   mkdirSync(data, { recursive: true })
   symlinkSync(process.execPath, java)
   writeFileSync(server, FAKE_SERVER_SCRIPT)

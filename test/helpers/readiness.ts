@@ -1,4 +1,5 @@
-// The input of the readiness checks for a cluster on Kubernetes that passes all of them. A test changes the part that it tests.
+// The input of the readiness checks for a cluster on Kubernetes that passes all of them. A test changes the part that
+// it tests.
 import { DEFAULT_READINESS_LIMITS, type ReadinessFacts } from '../../src/judgement/readiness/check.ts'
 import { checkReadiness, type ReadinessResult } from '../../src/judgement/readiness/readiness.ts'
 import { claimGoodNews } from '../../src/model/evidence.ts'
@@ -20,7 +21,10 @@ const toKubernetesSurvey = (survey: Survey): Survey => ({
       ...node,
       revives: 'always' as const,
       node: asKnown(`node-${at}`),
-      volumes: node.volumes.map((volume) => ({ ...volume, backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim: 'Retain', node: null } })),
+      volumes: node.volumes.map((volume) => ({
+        ...volume,
+        backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim: 'Retain', node: null },
+      })),
     })),
   ),
 })
@@ -43,7 +47,8 @@ export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessF
     survey,
     diagnosis: { verdict: claimGoodNews('healthy', SAMPLE_EVIDENCE), because: 'all is well', next: [] },
     commands: {
-      kafka: (tool: string, args: readonly string[], input?: KafkaToolInput) => pipeToolInput([tool, ...args].join(' '), input),
+      kafka: (tool: string, args: readonly string[], input?: KafkaToolInput) =>
+        pipeToolInput([tool, ...args].join(' '), input),
     } as unknown as ReadinessFacts['commands'],
     kdr: (...words) => `kdr ${words.join(' ')}`,
     precautions: asKnown(valueOr(survey.members, []).map(({ name }) => makePrecautions(name))),
@@ -61,5 +66,8 @@ export const makeReadyFacts = (change: Partial<ReadinessFacts> = {}): ReadinessF
 }
 
 /** The checks that do not pass, by id. */
-export const findReadinessIssues = (facts: ReadinessFacts, accepted: readonly string[] = []): ReadonlyMap<string, ReadinessResult> =>
+export const findReadinessIssues = (
+  facts: ReadinessFacts,
+  accepted: readonly string[] = [],
+): ReadonlyMap<string, ReadinessResult> =>
   new Map(checkReadiness(facts, accepted).flatMap((each) => (each.result === 'PASS' ? [] : [[each.id, each] as const])))

@@ -13,11 +13,13 @@ const encodeInt32 = (value: number): Buffer => {
   bytes.writeInt32BE(value)
   return bytes
 }
-const encodeString = (value: string): Buffer => Buffer.concat([encodeInt16(Buffer.byteLength(value)), Buffer.from(value)])
+const encodeString = (value: string): Buffer =>
+  Buffer.concat([encodeInt16(Buffer.byteLength(value)), Buffer.from(value)])
 
 const buildResponse = (key: number, version: number, message: string): Buffer => {
   if (key === API_VERSIONS) {
-    const range = (api: number) => Buffer.concat([encodeInt16(api), encodeInt16(0), encodeInt16(api === API_VERSIONS ? 2 : 20)])
+    const range = (api: number) =>
+      Buffer.concat([encodeInt16(api), encodeInt16(0), encodeInt16(api === API_VERSIONS ? 2 : 20)])
     return Buffer.concat([
       encodeInt16(0),
       encodeInt32(80),
@@ -25,8 +27,10 @@ const buildResponse = (key: number, version: number, message: string): Buffer =>
       version > 0 ? encodeInt32(0) : Buffer.alloc(0),
     ])
   }
-  if (key === SASL_HANDSHAKE) return Buffer.concat([encodeInt16(0), encodeInt32(2), encodeString('PLAIN'), encodeString('OAUTHBEARER')])
-  if (key === SASL_AUTHENTICATE) return Buffer.concat([encodeInt16(58), encodeString(message), encodeInt32(0), Buffer.alloc(version > 0 ? 8 : 0)])
+  if (key === SASL_HANDSHAKE)
+    return Buffer.concat([encodeInt16(0), encodeInt32(2), encodeString('PLAIN'), encodeString('OAUTHBEARER')])
+  if (key === SASL_AUTHENTICATE)
+    return Buffer.concat([encodeInt16(58), encodeString(message), encodeInt32(0), Buffer.alloc(version > 0 ? 8 : 0)])
   return Buffer.alloc(0)
 }
 

@@ -2,10 +2,28 @@
 import type { PartitionRow, TopicInfo } from '../../src/model/partitions.ts'
 import type { RegistryInstance, RegistryView, SchemaKey } from '../../src/model/schema-registry.ts'
 import type { Survey } from '../../src/model/survey.ts'
-import { asKnown, makeHealthySurvey, makeNode, makeRoundRobinRows, makeRow, makeTable, makeTopic, UNKNOWN_VALUE } from './survey.ts'
+import {
+  asKnown,
+  makeHealthySurvey,
+  makeNode,
+  makeRoundRobinRows,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+} from './survey.ts'
 
-export const makeSchemaKey = (subject: string, version: number, id: number, deleted = false): SchemaKey => ({ subject, version, id, deleted })
-export const SCHEMA_KEYS = [makeSchemaKey('orders-value', 1, 7), makeSchemaKey('orders-value', 2, 9), makeSchemaKey('retired', 1, 3, true)]
+export const makeSchemaKey = (subject: string, version: number, id: number, deleted = false): SchemaKey => ({
+  subject,
+  version,
+  id,
+  deleted,
+})
+export const SCHEMA_KEYS = [
+  makeSchemaKey('orders-value', 1, 7),
+  makeSchemaKey('orders-value', 2, 9),
+  makeSchemaKey('retired', 1, 3, true),
+]
 export const getRegistryUrl = (at: number) => `http://127.0.0.1:1908${at}`
 
 export const makeRegistryInstance = (at: number, change: Partial<RegistryInstance> = {}): RegistryInstance => ({
@@ -36,12 +54,22 @@ export const makeRegistrySurvey = (
   more: readonly PartitionRow[] = [],
 ): Survey => {
   const base = makeHealthySurvey()
-  const rows = [...makeRoundRobinRows('orders', 6, 3), ...makeRoundRobinRows('__consumer_offsets', 3, 3), makeRow('_schemas', 0, [1, 2, 3], schemas), ...more]
-  const nodes = [1, 2].map((at) => makeNode(`sr${at}`, ['schema-registry'], 80 + at, { volumes: [], addresses: [`127.0.0.1:1908${at}`] }))
+  const rows = [
+    ...makeRoundRobinRows('orders', 6, 3),
+    ...makeRoundRobinRows('__consumer_offsets', 3, 3),
+    makeRow('_schemas', 0, [1, 2, 3], schemas),
+    ...more,
+  ]
+  const nodes = [1, 2].map((at) =>
+    makeNode(`sr${at}`, ['schema-registry'], 80 + at, { volumes: [], addresses: [`127.0.0.1:1908${at}`] }),
+  )
   return {
     ...base,
     members: base.members.known ? asKnown([...base.members.value, ...nodes]) : UNKNOWN_VALUE,
-    partitions: makeTable([makeTopic('orders'), makeTopic('__consumer_offsets'), makeTopic('_schemas', { ...SCHEMAS_TOPIC_INFO, ...info })], rows),
+    partitions: makeTable(
+      [makeTopic('orders'), makeTopic('__consumer_offsets'), makeTopic('_schemas', { ...SCHEMAS_TOPIC_INFO, ...info })],
+      rows,
+    ),
     registry: asKnown(makeRegistryView(change)),
   }
 }

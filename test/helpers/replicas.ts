@@ -22,10 +22,15 @@ export const makeReplicaLog = (end: number, change: Partial<ReplicaOnDisk> = {})
 ]
 
 /** The folder was removed, and the checkpoint was not. */
-export const makeRemovedReplica = (highWatermark: number, partition = 0): readonly ReplicaOnDisk[] => [buildMissingReplica('orders', partition, highWatermark)]
+export const makeRemovedReplica = (highWatermark: number, partition = 0): readonly ReplicaOnDisk[] => [
+  buildMissingReplica('orders', partition, highWatermark),
+]
 
 /** The disks of brokers 1, 2, 3 …; null: it could not be read. */
-export const makeReplicaFacts = (disks: readonly (readonly ReplicaOnDisk[] | null)[], change: Partial<ReplicaFacts> = {}): ReplicaFacts => ({
+export const makeReplicaFacts = (
+  disks: readonly (readonly ReplicaOnDisk[] | null)[],
+  change: Partial<ReplicaFacts> = {},
+): ReplicaFacts => ({
   disks: new Map(disks.map((found, at) => [at + 1, found === null ? UNKNOWN_VALUE : asKnown(buildDiskListing(found))])),
   leaderEnds: new Map(),
   uncleanTopics: new Set(),

@@ -8,7 +8,10 @@ import type { RunStore } from '../../src/ports/run-store.ts'
 
 type EntryOfType<T extends StoredJournalEntry['type']> = Extract<StoredJournalEntry, { readonly type: T }>
 
-export const makeRunStarted = (run: string, more: Partial<EntryOfType<'run.started'>> = {}): EntryOfType<'run.started'> => ({
+export const makeRunStarted = (
+  run: string,
+  more: Partial<EntryOfType<'run.started'>> = {},
+): EntryOfType<'run.started'> => ({
   type: 'run.started',
   schema: 'kdr/events/1',
   run,
@@ -28,7 +31,10 @@ export const makeRunStarted = (run: string, more: Partial<EntryOfType<'run.start
   ...more,
 })
 
-export const makeRunFinished = (run: string, more: Partial<EntryOfType<'run.finished'>> = {}): EntryOfType<'run.finished'> => ({
+export const makeRunFinished = (
+  run: string,
+  more: Partial<EntryOfType<'run.finished'>> = {},
+): EntryOfType<'run.finished'> => ({
   type: 'run.finished',
   run,
   outcome: 'recovered',
@@ -41,7 +47,12 @@ export const makeRunFinished = (run: string, more: Partial<EntryOfType<'run.fini
 })
 
 /** Returns the run's folder. The entries are given as a journal has them, so an outcome needs no evidence. */
-export const writeRunJournal = (store: RunStore, run: string, entries: readonly StoredJournalEntry[], clock: Clock = systemClock): string => {
+export const writeRunJournal = (
+  store: RunStore,
+  run: string,
+  entries: readonly StoredJournalEntry[],
+  clock: Clock = systemClock,
+): string => {
   const folder = store.create(run)
   const journal = new Journal(folder, { clock, redact: (text) => text, events: () => {}, check: () => {} })
   for (const entry of entries) journal.record(entry as JournalEntry)

@@ -42,7 +42,16 @@ export const makeRawBatch = (baseOffset: bigint, count: number, payload: Buffer,
 }
 
 export const SAMPLE_METADATA: BackupMetadata = {
-  topics: [{ name: 'orders', id: 'abcdefghijklmnopqrstuw', internal: false, partitions: 2, replicationFactor: 3, configs: { 'retention.ms': '1000' } }],
+  topics: [
+    {
+      name: 'orders',
+      id: 'abcdefghijklmnopqrstuw',
+      internal: false,
+      partitions: 2,
+      replicationFactor: 3,
+      configs: { 'retention.ms': '1000' },
+    },
+  ],
   acls: [],
   quotas: [],
   scramUsers: [{ user: 'alice', mechanisms: [{ mechanism: 'SCRAM-SHA-512', iterations: 4096 }] }],
@@ -111,7 +120,9 @@ const mapAsync = async <T, R>(items: readonly T[], inTurn: boolean, work: (item:
 }
 
 /** Writes two partitions with two segments of two batches each. The second partition is compressible. */
-export const writeSampleArchive = async (options: SampleArchiveOptions): Promise<{ readonly sidecar: BackupManifest; readonly manifest: ArchiveManifest }> => {
+export const writeSampleArchive = async (
+  options: SampleArchiveOptions,
+): Promise<{ readonly sidecar: BackupManifest; readonly manifest: ArchiveManifest }> => {
   const {
     store,
     name = 'full_backup_20261123_031500',
@@ -130,13 +141,17 @@ export const writeSampleArchive = async (options: SampleArchiveOptions): Promise
     encryption: sealer && { scheme: 'age' as const, recipients: sealer.recipients },
   }
   const writer = openArchiveWriter({ store, name, provisional, encryption: sealer }, NO_ABORT)
-  const added = mapAsync(buildMetadataEntries(SAMPLE_METADATA), inTurn, ({ path, content }) => writer.add(path, content))
+  const added = mapAsync(buildMetadataEntries(SAMPLE_METADATA), inTurn, ({ path, content }) =>
+    writer.add(path, content),
+  )
   added.catch(() => {})
   const partitions = await mapAsync([0, 1], inTurn, async (partition): Promise<PartitionBackup> => {
     const segments = await mapAsync([0, 1], inTurn, async (index): Promise<ArchiveSegment> => {
       const base = start + BigInt(index * 10)
-      const content = (seed: number): Buffer => (partition === 0 ? makeNoise(`${topic} ${index} ${seed}`, payload) : Buffer.alloc(payload, `line ${index} `))
-      const batch = (at: bigint, count: number, seed: number) => options.batch?.(at, count) ?? makeRawBatch(at, count, content(seed), partition === 0 ? 3 : 0)
+      const content = (seed: number): Buffer =>
+        partition === 0 ? makeNoise(`${topic} ${index} ${seed}`, payload) : Buffer.alloc(payload, `line ${index} `)
+      const batch = (at: bigint, count: number, seed: number) =>
+        options.batch?.(at, count) ?? makeRawBatch(at, count, content(seed), partition === 0 ? 3 : 0)
       const batches = [batch(base, 4, 0), batch(base + 4n, 6, 1)]
       const compression = options.compression ?? (partition === 0 ? 'none' : 'gzip')
       const entry = await writer.addSegment(buildSegmentPath(topic, partition, base), batches, { compression })

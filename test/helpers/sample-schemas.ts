@@ -20,7 +20,12 @@ const frameAvro = (id: number, ...data: readonly number[]): Buffer => {
 }
 
 /** Fills an empty registry as an application would have, and writes two records to `__kdr_orders`. */
-export const registerSampleSchemas = async (registry: SchemaRegistryWriter, probe: KafkaProbe, url: string, signal: AbortSignal): Promise<void> => {
+export const registerSampleSchemas = async (
+  registry: SchemaRegistryWriter,
+  probe: KafkaProbe,
+  url: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const put = (subject: string, version: number, id: number, text: SchemaText) =>
     registry.importVersion(url, { subject, version, id, deleted: false, ...text }, signal)
   await registry.setMode(url, null, 'IMPORT', signal)
@@ -36,11 +41,21 @@ export const registerSampleSchemas = async (registry: SchemaRegistryWriter, prob
   await registry.setConfig(url, 'customer', 'FULL', signal)
   await registry.setMode(url, null, 'READWRITE', signal)
   await probe.produce({ topic: '__kdr_orders', partition: 1 }, [{ key: null, value: frameAvro(7, 4, 97, 49) }], signal)
-  await probe.produce({ topic: '__kdr_orders', partition: 2 }, [{ key: null, value: frameAvro(9, 4, 97, 49, 0) }], signal)
+  await probe.produce(
+    { topic: '__kdr_orders', partition: 2 },
+    [{ key: null, value: frameAvro(9, 4, 97, 49, 0) }],
+    signal,
+  )
 }
 
 /** The registered versions, as `formatSchemaVersions` prints them. */
-export const SAMPLE_VERSIONS = ['__kdr_orders-value 1 7', '__kdr_orders-value 2 9', 'basket 1 12', 'customer 1 4', 'retired 1 3 deleted']
+export const SAMPLE_VERSIONS = [
+  '__kdr_orders-value 1 7',
+  '__kdr_orders-value 2 9',
+  'basket 1 12',
+  'customer 1 4',
+  'retired 1 3 deleted',
+]
 
 export const formatSchemaVersions = (versions: readonly SchemaVersion[]): readonly string[] =>
   versions.map(({ subject, version, id, deleted }) => `${subject} ${version} ${id}${deleted ? ' deleted' : ''}`)

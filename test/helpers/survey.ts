@@ -2,7 +2,12 @@
 // so a test says exactly what is known and what is not.
 import { isKnownTrue, type Known, known, unknown } from '../../src/model/known.ts'
 import type { ClusterNode, LogSignal, NodeRole, NodeVolume } from '../../src/model/node.ts'
-import { type OngoingReassignment, type PartitionRow, PartitionTable, type TopicInfo } from '../../src/model/partitions.ts'
+import {
+  type OngoingReassignment,
+  type PartitionRow,
+  PartitionTable,
+  type TopicInfo,
+} from '../../src/model/partitions.ts'
 import type { KraftView, ZooKeeperServer, ZooKeeperView } from '../../src/model/quorum.ts'
 import { findBrokerNode, type LogDir, type Survey, type SurveyedBroker } from '../../src/model/survey.ts'
 
@@ -25,7 +30,12 @@ const makeVolume = (name: string, change: Partial<NodeVolume> = {}): NodeVolume 
   ...change,
 })
 
-export const makeNode = (name: string, roles: readonly NodeRole[], id: number, change: Partial<ClusterNode> = {}): ClusterNode => ({
+export const makeNode = (
+  name: string,
+  roles: readonly NodeRole[],
+  id: number,
+  change: Partial<ClusterNode> = {},
+): ClusterNode => ({
   name,
   roles,
   id: asKnown(id),
@@ -72,7 +82,12 @@ export const makeTopic = (name: string, change: Partial<TopicInfo> = {}): TopicI
   ...change,
 })
 
-export const makeRow = (name: string, partition: number, replicas: readonly number[], change: Partial<PartitionRow> = {}): PartitionRow => ({
+export const makeRow = (
+  name: string,
+  partition: number,
+  replicas: readonly number[],
+  change: Partial<PartitionRow> = {},
+): PartitionRow => ({
   topic: name,
   partition,
   leader: replicas[0] ?? -1,
@@ -97,7 +112,12 @@ export const makeReassignments = (...names: readonly string[]): Known<readonly O
   )
 
 /** `partitions` of a topic, replicas round robin over `brokers`. */
-export const makeRoundRobinRows = (name: string, partitions: number, brokers: number, factor = 3): readonly PartitionRow[] =>
+export const makeRoundRobinRows = (
+  name: string,
+  partitions: number,
+  brokers: number,
+  factor = 3,
+): readonly PartitionRow[] =>
   Array.from({ length: partitions }, (_, p) =>
     makeRow(
       name,
@@ -106,7 +126,8 @@ export const makeRoundRobinRows = (name: string, partitions: number, brokers: nu
     ),
   )
 
-export const makeTable = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): Known<PartitionTable> => asKnown(PartitionTable.of(topics, rows))
+export const makeTable = (topics: readonly TopicInfo[], rows: readonly PartitionRow[]): Known<PartitionTable> =>
+  asKnown(PartitionTable.of(topics, rows))
 
 const makeZooKeeperView = (): ZooKeeperView => ({
   kind: 'zookeeper',
@@ -130,7 +151,9 @@ const makeQuorumView = (voters: readonly number[], brokers: readonly number[]): 
   quorum: asKnown(true),
   leaderId: asKnown(voters[0] ?? null),
   voters: asKnown(voters.map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 }))),
-  observers: brokers.filter((id) => !voters.includes(id)).map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 })),
+  observers: brokers
+    .filter((id) => !voters.includes(id))
+    .map((id) => ({ id, logEndOffset: 1000n, lastFetchAgo: 100, lastCaughtUpAgo: 100 })),
   expectedVoters: asKnown(voters),
 })
 
@@ -141,7 +164,9 @@ const listIds = (count: number): readonly number[] => Array.from({ length: count
 const makeNodes = (kind: ClusterKind, brokers: number): readonly ClusterNode[] => [
   ...(kind === 'zookeeper' ? listIds(3).map((id) => makeNode(`zk${id}`, ['zookeeper'], 10 + id)) : []),
   ...(kind === 'kraft' ? listIds(3).map((id) => makeNode(`ctl${id}`, ['controller'], 100 + id)) : []),
-  ...listIds(brokers).map((id) => makeNode(`kafka${id}`, kind === 'combined' ? ['broker', 'controller'] : ['broker'], id)),
+  ...listIds(brokers).map((id) =>
+    makeNode(`kafka${id}`, kind === 'combined' ? ['broker', 'controller'] : ['broker'], id),
+  ),
 ]
 
 /** Everything up for an hour; topic `orders` (6 partitions, RF 3, min ISR 2) and `__consumer_offsets`. */
@@ -152,7 +177,9 @@ export const makeHealthySurvey = (kind: ClusterKind = 'zookeeper', brokers = 3):
   members: asKnown(makeNodes(kind, brokers)),
   brokers: asKnown(listIds(brokers).map((id) => makeBroker(id))),
   coordination: asKnown(
-    kind === 'zookeeper' ? makeZooKeeperView() : makeQuorumView(kind === 'combined' ? listIds(brokers) : [101, 102, 103], listIds(brokers)),
+    kind === 'zookeeper'
+      ? makeZooKeeperView()
+      : makeQuorumView(kind === 'combined' ? listIds(brokers) : [101, 102, 103], listIds(brokers)),
   ),
   partitions: makeTable(
     [makeTopic('orders'), makeTopic('__consumer_offsets')],
@@ -173,12 +200,22 @@ export const makeHealthySurvey = (kind: ClusterKind = 'zookeeper', brokers = 3):
   deployment: unknown('not asked', TEST_SOURCE),
   registry: asKnown(null),
   schemas: unknown('no schema was tried', TEST_SOURCE),
-  canary: asKnown({ at: SURVEY_TIME, sent: 30, received: 30, p99: 40, ledBy: listIds(brokers), lost: 0, problem: null }),
+  canary: asKnown({
+    at: SURVEY_TIME,
+    sent: 30,
+    received: 30,
+    p99: 40,
+    ledBy: listIds(brokers),
+    lost: 0,
+    problem: null,
+  }),
 })
 
 export const changeNode = (survey: Survey, name: string, change: Partial<ClusterNode>): Survey => ({
   ...survey,
-  members: survey.members.known ? asKnown(survey.members.value.map((one) => (one.name === name ? { ...one, ...change } : one))) : survey.members,
+  members: survey.members.known
+    ? asKnown(survey.members.value.map((one) => (one.name === name ? { ...one, ...change } : one)))
+    : survey.members,
 })
 
 /** As in a real survey, a broker that does not answer has no `advertised` field. */
@@ -189,7 +226,9 @@ const applyBrokerChange = (one: SurveyedBroker, change: Partial<SurveyedBroker>)
 
 export const changeBroker = (survey: Survey, id: number, change: Partial<SurveyedBroker>): Survey => ({
   ...survey,
-  brokers: survey.brokers.known ? asKnown(survey.brokers.value.map((one) => (one.id === id ? applyBrokerChange(one, change) : one))) : survey.brokers,
+  brokers: survey.brokers.known
+    ? asKnown(survey.brokers.value.map((one) => (one.id === id ? applyBrokerChange(one, change) : one)))
+    : survey.brokers,
 })
 
 export const changeRows = (survey: Survey, change: (one: PartitionRow) => PartitionRow): Survey => ({
@@ -198,7 +237,8 @@ export const changeRows = (survey: Survey, change: (one: PartitionRow) => Partit
 })
 
 export const changeZooKeeper = (survey: Survey, change: Partial<ZooKeeperView>): Survey => {
-  if (!survey.coordination.known || survey.coordination.value.kind !== 'zookeeper') throw new Error('not a ZooKeeper cluster')
+  if (!survey.coordination.known || survey.coordination.value.kind !== 'zookeeper')
+    throw new Error('not a ZooKeeper cluster')
   return { ...survey, coordination: asKnown({ ...survey.coordination.value, ...change }) }
 }
 
@@ -223,7 +263,10 @@ export const withKilledBroker = (survey: Survey, id: number): Survey =>
     { reachable: asKnown(false) },
   )
 
-/** The broker's registration has expired, and the controller has moved leaders and shrunk ISRs. The last replica of an ISR stays in it. */
+/**
+ * The broker's registration has expired, and the controller has moved leaders and shrunk ISRs. The last replica of an
+ * ISR stays in it.
+ */
 export const withExpiredBroker = (survey: Survey, id: number): Survey =>
   changeRows(changeBroker(survey, id, { registered: asKnown(false), incarnation: UNKNOWN_VALUE }), (one) => {
     const isr = one.isr.filter((replica) => replica !== id)
@@ -231,19 +274,26 @@ export const withExpiredBroker = (survey: Survey, id: number): Survey =>
     return { ...one, isr: isr.length === 0 ? one.isr : isr, leader }
   })
 
-export const withDeadBroker = (survey: Survey, id: number): Survey => withExpiredBroker(withKilledBroker(survey, id), id)
+export const withDeadBroker = (survey: Survey, id: number): Survey =>
+  withExpiredBroker(withKilledBroker(survey, id), id)
 
 /** After SIGSTOP: the platform shows the broker as paused. It is still registered, and does not answer. */
 export const withPausedBroker = (survey: Survey, id: number): Survey =>
-  changeBroker(changeNode(survey, `kafka${id}`, { state: asKnown('paused') }), id, { reachable: unknown('silent', TEST_SOURCE) })
+  changeBroker(changeNode(survey, `kafka${id}`, { state: asKnown('paused') }), id, {
+    reachable: unknown('silent', TEST_SOURCE),
+  })
 
 export const makeLogSignals = (...kinds: readonly LogSignal['kind'][]): Known<readonly LogSignal[]> =>
   asKnown(kinds.map((kind) => ({ kind, line: `a line that says ${kind}` })))
 
-/** One copy of the survey for each Known in it, with that value unknown. Judgement must not give good news for any of them. */
+/**
+ * One copy of the survey for each Known in it, with that value unknown. Judgement must not give good news for any of
+ * them.
+ */
 export const listUnknownVariants = (survey: Survey): readonly { readonly path: string; readonly survey: Survey }[] => {
   const found: { path: string; survey: Survey }[] = []
-  const isKnown = (value: unknown): value is Known<unknown> => typeof value === 'object' && value !== null && 'known' in value && 'by' in value
+  const isKnown = (value: unknown): value is Known<unknown> =>
+    typeof value === 'object' && value !== null && 'known' in value && 'by' in value
   const walk = (value: unknown, path: string, rebuild: (replacement: unknown) => unknown): void => {
     if (isKnown(value)) {
       if (!value.known) return
@@ -251,13 +301,22 @@ export const listUnknownVariants = (survey: Survey): readonly { readonly path: s
       walk(value.value, path, (replacement) => rebuild({ ...value, value: replacement }))
     } else if (value instanceof PartitionTable) {
       value.topics.forEach((info, at) => {
-        const topics = (change: Partial<TopicInfo>) => value.topics.map((one, index) => (index === at ? { ...one, ...change } : one))
-        found.push({ path: `${path}.${info.name}.minIsr`, survey: rebuild(PartitionTable.of(topics({ minIsr: UNKNOWN_VALUE }), [...value.rows()])) as Survey })
+        const topics = (change: Partial<TopicInfo>) =>
+          value.topics.map((one, index) => (index === at ? { ...one, ...change } : one))
+        found.push({
+          path: `${path}.${info.name}.minIsr`,
+          survey: rebuild(PartitionTable.of(topics({ minIsr: UNKNOWN_VALUE }), [...value.rows()])) as Survey,
+        })
       })
-      found.push({ path: `${path}.elr`, survey: rebuild(value.map((one) => ({ ...one, elr: null, lastKnownElr: null }))) as Survey })
+      found.push({
+        path: `${path}.elr`,
+        survey: rebuild(value.map((one) => ({ ...one, elr: null, lastKnownElr: null }))) as Survey,
+      })
     } else if (Array.isArray(value)) {
       value.forEach((item, at) => {
-        walk(item, `${path}[${at}]`, (replacement) => rebuild(value.map((other, index) => (index === at ? replacement : other))))
+        walk(item, `${path}[${at}]`, (replacement) =>
+          rebuild(value.map((other, index) => (index === at ? replacement : other))),
+        )
       })
     } else if (typeof value === 'object' && value !== null) {
       for (const [key, item] of Object.entries(value))

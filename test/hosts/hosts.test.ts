@@ -1,4 +1,5 @@
-// The real binary on real hosts: Kafka under systemd, reached with ssh alone. This machine does not even resolve the brokers' names.
+// The real binary on real hosts: Kafka under systemd, reached with ssh alone. This machine does not even resolve the
+// brokers' names.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -17,8 +18,13 @@ interface DiagnosisJson {
 }
 
 /** Repeats the diagnosis until kdr knows: on a busy machine, a survey through ssh may time out. */
-const diagnose = (isExpected: (diagnosis: DiagnosisJson) => boolean = ({ verdict }) => verdict !== 'unknown'): Promise<DiagnosisJson> =>
-  poll(systemClock, async (): Promise<DiagnosisJson> => JSON.parse((await kdr(['diagnose', '--output', 'json'])).out), { until: isExpected, every: 1000 })
+const diagnose = (
+  isExpected: (diagnosis: DiagnosisJson) => boolean = ({ verdict }) => verdict !== 'unknown',
+): Promise<DiagnosisJson> =>
+  poll(systemClock, async (): Promise<DiagnosisJson> => JSON.parse((await kdr(['diagnose', '--output', 'json'])).out), {
+    until: isExpected,
+    every: 1000,
+  })
 
 beforeAll(async () => {
   writeFileSync(
@@ -53,12 +59,17 @@ describe('a cluster under systemd', () => {
   })
 
   it('recovers a frozen broker, which does not run again before it is killed', async () => {
-    const before = await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)')
+    const before = await runOnHost(
+      'kafka-3',
+      'systemctl show kafka -p InvocationID; kill -STOP $(systemctl show kafka -p MainPID --value)',
+    )
     expectExit(await kdr(['recover', 'single-broker', ...GRANTS]), 0)
     expect(await runOnHost('kafka-3', 'systemctl show kafka -p InvocationID')).not.toBe(before)
     expect(await runOnHost('kafka-3', 'journalctl -u kafka -o cat --no-pager')).toMatch(/status=9\/KILL/)
     // The limit that kdr set for its own stop is gone.
-    expect((await runOnHost('kafka-3', 'systemctl show kafka -p TimeoutStopUSec; ls /run/systemd/system')).trim()).toBe('TimeoutStopUSec=10s')
+    expect((await runOnHost('kafka-3', 'systemctl show kafka -p TimeoutStopUSec; ls /run/systemd/system')).trim()).toBe(
+      'TimeoutStopUSec=10s',
+    )
   })
 
   it('can be backed up through ssh', async () => {

@@ -1,5 +1,5 @@
-// Kafka as a package installs it: a service of systemd on each host, with its settings in /etc/kafka. The hosts are those of
-// test/lab/hosts.
+// Kafka as a package installs it: a service of systemd on each host, with its settings in /etc/kafka. The hosts are
+// those of test/lab/hosts.
 import { execFile } from 'node:child_process'
 import path from 'node:path'
 import { promisify } from 'node:util'
@@ -67,6 +67,9 @@ export const startKafkaOnHosts = async (): Promise<void> => {
 export const removeKafkaFromHosts = (): Promise<unknown> =>
   Promise.all(
     KAFKA_HOSTS.map((host) =>
-      runOnHost(host, 'systemctl kill -s KILL kafka; systemctl stop kafka; rm -rf /var/lib/kafka /etc/systemd/system/kafka.service; systemctl daemon-reload'),
+      runOnHost(
+        host,
+        'systemctl kill -s KILL kafka; systemctl stop kafka; rm -rf /var/lib/kafka /etc/systemd/system/kafka.service; systemctl daemon-reload',
+      ),
     ),
   )

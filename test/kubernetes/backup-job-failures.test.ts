@@ -32,14 +32,25 @@ const unreachableVolume = {
     capacity: { storage: '1Gi' },
     storageClassName: '',
     hostPath: { path: '/tmp/nowhere' },
-    nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['nowhere'] }] }] } },
+    nodeAffinity: {
+      required: {
+        nodeSelectorTerms: [
+          { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['nowhere'] }] },
+        ],
+      },
+    },
   },
 }
 
 const quota = { apiVersion: 'v1', kind: 'ResourceQuota', metadata: { name: 'none' }, spec: { hard: { pods: '0' } } }
 
 const CASES = [
-  { name: 'quota', objects: [makeVolumeClaim(null), quota], kafka: {}, says: /the quota of the namespace has no room for the workers: .*exceeded quota/ },
+  {
+    name: 'quota',
+    objects: [makeVolumeClaim(null), quota],
+    kafka: {},
+    says: /the quota of the namespace has no room for the workers: .*exceeded quota/,
+  },
   {
     name: 'room',
     objects: [unreachableVolume, makeVolumeClaim(UNREACHABLE_VOLUME)],
@@ -65,7 +76,11 @@ beforeAll(() => {
     const items = [ACCOUNT, ...objects].map((item) => ({ ...item, metadata: { ...item.metadata, namespace } }))
     writeFileSync(
       file,
-      JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [{ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace } }, ...items] }),
+      JSON.stringify({
+        apiVersion: 'v1',
+        kind: 'List',
+        items: [{ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace } }, ...items],
+      }),
     )
     kubectl('apply', '-f', file)
   }

@@ -1,5 +1,6 @@
-// A bucket that the lab's pods can reach. The lab has no outside route: the S3 server listens on this machine's loopback,
-// and a relay gives it an address in the lab's network. To use that address, kdr runs in the network of the control plane.
+// A bucket that the lab's pods can reach. The lab has no outside route: the S3 server listens on this machine's
+// loopback, and a relay gives it an address in the lab's network. To use that address, kdr runs in the network of the
+// control plane.
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -24,26 +25,55 @@ export const openLabBucket = async (
   more: readonly string[] = [],
 ): Promise<LabBucket> => {
   const namespaces = [namespace, ...more]
-  const through = ['nsenter', '-t', readFileSync(path.join(LAB_STATE_FOLDER, CONTROL_PLANE, 'pid'), 'utf8').trim(), '--net', '--']
+  const through = [
+    'nsenter',
+    '-t',
+    readFileSync(path.join(LAB_STATE_FOLDER, CONTROL_PLANE, 'pid'), 'utf8').trim(),
+    '--net',
+    '--',
+  ]
   const server = await startS3Server()
   const socket = path.join(sandbox.home, 's3.sock')
   const relays: readonly ChildProcess[] = [
     spawn('socat', [`UNIX-LISTEN:${socket},fork`, `TCP:127.0.0.1:${server.port}`], { stdio: 'ignore' }),
-    spawn('nsenter', [...through.slice(1), 'socat', `TCP-LISTEN:${server.port},bind=${RELAY_ADDRESS},reuseaddr,fork`, `UNIX-CONNECT:${socket}`], {
-      stdio: 'ignore',
-    }),
+    spawn(
+      'nsenter',
+      [
+        ...through.slice(1),
+        'socat',
+        `TCP-LISTEN:${server.port},bind=${RELAY_ADDRESS},reuseaddr,fork`,
+        `UNIX-CONNECT:${socket}`,
+      ],
+      {
+        stdio: 'ignore',
+      },
+    ),
   ]
   const endpoint = `http://${RELAY_ADDRESS}:${server.port}`
   const healthCheck = `fetch('${endpoint}/healthz').then(({ ok }) => process.exit(ok ? 0 : 1), () => process.exit(1))`
-  await waitForValue('the bucket has its address', () => spawnSync('nsenter', [...through.slice(1), process.execPath, '-e', healthCheck]).status === 0, {
-    timeout: 60_000,
-  })
+  await waitForValue(
+    'the bucket has its address',
+    () => spawnSync('nsenter', [...through.slice(1), process.execPath, '-e', healthCheck]).status === 0,
+    {
+      timeout: 60_000,
+    },
+  )
   const file = path.join(sandbox.home, 'bucket.yaml')
   const backup = { store: `s3://${await server.bucket('backups')}/prod`, s3: { endpoint, region: 'us-east-1' } }
-  const makeClusterConfig = (name: string) => ({ platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace: name } }, stability: { interval: '5s' }, backup })
-  writeFileSync(file, JSON.stringify({ clusters: Object.fromEntries(namespaces.map((name) => [name, makeClusterConfig(name)])) }))
+  const makeClusterConfig = (name: string) => ({
+    platform: { kubernetes: { kubeconfig: KUBECONFIG, namespace: name } },
+    stability: { interval: '5s' },
+    backup,
+  })
+  writeFileSync(
+    file,
+    JSON.stringify({ clusters: Object.fromEntries(namespaces.map((name) => [name, makeClusterConfig(name)])) }),
+  )
   const { AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY } = S3_ENVIRONMENT
-  const secrets = [`--from-literal=AWS_ACCESS_KEY_ID=${AWS_ACCESS_KEY_ID}`, `--from-literal=AWS_SECRET_ACCESS_KEY=${AWS_SECRET_ACCESS_KEY}`]
+  const secrets = [
+    `--from-literal=AWS_ACCESS_KEY_ID=${AWS_ACCESS_KEY_ID}`,
+    `--from-literal=AWS_SECRET_ACCESS_KEY=${AWS_SECRET_ACCESS_KEY}`,
+  ]
   const deleteSecrets = (): void => {
     for (const each of namespaces) kubectl('-n', each, 'delete', 'secret', 'kdr', '--ignore-not-found')
   }

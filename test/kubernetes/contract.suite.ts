@@ -10,7 +10,10 @@ const REQUEST_TIMEOUT_MS = 5000
 /** A cluster in this namespace, as kdr's ports see it. */
 export const openKubernetesSubject = (kind: ClusterSubject['mode'], namespace: string) => {
   const clients = openKubernetesClients(kind, namespace, REQUEST_TIMEOUT_MS)
-  return { subject: toClusterSubject(clients, kind, openKubernetesFaults(getKubernetesSettings(namespace))), close: clients.close }
+  return {
+    subject: toClusterSubject(clients, kind, openKubernetesFaults(getKubernetesSettings(namespace))),
+    close: clients.close,
+  }
 }
 
 /** Uses the deployment of the recovery tests, and first resets whatever they changed. */
@@ -21,7 +24,10 @@ const makeDeployer = (kind: ClusterSubject['mode']) => (): string => {
 }
 
 /** `ensureDeployed` deploys the cluster if necessary, and returns its namespace. */
-export const describeKubernetesContract = (kind: ClusterSubject['mode'], ensureDeployed: () => string = makeDeployer(kind)): void => {
+export const describeKubernetesContract = (
+  kind: ClusterSubject['mode'],
+  ensureDeployed: () => string = makeDeployer(kind),
+): void => {
   describe(`Kafka on ${kind} in Kubernetes`, () => {
     let opened: ReturnType<typeof openKubernetesSubject> | null = null
     beforeAll(() => {

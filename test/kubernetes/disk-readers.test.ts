@@ -1,4 +1,5 @@
-// kdr reads the disks of brokers without a running pod from its own pods, in parallel, and removes the pods that a killed kdr has left.
+// kdr reads the disks of brokers without a running pod from its own pods, in parallel, and removes the pods that a
+// killed kdr has left.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { newDeadline, waitForValue } from '../real/waiting.ts'
@@ -29,7 +30,10 @@ const createLeftoverPod = (name: string) =>
     apiVersion: 'v1',
     kind: 'Pod',
     metadata: { name, namespace: NAMESPACE, labels: LABELS },
-    spec: { containers: [{ name: 'kdr', image: 'kdr.local/tools:1', command: ['sleep', '900'] }], terminationGracePeriodSeconds: 1 },
+    spec: {
+      containers: [{ name: 'kdr', image: 'kdr.local/tools:1', command: ['sleep', '900'] }],
+      terminationGracePeriodSeconds: 1,
+    },
   })
 
 /** As charts and operators have it: what the account may do, its pods may. */
@@ -45,9 +49,19 @@ beforeAll(async () => {
   const identify =
     'printf "cluster.id=abc\\nnode.id=%s\\n" $(($(hostname | tail -c 2) + 1)) > /data/meta.properties; touch /data/recovery-point-offset-checkpoint'
   const waits = "trap 'exit 0' TERM; sleep 100000 & wait"
-  await testNamespace.apply({ apiVersion: 'v1', kind: 'ServiceAccount', metadata: { name: 'brokers', namespace: NAMESPACE } })
-  await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'crashing', `${identify}; exit 1`, { storageClass: 'standard' }))
-  const set = makeBusyboxStatefulSet(NAMESPACE, 'many', `${identify}; ${waits}`, { replicas: NAMES.length, storageClass: 'standard', policy: 'Parallel' })
+  await testNamespace.apply({
+    apiVersion: 'v1',
+    kind: 'ServiceAccount',
+    metadata: { name: 'brokers', namespace: NAMESPACE },
+  })
+  await testNamespace.apply(
+    makeBusyboxStatefulSet(NAMESPACE, 'crashing', `${identify}; exit 1`, { storageClass: 'standard' }),
+  )
+  const set = makeBusyboxStatefulSet(NAMESPACE, 'many', `${identify}; ${waits}`, {
+    replicas: NAMES.length,
+    storageClass: 'standard',
+    policy: 'Parallel',
+  })
   await testNamespace.apply(withAccount(set))
   await Promise.all(NAMES.map((name) => testNamespace.ready(name)))
   await testNamespace.client.apps.patchNamespacedStatefulSet({
@@ -55,9 +69,13 @@ beforeAll(async () => {
     namespace: NAMESPACE,
     body: [{ op: 'replace', path: '/spec/replicas', value: 0 }],
   })
-  await waitForValue('every pod is gone', async () => (await Promise.all(NAMES.map((name) => testNamespace.pod(name)))).every((pod) => pod === null), {
-    timeout: 120_000,
-  })
+  await waitForValue(
+    'every pod is gone',
+    async () => (await Promise.all(NAMES.map((name) => testNamespace.pod(name)))).every((pod) => pod === null),
+    {
+      timeout: 120_000,
+    },
+  )
 })
 
 afterAll(async () => {
@@ -90,17 +108,25 @@ it('reads several disks at a time, and removes the pods that a killed kdr has le
   expect(accounts).toContain('brokers')
   expect(await listReaderPods()).toEqual([])
   const seen = (await platform.members(newDeadline())).filter(({ name }) => NAMES.includes(name))
-  expect(seen.map(({ id, volumes }) => [id.known && id.value, volumes.every(({ state }) => state.known && state.value === 'intact')])).toEqual(
-    NAMES.map((_, at) => [at + 1, true]),
-  )
+  expect(
+    seen.map(({ id, volumes }) => [
+      id.known && id.value,
+      volumes.every(({ state }) => state.known && state.value === 'intact'),
+    ]),
+  ).toEqual(NAMES.map((_, at) => [at + 1, true]))
 })
 
 it('reads the disk of a pod that crashes at every start, from a second pod', async () => {
   const crashing = openKubernetes({ ...testNamespace.settings, selectors: { broker: 'app=crashing' } })
-  const disk = async () => (await crashing.members(newDeadline())).flatMap(({ volumes }) => volumes.map(({ state }) => state))
+  const disk = async () =>
+    (await crashing.members(newDeadline())).flatMap(({ volumes }) => volumes.map(({ state }) => state))
   const state = async () => (await testNamespace.pod('crashing-0'))?.status?.containerStatuses?.[0]
   // From the third crash on, the kubelet waits for 20 s and more.
-  await waitForValue('it is held back', async () => ((await state())?.restartCount ?? 0) > 1 && (await state())?.state?.waiting?.reason === 'CrashLoopBackOff')
+  await waitForValue(
+    'it is held back',
+    async () =>
+      ((await state())?.restartCount ?? 0) > 1 && (await state())?.state?.waiting?.reason === 'CrashLoopBackOff',
+  )
   expect(await disk()).toMatchObject([{ known: false }])
   await crashing.inspect({ name: 'crashing-0', uid: null }, { replicas: false }, newDeadline())
   expect(await disk()).toMatchObject([{ known: true, value: 'intact' }])

@@ -1,5 +1,5 @@
-// What a user types first on Kubernetes: one command that deploys, breaks and recovers a cluster; and on what it has deployed,
-// registries included, every other scenario and the platform contract. With ZooKeeper: npm run test:long.
+// What a user types first on Kubernetes: one command that deploys, breaks and recovers a cluster; and on what it has
+// deployed, registries included, every other scenario and the platform contract. With ZooKeeper: npm run test:long.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -19,11 +19,17 @@ describe('every scenario on Kubernetes with KRaft', () => {
   let namespace = ''
 
   beforeAll(async () => {
-    const result = await sandbox.kdr(['drill', 'schema-registry', '--platform', 'kubernetes', '--kafka', '4', '--keep', '--output', 'json'], { env })
+    const result = await sandbox.kdr(
+      ['drill', 'schema-registry', '--platform', 'kubernetes', '--kafka', '4', '--keep', '--output', 'json'],
+      { env },
+    )
     namespace = /kept namespace (kdr-drill-\w+)/.exec(result.err)?.[1] ?? ''
     expectExit(result, 0)
     const platform = `kubernetes: { kubeconfig: ${KUBECONFIG}, namespace: ${namespace} }`
-    writeFileSync(config, `clusters:\n  ${namespace}:\n    platform: { ${platform} }\n    stability: { interval: 5s }\n`)
+    writeFileSync(
+      config,
+      `clusters:\n  ${namespace}:\n    platform: { ${platform} }\n    stability: { interval: 5s }\n`,
+    )
   }, SETUP_TIMEOUT_MS)
   afterAll(async () => {
     if (namespace !== '') kubectl('delete', 'namespace', namespace, '--wait=false')

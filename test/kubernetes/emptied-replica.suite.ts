@@ -15,7 +15,11 @@ interface DeployedCluster {
   readonly config: string
 }
 
-const removeFolderOnClaim = async ({ sandbox, namespace }: DeployedCluster, claim: string, folder: string): Promise<void> => {
+const removeFolderOnClaim = async (
+  { sandbox, namespace }: DeployedCluster,
+  claim: string,
+  folder: string,
+): Promise<void> => {
   const file = path.join(sandbox.home, 'remove.json')
   const container = {
     name: 'tools',
@@ -23,17 +27,28 @@ const removeFolderOnClaim = async ({ sandbox, namespace }: DeployedCluster, clai
     command: ['rm', '-r', `/claim/data/${folder}`],
     volumeMounts: [{ name: 'claim', mountPath: '/claim' }],
   }
-  const spec = { restartPolicy: 'Never', containers: [container], volumes: [{ name: 'claim', persistentVolumeClaim: { claimName: claim } }] }
-  writeFileSync(file, JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'remove-folder', namespace }, spec }))
+  const spec = {
+    restartPolicy: 'Never',
+    containers: [container],
+    volumes: [{ name: 'claim', persistentVolumeClaim: { claimName: claim } }],
+  }
+  writeFileSync(
+    file,
+    JSON.stringify({ apiVersion: 'v1', kind: 'Pod', metadata: { name: 'remove-folder', namespace }, spec }),
+  )
   kubectl('apply', '-f', file)
   await waitUntil(
     'the folder is removed',
-    async () => kubectl('-n', namespace, 'get', 'pod', 'remove-folder', '-o', 'jsonpath={.status.phase}') === 'Succeeded',
+    async () =>
+      kubectl('-n', namespace, 'get', 'pod', 'remove-folder', '-o', 'jsonpath={.status.phase}') === 'Succeeded',
   )
   kubectl('-n', namespace, 'delete', 'pod', 'remove-folder')
 }
 
-/** With KRaft 4 and min.insync.replicas 2, broker 2 would stay eligible. With 1, only an election by kdr keeps the records. */
+/**
+ * With KRaft 4 and min.insync.replicas 2, broker 2 would stay eligible. With 1, only an election by kdr keeps the
+ * records.
+ */
 export const describeKubernetesEmptiedReplica = (kind: ClusterSubject['mode'], getDeployment: () => DeployedCluster) =>
   describe(`pods of Kafka on ${kind}`, () => {
     let opened: ReturnType<typeof openKubernetesSubject>
@@ -52,7 +67,11 @@ export const describeKubernetesEmptiedReplica = (kind: ClusterSubject['mode'], g
         stopBrokers: async () => {
           // The StatefulSet removes the highest ordinal first, and the next one when that is gone.
           kubectl('-n', namespace, 'scale', 'statefulset', 'kafka', '--replicas=0')
-          await waitUntil('no broker has a pod', async () => !/pod\/kafka-\d/.test(kubectl('-n', namespace, 'get', 'pods', '-o', 'name')), 400_000)
+          await waitUntil(
+            'no broker has a pod',
+            async () => !/pod\/kafka-\d/.test(kubectl('-n', namespace, 'get', 'pods', '-o', 'name')),
+            400_000,
+          )
         },
         removeFolder: (folder) => removeFolderOnClaim(getDeployment(), 'data-kafka-0', folder),
       }

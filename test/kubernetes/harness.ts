@@ -1,5 +1,5 @@
-// Deploys the runbook's Kafka on the cluster that KUBECONFIG names (default: the lab's), and runs bin/kdr.js from outside.
-// The result is checked independently: with kubectl, at the brokers, and in the API server's audit log.
+// Deploys the runbook's Kafka on the cluster that KUBECONFIG names (default: the lab's), and runs bin/kdr.js from
+// outside. The result is checked independently: with kubectl, at the brokers, and in the API server's audit log.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -14,7 +14,9 @@ import { connectLabClients, createSandbox, type KdrResult, type KdrSandbox, type
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 const LAB_SCRIPTS = path.join(import.meta.dirname, '..', 'lab', 'kubernetes')
-const LAB_CACHE = process.env['KDR_LAB_CACHE'] ?? path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr', 'kubernetes')
+const LAB_CACHE =
+  process.env['KDR_LAB_CACHE'] ??
+  path.join(process.env['XDG_CACHE_HOME'] ?? path.join(homedir(), '.cache'), 'kdr', 'kubernetes')
 export const LAB_STATE_FOLDER = path.join(LAB_CACHE, 'state')
 export const KUBECONFIG = process.env['KUBECONFIG'] ?? path.join(LAB_STATE_FOLDER, 'kubeconfig')
 const KUBECTL = existsSync(path.join(LAB_CACHE, 'bin', 'kubectl')) ? path.join(LAB_CACHE, 'bin', 'kubectl') : 'kubectl'
@@ -32,7 +34,9 @@ export interface KafkaDeployment {
   readonly clients: LabClients
   readonly kafka: LabClients['kafka']
   kubectl(...args: readonly string[]): string
-  /** Resolves when this incarnation of the pod is gone. kubectl's own wait can hang once a new pod has the same name. */
+  /**
+   * Resolves when this incarnation of the pod is gone. kubectl's own wait can hang once a new pod has the same name.
+   */
   deletePod(name: string, ...flags: readonly string[]): Promise<void>
   /** Applies the manifests again, without waiting. */
   declare(): void
@@ -49,7 +53,11 @@ export interface KafkaDeployment {
 
 /** Throws with kubectl's error output if it fails. */
 export const kubectl = (...args: readonly string[]): string => {
-  const { status, stdout, stderr, error } = spawnSync(KUBECTL, args, { env: KUBECTL_ENV, encoding: 'utf8', timeout: 200_000 })
+  const { status, stdout, stderr, error } = spawnSync(KUBECTL, args, {
+    env: KUBECTL_ENV,
+    encoding: 'utf8',
+    timeout: 200_000,
+  })
   if (status !== 0) throw new Error(`kubectl ${args.join(' ')}: ${error?.message ?? stderr}`)
   return stdout.trim()
 }
@@ -58,8 +66,10 @@ export const runOnMachine = (machine: string, ...command: readonly string[]): st
   execFileSync(path.join(LAB_SCRIPTS, 'on'), [machine, ...command], { env: KUBECTL_ENV, encoding: 'utf8' }).trim()
 
 /** Cuts the power of one machine of the lab. `powerUp` brings it back. */
-export const cutPower = (machine: string): void => void execFileSync(path.join(LAB_SCRIPTS, 'down'), [machine], { env: KUBECTL_ENV })
-export const powerUp = (): void => void execFileSync(path.join(LAB_SCRIPTS, 'up'), { env: KUBECTL_ENV, stdio: 'ignore' })
+export const cutPower = (machine: string): void =>
+  void execFileSync(path.join(LAB_SCRIPTS, 'down'), [machine], { env: KUBECTL_ENV })
+export const powerUp = (): void =>
+  void execFileSync(path.join(LAB_SCRIPTS, 'up'), { env: KUBECTL_ENV, stdio: 'ignore' })
 
 /** Lists no broker or ZooKeeper addresses: kdr must discover them. */
 const writeConfig = (home: string, namespace: string): string => {
@@ -77,18 +87,29 @@ const writeConfig = (home: string, namespace: string): string => {
 
 /** Resets whatever an earlier test changed, and waits until every pod is Ready. */
 export const deployKafka = (kind: QuorumMode, namespace: string, more: Readonly<Record<string, string>> = {}): void => {
-  execFileSync(path.join(LAB_SCRIPTS, 'deploy'), [kind, namespace], { env: { ...KUBECTL_ENV, ...more }, stdio: 'ignore', timeout: 900_000 })
+  execFileSync(path.join(LAB_SCRIPTS, 'deploy'), [kind, namespace], {
+    env: { ...KUBECTL_ENV, ...more },
+    stdio: 'ignore',
+    timeout: 900_000,
+  })
 }
 
 /** Adds the services that a drill would deploy to an existing Kafka, and waits until they are ready. */
-export const deployServices = (namespace: string, kafka: LabVersion, services: readonly LabService[], folder: string): void => {
-  const listManifests = (withServices: readonly LabService[]) => buildLabManifests({ kafka, namespace, images: [], services: withServices })
+export const deployServices = (
+  namespace: string,
+  kafka: LabVersion,
+  services: readonly LabService[],
+  folder: string,
+): void => {
+  const listManifests = (withServices: readonly LabService[]) =>
+    buildLabManifests({ kafka, namespace, images: [], services: withServices })
   const items = listManifests(services).slice(listManifests([]).length)
   const file = path.join(folder, 'services.json')
   writeFileSync(file, JSON.stringify({ apiVersion: 'v1', kind: 'List', items }))
   kubectl('apply', '-f', file)
   for (const { kind, metadata } of items)
-    if (kind === 'Deployment') kubectl('-n', namespace, 'rollout', 'status', `deployment/${metadata?.name}`, '--timeout=180s')
+    if (kind === 'Deployment')
+      kubectl('-n', namespace, 'rollout', 'status', `deployment/${metadata?.name}`, '--timeout=180s')
 }
 
 /** The report of a complete-loss drill: every record acknowledged before the last backup began is restored. */
@@ -102,8 +123,17 @@ export const REBUILT_DRILL_REPORT = {
 
 /** Ready pods by Deployment. */
 export const countReadyPods = (namespace: string): Readonly<Record<string, number>> => {
-  const lines = kubectl('-n', namespace, 'get', 'deployments', '-o', 'jsonpath={range .items[*]}{.metadata.name} {.status.readyReplicas}{"\\n"}{end}')
-  return Object.fromEntries(lines.split('\n').map((line) => [line.split(' ')[0] ?? '', Number(line.split(' ')[1] || 0)]))
+  const lines = kubectl(
+    '-n',
+    namespace,
+    'get',
+    'deployments',
+    '-o',
+    'jsonpath={range .items[*]}{.metadata.name} {.status.readyReplicas}{"\\n"}{end}',
+  )
+  return Object.fromEntries(
+    lines.split('\n').map((line) => [line.split(' ')[0] ?? '', Number(line.split(' ')[1] || 0)]),
+  )
 }
 
 export const getKubernetesSettings = (namespace: string): KubernetesSettings => ({
@@ -123,7 +153,10 @@ export const openKubernetesClients = (mode: QuorumMode, namespace: string, timeo
 }
 
 /** Deploys Kafka and `services`, and starts a ledger that writes to every broker until `close`. */
-export const openKafkaDeployment = async (kind: QuorumMode, services: readonly 'schema-registry'[] = []): Promise<KafkaDeployment> => {
+export const openKafkaDeployment = async (
+  kind: QuorumMode,
+  services: readonly 'schema-registry'[] = [],
+): Promise<KafkaDeployment> => {
   const namespace = `kdr-test-${kind}`
   const more = { KDR_LAB_WITH: services.join() }
   deployKafka(kind, namespace, more)
@@ -132,7 +165,11 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
   const clients = openKubernetesClients(kind, namespace)
   const { kafka } = clients
   // Ready says that a port is open; on a busy machine a broker that has just started answers later.
-  await waitUntil('every broker answers', async () => (await kafka.metadata(newDeadline(30_000))).brokers.length === 3, 120_000)
+  await waitUntil(
+    'every broker answers',
+    async () => (await kafka.metadata(newDeadline(30_000))).brokers.length === 3,
+    120_000,
+  )
   const ledger = await openTestLedger(clients)
   const diagnosis = () =>
     retryUnknownSurvey(
@@ -149,7 +186,8 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
     kafka,
     kubectl: (...args) => kubectl('-n', namespace, ...args),
     deletePod: async (name, ...flags) => {
-      const uid = () => kubectl('-n', namespace, 'get', 'pod', name, '--ignore-not-found', '-o', 'jsonpath={.metadata.uid}')
+      const uid = () =>
+        kubectl('-n', namespace, 'get', 'pod', name, '--ignore-not-found', '-o', 'jsonpath={.metadata.uid}')
       const before = uid()
       kubectl('-n', namespace, 'delete', 'pod', name, '--wait=false', '--ignore-not-found', ...flags)
       await waitUntil(`pod ${name} is gone`, async () => before === '' || uid() !== before, 150_000)
@@ -176,7 +214,11 @@ export const openKafkaDeployment = async (kind: QuorumMode, services: readonly '
     },
     healthy: async () => {
       await waitForFullIsr({ clients })
-      await waitUntil('kdr finds it healthy', async () => ((await diagnosis()) as { verdict: string }).verdict === 'healthy', 60_000)
+      await waitUntil(
+        'kdr finds it healthy',
+        async () => ((await diagnosis()) as { verdict: string }).verdict === 'healthy',
+        60_000,
+      )
     },
     close: async () => {
       await ledger.stop()
@@ -191,7 +233,12 @@ interface AuditEvent {
   readonly verb: string
   readonly userAgent?: string
   readonly requestURI: string
-  readonly objectRef?: { readonly resource: string; readonly namespace?: string; readonly subresource?: string; readonly name?: string }
+  readonly objectRef?: {
+    readonly resource: string
+    readonly namespace?: string
+    readonly subresource?: string
+    readonly name?: string
+  }
 }
 
 const AUDIT_LOG = path.join(LAB_STATE_FOLDER, 'control-plane', 'audit.log')
@@ -207,7 +254,10 @@ export const recordApiRequests = async <T>(
   const requests = lines.map((line) => JSON.parse(line) as AuditEvent)
   return {
     result,
-    requests: requests.filter(({ userAgent, objectRef }) => userAgent?.startsWith('kdr/') && [namespace, undefined].includes(objectRef?.namespace)),
+    requests: requests.filter(
+      ({ userAgent, objectRef }) =>
+        userAgent?.startsWith('kdr/') && [namespace, undefined].includes(objectRef?.namespace),
+    ),
   }
 }
 
@@ -215,5 +265,7 @@ export const recordApiRequests = async <T>(
 export const filterMutations = (requests: readonly AuditEvent[]): readonly AuditEvent[] =>
   requests.filter(
     ({ verb, objectRef }) =>
-      !['get', 'list', 'watch'].includes(verb) && objectRef?.resource !== 'selfsubjectaccessreviews' && objectRef?.subresource !== 'portforward',
+      !['get', 'list', 'watch'].includes(verb) &&
+      objectRef?.resource !== 'selfsubjectaccessreviews' &&
+      objectRef?.subresource !== 'portforward',
   )

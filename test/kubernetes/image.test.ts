@@ -22,7 +22,11 @@ const makePod = (args: readonly string[]) => ({
         name: 'kdr',
         image: 'kdr.local/kdr:1',
         args,
-        securityContext: { readOnlyRootFilesystem: true, allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } },
+        securityContext: {
+          readOnlyRootFilesystem: true,
+          allowPrivilegeEscalation: false,
+          capabilities: { drop: ['ALL'] },
+        },
         volumeMounts: [{ name: 'state', mountPath: '/state' }],
       },
     ],
@@ -41,7 +45,9 @@ afterAll(async () => {
   adminClient.close()
 })
 
-const runInPod = async (...args: readonly string[]): Promise<{ readonly code: number | undefined; readonly log: string }> => {
+const runInPod = async (
+  ...args: readonly string[]
+): Promise<{ readonly code: number | undefined; readonly log: string }> => {
   const pod = makePod(args)
   await applyYaml(adminClient, JSON.stringify(pod))
   try {

@@ -1,5 +1,5 @@
-// kdr applies a user's manifests as kubectl does. Both get the same files, each in its own namespace, and the API server must
-// store the same objects.
+// kdr applies a user's manifests as kubectl does. Both get the same files, each in its own namespace, and the API
+// server must store the same objects.
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -18,7 +18,11 @@ const folder = mkdtempSync(path.join(tmpdir(), 'kdr-manifests-'))
 let testNamespaces: readonly [TestNamespace, TestNamespace]
 let platform: ReturnType<typeof openKubernetes>
 
-const listClusterObjects = (side: string) => [`storageclass/${side}`, `crd/accesslists.${side}.example.com`, `namespace/${side}-shop`]
+const listClusterObjects = (side: string) => [
+  `storageclass/${side}`,
+  `crd/accesslists.${side}.example.com`,
+  `namespace/${side}-shop`,
+]
 
 beforeAll(async () => {
   kubectl('delete', '--ignore-not-found', ...[BY_KDR, BY_KUBECTL].flatMap(listClusterObjects))
@@ -42,7 +46,8 @@ const write = (name: string, content: string | Buffer): string => {
 /** A folder of ./manifests for one namespace. */
 const writeManifests = (name: string, side: string): string => {
   const source = path.join(import.meta.dirname, 'manifests', name)
-  for (const file of readdirSync(source)) write(path.join(side, name, file), readFileSync(path.join(source, file), 'utf8').replaceAll('SIDE', side))
+  for (const file of readdirSync(source))
+    write(path.join(side, name, file), readFileSync(path.join(source, file), 'utf8').replaceAll('SIDE', side))
   return path.join(folder, side, name)
 }
 
@@ -59,7 +64,14 @@ const deploy = async (files: readonly string[], by = platform) => {
   return plan
 }
 
-const VOLATILE = ['uid', 'resourceVersion', 'generation', 'creationTimestamp', 'status', 'deployment.kubernetes.io/revision']
+const VOLATILE = [
+  'uid',
+  'resourceVersion',
+  'generation',
+  'creationTimestamp',
+  'status',
+  'deployment.kubernetes.io/revision',
+]
 
 /** What the API server stores, with every digit of large numbers. */
 const readStoredObjects = (side: string, files: string): readonly unknown[] => {
@@ -75,7 +87,8 @@ const writeKubeconfig = (side: string): string => {
   return write(`${side}.kubeconfig`, JSON.stringify(config))
 }
 
-const applyByKubectl = (files: string): string => kubectl('apply', '-f', files, '--kubeconfig', writeKubeconfig(BY_KUBECTL))
+const applyByKubectl = (files: string): string =>
+  kubectl('apply', '-f', files, '--kubeconfig', writeKubeconfig(BY_KUBECTL))
 
 const expectSame = (name: string, count: number): void => {
   const objects = readStoredObjects(BY_KDR, writeManifests(name, BY_KDR))
@@ -83,8 +96,12 @@ const expectSame = (name: string, count: number): void => {
   expect(objects).toEqual(readStoredObjects(BY_KUBECTL, writeManifests(name, BY_KUBECTL)))
 }
 
-const readField = (object: string, jsonPath: string): string => kubectl('-n', BY_KDR, 'get', object, '-o', `jsonpath={${jsonPath}}`)
-const BROKERS = JSON.stringify(makeBusyboxStatefulSet(BY_KDR, 'broker', 'true', { replicas: 0 })).replaceAll('"app":"broker"', '"app":"kafka"')
+const readField = (object: string, jsonPath: string): string =>
+  kubectl('-n', BY_KDR, 'get', object, '-o', `jsonpath={${jsonPath}}`)
+const BROKERS = JSON.stringify(makeBusyboxStatefulSet(BY_KDR, 'broker', 'true', { replicas: 0 })).replaceAll(
+  '"app":"broker"',
+  '"app":"kafka"',
+)
 const writeBrokersManifest = (): string => write('brokers.json', BROKERS)
 
 it('creates the same objects', async () => {
@@ -115,7 +132,10 @@ it('changes them in the same way, keeps what others have added, and announces ev
 
 it('changes one of two variables with the same name', async () => {
   const files = writeManifests('second', BY_KDR)
-  const text = readFileSync(path.join(files, 'changed.yaml'), 'utf8').replace('SET_TWICE, value: b', 'SET_TWICE, value: c')
+  const text = readFileSync(path.join(files, 'changed.yaml'), 'utf8').replace(
+    'SET_TWICE, value: b',
+    'SET_TWICE, value: c',
+  )
   await deploy([write('twice.yaml', text)])
   expect(readField('statefulset/kafka', '.spec.template.spec.containers[1].env[*].value')).toBe('a c')
 })
@@ -132,7 +152,8 @@ it('creates objects again from what kubectl get saved', async () => {
 
 it('reads files from Windows, and kubectl reads what kdr writes', async () => {
   const data = { word: 'no', mode: '0755', size: '1_000', lines: 'größer\nnext\n' }
-  const text = (name: string) => `\ufeff${formatYamlDocuments([{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data }]).replaceAll('\n', '\r\n')}`
+  const text = (name: string) =>
+    `\ufeff${formatYamlDocuments([{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name }, data }]).replaceAll('\n', '\r\n')}`
   write('windows/utf-8.yaml', `${text('utf-8')}---\r\n${text('joined')}`)
   write('windows/utf-16le.yaml', Buffer.from(text('utf-16le'), 'utf16le'))
   const files = path.dirname(write('windows/utf-16be.yaml', Buffer.from(text('utf-16be'), 'utf16le').swap16()))
@@ -143,9 +164,21 @@ it('reads files from Windows, and kubectl reads what kdr writes', async () => {
 })
 
 it.each([
-  ['a misspelt field', 'kind: Secret\nmetadata: { name: new }\nstringDate: { password: hunter2 }', 'unknown field "stringDate"'],
-  ['a misspelt field of an existing object', 'kind: Secret\nmetadata: { name: keys }\nstringData: { password: hunter2 }\ntyp: Opaque', 'unknown field "typ"'],
-  ['a text that lacks its quotes', 'kind: Secret\nmetadata: { name: new }\nstringData: { password: hunter2, tls: no }', 'cannot unmarshal bool'],
+  [
+    'a misspelt field',
+    'kind: Secret\nmetadata: { name: new }\nstringDate: { password: hunter2 }',
+    'unknown field "stringDate"',
+  ],
+  [
+    'a misspelt field of an existing object',
+    'kind: Secret\nmetadata: { name: keys }\nstringData: { password: hunter2 }\ntyp: Opaque',
+    'unknown field "typ"',
+  ],
+  [
+    'a text that lacks its quotes',
+    'kind: Secret\nmetadata: { name: new }\nstringData: { password: hunter2, tls: no }',
+    'cannot unmarshal bool',
+  ],
   ['an unknown kind', 'kind: Secrets\nmetadata: { name: keys }', 'has no kind Secrets in v1'],
 ])('refuses %s before any change, as kubectl does', async (_, text, why) => {
   const file = write('refused.yaml', `apiVersion: v1\n${text}\n`)
@@ -157,7 +190,12 @@ it.each([
 })
 
 it('applies an object that is too large for the annotation of kubectl', async () => {
-  const large = { apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'large' }, data: { text: 'x'.repeat(300_000) } }
+  const large = {
+    apiVersion: 'v1',
+    kind: 'ConfigMap',
+    metadata: { name: 'large' },
+    data: { text: 'x'.repeat(300_000) },
+  }
   await deploy([write('large.json', JSON.stringify(large)), writeBrokersManifest()])
   expect(readField('configmap/large', '.data.text')).toHaveLength(300_000)
 })
@@ -166,12 +204,20 @@ it("continues without a namespace's manifest under kdr's own Role, and says so",
   const [{ client, settings }] = testNamespaces
   const role = readShippedManifest('rbac-recovery.yaml', BY_KDR)
   await applyYaml(client, role)
-  const limited = openKubernetes({ ...settings, kubeconfig: await writeAccountKubeconfig(client, 'kdr-recovery', folder) })
+  const limited = openKubernetes({
+    ...settings,
+    kubeconfig: await writeAccountKubeconfig(client, 'kdr-recovery', folder),
+  })
   try {
-    const namespace = write('namespace.yaml', `apiVersion: v1\nkind: Namespace\nmetadata: { name: ${BY_KDR}, labels: { team: other } }\n`)
+    const namespace = write(
+      'namespace.yaml',
+      `apiVersion: v1\nkind: Namespace\nmetadata: { name: ${BY_KDR}, labels: { team: other } }\n`,
+    )
     const changed = write('labelled.json', BROKERS.replace('"name":"broker"', '"name":"broker","labels":{"by":"role"}'))
     await waitForValue('the Role applies', () => planDeployment([changed], limited).catch(() => null))
-    expect((await deploy([namespace, changed], limited)).skipped).toEqual([`Namespace ${BY_KDR}, which kdr may not change`])
+    expect((await deploy([namespace, changed], limited)).skipped).toEqual([
+      `Namespace ${BY_KDR}, which kdr may not change`,
+    ])
     expect(readField('statefulset/broker', '.metadata.labels.by')).toBe('role')
   } finally {
     await limited.close()

@@ -54,7 +54,9 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
   })
 
   const missing = async (account: KubeClient, need: PermissionScope) =>
-    listMissingPermissions(await checkKubePermissions(account, need, AbortSignal.timeout(20_000))).map(({ verb, resource }) => `${verb} ${resource}`)
+    listMissingPermissions(await checkKubePermissions(account, need, AbortSignal.timeout(20_000))).map(
+      ({ verb, resource }) => `${verb} ${resource}`,
+    )
 
   it('diagnoses', async () => {
     expect(await sandbox.json(['diagnose', ...cluster])).toMatchObject({ verdict: 'healthy' })
@@ -74,9 +76,23 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
 
   it('stops before the first gate, and names the missing permissions', async () => {
     const before = await snapshotPods(all)
-    const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...grantRecovery(NAMESPACE), '--output', 'ndjson'])
+    const result = await sandbox.kdr([
+      'recover',
+      'single-broker',
+      '--broker',
+      '3',
+      ...cluster,
+      ...grantRecovery(NAMESPACE),
+      '--output',
+      'ndjson',
+    ])
     expectExit(result, 5)
-    for (const verb of ['delete pods', 'get+create pods/exec', 'update statefulsets.apps/scale', 'get+create+update leases.coordination.k8s.io'])
+    for (const verb of [
+      'delete pods',
+      'get+create pods/exec',
+      'update statefulsets.apps/scale',
+      'get+create+update leases.coordination.k8s.io',
+    ])
       expect(result.out + result.err).toContain(verb)
     expect(await snapshotPods(all)).toEqual(before)
     expect(await sandbox.json(['runs', 'list'])).toMatchObject({ runs: [] })
@@ -86,7 +102,9 @@ describe('a service account with only deploy/rbac-read-only.yaml', () => {
     const reader = openClientAs(kubeconfig, NAMESPACE)
     expect(await missing(reader, 'look')).toEqual([])
     expect(await missing(reader, 'recover')).toHaveLength(7)
-    expect(await missing(reader, 'recreate')).toEqual(expect.arrayContaining(['create statefulsets.apps', 'delete statefulsets.apps', 'create pods']))
+    expect(await missing(reader, 'recreate')).toEqual(
+      expect.arrayContaining(['create statefulsets.apps', 'delete statefulsets.apps', 'create pods']),
+    )
     expect(await missing(reader, 'roll')).toEqual(expect.arrayContaining(['update deployments.apps/scale']))
     reader.close()
   })
@@ -109,7 +127,11 @@ describe('deploy/rbac-recovery.yaml', () => {
     await applyYaml(all, readShippedManifest('rbac-recovery.yaml', NAMESPACE))
     const account = openClientAs(await writeAccountKubeconfig(all, 'kdr-recovery', sandbox.home), NAMESPACE)
     await expect
-      .poll(async () => listMissingPermissions(await checkKubePermissions(account, 'everything', AbortSignal.timeout(20_000))), { timeout: 10_000 })
+      .poll(
+        async () =>
+          listMissingPermissions(await checkKubePermissions(account, 'everything', AbortSignal.timeout(20_000))),
+        { timeout: 10_000 },
+      )
       .toEqual([])
     account.close()
     await deleteYaml(all, readShippedManifest('rbac-recovery.yaml', NAMESPACE))

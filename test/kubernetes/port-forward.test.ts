@@ -12,9 +12,10 @@ import { makeBusyboxStatefulSet, makeService, openTestNamespace, type TestNamesp
 
 const NAMESPACE = 'kdr-reach'
 /** Echo, one that never reads, one that never stops, one that says one thing and leaves. Ends at once when told to. */
-const SERVERS_SCRIPT = ["trap 'exit 0' TERM", 'nc -ll -p 7 -e cat & nc -ll -p 9 -e sleep 1000 & nc -ll -p 19 -e yes & nc -ll -p 13 -e hostname & wait'].join(
-  '; ',
-)
+const SERVERS_SCRIPT = [
+  "trap 'exit 0' TERM",
+  'nc -ll -p 7 -e cat & nc -ll -p 9 -e sleep 1000 & nc -ll -p 19 -e yes & nc -ll -p 13 -e hostname & wait',
+].join('; ')
 /** The first process of a container ignores SIGTERM unless it says otherwise: it outlives its pod by some seconds. */
 const IGNORE_SIGTERM_SCRIPT = 'nc -ll -p 7 -e cat & sleep 100000; true'
 
@@ -25,7 +26,9 @@ const dial = (host: string, port: number): Duplex => dialer.dial(host, port)
 beforeAll(async () => {
   testNamespace = await openTestNamespace(NAMESPACE, {})
   dialer = openKubeDialer(testNamespace.client)
-  await testNamespace.apply(makeService(NAMESPACE, 'probe-headless', { clusterIP: 'None', selector: { app: 'probe' }, ports: [{ port: 7 }] }))
+  await testNamespace.apply(
+    makeService(NAMESPACE, 'probe-headless', { clusterIP: 'None', selector: { app: 'probe' }, ports: [{ port: 7 }] }),
+  )
   await testNamespace.apply(
     makeService(NAMESPACE, 'probe-service', {
       selector: { app: 'probe' },
@@ -36,7 +39,9 @@ beforeAll(async () => {
     }),
   )
   await testNamespace.apply(makeService(NAMESPACE, 'empty', { selector: { app: 'nobody' }, ports: [{ port: 7 }] }))
-  await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'probe', SERVERS_SCRIPT, { replicas: 2, policy: 'Parallel' }))
+  await testNamespace.apply(
+    makeBusyboxStatefulSet(NAMESPACE, 'probe', SERVERS_SCRIPT, { replicas: 2, policy: 'Parallel' }),
+  )
   await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'stubborn', IGNORE_SIGTERM_SCRIPT))
   await Promise.all(['probe-0', 'probe-1', 'stubborn-0'].map((name) => testNamespace.ready(name)))
   await waitForValue('the servers listen', () => echo(dial('probe-0', 7), 'x').then(Boolean, () => false))
@@ -76,7 +81,11 @@ const captureSocketError = async (socket: Duplex): Promise<{ readonly code: stri
 describe('dial', () => {
   it('reaches a pod by every name that clients in the cluster use', async () => {
     const ip = (await testNamespace.pod('probe-1'))?.status?.podIP ?? ''
-    const names = ['probe-1.probe-headless', `probe-1.probe-headless.${NAMESPACE}`, `probe-1.probe-headless.${NAMESPACE}.svc`]
+    const names = [
+      'probe-1.probe-headless',
+      `probe-1.probe-headless.${NAMESPACE}`,
+      `probe-1.probe-headless.${NAMESPACE}.svc`,
+    ]
     for (const host of [...names, `probe-1.probe-headless.${NAMESPACE}.svc.cluster.local`, 'probe-1', ip]) {
       expect([host, (await readToEnd(dial(host, 13))).trim()]).toEqual([host, 'probe-1'])
     }
@@ -84,7 +93,9 @@ describe('dial', () => {
 
   it('reaches ready pods behind a service, at the port that it maps to', async () => {
     expect(await echo(dial('probe-service', 7007), 'mapped')).toBe('mapped')
-    const answers = await Promise.all([1, 2, 3, 4].map(async () => (await readToEnd(dial(`probe-service.${NAMESPACE}.svc`, 13))).trim()))
+    const answers = await Promise.all(
+      [1, 2, 3, 4].map(async () => (await readToEnd(dial(`probe-service.${NAMESPACE}.svc`, 13))).trim()),
+    )
     for (const answer of answers) expect(['probe-0', 'probe-1']).toContain(answer)
   })
 
@@ -97,13 +108,22 @@ describe('dial', () => {
   })
 
   it('distinguishes a refused port from errors that say nothing about the pod', async () => {
-    expect(await captureSocketError(dial('probe-0', 5))).toMatchObject({ code: 'ECONNREFUSED', message: expect.stringContaining('pod probe-0, port 5') })
+    expect(await captureSocketError(dial('probe-0', 5))).toMatchObject({
+      code: 'ECONNREFUSED',
+      message: expect.stringContaining('pod probe-0, port 5'),
+    })
     expect(await captureSocketError(dial(`nobody.${NAMESPACE}.svc`, 7))).toMatchObject({
       code: 'ENOTFOUND',
       message: expect.stringContaining('not the name of a pod or service'),
     })
-    expect(await captureSocketError(dial('empty', 7))).toMatchObject({ code: 'ETUNNEL', message: expect.stringContaining('no pod of service empty is ready') })
-    expect(await captureSocketError(dial('probe-service', 1))).toMatchObject({ code: 'ETUNNEL', message: expect.stringContaining('it has 7007, 13') })
+    expect(await captureSocketError(dial('empty', 7))).toMatchObject({
+      code: 'ETUNNEL',
+      message: expect.stringContaining('no pod of service empty is ready'),
+    })
+    expect(await captureSocketError(dial('probe-service', 1))).toMatchObject({
+      code: 'ETUNNEL',
+      message: expect.stringContaining('it has 7007, 13'),
+    })
   })
 
   it('connects directly to a host outside the cluster, such as an external listener', async () => {
@@ -189,7 +209,13 @@ describe('backpressure', () => {
 
 describe('ends', () => {
   const catsIn = async (pod: string): Promise<number> => {
-    const { stdout } = await execInPod(testNamespace.client, pod, 'tools', ['sh', '-c', 'pidof cat | wc -w'], newDeadline())
+    const { stdout } = await execInPod(
+      testNamespace.client,
+      pod,
+      'tools',
+      ['sh', '-c', 'pidof cat | wc -w'],
+      newDeadline(),
+    )
     return Number(stdout)
   }
 
@@ -222,7 +248,11 @@ describe('ends', () => {
     await once(socket, 'data', { signal: newDeadline() })
     const broken = captureSocketError(socket)
     const uid = (await testNamespace.pod('stubborn-0'))?.metadata?.uid
-    await testNamespace.client.core.deleteNamespacedPod({ name: 'stubborn-0', namespace: NAMESPACE, gracePeriodSeconds: 0 })
+    await testNamespace.client.core.deleteNamespacedPod({
+      name: 'stubborn-0',
+      namespace: NAMESPACE,
+      gracePeriodSeconds: 0,
+    })
     await waitForValue('another pod of that name', async () => {
       const now = await testNamespace.pod('stubborn-0')
       return now !== null && now.metadata?.uid !== uid
@@ -264,7 +294,9 @@ describe('a connection to the API server that drops', () => {
       server,
       tlsServerName: cluster.tlsServerName ?? (/^[\d.]+$/.test(hostname) ? '' : hostname),
     }))
-    client.config.clusters = clusters.map(({ tlsServerName, ...cluster }) => (tlsServerName === '' ? cluster : { ...cluster, tlsServerName }))
+    client.config.clusters = clusters.map(({ tlsServerName, ...cluster }) =>
+      tlsServerName === '' ? cluster : { ...cluster, tlsServerName },
+    )
     return { ...client, server }
   }
   const cut = () => {
@@ -279,7 +311,11 @@ describe('a connection to the API server that drops', () => {
     const client = await cuttable()
     const running = execInPod(client, 'probe-0', 'tools', ['sleep', '20'], newDeadline())
     setTimeout(cut, 1500)
-    await expect(running).rejects.toMatchObject({ code: 'outcome-unknown', exit: 'unknown', message: expect.stringContaining('cannot tell how the command') })
+    await expect(running).rejects.toMatchObject({
+      code: 'outcome-unknown',
+      exit: 'unknown',
+      message: expect.stringContaining('cannot tell how the command'),
+    })
     proxy.close()
   })
 
@@ -296,10 +332,15 @@ describe('a connection to the API server that drops', () => {
 })
 
 describe('exec', () => {
-  const run = (argv: readonly string[], signal = newDeadline()) => execInPod(testNamespace.client, 'probe-0', 'tools', argv, signal)
+  const run = (argv: readonly string[], signal = newDeadline()) =>
+    execInPod(testNamespace.client, 'probe-0', 'tools', argv, signal)
 
   it('returns what was printed, and the exit code', async () => {
-    expect(await run(['sh', '-c', 'echo out; echo err >&2; exit 7'])).toEqual({ code: 7, stdout: 'out\n', stderr: 'err\n' })
+    expect(await run(['sh', '-c', 'echo out; echo err >&2; exit 7'])).toEqual({
+      code: 7,
+      stdout: 'out\n',
+      stderr: 'err\n',
+    })
     expect(await run(['true'])).toEqual({ code: 0, stdout: '', stderr: '' })
     expect((await run(['no-such-command'])).code).toBe(127)
     expect((await run(['sh', '-c', 'yes | head -c 3000000'])).stdout.length).toBe(3_000_000)
@@ -313,7 +354,9 @@ describe('exec', () => {
 
   it('ends with the reason of its signal, and names a command that cannot be run', async () => {
     await expect(run(['sleep', '20'], AbortSignal.timeout(500))).rejects.toMatchObject({ name: 'TimeoutError' })
-    await expect(execInPod(testNamespace.client, 'nobody', 'tools', ['true'], newDeadline())).rejects.toMatchObject({ code: 'not-found' })
+    await expect(execInPod(testNamespace.client, 'nobody', 'tools', ['true'], newDeadline())).rejects.toMatchObject({
+      code: 'not-found',
+    })
     await expect(execInPod(testNamespace.client, 'probe-0', 'nothing', ['true'], newDeadline())).rejects.toMatchObject({
       message: expect.stringContaining('container nothing'),
     })

@@ -1,5 +1,5 @@
-// The runbook's own deployment: its weaknesses are found and the printed fixes remove them. Then the printed jobs back it up, verify
-// the backup and prune the store.
+// The runbook's own deployment: its weaknesses are found and the printed fixes remove them. Then the printed jobs back
+// it up, verify the backup and prune the store.
 import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -30,13 +30,17 @@ const runPrintedCommand = (command: string) => {
 }
 
 const readChecks = async (): Promise<readonly ReadinessCheckJson[]> => {
-  const { checks: all } = (await deployment.sandbox.json(['readiness', ...deployment.cluster])) as { readonly checks: readonly ReadinessCheckJson[] }
+  const { checks: all } = (await deployment.sandbox.json(['readiness', ...deployment.cluster])) as {
+    readonly checks: readonly ReadinessCheckJson[]
+  }
   return all
 }
 /** This is about the deployment: backups come later, and the disks are those of the machine that the lab runs on. */
 const IGNORED_CHECKS = ['backup', 'backup-verified', 'drills', 'disks']
 const listWeaknesses = async (): Promise<readonly ReadinessCheckJson[]> =>
-  (await readChecks()).filter(({ id, result, severity }) => result !== 'PASS' && severity !== 'low' && !IGNORED_CHECKS.includes(id))
+  (await readChecks()).filter(
+    ({ id, result, severity }) => result !== 'PASS' && severity !== 'low' && !IGNORED_CHECKS.includes(id),
+  )
 
 beforeAll(async () => {
   deployment = await openKafkaDeployment('kraft')
@@ -53,7 +57,10 @@ afterAll(async () => {
   )
   for (const volume of volumes.split('\n').filter(Boolean))
     kubectl('patch', 'persistentvolume', volume, '-p', '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}')
-  for (const kinds of ['deployments,cronjobs,configmaps,serviceaccounts,roles,rolebindings', 'clusterroles,clusterrolebindings'])
+  for (const kinds of [
+    'deployments,cronjobs,configmaps,serviceaccounts,roles,rolebindings',
+    'clusterroles,clusterrolebindings',
+  ])
     deployment.kubectl('delete', kinds, '-l', 'app.kubernetes.io/managed-by=kdr-readiness')
   deployment.kubectl('delete', 'persistentvolumeclaim', 'kdr-backups', '--ignore-not-found', '--wait=false')
   await deployment.close()
@@ -99,15 +106,31 @@ describe('the printed jobs', () => {
 
   beforeAll(async () => {
     const { sandbox, cluster } = deployment
-    const printed = await sandbox.kdr(['readiness', 'install', ...cluster, '--store', '/backups', '--image', IMAGE, '--lab', deployment.namespace])
+    const printed = await sandbox.kdr([
+      'readiness',
+      'install',
+      ...cluster,
+      '--store',
+      '/backups',
+      '--image',
+      IMAGE,
+      '--lab',
+      deployment.namespace,
+    ])
     expectExit(printed, 0)
     const file = join(sandbox.home, 'jobs.yaml')
     // Nothing runs by itself while the test looks.
-    writeFileSync(file, printed.out.replaceAll(/^( *)concurrencyPolicy: Forbid$/gm, '$1concurrencyPolicy: Forbid\n$1suspend: true'))
+    writeFileSync(
+      file,
+      printed.out.replaceAll(/^( *)concurrencyPolicy: Forbid$/gm, '$1concurrencyPolicy: Forbid\n$1suspend: true'),
+    )
     kubectl('apply', '-f', file)
     await makeClaimWritable(deployment, 'kdr-backups')
     // A backup without a topic is empty, not complete.
-    await deployment.kafka.createTopics([{ name: TOPIC, partitions: 1, replicationFactor: 3, configs: {} }], AbortSignal.timeout(60_000))
+    await deployment.kafka.createTopics(
+      [{ name: TOPIC, partitions: 1, replicationFactor: 3, configs: {} }],
+      AbortSignal.timeout(60_000),
+    )
   })
   afterAll(() => deployment.kafka.deleteTopics([TOPIC], AbortSignal.timeout(30_000)))
 
@@ -119,7 +142,8 @@ describe('the printed jobs', () => {
   })
 
   it('serve what the alert rules read', async () => {
-    const ready = () => deployment.kubectl('get', 'deployment', 'kdr-metrics', '-o', 'jsonpath={.status.readyReplicas}') === '1'
+    const ready = () =>
+      deployment.kubectl('get', 'deployment', 'kdr-metrics', '-o', 'jsonpath={.status.readyReplicas}') === '1'
     await waitForValue('the pod has looked at the cluster', ready, { timeout: 120_000 })
     const ask = "fetch('http://localhost:9464/metrics').then(async (answer) => console.log(await answer.text()))"
     const metrics = deployment.kubectl('exec', 'deployment/kdr-metrics', '--', 'node', '-e', ask)

@@ -20,7 +20,8 @@ let testNamespace: TestNamespace
 let platform: PlatformReader & PlatformWriter
 
 const kubectlInNamespace = (...args: readonly string[]): string => kubectl('-n', NAMESPACE, ...args)
-const readVolumeName = (set: string): string => kubectlInNamespace('get', 'pvc', `data-${set}-0`, '-o', 'jsonpath={.spec.volumeName}')
+const readVolumeName = (set: string): string =>
+  kubectlInNamespace('get', 'pvc', `data-${set}-0`, '-o', 'jsonpath={.spec.volumeName}')
 const builder = () => {
   if (platform.rebuild === null || platform.builder === null) throw new Error('Kubernetes builds no cluster')
   return { ...platform.rebuild, ...platform.builder }
@@ -51,7 +52,12 @@ beforeAll(async () => {
   platform = openKubernetes(testNamespace.settings)
   for (const set of STATEFUL_SETS) {
     await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, set, IDLE_SCRIPT, { storageClass: 'standard' }))
-    kubectlInNamespace('annotate', 'statefulset', set, 'kubectl.kubernetes.io/last-applied-configuration={"spec":{"replicas":1}}')
+    kubectlInNamespace(
+      'annotate',
+      'statefulset',
+      set,
+      'kubectl.kubernetes.io/last-applied-configuration={"spec":{"replicas":1}}',
+    )
   }
   for (const set of STATEFUL_SETS) await testNamespace.ready(`${set}-0`)
 })
@@ -66,14 +72,19 @@ it('reuses the disks of an abandoned rebuild, and refuses an old disk that came 
     await stopStatefulSet(set)
     deleteVolume(readVolumeName(set))
   }
-  await waitForValue('both claims are lost', async () => (await plan()).changes.filter(({ what }) => what.startsWith('volume claim')).length === 2)
+  await waitForValue(
+    'both claims are lost',
+    async () => (await plan()).changes.filter(({ what }) => what.startsWith('volume claim')).length === 2,
+  )
 
   const givenUp = new AbortController()
   const registered = async () => {
     if ((await testNamespace.pod('kafka-0'))?.status?.phase === 'Running') givenUp.abort()
     return false
   }
-  await expect(builder().deploy([], { ...(await plan()), registered }, AbortSignal.any([givenUp.signal, newDeadline(240_000)]))).rejects.toThrow('aborted')
+  await expect(
+    builder().deploy([], { ...(await plan()), registered }, AbortSignal.any([givenUp.signal, newDeadline(240_000)])),
+  ).rejects.toThrow('aborted')
   expect(await plan()).toMatchObject({ begun: true })
 
   // Three years later.
@@ -85,15 +96,29 @@ it('reuses the disks of an abandoned rebuild, and refuses an old disk that came 
       '-o',
       `jsonpath={.metadata.annotations.${REBUILD_MARKER.replaceAll('.', '\\.')}}`,
     ).split(' ')
-    kubectlInNamespace('annotate', '--overwrite', 'statefulset', set, `${REBUILD_MARKER}=${['2023-01-01T00:00:00.000Z', ...claims].join(' ')}`)
+    kubectlInNamespace(
+      'annotate',
+      '--overwrite',
+      'statefulset',
+      set,
+      `${REBUILD_MARKER}=${['2023-01-01T00:00:00.000Z', ...claims].join(' ')}`,
+    )
   }
   expect(await plan()).toMatchObject({ begun: true })
 
   const { spec, metadata } = old
   const { uid: _, resourceVersion: __, ...claimRef } = spec.claimRef
   const annotations = { 'pv.kubernetes.io/provisioned-by': metadata.annotations?.['pv.kubernetes.io/provisioned-by'] }
-  await testNamespace.apply({ apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name: metadata.name, annotations }, spec: { ...spec, claimRef } })
-  await waitForValue('the old disk is Available', async () => (await builder().looseVolumes(newDeadline())).length === 1)
+  await testNamespace.apply({
+    apiVersion: 'v1',
+    kind: 'PersistentVolume',
+    metadata: { name: metadata.name, annotations },
+    spec: { ...spec, claimRef },
+  })
+  await waitForValue(
+    'the old disk is Available',
+    async () => (await builder().looseVolumes(newDeadline())).length === 1,
+  )
   expect(await captureDeployError()).toBe('old-data')
 
   await stopStatefulSet('kafka')
@@ -115,11 +140,16 @@ it('reuses the disks of an abandoned rebuild, and refuses an old disk that came 
 
 it('creates no StatefulSet over the volume claims of an earlier one', async () => {
   const manifest = path.join(mkdtempSync(path.join(tmpdir(), 'kdr-manifest-')), 'kafka.json')
-  writeFileSync(manifest, JSON.stringify(makeBusyboxStatefulSet(NAMESPACE, 'kafka', IDLE_SCRIPT, { storageClass: 'standard' })))
+  writeFileSync(
+    manifest,
+    JSON.stringify(makeBusyboxStatefulSet(NAMESPACE, 'kafka', IDLE_SCRIPT, { storageClass: 'standard' })),
+  )
   kubectlInNamespace('delete', 'statefulset', 'kafka')
   await waitForValue('kafka-0 is gone', async () => (await testNamespace.pod('kafka-0')) === null)
   expect(await captureErrorCode(builder().plan([manifest], newDeadline()))).toBe('old-data')
 
   await discardDisk('kafka')
-  expect((await builder().plan([manifest], newDeadline())).changes).toEqual([{ what: 'StatefulSet kafka', change: 'create', diff: [] }])
+  expect((await builder().plan([manifest], newDeadline())).changes).toEqual([
+    { what: 'StatefulSet kafka', change: 'create', diff: [] },
+  ])
 })

@@ -20,7 +20,11 @@ const makeDeployment = (name: string, container: object, more: object = {}) => (
     selector: { matchLabels: { app: name } },
     template: {
       metadata: { labels: { app: name } },
-      spec: { terminationGracePeriodSeconds: 1, containers: [{ name, image: 'kdr.local/tools:1', command: ['sh', '-c', IDLE_SCRIPT], ...container }], ...more },
+      spec: {
+        terminationGracePeriodSeconds: 1,
+        containers: [{ name, image: 'kdr.local/tools:1', command: ['sh', '-c', IDLE_SCRIPT], ...container }],
+        ...more,
+      },
     },
   },
 })
@@ -37,8 +41,16 @@ const listApplications = async (...named: readonly string[]) => builder().applic
 beforeAll(async () => {
   testNamespace = await openTestNamespace(NAMESPACE, {})
   platform = openKubernetes(testNamespace.settings)
-  await testNamespace.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', selector: { app: 'kafka' }, ports: [{ name: 'kafka', port: 9092 }] }))
-  await testNamespace.apply(makeService(NAMESPACE, 'kafka-metrics', { selector: { app: 'kafka' }, ports: [{ name: 'metrics', port: 9404 }] }))
+  await testNamespace.apply(
+    makeService(NAMESPACE, 'kafka-headless', {
+      clusterIP: 'None',
+      selector: { app: 'kafka' },
+      ports: [{ name: 'kafka', port: 9092 }],
+    }),
+  )
+  await testNamespace.apply(
+    makeService(NAMESPACE, 'kafka-metrics', { selector: { app: 'kafka' }, ports: [{ name: 'metrics', port: 9404 }] }),
+  )
   await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'kafka', IDLE_SCRIPT, { storageClass: 'retain' }))
   await testNamespace.apply({
     apiVersion: 'v1',
@@ -46,9 +58,15 @@ beforeAll(async () => {
     metadata: { name: 'by-file', namespace: NAMESPACE },
     data: { 'a.properties': 'bootstrap.servers=kafka-headless:9092' },
   })
-  await testNamespace.apply(makeDeployment('by-variable', { env: [{ name: 'KAFKA', value: `kafka-0.kafka-headless.${NAMESPACE}.svc:9092` }] }))
   await testNamespace.apply(
-    makeDeployment('by-file', { volumeMounts: [{ name: 'file', mountPath: '/etc/app' }] }, { volumes: [{ name: 'file', configMap: { name: 'by-file' } }] }),
+    makeDeployment('by-variable', { env: [{ name: 'KAFKA', value: `kafka-0.kafka-headless.${NAMESPACE}.svc:9092` }] }),
+  )
+  await testNamespace.apply(
+    makeDeployment(
+      'by-file',
+      { volumeMounts: [{ name: 'file', mountPath: '/etc/app' }] },
+      { volumes: [{ name: 'file', configMap: { name: 'by-file' } }] },
+    ),
   )
   await testNamespace.apply(makeDeployment('watcher', { env: [{ name: 'TARGET', value: 'kafka-metrics:9404' }] }))
   await testNamespace.ready('kafka-0')
@@ -81,7 +99,14 @@ it('scales an application to 0 and back, and refuses one that has changed', asyn
 })
 
 it('builds nothing over a bound volume claim, and prints a command that binds a released volume again', async () => {
-  kubectl('-n', NAMESPACE, 'annotate', 'statefulset', 'kafka', `kubectl.kubernetes.io/last-applied-configuration={"spec":{"replicas":1}}`)
+  kubectl(
+    '-n',
+    NAMESPACE,
+    'annotate',
+    'statefulset',
+    'kafka',
+    `kubectl.kubernetes.io/last-applied-configuration={"spec":{"replicas":1}}`,
+  )
   kubectl('-n', NAMESPACE, 'scale', 'statefulset', 'kafka', '--replicas=0')
   await waitForValue('its pod is gone', async () => (await testNamespace.pod('kafka-0')) === null)
   const { digest, changes } = await builder().plan([], newDeadline())
@@ -93,7 +118,10 @@ it('builds nothing over a bound volume claim, and prints a command that binds a 
     const [first] = await builder().looseVolumes(newDeadline())
     return first?.what.startsWith('Released') === true ? first : null
   })
-  expect(loose).toMatchObject({ what: 'Released, formerly of volume claim data-kafka-0', state: { known: true, value: 'intact' } })
+  expect(loose).toMatchObject({
+    what: 'Released, formerly of volume claim data-kafka-0',
+    state: { known: true, value: 'intact' },
+  })
   expect(await captureErrorCode(builder().deploy([], { digest }, newDeadline()))).toBe('old-data')
 
   const [, ...patch] = loose.giveBack.replaceAll("'", '').split(' ')

@@ -1,4 +1,5 @@
-// The recoveries on Kubernetes that CI runs. They share the deployment of the other tests, and add the registry's manifest and image.
+// The recoveries on Kubernetes that CI runs. They share the deployment of the other tests, and add the registry's
+// manifest and image.
 import { afterAll, beforeAll } from 'vitest'
 import { testDrills } from '../lab/drills.suite.ts'
 import { type KafkaDeployment, openKafkaDeployment } from './harness.ts'
@@ -15,4 +16,7 @@ afterAll(async () => {
   await deployment.close()
 })
 
-testDrills(() => ({ sandbox: deployment.sandbox, flags: ['--platform', 'kubernetes', ...deployment.cluster] }), ['single-broker'])
+testDrills(
+  () => ({ sandbox: deployment.sandbox, flags: ['--platform', 'kubernetes', ...deployment.cluster] }),
+  ['single-broker'],
+)

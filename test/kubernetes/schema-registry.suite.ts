@@ -2,23 +2,41 @@
 import { describe, expect, it } from 'vitest'
 import { deleteLabSchemasTopic } from '../../src/lab/inject-fault.ts'
 import { registerSampleSchemas, SAMPLE_VERSIONS } from '../helpers/sample-schemas.ts'
-import { openRegistryClient, type RegistryScope, type RegistryTestLab, testRegistryRecovery } from '../lab/schema-registry.suite.ts'
+import {
+  openRegistryClient,
+  type RegistryScope,
+  type RegistryTestLab,
+  testRegistryRecovery,
+} from '../lab/schema-registry.suite.ts'
 import { stopQuorum, useLab } from '../lab/test-lab.ts'
 import { createOrdersTopic } from '../real/harness.ts'
 import { expectExit } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 import type { QuorumMode } from './harness.ts'
 import { type KubernetesTestLab, openKubernetesTestLab } from './kubernetes-lab.ts'
-import { applyYaml, deleteYaml, openAdminClient, readShippedManifest, writeAccountKubeconfig, writeKdrConfig } from './service-accounts.ts'
+import {
+  applyYaml,
+  deleteYaml,
+  openAdminClient,
+  readShippedManifest,
+  writeAccountKubeconfig,
+  writeKdrConfig,
+} from './service-accounts.ts'
 
 /** The URL that applications in the cluster use. */
 const SERVICE_URL = 'http://schema-registry-service:8081'
 
 /** Removes the registry and its topics. */
 const removeRegistry = async ({ deployment, clients }: KubernetesTestLab): Promise<void> => {
-  const resources = ['deployment/schema-registry', 'service/schema-registry-service', 'poddisruptionbudget/schema-registry']
+  const resources = [
+    'deployment/schema-registry',
+    'service/schema-registry-service',
+    'poddisruptionbudget/schema-registry',
+  ]
   deployment.kubectl('delete', '--ignore-not-found', '--cascade=foreground', ...resources)
-  await deleteLabSchemasTopic({ bootstrap: clients.endpoints, dial: clients.platform.dial }, newDeadline()).catch(() => {})
+  await deleteLabSchemasTopic({ bootstrap: clients.endpoints, dial: clients.platform.dial }, newDeadline()).catch(
+    () => {},
+  )
   await clients.kafka.deleteTopic('__kdr_orders', newDeadline()).catch(() => {})
 }
 
@@ -35,7 +53,11 @@ const openRegistryDeployment = async (mode: QuorumMode): Promise<RegistryTestLab
   await waitUntil('the registry accepts schemas', () =>
     registerSampleSchemas(openRegistryClient(lab), clients.kafka, SERVICE_URL, newDeadline()).then(() => true),
   )
-  const listPods = () => deployment.kubectl('get', 'pods', '-l', 'app=schema-registry', '-o', 'jsonpath={.items[*].metadata.name}').split(' ').filter(Boolean)
+  const listPods = () =>
+    deployment
+      .kubectl('get', 'pods', '-l', 'app=schema-registry', '-o', 'jsonpath={.items[*].metadata.name}')
+      .split(' ')
+      .filter(Boolean)
   return {
     ...lab,
     flags: writeKdrConfig(sandbox.home, name, await writeAccountKubeconfig(adminClient, 'kdr-recovery', sandbox.home)),
@@ -67,8 +89,22 @@ export const describeKubernetesRegistry = (mode: QuorumMode, scope: RegistryScop
       const { sandbox, deployment, ledger } = getLab()
       await ledger.stop()
       await ledger.remove(newDeadline())
-      const result = await sandbox.kdr(['drill', 'schema-registry', '--platform', 'kubernetes', ...deployment.cluster, '--output', 'json'])
-      const report = { platform: 'kubernetes', fault: 'stop-registry', ledger: { lost: 0 }, outcome: 'recovered', problems: [] }
+      const result = await sandbox.kdr([
+        'drill',
+        'schema-registry',
+        '--platform',
+        'kubernetes',
+        ...deployment.cluster,
+        '--output',
+        'json',
+      ])
+      const report = {
+        platform: 'kubernetes',
+        fault: 'stop-registry',
+        ledger: { lost: 0 },
+        outcome: 'recovered',
+        problems: [],
+      }
       expect(JSON.parse(expectExit(result, 0).out)).toMatchObject(report)
     })
   })

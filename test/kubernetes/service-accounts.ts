@@ -9,15 +9,18 @@ import { KUBECONFIG } from './harness.ts'
 
 type KubernetesManifest = { readonly kind: string; readonly metadata: { readonly name: string } }
 
-export const openClientAs = (kubeconfig: string, namespace: string): KubeClient => openKubeClient({ kubeconfig, context: null, namespace, env: process.env })
+export const openClientAs = (kubeconfig: string, namespace: string): KubeClient =>
+  openKubeClient({ kubeconfig, context: null, namespace, env: process.env })
 
 export const openAdminClient = (namespace: string): KubeClient => openClientAs(KUBECONFIG, namespace)
 
-const parseManifests = (text: string): readonly KubernetesManifest[] => parseAllDocuments(text).map((document) => document.toJS() as KubernetesManifest)
+const parseManifests = (text: string): readonly KubernetesManifest[] =>
+  parseAllDocuments(text).map((document) => document.toJS() as KubernetesManifest)
 
 export const applyYaml = async ({ config }: KubeClient, text: string): Promise<void> => {
   const objects = KubernetesObjectApi.makeApiClient(config)
-  for (const manifest of parseManifests(text)) await objects.patch(manifest as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
+  for (const manifest of parseManifests(text))
+    await objects.patch(manifest as never, undefined, undefined, 'test', true, 'application/apply-patch+yaml')
 }
 
 /** Objects that do not exist are ignored. */
@@ -36,9 +39,19 @@ export const readShippedManifest = (file: string, namespace: string): string =>
     .replaceAll('namespace: kafka', `namespace: ${namespace}`)
     .replaceAll('kdr-kafka', `kdr-${namespace}`)
 
-/** A kubeconfig that holds nothing but a token of this service account; its context has another name than the admin's. */
-export const writeAccountKubeconfig = async ({ core, config, namespace }: KubeClient, account: string, folder: string): Promise<string> => {
-  const body = { apiVersion: 'authentication.k8s.io/v1', kind: 'TokenRequest', spec: { audiences: [], expirationSeconds: 3600 } }
+/**
+ * A kubeconfig that holds nothing but a token of this service account; its context has another name than the admin's.
+ */
+export const writeAccountKubeconfig = async (
+  { core, config, namespace }: KubeClient,
+  account: string,
+  folder: string,
+): Promise<string> => {
+  const body = {
+    apiVersion: 'authentication.k8s.io/v1',
+    kind: 'TokenRequest',
+    spec: { audiences: [], expirationSeconds: 3600 },
+  }
   const { status } = await core.createNamespacedServiceAccountToken({ name: account, namespace, body })
   const cluster = config.getCurrentCluster()
   const authority = cluster?.caData ?? readFileSync(cluster?.caFile ?? '').toString('base64')
@@ -71,6 +84,9 @@ export const writeKdrConfig = (folder: string, namespace: string, kubeconfig: st
 export const snapshotPods = async ({ core, namespace }: KubeClient): Promise<Readonly<Record<string, string>>> => {
   const { items } = await core.listNamespacedPod({ namespace })
   return Object.fromEntries(
-    items.map(({ metadata, status }) => [metadata?.name, `${metadata?.uid} ${status?.containerStatuses?.[0]?.restartCount} ${status?.phase?.toLowerCase()}`]),
+    items.map(({ metadata, status }) => [
+      metadata?.name,
+      `${metadata?.uid} ${status?.containerStatuses?.[0]?.restartCount} ${status?.phase?.toLowerCase()}`,
+    ]),
   )
 }

@@ -8,7 +8,12 @@ import { deployKafka, KUBECONFIG } from './harness.ts'
 import { openAdminClient, snapshotPods, writeKdrConfig } from './service-accounts.ts'
 
 const NAMESPACE = 'kdr-test-kraft'
-const LABELS = { 'strimzi.io/cluster': 'streaming', 'strimzi.io/kind': 'Kafka', 'strimzi.io/name': 'streaming-kafka', 'strimzi.io/broker-role': 'true' }
+const LABELS = {
+  'strimzi.io/cluster': 'streaming',
+  'strimzi.io/kind': 'Kafka',
+  'strimzi.io/name': 'streaming-kafka',
+  'strimzi.io/broker-role': 'true',
+}
 
 describe('a broker that Strimzi manages', () => {
   let all: KubeClient
@@ -42,7 +47,16 @@ describe('a broker that Strimzi manages', () => {
 
   it('is not restarted: kdr suggests the annotation, and how to pause Strimzi', async () => {
     const before = await snapshotPods(all)
-    const result = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, ...grantRecovery(NAMESPACE), '--output', 'ndjson'])
+    const result = await sandbox.kdr([
+      'recover',
+      'single-broker',
+      '--broker',
+      '3',
+      ...cluster,
+      ...grantRecovery(NAMESPACE),
+      '--output',
+      'ndjson',
+    ])
     expectExit(result, 5)
     expect(parseEvents(result).at(-1)).toMatchObject({
       type: 'run.finished',
@@ -56,7 +70,16 @@ describe('a broker that Strimzi manages', () => {
   })
 
   it('gets the same advice in a dry run', async () => {
-    const dry = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...cluster, '--dry-run', '--output', 'ndjson'])
+    const dry = await sandbox.kdr([
+      'recover',
+      'single-broker',
+      '--broker',
+      '3',
+      ...cluster,
+      '--dry-run',
+      '--output',
+      'ndjson',
+    ])
     expect(JSON.stringify(parseEvents(dry))).toContain(JSON.stringify(ANNOTATION).slice(1, -1))
   })
 })

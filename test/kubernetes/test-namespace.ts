@@ -16,8 +16,13 @@ export interface TestNamespace {
   remove(): Promise<void>
 }
 
-/** `selectors` tells kdr which of the test's pods are nodes. A namespace that an interrupted run left behind is reused. */
-export const openTestNamespace = async (namespace: string, selectors: KubernetesSettings['selectors']): Promise<TestNamespace> => {
+/**
+ * `selectors` tells kdr which of the test's pods are nodes. A namespace that an interrupted run left behind is reused.
+ */
+export const openTestNamespace = async (
+  namespace: string,
+  selectors: KubernetesSettings['selectors'],
+): Promise<TestNamespace> => {
   const settings: KubernetesSettings = { ...getKubernetesSettings(namespace), selectors }
   const client = openKubeClient(settings)
   const { core } = client
@@ -31,8 +36,14 @@ export const openTestNamespace = async (namespace: string, selectors: Kubernetes
       () => true,
     ),
   )
-  await apply({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels: { 'kdr.dev/disposable': 'true' } } })
-  await waitForValue('the default service account', () => core.readNamespacedServiceAccount({ name: 'default', namespace }).catch(() => null))
+  await apply({
+    apiVersion: 'v1',
+    kind: 'Namespace',
+    metadata: { name: namespace, labels: { 'kdr.dev/disposable': 'true' } },
+  })
+  await waitForValue('the default service account', () =>
+    core.readNamespacedServiceAccount({ name: 'default', namespace }).catch(() => null),
+  )
   const pod = (name: string) =>
     core.readNamespacedPod({ name, namespace }).catch((error: { readonly code?: number }) => {
       if (error.code === 404) return null
@@ -99,14 +110,22 @@ export const makeBusyboxStatefulSet = (
           volumeClaimTemplates: [
             {
               metadata: { name: 'data' },
-              spec: { accessModes: ['ReadWriteOnce'], storageClassName: options.storageClass, resources: { requests: { storage: '16Mi' } } },
+              spec: {
+                accessModes: ['ReadWriteOnce'],
+                storageClassName: options.storageClass,
+                resources: { requests: { storage: '16Mi' } },
+              },
             },
           ],
         }),
   },
 })
 
-export const makeService = (namespace: string, name: string, spec: Readonly<Record<string, unknown>>): Readonly<Record<string, unknown>> => ({
+export const makeService = (
+  namespace: string,
+  name: string,
+  spec: Readonly<Record<string, unknown>>,
+): Readonly<Record<string, unknown>> => ({
   apiVersion: 'v1',
   kind: 'Service',
   metadata: { name, namespace },

@@ -28,14 +28,47 @@ const openssl = (...args: readonly string[]): void => void execFileSync('openssl
 /** An authority that signed the brokers' certificate, and one that did not. */
 const createCertificates = (): void => {
   for (const name of ['ca', 'other'])
-    openssl('req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', '-subj', `/CN=${name}`, '-keyout', `${name}.key`, '-out', `${name}.pem`)
+    openssl(
+      'req',
+      '-x509',
+      '-newkey',
+      'rsa:2048',
+      '-nodes',
+      '-days',
+      '2',
+      '-subj',
+      `/CN=${name}`,
+      '-keyout',
+      `${name}.key`,
+      '-out',
+      `${name}.pem`,
+    )
   const names = [`*.${DOMAIN}`, `kafka-service.${NAMESPACE}.svc.cluster.local`].map((name) => `DNS:${name}`).join(',')
   writeFileSync(path.join(pki, 'san'), `subjectAltName=${names}\n`)
   openssl('req', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=kafka', '-keyout', 'broker.key', '-out', 'broker.csr')
-  openssl('x509', '-req', '-in', 'broker.csr', '-CA', 'ca.pem', '-CAkey', 'ca.key', '-CAcreateserial', '-days', '2', '-extfile', 'san', '-out', 'broker.pem')
+  openssl(
+    'x509',
+    '-req',
+    '-in',
+    'broker.csr',
+    '-CA',
+    'ca.pem',
+    '-CAkey',
+    'ca.key',
+    '-CAcreateserial',
+    '-days',
+    '2',
+    '-extfile',
+    'san',
+    '-out',
+    'broker.pem',
+  )
 }
 
-/** Three nodes, each broker and controller. The user is there from the first format on: without one, brokers could not log in to each other. */
+/**
+ * Three nodes, each broker and controller. The user is there from the first format on: without one, brokers could not
+ * log in to each other.
+ */
 const SCRIPT = `
 until getent hosts "$HOSTNAME.${DOMAIN}" > /dev/null; do sleep 1; done
 cat > /tmp/server.properties <<END
@@ -104,7 +137,14 @@ const deployment = {
       },
     },
     volumeClaimTemplates: [
-      { metadata: { name: 'data' }, spec: { accessModes: ['ReadWriteOnce'], storageClassName: 'standard', resources: { requests: { storage: '1Gi' } } } },
+      {
+        metadata: { name: 'data' },
+        spec: {
+          accessModes: ['ReadWriteOnce'],
+          storageClassName: 'standard',
+          resources: { requests: { storage: '1Gi' } },
+        },
+      },
     ],
   },
 }
@@ -132,10 +172,26 @@ beforeAll(async () => {
   sandbox = createSandbox()
   configure()
   dialer = openKubeDialer(testNamespace.client)
-  const stringData = { 'broker.pem': `${readPem('broker.key')}${readPem('broker.pem')}`, 'ca.pem': readPem('ca.pem'), password: PASSWORD }
-  await testNamespace.apply({ apiVersion: 'v1', kind: 'Secret', metadata: { name: 'kafka', namespace: NAMESPACE }, stringData })
+  const stringData = {
+    'broker.pem': `${readPem('broker.key')}${readPem('broker.pem')}`,
+    'ca.pem': readPem('ca.pem'),
+    password: PASSWORD,
+  }
+  await testNamespace.apply({
+    apiVersion: 'v1',
+    kind: 'Secret',
+    metadata: { name: 'kafka', namespace: NAMESPACE },
+    stringData,
+  })
   const ports = [{ port: 9092 }]
-  await testNamespace.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', publishNotReadyAddresses: true, selector: { app: 'kafka' }, ports }))
+  await testNamespace.apply(
+    makeService(NAMESPACE, 'kafka-headless', {
+      clusterIP: 'None',
+      publishNotReadyAddresses: true,
+      selector: { app: 'kafka' },
+      ports,
+    }),
+  )
   await testNamespace.apply(makeService(NAMESPACE, 'kafka-service', { selector: { app: 'kafka' }, ports }))
   await testNamespace.apply(deployment)
   await Promise.all([0, 1, 2].map((pod) => testNamespace.ready(`kafka-${pod}`)))
@@ -201,11 +257,23 @@ describe('TLS and SCRAM through the tunnel', () => {
   })
 
   it('is refused a login with another password', async () => {
-    expect(await pingBroker(ADVERTISED[0] ?? '', 'ca.pem', 'another')).toMatchObject({ answer: 'ready', detail: expect.stringContaining('refused the login') })
+    expect(await pingBroker(ADVERTISED[0] ?? '', 'ca.pem', 'another')).toMatchObject({
+      answer: 'ready',
+      detail: expect.stringContaining('refused the login'),
+    })
   })
 
   it('diagnoses from outside, and prints no secret', async () => {
-    const diagnose = () => sandbox.kdr(['diagnose', '--config', path.join(sandbox.home, 'kdr.yaml'), '--cluster', 'secure', '--output', 'json'])
+    const diagnose = () =>
+      sandbox.kdr([
+        'diagnose',
+        '--config',
+        path.join(sandbox.home, 'kdr.yaml'),
+        '--cluster',
+        'secure',
+        '--output',
+        'json',
+      ])
     const result = await waitForValue(
       'kdr finds it healthy',
       async () => {

@@ -1,4 +1,5 @@
-// Volume claims that non-root pods can write to. The lab's volumes are folders owned by root: Kubernetes sets the group only on real disks.
+// Volume claims that non-root pods can write to. The lab's volumes are folders owned by root: Kubernetes sets the group
+// only on real disks.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { waitForValue } from '../real/waiting.ts'
@@ -17,13 +18,24 @@ export const makeClaimWritable = async (deployment: KafkaDeployment, claim: stri
     metadata: { name: 'open-claim', namespace: deployment.namespace },
     spec: {
       restartPolicy: 'Never',
-      containers: [{ name: 'tools', image: 'kdr.local/tools:1', command: ['chmod', '777', '/claim'], volumeMounts: [{ name: 'claim', mountPath: '/claim' }] }],
+      containers: [
+        {
+          name: 'tools',
+          image: 'kdr.local/tools:1',
+          command: ['chmod', '777', '/claim'],
+          volumeMounts: [{ name: 'claim', mountPath: '/claim' }],
+        },
+      ],
       volumes: [{ name: 'claim', persistentVolumeClaim: { claimName: claim } }],
     },
   })
-  await waitForValue('the folder is open', () => deployment.kubectl('get', 'pod', 'open-claim', '-o', 'jsonpath={.status.phase}') === 'Succeeded', {
-    timeout: 120_000,
-  })
+  await waitForValue(
+    'the folder is open',
+    () => deployment.kubectl('get', 'pod', 'open-claim', '-o', 'jsonpath={.status.phase}') === 'Succeeded',
+    {
+      timeout: 120_000,
+    },
+  )
   deployment.kubectl('delete', 'pod', 'open-claim')
 }
 

@@ -29,7 +29,8 @@ const readUid = async (name: string): Promise<string> => {
   return now
 }
 
-const readStatefulSet = (name: string) => testNamespace.client.apps.readNamespacedStatefulSet({ name, namespace: NAMESPACE })
+const readStatefulSet = (name: string) =>
+  testNamespace.client.apps.readNamespacedStatefulSet({ name, namespace: NAMESPACE })
 const readSpecVersion = async (name: string): Promise<string> => getSpecVersion((await readStatefulSet(name)).metadata)
 
 /** Nothing has to be written any more: every version stays as it is. */
@@ -44,8 +45,12 @@ beforeAll(async () => {
   platform = openKubernetes(testNamespace.settings)
   if (platform.workloads === null) throw new Error('no workloads on Kubernetes')
   workloads = platform.workloads
-  await testNamespace.apply(makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', selector: { app: 'kafka' }, ports: [{ port: 7 }] }))
-  await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'kafka', IDLE_SCRIPT, { replicas: 2, storageClass: 'retain' }))
+  await testNamespace.apply(
+    makeService(NAMESPACE, 'kafka-headless', { clusterIP: 'None', selector: { app: 'kafka' }, ports: [{ port: 7 }] }),
+  )
+  await testNamespace.apply(
+    makeBusyboxStatefulSet(NAMESPACE, 'kafka', IDLE_SCRIPT, { replicas: 2, storageClass: 'retain' }),
+  )
   await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'sick', CRASH_SCRIPT, { storageClass: 'standard' }))
   await Promise.all(['kafka-0', 'kafka-1'].map((name) => testNamespace.ready(name)))
 })
@@ -63,12 +68,18 @@ afterAll(async () => {
 describe('stop', () => {
   it('refuses another incarnation, and leaves the pod as it is', async () => {
     const before = await testNamespace.pod('kafka-1')
-    await expect(platform.stop({ name: 'kafka-1', uid: `${await readUid('kafka-1')}0` }, GRACE, newDeadline())).rejects.toMatchObject({
+    await expect(
+      platform.stop({ name: 'kafka-1', uid: `${await readUid('kafka-1')}0` }, GRACE, newDeadline()),
+    ).rejects.toMatchObject({
       code: 'member-changed',
       exit: 'refused',
     })
-    await expect(platform.stop({ name: 'kafka-1', uid: null }, GRACE, newDeadline())).rejects.toMatchObject({ code: 'member-changed' })
-    await expect(platform.stop({ name: 'registry-0', uid: null }, GRACE, newDeadline())).rejects.toMatchObject({ code: 'no-such-member' })
+    await expect(platform.stop({ name: 'kafka-1', uid: null }, GRACE, newDeadline())).rejects.toMatchObject({
+      code: 'member-changed',
+    })
+    await expect(platform.stop({ name: 'registry-0', uid: null }, GRACE, newDeadline())).rejects.toMatchObject({
+      code: 'no-such-member',
+    })
     expect((await testNamespace.pod('kafka-1'))?.metadata).toEqual(before?.metadata)
   })
 
@@ -81,8 +92,12 @@ describe('stop', () => {
       return now !== null && now !== before && now
     })
     expect(after.split('/')[0]).toBe(before.split('/')[0])
-    await expect(platform.stop({ name: 'kafka-1', uid: before }, GRACE, newDeadline())).rejects.toMatchObject({ code: 'member-changed' })
-    await expect(platform.exec({ name: 'kafka-1', uid: before }, ['true'], newDeadline())).rejects.toMatchObject({ code: 'member-changed' })
+    await expect(platform.stop({ name: 'kafka-1', uid: before }, GRACE, newDeadline())).rejects.toMatchObject({
+      code: 'member-changed',
+    })
+    await expect(platform.exec({ name: 'kafka-1', uid: before }, ['true'], newDeadline())).rejects.toMatchObject({
+      code: 'member-changed',
+    })
   })
 
   it('deletes exactly that pod with a grace period of at least two minutes, and its controller creates another', async () => {
@@ -103,13 +118,21 @@ describe('stop', () => {
 
 describe('start', () => {
   it('refuses a node that runs', async () => {
-    await expect(platform.start({ name: 'kafka-0', uid: null }, newDeadline())).rejects.toMatchObject({ code: 'member-changed' })
+    await expect(platform.start({ name: 'kafka-0', uid: null }, newDeadline())).rejects.toMatchObject({
+      code: 'member-changed',
+    })
   })
 
   it('scales the StatefulSet up when it was scaled down', async () => {
-    await workloads.scale({ kind: 'StatefulSet', name: 'kafka', version: await readSpecVersion('kafka') }, 1, newDeadline())
+    await workloads.scale(
+      { kind: 'StatefulSet', name: 'kafka', version: await readSpecVersion('kafka') },
+      1,
+      newDeadline(),
+    )
     await waitForValue('kafka-1 is gone', async () => (await testNamespace.pod('kafka-1')) === null)
-    await expect(platform.start({ name: 'kafka-1', uid: 'another' }, newDeadline())).rejects.toMatchObject({ code: 'member-changed' })
+    await expect(platform.start({ name: 'kafka-1', uid: 'another' }, newDeadline())).rejects.toMatchObject({
+      code: 'member-changed',
+    })
     await platform.start({ name: 'kafka-1', uid: null }, newDeadline())
     expect((await readStatefulSet('kafka')).spec?.replicas).toBe(2)
     expect(await readUid('kafka-1')).toContain('/')
@@ -138,7 +161,12 @@ describe('start', () => {
   })
 
   it('says why it cannot start', async () => {
-    await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'sick', IDLE_SCRIPT, { storageClass: 'standard', image: 'kdr.local/never-built:1' }))
+    await testNamespace.apply(
+      makeBusyboxStatefulSet(NAMESPACE, 'sick', IDLE_SCRIPT, {
+        storageClass: 'standard',
+        image: 'kdr.local/never-built:1',
+      }),
+    )
     await waitForValue('it waits for its image', async () => {
       const reason = (await testNamespace.pod('sick-0'))?.status?.containerStatuses?.[0]?.state?.waiting?.reason
       return reason === 'ImagePullBackOff' || reason === 'ErrImagePull'
@@ -154,14 +182,21 @@ describe('workloads', () => {
   it('refuses a workload that has changed since it was read', async () => {
     const stale = await readSpecVersion('kafka')
     await workloads.scale({ kind: 'StatefulSet', name: 'kafka', version: stale }, 3, newDeadline())
-    await expect(workloads.scale({ kind: 'StatefulSet', name: 'kafka', version: stale }, 0, newDeadline())).rejects.toMatchObject({
+    await expect(
+      workloads.scale({ kind: 'StatefulSet', name: 'kafka', version: stale }, 0, newDeadline()),
+    ).rejects.toMatchObject({
       code: 'workload-changed',
       exit: 'refused',
     })
     expect((await readStatefulSet('kafka')).spec?.replicas).toBe(3)
     await testNamespace.ready('kafka-2')
     await expect(
-      workloads.recreate({ name: 'kafka', version: stale }, { podManagementPolicy: 'Parallel', replicas: 3 }, () => {}, newDeadline()),
+      workloads.recreate(
+        { name: 'kafka', version: stale },
+        { podManagementPolicy: 'Parallel', replicas: 3 },
+        () => {},
+        newDeadline(),
+      ),
     ).rejects.toMatchObject({
       code: 'workload-changed',
     })
@@ -186,19 +221,29 @@ describe('workloads', () => {
     expect(now.metadata?.uid).not.toBe(old.metadata?.uid)
     expect(now.metadata?.annotations).toMatchObject({ note: 'written since' })
     expect([now.spec?.podManagementPolicy, now.spec?.replicas]).toEqual(['Parallel', 3])
-    const owned = async () => (await testNamespace.pod('kafka-2'))?.metadata?.ownerReferences?.[0]?.uid === now.metadata?.uid
+    const owned = async () =>
+      (await testNamespace.pod('kafka-2'))?.metadata?.ownerReferences?.[0]?.uid === now.metadata?.uid
     await waitForValue('the new set has adopted its pods', owned)
     await waitForSettled('kafka')
     expect(await Promise.all(names.map(readUid))).toEqual(before)
     expect(kept).toHaveLength(1)
-    expect(JSON.parse(kept[0] ?? '')).toMatchObject({ kind: 'StatefulSet', metadata: { name: 'kafka' }, spec: { podManagementPolicy: 'OrderedReady' } })
+    expect(JSON.parse(kept[0] ?? '')).toMatchObject({
+      kind: 'StatefulSet',
+      metadata: { name: 'kafka' },
+      spec: { podManagementPolicy: 'OrderedReady' },
+    })
   })
 
   it('deletes nothing when what it would create is refused', async () => {
     const kept: string[] = []
     const change = { podManagementPolicy: 'Sideways' as 'Parallel', replicas: 3 }
     await expect(
-      workloads.recreate({ name: 'kafka', version: await readSpecVersion('kafka') }, change, (manifest) => kept.push(manifest), newDeadline()),
+      workloads.recreate(
+        { name: 'kafka', version: await readSpecVersion('kafka') },
+        change,
+        (manifest) => kept.push(manifest),
+        newDeadline(),
+      ),
     ).rejects.toMatchObject({ code: 'invalid' })
     expect(kept).toEqual([])
     expect((await readStatefulSet('kafka')).metadata?.deletionTimestamp).toBeUndefined()
@@ -209,7 +254,12 @@ describeStatefulSetContract('kubernetes', async () => {
   // What a broker leaves that has run: a disk that was only formatted is a blank one.
   const identify =
     'printf "cluster.id=abc\\nnode.id=%s\\n" $(($(hostname | tail -c 2) + 1)) > /data/meta.properties; touch /data/recovery-point-offset-checkpoint'
-  await testNamespace.apply(makeBusyboxStatefulSet(NAMESPACE, 'scaled', `${identify}; ${IDLE_SCRIPT}`, { replicas: 3, storageClass: 'standard' }))
+  await testNamespace.apply(
+    makeBusyboxStatefulSet(NAMESPACE, 'scaled', `${identify}; ${IDLE_SCRIPT}`, {
+      replicas: 3,
+      storageClass: 'standard',
+    }),
+  )
   const names = ['scaled-0', 'scaled-1', 'scaled-2'] as const
   await Promise.all(names.map((name) => testNamespace.ready(name)))
   return { platform, write: platform, names, newDeadline, clock: systemClock }
@@ -218,7 +268,12 @@ describeStatefulSetContract('kubernetes', async () => {
 describe('faults', () => {
   it('refuses a namespace that is not marked disposable', async () => {
     const faults = openKubernetesFaults({ ...testNamespace.settings, namespace: 'kube-system', cluster: 'production' })
-    await expect(faults.inject('kill-broker', {}, newDeadline())).rejects.toMatchObject({ code: 'not-disposable', exit: 'refused' })
-    await expect(faults.inject('pause-broker', {}, newDeadline())).rejects.toMatchObject({ code: 'not-on-this-platform' })
+    await expect(faults.inject('kill-broker', {}, newDeadline())).rejects.toMatchObject({
+      code: 'not-disposable',
+      exit: 'refused',
+    })
+    await expect(faults.inject('pause-broker', {}, newDeadline())).rejects.toMatchObject({
+      code: 'not-on-this-platform',
+    })
   })
 })

@@ -17,24 +17,38 @@ const TEST_TIMEOUT_MS = 15 * 60_000
 /** A complete loss also loses the records after the last backup, and takes minutes longer. */
 const IN_PLACE_SCENARIOS = SCENARIOS.filter(({ rebuilds }) => rebuilds !== true)
 const IN_PLACE_SCENARIO_IDS = IN_PLACE_SCENARIOS.map(({ id }) => id)
-export const CONTAINER_SCENARIO_IDS = IN_PLACE_SCENARIOS.filter(({ drill }) => FAULTS_BY_PLATFORM.docker.includes(drill.usual)).map(({ id }) => id)
+export const CONTAINER_SCENARIO_IDS = IN_PLACE_SCENARIOS.filter(({ drill }) =>
+  FAULTS_BY_PLATFORM.docker.includes(drill.usual),
+).map(({ id }) => id)
 const REBUILD_SCENARIO_IDS = SCENARIOS.filter(({ rebuilds }) => rebuilds === true).map(({ id }) => id)
 
 /** Only root can give a process a disk to fill. */
-export const canDrill = ({ drill }: (typeof SCENARIOS)[number]): boolean => drill.usual !== 'fill-disk' || canMountTmpfs()
+export const canDrill = ({ drill }: (typeof SCENARIOS)[number]): boolean =>
+  drill.usual !== 'fill-disk' || canMountTmpfs()
 
 const expectDrillRecovers = async ({ sandbox, flags }: DrillTarget, id: string, ledger: object): Promise<void> => {
   const result = await sandbox.kdr(['drill', id, ...flags, '--output', 'json'])
   expectExit(result, 0)
-  expect(JSON.parse(result.out)).toMatchObject({ scenario: id, diagnosis: { right: true }, outcome: 'recovered', ledger, problems: [] })
+  expect(JSON.parse(result.out)).toMatchObject({
+    scenario: id,
+    diagnosis: { right: true },
+    outcome: 'recovered',
+    ledger,
+    problems: [],
+  })
 }
 
 /** Without `ids`: every scenario that repairs a lab of processes in place. */
 export const testDrills = (getTarget: () => DrillTarget, ids?: readonly string[]): void => {
-  const impossible = ids === undefined ? IN_PLACE_SCENARIOS.filter((scenario) => !canDrill(scenario)).map(({ id }) => id) : []
+  const impossible =
+    ids === undefined ? IN_PLACE_SCENARIOS.filter((scenario) => !canDrill(scenario)).map(({ id }) => id) : []
   for (const id of ids ?? IN_PLACE_SCENARIO_IDS) {
     const expectRecovers = () => expectDrillRecovers(getTarget(), id, { lost: 0, unread: {} })
-    it.skipIf(impossible.includes(id))(`${id}: diagnosed and recovered without a lost record`, expectRecovers, TEST_TIMEOUT_MS)
+    it.skipIf(impossible.includes(id))(
+      `${id}: diagnosed and recovered without a lost record`,
+      expectRecovers,
+      TEST_TIMEOUT_MS,
+    )
   }
 }
 

@@ -32,7 +32,8 @@ export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr
       await kafka.createTopic(PARTITION.topic, [[1, 2, 3]], { 'min.insync.replicas': `${minIsr}` }, newDeadline())
       await waitUntil(
         'the partition answers',
-        async () => (await kafka.offsets({ ask: 'high-watermark' }, [PARTITION], newDeadline()))[0]?.offset.known === true,
+        async () =>
+          (await kafka.offsets({ ask: 'high-watermark' }, [PARTITION], newDeadline()))[0]?.offset.known === true,
       )
       await waitUntil('full ISR', async () => areAllInSync(await rows()))
       const records = values.map((value) => ({ key: null, value: Buffer.from(value) }))
@@ -43,13 +44,20 @@ export const testEmptiedReplica = (getTarget: () => EmptiedReplicaTarget, minIsr
       const grants = grantRecovery(name, 'delete')
       const result = await sandbox.kdr(['recover', 'multi-broker', ...flags, ...grants, '--output', 'ndjson'])
       const events = parseEvents(expectExit(result, minIsr === 2 ? 0 : 9))
-      expect(events.find((event) => event['step'] === 'record-replicas' && event.type === 'step.settled')?.['detail']).toContain(
+      expect(
+        events.find((event) => event['step'] === 'record-replicas' && event.type === 'step.settled')?.['detail'],
+      ).toContain(
         `${PARTITION.topic}-0: broker 1 has no folder of the partition, and lacks ${RECORD_COUNT} records of broker`,
       )
       expect(events.at(-1)).toMatchObject(
         minIsr === 2
           ? { outcome: 'recovered', exitCode: 0, rpoRecords: 0 }
-          : { outcome: 'unverified', exitCode: 9, rpoRecords: null, why: expect.stringContaining('only on a replica that lost them') },
+          : {
+              outcome: 'unverified',
+              exitCode: 9,
+              rpoRecords: null,
+              why: expect.stringContaining('only on a replica that lost them'),
+            },
       )
       await waitUntil('full ISR', async () => areAllInSync(await rows()))
       expect((await rows()).find(({ topic }) => topic === PARTITION.topic)?.replicas).toEqual([1, 2, 3])

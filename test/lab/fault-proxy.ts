@@ -1,5 +1,5 @@
-// A proxy in front of a real HTTP server. On request it answers with an error, stays silent or cuts the connection, like a bad
-// network or a busy server.
+// A proxy in front of a real HTTP server. On request it answers with an error, stays silent or cuts the connection,
+// like a bad network or a busy server.
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, request, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -31,7 +31,12 @@ interface FaultRule {
   left: number
 }
 
-const forwardRequest = (target: URL, incoming: IncomingMessage, downstream: ServerResponse, fault: ProxyFault | undefined): void => {
+const forwardRequest = (
+  target: URL,
+  incoming: IncomingMessage,
+  downstream: ServerResponse,
+  fault: ProxyFault | undefined,
+): void => {
   const { method, url, headers } = incoming
   // Keep the original Host header: it is part of the signature.
   const outgoing = request({ host: target.hostname, port: target.port, method, path: url, headers }, (response) => {
@@ -69,7 +74,11 @@ export const startFaultProxy = async (endpoint: string): Promise<FaultProxy> => 
     if (fault?.kind !== 'answer') return forwardRequest(target, incoming, downstream, fault)
     incoming.resume().on('end', () => {
       downstream.writeHead(fault.status, { 'content-type': 'application/xml' })
-      downstream.end(incoming.method === 'HEAD' ? undefined : `<Error><Code>InternalError</Code><Message>We encountered an internal error.</Message></Error>`)
+      downstream.end(
+        incoming.method === 'HEAD'
+          ? undefined
+          : `<Error><Code>InternalError</Code><Message>We encountered an internal error.</Message></Error>`,
+      )
     })
   })
   server.listen(0, '127.0.0.1')

@@ -1,4 +1,5 @@
-// Connections to real brokers on which `__consumer_offsets` seems not to exist, as on a managed service that hides the topic.
+// Connections to real brokers on which `__consumer_offsets` seems not to exist, as on a managed service that hides the
+// topic.
 import { Duplex } from 'node:stream'
 
 type Dial = (host: string, port: number) => Duplex
@@ -7,7 +8,8 @@ const REAL_TOPIC = '__consumer_offsets'
 /** Of the same length, so that every frame keeps its size. */
 const ABSENT_TOPIC = '__consumer_offsetz'
 
-const replaceInChunk = (chunk: Buffer, from: string, to: string): Buffer => Buffer.from(chunk.toString('latin1').replaceAll(from, to), 'latin1')
+const replaceInChunk = (chunk: Buffer, from: string, to: string): Buffer =>
+  Buffer.from(chunk.toString('latin1').replaceAll(from, to), 'latin1')
 
 /** The broker is asked about a topic that does not exist, and the client gets this answer under the real name. */
 export const hideOffsetsTopic =

@@ -4,13 +4,26 @@ import { describe, expect, it } from 'vitest'
 import { createTestTopics, type KdrResult } from '../real/harness.ts'
 import { expectExit, expectRecovered, grantRecovery, parseEvents } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
-import { expectNoRecordLost, expectPreviewOnly, expectRecovery, runDiagnose, runRecover, type TestLab, waitForHealthyLab, waitForWrites } from './test-lab.ts'
+import {
+  expectNoRecordLost,
+  expectPreviewOnly,
+  expectRecovery,
+  runDiagnose,
+  runRecover,
+  type TestLab,
+  waitForHealthyLab,
+  waitForWrites,
+} from './test-lab.ts'
 
 export const listAcceptLossFlags = async ({ clients }: TestLab): Promise<readonly string[]> =>
   (await clients.rows()).flatMap(({ topic, partition }) => ['--accept-loss', `${topic}:${partition}`])
 
 /** Runs with all ordinary grants and those for `effects`. */
-export const recoverBrokers = (lab: TestLab, effects: readonly string[], ...flags: readonly string[]): Promise<KdrResult> =>
+export const recoverBrokers = (
+  lab: TestLab,
+  effects: readonly string[],
+  ...flags: readonly string[]
+): Promise<KdrResult> =>
   runRecover(lab, 'multi-broker', ...grantRecovery(lab.name, ...effects), '--output', 'ndjson', ...flags)
 
 /** While a broker starts, kdr cannot tell its state yet. */
@@ -34,13 +47,19 @@ export const testMultiBrokerRecovery = (getLab: () => TestLab): void => {
       await createTestTopics(lab.clients, { __kdr_pairs: { assignments: PAIRS, minIsr: 1 } })
       await waitForHealthyLab(lab)
       await lab.injectFault('isr-apart')
-      expect(await waitForLostMajority(lab)).toMatchObject({ brokers: [2, 3], next: expect.arrayContaining(['recover', 'multi-broker']) })
+      expect(await waitForLostMajority(lab)).toMatchObject({
+        brokers: [2, 3],
+        next: expect.arrayContaining(['recover', 'multi-broker']),
+      })
       expect((await lab.clients.rows()).filter(({ leader }) => leader < 0).length).toBeGreaterThan(2)
       await expectPreviewOnly(lab, 'multi-broker')
 
       const events = await expectRecovery(lab, 'multi-broker')
-      const filterEvents = (type: string, step: string) => events.filter((event) => event.type === type && event['step'] === step)
-      expect(filterEvents('step.settled', 'plan-starts')[0]?.['detail']).toMatch(/1\. broker [23]: \d+ partitions wait for this broker.*2\. broker [23]: /)
+      const filterEvents = (type: string, step: string) =>
+        events.filter((event) => event.type === type && event['step'] === step)
+      expect(filterEvents('step.settled', 'plan-starts')[0]?.['detail']).toMatch(
+        /1\. broker [23]: \d+ partitions wait for this broker.*2\. broker [23]: /,
+      )
       expect(filterEvents('step.intent', 'start-broker')).toHaveLength(2)
       expect(filterEvents('step.intent', 'elect-unclean')).toEqual([])
       await waitForHealthyLab(lab)
@@ -54,13 +73,19 @@ export const testMultiBrokerRecovery = (getLab: () => TestLab): void => {
       const events = parseEvents(expectExit(await recoverBrokers(lab, []), [4, 6]))
       expect(events.at(-1)?.['why']).toMatch(/lose-data/)
       expect((await lab.snapshot())[lab.nodeName('broker', 3)] ?? 'removed').not.toContain('running')
-      expect((await lab.clients.rows()).filter(({ topic, leader }) => topic === '__kdr_orders' && leader >= 0)).toEqual([])
+      expect((await lab.clients.rows()).filter(({ topic, leader }) => topic === '__kdr_orders' && leader >= 0)).toEqual(
+        [],
+      )
     })
 
     it('recovers once the loss is accepted for every partition, and loses no more than that', async () => {
       const lab = getLab()
-      const events = expectRecovered(await recoverBrokers(lab, ['delete', 'lose-data'], ...(await listAcceptLossFlags(lab))))
-      const gates = events.filter(({ type }) => type === 'gate.asked').map(({ gate }) => gate as { effect: string; challenge: string })
+      const events = expectRecovered(
+        await recoverBrokers(lab, ['delete', 'lose-data'], ...(await listAcceptLossFlags(lab))),
+      )
+      const gates = events
+        .filter(({ type }) => type === 'gate.asked')
+        .map(({ gate }) => gate as { effect: string; challenge: string })
       const losses = gates.filter(({ effect }) => effect === 'lose-data').map(({ challenge }) => challenge)
       expect(losses.length).toBeGreaterThanOrEqual(9)
       expect(new Set(losses)).toEqual(new Set(['0']))

@@ -21,7 +21,10 @@ import {
 } from './test-lab.ts'
 
 interface QuorumOptions<Lab> {
-  /** Copies the data of the first ZooKeeper server, and returns the value of `--snapshot`. Without it, the restore is skipped. */
+  /**
+   * Copies the data of the first ZooKeeper server, and returns the value of `--snapshot`. Without it, the restore is
+   * skipped.
+   */
   readonly copyZooKeeperData?: (lab: Lab) => Promise<string>
   /** Formats the empty disk of a controller, where no image does that. */
   readonly formatController?: (lab: Lab) => Promise<void>
@@ -30,7 +33,8 @@ interface QuorumOptions<Lab> {
 const ZOOKEEPER_ONLY = 'needs ZooKeeper'
 const SHARED_DEPLOYMENT = 'later tests use the same Kubernetes deployment'
 
-const listStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] => ids.map((id) => `start-member[${lab.nodeName(getLabQuorumRole(lab), id)}]`)
+const listStartKeys = (lab: TestLab, ids: readonly number[]): readonly string[] =>
+  ids.map((id) => `start-member[${lab.nodeName(getLabQuorumRole(lab), id)}]`)
 
 /** Expects a recovery during which every broker keeps running and acknowledges records. */
 const expectQuorumRecovery = async (lab: TestLab): Promise<readonly NdjsonEvent[]> => {
@@ -58,7 +62,8 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
     expect(diagnosis.seconds).toBeLessThan(15)
   })
 
-  it('changes nothing in a dry run, or without grants', () => expectPreviewOnly(getLab(), 'zookeeper', { mayExec: true }))
+  it('changes nothing in a dry run, or without grants', () =>
+    expectPreviewOnly(getLab(), 'zookeeper', { mayExec: true }))
 
   it('starts one node after the other', async () => {
     const lab = getLab()
@@ -87,14 +92,19 @@ const testStoppedNodes = (getLab: () => TestLab): void => {
   })
 }
 
-const testEmptyDisks = <Lab extends TestLab>(getLab: () => Lab, { copyZooKeeperData, formatController }: QuorumOptions<Lab>): void => {
+const testEmptyDisks = <Lab extends TestLab>(
+  getLab: () => Lab,
+  { copyZooKeeperData, formatController }: QuorumOptions<Lab>,
+): void => {
   it('copies and starts the surviving ZooKeeper server before those with empty disks', async ({ skip }) => {
     const lab = getLab()
     skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
     await lab.injectFault('wipe-zookeeper-majority')
     await waitForWrites(lab, 20)
     const events = await expectQuorumRecovery(lab)
-    const order = events.filter(({ type }) => type === 'step.intent' || type === 'evidence.kept').map(({ key, file }) => String(key ?? file))
+    const order = events
+      .filter(({ type }) => type === 'step.intent' || type === 'evidence.kept')
+      .map(({ key, file }) => String(key ?? file))
     const copy = order.findIndex((entry) => entry.endsWith('.tar.gz'))
     expect(copy).toBeGreaterThanOrEqual(0)
     const isStart = (entry: string) => entry.startsWith('start-member')
@@ -102,7 +112,8 @@ const testEmptyDisks = <Lab extends TestLab>(getLab: () => Lab, { copyZooKeeperD
     // On Kubernetes, kdr copies the data from the survivor's running pod.
     expect(order.slice(0, copy).filter(isStart)).toEqual(listStartKeys(lab, lab.platform === 'kubernetes' ? [1] : []))
     const runs = path.join(lab.sandbox.home, 'kdr', 'runs')
-    const archive = readdirSync(runs, { recursive: true, encoding: 'utf8' }).find((file) => file.endsWith('.tar.gz')) ?? ''
+    const archive =
+      readdirSync(runs, { recursive: true, encoding: 'utf8' }).find((file) => file.endsWith('.tar.gz')) ?? ''
     expect(readFileSync(path.join(runs, archive)).subarray(0, 2).toString('hex')).toBe('1f8b')
   })
 
@@ -114,25 +125,30 @@ const testEmptyDisks = <Lab extends TestLab>(getLab: () => Lab, { copyZooKeeperD
     expect(listIntentKeys(await expectQuorumRecovery(lab))).toEqual([...listStartKeys(lab, [3]), 'canary'])
   })
 
-  it.skipIf(copyZooKeeperData === undefined)('restores ZooKeeper from a copy while the brokers are stopped', async ({ skip }) => {
-    const lab = getLab()
-    skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
-    const flags = ['--snapshot', (await copyZooKeeperData?.(lab)) ?? '']
-    await lab.injectFault('lose-zookeeper')
-    await waitForWrites(lab, 20)
-    await expectPreviewOnly(lab, 'zookeeper', { flags })
-    const events = await expectRecovery(lab, 'zookeeper', ...flags)
-    expect(events.filter(({ type }) => type === 'evidence.kept').map(({ file }) => file)).toContain('evidence/log-ends.tsv')
-    expect(listIntentKeys(events)).toEqual([
-      ...NODE_IDS.map((id) => `stop-broker[${id}]`),
-      'place-snapshot',
-      ...listStartKeys(lab, NODE_IDS),
-      ...NODE_IDS.map(() => expect.stringMatching(/^start-stopped-broker\[\d\]$/)),
-      'canary',
-    ])
-    await waitForFullIsr(lab)
-    await waitForWrites(lab, 20, 60_000)
-  })
+  it.skipIf(copyZooKeeperData === undefined)(
+    'restores ZooKeeper from a copy while the brokers are stopped',
+    async ({ skip }) => {
+      const lab = getLab()
+      skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
+      const flags = ['--snapshot', (await copyZooKeeperData?.(lab)) ?? '']
+      await lab.injectFault('lose-zookeeper')
+      await waitForWrites(lab, 20)
+      await expectPreviewOnly(lab, 'zookeeper', { flags })
+      const events = await expectRecovery(lab, 'zookeeper', ...flags)
+      expect(events.filter(({ type }) => type === 'evidence.kept').map(({ file }) => file)).toContain(
+        'evidence/log-ends.tsv',
+      )
+      expect(listIntentKeys(events)).toEqual([
+        ...NODE_IDS.map((id) => `stop-broker[${id}]`),
+        'place-snapshot',
+        ...listStartKeys(lab, NODE_IDS),
+        ...NODE_IDS.map(() => expect.stringMatching(/^start-stopped-broker\[\d\]$/)),
+        'canary',
+      ])
+      await waitForFullIsr(lab)
+      await waitForWrites(lab, 20, 60_000)
+    },
+  )
 }
 
 const testLostMetadata = (getLab: () => TestLab): void => {
@@ -149,8 +165,12 @@ const testLostMetadata = (getLab: () => TestLab): void => {
     skip(lab.mode !== 'zookeeper', ZOOKEEPER_ONLY)
     skip(lab.platform === 'kubernetes', SHARED_DEPLOYMENT)
     for (const id of NODE_IDS) await lab.startNode('zookeeper', id)
-    await waitUntil('the empty ensemble serves', () => lab.clients.ports.coordination?.get('/zookeeper', newDeadline(5000)))
-    await waitUntil('kdr sees the empty ensemble', async () => JSON.stringify(await runDiagnose(lab)).includes('no cluster.id'))
+    await waitUntil('the empty ensemble serves', () =>
+      lab.clients.ports.coordination?.get('/zookeeper', newDeadline(5000)),
+    )
+    await waitUntil('kdr sees the empty ensemble', async () =>
+      JSON.stringify(await runDiagnose(lab)).includes('no cluster.id'),
+    )
     expect(await expectRefusal(lab, 'zookeeper')).toContain('no cluster.id')
     expect(await runDiagnose(lab)).toMatchObject({ verdict: 'zookeeper', next: [] })
   })

@@ -1,5 +1,5 @@
-// The Schema Registry recovery on any platform, with two instances: they are down, their topic is lost, or Kafka below them fails.
-// Every diagnosis must take less than 10 s.
+// The Schema Registry recovery on any platform, with two instances: they are down, their topic is lost, or Kafka below
+// them fails. Every diagnosis must take less than 10 s.
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
@@ -11,7 +11,15 @@ import { readSchemaVersions } from '../../src/survey/schema-registry.ts'
 import { formatSchemaVersions } from '../helpers/sample-schemas.ts'
 import { expectExit, listIntentKeys } from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
-import { expectNoRecordLost, expectPreviewOnly, expectRecovery, expectRefusal, runDiagnose, type TestLab, waitForHealthyLab } from './test-lab.ts'
+import {
+  expectNoRecordLost,
+  expectPreviewOnly,
+  expectRecovery,
+  expectRefusal,
+  runDiagnose,
+  type TestLab,
+  waitForHealthyLab,
+} from './test-lab.ts'
 
 export interface RegistryTestLab extends TestLab {
   /** What the registry holds, as `formatSchemaVersions` prints it. */
@@ -33,15 +41,21 @@ export type RegistryScope = 'essentials' | 'everything'
 export const IMPORT_STEPS = ['enter-import', 'import-schemas', 'leave-import']
 const CANARY_SUBJECT = '__kdr_canary_test'
 
-export const openRegistryClient = ({ clients }: TestLab) => openSchemaRegistry({ dial: clients.platform.dial, ca: null, auth: null, timeout: 20_000 })
+export const openRegistryClient = ({ clients }: TestLab) =>
+  openSchemaRegistry({ dial: clients.platform.dial, ca: null, auth: null, timeout: 20_000 })
 
 /** The suite exports both manifests in its first test. Only the full one has the records of the topic. */
-export const getSchemasFile = ({ sandbox }: TestLab, kind: 'full' | 'plain' | 'other'): string => path.join(sandbox.home, `schemas-${kind}.json`)
+export const getSchemasFile = ({ sandbox }: TestLab, kind: 'full' | 'plain' | 'other'): string =>
+  path.join(sandbox.home, `schemas-${kind}.json`)
 
 const readSchemasFile = (file: string) => JSON.parse(readFileSync(file, 'utf8')) as SchemaManifest
 
 export const readInstanceVersions = (lab: RegistryTestLab): Promise<readonly (readonly string[])[]> =>
-  Promise.all(lab.listUrls().map(async (url) => formatSchemaVersions(await readSchemaVersions(openRegistryClient(lab), url, newDeadline()))))
+  Promise.all(
+    lab
+      .listUrls()
+      .map(async (url) => formatSchemaVersions(await readSchemaVersions(openRegistryClient(lab), url, newDeadline()))),
+  )
 
 export const waitForVersions = (lab: RegistryTestLab, expected: readonly string[]): Promise<true> =>
   waitUntil('every instance serves the versions', async () => {
@@ -83,7 +97,11 @@ export const loseSchemas = async (lab: RegistryTestLab): Promise<void> => {
 
 /** Waits until kdr names these scenarios in this order, then times one more diagnosis and returns it. */
 export const waitForScenarios = async (lab: TestLab, ...scenarios: readonly string[]): Promise<unknown> => {
-  await waitUntil(`kdr diagnoses ${scenarios.join()}`, async () => (await runDiagnose(lab)).compound.join() === scenarios.join(), 120_000)
+  await waitUntil(
+    `kdr diagnoses ${scenarios.join()}`,
+    async () => (await runDiagnose(lab)).compound.join() === scenarios.join(),
+    120_000,
+  )
   const diagnosis = await runDiagnose(lab)
   expect(diagnosis.seconds).toBeLessThan(10)
   return diagnosis
@@ -91,16 +109,25 @@ export const waitForScenarios = async (lab: TestLab, ...scenarios: readonly stri
 
 /** Expects these scenarios, and the advice to recover the first one. */
 export const expectDiagnosis = async (lab: TestLab, first: string, ...later: readonly string[]): Promise<void> =>
-  expect(await waitForScenarios(lab, first, ...later)).toMatchObject({ verdict: first, next: expect.arrayContaining(['recover', first]) })
+  expect(await waitForScenarios(lab, first, ...later)).toMatchObject({
+    verdict: first,
+    next: expect.arrayContaining(['recover', first]),
+  })
 
 /** Returns the keys of the run's actions. */
-export const expectRegistryRecovery = async (lab: RegistryTestLab, ...flags: readonly string[]): Promise<readonly string[]> => {
+export const expectRegistryRecovery = async (
+  lab: RegistryTestLab,
+  ...flags: readonly string[]
+): Promise<readonly string[]> => {
   const events = await expectRecovery(lab, 'schema-registry', ...flags)
   await expectAllVersions(lab)
   return listIntentKeys(events)
 }
 
-/** Reads a schema from one instance in a loop. The returned function stops it, and counts the answered and the failed reads. */
+/**
+ * Reads a schema from one instance in a loop. The returned function stops it, and counts the answered and the failed
+ * reads.
+ */
 const startReadLoop = (lab: RegistryTestLab, url: string) => {
   const registry = openRegistryClient(lab)
   const id = Number(lab.versions[0]?.split(' ')[2])
@@ -118,7 +145,8 @@ const startReadLoop = (lab: RegistryTestLab, url: string) => {
   }
 }
 
-const exportSchemas = (lab: TestLab, file: string) => lab.sandbox.kdr(['schemas', 'export', file, ...lab.flags, '--output', 'json'])
+const exportSchemas = (lab: TestLab, file: string) =>
+  lab.sandbox.kdr(['schemas', 'export', file, ...lab.flags, '--output', 'json'])
 
 const testExport = (getLab: () => RegistryTestLab): void => {
   it('has nothing to recover while it is healthy, and is exported to a private file', async () => {
@@ -128,7 +156,13 @@ const testExport = (getLab: () => RegistryTestLab): void => {
     expect(await expectRefusal(lab, 'schema-registry')).toContain('nothing to recover')
     const file = getSchemasFile(lab, 'full')
     const { out } = expectExit(await exportSchemas(lab, file), 0)
-    expect(JSON.parse(out)).toMatchObject({ schema: 'kdr/schemas-export/1', file, versions: lab.versions.length, complete: true, missing: [] })
+    expect(JSON.parse(out)).toMatchObject({
+      schema: 'kdr/schemas-export/1',
+      file,
+      versions: lab.versions.length,
+      complete: true,
+      missing: [],
+    })
     expect(statSync(file).mode & 0o777).toBe(0o600)
     const manifest = readSchemasFile(file)
     expect(formatSchemaVersions(manifest.versions)).toEqual(lab.versions)
@@ -167,7 +201,9 @@ const testStoppedInstances = (getLab: () => RegistryTestLab): void => {
     const file = path.join(lab.sandbox.home, 'schemas-incomplete.json')
     expectExit(await exportSchemas(lab, file), 20)
     expect(readSchemasFile(file).missing.length).toBeGreaterThan(0)
-    const restarts = listIntentKeys(await expectRecovery(lab, 'schema-registry')).filter((key) => key.startsWith('restart'))
+    const restarts = listIntentKeys(await expectRecovery(lab, 'schema-registry')).filter((key) =>
+      key.startsWith('restart'),
+    )
     expect(restarts).toEqual(lab.workloads.map((workload) => `restart-registry[${workload}]`))
     expect(lab.listUrls()).toHaveLength(lab.workloads.length)
     await expectAllVersions(lab)
@@ -179,7 +215,10 @@ const testLostTopic = (getLab: () => RegistryTestLab): void => {
     const lab = getLab()
     const manifest = readSchemasFile(getSchemasFile(lab, 'plain'))
     const extra = { ...manifest.versions[0], subject: 'unheard-of', id: 130, references: [] }
-    writeFileSync(getSchemasFile(lab, 'other'), JSON.stringify({ ...manifest, versions: [...manifest.versions, extra] }))
+    writeFileSync(
+      getSchemasFile(lab, 'other'),
+      JSON.stringify({ ...manifest, versions: [...manifest.versions, extra] }),
+    )
     expect(await expectRefusal(lab, 'schema-registry', '--schemas', getSchemasFile(lab, 'other'))).toContain('42205')
   })
 
@@ -188,14 +227,21 @@ const testLostTopic = (getLab: () => RegistryTestLab): void => {
     await loseSchemas(lab)
     const [first, second] = lab.workloads
     // kdr cannot keep pods stopped while it replays the records, so on Kubernetes it imports the versions.
-    const steps = lab.platform === 'kubernetes' ? IMPORT_STEPS : [`stop-registry[${first}]`, 'replay-schemas', `start-registry[${second}]`]
-    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'full'))).toEqual(expect.arrayContaining(steps))
+    const steps =
+      lab.platform === 'kubernetes'
+        ? IMPORT_STEPS
+        : [`stop-registry[${first}]`, 'replay-schemas', `start-registry[${second}]`]
+    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'full'))).toEqual(
+      expect.arrayContaining(steps),
+    )
   })
 
   it('imports the old ids and versions from a manifest without records', async () => {
     const lab = getLab()
     await loseSchemas(lab)
-    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'plain'))).toEqual(expect.arrayContaining(IMPORT_STEPS))
+    expect(await expectRegistryRecovery(lab, '--schemas', getSchemasFile(lab, 'plain'))).toEqual(
+      expect.arrayContaining(IMPORT_STEPS),
+    )
   })
 }
 
@@ -205,7 +251,9 @@ const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
     const staysDown = lab.platform !== 'kubernetes'
     await lab.injectFault('schemas-leaderless')
     if (staysDown) await lab.injectFault('kill-registry')
-    await waitUntil('_schemas has no leader', async () => (await lab.clients.rows()).some(({ topic, leader }) => topic === '_schemas' && leader < 0))
+    await waitUntil('_schemas has no leader', async () =>
+      (await lab.clients.rows()).some(({ topic, leader }) => topic === '_schemas' && leader < 0),
+    )
     await expectDiagnosis(lab, 'single-broker', 'schema-registry')
     expect(await expectRefusal(lab, 'schema-registry')).toContain('kdr recover single-broker')
     await expectRecovery(lab, 'single-broker')
@@ -227,7 +275,11 @@ const testKafkaFailures = (getLab: () => RegistryTestLab): void => {
 }
 
 /** `testPlatform` adds the tests of one platform, which run while the ledger still writes. */
-export const testRegistryRecovery = (getLab: () => RegistryTestLab, scope: RegistryScope, testPlatform?: () => void): void => {
+export const testRegistryRecovery = (
+  getLab: () => RegistryTestLab,
+  scope: RegistryScope,
+  testPlatform?: () => void,
+): void => {
   describe('Schema Registry', { timeout: 900_000 }, () => {
     testExport(getLab)
     testStoppedInstances(getLab)

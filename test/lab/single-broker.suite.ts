@@ -48,7 +48,9 @@ const testStoppedBroker = (getLab: () => TestLab): void => {
     ['half the grants', ['--non-interactive', '--allow', 'restart'], {}],
   ])('names the missing flags and touches nothing without approval (%s): exit 4', async (_, flags, env) => {
     const lab = getLab()
-    const result = await expectUntouched(lab, () => lab.sandbox.kdr(['recover', 'single-broker', ...lab.flags, ...flags], { env, input: 'y\ny\ny\n' }))
+    const result = await expectUntouched(lab, () =>
+      lab.sandbox.kdr(['recover', 'single-broker', ...lab.flags, ...flags], { env, input: 'y\ny\ny\n' }),
+    )
     expect(flattenOutput(expectExit(result, 4))).toContain('--allow')
   })
 
@@ -57,7 +59,9 @@ const testStoppedBroker = (getLab: () => TestLab): void => {
     const node = lab.nodeName('broker', 3)
     const junit = path.join(lab.sandbox.home, 'junit.xml')
     const before = await lab.snapshot()
-    const { result: events, changes } = await lab.recordChanges(() => expectRecovery(lab, 'single-broker', '--junit', junit))
+    const { result: events, changes } = await lab.recordChanges(() =>
+      expectRecovery(lab, 'single-broker', '--junit', junit),
+    )
     expect(events.at(-1)).toMatchObject({ rtoSeconds: expect.any(Number) })
     // This shows that the event log, which was empty in the dry run, does record changes.
     if (lab.platform === 'docker') expect(changes).toContain('container start')
@@ -70,7 +74,10 @@ const testStoppedBroker = (getLab: () => TestLab): void => {
   })
 }
 
-export const testSingleBrokerRecovery = (getLab: () => TestLab, { minRecords, testPlatform }: SingleBrokerOptions): void => {
+export const testSingleBrokerRecovery = (
+  getLab: () => TestLab,
+  { minRecords, testPlatform }: SingleBrokerOptions,
+): void => {
   describe('single broker', () => {
     testStoppedBroker(getLab)
     testPlatform()

@@ -6,7 +6,14 @@ import { type DrillLedger, openLedger } from '../../src/drill/ledger.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { poll } from '../../src/ports/retry.ts'
 import { areAllInSync, type KdrResult, type KdrSandbox, type LabClients } from '../real/harness.ts'
-import { expectExit, expectFullPreview, expectRecovered, flattenOutput, grantRecovery, type NdjsonEvent } from '../real/kdr-run.ts'
+import {
+  expectExit,
+  expectFullPreview,
+  expectRecovered,
+  flattenOutput,
+  grantRecovery,
+  type NdjsonEvent,
+} from '../real/kdr-run.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 export type LabNodeRole = 'broker' | 'zookeeper' | 'controller'
@@ -29,7 +36,10 @@ export interface TestLab {
   /** Takes node 3 of this role down, so that the platform does not restart it. */
   stopLastNode(role: LabNodeRole): Promise<void>
   startNode(role: LabNodeRole, id: number): Promise<void>
-  /** Every node by name, and the volumes. A value changes with each start of its node, and has the word `running` while the node runs. */
+  /**
+   * Every node by name, and the volumes. A value changes with each start of its node, and has the word `running` while
+   * the node runs.
+   */
   snapshot(): Promise<Readonly<Record<string, string>>>
   /** The changes that the platform logged while `work` ran. Processes have no such log. */
   recordChanges<T>(work: () => Promise<T>): Promise<{ readonly result: T; readonly changes: readonly string[] }>
@@ -48,11 +58,17 @@ export const useLab = <Lab extends TestLab>(open: () => Promise<Lab>): (() => La
   return () => lab
 }
 
-export const openTestLedger = ({ ports, kafka }: LabClients, brokers: readonly number[] = NODE_IDS): Promise<DrillLedger> =>
-  openLedger({ clock: ports.clock, kafka, probe: kafka }, brokers, newDeadline())
+export const openTestLedger = (
+  { ports, kafka }: LabClients,
+  brokers: readonly number[] = NODE_IDS,
+): Promise<DrillLedger> => openLedger({ clock: ports.clock, kafka, probe: kafka }, brokers, newDeadline())
 
 /** Faults through `kdr lab break`, for the labs that `kdr lab up` starts. */
-export const createLabFaults = (sandbox: KdrSandbox, name: string, nodeName: TestLab['nodeName']): Pick<TestLab, 'injectFault' | 'stopLastNode'> => {
+export const createLabFaults = (
+  sandbox: KdrSandbox,
+  name: string,
+  nodeName: TestLab['nodeName'],
+): Pick<TestLab, 'injectFault' | 'stopLastNode'> => {
   const injectFault: TestLab['injectFault'] = async (fault, broker) => {
     const target = broker === undefined ? [] : ['--broker', `${broker}`]
     const result = await sandbox.kdr(['lab', 'break', fault, '--name', name, ...target, '--output', 'json'])
@@ -62,11 +78,13 @@ export const createLabFaults = (sandbox: KdrSandbox, name: string, nodeName: Tes
   }
   return {
     injectFault,
-    stopLastNode: async (role) => expect(await injectFault(`kill-${role}`, role === 'broker' ? 3 : undefined)).toEqual([nodeName(role, 3)]),
+    stopLastNode: async (role) =>
+      expect(await injectFault(`kill-${role}`, role === 'broker' ? 3 : undefined)).toEqual([nodeName(role, 3)]),
   }
 }
 
-export const getLabQuorumRole = ({ mode }: Pick<TestLab, 'mode'>): 'zookeeper' | 'controller' => (mode === 'zookeeper' ? 'zookeeper' : 'controller')
+export const getLabQuorumRole = ({ mode }: Pick<TestLab, 'mode'>): 'zookeeper' | 'controller' =>
+  mode === 'zookeeper' ? 'zookeeper' : 'controller'
 
 export const stopQuorum = (lab: Pick<TestLab, 'mode' | 'injectFault'>): Promise<readonly string[]> =>
   lab.injectFault(lab.mode === 'zookeeper' ? 'stop-zookeeper' : 'stop-controllers')
@@ -78,9 +96,14 @@ interface TimedDiagnosis {
   readonly seconds: number
 }
 
-/** A survey through port-forwards may time out on a busy machine. There it gets three attempts, as kdr itself advises. */
-const retryOnKubernetes = <T>({ platform }: TestLab, run: () => Promise<T>, isUnknown: (result: T) => boolean): Promise<T> =>
-  platform === 'kubernetes' ? retryUnknownSurvey(run, isUnknown) : run()
+/**
+ * A survey through port-forwards may time out on a busy machine. There it gets three attempts, as kdr itself advises.
+ */
+const retryOnKubernetes = <T>(
+  { platform }: TestLab,
+  run: () => Promise<T>,
+  isUnknown: (result: T) => boolean,
+): Promise<T> => (platform === 'kubernetes' ? retryUnknownSurvey(run, isUnknown) : run())
 
 export const retryUnknownSurvey = <T>(run: () => Promise<T>, isUnknown: (result: T) => boolean): Promise<T> =>
   poll(systemClock, run, { until: (result) => !isUnknown(result), every: 0, attempts: 3 })
@@ -126,10 +149,16 @@ export const expectUntouched = async <T>(lab: TestLab, work: () => Promise<T>): 
 
 /** Expects that a recovery with all grants is refused (exit 5) and touches nothing. Returns its output on one line. */
 export const expectRefusal = (lab: TestLab, scenario: string, ...flags: readonly string[]): Promise<string> =>
-  expectUntouched(lab, async () => flattenOutput(expectExit(await runRecover(lab, scenario, ...grantRecovery(lab.name), ...flags), 5)))
+  expectUntouched(lab, async () =>
+    flattenOutput(expectExit(await runRecover(lab, scenario, ...grantRecovery(lab.name), ...flags), 5)),
+  )
 
 /** Recovers unattended, and expects that no record is lost. Returns the events. */
-export const expectRecovery = async (lab: TestLab, scenario: string, ...flags: readonly string[]): Promise<readonly NdjsonEvent[]> =>
+export const expectRecovery = async (
+  lab: TestLab,
+  scenario: string,
+  ...flags: readonly string[]
+): Promise<readonly NdjsonEvent[]> =>
   expectRecovered(await runRecover(lab, scenario, ...grantRecovery(lab.name), '--output', 'ndjson', ...flags))
 
 interface PreviewOptions {
@@ -138,11 +167,20 @@ interface PreviewOptions {
   readonly mayExec?: boolean
 }
 
-/** Expects that a dry run reaches the last step, that a run without grants exits with 4, and that neither changes anything. Returns the dry run's events. */
-export const expectPreviewOnly = (lab: TestLab, scenario: string, { flags = [], mayExec = false }: PreviewOptions = {}): Promise<readonly NdjsonEvent[]> =>
+/**
+ * Expects that a dry run reaches the last step, that a run without grants exits with 4, and that neither changes
+ * anything. Returns the dry run's events.
+ */
+export const expectPreviewOnly = (
+  lab: TestLab,
+  scenario: string,
+  { flags = [], mayExec = false }: PreviewOptions = {},
+): Promise<readonly NdjsonEvent[]> =>
   expectUntouched(lab, async () => {
     const isChange = (change: string) => !(mayExec && change.endsWith('/exec'))
-    const preview = await lab.recordChanges(() => runRecover(lab, scenario, ...flags, '--dry-run', '--output', 'ndjson'))
+    const preview = await lab.recordChanges(() =>
+      runRecover(lab, scenario, ...flags, '--dry-run', '--output', 'ndjson'),
+    )
     const events = expectFullPreview(preview.result)
     expect(preview.changes.filter(isChange)).toEqual([])
     const refusal = await lab.recordChanges(() => runRecover(lab, scenario, ...flags, '--non-interactive'))

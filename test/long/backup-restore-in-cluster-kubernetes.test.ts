@@ -1,10 +1,17 @@
-// Four pods back up gigabytes into a bucket, and four load them into another cluster. One of them is killed half-way each time; Kubernetes replaces it, and
-// no record is lost or doubled.
+// Four pods back up gigabytes into a bucket, and four load them into another cluster. One of them is killed half-way
+// each time; Kubernetes replaces it, and no record is lost or doubled.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { openKafka } from '../../src/adapters/kafka/open-kafka.ts'
 import { openKubernetes } from '../../src/adapters/kubernetes/open-kubernetes.ts'
 import { type LabBucket, openLabBucket } from '../kubernetes/bucket.ts'
-import { deployKafka, type KafkaDeployment, KUBECONFIG, kubectl, openKafkaDeployment, runOnMachine } from '../kubernetes/harness.ts'
+import {
+  deployKafka,
+  type KafkaDeployment,
+  KUBECONFIG,
+  kubectl,
+  openKafkaDeployment,
+  runOnMachine,
+} from '../kubernetes/harness.ts'
 import { applyYaml, openAdminClient } from '../kubernetes/service-accounts.ts'
 import { expectExit, RESTORE_GRANTS } from '../real/kdr-run.ts'
 import { openTestProducer } from '../real/test-producer.ts'
@@ -17,7 +24,10 @@ const IN_CLUSTER_FLAGS = ['--in-cluster', '--workers', '4', '--image', 'kdr.loca
 let deployment: KafkaDeployment
 let bucket: LabBucket
 
-/** With records of 1,000 bytes, by Kafka's own tool beside the broker: through the API server it would take half an hour. */
+/**
+ * With records of 1,000 bytes, by Kafka's own tool beside the broker: through the API server it would take half an
+ * hour.
+ */
 const fillTopic = (topic: string, records: number): void => {
   const settings = ['bootstrap.servers=localhost:9092', 'acks=all', 'linger.ms=20', 'batch.size=262144']
   const tool = ['java', '-Xmx128M', '-cp', '/usr/share/java/kafka/*', 'org.apache.kafka.tools.ProducerPerformance']
@@ -37,7 +47,10 @@ beforeAll(async () => {
   }
   for (const each of [namespace, TARGET_NAMESPACE]) {
     const all = openAdminClient(each)
-    await applyYaml(all, (await sandbox.kdr(['readiness', 'install', 'workers', ...bucket.clusterOf(each)], bucket.run)).out)
+    await applyYaml(
+      all,
+      (await sandbox.kdr(['readiness', 'install', 'workers', ...bucket.clusterOf(each)], bucket.run)).out,
+    )
     all.close()
   }
 }, 7_200_000)
@@ -49,12 +62,28 @@ afterAll(async () => {
 
 /** First and next offset of each topic: a lost or doubled record would change them. */
 const readOffsetRanges = async (namespace: string): Promise<readonly string[]> => {
-  const platform = openKubernetes({ cluster: namespace, kubeconfig: KUBECONFIG, context: null, namespace, selectors: {}, env: process.env })
+  const platform = openKubernetes({
+    cluster: namespace,
+    kubeconfig: KUBECONFIG,
+    context: null,
+    namespace,
+    selectors: {},
+    env: process.env,
+  })
   const bootstrap = [`kafka-0.kafka-headless.${namespace}.svc.cluster.local:9092`]
-  const kafka = openKafka({ bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial: platform.dial, requestTimeout: 20_000 })
+  const kafka = openKafka({
+    bootstrap,
+    clientId: 'kdr-test',
+    tls: null,
+    sasl: null,
+    dial: platform.dial,
+    requestTimeout: 20_000,
+  })
   try {
     const partitions = TOPICS.map((topic) => ({ topic, partition: 0 }))
-    const asked = (['log-start', 'high-watermark'] as const).map((ask) => kafka.offsets({ ask }, partitions, AbortSignal.timeout(60_000)))
+    const asked = (['log-start', 'high-watermark'] as const).map((ask) =>
+      kafka.offsets({ ask }, partitions, AbortSignal.timeout(60_000)),
+    )
     return (await Promise.all(asked)).flat().map(({ offset }) => String(offset.known ? offset.value : offset.why))
   } finally {
     await kafka.close()
@@ -71,19 +100,28 @@ const killWorker = (namespace: string): void => {
 }
 
 /** Runs kdr, and kills a worker at the first output that shows records under way. Returns the result. */
-const runWithKilledWorker = async (namespace: string, args: readonly string[], underWay: RegExp): Promise<Readonly<Record<string, unknown>>> => {
+const runWithKilledWorker = async (
+  namespace: string,
+  args: readonly string[],
+  underWay: RegExp,
+): Promise<Readonly<Record<string, unknown>>> => {
   let killed = false
-  const result = await deployment.sandbox.kdr([...args, ...bucket.clusterOf(namespace), ...IN_CLUSTER_FLAGS, '--output', 'ndjson'], {
-    ...bucket.run,
-    started: (child) =>
-      child.stdout?.on('data', (text) => {
-        if (killed || !underWay.test(String(text))) return
-        killed = true
-        killWorker(namespace)
-      }),
-  })
+  const result = await deployment.sandbox.kdr(
+    [...args, ...bucket.clusterOf(namespace), ...IN_CLUSTER_FLAGS, '--output', 'ndjson'],
+    {
+      ...bucket.run,
+      started: (child) =>
+        child.stdout?.on('data', (text) => {
+          if (killed || !underWay.test(String(text))) return
+          killed = true
+          killWorker(namespace)
+        }),
+    },
+  )
   expectExit(result, 0)
-  expect(result.out + result.err).toMatch(/worker 2 ended before its work was done \(.*137\); Kubernetes starts it again/)
+  expect(result.out + result.err).toMatch(
+    /worker 2 ended before its work was done \(.*137\); Kubernetes starts it again/,
+  )
   return JSON.parse(result.out.trim().split('\n').at(-1) ?? '')
 }
 
@@ -92,7 +130,17 @@ it('has every record once, although a worker is killed half-way', async () => {
   const backup = await runWithKilledWorker(namespace, ['backup', 'create', '--topic', 'bulk-*'], /"backup.progress"/)
   expect(backup).toMatchObject({ status: 'complete', gaps: [] })
   console.log(`${backup['bytes']} bytes in ${backup['seconds']} s by four workers, one of them killed`)
-  const verify = ['backup', 'verify', 'latest', '--level', 'record', ...bucket.clusterOf(namespace), ...IN_CLUSTER_FLAGS, '--output', 'json']
+  const verify = [
+    'backup',
+    'verify',
+    'latest',
+    '--level',
+    'record',
+    ...bucket.clusterOf(namespace),
+    ...IN_CLUSTER_FLAGS,
+    '--output',
+    'json',
+  ]
   const verified = await sandbox.kdr(verify, bucket.run)
   expectExit(verified, 0)
   expect(JSON.parse(verified.out)).toMatchObject({ outcome: 'intact', records: backup['records'] })

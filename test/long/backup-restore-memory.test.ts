@@ -30,7 +30,9 @@ describe.runIf(process.platform === 'linux')('memory', () => {
         }
       }, 50)
     }
-    const result = await backups.backup([...args, '--cluster', name, '--store', backups.store, '--output', 'json'], { started })
+    const result = await backups.backup([...args, '--cluster', name, '--store', backups.store, '--output', 'json'], {
+      started,
+    })
     clearInterval(timer)
     expectExit(result, 0)
     return most
@@ -44,7 +46,9 @@ describe.runIf(process.platform === 'linux')('memory', () => {
     const topic = `load-${codec}-${size}`
     await backups.corpus.run('load', bootstrap, topic, codec, '6', String(size * GB), '1024')
     expect(await peak(['create', '--topic', topic])).toBeLessThan(MAX_MEMORY_MIB)
-    expect(await peak(['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(MAX_MEMORY_MIB)
+    expect(await peak(['restore', 'latest', 'all', '--topic-prefix', 'again-', ...RESTORE_GRANTS])).toBeLessThan(
+      MAX_MEMORY_MIB,
+    )
     await backups.corpus.run('drop', bootstrap, topic)
     await backups.corpus.run('drop', bootstrap, `again-${topic}`)
   })

@@ -1,4 +1,5 @@
-// Backups and restores with SASL, with and without TLS, across re-authentications; and fetching from a follower in the same rack.
+// Backups and restores with SASL, with and without TLS, across re-authentications; and fetching from a follower in the
+// same rack.
 import { execFileSync, spawnSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -37,13 +38,47 @@ const soon = (length = 30_000) => AbortSignal.timeout(length)
 
 /** An authority, a certificate that it signed, and an authority that did not. */
 const createCertificates = (): void => {
-  const openssl = (...args: readonly string[]): void => void execFileSync('openssl', args, { cwd: folder, stdio: 'pipe' })
+  const openssl = (...args: readonly string[]): void =>
+    void execFileSync('openssl', args, { cwd: folder, stdio: 'pipe' })
   for (const name of ['ca', 'other'])
-    openssl('req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', '-subj', `/CN=${name}`, '-keyout', `${name}.key`, '-out', `${name}.pem`)
+    openssl(
+      'req',
+      '-x509',
+      '-newkey',
+      'rsa:2048',
+      '-nodes',
+      '-days',
+      '2',
+      '-subj',
+      `/CN=${name}`,
+      '-keyout',
+      `${name}.key`,
+      '-out',
+      `${name}.pem`,
+    )
   writeFileSync(path.join(folder, 'san'), 'subjectAltName=IP:127.0.0.1\n')
   openssl('req', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=kafka', '-keyout', 'broker.key', '-out', 'broker.csr')
-  openssl('x509', '-req', '-in', 'broker.csr', '-CA', 'ca.pem', '-CAkey', 'ca.key', '-CAcreateserial', '-days', '2', '-extfile', 'san', '-out', 'broker.crt')
-  writeFileSync(path.join(folder, 'broker.pem'), ['broker.key', 'broker.crt'].map((file) => readFileSync(path.join(folder, file), 'utf8')).join(''))
+  openssl(
+    'x509',
+    '-req',
+    '-in',
+    'broker.csr',
+    '-CA',
+    'ca.pem',
+    '-CAkey',
+    'ca.key',
+    '-CAcreateserial',
+    '-days',
+    '2',
+    '-extfile',
+    'san',
+    '-out',
+    'broker.crt',
+  )
+  writeFileSync(
+    path.join(folder, 'broker.pem'),
+    ['broker.key', 'broker.crt'].map((file) => readFileSync(path.join(folder, file), 'utf8')).join(''),
+  )
 }
 
 const secureBroker = (file: string, id: number, tls: number, open: number): void => {
@@ -55,7 +90,9 @@ const secureBroker = (file: string, id: number, tls: number, open: number): void
   const plain = `org.apache.kafka.common.security.plain.PlainLoginModule required user_kdr="${PASSWORD}";`
   const scram = 'org.apache.kafka.common.security.scram.ScramLoginModule required;'
   const logins = ['sasl_ssl', 'sasl_plaintext'].flatMap((listener) =>
-    Object.entries({ plain, 'scram-sha-256': scram, 'scram-sha-512': scram }).map(([how, jaas]) => `listener.name.${listener}.${how}.sasl.jaas.config=${jaas}`),
+    Object.entries({ plain, 'scram-sha-256': scram, 'scram-sha-512': scram }).map(
+      ([how, jaas]) => `listener.name.${listener}.${how}.sasl.jaas.config=${jaas}`,
+    ),
   )
   appendFileSync(
     file,
@@ -78,8 +115,11 @@ const secureAll = async (tls: readonly number[], open: readonly number[]): Promi
   const uids = await lab.clients.uids()
   const { nodes } = readProcessState(path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json'))
   const names = BROKERS.map((id) => `kafka${id}`)
-  await Promise.all(names.map((name) => platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, soon(60_000))))
-  for (const [at, id] of BROKERS.entries()) secureBroker(nodes.find(({ name }) => name === names[at])?.file ?? '', id, tls[at] ?? 0, open[at] ?? 0)
+  await Promise.all(
+    names.map((name) => platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, soon(60_000))),
+  )
+  for (const [at, id] of BROKERS.entries())
+    secureBroker(nodes.find(({ name }) => name === names[at])?.file ?? '', id, tls[at] ?? 0, open[at] ?? 0)
   await Promise.all(names.map((name) => platform.start({ name, uid: null }, soon(120_000))))
   await waitUntil('three brokers answer', async () => (await lab.clients.kafka.topics([], soon())).brokers.length === 3)
   await waitUntil('all are in sync', async () => (await lab.clients.rows()).every(({ isr }) => isr.length === 3))
@@ -90,7 +130,17 @@ const createScramUser = (): void => {
   const { tools } = readProcessState(path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json'))
   for (const how of ['SCRAM-SHA-256', 'SCRAM-SHA-512']) {
     const secret = `${how}=[iterations=4096,password=${PASSWORD}]`
-    const args = ['--bootstrap-server', lab.clients.endpoints[0] ?? '', '--alter', '--entity-type', 'users', '--entity-name', 'kdr', '--add-config', secret]
+    const args = [
+      '--bootstrap-server',
+      lab.clients.endpoints[0] ?? '',
+      '--alter',
+      '--entity-type',
+      'users',
+      '--entity-name',
+      'kdr',
+      '--add-config',
+      secret,
+    ]
     const { status, stderr } = spawnSync(path.join(tools, 'kafka-configs'), args, { encoding: 'utf8' })
     expect(status, stderr).toBe(0)
   }
@@ -108,8 +158,13 @@ beforeAll(async () => {
   await testProducer.createTopic('orders', { 'min.insync.replicas': '2' })
   await testProducer.writeBulk('orders', 3_000_000)
   config = path.join(lab.sandbox.home, 'secured.yaml')
-  for (const [file, secret] of Object.entries({ right: PASSWORD, wrong: 'guessed' })) writeFileSync(path.join(folder, file), secret)
-  const cluster = (mechanism: string, ports: readonly number[], more: { ca?: string; password?: string } = {}): string =>
+  for (const [file, secret] of Object.entries({ right: PASSWORD, wrong: 'guessed' }))
+    writeFileSync(path.join(folder, file), secret)
+  const cluster = (
+    mechanism: string,
+    ports: readonly number[],
+    more: { ca?: string; password?: string } = {},
+  ): string =>
     [
       `    platform: { process: { state: "${path.join(lab.sandbox.home, 'kdr', 'labs', NAME, 'lab.json')}" } }`,
       '    kafka:',
@@ -135,11 +190,24 @@ afterAll(() => stopProcessLab(lab))
 const MECHANISMS = [...TLS_MECHANISMS, 'scram-sha-256']
 const getStorePath = (cluster: string): string => path.join(lab.sandbox.home, `store-${cluster}`)
 const backup = (cluster: string, ...args: readonly string[]) =>
-  lab.sandbox.kdr(['backup', ...args, '--config', config, '--cluster', cluster, '--store', getStorePath(cluster), '--output', 'json'])
+  lab.sandbox.kdr([
+    'backup',
+    ...args,
+    '--config',
+    config,
+    '--cluster',
+    cluster,
+    '--store',
+    getStorePath(cluster),
+    '--output',
+    'json',
+  ])
 
 describe('with authentication', () => {
   it('backs up every record with each mechanism, across re-authentications', async () => {
-    const all = await Promise.all(MECHANISMS.map((mechanism) => backup(mechanism, 'create', '--topic', 'orders', '--rate', '600KB')))
+    const all = await Promise.all(
+      MECHANISMS.map((mechanism) => backup(mechanism, 'create', '--topic', 'orders', '--rate', '600KB')),
+    )
     for (const result of all) {
       const { records, seconds } = JSON.parse(expectExit(result, 0).out)
       expect(records).toBe(3000)
@@ -149,7 +217,16 @@ describe('with authentication', () => {
 
   it.each(MECHANISMS)('restores every record with %s', async (mechanism) => {
     const slow = mechanism === 'plain' ? ['--rate', '600KB'] : []
-    const result = await backup(mechanism, 'restore', 'latest', 'all', ...RESTORE_GRANTS, '--topic-prefix', `${mechanism}.`, ...slow)
+    const result = await backup(
+      mechanism,
+      'restore',
+      'latest',
+      'all',
+      ...RESTORE_GRANTS,
+      '--topic-prefix',
+      `${mechanism}.`,
+      ...slow,
+    )
     expectExit(result, 0)
     expect(await testProducer.readValues(`${mechanism}.orders`)).toEqual(await testProducer.readValues('orders'))
   })
@@ -178,7 +255,14 @@ describe('in a rack', () => {
       read.set(port, () => before() + ((socket as { bytesRead?: number }).bytesRead ?? 0))
       return socket
     }
-    const kafka = openKafka({ bootstrap: lab.clients.endpoints, clientId: 'kdr-test', tls: null, sasl: null, dial: counting, requestTimeout: 5000 })
+    const kafka = openKafka({
+      bootstrap: lab.clients.endpoints,
+      clientId: 'kdr-test',
+      tls: null,
+      sasl: null,
+      dial: counting,
+      requestTimeout: 5000,
+    })
     const bytesOf = (id: number) => read.get(Number(lab.clients.endpoints[id - 1]?.split(':')[1]))?.() ?? 0
     for (let offset = 0n; offset < 3000n; ) {
       const options = { maxBytes: 1 << 20, rack: `rack-${nearby}` }
@@ -194,7 +278,18 @@ describe('in a rack', () => {
   it('backs up from that follower, and continues at the leader when the follower is gone', async () => {
     const leader = (await lab.clients.rows()).find(({ topic }) => topic === 'orders')?.leader ?? 0
     const nearby = BROKERS.find((id) => id !== leader) ?? 0
-    const args = ['backup', 'create', '--topic', 'orders', '--cluster', NAME, '--store', path.join(lab.sandbox.home, 'racks'), '--output', 'json']
+    const args = [
+      'backup',
+      'create',
+      '--topic',
+      'orders',
+      '--cluster',
+      NAME,
+      '--store',
+      path.join(lab.sandbox.home, 'racks'),
+      '--output',
+      'json',
+    ]
     const running = lab.sandbox.kdr([...args, '--rack', `rack-${nearby}`, '--rate', '800KB'])
     await systemClock.sleep(2500)
     const broke = await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', String(nearby), '--name', NAME])

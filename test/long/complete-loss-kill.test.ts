@@ -1,4 +1,5 @@
-// A recovery from complete loss, killed in each of its phases: resumed, and given up for a new one. Resumed while it loads records: complete-loss-resumed.
+// A recovery from complete loss, killed in each of its phases: resumed, and given up for a new one. Resumed while it
+// loads records: complete-loss-resumed.
 import { afterAll, beforeAll, describe, it } from 'vitest'
 import { type ProcessLab, stopProcessLab } from '../real/harness.ts'
 import { KILL_POINTS_BY_PHASE, loseEverything, startLossLab } from '../real/lost-cluster.ts'
@@ -17,10 +18,13 @@ describe.each(['3.5', '4'] as const)('kdr killed in a recovery from complete los
     await lost.expectRecovered()
   })
 
-  it.each(['infrastructure', 'data', 'services'] as const)('in the phase %s: a new run takes over and succeeds', async (phase) => {
-    const lost = await loseEverything(lab, `${phase}-anew`)
-    await lost.killedAt(KILL_POINTS_BY_PHASE[phase])
-    await lost.recoverAgain()
-    await lost.expectRecovered()
-  })
+  it.each(['infrastructure', 'data', 'services'] as const)(
+    'in the phase %s: a new run takes over and succeeds',
+    async (phase) => {
+      const lost = await loseEverything(lab, `${phase}-anew`)
+      await lost.killedAt(KILL_POINTS_BY_PHASE[phase])
+      await lost.recoverAgain()
+      await lost.expectRecovered()
+    },
+  )
 })

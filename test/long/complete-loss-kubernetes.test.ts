@@ -1,4 +1,5 @@
-// Everything lost on Kubernetes with ZooKeeper, and built again from the manifests that were deployed; then the contract of what builds it.
+// Everything lost on Kubernetes with ZooKeeper, and built again from the manifests that were deployed; then the
+// contract of what builds it.
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'

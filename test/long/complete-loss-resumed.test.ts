@@ -1,4 +1,5 @@
-// A recovery from complete loss, killed while it loads records, and resumed: what was lost is counted. The other phases: complete-loss-kill.
+// A recovery from complete loss, killed while it loads records, and resumed: what was lost is counted. The other
+// phases: complete-loss-kill.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { type ProcessLab, stopProcessLab } from '../real/harness.ts'
 import { KILL_POINTS_BY_PHASE, loseEverything, startLossLab } from '../real/lost-cluster.ts'
@@ -24,7 +25,9 @@ describe('kdr killed in a recovery from complete loss, Kafka 4', { timeout: TIME
     await lost.resume()
     await lost.expectRecovered()
     const { partitions } = (await lost.assess(24)) as AssessmentJson
-    expect(partitions.filter(({ topic }) => topic === 'orders').reduce((sum, each) => sum + (each.lost ?? Number.NaN), 0)).toBe(lost.unsaved)
+    expect(
+      partitions.filter(({ topic }) => topic === 'orders').reduce((sum, each) => sum + (each.lost ?? Number.NaN), 0),
+    ).toBe(lost.unsaved)
     const alone = (await lost.assess(7, lost.backup)) as AssessmentJson
     expect(alone.records).toEqual({ lost: null, sure: false })
     expect(alone.window?.seconds).toBeGreaterThan(0)

@@ -7,7 +7,14 @@ const sandbox = createSandbox()
 afterAll(() => sandbox.clear())
 
 it('comes back from the backups in a folder', async () => {
-  const report = (await sandbox.json(['drill', 'complete-loss', '--kafka', '3.5', '--platform', 'process'])) as LossDrillReport
+  const report = (await sandbox.json([
+    'drill',
+    'complete-loss',
+    '--kafka',
+    '3.5',
+    '--platform',
+    'process',
+  ])) as LossDrillReport
   expect(report).toMatchObject({ ...RECOVERED_LOSS_REPORT, kafka: '3.5' })
   expectLossAssessed(report)
 })

@@ -11,7 +11,18 @@ describe.each(VERSIONS)('a messy cluster of Kafka %s', (kafka) => {
   const sandbox = createSandbox()
   const name = `messy-${kafka}`
   beforeAll(async () => {
-    const result = await sandbox.kdr(['lab', 'up', '--profile', 'messy', '--kafka', kafka, '--name', name, '--with', 'schema-registry'])
+    const result = await sandbox.kdr([
+      'lab',
+      'up',
+      '--profile',
+      'messy',
+      '--kafka',
+      kafka,
+      '--name',
+      name,
+      '--with',
+      'schema-registry',
+    ])
     expectExit(result, 0)
   })
   afterAll(() => sandbox.clear())

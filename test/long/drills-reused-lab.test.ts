@@ -9,7 +9,16 @@ afterAll(() => sandbox.clear())
 it('uses a lab that is up again, and leaves it up', async () => {
   const first = await sandbox.kdr(['drill', 'single-broker', '--kafka', '4', '--keep', '--fault', 'stop-broker'])
   expectExit(first, 0)
-  const again = await sandbox.kdr(['drill', 'single-broker', '--kafka', '4', '--fault', 'hang-broker', '--output', 'json'])
+  const again = await sandbox.kdr([
+    'drill',
+    'single-broker',
+    '--kafka',
+    '4',
+    '--fault',
+    'hang-broker',
+    '--output',
+    'json',
+  ])
   expectExit(again, 0)
   expect(JSON.parse(again.out)).toMatchObject({
     diagnosis: { expected: 'single-broker', got: 'single-broker' },

@@ -1,4 +1,5 @@
-// Every way to install kdr gives one that drills a real cluster. From git, npm builds it, also globally, where it gives the build no packages.
+// Every way to install kdr gives one that drills a real cluster. From git, npm builds it, also globally, where it gives
+// the build no packages.
 import { rmSync } from 'node:fs'
 import { afterAll, expect, it } from 'vitest'
 import { createSourceRepository, createTempFolder, INSTALL_MODES, installKdr, packKdr } from '../helpers/npm-install.ts'
@@ -13,7 +14,15 @@ afterAll(async () => {
 
 const sources = { 'a tarball': packKdr(folder), git: createSourceRepository(source) }
 
-it.each(Object.entries(sources).flatMap(([name, what]) => INSTALL_MODES.map((way) => [name, way, what] as const)))('from %s, %s', async (_, way, what) => {
-  const bin = installKdr(what, way, folder)
-  expect(await sandbox.json(['drill', 'single-broker'], { bin })).toMatchObject({ platform: 'process', kafka: '4', outcome: 'recovered', problems: [] })
-})
+it.each(Object.entries(sources).flatMap(([name, what]) => INSTALL_MODES.map((way) => [name, way, what] as const)))(
+  'from %s, %s',
+  async (_, way, what) => {
+    const bin = installKdr(what, way, folder)
+    expect(await sandbox.json(['drill', 'single-broker'], { bin })).toMatchObject({
+      platform: 'process',
+      kafka: '4',
+      outcome: 'recovered',
+      problems: [],
+    })
+  },
+)

@@ -13,7 +13,11 @@ const lines: string[] = []
 const progressOptions = { progress: (line: string) => lines.push(line), signal: new AbortController().signal }
 const createArchive = async () => {
   const release = KAFKA_RELEASES['4']
-  return { release, java: await requireJava(), jars: await ensureKafkaJars(release, KDR_CACHE_FOLDER, null, progressOptions) }
+  return {
+    release,
+    java: await requireJava(),
+    jars: await ensureKafkaJars(release, KDR_CACHE_FOLDER, null, progressOptions),
+  }
 }
 afterAll(() => rmSync(cache, { recursive: true, force: true }))
 
@@ -30,7 +34,9 @@ it('is skipped with a message if it cannot be created', async () => {
   lines.length = 0
   const other = mkdtempSync(join(tmpdir(), 'kdr-archive-'))
   try {
-    expect(await ensureClassArchive({ ...(await createArchive()), java: '/bin/false' }, other, progressOptions)).toBeNull()
+    expect(
+      await ensureClassArchive({ ...(await createArchive()), java: '/bin/false' }, other, progressOptions),
+    ).toBeNull()
     expect(lines.at(-1)).toContain('so starts stay slower')
     expect(readdirSync(join(other, 'kafka-classes'))).toEqual([])
   } finally {

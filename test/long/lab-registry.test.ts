@@ -6,7 +6,13 @@ import { openLabFaults } from '../../src/lab/faults.ts'
 import { findLab } from '../../src/lab/labs.ts'
 import type { Fault } from '../../src/ports/faults.ts'
 import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
-import { callRegistry, type RegistryResponse, readSchemasTopic, recreateSchemasTopic, setSchemasCleanupPolicy } from '../real/registry-client.ts'
+import {
+  callRegistry,
+  type RegistryResponse,
+  readSchemasTopic,
+  recreateSchemasTopic,
+  setSchemasCleanupPolicy,
+} from '../real/registry-client.ts'
 import { newDeadline, waitUntil } from '../real/waiting.ts'
 
 const NAMES = ['schema-registry1', 'schema-registry2'] as const
@@ -15,7 +21,9 @@ type InstanceName = (typeof NAMES)[number]
 let lab: ProcessLab
 let instanceAddresses: Readonly<Record<InstanceName, string>>
 
-const makeRecordSchema = (name: string, ...fields: readonly object[]) => ({ schema: JSON.stringify({ type: 'record', name, fields }) })
+const makeRecordSchema = (name: string, ...fields: readonly object[]) => ({
+  schema: JSON.stringify({ type: 'record', name, fields }),
+})
 const id = { name: 'id', type: 'long' }
 const text = { name: 'text', type: 'string' }
 
@@ -26,7 +34,8 @@ const expectOk = async (answer: Promise<RegistryResponse>): Promise<unknown> => 
   expect({ status, body }).toMatchObject({ status: 200 })
   return body
 }
-const expectErrorCode = async (answer: Promise<RegistryResponse>, code: number) => expect((await answer).body).toMatchObject({ error_code: code })
+const expectErrorCode = async (answer: Promise<RegistryResponse>, code: number) =>
+  expect((await answer).body).toMatchObject({ error_code: code })
 
 const inject = (fault: Fault, broker?: number) =>
   openLabFaults(findLab(lab.name, path.join(lab.sandbox.home, 'kdr', 'labs'))?.stateFile ?? '').inject(
@@ -44,17 +53,24 @@ const findLeader = (name: InstanceName): InstanceName | undefined => {
 }
 
 const readUid = async (name: string) => (await lab.clients.uids())[name] ?? null
-const stop = async (name: string) => lab.clients.platform.stop({ name, uid: await readUid(name) }, { grace: 20_000 }, newDeadline())
+const stop = async (name: string) =>
+  lab.clients.platform.stop({ name, uid: await readUid(name) }, { grace: 20_000 }, newDeadline())
 const start = (name: string) => lab.clients.platform.start({ name, uid: null }, newDeadline())
 const waitForReads = (name: InstanceName) =>
-  waitUntil(`${name} serves`, async () => (await callRegistry(instanceAddresses[name], 'GET', '/subjects')).status === 200)
+  waitUntil(
+    `${name} serves`,
+    async () => (await callRegistry(instanceAddresses[name], 'GET', '/subjects')).status === 200,
+  )
 const waitForWritable = (name: InstanceName) =>
   waitUntil(
     `${name} writes`,
-    async () => (await callRegistry(instanceAddresses[name], 'PUT', '/config/__kdr_probe', { compatibility: 'NONE' })).status === 200,
+    async () =>
+      (await callRegistry(instanceAddresses[name], 'PUT', '/config/__kdr_probe', { compatibility: 'NONE' })).status ===
+      200,
     120_000,
   )
-const listAllSchemas = async (name: InstanceName) => callRegistry(instanceAddresses[name], 'GET', '/schemas?deleted=true')
+const listAllSchemas = async (name: InstanceName) =>
+  callRegistry(instanceAddresses[name], 'GET', '/schemas?deleted=true')
 
 beforeAll(async () => {
   lab = await startProcessLab('registries', '4', ['--with', 'schema-registry'])
@@ -67,10 +83,12 @@ afterAll(() => stopProcessLab(lab))
 
 describe('two registries', () => {
   it('are nodes of the lab, agree on one leader, and use a compacted topic with three replicas', async () => {
-    const status = (await lab.sandbox.json(['lab', 'status', '--name', lab.name])) as { members: { name: string; role: string; state: string }[] }
-    expect(status.members.filter(({ role }) => role === 'schema-registry').map(({ name, state }) => [name, state])).toEqual(
-      NAMES.map((name) => [name, 'running']),
-    )
+    const status = (await lab.sandbox.json(['lab', 'status', '--name', lab.name])) as {
+      members: { name: string; role: string; state: string }[]
+    }
+    expect(
+      status.members.filter(({ role }) => role === 'schema-registry').map(({ name, state }) => [name, state]),
+    ).toEqual(NAMES.map((name) => [name, 'running']))
     expect(findLeader(NAMES[0])).toBeDefined()
     expect(findLeader(NAMES[0])).toBe(findLeader(NAMES[1]))
     const row = (await lab.clients.rows()).find(({ topic }) => topic === '_schemas')
@@ -80,16 +98,44 @@ describe('two registries', () => {
   })
 
   it('assign the same ids through either instance: a follower forwards writes', async () => {
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value/versions', makeRecordSchema('User', id)))).toEqual({ id: 1 })
     expect(
       await expectOk(
-        callRegistry(instanceAddresses[NAMES[1]], 'POST', '/subjects/users-value/versions', makeRecordSchema('User', id, { ...text, default: '' })),
+        callRegistry(
+          instanceAddresses[NAMES[0]],
+          'POST',
+          '/subjects/users-value/versions',
+          makeRecordSchema('User', id),
+        ),
+      ),
+    ).toEqual({ id: 1 })
+    expect(
+      await expectOk(
+        callRegistry(
+          instanceAddresses[NAMES[1]],
+          'POST',
+          '/subjects/users-value/versions',
+          makeRecordSchema('User', id, { ...text, default: '' }),
+        ),
       ),
     ).toEqual({ id: 2 })
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'POST', '/subjects/other-value/versions', makeRecordSchema('User', id)))).toEqual({ id: 1 })
+    expect(
+      await expectOk(
+        callRegistry(
+          instanceAddresses[NAMES[1]],
+          'POST',
+          '/subjects/other-value/versions',
+          makeRecordSchema('User', id),
+        ),
+      ),
+    ).toEqual({ id: 1 })
     for (const name of NAMES) {
-      await waitUntil(`${name} knows id 2`, async () => (await callRegistry(instanceAddresses[name], 'GET', '/schemas/ids/2')).status === 200)
-      expect(await expectOk(callRegistry(instanceAddresses[name], 'GET', '/subjects/users-value/versions'))).toEqual([1, 2])
+      await waitUntil(
+        `${name} knows id 2`,
+        async () => (await callRegistry(instanceAddresses[name], 'GET', '/schemas/ids/2')).status === 200,
+      )
+      expect(await expectOk(callRegistry(instanceAddresses[name], 'GET', '/subjects/users-value/versions'))).toEqual([
+        1, 2,
+      ])
       expect(await expectOk(callRegistry(instanceAddresses[name], 'GET', '/schemas/ids/1/versions'))).toEqual([
         { subject: 'other-value', version: 1 },
         { subject: 'users-value', version: 1 },
@@ -101,15 +147,39 @@ describe('two registries', () => {
 
   it('keep references, decode by them and protect them', async () => {
     const money = { name: 'Money', subject: 'money', version: 1 }
-    await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/money/versions', makeRecordSchema('Money', { name: 'cents', type: 'long' })))
+    await expectOk(
+      callRegistry(
+        instanceAddresses[NAMES[0]],
+        'POST',
+        '/subjects/money/versions',
+        makeRecordSchema('Money', { name: 'cents', type: 'long' }),
+      ),
+    )
     const order = { ...makeRecordSchema('Order', { name: 'total', type: 'Money' }), references: [money] }
-    const { id: given } = (await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/orders-value/versions', order))) as { id: number }
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'GET', `/schemas/ids/${given}`))).toMatchObject({ references: [money] })
+    const { id: given } = (await expectOk(
+      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/orders-value/versions', order),
+    )) as { id: number }
+    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'GET', `/schemas/ids/${given}`))).toMatchObject({
+      references: [money],
+    })
     const bad = { ...makeRecordSchema('Order', { name: 'total', type: 'string' }), references: [money] }
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/compatibility/subjects/orders-value/versions/latest', bad))).toEqual({
+    expect(
+      await expectOk(
+        callRegistry(instanceAddresses[NAMES[0]], 'POST', '/compatibility/subjects/orders-value/versions/latest', bad),
+      ),
+    ).toEqual({
       is_compatible: false,
     })
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/compatibility/subjects/orders-value/versions/latest', order))).toEqual({
+    expect(
+      await expectOk(
+        callRegistry(
+          instanceAddresses[NAMES[0]],
+          'POST',
+          '/compatibility/subjects/orders-value/versions/latest',
+          order,
+        ),
+      ),
+    ).toEqual({
       is_compatible: true,
     })
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'DELETE', '/subjects/money'), 42206)
@@ -117,14 +187,23 @@ describe('two registries', () => {
 
   it('refuse incompatible schemas, report that in a check, and obey the level of a subject', async () => {
     const next = makeRecordSchema('User', { ...id, type: 'string' })
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'POST', '/compatibility/subjects/users-value/versions/latest', next))).toEqual({
+    expect(
+      await expectOk(
+        callRegistry(instanceAddresses[NAMES[1]], 'POST', '/compatibility/subjects/users-value/versions/latest', next),
+      ),
+    ).toEqual({
       is_compatible: false,
     })
-    await expectErrorCode(callRegistry(instanceAddresses[NAMES[1]], 'POST', '/subjects/users-value/versions', next), 409)
+    await expectErrorCode(
+      callRegistry(instanceAddresses[NAMES[1]], 'POST', '/subjects/users-value/versions', next),
+      409,
+    )
     await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'PUT', '/config/users-value', { compatibility: 'NONE' }))
     for (const name of NAMES)
       await waitUntil(`${name} knows the level`, async () =>
-        JSON.stringify((await callRegistry(instanceAddresses[name], 'GET', '/config/users-value')).body).includes('NONE'),
+        JSON.stringify((await callRegistry(instanceAddresses[name], 'GET', '/config/users-value')).body).includes(
+          'NONE',
+        ),
       )
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/config/orders-value'), 40408)
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/config', { compatibility: 'SOME' }), 42203)
@@ -136,9 +215,19 @@ describe('two registries', () => {
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/subjects/users-value/versions/9'), 40402)
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/subjects/users-value/versions/x'), 42202)
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/schemas/ids/999'), 40403)
-    await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value', makeRecordSchema('Nobody')), 40403)
-    await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value/versions', { schema: '{' }), 42201)
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value', makeRecordSchema('User', id)))).toMatchObject({
+    await expectErrorCode(
+      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value', makeRecordSchema('Nobody')),
+      40403,
+    )
+    await expectErrorCode(
+      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value/versions', { schema: '{' }),
+      42201,
+    )
+    expect(
+      await expectOk(
+        callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value', makeRecordSchema('User', id)),
+      ),
+    ).toMatchObject({
       version: 1,
       id: 1,
     })
@@ -146,21 +235,40 @@ describe('two registries', () => {
   })
 
   it('soft-delete first, then delete permanently', async () => {
-    await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'POST', '/subjects/gone-value/versions', makeRecordSchema('Gone')))
-    await expectErrorCode(callRegistry(instanceAddresses[NAMES[1]], 'DELETE', '/subjects/gone-value?permanent=true'), 40405)
+    await expectOk(
+      callRegistry(instanceAddresses[NAMES[1]], 'POST', '/subjects/gone-value/versions', makeRecordSchema('Gone')),
+    )
+    await expectErrorCode(
+      callRegistry(instanceAddresses[NAMES[1]], 'DELETE', '/subjects/gone-value?permanent=true'),
+      40405,
+    )
     expect(await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'DELETE', '/subjects/gone-value'))).toEqual([1])
-    await waitUntil('both know', async () => (await callBoth('GET', '/subjects')).every(({ body }) => !(body as string[]).includes('gone-value')))
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/subjects?deleted=true'))).toContain('gone-value')
-    await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/soft-value/versions', makeRecordSchema('Soft')))
+    await waitUntil('both know', async () =>
+      (await callBoth('GET', '/subjects')).every(({ body }) => !(body as string[]).includes('gone-value')),
+    )
+    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/subjects?deleted=true'))).toContain(
+      'gone-value',
+    )
+    await expectOk(
+      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/soft-value/versions', makeRecordSchema('Soft')),
+    )
     await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'DELETE', '/subjects/soft-value/versions/1'))
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'DELETE', '/subjects/gone-value?permanent=true'))).toEqual([1])
-    expect(await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/subjects/soft-value/versions?deleted=true'))).toEqual([1])
+    expect(
+      await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'DELETE', '/subjects/gone-value?permanent=true')),
+    ).toEqual([1])
+    expect(
+      await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'GET', '/subjects/soft-value/versions?deleted=true')),
+    ).toEqual([1])
   })
 
   it('do not import into a registry that is not empty', async () => {
     await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/mode', { mode: 'IMPORT' }), 42205)
     await expectErrorCode(
-      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value/versions', { ...makeRecordSchema('User', id), id: 70, version: 9 }),
+      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/users-value/versions', {
+        ...makeRecordSchema('User', id),
+        id: 70,
+        version: 9,
+      }),
       42205,
     )
     expect(await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'GET', '/mode'))).toEqual({ mode: 'READWRITE' })
@@ -214,8 +322,13 @@ describe('when one instance is down', () => {
     // It may have ended before anybody saw it run.
     await start(NAMES[1]).catch((error) => expect(error).toMatchObject({ code: 'start-failed' }))
     await waitUntil('it ends', async () => (await readUid(NAMES[1])) === null)
-    expect(readLog(NAMES[1])).toMatch(/multiple members advertising the same URL[\s\S]*FATAL .*Timed out waiting for join group/)
-    await expectErrorCode(callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/config/__kdr_probe', { compatibility: 'NONE' }), 50004)
+    expect(readLog(NAMES[1])).toMatch(
+      /multiple members advertising the same URL[\s\S]*FATAL .*Timed out waiting for join group/,
+    )
+    await expectErrorCode(
+      callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/config/__kdr_probe', { compatibility: 'NONE' }),
+      50004,
+    )
     expect((await callRegistry(instanceAddresses[NAMES[0]], 'GET', '/schemas/ids/1')).status).toBe(200)
     writeFileSync(file, properties)
     await stop(NAMES[0])
@@ -237,24 +350,41 @@ describe('when its topic is lost', () => {
     }
     const highest = Math.max(...(before.body as { id: number }[]).map(({ id: each }) => each))
     await waitForWritable(NAMES[0])
-    const { id: next } = (await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/next-value/versions', makeRecordSchema('Next')))) as {
+    const { id: next } = (await expectOk(
+      callRegistry(instanceAddresses[NAMES[0]], 'POST', '/subjects/next-value/versions', makeRecordSchema('Next')),
+    )) as {
       id: number
     }
     expect(next).toBeGreaterThan(highest)
   })
 
   it('lose-schemas leaves an empty registry, and IMPORT restores ids and versions', async () => {
-    const before = (await listAllSchemas(NAMES[0])).body as { subject: string; version: number; id: number; schema: string; references?: object[] }[]
+    const before = (await listAllSchemas(NAMES[0])).body as {
+      subject: string
+      version: number
+      id: number
+      schema: string
+      references?: object[]
+    }[]
     const hit = await inject('lose-schemas')
     expect(hit).toEqual([...NAMES])
     for (const name of NAMES) await waitForReads(name)
     expect((await listAllSchemas(NAMES[0])).body).toEqual([])
-    await waitUntil('a leader', async () => (await callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/mode', { mode: 'IMPORT' })).status === 200)
+    await waitUntil(
+      'a leader',
+      async () => (await callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/mode', { mode: 'IMPORT' })).status === 200,
+    )
     const wanted = [...before].sort((a, b) => (a.references?.length ?? 0) - (b.references?.length ?? 0))
     for (const { subject, ...each } of wanted)
-      expect(await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'POST', `/subjects/${subject}/versions`, each))).toEqual({ id: each.id })
+      expect(
+        await expectOk(callRegistry(instanceAddresses[NAMES[1]], 'POST', `/subjects/${subject}/versions`, each)),
+      ).toEqual({ id: each.id })
     await expectOk(callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/mode', { mode: 'READWRITE' }))
-    for (const name of NAMES) await waitUntil(`${name} has them`, async () => JSON.stringify((await listAllSchemas(name)).body) === JSON.stringify(before))
+    for (const name of NAMES)
+      await waitUntil(
+        `${name} has them`,
+        async () => JSON.stringify((await listAllSchemas(name)).body) === JSON.stringify(before),
+      )
   })
 
   it('a topic whose cleanup policy would lose schemas is refused at the start', async () => {
@@ -273,13 +403,21 @@ describe('when its topic is lost', () => {
   it('schemas-leaderless takes the last replica away and nothing else: reads are answered, writes time out', async () => {
     const hit = await inject('schemas-leaderless', 2)
     expect(hit).toEqual(['kafka2'])
-    await waitUntil('nobody leads it', async () => (await lab.clients.rows()).some(({ topic, leader }) => topic === '_schemas' && leader < 0))
-    const leaderless = (await lab.clients.rows()).filter(({ leader }) => leader < 0).map(({ topic, replicas }) => [topic, replicas])
+    await waitUntil('nobody leads it', async () =>
+      (await lab.clients.rows()).some(({ topic, leader }) => topic === '_schemas' && leader < 0),
+    )
+    const leaderless = (await lab.clients.rows())
+      .filter(({ leader }) => leader < 0)
+      .map(({ topic, replicas }) => [topic, replicas])
     expect(leaderless).toEqual([['_schemas', [2]]])
     await waitUntil(
       'the group has a coordinator',
       async () =>
-        ((await callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/mode', { mode: 'READWRITE' })).body as { error_code: number }).error_code === 50002,
+        (
+          (await callRegistry(instanceAddresses[NAMES[0]], 'PUT', '/mode', { mode: 'READWRITE' })).body as {
+            error_code: number
+          }
+        ).error_code === 50002,
     )
     expect((await callRegistry(instanceAddresses[NAMES[1]], 'GET', '/schemas/ids/1')).status).toBe(200)
     await lab.clients.platform.start({ name: 'kafka2', uid: null }, newDeadline())

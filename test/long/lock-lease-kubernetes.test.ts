@@ -10,7 +10,14 @@ import type { TargetIdentity } from '../../src/model/node.ts'
 import { describeLockContract, LOCK_TARGET } from '../contract/run-store.contract.ts'
 import { getSourceUrl, spawnFromSource } from '../helpers/from-source.ts'
 import { deployKafka, KUBECONFIG } from '../kubernetes/harness.ts'
-import { applyYaml, deleteYaml, openAdminClient, readShippedManifest, writeAccountKubeconfig, writeKdrConfig } from '../kubernetes/service-accounts.ts'
+import {
+  applyYaml,
+  deleteYaml,
+  openAdminClient,
+  readShippedManifest,
+  writeAccountKubeconfig,
+  writeKdrConfig,
+} from '../kubernetes/service-accounts.ts'
 import { createSandbox, type KdrSandbox } from '../real/harness.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
 
@@ -33,7 +40,14 @@ describe('a Lease', () => {
   let turn = 0
   beforeAll(async () => {
     const all = openAdminClient(namespace)
-    await applyYaml(all, JSON.stringify({ apiVersion: 'v1', kind: 'Namespace', metadata: { name: namespace, labels: { 'kdr.dev/disposable': 'true' } } }))
+    await applyYaml(
+      all,
+      JSON.stringify({
+        apiVersion: 'v1',
+        kind: 'Namespace',
+        metadata: { name: namespace, labels: { 'kdr.dev/disposable': 'true' } },
+      }),
+    )
     all.close()
   })
   afterAll(async () => {
@@ -43,7 +57,10 @@ describe('a Lease', () => {
   })
 
   /** Each test has targets of its own, so that what an earlier one left held is none of its business. */
-  const apart = (target: TargetIdentity): TargetIdentity => ({ ...target, identity: `${process.pid}-${turn}-${target.identity}` })
+  const apart = (target: TargetIdentity): TargetIdentity => ({
+    ...target,
+    identity: `${process.pid}-${turn}-${target.identity}`,
+  })
 
   const holding = (run: string): string => `
     const [{ openKubernetesLock }, { getLocalActor, readProcessStart }] = await Promise.all([
@@ -72,7 +89,9 @@ describe('a Lease', () => {
   it('that is no longer renewed returns only to its own run, on any machine', async () => {
     const elsewhere = { user: 'ann', host: 'laptop', pid: 7, processStartOf: () => 'another-boot/1' }
     const target = { ...LOCK_TARGET, identity: `${process.pid}-expired` }
-    const dead = await spawnFromSource(holding('run-1').replace(JSON.stringify(apart(LOCK_TARGET)), JSON.stringify(target)))
+    const dead = await spawnFromSource(
+      holding('run-1').replace(JSON.stringify(apart(LOCK_TARGET)), JSON.stringify(target)),
+    )
     await dead.die()
     const lock = openKubernetesLock(makeSettings(namespace), elsewhere)
     const codeOf = (run: string) =>
@@ -82,7 +101,9 @@ describe('a Lease', () => {
       )
     expect(await lock.inspect(target)).toMatchObject({ holder: { run: 'run-1' }, alive: true })
     expect(await codeOf('run-1')).toBe('locked')
-    await expect.poll(async () => (await lock.inspect(target))?.alive, { timeout: 40_000, interval: 1000 }).toBe('unknown')
+    await expect
+      .poll(async () => (await lock.inspect(target))?.alive, { timeout: 40_000, interval: 1000 })
+      .toBe('unknown')
     await expect(lock.acquire(target, 'run-2', null)).rejects.toMatchObject({
       code: 'locked',
       exit: 'locked',
@@ -133,10 +154,13 @@ describe('two kdr on two kubeconfigs', () => {
 
   it('take over from one that died only when it is named', async () => {
     // Killed with its intent on record and nothing done yet.
-    const killed = await sandbox.kdr(['recover', 'single-broker', '--broker', '3', ...first, ...grantRecovery(NAMESPACE), '--output', 'ndjson'], {
-      env: { KDR_KILL_TYPE: 'run.started' },
-      preload: KILL_PRELOAD,
-    })
+    const killed = await sandbox.kdr(
+      ['recover', 'single-broker', '--broker', '3', ...first, ...grantRecovery(NAMESPACE), '--output', 'ndjson'],
+      {
+        env: { KDR_KILL_TYPE: 'run.started' },
+        preload: KILL_PRELOAD,
+      },
+    )
     expectExit(killed, 'SIGKILL')
     const lock = openKubernetesLock(makeSettings(NAMESPACE), localActor)
     const run = (await lock.inspect(target))?.holder.run ?? ''

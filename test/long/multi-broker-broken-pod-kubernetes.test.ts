@@ -2,7 +2,14 @@
 // but its first pod never starts, and its last pod has the only copy of some records.
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
-import { filterMutations, type KafkaDeployment, KUBECONFIG, openKafkaDeployment, recordApiRequests, runOnMachine } from '../kubernetes/harness.ts'
+import {
+  filterMutations,
+  type KafkaDeployment,
+  KUBECONFIG,
+  openKafkaDeployment,
+  recordApiRequests,
+  runOnMachine,
+} from '../kubernetes/harness.ts'
 import { expectNoRecordLost } from '../lab/test-lab.ts'
 import { expectExit, expectFullPreview, grantRecovery, type NdjsonEvent, parseEvents } from '../real/kdr-run.ts'
 import { waitUntil } from '../real/waiting.ts'
@@ -22,11 +29,18 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
   afterAll(() => deployment?.close())
 
   const grants = () => grantRecovery(deployment.namespace, 'delete')
-  const recover = (...args: readonly string[]) => deployment.sandbox.kdr(['recover', 'multi-broker', ...deployment.cluster, '--output', 'ndjson', ...args])
+  const recover = (...args: readonly string[]) =>
+    deployment.sandbox.kdr(['recover', 'multi-broker', ...deployment.cluster, '--output', 'ndjson', ...args])
   const ofSet = (path: string) => deployment.kubectl('get', 'statefulset', 'kafka', '-o', `jsonpath={.spec.${path}}`)
   /** A folder on the disk of kafka-0 that no broker starts with. */
   const strangeFolder = (verb: 'mkdir' | 'rmdir') => {
-    const volume = deployment.kubectl('get', 'persistentvolumeclaim', 'data-kafka-0', '-o', 'jsonpath={.spec.volumeName}')
+    const volume = deployment.kubectl(
+      'get',
+      'persistentvolumeclaim',
+      'data-kafka-0',
+      '-o',
+      'jsonpath={.spec.volumeName}',
+    )
     const folder = deployment.kubectl('get', 'persistentvolume', volume, '-o', 'jsonpath={.spec.hostPath.path}')
     runOnMachine('node1', verb, `${folder}/data/broken`)
   }
@@ -47,7 +61,10 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
     })
 
     it('is a lost majority', async () => {
-      expect(await deployment.diagnosis()).toMatchObject({ verdict: 'multi-broker', next: expect.arrayContaining(['recover', 'multi-broker']) })
+      expect(await deployment.diagnosis()).toMatchObject({
+        verdict: 'multi-broker',
+        next: expect.arrayContaining(['recover', 'multi-broker']),
+      })
     })
 
     it('reaches the last step in a dry run, and asks the API server for no change', async () => {
@@ -57,7 +74,9 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
     })
 
     it('touches nothing without a grant', async () => {
-      const { result, requests } = await recordApiRequests(deployment.namespace, () => recover('--non-interactive', '--allow', 'restart,change,stop'))
+      const { result, requests } = await recordApiRequests(deployment.namespace, () =>
+        recover('--non-interactive', '--allow', 'restart,change,stop'),
+      )
       expectExit(result, 4)
       expect(filterMutations(requests).filter(({ objectRef }) => objectRef?.resource !== 'leases')).toEqual([])
     })
@@ -69,14 +88,21 @@ describe('multi-broker on ZooKeeper in Kubernetes', () => {
         expectExit(result, 6)
         const events = parseEvents(result)
         run = String(events.find(({ type }) => type === 'run.finished')?.['run'] ?? '')
-        expect(findStepDetail(events, 'look-at-disks')).toBe('kafka-0: intact, broker 1; kafka-1: intact, broker 2; kafka-2: intact, broker 3')
+        expect(findStepDetail(events, 'look-at-disks')).toBe(
+          'kafka-0: intact, broker 1; kafka-1: intact, broker 2; kafka-2: intact, broker 3',
+        )
         expect(findStepDetail(events, 'check-order')).toMatch(
           /kafka-2 \(broker 3\) waits until kafka-0 \(ScaledDown\), kafka-1 \(ScaledDown\) are ready \(podManagementPolicy OrderedReady\); only this broker is in the last known ISR of /,
         )
-        expect(findStepDetail(events, 'plan-starts')).toMatch(/^1\. broker 3: \d+ partitions wait for this broker: it is the only broker in the last known ISR/)
+        expect(findStepDetail(events, 'plan-starts')).toMatch(
+          /^1\. broker 3: \d+ partitions wait for this broker: it is the only broker in the last known ISR/,
+        )
         expect(events.filter(({ type, step }) => type === 'step.intent' && step === 'elect-unclean')).toEqual([])
         expect(String(events.at(-1)?.['why'])).toMatch(/not back yet: broker 1: /)
-        await waitUntil('the others serve', async () => deployment.kubectl('get', 'pods', '-l', 'app=kafka', '--no-headers').match(/1\/1/g)?.length === 2)
+        await waitUntil(
+          'the others serve',
+          async () => deployment.kubectl('get', 'pods', '-l', 'app=kafka', '--no-headers').match(/1\/1/g)?.length === 2,
+        )
         expect(deployment.kubectl('get', 'pods', '-l', 'kdr.dev/purpose', '-o', 'name')).toBe('')
       },
       TIMEOUT_MS,

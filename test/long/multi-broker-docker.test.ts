@@ -13,7 +13,17 @@ describe('Kafka 3.5 in Docker', () => {
   afterAll(() => sandbox.clear())
 
   const drill = async () => {
-    const result = await sandbox.kdr(['drill', 'multi-broker', '--platform', 'docker', '--kafka', '3.5', '--keep', '--output', 'json'])
+    const result = await sandbox.kdr([
+      'drill',
+      'multi-broker',
+      '--platform',
+      'docker',
+      '--kafka',
+      '3.5',
+      '--keep',
+      '--output',
+      'json',
+    ])
     expect(JSON.parse(expectExit(result, 0).out)).toMatchObject({
       platform: 'docker',
       fault: 'kill-two',

@@ -19,7 +19,15 @@ describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes
     async () => {
       await deployment.healthy()
       const before = deployment.uids()
-      const result = await deployment.sandbox.kdr(['drill', 'multi-broker', '--platform', 'kubernetes', ...deployment.cluster, '--output', 'json'])
+      const result = await deployment.sandbox.kdr([
+        'drill',
+        'multi-broker',
+        '--platform',
+        'kubernetes',
+        ...deployment.cluster,
+        '--output',
+        'json',
+      ])
       expectExit(result, 0)
       expect(JSON.parse(result.out)).toMatchObject({
         fault: 'scale-to-zero',
@@ -29,7 +37,8 @@ describe.each(['zookeeper', 'kraft'] as const)('multi-broker on %s in Kubernetes
         problems: [],
       })
       expect([ofSet('replicas'), ofSet('podManagementPolicy')]).toEqual(['3', 'OrderedReady'])
-      const claims = (uids: Readonly<Record<string, string>>) => Object.entries(uids).filter(([name]) => name.startsWith('PersistentVolumeClaim'))
+      const claims = (uids: Readonly<Record<string, string>>) =>
+        Object.entries(uids).filter(([name]) => name.startsWith('PersistentVolumeClaim'))
       expect(claims(deployment.uids())).toEqual(claims(before))
       await deployment.healthy()
     },

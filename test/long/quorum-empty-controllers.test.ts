@@ -1,5 +1,5 @@
-// Real controllers that come back empty with the old cluster id, and the repair that kdr advises. Brokers react in two ways: they serve on while
-// the new quorum is in an earlier epoch, and exit when it has reached theirs.
+// Real controllers that come back empty with the old cluster id, and the repair that kdr advises. Brokers react in two
+// ways: they serve on while the new quorum is in an earlier epoch, and exit when it has reached theirs.
 import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -18,11 +18,14 @@ const sandbox = createSandbox()
 let clients: LabClients
 let addresses: readonly string[]
 
-const getMetadataLogPath = (node: string): string => path.join(sandbox.home, 'kdr', 'labs', NAME, node, 'data', METADATA_LOG_DIR)
+const getMetadataLogPath = (node: string): string =>
+  path.join(sandbox.home, 'kdr', 'labs', NAME, node, 'data', METADATA_LOG_DIR)
 const diagnose = () => sandbox.json(['diagnose', '--cluster', NAME])
 const readEpoch = async (): Promise<number> => (await clients.kafka.quorum(addresses, newDeadline()))?.leaderEpoch ?? -1
-const readBrokerUids = async () => Object.entries(await clients.uids()).flatMap(([name, uid]) => (name.startsWith('kafka') ? [uid] : []))
-const stopControllers = async () => expectExit(await sandbox.kdr(['lab', 'break', 'stop-controllers', '--name', NAME]), 0)
+const readBrokerUids = async () =>
+  Object.entries(await clients.uids()).flatMap(([name, uid]) => (name.startsWith('kafka') ? [uid] : []))
+const stopControllers = async () =>
+  expectExit(await sandbox.kdr(['lab', 'break', 'stop-controllers', '--name', NAME]), 0)
 
 const startControllers = async (): Promise<void> => {
   await Promise.all(CONTROLLERS.map((name) => clients.platform.start({ name, uid: null }, newDeadline())))
@@ -50,7 +53,9 @@ beforeAll(async () => {
   const up = await sandbox.kdr(['lab', 'up', '--name', NAME, '--kafka', '4'])
   expectExit(up, 0)
   clients = openLabClients(sandbox, NAME)
-  addresses = (await clients.platform.members(newDeadline())).flatMap(({ name, addresses: own }) => (CONTROLLERS.includes(name) ? own.slice(0, 1) : []))
+  addresses = (await clients.platform.members(newDeadline())).flatMap(({ name, addresses: own }) =>
+    CONTROLLERS.includes(name) ? own.slice(0, 1) : [],
+  )
 })
 afterAll(async () => {
   await clients?.close()
@@ -94,7 +99,11 @@ it('reports the same after the new epoch has stopped every broker, and starts no
   await stopControllers()
   setEpoch(200)
   await startControllers()
-  await waitUntil('every broker has exited', async () => (await readBrokerUids()).every((uid) => uid === null), TIMEOUT_MS)
+  await waitUntil(
+    'every broker has exited',
+    async () => (await readBrokerUids()).every((uid) => uid === null),
+    TIMEOUT_MS,
+  )
   expect(await diagnose()).toMatchObject({
     verdict: 'zookeeper',
     because: expect.stringContaining('there is no topic, but the disk of kafka1 has sample-orders'),
@@ -114,6 +123,11 @@ it('recovers every record after the repair that it advises', async () => {
   const result = await sandbox.kdr(['recover', 'zookeeper', ...CLUSTER, ...GRANTS])
   expect(result.out + result.err).toContain('RECOVERED and verified')
   const ends = await clients.kafka.offsets({ ask: 'high-watermark' }, await clients.rows(), newDeadline())
-  expect(ends.reduce((sum, { topic, offset }) => sum + (topic === 'sample-orders' && offset.known ? Number(offset.value) : 0), 0)).toBe(300)
+  expect(
+    ends.reduce(
+      (sum, { topic, offset }) => sum + (topic === 'sample-orders' && offset.known ? Number(offset.value) : 0),
+      0,
+    ),
+  ).toBe(300)
   expect(await diagnose()).toMatchObject({ verdict: 'healthy' })
 })

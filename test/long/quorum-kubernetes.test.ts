@@ -1,4 +1,5 @@
-// The quorum suite from outside Kubernetes, on ZooKeeper and KRaft. The restore of ZooKeeper: quorum-restore-kubernetes.
+// The quorum suite from outside Kubernetes, on ZooKeeper and KRaft. The restore of ZooKeeper:
+// quorum-restore-kubernetes.
 import { describe } from 'vitest'
 import { openKubernetesTestLab } from '../kubernetes/kubernetes-lab.ts'
 import { testQuorumRecovery } from '../lab/quorum.suite.ts'

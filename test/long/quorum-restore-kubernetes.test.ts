@@ -3,7 +3,13 @@
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest'
 import { openKubernetesFaults } from '../../src/lab/kubernetes/faults.ts'
-import { filterMutations, getKubernetesSettings, type KafkaDeployment, openKafkaDeployment, recordApiRequests } from '../kubernetes/harness.ts'
+import {
+  filterMutations,
+  getKubernetesSettings,
+  type KafkaDeployment,
+  openKafkaDeployment,
+  recordApiRequests,
+} from '../kubernetes/harness.ts'
 import { expectNoRecordLost } from '../lab/test-lab.ts'
 import type { KdrResult } from '../real/harness.ts'
 import { expectExit, expectFullPreview, expectRecovered, grantRecovery } from '../real/kdr-run.ts'
@@ -23,14 +29,25 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
   })
   afterAll(() => deployment?.close())
 
-  const recover = (...flags: readonly string[]) => deployment.sandbox.kdr(['recover', 'zookeeper', ...deployment.cluster, '--snapshot', copy, ...flags])
+  const recover = (...flags: readonly string[]) =>
+    deployment.sandbox.kdr(['recover', 'zookeeper', ...deployment.cluster, '--snapshot', copy, ...flags])
 
   /** One tar of each of its folders, as an operator would take them. */
   const takeCopy = (): string =>
     ['data', 'log']
       .map((folder) => {
         const file = path.join(deployment.sandbox.home, `zookeeper-0-${folder}.tar.gz`)
-        deployment.kubectl('exec', 'zookeeper-0', '--', 'tar', '-czf', `/tmp/${folder}.tar.gz`, '-C', `/var/lib/zookeeper/${folder}`, '.')
+        deployment.kubectl(
+          'exec',
+          'zookeeper-0',
+          '--',
+          'tar',
+          '-czf',
+          `/tmp/${folder}.tar.gz`,
+          '-C',
+          `/var/lib/zookeeper/${folder}`,
+          '.',
+        )
         deployment.kubectl('cp', `zookeeper-0:/tmp/${folder}.tar.gz`, file)
         return file
       })
@@ -56,12 +73,20 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
   ]
 
   const setOf = (name: string): string =>
-    deployment.kubectl('get', 'statefulset', name, '-o', 'jsonpath={.spec.replicas} {.spec.ordinals.start} {.spec.podManagementPolicy}')
+    deployment.kubectl(
+      'get',
+      'statefulset',
+      name,
+      '-o',
+      'jsonpath={.spec.replicas} {.spec.ordinals.start} {.spec.podManagementPolicy}',
+    )
 
   it('is diagnosed, and the recovery is previewed to its last step without a change asked of the API server', async () => {
     await lose()
     expect(await deployment.diagnosis()).toMatchObject({ verdict: 'zookeeper' })
-    const { result: dry, requests } = await recordApiRequests(deployment.namespace, () => recover('--dry-run', '--output', 'ndjson'))
+    const { result: dry, requests } = await recordApiRequests(deployment.namespace, () =>
+      recover('--dry-run', '--output', 'ndjson'),
+    )
     expectFullPreview(dry)
     expect(filterMutations(requests).filter(({ objectRef }) => objectRef?.subresource !== 'exec')).toEqual([])
   })
@@ -75,7 +100,12 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
 
   it('is recovered: StatefulSets scaled to 0, disks compared, one node restored from the copy, brokers started one by one', async () => {
     const done = expectRestored(await recover(...grantRecovery(deployment.namespace), '--output', 'ndjson'))
-    expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual(['stop-sets', 'look-at-stopped', 'place-snapshot', ...STARTS])
+    expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual([
+      'stop-sets',
+      'look-at-stopped',
+      'place-snapshot',
+      ...STARTS,
+    ])
     expect(done).toEqual(expect.arrayContaining(['evidence/log-ends-before.tsv', 'evidence/log-ends.tsv']))
   })
 
@@ -83,16 +113,52 @@ describe('a ZooKeeper ensemble without a disk, in Kubernetes', () => {
     await deployment.healthy()
     await lose()
     const env = { KDR_KILL_TYPE: 'step.intent', KDR_KILL_STEP: 'place-snapshot' }
-    const flags = ['recover', 'zookeeper', ...deployment.cluster, '--snapshot', copy, ...grantRecovery(deployment.namespace), '--output', 'ndjson']
+    const flags = [
+      'recover',
+      'zookeeper',
+      ...deployment.cluster,
+      '--snapshot',
+      copy,
+      ...grantRecovery(deployment.namespace),
+      '--output',
+      'ndjson',
+    ]
     const killed = await deployment.sandbox.kdr(flags, { env, preload: KILL_PRELOAD })
     expectExit(killed, 'SIGKILL')
-    const image = deployment.kubectl('get', 'statefulset', 'zookeeper', '-o', 'jsonpath={.spec.template.spec.containers[0].image}')
-    const labels = '--labels=app.kubernetes.io/managed-by=kdr,kdr.dev/purpose=place-copy'
-    deployment.kubectl('run', 'kdr-place-zookeeper-0', `--image=${image}`, '--restart=Never', labels, '--command', '--', 'sleep', '600')
-    const done = expectRestored(
-      await deployment.sandbox.kdr(['runs', 'resume', ...deployment.cluster, ...grantRecovery(deployment.namespace), '--output', 'ndjson']),
+    const image = deployment.kubectl(
+      'get',
+      'statefulset',
+      'zookeeper',
+      '-o',
+      'jsonpath={.spec.template.spec.containers[0].image}',
     )
-    expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual(['look-at-stopped', 'place-snapshot', ...STARTS])
+    const labels = '--labels=app.kubernetes.io/managed-by=kdr,kdr.dev/purpose=place-copy'
+    deployment.kubectl(
+      'run',
+      'kdr-place-zookeeper-0',
+      `--image=${image}`,
+      '--restart=Never',
+      labels,
+      '--command',
+      '--',
+      'sleep',
+      '600',
+    )
+    const done = expectRestored(
+      await deployment.sandbox.kdr([
+        'runs',
+        'resume',
+        ...deployment.cluster,
+        ...grantRecovery(deployment.namespace),
+        '--output',
+        'ndjson',
+      ]),
+    )
+    expect(done.filter((what) => !what.startsWith('evidence/'))).toEqual([
+      'look-at-stopped',
+      'place-snapshot',
+      ...STARTS,
+    ])
   })
 
   it('has its StatefulSets unchanged, no pod of kdr left, and no acknowledged record lost', async () => {

@@ -1,4 +1,5 @@
-// Several kdr load one restore into real brokers. One of them is killed half-way and started again: each record is there once, in order.
+// Several kdr load one restore into real brokers. One of them is killed half-way and started again: each record is
+// there once, in order.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type ProcessLab, startProcessLab, stopProcessLab } from '../real/harness.ts'
@@ -22,11 +23,23 @@ beforeAll(async () => {
 })
 afterAll(() => stopProcessLab(lab))
 
-const kdr = (args: readonly string[], options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) => lab.sandbox.kdr([...args, ...flags], options)
+const kdr = (args: readonly string[], options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) =>
+  lab.sandbox.kdr([...args, ...flags], options)
 const restore = (shard: number, options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) =>
   kdr(
     [
-      ...['backup', 'restore', 'latest', 'all', '--topic', 'orders-*', '--topic-prefix', 'again.', '--shard', `${shard}/${SHARD_COUNT}`],
+      ...[
+        'backup',
+        'restore',
+        'latest',
+        'all',
+        '--topic',
+        'orders-*',
+        '--topic-prefix',
+        'again.',
+        '--shard',
+        `${shard}/${SHARD_COUNT}`,
+      ],
       ...['--rate', '2MB', ...RESTORE_GRANTS, '--output', 'ndjson'],
     ],
     options,
@@ -43,7 +56,12 @@ it('loads every record once, in order', async () => {
   expectExit(killed, 'SIGKILL')
   const again = await restore(2)
   expectExit(again, 0)
-  expect(JSON.parse(again.out.trim().split('\n').at(-1) ?? '')).toMatchObject({ schema: 'kdr/restore-shard/1', shard: 2, of: SHARD_COUNT, partitions: 3 })
+  expect(JSON.parse(again.out.trim().split('\n').at(-1) ?? '')).toMatchObject({
+    schema: 'kdr/restore-shard/1',
+    shard: 2,
+    of: SHARD_COUNT,
+    partitions: 3,
+  })
   for (const result of await others) expectExit(result, 0)
   const made = await openTestProducer(lab.clients.kafka)
   for (const topic of TOPICS) expect(await made.readValues(`again.${topic}`)).toEqual(await made.readValues(topic))

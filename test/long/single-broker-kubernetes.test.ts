@@ -1,4 +1,5 @@
-// The single-broker suite from outside Kubernetes, and the faults of pods: kafka-2 crashes in a loop, and is deleted by force.
+// The single-broker suite from outside Kubernetes, and the faults of pods: kafka-2 crashes in a loop, and is deleted by
+// force.
 import { beforeAll, describe, expect, it } from 'vitest'
 import { filterMutations, type KafkaDeployment, recordApiRequests, runOnMachine } from '../kubernetes/harness.ts'
 import { openKubernetesTestLab } from '../kubernetes/kubernetes-lab.ts'
@@ -12,11 +13,22 @@ import { waitUntil } from '../real/waiting.ts'
 const CRASHES = 3
 
 const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
-  const readContainerStatus = (path: string) => getDeployment().kubectl('get', 'pod', 'kafka-2', '-o', `jsonpath={.status.containerStatuses[0].${path}}`)
+  const readContainerStatus = (path: string) =>
+    getDeployment().kubectl('get', 'pod', 'kafka-2', '-o', `jsonpath={.status.containerStatuses[0].${path}}`)
 
   const killProcess = (): void => {
     const node = getDeployment().kubectl('get', 'pod', 'kafka-2', '-o', 'jsonpath={.spec.nodeName}')
-    runOnMachine(node, 'ctr', '-n', 'k8s.io', 'tasks', 'kill', '-s', 'SIGKILL', readContainerStatus('containerID').replace('containerd://', ''))
+    runOnMachine(
+      node,
+      'ctr',
+      '-n',
+      'k8s.io',
+      'tasks',
+      'kill',
+      '-s',
+      'SIGKILL',
+      readContainerStatus('containerID').replace('containerd://', ''),
+    )
   }
 
   const causeCrashLoop = async (): Promise<void> => {
@@ -33,18 +45,31 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
     await waitUntil('it runs', async () => readContainerStatus('state.running.startedAt') !== '', 200_000)
     const restarts = readContainerStatus('restartCount')
     killProcess()
-    await waitUntil('it is gone', async () => readContainerStatus('state.running.startedAt') === '' || readContainerStatus('restartCount') !== restarts, 15_000)
+    await waitUntil(
+      'it is gone',
+      async () =>
+        readContainerStatus('state.running.startedAt') === '' || readContainerStatus('restartCount') !== restarts,
+      15_000,
+    )
   }
 
   /** Long enough for a busy machine to ask before the kubelet starts it: 80 s and more. */
   const waitForBackOff = async (crashes: number): Promise<void> => {
     for (let crash = 1; crash <= crashes; crash += 1) await crashOnce()
     // The kubelet says so only at its next sync, 10 s and more after the crash: until then it may start any moment.
-    await waitUntil('the kubelet backs off', async () => readContainerStatus('state.waiting.reason') === 'CrashLoopBackOff', 40_000)
+    await waitUntil(
+      'the kubelet backs off',
+      async () => readContainerStatus('state.waiting.reason') === 'CrashLoopBackOff',
+      40_000,
+    )
   }
 
   const recoverInTerminal = (answers: Parameters<typeof runInTerminal>[2]) =>
-    runInTerminal(getDeployment().sandbox.home, `${KDR_COMMAND} recover single-broker ${getDeployment().cluster.join(' ')}`, answers)
+    runInTerminal(
+      getDeployment().sandbox.home,
+      `${KDR_COMMAND} recover single-broker ${getDeployment().cluster.join(' ')}`,
+      answers,
+    )
 
   beforeAll(causeCrashLoop)
 
@@ -66,7 +91,9 @@ const testCrashLoop = (getDeployment: () => KafkaDeployment): void => {
 
   it('asks at a terminal, and Enter changes nothing', async () => {
     await waitForBackOff(2)
-    const { result, requests } = await recordApiRequests(getDeployment().namespace, () => recoverInTerminal([['Do it now?', '\r']]))
+    const { result, requests } = await recordApiRequests(getDeployment().namespace, () =>
+      recoverInTerminal([['Do it now?', '\r']]),
+    )
     expectExit(result, 3)
     expect(filterMutations(requests).filter(({ objectRef }) => objectRef?.resource !== 'leases')).toEqual([])
   })

@@ -1,4 +1,5 @@
-// The Kubernetes node of pod kafka-2 loses power, and the pod fits on no other one. kdr names that node, and deletes nothing.
+// The Kubernetes node of pod kafka-2 loses power, and the pod fits on no other one. kdr names that node, and deletes
+// nothing.
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { cutPower, type KafkaDeployment, openKafkaDeployment, powerUp } from '../kubernetes/harness.ts'
 import { expectExit, grantRecovery } from '../real/kdr-run.ts'
@@ -19,14 +20,21 @@ const kubectlGet = (...what: readonly string[]) => deployment.kubectl('get', ...
 it('names the Kubernetes node that is gone, and deletes nothing', async () => {
   const node = kubectlGet('pod', 'kafka-2', '-o', 'jsonpath={.spec.nodeName}')
   cutPower(node)
-  await waitUntil('the node is NotReady', async () => kubectlGet('node', node, '-o', 'jsonpath={.status.conditions[?(@.type=="Ready")].status}') === 'Unknown')
+  await waitUntil(
+    'the node is NotReady',
+    async () =>
+      kubectlGet('node', node, '-o', 'jsonpath={.status.conditions[?(@.type=="Ready")].status}') === 'Unknown',
+  )
 
   const old = await deployment.recover('--broker', '3', ...grantRecovery(deployment.namespace), '--output', 'ndjson')
   expectExit(old, [5, 7])
   expect(old.out + old.err).toContain(node)
 
   await deployment.deletePod('kafka-2', '--force', '--grace-period=0')
-  await waitUntil('its successor is Pending', async () => kubectlGet('pod', 'kafka-2', '-o', 'jsonpath={.status.conditions[0].reason}') === 'Unschedulable')
+  await waitUntil(
+    'its successor is Pending',
+    async () => kubectlGet('pod', 'kafka-2', '-o', 'jsonpath={.status.conditions[0].reason}') === 'Unschedulable',
+  )
   const before = deployment.uids()
   const diagnosis = (await deployment.diagnosis()) as { readonly brokers: readonly number[] }
   expect(diagnosis.brokers).toEqual([3])

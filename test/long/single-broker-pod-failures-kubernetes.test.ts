@@ -18,11 +18,21 @@ interface PodFailureCase {
 }
 
 const readWaitingReason = (deployment: KafkaDeployment): string => {
-  const status = deployment.kubectl('get', 'pod', 'kafka-2', '--ignore-not-found', '-o', 'jsonpath={.status.containerStatuses[0]}')
+  const status = deployment.kubectl(
+    'get',
+    'pod',
+    'kafka-2',
+    '--ignore-not-found',
+    '-o',
+    'jsonpath={.status.containerStatuses[0]}',
+  )
   return `${status} ${deployment.kubectl('get', 'pod', 'kafka-2', '--ignore-not-found', '-o', 'jsonpath={.status.conditions}')}`
 }
 
-/** A new template reaches kafka-2 first, and no other pod while kafka-2 is not ready. A pod that is not ready is not replaced by itself. */
+/**
+ * A new template reaches kafka-2 first, and no other pod while kafka-2 is not ready. A pod that is not ready is not
+ * replaced by itself.
+ */
 const patchTemplate = (container: Readonly<Record<string, unknown>>) => async (deployment: KafkaDeployment) => {
   const patch = { spec: { template: { spec: { containers: [{ name: 'kafka', ...container }] } } } }
   deployment.kubectl('patch', 'statefulset', 'kafka', '--type=strategic', '-p', JSON.stringify(patch))
@@ -32,8 +42,20 @@ const patchTemplate = (container: Readonly<Record<string, unknown>>) => async (d
 /** A claim in place of kafka-2's own, of a storage class that there is not. Its file's path. */
 const strandedClaim = ({ sandbox }: KafkaDeployment): string => {
   const file = path.join(sandbox.home, 'claim.json')
-  const spec = { accessModes: ['ReadWriteOnce'], storageClassName: 'nowhere', resources: { requests: { storage: '1Gi' } } }
-  writeFileSync(file, JSON.stringify({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: 'data-kafka-2', labels: { app: 'kafka' } }, spec }))
+  const spec = {
+    accessModes: ['ReadWriteOnce'],
+    storageClassName: 'nowhere',
+    resources: { requests: { storage: '1Gi' } },
+  }
+  writeFileSync(
+    file,
+    JSON.stringify({
+      apiVersion: 'v1',
+      kind: 'PersistentVolumeClaim',
+      metadata: { name: 'data-kafka-2', labels: { app: 'kafka' } },
+      spec,
+    }),
+  )
   return file
 }
 
@@ -63,7 +85,8 @@ const CASES: readonly PodFailureCase[] = [
       // Too little to start at all: it is hardly ever seen running between two kills.
       return patchTemplate({ resources: { requests: { memory: '16Mi' }, limits: { memory: '20Mi' } } })(deployment)
     },
-    shown: (deployment) => /CrashLoopBackOff.*OOMKilled|OOMKilled.*CrashLoopBackOff/.test(readWaitingReason(deployment)),
+    shown: (deployment) =>
+      /CrashLoopBackOff.*OOMKilled|OOMKilled.*CrashLoopBackOff/.test(readWaitingReason(deployment)),
     names: /oom: killed by the kernel because memory ran out/,
     advises: /raise the memory of the broker/,
     restartable: true,
@@ -95,10 +118,12 @@ describe('failures that keep kafka-2 from running', () => {
   afterAll(() => deployment?.close())
 
   describe('a PodDisruptionBudget that allows no disruption', () => {
-    const budget = (spec: string) => deployment.kubectl('patch', 'poddisruptionbudget', 'kafka', '--type=merge', '-p', `{"spec":${spec}}`)
+    const budget = (spec: string) =>
+      deployment.kubectl('patch', 'poddisruptionbudget', 'kafka', '--type=merge', '-p', `{"spec":${spec}}`)
     beforeAll(async () => {
       budget('{"maxUnavailable":null,"minAvailable":3}')
-      const allowed = () => deployment.kubectl('get', 'poddisruptionbudget', 'kafka', '-o', 'jsonpath={.status.disruptionsAllowed}')
+      const allowed = () =>
+        deployment.kubectl('get', 'poddisruptionbudget', 'kafka', '-o', 'jsonpath={.status.disruptionsAllowed}')
       await waitUntil('the budget is worked out', async () => allowed() === '0')
     })
     afterAll(() => budget('{"maxUnavailable":1,"minAvailable":null}'))
@@ -110,7 +135,9 @@ describe('failures that keep kafka-2 from running', () => {
       const before = deployment.uids()
       const result = await deployment.recover('--broker', '3', ...flags)
       expectExit(result, 5)
-      expect(joinLines(result.out)).toContain('PodDisruptionBudget kafka allows no disruption now: 3 of 3 pods are healthy, 3 must be')
+      expect(joinLines(result.out)).toContain(
+        'PodDisruptionBudget kafka allows no disruption now: 3 of 3 pods are healthy, 3 must be',
+      )
       expect(deployment.uids()).toEqual(before)
     })
   })

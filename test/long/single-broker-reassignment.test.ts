@@ -19,7 +19,15 @@ describe('a broker that others wait for, on Kafka 4', () => {
   afterAll(() => stopProcessLab(lab))
 
   const recover = async (...scenario: readonly string[]) => {
-    const result = await lab.sandbox.kdr(['recover', ...scenario, '--cluster', 'waited', '--output', 'ndjson', ...GRANTS])
+    const result = await lab.sandbox.kdr([
+      'recover',
+      ...scenario,
+      '--cluster',
+      'waited',
+      '--output',
+      'ndjson',
+      ...GRANTS,
+    ])
     expectRecovered(result)
   }
   const injectFault = async (fault: string, broker: number) => {
@@ -31,7 +39,10 @@ describe('a broker that others wait for, on Kafka 4', () => {
 
   it('is started while a reassignment waits for it', async () => {
     await injectFault('hang-broker', 3)
-    expect((await lab.clients.kafka.reassign([{ topic: '__kdr_moving', partition: 0, replicas: [1, 3] }], newDeadline())).size).toBe(0)
+    expect(
+      (await lab.clients.kafka.reassign([{ topic: '__kdr_moving', partition: 0, replicas: [1, 3] }], newDeadline()))
+        .size,
+    ).toBe(0)
     await injectFault('kill-broker', 3)
     expect(await moving()).toBe(1)
     await recover('single-broker', '--broker', '3')
@@ -45,7 +56,10 @@ describe('a broker that others wait for, on Kafka 4', () => {
     const state = JSON.parse(readFileSync(file, 'utf8')) as { nodes: { name: string }[] }
     writeFileSync(file, JSON.stringify({ ...state, nodes: state.nodes.filter(({ name }) => name !== 'kafka3') }))
     await injectFault('kill-broker', 2)
-    await waitUntil('both are known to be gone', async () => (await lab.clients.kafka.metadata(newDeadline())).brokers.length === 1)
+    await waitUntil(
+      'both are known to be gone',
+      async () => (await lab.clients.kafka.metadata(newDeadline())).brokers.length === 1,
+    )
     await recover('multi-broker')
     expect((await lab.clients.uids())['kafka2']).not.toBeNull()
     await recover('multi-broker', '--gone', '3')

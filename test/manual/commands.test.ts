@@ -7,15 +7,24 @@ import { listCodeSpans, MANUAL_PAGES, readPage } from './pages.ts'
 /** Lines of shell blocks, whole, and what the text shows as code. */
 const commandsOf = (page: string): readonly string[] => {
   const text = readPage(page)
-  const blocks = Array.from(text.matchAll(/^```sh.*\n([\s\S]*?)^```$/gm), ([, block = '']) => block.replaceAll(/\\\n\s*/g, ''))
+  const blocks = Array.from(text.matchAll(/^```sh.*\n([\s\S]*?)^```$/gm), ([, block = '']) =>
+    block.replaceAll(/\\\n\s*/g, ''),
+  )
   const lines = blocks.flatMap((block) => block.split('\n')).map((line) => line.replace(/\s+#.*$/, ''))
   const inText = listCodeSpans(text.replaceAll(/^```[\s\S]*?^```$/gm, ''))
   // An ellipsis or a bar stands for several commands, a shell's brackets for what only a shell can run.
-  return [...lines, ...inText].map((line) => line.replace(/^npx /, '')).filter((line) => /^kdr [a-z-]/.test(line) && !/[…|(]/.test(line))
+  return [...lines, ...inText]
+    .map((line) => line.replace(/^npx /, ''))
+    .filter((line) => /^kdr [a-z-]/.test(line) && !/[…|(]/.test(line))
 }
 
 /** The text may name a command without what it needs. */
-const NAMED: ReadonlySet<string> = new Set(['commander.missingArgument', 'commander.optionMissingArgument', 'commander.help', 'commander.helpDisplayed'])
+const NAMED: ReadonlySet<string> = new Set([
+  'commander.missingArgument',
+  'commander.optionMissingArgument',
+  'commander.help',
+  'commander.helpDisplayed',
+])
 
 /** Why kdr would not take it; null: it would. */
 const refusal = async (line: string): Promise<string | null> => {

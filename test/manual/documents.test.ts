@@ -12,7 +12,10 @@ let kdr: KdrRunner
 beforeAll(async () => {
   kdr = createKdrRunner()
   const store = openDirectoryStore({ path: path.join(kdr.home, 'backups'), create: true })
-  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'one', [makeRunStarted('one'), makeRunFinished('one')])
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'one', [
+    makeRunStarted('one'),
+    makeRunFinished('one'),
+  ])
   await writeSampleArchive({ store, name: 'full_backup_20261123_031500' })
 })
 afterAll(() => kdr.remove())
@@ -49,5 +52,7 @@ it.each([
   const document = JSON.parse(out || err) as { readonly schema: string }
   const section = sectionWith(document.schema)
   expect(section, document.schema).not.toBe('')
-  expect([...new Set(fieldsOf(document))].filter((field) => !new RegExp(`["\`]${field}["\`]`).test(section))).toEqual([])
+  expect([...new Set(fieldsOf(document))].filter((field) => !new RegExp(`["\`]${field}["\`]`).test(section))).toEqual(
+    [],
+  )
 })

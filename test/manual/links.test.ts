@@ -11,7 +11,9 @@ describe('the manual', () => {
 
   it.each(MANUAL_PAGES)('%s names no file of this checkout that is not there', (page) => {
     // A word in capitals stands for any name.
-    const files = listCodeSpans(readPage(page)).filter((code) => /^(?:src|test|deploy|bench)\/[\w./-]+$/.test(code) && !/\/[A-Z]+(?:\/|$)/.test(code))
+    const files = listCodeSpans(readPage(page)).filter(
+      (code) => /^(?:src|test|deploy|bench)\/[\w./-]+$/.test(code) && !/\/[A-Z]+(?:\/|$)/.test(code),
+    )
     expect(files.filter((file) => !existsSync(path.join(PROJECT_ROOT, file)))).toEqual([])
   })
 

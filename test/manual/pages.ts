@@ -38,7 +38,8 @@ export const parseTableRows = (text: string): readonly (readonly string[])[] =>
         .map((cell) => cell.trim()),
     )
 
-export const listCodeSpans = (text: string): readonly string[] => Array.from(text.matchAll(/`([^`]+)`/g), ([, code = '']) => code)
+export const listCodeSpans = (text: string): readonly string[] =>
+  Array.from(text.matchAll(/`([^`]+)`/g), ([, code = '']) => code)
 
 /** Paragraphs and list items, with each link replaced by its text. */
 export const listParagraphs = (page: string): readonly string[] =>
@@ -62,7 +63,8 @@ const toAnchor = (heading: string): string =>
     .trim()
     .replaceAll(' ', '-')
 
-const listAnchors = (page: string): readonly string[] => Array.from(readProse(page).matchAll(/^#+ (.+)$/gm), ([, heading = '']) => toAnchor(heading))
+const listAnchors = (page: string): readonly string[] =>
+  Array.from(readProse(page).matchAll(/^#+ (.+)$/gm), ([, heading = '']) => toAnchor(heading))
 
 /** Links to other hosts are not checked. */
 export const findDeadLinks = (page: string): readonly string[] => {

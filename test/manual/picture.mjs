@@ -10,7 +10,10 @@ const SGR = new RegExp(`${ESC}\\[([0-9;]*)m`)
 const CLASSES = { 1: 'bold', 2: 'dim', 31: 'red', 32: 'green', 33: 'yellow' }
 
 const env = { ...process.env, FORCE_COLOR: '1', COLUMNS: String(COLUMNS) }
-const drill = spawnSync(process.execPath, [path.join(root, 'bin', 'kdr.js'), 'drill', 'single-broker'], { env, encoding: 'utf8' })
+const drill = spawnSync(process.execPath, [path.join(root, 'bin', 'kdr.js'), 'drill', 'single-broker'], {
+  env,
+  encoding: 'utf8',
+})
 if (drill.status !== 0) throw new Error(`the drill ended with ${drill.status}: ${drill.stderr}`)
 
 /** Of the progress what ended: headings and settled steps, without the clock in front. */
@@ -37,7 +40,8 @@ const spans = (line) => {
     }
     const text = part.length > room ? `${part.slice(0, Math.max(0, room - 1))}…` : part
     room -= text.length
-    if (text !== '' && room > -1) drawn += style === '' ? escaped(text) : `<tspan class="${style}">${escaped(text)}</tspan>`
+    if (text !== '' && room > -1)
+      drawn += style === '' ? escaped(text) : `<tspan class="${style}">${escaped(text)}</tspan>`
   })
   return drawn
 }

@@ -1,4 +1,5 @@
-// The manual can be read at three in the morning: short sentences, short paragraphs. Tables are for looking up, and are not measured.
+// The manual can be read at three in the morning: short sentences, short paragraphs. Tables are for looking up, and are
+// not measured.
 import { expect, it } from 'vitest'
 import { listParagraphs, MANUAL_PAGES } from './pages.ts'
 
@@ -7,7 +8,8 @@ const WORDS = 25
 const CHARACTERS = 600
 
 /** Code counts as one word, whatever is in it. */
-const sentencesOf = (paragraph: string): readonly string[] => paragraph.replaceAll(/`[^`]*`/g, 'Code').split(/(?<=[.!?]\**) +(?=\**(?:\p{Lu}|kdr|age))/u)
+const sentencesOf = (paragraph: string): readonly string[] =>
+  paragraph.replaceAll(/`[^`]*`/g, 'Code').split(/(?<=[.!?]\**) +(?=\**(?:\p{Lu}|kdr|age))/u)
 const wordsIn = (sentence: string): number => sentence.split(' ').filter((word) => /[\p{L}\d]/u.test(word)).length
 
 it.each(MANUAL_PAGES)(`%s has no sentence over ${WORDS} words`, (page) => {

@@ -1,4 +1,5 @@
-// Whatever the manual lists in full is all there: keys of the configuration, guards, exit codes, events and documents in JSON.
+// Whatever the manual lists in full is all there: keys of the configuration, guards, exit codes, events and documents
+// in JSON.
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
@@ -21,33 +22,53 @@ describe('docs/configuration.md', () => {
       const parent = first.slice(0, first.lastIndexOf('.'))
       return { keys: [first, ...more.map((key) => (key.startsWith('.') ? `${parent}${key}` : key))], text: text.join() }
     })
-  const SECTIONS = { top: documented('Top level'), cluster: documented('A cluster'), backup: documented('Backup'), escalation: documented('Escalation') }
+  const SECTIONS = {
+    top: documented('Top level'),
+    cluster: documented('A cluster'),
+    backup: documented('Backup'),
+    escalation: documented('Escalation'),
+  }
 
   /** It has a row of its own, or the row of a key above it names it. */
   const isIn = (rows: (typeof SECTIONS)['top'], key: string): boolean =>
     rows.some(({ keys, text }) =>
-      keys.some((own) => own === key || own.startsWith(`${key}.`) || (key.startsWith(`${own}.`) && new RegExp(`\\b${key.split('.').at(-1)}\\b`).test(text))),
+      keys.some(
+        (own) =>
+          own === key ||
+          own.startsWith(`${key}.`) ||
+          (key.startsWith(`${own}.`) && new RegExp(`\\b${key.split('.').at(-1)}\\b`).test(text)),
+      ),
     )
 
-  const all = Object.entries(KNOWN_CONFIG_KEYS).flatMap(([at, keys]) => keys.map((key) => (at === '' ? key : `${at}.${key}`)))
+  const all = Object.entries(KNOWN_CONFIG_KEYS).flatMap(([at, keys]) =>
+    keys.map((key) => (at === '' ? key : `${at}.${key}`)),
+  )
   /** `env` and `file` are how any secret is named. */
-  const listed = all.filter((key) => !/\.(?:env|file)$/.test(key) && !/^clusters\.\*\.(?:backup|escalation)\./.test(key))
+  const listed = all.filter(
+    (key) => !/\.(?:env|file)$/.test(key) && !/^clusters\.\*\.(?:backup|escalation)\./.test(key),
+  )
 
   it.each(listed)('has %s', (key) => {
     const inCluster = key.replace(/^clusters\.\*\./, '').replaceAll('.*', '')
     if (key.startsWith('backup.')) expect(isIn(SECTIONS.backup, key.slice('backup.'.length))).toBe(true)
-    else if (key.startsWith('escalation.')) expect(isIn(SECTIONS.escalation, key.slice('escalation.'.length).replaceAll('.*', ''))).toBe(true)
-    else if (inCluster.startsWith('kafka.sasl.')) expect(readSection('docs/configuration.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
+    else if (key.startsWith('escalation.'))
+      expect(isIn(SECTIONS.escalation, key.slice('escalation.'.length).replaceAll('.*', ''))).toBe(true)
+    else if (inCluster.startsWith('kafka.sasl.'))
+      expect(readSection('docs/configuration.md', 'Login to Kafka')).toContain(inCluster.replace('kafka.sasl.', ''))
     else if (inCluster !== key) expect(isIn(SECTIONS.cluster, inCluster)).toBe(true)
     else expect(SECTIONS.top.some(({ keys }) => keys.some((own) => own.split('.')[0] === key))).toBe(true)
   })
 })
 
 describe('docs/safety.md', () => {
-  const first = (heading: string): readonly string[] => parseTableRows(readSection('docs/safety.md', heading)).map(([cell = '']) => cell)
+  const first = (heading: string): readonly string[] =>
+    parseTableRows(readSection('docs/safety.md', heading)).map(([cell = '']) => cell)
 
   it('has every guard', () => {
-    const rows = parseTableRows(readSection('docs/safety.md', 'Guards')).map(([name = '', id = '']) => [...listCodeSpans(name), ...listCodeSpans(id)])
+    const rows = parseTableRows(readSection('docs/safety.md', 'Guards')).map(([name = '', id = '']) => [
+      ...listCodeSpans(name),
+      ...listCodeSpans(id),
+    ])
     expect(rows).toEqual(Object.entries(GUARDS).map(([id, { name }]) => [name, id]))
   })
 
@@ -62,7 +83,15 @@ describe('docs/json.md', () => {
 
   it('has every document', () => {
     // Labs, and backups and restores of several kdr: kdr alone reads these.
-    const own = ['kdr/process/1', 'kdr/docker-lab/1', 'kdr/shards/1', 'kdr/shard/1', 'kdr/shard-plan/1', 'kdr/restore-plan/1', 'kdr/verified-share/1']
+    const own = [
+      'kdr/process/1',
+      'kdr/docker-lab/1',
+      'kdr/shards/1',
+      'kdr/shard/1',
+      'kdr/shard-plan/1',
+      'kdr/restore-plan/1',
+      'kdr/verified-share/1',
+    ]
     const schemas = found(/schema: '(kdr\/[a-z-]+\/\d+)'/g).filter((schema) => !own.includes(schema))
     expect(schemas.length).toBeGreaterThan(20)
     expect(schemas.filter((schema) => !page.includes(`"${schema}"`))).toEqual([])
@@ -71,14 +100,20 @@ describe('docs/json.md', () => {
   const events = readFileSync(path.join(PROJECT_ROOT, 'src', 'engine', 'events.ts'), 'utf8')
     .split(/readonly type: '/)
     .slice(1)
-  it.each(events.map((text) => [text.slice(0, text.indexOf("'")), text] as const))('has every field of %s', (type, text) => {
-    const row =
-      parseTableRows(page)
-        .find(([name]) => name === `\`${type}\``)
-        ?.join() ?? ''
-    const described = type === 'run.finished' ? readSection('docs/json.md', '`--output ndjson`') : row
-    const fields = Array.from((text.split(/^ {2}(?:\||\/\*\*)/m)[0] ?? '').matchAll(/readonly (\w+)\??:/g), ([, field = '']) => field)
-    expect(row).not.toBe('')
-    expect(fields.filter((field) => field !== 'at' && !new RegExp(`\\b${field}\\b`).test(described))).toEqual([])
-  })
+  it.each(events.map((text) => [text.slice(0, text.indexOf("'")), text] as const))(
+    'has every field of %s',
+    (type, text) => {
+      const row =
+        parseTableRows(page)
+          .find(([name]) => name === `\`${type}\``)
+          ?.join() ?? ''
+      const described = type === 'run.finished' ? readSection('docs/json.md', '`--output ndjson`') : row
+      const fields = Array.from(
+        (text.split(/^ {2}(?:\||\/\*\*)/m)[0] ?? '').matchAll(/readonly (\w+)\??:/g),
+        ([, field = '']) => field,
+      )
+      expect(row).not.toBe('')
+      expect(fields.filter((field) => field !== 'at' && !new RegExp(`\\b${field}\\b`).test(described))).toEqual([])
+    },
+  )
 })

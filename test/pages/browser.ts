@@ -1,4 +1,5 @@
-// A headless Chromium with a new profile and no update checks. Requests of a page are listed, and none leaves this machine.
+// A headless Chromium with a new profile and no update checks. Requests of a page are listed, and none leaves this
+// machine.
 import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -23,7 +24,12 @@ const findOnPath = (name: string): string => {
   return found
 }
 
-const OFFLINE_FLAGS = ['--disable-background-networking', '--disable-component-update', '--disable-sync', '--no-first-run']
+const OFFLINE_FLAGS = [
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--disable-sync',
+  '--no-first-run',
+]
 
 interface OpenedPage {
   readonly page: Page

@@ -1,4 +1,5 @@
-// Journals for the report pages: a drill as the engine wrote it, and one with hostile markup in every text that people or Kafka control.
+// Journals for the report pages: a drill as the engine wrote it, and one with hostile markup in every text that people
+// or Kafka control.
 import { type JournalLine, readJournal } from '../../src/engine/journal.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { renderHtmlReport } from '../../src/report/html.ts'
@@ -15,16 +16,32 @@ export const runDrillJournal = async (): Promise<readonly JournalLine[]> => {
 /** Tries to close elements, attributes, comments and the style, to load a resource, and to run a script. */
 export const HOSTILE_MARKUP = `</style></title>--><script>alert(1)</script><img src="http://127.0.0.1:9/x" onerror='alert(2)'><svg onload=alert(3)>" onmouseover="alert(4)`
 
-const ENUM_FIELDS: ReadonlySet<string> = new Set(['type', 'at', 'step', 'key', 'effect', 'by', 'proves', 'kind', 'choice', 'outcome', 'mode', 'prev'])
+const ENUM_FIELDS: ReadonlySet<string> = new Set([
+  'type',
+  'at',
+  'step',
+  'key',
+  'effect',
+  'by',
+  'proves',
+  'kind',
+  'choice',
+  'outcome',
+  'mode',
+  'prev',
+])
 
 const injectMarkup = (value: unknown): unknown => {
   if (typeof value === 'string') return `${HOSTILE_MARKUP} ${value}`
   if (Array.isArray(value)) return value.map(injectMarkup)
   if (typeof value !== 'object' || value === null) return value
-  return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, ENUM_FIELDS.has(key) ? item : injectMarkup(item)]))
+  return Object.fromEntries(
+    Object.entries(value).map(([key, item]) => [key, ENUM_FIELDS.has(key) ? item : injectMarkup(item)]),
+  )
 }
 
-export const makeHostileJournal = (lines: readonly JournalLine[]): readonly JournalLine[] => lines.map((line) => injectMarkup(line) as JournalLine)
+export const makeHostileJournal = (lines: readonly JournalLine[]): readonly JournalLine[] =>
+  lines.map((line) => injectMarkup(line) as JournalLine)
 
 export const renderReportPage = (lines: readonly JournalLine[]): string => {
   const end = lines.at(-1)

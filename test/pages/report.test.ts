@@ -1,4 +1,5 @@
-// The HTML report in a real browser: it fits, it can be read in both colour schemes, it loads nothing, and no text becomes an element.
+// The HTML report in a real browser: it fits, it can be read in both colour schemes, it loads nothing, and no text
+// becomes an element.
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -32,7 +33,9 @@ describe.each(['drill', 'hostile journal'])('the report of a %s', (name) => {
     const { page, requests, messages } = await browser.open(file(name), look)
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(look.width)
     expect(await page.evaluate(FAINT)).toEqual([])
-    expect(await page.evaluate('getComputedStyle(document.body).backgroundColor')).toMatch(look.scheme === 'light' ? /^rgb\(2\d\d/ : /^rgb\(\d\d,/)
+    expect(await page.evaluate('getComputedStyle(document.body).backgroundColor')).toMatch(
+      look.scheme === 'light' ? /^rgb\(2\d\d/ : /^rgb\(\d\d,/,
+    )
     expect([...requests, ...messages]).toEqual([])
     await page.close()
   })
@@ -62,10 +65,9 @@ it('draws its pictures, each with a name, and tables with heads', async () => {
 it('is black on white on paper, with every table open', async () => {
   const { page } = await browser.open(file('drill'), { width: 700, scheme: 'dark' })
   await page.emulateMedia({ media: 'print', colorScheme: 'dark' })
-  expect(await page.evaluate('[getComputedStyle(document.body).color, getComputedStyle(document.body).backgroundColor]')).toEqual([
-    'rgb(0, 0, 0)',
-    'rgb(255, 255, 255)',
-  ])
+  expect(
+    await page.evaluate('[getComputedStyle(document.body).color, getComputedStyle(document.body).backgroundColor]'),
+  ).toEqual(['rgb(0, 0, 0)', 'rgb(255, 255, 255)'])
   expect(await page.getByRole('table', { name: 'Partitions and consumers over the run' }).isVisible()).toBe(true)
   await page.close()
 })

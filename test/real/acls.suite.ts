@@ -35,7 +35,10 @@ const findFreePorts = (count: number): Promise<readonly number[]> => {
   return Promise.all(servers.map(readPort))
 }
 
-/** Every client of the plaintext listener is a super user, including brokers and controllers. Clients of the SASL listener are not. */
+/**
+ * Every client of the plaintext listener is a super user, including brokers and controllers. Clients of the SASL
+ * listener are not.
+ */
 const renderAuthorizerSettings = (authorizer: string): string => `
 authorizer.class.name=${authorizer}
 super.users=User:ANONYMOUS
@@ -71,18 +74,28 @@ const restartWithAuthorizer = async (lab: RealLab, kafka: LabVersion): Promise<r
   const controllers = nodes.filter(({ roles }) => roles.join() === 'controller')
   for (const some of [brokers, controllers]) {
     const nodes = await platform.members(newDeadline())
-    const getUid = (name: string) => requireKnown(nodes.find((node) => node.name === name)?.uid ?? { known: false, why: `no ${name}` }) ?? ''
-    await Promise.all(some.map(({ name }) => platform.stop({ name, uid: getUid(name) }, { grace: 20_000 }, newDeadline(60_000))))
+    const getUid = (name: string) =>
+      requireKnown(nodes.find((node) => node.name === name)?.uid ?? { known: false, why: `no ${name}` }) ?? ''
+    await Promise.all(
+      some.map(({ name }) => platform.stop({ name, uid: getUid(name) }, { grace: 20_000 }, newDeadline(60_000))),
+    )
   }
   const ports = await findFreePorts(brokers.length)
   for (const [at, { file }] of brokers.entries()) secureProperties(file, kafka, true, ports[at] as number)
   for (const { file } of controllers) secureProperties(file, kafka, false, 0)
-  for (const some of [controllers, brokers]) await Promise.all(some.map(({ name }) => platform.start({ name, uid: null }, newDeadline(120_000))))
+  for (const some of [controllers, brokers])
+    await Promise.all(some.map(({ name }) => platform.start({ name, uid: null }, newDeadline(120_000))))
   await platform.close()
   return ports.map((port) => `127.0.0.1:${port}`)
 }
 
-const makeAcl = (principal: string, resourceType: string, resourceName: string, operation: string, more: Partial<AclBinding> = {}): AclBinding => ({
+const makeAcl = (
+  principal: string,
+  resourceType: string,
+  resourceName: string,
+  operation: string,
+  more: Partial<AclBinding> = {},
+): AclBinding => ({
   resourceType,
   resourceName,
   patternType: 'LITERAL',
@@ -101,7 +114,8 @@ const ACLS: readonly AclBinding[] = [
   makeAcl('mallory', 'CLUSTER', 'kafka-cluster', 'ALTER', { permission: 'DENY' }),
 ]
 
-const formatAcls = (acls: readonly AclBinding[]) => acls.map((each) => JSON.stringify(Object.entries(each).sort())).sort()
+const formatAcls = (acls: readonly AclBinding[]) =>
+  acls.map((each) => JSON.stringify(Object.entries(each).sort())).sort()
 
 export const describeAcls = (kafka: LabVersion): void => {
   describe(`Kafka ${kafka} with an authorizer`, () => {
@@ -109,7 +123,10 @@ export const describeAcls = (kafka: LabVersion): void => {
     let admin: KafkaClient
     let limited: KafkaClient
     let secured: readonly string[]
-    const open = (bootstrap: readonly string[], sasl: { mechanism: 'plain' | 'scram-sha-512'; username: string; password: string } | null) => {
+    const open = (
+      bootstrap: readonly string[],
+      sasl: { mechanism: 'plain' | 'scram-sha-512'; username: string; password: string } | null,
+    ) => {
       const { dial } = openProcess(lab.stateFile)
       return openKafka({ bootstrap, clientId: 'kdr-test', tls: null, sasl, dial, requestTimeout: 5000 })
     }
@@ -136,25 +153,47 @@ export const describeAcls = (kafka: LabVersion): void => {
       expect(requireKnown(await admin.acls(newDeadline()))).toEqual([])
       await admin.createAcls(ACLS, newDeadline())
       await admin.createAcls(ACLS.slice(0, 2), newDeadline())
-      await waitUntil('the ACLs are read back', async () => formatAcls(requireKnown(await admin.acls(newDeadline()))).join() === formatAcls(ACLS).join())
-      expect(await captureErrorCode(admin.createAcls([makeAcl('x', 'TOPIC', 'open', 'LEVITATE')], newDeadline()))).toBe('acl-not-readable')
+      await waitUntil(
+        'the ACLs are read back',
+        async () => formatAcls(requireKnown(await admin.acls(newDeadline()))).join() === formatAcls(ACLS).join(),
+      )
+      expect(await captureErrorCode(admin.createAcls([makeAcl('x', 'TOPIC', 'open', 'LEVITATE')], newDeadline()))).toBe(
+        'acl-not-readable',
+      )
     })
 
     it('reads SCRAM users, without their secrets', async () => {
       const at = findLab(lab.name, lab.home)?.bootstrap[0] ?? ''
       const add = 'SCRAM-SHA-512=[iterations=8192,password=alice-s3cret]'
-      const args = ['--bootstrap-server', at, '--alter', '--entity-type', 'users', '--entity-name', 'alice', '--add-config', add]
+      const args = [
+        '--bootstrap-server',
+        at,
+        '--alter',
+        '--entity-type',
+        'users',
+        '--entity-name',
+        'alice',
+        '--add-config',
+        add,
+      ]
       const result = spawnSync(join(readProcessState(lab.stateFile).tools, 'kafka-configs'), args, { encoding: 'utf8' })
       expect(result.status, result.stderr).toBe(0)
       await waitUntil('the user is there', async () => requireKnown(await admin.scramUsers(newDeadline())).length > 0)
-      expect(requireKnown(await admin.scramUsers(newDeadline()))).toEqual([{ user: 'alice', mechanisms: [{ mechanism: 'SCRAM-SHA-512', iterations: 8192 }] }])
+      expect(requireKnown(await admin.scramUsers(newDeadline()))).toEqual([
+        { user: 'alice', mechanisms: [{ mechanism: 'SCRAM-SHA-512', iterations: 8192 }] },
+      ])
     })
 
     it('creates a SCRAM user that can log in with its password, and with no other', async () => {
-      await admin.setScramUser({ user: 'carol', mechanism: 'SCRAM-SHA-512', iterations: 4096, password: 'carol-s3cret' }, newDeadline())
+      await admin.setScramUser(
+        { user: 'carol', mechanism: 'SCRAM-SHA-512', iterations: 4096, password: 'carol-s3cret' },
+        newDeadline(),
+      )
       const tryLogin = async (password: string) => {
         const carol = open(secured, { mechanism: 'scram-sha-512', username: 'carol', password })
-        const outcome = await carol.topics(null, newDeadline()).then(({ brokers }) => `${brokers.length} brokers`, errorMessage)
+        const outcome = await carol
+          .topics(null, newDeadline())
+          .then(({ brokers }) => `${brokers.length} brokers`, errorMessage)
         await carol.close()
         return outcome
       }
@@ -167,7 +206,10 @@ export const describeAcls = (kafka: LabVersion): void => {
       const [first] = [...(await admin.topics([], newDeadline())).brokers].map(({ id }) => id).sort((a, b) => a - b)
       await admin.alterConfigs({ type: 'broker', name: String(first) }, { 'num.io.threads': '6' }, newDeadline())
       // Kafka 4 adds its own settings to the cluster-wide defaults.
-      await waitUntil('they are read back', async () => requireKnown(await admin.brokerSettings(newDeadline())).length === 2)
+      await waitUntil(
+        'they are read back',
+        async () => requireKnown(await admin.brokerSettings(newDeadline())).length === 2,
+      )
       expect(requireKnown(await admin.brokerSettings(newDeadline()))).toMatchObject([
         { broker: null, configs: { 'log.cleaner.threads': '2' } },
         { broker: first, configs: { 'num.io.threads': '6' } },
@@ -176,13 +218,18 @@ export const describeAcls = (kafka: LabVersion): void => {
 
     it('finds no group before the first commit, and does not create __consumer_offsets to find out', async () => {
       expect(await admin.groupOffsets(null, newDeadline())).toEqual([])
-      expect(await admin.groupOffsets(['absent'], newDeadline())).toEqual([{ group: 'absent', state: 'Dead', protocolType: '', offsets: [] }])
+      expect(await admin.groupOffsets(['absent'], newDeadline())).toEqual([
+        { group: 'absent', state: 'Dead', protocolType: '', offsets: [] },
+      ])
       expect((await admin.topics(['__consumer_offsets'], newDeadline())).topics).toEqual([])
     })
 
     it('does not commit for a group with members', async () => {
       const { Kafka, logLevel } = (await import('kafkajs')).default
-      const client = new Kafka({ brokers: [...(findLab(lab.name, lab.home)?.bootstrap ?? [])], logLevel: logLevel.NOTHING })
+      const client = new Kafka({
+        brokers: [...(findLab(lab.name, lab.home)?.bootstrap ?? [])],
+        logLevel: logLevel.NOTHING,
+      })
       const consumer = client.consumer({ groupId: 'open-busy' })
       await consumer.connect()
       await consumer.subscribe({ topic: 'open' })
@@ -190,12 +237,18 @@ export const describeAcls = (kafka: LabVersion): void => {
       await consumer.run({ eachMessage: async () => {} })
       await joined
       const row = { topic: 'open', partition: 0, offset: 0n, leaderEpoch: -1, metadata: null }
-      expect(await captureErrorCode(admin.commitOffsets('open-busy', [row], newDeadline()))).toBe('kafka-unknown-member-id')
-      expect(await admin.groupOffsets(['open-busy'], newDeadline())).toMatchObject([{ state: 'Stable', protocolType: 'consumer', offsets: [] }])
+      expect(await captureErrorCode(admin.commitOffsets('open-busy', [row], newDeadline()))).toBe(
+        'kafka-unknown-member-id',
+      )
+      expect(await admin.groupOffsets(['open-busy'], newDeadline())).toMatchObject([
+        { state: 'Stable', protocolType: 'consumer', offsets: [] },
+      ])
       await consumer.disconnect()
       await admin.commitOffsets('open-busy', [row], newDeadline(60_000))
       await admin.commitOffsets('closed', [row], newDeadline())
-      expect((await admin.groupOffsets(null, newDeadline())).map(({ group, offsets }) => `${group} ${offsets.length}`)).toEqual(['closed 1', 'open-busy 1'])
+      expect(
+        (await admin.groupOffsets(null, newDeadline())).map(({ group, offsets }) => `${group} ${offsets.length}`),
+      ).toEqual(['closed 1', 'open-busy 1'])
     })
 
     it('reads every group, and sees its own commits, where a service hides __consumer_offsets', async () => {
@@ -203,12 +256,21 @@ export const describeAcls = (kafka: LabVersion): void => {
       const bootstrap = findLab(lab.name, lab.home)?.bootstrap ?? []
       const hidden = openKafka({ bootstrap, clientId: 'kdr-test', tls: null, sasl: null, dial, requestTimeout: 5000 })
       try {
-        expect((await hidden.topics(['__consumer_offsets'], newDeadline())).missing).toMatchObject([{ error: 'UNKNOWN_TOPIC_OR_PARTITION' }])
-        await hidden.commitOffsets('closed', [{ topic: 'open', partition: 0, offset: 0n, leaderEpoch: -1, metadata: 'seen' }], newDeadline())
+        expect((await hidden.topics(['__consumer_offsets'], newDeadline())).missing).toMatchObject([
+          { error: 'UNKNOWN_TOPIC_OR_PARTITION' },
+        ])
+        await hidden.commitOffsets(
+          'closed',
+          [{ topic: 'open', partition: 0, offset: 0n, leaderEpoch: -1, metadata: 'seen' }],
+          newDeadline(),
+        )
         const groups = await hidden.groupOffsets(null, newDeadline())
         expect(groups).toMatchObject([{ group: 'closed', offsets: [{ metadata: 'seen' }] }, { group: 'open-busy' }])
         expect(groups).toEqual(await admin.groupOffsets(null, newDeadline()))
-        expect(await hidden.groupOffsets(['closed', 'unused'], newDeadline())).toMatchObject([groups[0], { group: 'unused', state: 'Dead' }])
+        expect(await hidden.groupOffsets(['closed', 'unused'], newDeadline())).toMatchObject([
+          groups[0],
+          { group: 'unused', state: 'Dead' },
+        ])
         expect(await hidden.describeGroup('closed', newDeadline())).toMatchObject({ state: 'Empty' })
       } finally {
         await hidden.close()
@@ -216,39 +278,66 @@ export const describeAcls = (kafka: LabVersion): void => {
     })
 
     it('reports everything that a principal may not describe as unknown', async () => {
-      await waitUntil('the ACLs are everywhere', async () => (await limited.topics(['open'], newDeadline())).topics.length === 1)
-      for (const answer of [await limited.acls(newDeadline()), await limited.quotas(newDeadline()), await limited.scramUsers(newDeadline())]) {
+      await waitUntil(
+        'the ACLs are everywhere',
+        async () => (await limited.topics(['open'], newDeadline())).topics.length === 1,
+      )
+      for (const answer of [
+        await limited.acls(newDeadline()),
+        await limited.quotas(newDeadline()),
+        await limited.scramUsers(newDeadline()),
+      ]) {
         expect(answer).toMatchObject({ known: false, why: expect.stringContaining('CLUSTER_AUTHORIZATION_FAILED') })
       }
       const visible = await limited.topics(null, newDeadline())
       expect([visible.topics.map(({ name }) => name), visible.complete.known]).toEqual([['open'], false])
-      expect((await limited.topics(['hidden'], newDeadline())).missing).toEqual([{ topic: 'hidden', error: 'TOPIC_AUTHORIZATION_FAILED' }])
+      expect((await limited.topics(['hidden'], newDeadline())).missing).toEqual([
+        { topic: 'hidden', error: 'TOPIC_AUTHORIZATION_FAILED' },
+      ])
       const overrides = await limited.topicOverrides(['open'], newDeadline())
-      expect(overrides.get('open')).toMatchObject({ known: false, why: expect.stringContaining('TOPIC_AUTHORIZATION_FAILED') })
+      expect(overrides.get('open')).toMatchObject({
+        known: false,
+        why: expect.stringContaining('TOPIC_AUTHORIZATION_FAILED'),
+      })
     })
 
     it('reads only named, readable groups while some groups may be hidden', async () => {
       expect(await captureErrorCode(limited.groupOffsets(null, newDeadline()))).toBe('groups-incomplete')
-      expect(await limited.groupOffsets(['open-busy'], newDeadline())).toMatchObject([{ group: 'open-busy', offsets: [{ offset: 0n }] }])
+      expect(await limited.groupOffsets(['open-busy'], newDeadline())).toMatchObject([
+        { group: 'open-busy', offsets: [{ offset: 0n }] },
+      ])
       expect(await captureErrorCode(limited.groupOffsets(['closed'], newDeadline()))).toBe('groups-incomplete')
       const whyNot = async () => limited.groupOffsets(null, newDeadline()).then(String, errorMessage)
       expect(await whyNot()).toContain('may not describe the cluster')
       await admin.createAcls([makeAcl('limited', 'CLUSTER', 'kafka-cluster', 'DESCRIBE')], newDeadline())
-      await waitUntil('it may describe the cluster', async () => /offsets of group closed.*GROUP_AUTHORIZATION_FAILED/.test(await whyNot()))
+      await waitUntil('it may describe the cluster', async () =>
+        /offsets of group closed.*GROUP_AUTHORIZATION_FAILED/.test(await whyNot()),
+      )
     })
 
     it('names the operations that are denied', async () => {
-      const refused = await limited.createTopics([{ name: 'mine', partitions: 1, replicationFactor: 1, configs: {} }], newDeadline())
+      const refused = await limited.createTopics(
+        [{ name: 'mine', partitions: 1, replicationFactor: 1, configs: {} }],
+        newDeadline(),
+      )
       expect(refused.get('mine')).toMatch(/^(TOPIC|CLUSTER)_AUTHORIZATION_FAILED/)
-      expect(await captureErrorCode(limited.deleteTopics(['open'], newDeadline()))).toBe('kafka-topic-authorization-failed')
-      expect(await captureErrorCode(limited.deleteRecords([{ topic: 'open', partition: 0, before: 0n }], newDeadline()))).toBe(
+      expect(await captureErrorCode(limited.deleteTopics(['open'], newDeadline()))).toBe(
         'kafka-topic-authorization-failed',
       )
-      expect(await captureErrorCode(limited.createAcls(ACLS.slice(0, 1), newDeadline()))).toBe('kafka-cluster-authorization-failed')
+      expect(
+        await captureErrorCode(limited.deleteRecords([{ topic: 'open', partition: 0, before: 0n }], newDeadline())),
+      ).toBe('kafka-topic-authorization-failed')
+      expect(await captureErrorCode(limited.createAcls(ACLS.slice(0, 1), newDeadline()))).toBe(
+        'kafka-cluster-authorization-failed',
+      )
       const quota = { entity: [{ type: 'user', name: 'limited' }], values: { producer_byte_rate: 1 } }
-      expect(await captureErrorCode(limited.alterQuotas([quota], newDeadline()))).toBe('kafka-cluster-authorization-failed')
+      expect(await captureErrorCode(limited.alterQuotas([quota], newDeadline()))).toBe(
+        'kafka-cluster-authorization-failed',
+      )
       const row = { topic: 'open', partition: 0, offset: 0n, leaderEpoch: -1, metadata: null }
-      expect(await captureErrorCode(limited.commitOffsets('closed', [row], newDeadline()))).toBe('kafka-group-authorization-failed')
+      expect(await captureErrorCode(limited.commitOffsets('closed', [row], newDeadline()))).toBe(
+        'kafka-group-authorization-failed',
+      )
     })
 
     it('checks the permissions of a principal in advance, also on resources that do not exist', async () => {
@@ -268,7 +357,10 @@ export const describeAcls = (kafka: LabVersion): void => {
         ['open-new', read],
         ['closed', []],
       ])
-      const refusals = await limited.validateTopics([{ name: 'nowhere', partitions: 1, replicationFactor: 1, configs: {} }], newDeadline())
+      const refusals = await limited.validateTopics(
+        [{ name: 'nowhere', partitions: 1, replicationFactor: 1, configs: {} }],
+        newDeadline(),
+      )
       expect(refusals.get('nowhere')).toMatch(/^(TOPIC|CLUSTER)_AUTHORIZATION_FAILED/)
       const adminPermits = await admin.authorizedOperations(['nowhere'], [], newDeadline())
       expect([
@@ -281,8 +373,12 @@ export const describeAcls = (kafka: LabVersion): void => {
       const deny = makeAcl('late', 'TOPIC', 'open', 'READ', { permission: 'DENY' })
       // No cluster has this name: the broker refuses the binding.
       const refused = makeAcl('late', 'CLUSTER', 'no-such-cluster', 'ALTER')
-      expect(await captureErrorCode(admin.createAcls([refused, makeAcl('late', 'TOPIC', '*', 'READ'), deny], newDeadline()))).toBe('kafka-invalid-request')
-      await waitUntil('the denial is there', async () => formatAcls(requireKnown(await admin.acls(newDeadline()))).includes(formatAcls([deny])[0] ?? ''))
+      expect(
+        await captureErrorCode(admin.createAcls([refused, makeAcl('late', 'TOPIC', '*', 'READ'), deny], newDeadline())),
+      ).toBe('kafka-invalid-request')
+      await waitUntil('the denial is there', async () =>
+        formatAcls(requireKnown(await admin.acls(newDeadline()))).includes(formatAcls([deny])[0] ?? ''),
+      )
     })
 
     describe('a restore', () => {
@@ -310,9 +406,16 @@ export const describeAcls = (kafka: LabVersion): void => {
           `{ platform: { process: { state: "${lab.stateFile}" } }, kafka: { bootstrap: [${bootstrap.map((at) => `'${at}'`).join()}]${more} } }`
         const clusters = `  super: ${cluster(findLab(lab.name, lab.home)?.bootstrap ?? [])}\n  limited: ${cluster(secured, `, ${login}`)}\n`
         writeFileSync(join(sandbox.home, 'kdr.yaml'), `clusters:\n${clusters}`)
-        await admin.createTopics([{ name: 'kept', partitions: 1, replicationFactor: 3, configs: { 'retention.ms': '-1' } }], newDeadline(60_000))
+        await admin.createTopics(
+          [{ name: 'kept', partitions: 1, replicationFactor: 3, configs: { 'retention.ms': '-1' } }],
+          newDeadline(60_000),
+        )
         await admin.append({ topic: 'kept', partition: 0 }, [{ key: null, value: Buffer.from('kept') }], newDeadline())
-        await admin.commitOffsets('kept-group', [{ topic: 'kept', partition: 0, offset: 1n, leaderEpoch: -1, metadata: null }], newDeadline(60_000))
+        await admin.commitOffsets(
+          'kept-group',
+          [{ topic: 'kept', partition: 0, offset: 1n, leaderEpoch: -1, metadata: null }],
+          newDeadline(60_000),
+        )
         const created = await run('super', 'create', '--topic', 'kept')
         expectExit(created, 0)
         await admin.createAcls([makeAcl('limited', 'GROUP', '*', 'DESCRIBE')], newDeadline())
@@ -321,18 +424,24 @@ export const describeAcls = (kafka: LabVersion): void => {
         expectExit(refused, 5)
         const { why, hint } = JSON.parse(refused.out)
         expect(why).toContain('kdr (User:limited) lacks permissions that this restore needs')
-        expect(why).toMatch(/AlterConfigs, Create, Describe, DescribeConfigs, Read, Write on topic dr\.kept; Read on group kept-group/)
+        expect(why).toMatch(
+          /AlterConfigs, Create, Describe, DescribeConfigs, Read, Write on topic dr\.kept; Read on group kept-group/,
+        )
         expect((await admin.topics(['dr.kept'], newDeadline())).topics).toEqual([])
         const commands = hint.replace(/^an administrator can grant them with: /, '')
         const result = spawnSync('sh', ['-c', commands], { encoding: 'utf8' })
         expect(result.status, `${commands}: ${result.stderr}`).toBe(0)
         await waitUntil('the rights are everywhere', async () =>
-          [...(await limited.authorizedOperations(['dr.kept'], [], newDeadline())).topics.values()].every((one) => requireKnown(one).has('WRITE')),
+          [...(await limited.authorizedOperations(['dr.kept'], [], newDeadline())).topics.values()].every((one) =>
+            requireKnown(one).has('WRITE'),
+          ),
         )
         const done = await restore()
         expectExit(done, 0)
         expect(JSON.parse(done.out)).toMatchObject({ records: 1, groups: 1, status: 'complete' })
-        expect((await limited.topics(['__consumer_offsets'], newDeadline())).missing).toMatchObject([{ error: 'TOPIC_AUTHORIZATION_FAILED' }])
+        expect((await limited.topics(['__consumer_offsets'], newDeadline())).missing).toMatchObject([
+          { error: 'TOPIC_AUTHORIZATION_FAILED' },
+        ])
       })
     })
   })

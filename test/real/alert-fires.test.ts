@@ -1,5 +1,5 @@
-// A broker of a lab is killed: the installed rule fires in a real Prometheus, which reads kdr's metrics as from a node exporter. After
-// the recovery it is quiet again.
+// A broker of a lab is killed: the installed rule fires in a real Prometheus, which reads kdr's metrics as from a node
+// exporter. After the recovery it is quiet again.
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { readFileSync, statSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
@@ -33,9 +33,13 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
   /** Names of the alerts that fire. */
   const firing = async (): Promise<readonly string[]> => {
     const { data } = (await (await fetch(`http://${web}/api/v1/alerts`)).json()) as {
-      readonly data: { readonly alerts: readonly { readonly state: string; readonly labels: Readonly<Record<string, string>> }[] }
+      readonly data: {
+        readonly alerts: readonly { readonly state: string; readonly labels: Readonly<Record<string, string>> }[]
+      }
     }
-    return data.alerts.filter(({ state }) => state === 'firing').map(({ labels }) => `${labels['alertname']} ${labels['broker'] ?? ''}`.trim())
+    return data.alerts
+      .filter(({ state }) => state === 'firing')
+      .map(({ labels }) => `${labels['alertname']} ${labels['broker'] ?? ''}`.trim())
   }
 
   beforeAll(async () => {
@@ -47,15 +51,28 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
     expectExit(first, 0)
     // The node exporter runs as another user.
     expect(statSync(textfile).mode & 0o777).toBe(0o644)
-    node = createServer((_, response) => void response.setHeader('content-type', 'text/plain; version=0.0.4').end(readFileSync(textfile)))
+    node = createServer(
+      (_, response) => void response.setHeader('content-type', 'text/plain; version=0.0.4').end(readFileSync(textfile)),
+    )
     await new Promise<void>((listening) => node.listen(0, '127.0.0.1', listening))
     const alerts = await sandbox.kdr(['readiness', 'install', 'alerts', '--cluster', NAME])
     writeFileSync(join(sandbox.home, 'kdr.rules.yml'), alerts.out)
-    const scrape = { job_name: 'node', static_configs: [{ targets: [`127.0.0.1:${(node.address() as AddressInfo).port}`] }] }
-    const config = { global: { scrape_interval: '2s', evaluation_interval: '2s' }, rule_files: ['kdr.rules.yml'], scrape_configs: [scrape] }
+    const scrape = {
+      job_name: 'node',
+      static_configs: [{ targets: [`127.0.0.1:${(node.address() as AddressInfo).port}`] }],
+    }
+    const config = {
+      global: { scrape_interval: '2s', evaluation_interval: '2s' },
+      rule_files: ['kdr.rules.yml'],
+      scrape_configs: [scrape],
+    }
     writeFileSync(join(sandbox.home, 'prometheus.yml'), JSON.stringify(config))
     web = await findClosedAddress()
-    const flags = [`--config.file=${join(sandbox.home, 'prometheus.yml')}`, `--storage.tsdb.path=${join(sandbox.home, 'tsdb')}`, `--web.listen-address=${web}`]
+    const flags = [
+      `--config.file=${join(sandbox.home, 'prometheus.yml')}`,
+      `--storage.tsdb.path=${join(sandbox.home, 'tsdb')}`,
+      `--web.listen-address=${web}`,
+    ]
     prometheus = spawn('prometheus', flags, { stdio: 'ignore' })
     await waitUntil('Prometheus answers', async () => (await fetch(`http://${web}/-/ready`)).ok)
     // As the timer of `kdr readiness install` does, only more often.
@@ -77,14 +94,20 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
 
   it('comes after fixes that work as they are printed', async () => {
     const weak = { 'min.insync.replicas': '1', 'unclean.leader.election.enable': 'true' }
-    await lab.clients.kafka.createTopics([{ name: 'weak', partitions: 2, replicationFactor: 1, configs: weak }], AbortSignal.timeout(30_000))
+    await lab.clients.kafka.createTopics(
+      [{ name: 'weak', partitions: 2, replicationFactor: 1, configs: weak }],
+      AbortSignal.timeout(30_000),
+    )
     const seen = new Set<string>()
     const repaired = async () => {
-      const { checks } = (await lab.sandbox.json(['readiness', '--cluster', NAME])) as { readonly checks: readonly Judged[] }
+      const { checks } = (await lab.sandbox.json(['readiness', '--cluster', NAME])) as {
+        readonly checks: readonly Judged[]
+      }
       const found = checks.filter(({ id, result }) => result === 'FAIL' && OF_TOPICS.includes(id))
       for (const { id, commands } of found) {
         seen.add(id)
-        for (const command of commands) expect(spawnSync('sh', ['-c', command], { encoding: 'utf8' }), command).toMatchObject({ status: 0 })
+        for (const command of commands)
+          expect(spawnSync('sh', ['-c', command], { encoding: 'utf8' }), command).toMatchObject({ status: 0 })
       }
       return found.length === 0
     }
@@ -97,7 +120,15 @@ describe.skipIf(noPrometheus)('the alert of a lost broker', () => {
     expect(await firing()).not.toContain('KafkaBrokerDown 2')
     await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '2', '--name', NAME])
     await waitUntil('the alert fires', async () => (await firing()).includes('KafkaBrokerDown 2'), 180_000)
-    const recovered = await lab.sandbox.kdr(['recover', 'single-broker', '--cluster', NAME, '--non-interactive', '--allow', 'restart,change'])
+    const recovered = await lab.sandbox.kdr([
+      'recover',
+      'single-broker',
+      '--cluster',
+      NAME,
+      '--non-interactive',
+      '--allow',
+      'restart,change',
+    ])
     expectExit(recovered, 0)
     await waitUntil('the alert is quiet', async () => !(await firing()).includes('KafkaBrokerDown 2'), 120_000)
   })

@@ -1,5 +1,5 @@
-// The printed alert rules, by Prometheus' own tool: valid for every source of metrics, and each fires while something is wrong and
-// goes quiet again.
+// The printed alert rules, by Prometheus' own tool: valid for every source of metrics, and each fires while something
+// is wrong and goes quiet again.
 import { spawnSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -30,9 +30,14 @@ beforeAll(() => {
 afterAll(() => kdr.remove())
 
 const rulesFor = async (cluster: string, source: string): Promise<readonly Rule[]> => {
-  const { out } = expectExit(await kdr(['readiness', 'install', 'alerts', '--cluster', cluster, '--metrics', source]), 0)
+  const { out } = expectExit(
+    await kdr(['readiness', 'install', 'alerts', '--cluster', cluster, '--metrics', source]),
+    0,
+  )
   writeFileSync(join(kdr.home, 'kdr.rules.yml'), out)
-  return (parse(out) as { readonly groups: readonly { readonly rules: readonly Rule[] }[] }).groups.flatMap(({ rules }) => rules)
+  return (parse(out) as { readonly groups: readonly { readonly rules: readonly Rule[] }[] }).groups.flatMap(
+    ({ rules }) => rules,
+  )
 }
 
 const promtool = (...args: readonly string[]) => {
@@ -73,7 +78,12 @@ const CASES: readonly Case[] = [
     alert: 'KafkaConsumerLag',
     source: 'kdr',
     series: { [`kdr_consumer_lag_records{${OWN},group="billing",topic="orders"}`]: '0x4 2000+100x39 0x40' },
-    ...{ fires: 40, quiet: 80, labels: { group: 'billing', topic: 'orders' }, summary: 'Consumer group billing falls behind on orders: 5500 records' },
+    ...{
+      fires: 40,
+      quiet: 80,
+      labels: { group: 'billing', topic: 'orders' },
+      summary: 'Consumer group billing falls behind on orders: 5500 records',
+    },
   },
   {
     alert: 'KafkaDiskFilling',
@@ -91,7 +101,11 @@ const CASES: readonly Case[] = [
     alert: 'KdrSilent',
     source: 'kdr',
     series: { [`kdr_look_timestamp_seconds{${OWN}}`]: '0x30 1800x5' },
-    ...{ fires: 20, quiet: 32, summary: 'kdr has written no new metrics for 10 min, so that no other alert of kdr can fire' },
+    ...{
+      fires: 20,
+      quiet: 32,
+      summary: 'kdr has written no new metrics for 10 min, so that no other alert of kdr can fire',
+    },
   },
   {
     alert: 'KafkaBrokerDown',
@@ -108,7 +122,10 @@ const CASES: readonly Case[] = [
   {
     alert: 'KafkaPartitionsOffline',
     source: 'kafka-exporter',
-    series: { 'kafka_topic_partitions{topic="orders"}': '1x40', 'kafka_topic_partition_leader{topic="orders",partition="0"}': '1x4 stale _x9 1x20' },
+    series: {
+      'kafka_topic_partitions{topic="orders"}': '1x40',
+      'kafka_topic_partition_leader{topic="orders",partition="0"}': '1x4 stale _x9 1x20',
+    },
     ...{ fires: 10, quiet: 18, summary: '1 partitions have no leader: clients cannot use them' },
   },
   {
@@ -126,7 +143,8 @@ const CASES: readonly Case[] = [
     source: 'strimzi',
     cluster: 'inside',
     series: {
-      'kubelet_volume_stats_available_bytes{namespace="kafka",persistentvolumeclaim="data-kafka-0"}': '50x4 10x14 50x20',
+      'kubelet_volume_stats_available_bytes{namespace="kafka",persistentvolumeclaim="data-kafka-0"}':
+        '50x4 10x14 50x20',
       'kubelet_volume_stats_capacity_bytes{namespace="kafka",persistentvolumeclaim="data-kafka-0"}': '100x40',
     },
     ...{ fires: 15, quiet: 25, labels: { persistentvolumeclaim: 'data-kafka-0' }, summary: 'data-kafka-0 is 90% full' },
@@ -150,12 +168,17 @@ const CASES: readonly Case[] = [
     alert: 'KdrBlind',
     source: 'kdr',
     cluster: 'folder',
-    series: { 'kdr_unseen{cluster="folder",what="backups"}': '1x40', 'kdr_unseen{cluster="folder",what="partitions"}': '0x4 1x15 0x20' },
+    series: {
+      'kdr_unseen{cluster="folder",what="backups"}': '1x40',
+      'kdr_unseen{cluster="folder",what="partitions"}': '0x4 1x15 0x20',
+    },
     ...{ fires: 18, quiet: 25, labels: { what: 'partitions' }, summary: 'kdr cannot see partitions' },
   },
 ]
 
-const VARIANTS = ['inside', 'outside', 'folder'].flatMap((cluster) => ['kdr', 'jmx', 'kafka-exporter', 'strimzi'].map((source) => [source, cluster] as const))
+const VARIANTS = ['inside', 'outside', 'folder'].flatMap((cluster) =>
+  ['kdr', 'jmx', 'kafka-exporter', 'strimzi'].map((source) => [source, cluster] as const),
+)
 
 describe.skipIf(noTool)('the alert rules', () => {
   it.each(VARIANTS)('for %s, of the cluster %s, are valid', async (source, cluster) => {
@@ -167,31 +190,56 @@ describe.skipIf(noTool)('the alert rules', () => {
 
   it.each(VARIANTS)('for %s, of the cluster %s, fire if no backup ever succeeded', async (source, cluster) => {
     const rules = await rulesFor(cluster, source)
-    const summaries = { KafkaBackupOld: 'No complete backup of Kafka is known', KafkaBackupUnverified: 'No backup of Kafka is known to be intact' }
+    const summaries = {
+      KafkaBackupOld: 'No complete backup of Kafka is known',
+      KafkaBackupUnverified: 'No backup of Kafka is known to be intact',
+    }
     const expected = Object.entries(summaries).map(([alertname, summary]) => {
       const rule = rules.find(({ alert }) => alert === alertname)
-      return { eval_time: '15m', alertname, exp_alerts: [{ exp_labels: rule?.labels, exp_annotations: { ...rule?.annotations, summary } }] }
+      return {
+        eval_time: '15m',
+        alertname,
+        exp_alerts: [{ exp_labels: rule?.labels, exp_annotations: { ...rule?.annotations, summary } }],
+      }
     })
     // Another cluster has backups, which must not count.
-    const others = ['kube_cronjob_status_last_successful_time{namespace="other",cronjob="kdr-backup"}', 'kdr_backup_timestamp_seconds{cluster="other"}']
-    const tests = [{ interval: '1m', input_series: others.map((series) => ({ series, values: '0+60x20' })), alert_rule_test: expected }]
-    writeFileSync(join(kdr.home, 'test.yml'), stringify({ rule_files: ['kdr.rules.yml'], evaluation_interval: '1m', tests }))
+    const others = [
+      'kube_cronjob_status_last_successful_time{namespace="other",cronjob="kdr-backup"}',
+      'kdr_backup_timestamp_seconds{cluster="other"}',
+    ]
+    const tests = [
+      {
+        interval: '1m',
+        input_series: others.map((series) => ({ series, values: '0+60x20' })),
+        alert_rule_test: expected,
+      },
+    ]
+    writeFileSync(
+      join(kdr.home, 'test.yml'),
+      stringify({ rule_files: ['kdr.rules.yml'], evaluation_interval: '1m', tests }),
+    )
     const { status, said } = promtool('test', 'rules', 'test.yml')
     expect(status, said).toBe(0)
   })
 
-  it.each(CASES)('$alert fires and goes quiet by $source', async ({ alert, source, cluster = 'outside', series, fires, quiet, labels = {}, summary }) => {
-    const rule = (await rulesFor(cluster, source)).find((each) => each.alert === alert)
-    const firing = { exp_labels: { ...rule?.labels, ...labels }, exp_annotations: { ...rule?.annotations, summary } }
-    const times = [
-      { eval_time: '3m', alertname: alert, exp_alerts: [] },
-      { eval_time: `${fires}m`, alertname: alert, exp_alerts: [firing] },
-      { eval_time: `${quiet}m`, alertname: alert, exp_alerts: [] },
-    ]
-    const input = Object.entries(series).map(([name, values]) => ({ series: name, values }))
-    const tests = [{ interval: '1m', input_series: input, alert_rule_test: times }]
-    writeFileSync(join(kdr.home, 'test.yml'), stringify({ rule_files: ['kdr.rules.yml'], evaluation_interval: '1m', tests }))
-    const { status, said } = promtool('test', 'rules', 'test.yml')
-    expect(status, said).toBe(0)
-  })
+  it.each(CASES)(
+    '$alert fires and goes quiet by $source',
+    async ({ alert, source, cluster = 'outside', series, fires, quiet, labels = {}, summary }) => {
+      const rule = (await rulesFor(cluster, source)).find((each) => each.alert === alert)
+      const firing = { exp_labels: { ...rule?.labels, ...labels }, exp_annotations: { ...rule?.annotations, summary } }
+      const times = [
+        { eval_time: '3m', alertname: alert, exp_alerts: [] },
+        { eval_time: `${fires}m`, alertname: alert, exp_alerts: [firing] },
+        { eval_time: `${quiet}m`, alertname: alert, exp_alerts: [] },
+      ]
+      const input = Object.entries(series).map(([name, values]) => ({ series: name, values }))
+      const tests = [{ interval: '1m', input_series: input, alert_rule_test: times }]
+      writeFileSync(
+        join(kdr.home, 'test.yml'),
+        stringify({ rule_files: ['kdr.rules.yml'], evaluation_interval: '1m', tests }),
+      )
+      const { status, said } = promtool('test', 'rules', 'test.yml')
+      expect(status, said).toBe(0)
+    },
+  )
 })

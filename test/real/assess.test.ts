@@ -1,5 +1,5 @@
-// Losses on real brokers: counted against a saved survey after a deletion, a restore and an unclean election, and told from
-// what only looks like one.
+// Losses on real brokers: counted against a saved survey after a deletion, a restore and an unclean election, and told
+// from what only looks like one.
 import { mkdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -12,8 +12,18 @@ interface Assessed {
   readonly alsoAgainst: readonly { readonly name: string }[]
   readonly window: { readonly seconds: number } | null
   readonly records: { readonly lost: number | null; readonly sure: boolean }
-  readonly partitions: readonly { readonly topic: string; readonly partition: number; readonly state: string; readonly lost: number | null }[]
-  readonly groups: readonly { readonly group: string; readonly partition: number; readonly offset: string; readonly state: string }[]
+  readonly partitions: readonly {
+    readonly topic: string
+    readonly partition: number
+    readonly state: string
+    readonly lost: number | null
+  }[]
+  readonly groups: readonly {
+    readonly group: string
+    readonly partition: number
+    readonly offset: string
+    readonly state: string
+  }[]
 }
 
 const ORDERS = 'orders'
@@ -22,7 +32,8 @@ let store: string
 let backup: string
 let survey: string
 
-const kdr = (...args: readonly string[]): Promise<KdrResult> => lab.sandbox.kdr([...args, '--cluster', lab.name, '--store', store])
+const kdr = (...args: readonly string[]): Promise<KdrResult> =>
+  lab.sandbox.kdr([...args, '--cluster', lab.name, '--store', store])
 const done = async (...args: readonly string[]): Promise<string> => {
   const result = await kdr(...args)
   expectExit(result, 0, `${args.join(' ')}`)
@@ -34,19 +45,33 @@ const assess = async (code: number, ...args: readonly string[]): Promise<Assesse
   return JSON.parse(result.out) as Assessed
 }
 const write = async (topic: string, partition: number, count: number): Promise<void> => {
-  const records = Array.from({ length: count }, (_, at) => ({ key: Buffer.from(`${at}`), value: Buffer.from('x'.repeat(50)) }))
+  const records = Array.from({ length: count }, (_, at) => ({
+    key: Buffer.from(`${at}`),
+    value: Buffer.from('x'.repeat(50)),
+  }))
   await lab.clients.kafka.append({ topic, partition }, records, newDeadline())
 }
 const lostIn = ({ partitions }: Assessed) =>
-  Object.fromEntries(partitions.filter(({ lost }) => lost !== 0).map(({ topic, partition, state, lost }) => [`${topic}-${partition}`, `${state} ${lost}`]))
+  Object.fromEntries(
+    partitions
+      .filter(({ lost }) => lost !== 0)
+      .map(({ topic, partition, state, lost }) => [`${topic}-${partition}`, `${state} ${lost}`]),
+  )
 
 beforeAll(async () => {
   lab = await startProcessLab('assess', '4')
   store = path.join(lab.sandbox.home, 'store')
   mkdirSync(store)
-  await lab.clients.kafka.createTopics([{ name: ORDERS, partitions: 3, replicationFactor: 3, configs: {} }], newDeadline())
+  await lab.clients.kafka.createTopics(
+    [{ name: ORDERS, partitions: 3, replicationFactor: 3, configs: {} }],
+    newDeadline(),
+  )
   for (const partition of [0, 1, 2]) await write(ORDERS, partition, 100)
-  await lab.clients.kafka.commitOffsets('billing', [{ topic: ORDERS, partition: 0, offset: 120n, leaderEpoch: -1, metadata: null }], newDeadline())
+  await lab.clients.kafka.commitOffsets(
+    'billing',
+    [{ topic: ORDERS, partition: 0, offset: 120n, leaderEpoch: -1, metadata: null }],
+    newDeadline(),
+  )
   backup = (JSON.parse(await done('backup', 'create', '--output', 'json')) as { readonly name: string }).name
   await write(ORDERS, 0, 30)
   await write(ORDERS, 2, 7)
@@ -60,7 +85,12 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     const found = await assess(0, '--against', survey)
     // No recovery is known yet: the newest survey may be from after a loss.
     expectExit(await kdr('assess'), 7)
-    expect(found).toMatchObject({ against: { kind: 'survey', name: survey }, records: { lost: 0, sure: true }, window: null, groups: [] })
+    expect(found).toMatchObject({
+      against: { kind: 'survey', name: survey },
+      records: { lost: 0, sure: true },
+      window: null,
+      groups: [],
+    })
     expect(await done('backup', 'list')).not.toContain('survey')
     expect((await assess(0, '--against', `cluster:${lab.name}`)).against.kind).toBe('cluster')
     expect((await done('assess', '--output', 'csv', '--against', survey)).split('\n')).toEqual(
@@ -72,8 +102,15 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     const file = path.join(lab.sandbox.home, 'survey.json')
     await done('assess', '--save', file)
     expectExit(await kdr('assess', '--save', file), 2)
-    expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({ schema: 'kdr/survey/1', cluster: 'assess', complete: true, missing: [] })
-    expect((await assess(0, '--against', file)).against).toEqual(expect.objectContaining({ kind: 'survey', name: file }))
+    expect(JSON.parse(readFileSync(file, 'utf8'))).toMatchObject({
+      schema: 'kdr/survey/1',
+      cluster: 'assess',
+      complete: true,
+      missing: [],
+    })
+    expect((await assess(0, '--against', file)).against).toEqual(
+      expect.objectContaining({ kind: 'survey', name: file }),
+    )
   })
 
   it('counts a deleted topic, and after its restore exactly what came after the backup', async () => {
@@ -113,7 +150,9 @@ describe('kdr assess on Kafka 4', { timeout: 400_000 }, () => {
     const torn = '__kdr_torn'
     await createTestTopics(lab.clients, { [torn]: { assignments: [[1, 2]], minIsr: 1 } })
     const led = (broker: number, isr: number) => async () =>
-      (await lab.clients.rows()).some(({ topic, leader, isr: members }) => topic === torn && leader === broker && members.length === isr)
+      (await lab.clients.rows()).some(
+        ({ topic, leader, isr: members }) => topic === torn && leader === broker && members.length === isr,
+      )
     await write(torn, 0, 50)
     await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', '2'])
     await waitUntil('broker 1 is alone in sync', led(1, 1))

@@ -1,5 +1,6 @@
 // What can go wrong around a backup of a live cluster: retention overtakes it, groups move on, topics are recreated,
-// compaction drops tombstones, Ctrl-C, targets do not fit, brokers do not answer. kdr must name each case, and none may pass silently.
+// compaction drops tombstones, Ctrl-C, targets do not fit, brokers do not answer. kdr must name each case, and none may
+// pass silently.
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -35,7 +36,10 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
     })
     afterAll(() => stopProcessLab(lab))
 
-    const backup = (args: readonly string[], options?: Parameters<ProcessLab['sandbox']['kdr']>[1]): Promise<KdrResult> =>
+    const backup = (
+      args: readonly string[],
+      options?: Parameters<ProcessLab['sandbox']['kdr']>[1],
+    ): Promise<KdrResult> =>
       lab.sandbox.kdr(['backup', ...args, '--cluster', name, '--store', store, '--output', 'json'], options)
     const create = async (topic: string, code = 0, ...flags: readonly string[]) => {
       const result = await backup(['create', '--topic', topic, ...flags])
@@ -48,7 +52,11 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       return JSON.parse(result.out)
     }
     const commit = (group: string, topic: string, offset: bigint) =>
-      lab.clients.kafka.commitOffsets(group, [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: null }], newDeadline(60_000))
+      lab.clients.kafka.commitOffsets(
+        group,
+        [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: null }],
+        newDeadline(60_000),
+      )
     const committed = async (group: string, topic: string) => {
       const [found] = await lab.clients.kafka.groupOffsets([group], newDeadline())
       return found?.offsets.find((row) => row.topic === topic)?.offset
@@ -63,7 +71,8 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
     it('records a gap where retention overtakes the backup, and keeps all other records', async () => {
       await producer.createTopic('retained')
       await producer.writeBulk('retained', 2 * MB)
-      const cut = () => lab.clients.kafka.deleteRecords([{ topic: 'retained', partition: 0, before: 1900n }], newDeadline())
+      const cut = () =>
+        lab.clients.kafka.deleteRecords([{ topic: 'retained', partition: 0, before: 1900n }], newDeadline())
       const result = await backup(['create', '--topic', 'retained', '--rate', '500KB'], whileWriting(cut))
       expectExit(result, 0)
       const created = JSON.parse(result.out)
@@ -109,7 +118,11 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       // With ZooKeeper the name stays taken for a moment, and the new leader may not know yet that it leads.
       await waitUntil('the name is free', () => producer.createTopic('again').then(() => true))
       await waitUntil('it has a leader', () => producer.writeValues('again', ['new 0']).then(() => true))
-      expect(await create('again', 0, '--incremental')).toMatchObject({ type: 'full', records: 1, forcedFull: expect.stringContaining('recreated') })
+      expect(await create('again', 0, '--incremental')).toMatchObject({
+        type: 'full',
+        records: 1,
+        forcedFull: expect.stringContaining('recreated'),
+      })
       await producer.writeValues('again', ['new 1', 'new 2', 'new 3'])
       await lab.clients.kafka.deleteRecords([{ topic: 'again', partition: 0, before: 3n }], newDeadline())
       expect(await create('again', 0, '--incremental')).toMatchObject({
@@ -124,31 +137,41 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       await producer.writeValues('forgetful', ['one'])
       await create('forgetful')
       await producer.writeValues('forgetful', ['two'])
-      expect(await create('forgetful', 0, '--incremental')).toMatchObject({ type: 'full', forcedFull: expect.stringContaining('tombstones') })
+      expect(await create('forgetful', 0, '--incremental')).toMatchObject({
+        type: 'full',
+        forcedFull: expect.stringContaining('tombstones'),
+      })
     })
 
-    it.each(['SIGINT', 'SIGTERM'] as const)('%s stops a backup within two seconds, not with 0, and leaves nothing', async (signal) => {
-      const filesBefore = readdirSync(store)
-      let stopped = 0
-      const result = await backup(['create', '--topic', 'paced', '--rate', '500KB'], {
-        started: (child) => {
-          void waitUntil('it is being written', () => isWritingArchive(store), 60_000).then(() => {
-            stopped = performance.now()
-            child.kill(signal)
-          })
-        },
-      })
-      expect((performance.now() - stopped) / 1000).toBeLessThan(2)
-      expectExit(result, signal === 'SIGINT' ? 130 : 143)
-      expect(readdirSync(store)).toEqual(filesBefore)
-    })
+    it.each(['SIGINT', 'SIGTERM'] as const)(
+      '%s stops a backup within two seconds, not with 0, and leaves nothing',
+      async (signal) => {
+        const filesBefore = readdirSync(store)
+        let stopped = 0
+        const result = await backup(['create', '--topic', 'paced', '--rate', '500KB'], {
+          started: (child) => {
+            void waitUntil('it is being written', () => isWritingArchive(store), 60_000).then(() => {
+              stopped = performance.now()
+              child.kill(signal)
+            })
+          },
+        })
+        expect((performance.now() - stopped) / 1000).toBeLessThan(2)
+        expectExit(result, signal === 'SIGINT' ? 130 : 143)
+        expect(readdirSync(store)).toEqual(filesBefore)
+      },
+    )
 
     it('Ctrl-C stops a restore within two seconds, and the same command resumes it', async () => {
       const { name: full } = await create('paced', 0, '--full')
       let stopped = 0
       const args = ['restore', full, 'all', ...RESTORE_GRANTS, '--topic-prefix', 'stopped.']
       const loading = async () => {
-        const [end] = await lab.clients.kafka.offsets({ ask: 'high-watermark' }, [{ topic: 'stopped.paced', partition: 0 }], newDeadline())
+        const [end] = await lab.clients.kafka.offsets(
+          { ask: 'high-watermark' },
+          [{ topic: 'stopped.paced', partition: 0 }],
+          newDeadline(),
+        )
         return end?.offset.known === true && end.offset.value > 0n
       }
       const result = await backup([...args, '--rate', '500KB'], {
@@ -187,7 +210,20 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       await producer.createTopic('expiring', { 'retention.ms': String(DAY_MS) })
       await producer.writeValues('expiring', ['a year old', 'as old'], Date.now() - 365 * DAY_MS)
       const { name: full } = await create('expiring')
-      const result = await lab.sandbox.kdr(['backup', 'restore', full, 'all', '--dry-run', '--cluster', name, '--store', store, '--topic-prefix', 'old.', '-v'])
+      const result = await lab.sandbox.kdr([
+        'backup',
+        'restore',
+        full,
+        'all',
+        '--dry-run',
+        '--cluster',
+        name,
+        '--store',
+        store,
+        '--topic-prefix',
+        'old.',
+        '-v',
+      ])
       expectExit(result, 0)
       expect(result.out.replace(/\s+/g, ' ')).toContain('2 records of old.expiring exceed its retention')
       expect(await restore(full, 0, '--topic-prefix', 'old.')).toMatchObject({ records: 2 })
@@ -225,16 +261,29 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       const at = path.join(lab.sandbox.home, old, 'legacy')
       for (const folder of [store, at]) mkdirSync(folder, { recursive: true })
       const lines = [0, 1, 2].map((n) => `CreateTime:170000000000${n}\tPartition:0\tOffset:${n + 5}\tk${n}\tvalue ${n}`)
-      writeFileSync(path.join(at, 'legacy-metadata.txt'), 'Topic: legacy\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: \n')
+      writeFileSync(
+        path.join(at, 'legacy-metadata.txt'),
+        'Topic: legacy\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: \n',
+      )
       writeFileSync(path.join(at, 'legacy-data.jsonl.gz'), gzipSync(`${lines.join('\n')}\n`))
-      const manifest = { backup_date: '20250102_030405', backup_type: 'full', kafka_brokers: 'k:9092', topics_count: 1, topics: ['legacy'] }
+      const manifest = {
+        backup_date: '20250102_030405',
+        backup_type: 'full',
+        kafka_brokers: 'k:9092',
+        topics_count: 1,
+        topics: ['legacy'],
+      }
       writeFileSync(path.join(lab.sandbox.home, old, 'backup-manifest.json'), JSON.stringify(manifest))
       execFileSync('tar', ['-czf', path.join(store, `${old}.tar.gz`), '-C', lab.sandbox.home, old])
       const result = await backup(['restore', old, 'all', ...RESTORE_GRANTS])
       expectExit(result, 5)
       expect(result.out + result.err).toContain('--lossy')
       expect((await lab.clients.kafka.topics(['legacy'], newDeadline())).topics).toEqual([])
-      expect(await restore(old, 20, '--lossy')).toMatchObject({ status: 'incomplete', records: 3, offsets: 'preserved' })
+      expect(await restore(old, 20, '--lossy')).toMatchObject({
+        status: 'incomplete',
+        records: 3,
+        offsets: 'preserved',
+      })
       expect(await producer.readValues('legacy')).toEqual(['value 0', 'value 1', 'value 2'])
     })
 
@@ -244,16 +293,36 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       const { name: full } = await create('alone')
       const at = [{ topic: 'last.alone', partition: 0 }]
       const begun = async () =>
-        (await lab.clients.kafka.offsets({ ask: 'high-watermark' }, at, newDeadline())).some(({ offset }) => offset.known && offset.value > 0n)
+        (await lab.clients.kafka.offsets({ ask: 'high-watermark' }, at, newDeadline())).some(
+          ({ offset }) => offset.known && offset.value > 0n,
+        )
       let killed: { readonly broker: number; readonly at: number } | null = null
       let namedAt = 0
-      const running = backup(['restore', full, 'all', ...RESTORE_GRANTS, '--topic-prefix', 'last.', '--replication-factor', '1', '--rate', '500KB'], {
-        started: (child) =>
-          void child.stderr?.on('data', (text: Buffer) => {
-            if (killed !== null && namedAt === 0 && String(text).includes(`waiting for broker ${killed.broker}, which led last.alone-0`))
-              namedAt = performance.now()
-          }),
-      })
+      const running = backup(
+        [
+          'restore',
+          full,
+          'all',
+          ...RESTORE_GRANTS,
+          '--topic-prefix',
+          'last.',
+          '--replication-factor',
+          '1',
+          '--rate',
+          '500KB',
+        ],
+        {
+          started: (child) =>
+            void child.stderr?.on('data', (text: Buffer) => {
+              if (
+                killed !== null &&
+                namedAt === 0 &&
+                String(text).includes(`waiting for broker ${killed.broker}, which led last.alone-0`)
+              )
+                namedAt = performance.now()
+            }),
+        },
+      )
       await waitUntil('it loads', begun, 60_000)
       const broker = (await lab.clients.rows()).find(({ topic }) => topic === 'last.alone')?.leader ?? 0
       killed = { broker, at: performance.now() }
@@ -266,7 +335,10 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
       expectExit(result, 0)
       expect(await producer.readValues('last.alone')).toEqual(await producer.readValues('alone'))
     }
-    it.skipIf(!thorough)('names the dead broker of a single replica within ten seconds, waits for it, and continues', testOnlyReplica)
+    it.skipIf(!thorough)(
+      'names the dead broker of a single replica within ten seconds, waits for it, and continues',
+      testOnlyReplica,
+    )
 
     describe('names an unreachable broker within ten seconds, and fails', () => {
       const sockets = new Set<Socket>()
@@ -276,14 +348,32 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
         silent.close()
       })
       it.each(['closed', 'no-such-host.invalid:9092', 'silent'])('%s', async (given) => {
-        await new Promise<void>((listening) => (silent.listening ? listening() : silent.listen(0, '127.0.0.1', listening)))
+        await new Promise<void>((listening) =>
+          silent.listening ? listening() : silent.listen(0, '127.0.0.1', listening),
+        )
         const address = silent.address()
         const endpoint =
-          given === 'silent' && typeof address === 'object' ? `127.0.0.1:${address?.port}` : given === 'closed' ? await findClosedAddress() : given
+          given === 'silent' && typeof address === 'object'
+            ? `127.0.0.1:${address?.port}`
+            : given === 'closed'
+              ? await findClosedAddress()
+              : given
         const config = path.join(lab.sandbox.home, 'unreachable.yaml')
         const state = path.join(lab.sandbox.home, 'kdr', 'labs', name, 'lab.json')
-        writeFileSync(config, `clusters:\n  away:\n    platform: { process: { state: "${state}" } }\n    kafka: { bootstrap: ['${endpoint}'] }\n`)
-        const result = await lab.sandbox.kdr(['backup', 'create', '--cluster', 'away', '--config', config, '--store', path.join(lab.sandbox.home, 'away')])
+        writeFileSync(
+          config,
+          `clusters:\n  away:\n    platform: { process: { state: "${state}" } }\n    kafka: { bootstrap: ['${endpoint}'] }\n`,
+        )
+        const result = await lab.sandbox.kdr([
+          'backup',
+          'create',
+          '--cluster',
+          'away',
+          '--config',
+          config,
+          '--store',
+          path.join(lab.sandbox.home, 'away'),
+        ])
         expect(result.code).not.toBe(0)
         expect(result.err).toContain(endpoint)
         expect(result.seconds).toBeLessThan(10)

@@ -8,11 +8,15 @@ import { createSandbox, type KdrResult, type KdrSandbox } from './harness.ts'
 import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 
 /** Matches archives only: the lock has a partial file too, before kdr reads the cluster. */
-export const isWritingArchive = async (store: string): Promise<boolean> => readdirSync(store).some((name) => name.includes('.tar') && name.includes('.partial'))
+export const isWritingArchive = async (store: string): Promise<boolean> =>
+  readdirSync(store).some((name) => name.includes('.tar') && name.includes('.partial'))
 
 /** Enough for a restore into new topics, which deletes nothing and loses nothing. */
 /** Topics with LogAppendTime at the source, and topics with offsets that hold no record. */
-export const ALLOWED_DIFFERENCES = { stamped: ['corpus.stamped'], mapped: ['corpus.transactions', 'corpus.compacted', 'corpus.open'] } as const
+export const ALLOWED_DIFFERENCES = {
+  stamped: ['corpus.stamped'],
+  mapped: ['corpus.transactions', 'corpus.compacted', 'corpus.open'],
+} as const
 
 interface BackupCreatedJson {
   readonly name: string
@@ -48,7 +52,12 @@ export interface BackupHarness {
   create(cluster: string, ...flags: readonly string[]): Promise<BackupCreatedJson>
   /** The names of the backups in `store`; default: the harness's own. */
   names(store?: string): Promise<readonly string[]>
-  restore(cluster: string, name: string, what: 'metadata' | 'data' | 'all', ...flags: readonly string[]): Promise<RestoreJson>
+  restore(
+    cluster: string,
+    name: string,
+    what: 'metadata' | 'data' | 'all',
+    ...flags: readonly string[]
+  ): Promise<RestoreJson>
   clear(): Promise<void>
 }
 
@@ -57,7 +66,8 @@ export const openBackupHarness = async (kafka: LabVersion): Promise<BackupHarnes
   const corpus = await openCorpus(kafka)
   const store = path.join(sandbox.home, 'store')
   mkdirSync(store)
-  const getBootstrap = (name: string): readonly string[] => findLab(name, path.join(sandbox.home, 'kdr', 'labs'))?.bootstrap ?? []
+  const getBootstrap = (name: string): readonly string[] =>
+    findLab(name, path.join(sandbox.home, 'kdr', 'labs'))?.bootstrap ?? []
   const runJson = async (args: readonly string[]): Promise<unknown> => {
     const result = await sandbox.kdr([...args, '--output', 'json'])
     expectExit(result, 0, `kdr ${args.join(' ')}`)
@@ -85,13 +95,27 @@ export const openBackupHarness = async (kafka: LabVersion): Promise<BackupHarnes
       await corpus.run(command, getBootstrap(name), ...args)
     },
     backup: (args, options) => sandbox.kdr(['backup', ...args], options),
-    create: async (cluster, ...flags) => (await runJson(['backup', 'create', '--cluster', cluster, '--store', store, ...flags])) as BackupCreatedJson,
+    create: async (cluster, ...flags) =>
+      (await runJson(['backup', 'create', '--cluster', cluster, '--store', store, ...flags])) as BackupCreatedJson,
     names: async (where = store) => {
-      const { backups } = (await runJson(['backup', 'list', '--store', where])) as { readonly backups: readonly { readonly name: string }[] }
+      const { backups } = (await runJson(['backup', 'list', '--store', where])) as {
+        readonly backups: readonly { readonly name: string }[]
+      }
       return backups.map(({ name }) => name)
     },
     restore: async (cluster, name, what, ...flags) =>
-      (await runJson(['backup', 'restore', name, what, '--cluster', cluster, '--store', store, ...RESTORE_GRANTS, ...flags])) as RestoreJson,
+      (await runJson([
+        'backup',
+        'restore',
+        name,
+        what,
+        '--cluster',
+        cluster,
+        '--store',
+        store,
+        ...RESTORE_GRANTS,
+        ...flags,
+      ])) as RestoreJson,
     clear: async () => {
       corpus.clear()
       await sandbox.clear()

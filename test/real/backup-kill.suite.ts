@@ -47,10 +47,30 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
     })
     afterAll(() => backups?.clear())
 
-    const killedAfter = (delay: number) => ({ started: (child: { kill(signal: 'SIGKILL'): boolean }) => void setTimeout(() => child.kill('SIGKILL'), delay) })
+    const killedAfter = (delay: number) => ({
+      started: (child: { kill(signal: 'SIGKILL'): boolean }) => void setTimeout(() => child.kill('SIGKILL'), delay),
+    })
     const create = (options?: Parameters<BackupHarness['backup']>[1]): Promise<KdrResult> =>
-      backups.backup(['create', '--cluster', name, '--store', backups.store, '--topic', 'corpus.*', '--output', 'json', ...RATE_FLAGS], options)
-    const restore = (prefix: string, options: Parameters<BackupHarness['backup']>[1] = {}, ...flags: readonly string[]): Promise<KdrResult> =>
+      backups.backup(
+        [
+          'create',
+          '--cluster',
+          name,
+          '--store',
+          backups.store,
+          '--topic',
+          'corpus.*',
+          '--output',
+          'json',
+          ...RATE_FLAGS,
+        ],
+        options,
+      )
+    const restore = (
+      prefix: string,
+      options: Parameters<BackupHarness['backup']>[1] = {},
+      ...flags: readonly string[]
+    ): Promise<KdrResult> =>
       backups.backup(
         [
           'restore',
@@ -80,13 +100,25 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
     const verifiedNames = new Set<string>()
     const verifyNewBackups = async () => {
       for (const each of (await backups.names()).filter((name) => !verifiedNames.has(name))) {
-        const result = await backups.backup(['verify', each, '--store', backups.store, '--level', 'record', '--output', 'json'])
+        const result = await backups.backup([
+          'verify',
+          each,
+          '--store',
+          backups.store,
+          '--level',
+          'record',
+          '--output',
+          'json',
+        ])
         expectExit(result, 0)
         verifiedNames.add(each)
       }
     }
     const expectSameRecords = async (prefix: string) =>
-      expect(diffSnapshots(original, await backups.snapshot(name, prefix), ALLOWED_DIFFERENCES), `KDR_SEED=${SEED}`).toEqual([])
+      expect(
+        diffSnapshots(original, await backups.snapshot(name, prefix), ALLOWED_DIFFERENCES),
+        `KDR_SEED=${SEED}`,
+      ).toEqual([])
 
     it('measures a backup and a restore without a kill', async () => {
       const created = await create()
@@ -98,23 +130,29 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
       await expectSameRecords('whole.')
     })
 
-    it.each(Array.from({ length: creates }, (_, n) => n))('backup %i: killed, it is not listed; the next one is complete', async () => {
-      await create(killedAfter(random() * seconds.create * 1000))
-      // If kdr was killed after it wrote the backup manifest, the backup is complete. Otherwise it is not listed.
-      await verifyNewBackups()
-      const again = await create()
-      expectExit(again, 0)
-      expect(JSON.parse(again.out)).toMatchObject({ status: 'complete', records: original.records.length })
-      await verifyNewBackups()
-    })
+    it.each(Array.from({ length: creates }, (_, n) => n))(
+      'backup %i: killed, it is not listed; the next one is complete',
+      async () => {
+        await create(killedAfter(random() * seconds.create * 1000))
+        // If kdr was killed after it wrote the backup manifest, the backup is complete. Otherwise it is not listed.
+        await verifyNewBackups()
+        const again = await create()
+        expectExit(again, 0)
+        expect(JSON.parse(again.out)).toMatchObject({ status: 'complete', records: original.records.length })
+        await verifyNewBackups()
+      },
+    )
 
-    it.each(Array.from({ length: restores }, (_, n) => n))('restore %i: killed and run again, it restores the same records', async (round) => {
-      const prefix = `round${round}.`
-      await restore(prefix, killedAfter(random() * seconds.restore * 1000))
-      const again = await runAgain(prefix, round % 2 === 0)
-      expectExit(again, 0, `KDR_SEED=${SEED}`)
-      await expectSameRecords(prefix)
-    })
+    it.each(Array.from({ length: restores }, (_, n) => n))(
+      'restore %i: killed and run again, it restores the same records',
+      async (round) => {
+        const prefix = `round${round}.`
+        await restore(prefix, killedAfter(random() * seconds.restore * 1000))
+        const again = await runAgain(prefix, round % 2 === 0)
+        expectExit(again, 0, `KDR_SEED=${SEED}`)
+        await expectSameRecords(prefix)
+      },
+    )
 
     const restoreWithBrokerKilled = async () => {
       const running = restore('beside.')
@@ -124,9 +162,13 @@ export const describeBackupKills = (kafka: LabVersion, { creates, restores, brok
       const grants = grantRecovery(name)
       const recovered = await backups.sandbox.kdr(['recover', 'single-broker', '--cluster', name, ...grants])
       expectExit(recovered, 0)
-      // Also after a successful restore: a broker that dies this early forgets DeleteRecords for partitions that have no other replica.
+      // Also after a successful restore: a broker that dies this early forgets DeleteRecords for partitions that have
+      // no other replica.
       await waitUntil('it ends well', async () => (await runAgain('beside.', result.code !== 0)).code === 0, 300_000)
       await expectSameRecords('beside.')
     }
-    it.skipIf(!broker)('restores the same records after a broker was killed during the first attempt', restoreWithBrokerKilled)
+    it.skipIf(!broker)(
+      'restores the same records after a broker was killed during the first attempt',
+      restoreWithBrokerKilled,
+    )
   })

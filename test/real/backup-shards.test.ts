@@ -1,4 +1,5 @@
-// Several kdr back up one cluster, and restore it. One of them is killed half-way, and its shard is read again: nothing is lost or doubled.
+// Several kdr back up one cluster, and restore it. One of them is killed half-way, and its shard is read again: nothing
+// is lost or doubled.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
@@ -22,14 +23,17 @@ beforeAll(async () => {
 })
 afterAll(() => stopProcessLab(lab))
 
-const kdr = (args: readonly string[], options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) => lab.sandbox.kdr([...args, ...flags], options)
-const shard = (number: number, ...more: readonly string[]) => kdr(['backup', 'create', '--cluster', NAME, '--shard', `${number}/${OF}`, ...more])
+const kdr = (args: readonly string[], options: Parameters<ProcessLab['sandbox']['kdr']>[1] = {}) =>
+  lab.sandbox.kdr([...args, ...flags], options)
+const shard = (number: number, ...more: readonly string[]) =>
+  kdr(['backup', 'create', '--cluster', NAME, '--shard', `${number}/${OF}`, ...more])
 
 it('makes one backup, with the records of every topic once', async () => {
   const others = Promise.all([shard(1, '--output', 'json'), shard(3)])
   // As soon as it reads.
   const killed = await kdr(['backup', 'create', '--cluster', NAME, '--shard', `2/${OF}`, '--output', 'ndjson'], {
-    started: (child) => child.stdout?.on('data', (text) => String(text).includes('backup.progress') && child.kill('SIGKILL')),
+    started: (child) =>
+      child.stdout?.on('data', (text) => String(text).includes('backup.progress') && child.kill('SIGKILL')),
   })
   expectExit(killed, 'SIGKILL')
   const [first, third] = await others
@@ -49,7 +53,20 @@ it('makes one backup, with the records of every topic once', async () => {
   expectExit(verified, 0)
   const restore = (number: number) =>
     kdr([
-      ...['backup', 'restore', name, 'all', '--cluster', NAME, '--shard', `${number}/2`, '--topic', 'orders-*', '--topic-prefix', 'again.'],
+      ...[
+        'backup',
+        'restore',
+        name,
+        'all',
+        '--cluster',
+        NAME,
+        '--shard',
+        `${number}/2`,
+        '--topic',
+        'orders-*',
+        '--topic-prefix',
+        'again.',
+      ],
       ...RESTORE_GRANTS,
     ])
   for (const result of await Promise.all([restore(1), restore(2)])) expectExit(result, 0)

@@ -4,7 +4,13 @@ import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { GetObjectRetentionCommand, HeadObjectCommand, ListMultipartUploadsCommand, ListObjectVersionsCommand, PutObjectCommand } from '@aws-sdk/client-s3'
+import {
+  GetObjectRetentionCommand,
+  HeadObjectCommand,
+  ListMultipartUploadsCommand,
+  ListObjectVersionsCommand,
+  PutObjectCommand,
+} from '@aws-sdk/client-s3'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../src/adapters/directory/open-directory.ts'
 import type { S3StoreOptions } from '../../src/adapters/s3/bucket.ts'
@@ -61,9 +67,13 @@ describe('a directory', () => {
     const file = path.join(scratch, 'limited.mjs')
     writeFileSync(file, script)
     const limited = `trap '' XFSZ; ulimit -f 8192; exec "$@"`
-    const { stdout } = spawnSync('bash', ['-c', limited, 'bash', process.execPath, ...FROM_SOURCE_FLAGS, file, folder], {
-      encoding: 'utf8',
-    })
+    const { stdout } = spawnSync(
+      'bash',
+      ['-c', limited, 'bash', process.execPath, ...FROM_SOURCE_FLAGS, file, folder],
+      {
+        encoding: 'utf8',
+      },
+    )
     expect(stdout).toMatch(/^store-full files cannot become that large/)
     expect(readdirSync(folder)).toEqual([])
   })
@@ -109,7 +119,9 @@ describe('S3', () => {
     proxy.heal()
     store = open({ prefix: `test-${count}` })
   })
-  const uploads = async () => (await server.client.send(new ListMultipartUploadsCommand({ Bucket: 'backups', Prefix: `test-${count}/` }))).Uploads ?? []
+  const uploads = async () =>
+    (await server.client.send(new ListMultipartUploadsCommand({ Bucket: 'backups', Prefix: `test-${count}/` })))
+      .Uploads ?? []
   const isPart = (line: string) => line.startsWith('PUT') && line.includes('partNumber')
   const isComplete = (line: string) => line.startsWith('POST') && line.includes('uploadId')
   const nothingThere = async () => {
@@ -124,8 +136,15 @@ describe('S3', () => {
   ])('with %s is denied, and says what to look at', async (_, wrong, hint) => {
     Object.assign(process.env, wrong)
     try {
-      for (const attempt of [() => listObjectNames(store), () => store.put('a', toSource('x'), signal), () => store.lock('chain', 'ann', signal)])
-        await expect(attempt()).rejects.toMatchObject({ code: 'store-denied', message: expect.stringContaining(`s3://backups/test-${count}`) })
+      for (const attempt of [
+        () => listObjectNames(store),
+        () => store.put('a', toSource('x'), signal),
+        () => store.lock('chain', 'ann', signal),
+      ])
+        await expect(attempt()).rejects.toMatchObject({
+          code: 'store-denied',
+          message: expect.stringContaining(`s3://backups/test-${count}`),
+        })
       await expect(listObjectNames(store)).rejects.toMatchObject({ hint: expect.stringContaining(hint) })
     } finally {
       Object.assign(process.env, S3_ENVIRONMENT)
@@ -181,13 +200,18 @@ describe('S3', () => {
 
   it('that keeps cutting the line is unreachable', async () => {
     proxy.break(() => true, { kind: 'cut' })
-    await expect(listObjectNames(store)).rejects.toMatchObject({ code: 'store-unreachable', message: expect.stringContaining(proxy.endpoint) })
+    await expect(listObjectNames(store)).rejects.toMatchObject({
+      code: 'store-unreachable',
+      message: expect.stringContaining(proxy.endpoint),
+    })
   })
 
   it('that hangs is given up, and leaves nothing', async () => {
     proxy.break(isPart, { kind: 'hang' })
     const impatient = open({ prefix: `test-${count}`, silence: 1000 })
-    await expect(impatient.put('a', makeRecycledSource(20 * MIB, MIB), signal)).rejects.toMatchObject({ code: 'store-unreachable' })
+    await expect(impatient.put('a', makeRecycledSource(20 * MIB, MIB), signal)).rejects.toMatchObject({
+      code: 'store-unreachable',
+    })
     await nothingThere()
   })
 
@@ -206,17 +230,26 @@ describe('S3', () => {
     const locked = open({ bucket: 'locked', objectLock: { mode: 'COMPLIANCE', days: 1 } })
     for (const size of [1, 20]) {
       await locked.put(`of-${size}`, makeRecycledSource(size * MIB, MIB), signal)
-      const { Retention } = await server.client.send(new GetObjectRetentionCommand({ Bucket: 'locked', Key: `of-${size}` }))
+      const { Retention } = await server.client.send(
+        new GetObjectRetentionCommand({ Bucket: 'locked', Key: `of-${size}` }),
+      )
       expect(Retention).toMatchObject({ Mode: 'COMPLIANCE' })
-      await expect(locked.remove([`of-${size}`], signal)).rejects.toMatchObject({ code: 'object-locked', message: expect.stringMatching(/kept until \d{4}-/) })
+      await expect(locked.remove([`of-${size}`], signal)).rejects.toMatchObject({
+        code: 'object-locked',
+        message: expect.stringMatching(/kept until \d{4}-/),
+      })
     }
     expect(await listObjectNames(locked)).toEqual(['of-1', 'of-20'])
     // A worker that begins anew writes over its own part. The locked version stays below.
     await locked.remove(['of-1'], signal, { hide: true })
     expect(await listObjectNames(locked)).toEqual(['of-20'])
     await locked.put('of-1', makeRecycledSource(2 * MIB, MIB), signal)
-    expect((await server.client.send(new HeadObjectCommand({ Bucket: 'locked', Key: 'of-1' }))).ContentLength).toBe(2 * MIB)
-    const { Versions = [] } = await server.client.send(new ListObjectVersionsCommand({ Bucket: 'locked', Prefix: 'of-1' }))
+    expect((await server.client.send(new HeadObjectCommand({ Bucket: 'locked', Key: 'of-1' }))).ContentLength).toBe(
+      2 * MIB,
+    )
+    const { Versions = [] } = await server.client.send(
+      new ListObjectVersionsCommand({ Bucket: 'locked', Prefix: 'of-1' }),
+    )
     expect(Versions.map(({ Size }) => Size).sort()).toEqual([MIB, 2 * MIB])
     const held = await locked.lock('chain', 'ann', signal)
     await held.release()
@@ -227,18 +260,28 @@ describe('S3', () => {
     const small: BackupStore = { ...store, partLimit: MIB }
     const [older, newer] = ['full_backup_20261123_031500', 'full_backup_20261123_211500']
     await writeSampleArchive({ store: small, name: older, payload: 600_000, inTurn: true })
-    await writeSampleArchive({ store, name: newer, chain: { id: 'next', sequence: 0, parent: null }, date: '2026-11-23T21:15:00.250Z' })
+    await writeSampleArchive({
+      store,
+      name: newer,
+      chain: { id: 'next', sequence: 0, parent: null },
+      date: '2026-11-23T21:15:00.250Z',
+    })
     const parts = (await scanBackupStore(store, signal)).backups[0]?.parts ?? []
     expect(parts.length).toBeGreaterThan(2)
     expect(await verifyArchiveFiles(store, older, null, () => {}, signal)).toEqual([])
     await store.remove([`${older}.manifest.json`], signal)
-    expect((await readStoreInventory(store, signal)).loose).toMatchObject([{ name: older, kind: 'whole', parts: parts.map(({ name }) => ({ name })) }])
+    expect((await readStoreInventory(store, signal)).loose).toMatchObject([
+      { name: older, kind: 'whole', parts: parts.map(({ name }) => ({ name })) },
+    ])
     const lost = await rebuildManifestFile(store, older, signal)
     if (lost !== null) await relistBackup(store, lost, signal)
     expect(await verifyArchiveFiles(store, older, null, () => {}, signal)).toEqual([])
     const plan = planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, Date.now())
     const record = { announce: () => {}, gone: () => {}, stays: () => {} }
-    expect(await removeBackups(store, listBackupRemovals(plan), record, signal)).toMatchObject({ removed: [{ name: older, parts: parts.length }], locked: [] })
+    expect(await removeBackups(store, listBackupRemovals(plan), record, signal)).toMatchObject({
+      removed: [{ name: older, parts: parts.length }],
+      locked: [],
+    })
     expect((await listObjectNames(store)).filter((name) => name.startsWith(older))).toEqual([])
     expect((await scanBackupStore(store, signal)).backups.map(({ name }) => name)).toEqual([newer])
   })
@@ -247,7 +290,9 @@ describe('S3', () => {
     const cold = open({ prefix: `test-${count}`, storageClass: 'STANDARD_IA', sse: { kind: 'AES256' } })
     for (const size of [1, 20]) {
       await cold.put(`of-${size}`, makeRecycledSource(size * MIB, MIB), signal)
-      const head = await server.client.send(new HeadObjectCommand({ Bucket: 'backups', Key: `test-${count}/of-${size}` }))
+      const head = await server.client.send(
+        new HeadObjectCommand({ Bucket: 'backups', Key: `test-${count}/of-${size}` }),
+      )
       expect(head).toMatchObject({ StorageClass: 'STANDARD_IA', ServerSideEncryption: 'AES256' })
     }
   })
@@ -256,9 +301,14 @@ describe('S3', () => {
     const held = await store.lock('chain', 'ann', signal)
     const Key = `test-${count}/.kdr-chain.lock`
     await server.client.send(new PutObjectCommand({ Bucket: 'backups', Key, Body: 'another' }))
-    await expect(open({ prefix: `test-${count}` }).lock('chain', 'bob', signal)).rejects.toMatchObject({ code: 'store-locked', exit: 'locked' })
+    await expect(open({ prefix: `test-${count}` }).lock('chain', 'bob', signal)).rejects.toMatchObject({
+      code: 'store-locked',
+      exit: 'locked',
+    })
     await held.release()
-    expect(await server.client.send(new HeadObjectCommand({ Bucket: 'backups', Key }))).toMatchObject({ ContentLength: 7 })
+    expect(await server.client.send(new HeadObjectCommand({ Bucket: 'backups', Key }))).toMatchObject({
+      ContentLength: 7,
+    })
   })
 
   it('that is gone midway is unreachable', async () => {
@@ -270,7 +320,10 @@ describe('S3', () => {
       await own.stop()
       yield* makeRecycledSource(20 * MIB, MIB)
     }
-    await expect(there.put('a', source(), signal)).rejects.toMatchObject({ code: 'store-unreachable', message: expect.stringContaining(own.endpoint) })
+    await expect(there.put('a', source(), signal)).rejects.toMatchObject({
+      code: 'store-unreachable',
+      message: expect.stringContaining(own.endpoint),
+    })
     await there.close()
   })
 })

@@ -1,5 +1,6 @@
-// Backs up a corpus of everything that Kafka can hold, destroys its cluster, and restores it into another one, record by record.
-// Groups continue where they were. A damaged backup or an unfit target is refused before anything is created.
+// Backs up a corpus of everything that Kafka can hold, destroys its cluster, and restores it into another one, record
+// by record. Groups continue where they were. A damaged backup or an unfit target is refused before anything is
+// created.
 import { execFileSync } from 'node:child_process'
 import { readdirSync, rmSync, statSync } from 'node:fs'
 import path from 'node:path'
@@ -7,7 +8,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
 import { ALLOWED_DIFFERENCES, type BackupHarness, isWritingArchive, openBackupHarness } from './backup-harness.ts'
 import type { CorpusSnapshot } from './corpus/corpus.ts'
-import { copyBackups, extractManifest, flipBit, removeArchiveEntry, swapSegments, truncateFile } from './corpus/damage.ts'
+import {
+  copyBackups,
+  extractManifest,
+  flipBit,
+  removeArchiveEntry,
+  swapSegments,
+  truncateFile,
+} from './corpus/damage.ts'
 import { diffSnapshots, filterSnapshot } from './corpus/differences.ts'
 import { expectExit, RESTORE_GRANTS } from './kdr-run.ts'
 import { waitUntil } from './waiting.ts'
@@ -36,7 +44,18 @@ export const describeBackups = (kafka: LabVersion) =>
     const verify = (name: string, store = backups.store, ...flags: readonly string[]) =>
       backups.backup(['verify', name, '--store', store, '--output', 'json', ...flags])
     const expectRefused = async (code: number, name: string, store: string, prefix: string): Promise<string> => {
-      const result = await backups.backup(['restore', name, 'all', '--cluster', target, '--store', store, '--topic-prefix', prefix, ...RESTORE_GRANTS])
+      const result = await backups.backup([
+        'restore',
+        name,
+        'all',
+        '--cluster',
+        target,
+        '--store',
+        store,
+        '--topic-prefix',
+        prefix,
+        ...RESTORE_GRANTS,
+      ])
       expectExit(result, code)
       return result.out + result.err
     }
@@ -87,7 +106,9 @@ export const describeBackups = (kafka: LabVersion) =>
     it('leaves no backup if it is interrupted', async () => {
       const result = await backups.backup(['create', '--cluster', source, '--store', backups.store, '--rate', '2MB'], {
         started: (child) => {
-          void waitUntil('it is being written', () => isWritingArchive(backups.store), 60_000).then(() => setTimeout(() => child.kill('SIGINT'), 300))
+          void waitUntil('it is being written', () => isWritingArchive(backups.store), 60_000).then(() =>
+            setTimeout(() => child.kill('SIGINT'), 300),
+          )
         },
       })
       expectExit(result, [1, 6, 130])
@@ -114,18 +135,42 @@ export const describeBackups = (kafka: LabVersion) =>
     it('starts again from the beginning of a recreated topic, although it is longer', async () => {
       await backups.write('recreate', source, '35')
       const created = await backups.create(source, '--incremental')
-      expect(created).toMatchObject({ type: 'full', status: 'complete', forcedFull: expect.stringContaining('corpus.recreated') })
+      expect(created).toMatchObject({
+        type: 'full',
+        status: 'complete',
+        forcedFull: expect.stringContaining('corpus.recreated'),
+      })
       forced = created.name
     })
 
     it('needs an empty cluster, and changes nothing without a grant', async () => {
       await backups.down(source)
       await backups.up(target)
-      const result = await backups.backup(['restore', full, 'all', '--cluster', target, '--store', backups.store, '--non-interactive'])
+      const result = await backups.backup([
+        'restore',
+        full,
+        'all',
+        '--cluster',
+        target,
+        '--store',
+        backups.store,
+        '--non-interactive',
+      ])
       expectExit(result, 4)
-      const dry = await backups.backup(['restore', full, 'all', '--cluster', target, '--store', backups.store, '--dry-run'])
+      const dry = await backups.backup([
+        'restore',
+        full,
+        'all',
+        '--cluster',
+        target,
+        '--store',
+        backups.store,
+        '--dry-run',
+      ])
       expectExit(dry, 0)
-      expect(dry.out.replace(/\s+/g, ' ')).toContain('reset consumers that store offsets outside Kafka (Flink, Connect sinks)')
+      expect(dry.out.replace(/\s+/g, ' ')).toContain(
+        'reset consumers that store offsets outside Kafka (Flink, Connect sinks)',
+      )
       expect((await backups.snapshot(target)).topics).toEqual([])
     })
 
@@ -133,7 +178,12 @@ export const describeBackups = (kafka: LabVersion) =>
       const metadata = await backups.restore(target, full, 'metadata')
       expect(metadata.topics).toBe(atFull.topics.length)
       const restored = await backups.restore(target, full, 'data')
-      expect(restored).toMatchObject({ schema: 'kdr/restore/1', name: full, records: countRecords(atFull), offsets: 'mapped' })
+      expect(restored).toMatchObject({
+        schema: 'kdr/restore/1',
+        name: full,
+        records: countRecords(atFull),
+        offsets: 'mapped',
+      })
       const lacking = [...metadata.notRestored, ...restored.notRestored].map(({ what }) => what).join()
       expect(lacking).toContain('corpus-user')
       if (kafka === '4') expect(lacking).toContain('group corpus-share')
@@ -141,7 +191,16 @@ export const describeBackups = (kafka: LabVersion) =>
     })
 
     it('changes nothing in a second restore', async () => {
-      const result = await backups.backup(['restore', full, 'all', '--cluster', target, '--store', backups.store, ...RESTORE_GRANTS])
+      const result = await backups.backup([
+        'restore',
+        full,
+        'all',
+        '--cluster',
+        target,
+        '--store',
+        backups.store,
+        ...RESTORE_GRANTS,
+      ])
       expectExit(result, 0)
       expect(diffSnapshots(atFull, await backups.snapshot(target), ALLOWED_DIFFERENCES)).toEqual([])
     })
@@ -155,7 +214,9 @@ export const describeBackups = (kafka: LabVersion) =>
     it('restores no record from before a topic was recreated', async () => {
       await backups.restore(target, forced, 'all', '--topic-prefix', 'anew.', '--topic', 'corpus.recreated')
       const { records } = await backups.snapshot(target, 'anew.')
-      expect(records.map(({ value }) => Buffer.from(value ?? '', 'base64').toString())).toEqual(Array.from({ length: 35 }, (_, n) => `NEW${n}`))
+      expect(records.map(({ value }) => Buffer.from(value ?? '', 'base64').toString())).toEqual(
+        Array.from({ length: 35 }, (_, n) => `NEW${n}`),
+      )
     })
 
     it('refuses existing topics that have records or another partition count', async () => {
@@ -178,7 +239,12 @@ export const describeBackups = (kafka: LabVersion) =>
         const entry = findEntry(position === 'middle' ? 'data/corpus.codec.gzip' : 'metadata/')
         return (entry?.offset ?? 0) + (entry?.length ?? 0) - 20
       }
-      const expectDamageFound = async (how: string, names: readonly string[], damage: (store: string) => void, name = full): Promise<string> => {
+      const expectDamageFound = async (
+        how: string,
+        names: readonly string[],
+        damage: (store: string) => void,
+        name = full,
+      ): Promise<string> => {
         const store = copyBackups(backups.store, path.join(backups.sandbox.home, `broken-${how}`), names)
         damage(store)
         const result = await verify(name, store)
@@ -190,14 +256,20 @@ export const describeBackups = (kafka: LabVersion) =>
 
       it.each(positions)('a byte that flipped: %s', async (position) => {
         const bytes = statSync(archive(full)).size
-        expect(await expectDamageFound(position, [full], (store) => flipBit(path.join(store, `${full}.tar.gz`), findByteOffset(position, bytes)))).toContain(
-          full,
-        )
+        expect(
+          await expectDamageFound(position, [full], (store) =>
+            flipBit(path.join(store, `${full}.tar.gz`), findByteOffset(position, bytes)),
+          ),
+        ).toContain(full)
       })
 
       it('a truncated archive', async () => {
         const bytes = statSync(archive(full)).size
-        expect(await expectDamageFound('cut', [full], (store) => truncateFile(path.join(store, `${full}.tar.gz`), Math.floor(bytes / 2)))).toContain(full)
+        expect(
+          await expectDamageFound('cut', [full], (store) =>
+            truncateFile(path.join(store, `${full}.tar.gz`), Math.floor(bytes / 2)),
+          ),
+        ).toContain(full)
       })
 
       it('a missing backup in the chain', async () => {
@@ -214,7 +286,9 @@ export const describeBackups = (kafka: LabVersion) =>
 
       it('a segment that is missing', async () => {
         const [gone] = extractManifest(backups.store, full).entries.filter((entry) => entry.path.startsWith('data/'))
-        expect(await expectDamageFound('segment', [full], (store) => removeArchiveEntry(store, full, gone?.path ?? ''))).toContain(full)
+        expect(
+          await expectDamageFound('segment', [full], (store) => removeArchiveEntry(store, full, gone?.path ?? '')),
+        ).toContain(full)
       })
 
       it('and no topic of these backups is created', async () => {
@@ -229,11 +303,24 @@ export const describeBackups = (kafka: LabVersion) =>
 
     it('restores no record that is newer than a point in time', async () => {
       const at = Date.parse('2020-01-01T00:00:00Z')
-      await backups.restore(target, full, 'all', '--topic-prefix', 'old.', '--topic', 'corpus.times', '--to-time', new Date(at).toISOString())
-      const expected = filterSnapshot(atFull, (topic) => topic === 'corpus.times').records.filter(({ timestamp }) => timestamp <= at)
+      await backups.restore(
+        target,
+        full,
+        'all',
+        '--topic-prefix',
+        'old.',
+        '--topic',
+        'corpus.times',
+        '--to-time',
+        new Date(at).toISOString(),
+      )
+      const expected = filterSnapshot(atFull, (topic) => topic === 'corpus.times').records.filter(
+        ({ timestamp }) => timestamp <= at,
+      )
       const { records } = await backups.snapshot(target, 'old.')
       for (const which of [0, 1]) {
-        const listValues = (all: typeof records) => all.filter(({ partition }) => partition === which).map(({ value }) => value)
+        const listValues = (all: typeof records) =>
+          all.filter(({ partition }) => partition === which).map(({ value }) => value)
         expect(listValues(records)).toEqual(listValues(expected))
       }
       expect(records.length).toBeGreaterThan(0)

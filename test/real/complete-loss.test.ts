@@ -1,5 +1,5 @@
-// Everything destroyed on real Kafka, disks included, and recovered from a full backup and an incremental one. With ZooKeeper:
-// npm run test:long.
+// Everything destroyed on real Kafka, disks included, and recovered from a full backup and an incremental one. With
+// ZooKeeper: npm run test:long.
 import path from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { S3_ENVIRONMENT, type S3Server, startS3Server } from '../lab/s3.ts'
@@ -19,16 +19,27 @@ afterAll(async () => {
 })
 
 const MINUTES = 10 * 60_000
-it('with KRaft: from an S3 server, with every record of the backups, both registries and the application', { timeout: MINUTES }, async () => {
+it('with KRaft: from an S3 server, with every record of the backups, both registries and the application', {
+  timeout: MINUTES,
+}, async () => {
   const up = await sandbox.kdr(['lab', 'up', '--name', 'lost', '--kafka', '4', '--with', 'schema-registry,application'])
   expectExit(up, 0)
   const env = { ...S3_ENVIRONMENT, AWS_ENDPOINT_URL_S3: s3.endpoint }
-  const report = (await sandbox.json(['drill', 'complete-loss', '--cluster', 'lost', '--store', 's3://rehearsals/kafka'], { env })) as LossDrillReport
+  const report = (await sandbox.json(
+    ['drill', 'complete-loss', '--cluster', 'lost', '--store', 's3://rehearsals/kafka'],
+    { env },
+  )) as LossDrillReport
   expect(report).toMatchObject(RECOVERED_LOSS_REPORT)
   expectLossAssessed(report)
-  const journals = readAllFiles(path.join(sandbox.home, 'kdr', 'runs')).filter(({ file }) => file.endsWith('journal.ndjson'))
+  const journals = readAllFiles(path.join(sandbox.home, 'kdr', 'runs')).filter(({ file }) =>
+    file.endsWith('journal.ndjson'),
+  )
   expect(journals.map(({ text }) => text)).toEqual([expect.stringContaining('s3://rehearsals/kafka/kdr-drill-lost')])
-  const { members } = (await sandbox.json(['lab', 'status', '--name', 'lost'])) as { members: readonly { name: string; state: string }[] }
+  const { members } = (await sandbox.json(['lab', 'status', '--name', 'lost'])) as {
+    members: readonly { name: string; state: string }[]
+  }
   expect(members.filter(({ state }) => state !== 'running')).toEqual([])
-  expect(members.map(({ name }) => name)).toEqual(expect.arrayContaining(['app1', 'schema-registry1', 'schema-registry2']))
+  expect(members.map(({ name }) => name)).toEqual(
+    expect.arrayContaining(['app1', 'schema-registry1', 'schema-registry2']),
+  )
 })

@@ -51,7 +51,14 @@ const start = (stateFile: string, file: string, log: string): ChildProcess => {
     .nodes.filter(({ roles }) => roles.includes('broker'))
     .map((node) => node.argv)
   const classPath = argv[argv.findIndex((word) => word === '-cp' || word === '-classpath') + 1] ?? ''
-  const child = spawn(argv[0] ?? 'java', ['-Xmx256m', '-XX:TieredStopAtLevel=1', '-cp', classPath, 'org.apache.kafka.connect.cli.ConnectDistributed', file])
+  const child = spawn(argv[0] ?? 'java', [
+    '-Xmx256m',
+    '-XX:TieredStopAtLevel=1',
+    '-cp',
+    classPath,
+    'org.apache.kafka.connect.cli.ConnectDistributed',
+    file,
+  ])
   const out = createWriteStream(log)
   child.stdout.pipe(out)
   child.stderr.pipe(out)
@@ -113,14 +120,19 @@ it('tells a failed task of a connector that runs: the verdict is connect', async
     topics: '__kdr_orders',
     'tasks.max': '1',
   })
-  await waitUntil('its task has failed', async () => (await connectors()).find(({ name }) => name === 'sink')?.tasks[0]?.state === 'FAILED')
+  await waitUntil(
+    'its task has failed',
+    async () => (await connectors()).find(({ name }) => name === 'sink')?.tasks[0]?.state === 'FAILED',
+  )
   expect(await diagnosis()).toMatchObject({
     verdict: 'connect',
     because: expect.stringContaining('sink task 0 is FAILED'),
     next: [],
     incidents: [{ layer: 'connect', instead: expect.stringContaining('onlyFailed=true') }],
   })
-  const { checks } = (await lab.sandbox.json(['verify', 'system', '--config', config])) as { checks: { id: string; result: string; detail: string }[] }
+  const { checks } = (await lab.sandbox.json(['verify', 'system', '--config', config])) as {
+    checks: { id: string; result: string; detail: string }[]
+  }
   expect(checks.filter(({ result }) => result === 'FAIL')).toEqual([
     expect.objectContaining({ id: 'connect', detail: expect.stringContaining('sink task 0 is FAILED') }),
   ])
@@ -128,8 +140,15 @@ it('tells a failed task of a connector that runs: the verdict is connect', async
 
 it('comes after the broker it depends on', async () => {
   await lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--broker', '3', '--name', NAME])
-  await waitUntil('both', async () => ((await diagnosis()) as { compound: string[] }).compound.join() === 'single-broker,connect')
-  expect(await diagnosis()).toMatchObject({ verdict: 'single-broker', brokers: [3], next: expect.arrayContaining(['recover', 'single-broker']) })
+  await waitUntil(
+    'both',
+    async () => ((await diagnosis()) as { compound: string[] }).compound.join() === 'single-broker,connect',
+  )
+  expect(await diagnosis()).toMatchObject({
+    verdict: 'single-broker',
+    brokers: [3],
+    next: expect.arrayContaining(['recover', 'single-broker']),
+  })
 })
 
 it('is unknown, not healthy and not down, where it does not answer', async () => {

@@ -1,4 +1,5 @@
-// The drill through the binary: on real processes, and in simulation with nothing installed. On a lab that is up: drill-again.test.ts.
+// The drill through the binary: on real processes, and in simulation with nothing installed. On a lab that is up:
+// drill-again.test.ts.
 import { existsSync, readdirSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
@@ -30,7 +31,9 @@ it('brings up a lab of its own, recovers it verified, and leaves nothing behind'
 })
 
 it('runs in simulation where Java or Maven is missing, and says so', async () => {
-  const result = await sandbox.kdr(['drill', 'single-broker', '--output', 'json'], { env: { PATH: '/nonexistent', JAVA_HOME: '', KAFKA_HOME: '' } })
+  const result = await sandbox.kdr(['drill', 'single-broker', '--output', 'json'], {
+    env: { PATH: '/nonexistent', JAVA_HOME: '', KAFKA_HOME: '' },
+  })
   expectExit(result, 0)
   expect(result.err).toContain('The drill is simulated')
   expect(JSON.parse(result.out)).toMatchObject({ ...SCORE, platform: 'simulated' })

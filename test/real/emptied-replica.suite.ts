@@ -30,7 +30,8 @@ export const describeProcessEmptiedReplica = (kafka: LabVersion) =>
           for (const broker of [3, 2]) await stop('stop-broker', broker)
           await stop('kill-broker', 1)
         },
-        removeFolder: async (folder) => rmSync(path.join(lab.sandbox.home, 'kdr', 'labs', name, 'kafka1', 'data', folder), { recursive: true }),
+        removeFolder: async (folder) =>
+          rmSync(path.join(lab.sandbox.home, 'kdr', 'labs', name, 'kafka1', 'data', folder), { recursive: true }),
       }),
       2,
     )

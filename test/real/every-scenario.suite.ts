@@ -51,7 +51,10 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
           await waitUntil(expected, async () => (await verdict()) === expected, 60_000)
           const result = await lab.sandbox.kdr(['diagnose', ...cluster, '--output', 'json'])
           expect(result.seconds).toBeLessThan(10)
-          expect(JSON.parse(result.out)).toMatchObject({ verdict: expected, next: expect.arrayContaining(['recover', id]) })
+          expect(JSON.parse(result.out)).toMatchObject({
+            verdict: expected,
+            next: expect.arrayContaining(['recover', id]),
+          })
         })
 
         it('reaches the last step in a dry run, and restarts no process', async () => {
@@ -73,7 +76,14 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
         })
 
         it('recovers', async () => {
-          const result = await lab.sandbox.kdr(['recover', id, ...cluster, ...grantRecovery(name, 'delete'), '--output', 'ndjson'])
+          const result = await lab.sandbox.kdr([
+            'recover',
+            id,
+            ...cluster,
+            ...grantRecovery(name, 'delete'),
+            '--output',
+            'ndjson',
+          ])
           expectExit(result, 0)
           await waitForFullIsr(lab)
           await waitForHealthy()
@@ -81,8 +91,13 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
       })
 
     it('imports nothing over a registry that is not empty: exit 5', async () => {
-      const [file, other] = ['schemas.json', 'other.json'].map((each) => path.join(lab.sandbox.home, each)) as [string, string]
-      const { members: nodes } = (await lab.sandbox.json(['lab', 'status', '--name', name])) as { members: readonly { role: string; address: string }[] }
+      const [file, other] = ['schemas.json', 'other.json'].map((each) => path.join(lab.sandbox.home, each)) as [
+        string,
+        string,
+      ]
+      const { members: nodes } = (await lab.sandbox.json(['lab', 'status', '--name', name])) as {
+        members: readonly { role: string; address: string }[]
+      }
       const address = nodes.find(({ role }) => role === 'schema-registry')?.address ?? ''
       expect((await callRegistry(address, 'POST', '/subjects/kept/versions', { schema: '"string"' })).status).toBe(200)
       expectExit(await lab.sandbox.kdr(['schemas', 'export', file, ...cluster]), 0)
@@ -90,7 +105,14 @@ export const describeEveryScenario = (kafka: LabVersion, profile: LabProfile) =>
       const [first] = manifest.versions
       const versions = [...manifest.versions, { ...first, subject: 'unheard-of', id: 130 }]
       writeFileSync(other, JSON.stringify({ ...manifest, checksum: undefined, raw: null, versions }))
-      const result = await lab.sandbox.kdr(['recover', 'schema-registry', ...cluster, ...grantRecovery(name, 'delete'), '--schemas', other])
+      const result = await lab.sandbox.kdr([
+        'recover',
+        'schema-registry',
+        ...cluster,
+        ...grantRecovery(name, 'delete'),
+        '--schemas',
+        other,
+      ])
       expectExit(result, 5)
       expect(result.out + result.err).toContain('42205')
       expect((await callRegistry(address, 'GET', '/subjects')).body).toEqual(['kept'])

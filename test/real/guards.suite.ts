@@ -3,7 +3,14 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { systemClock } from '../../src/adapters/system/clock.ts'
 import { getGuardName } from '../../src/model/guards.ts'
 import type { LabVersion } from '../../src/model/lab.ts'
-import { createTestTopics, type KdrSandbox, type LabClients, type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
+import {
+  createTestTopics,
+  type KdrSandbox,
+  type LabClients,
+  type ProcessLab,
+  startProcessLab,
+  stopProcessLab,
+} from './harness.ts'
 import { expectExit, grantRecovery, parseEvents } from './kdr-run.ts'
 import { newDeadline, waitUntil } from './waiting.ts'
 
@@ -26,7 +33,8 @@ const makeFaultInjector = (fault: string, broker?: number) => (sandbox: KdrSandb
 /** The throttle of 1 KB/s keeps it running. */
 const startThrottledReassignment = async (_: KdrSandbox, clients: LabClients) => {
   const at = { topic: '__kdr_moving', partition: 0 }
-  for (let page = 0; page < 8; page += 1) await clients.kafka.produce(at, [{ key: null, value: Buffer.alloc(500_000, page) }], newDeadline())
+  for (let page = 0; page < 8; page += 1)
+    await clients.kafka.produce(at, [{ key: null, value: Buffer.alloc(500_000, page) }], newDeadline())
   await clients.kafka.alterConfigs(
     { type: 'topic', name: at.topic },
     { 'leader.replication.throttled.replicas': '*', 'follower.replication.throttled.replicas': '*' },
@@ -39,7 +47,9 @@ const startThrottledReassignment = async (_: KdrSandbox, clients: LabClients) =>
       newDeadline(),
     )
   await withAdminClient(clients, (client) =>
-    client.alterPartitionReassignments({ topics: [{ topic: at.topic, partitionAssignment: [{ partition: 0, replicas: [1, 3] }] }] }),
+    client.alterPartitionReassignments({
+      topics: [{ topic: at.topic, partitionAssignment: [{ partition: 0, replicas: [1, 3] }] }],
+    }),
   )
 }
 
@@ -56,7 +66,11 @@ const finishReassignment = async (clients: LabClients) => {
 
 const withAdminClient = async (clients: LabClients, work: (client: import('kafkajs').Admin) => Promise<unknown>) => {
   const { Kafka, logLevel } = (await import('kafkajs')).default
-  const client = new Kafka({ clientId: 'kdr-test', brokers: [...clients.endpoints], logLevel: logLevel.NOTHING }).admin()
+  const client = new Kafka({
+    clientId: 'kdr-test',
+    brokers: [...clients.endpoints],
+    logLevel: logLevel.NOTHING,
+  }).admin()
   await client.connect()
   try {
     await work(client)
@@ -69,7 +83,11 @@ const withAdminClient = async (clients: LabClients, work: (client: import('kafka
 const recoverAndExpectLock = async ({ sandbox, name }: ProcessLab) => {
   const recovery = ['recover', 'single-broker', '--cluster', name, ...grantRecovery(name)]
   const first = sandbox.kdr(recovery)
-  await waitUntil('the first run has begun', async () => (await sandbox.kdr(['runs', 'list', '--output', 'json'])).out.includes('unfinished'), 30_000)
+  await waitUntil(
+    'the first run has begun',
+    async () => (await sandbox.kdr(['runs', 'list', '--output', 'json'])).out.includes('unfinished'),
+    30_000,
+  )
   const second = await sandbox.kdr(recovery)
   expectExit(second, 8)
   expect(second.err).toMatch(/single-broker-[0-9a-f]+/)
@@ -175,7 +193,9 @@ export const describeGuards = (kafka: LabVersion): void => {
         const { sandbox, clients, name } = lab
         const verdict = startsWithBrokerDown ? 'single-broker' : 'healthy'
         await waitUntil(`the cluster is ${verdict}`, async () =>
-          (await sandbox.kdr(['diagnose', '--cluster', name, '--output', 'json'])).out.includes(`"verdict": "${verdict}"`),
+          (await sandbox.kdr(['diagnose', '--cluster', name, '--output', 'json'])).out.includes(
+            `"verdict": "${verdict}"`,
+          ),
         )
         await createTestTopics(clients, topics)
         await before?.(sandbox, clients, name)

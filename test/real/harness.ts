@@ -77,7 +77,8 @@ export const createSandbox = (): KdrSandbox => {
     },
     clear: async () => {
       const labs = path.join(home, 'kdr', 'labs')
-      for (const name of existsSync(labs) ? readdirSync(labs) : []) if (!name.startsWith('.')) await kdr(['lab', 'down', '--name', name])
+      for (const name of existsSync(labs) ? readdirSync(labs) : [])
+        if (!name.startsWith('.')) await kdr(['lab', 'down', '--name', name])
       rmSync(home, { recursive: true, force: true })
     },
   }
@@ -87,7 +88,8 @@ export const createSandbox = (): KdrSandbox => {
 const getJavaEnvironment = (): Readonly<Record<string, string>> => ({
   ...(process.env['JAVA_HOME'] ? { JAVA_HOME: process.env['JAVA_HOME'] } : {}),
   ...(process.env['KAFKA_HOME'] ? { KAFKA_HOME: process.env['KAFKA_HOME'] } : {}),
-  MAVEN_OPTS: `${process.env['MAVEN_OPTS'] ?? ''} -Dmaven.repo.local=${path.join(homedir(), '.m2', 'repository')} -Duser.home=${homedir()}`.trim(),
+  MAVEN_OPTS:
+    `${process.env['MAVEN_OPTS'] ?? ''} -Dmaven.repo.local=${path.join(homedir(), '.m2', 'repository')} -Duser.home=${homedir()}`.trim(),
 })
 
 const spawnKdr = (
@@ -97,7 +99,13 @@ const spawnKdr = (
 ): Promise<KdrResult> =>
   new Promise((resolve, reject) => {
     const start = performance.now()
-    const [command = process.execPath, ...rest] = [...through, process.execPath, ...(preload === undefined ? [] : ['--import', preload]), bin, ...args]
+    const [command = process.execPath, ...rest] = [
+      ...through,
+      process.execPath,
+      ...(preload === undefined ? [] : ['--import', preload]),
+      bin,
+      ...args,
+    ]
     const child = spawn(command, rest, { env })
     started?.(child)
     let out = ''
@@ -109,7 +117,9 @@ const spawnKdr = (
       err += text
     })
     child.on('error', reject)
-    child.on('close', (code, signal) => resolve({ code, signal, out, err, seconds: (performance.now() - start) / 1000 }))
+    child.on('close', (code, signal) =>
+      resolve({ code, signal, out, err, seconds: (performance.now() - start) / 1000 }),
+    )
     child.stdin.on('error', () => {})
     child.stdin.end(input)
   })
@@ -139,13 +149,25 @@ export const connectLabClients = (
   const registry = openSchemaRegistry(http)
   const coordination = zookeeper.length === 0 ? null : openZooKeeper({ servers: zookeeper, dial, timeout })
   return {
-    ports: { clock: systemClock, platform, kafka, backup: kafka, coordination, connect: null, registry, files: createFileReader() },
+    ports: {
+      clock: systemClock,
+      platform,
+      kafka,
+      backup: kafka,
+      coordination,
+      connect: null,
+      registry,
+      files: createFileReader(),
+    },
     write: { platform, kafka, probe: kafka, restore: kafka, registry, services: openServiceProbe(http) },
     kafka,
     platform,
     endpoints: bootstrap,
     zookeeper,
-    uids: async () => Object.fromEntries((await platform.members(newDeadline(20_000))).map(({ name, uid }) => [name, uid.known ? uid.value : 'unknown'])),
+    uids: async () =>
+      Object.fromEntries(
+        (await platform.members(newDeadline(20_000))).map(({ name, uid }) => [name, uid.known ? uid.value : 'unknown']),
+      ),
     rows: async () => [...(await kafka.metadata(newDeadline(20_000))).partitions.rows()],
     close: async () => {
       await Promise.allSettled([kafka.close(), coordination?.close()])
@@ -170,7 +192,8 @@ export const readAllFiles = (folder: string): readonly { readonly file: string; 
     .map((file) => ({ file, text: readFileSync(file, 'utf8') }))
 
 /** Every partition at full ISR, with a leader. */
-export const areAllInSync = (rows: readonly PartitionRow[]): boolean => rows.every(({ isr, replicas, leader }) => isr.length === replicas.length && leader >= 0)
+export const areAllInSync = (rows: readonly PartitionRow[]): boolean =>
+  rows.every(({ isr, replicas, leader }) => isr.length === replicas.length && leader >= 0)
 
 /** Tests may create only topics whose names begin with `__kdr_`. */
 export const createTestTopics = async (
@@ -178,7 +201,12 @@ export const createTestTopics = async (
   topics: Readonly<Record<string, { readonly assignments: readonly (readonly number[])[]; readonly minIsr: number }>>,
 ): Promise<void> => {
   for (const [name, { assignments, minIsr }] of Object.entries(topics)) {
-    await clients.kafka.createTopic(name, assignments, { 'min.insync.replicas': String(minIsr) }, AbortSignal.timeout(30_000))
+    await clients.kafka.createTopic(
+      name,
+      assignments,
+      { 'min.insync.replicas': String(minIsr) },
+      AbortSignal.timeout(30_000),
+    )
   }
 }
 
@@ -196,11 +224,19 @@ export interface ProcessLab {
 }
 
 /** Starts a lab in a new sandbox, with the topic of `createOrdersTopic`. */
-export const startProcessLab = async (name: string, kafka: string, flags: readonly string[] = []): Promise<ProcessLab> => {
+export const startProcessLab = async (
+  name: string,
+  kafka: string,
+  flags: readonly string[] = [],
+): Promise<ProcessLab> => {
   const sandbox = createSandbox()
   // The topics are part of the messy profile.
   const empty = flags.includes('messy') ? [] : ['--empty']
-  expectExit(await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, ...empty, ...flags]), 0, `kdr lab up --name ${name}`)
+  expectExit(
+    await sandbox.kdr(['lab', 'up', '--name', name, '--kafka', kafka, ...empty, ...flags]),
+    0,
+    `kdr lab up --name ${name}`,
+  )
   const clients = openLabClients(sandbox, name)
   await createOrdersTopic(clients)
   return { sandbox, name, clients }

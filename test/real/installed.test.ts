@@ -1,4 +1,5 @@
-// kdr works outside of the clone: everything that it needs is in the package. Real drills and other ways to install it: test/long.
+// kdr works outside of the clone: everything that it needs is in the package. Real drills and other ways to install it:
+// test/long.
 import { execFileSync } from 'node:child_process'
 import { lstatSync, readdirSync, rmSync } from 'node:fs'
 import path from 'node:path'
@@ -26,7 +27,11 @@ const bytesIn = (where: string): number =>
     .reduce((sum, entry) => sum + (entry.isFile() ? entry.size : 0), 0)
 
 it('drills a simulated cluster when installed from its tarball', async () => {
-  expect(await sandbox.json(['drill', 'single-broker', '--simulated'], { bin })).toMatchObject({ platform: 'simulated', outcome: 'recovered', problems: [] })
+  expect(await sandbox.json(['drill', 'single-broker', '--simulated'], { bin })).toMatchObject({
+    platform: 'simulated',
+    outcome: 'recovered',
+    problems: [],
+  })
 })
 
 it('takes less than 60 MB with all its packages', () => {

@@ -48,8 +48,15 @@ const summarizeEnd = ({ out, err }: KdrOutput): string => {
   return `stdout ends: ${outSummary} | stderr ends: ${errEnd.slice(-(SUMMARY_LENGTH - outSummary.length))}`
 }
 
-/** Expects one of these exit codes or signals, and returns the result. A failure shows the end of the output first, then all of it. */
-export const expectExit = <Result extends KdrExit & AnyOutput>(result: Result, expected: ExitStatus | readonly ExitStatus[], label?: string): Result => {
+/**
+ * Expects one of these exit codes or signals, and returns the result. A failure shows the end of the output first, then
+ * all of it.
+ */
+export const expectExit = <Result extends KdrExit & AnyOutput>(
+  result: Result,
+  expected: ExitStatus | readonly ExitStatus[],
+  label?: string,
+): Result => {
   const status = result.code ?? result.signal
   const allowed: readonly unknown[] = [expected].flat()
   if (allowed.includes(status)) return result

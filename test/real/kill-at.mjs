@@ -14,7 +14,8 @@ fs.writeSync = (handle, data, ...rest) => {
   const [, type] = /"type":"([a-z.]+)"/.exec(text) ?? []
   if (
     line !== undefined &&
-    ((type === KDR_KILL_TYPE && (KDR_KILL_STEP === undefined || text.includes(`"step":"${KDR_KILL_STEP}"`))) || Number(line) + 1 === Number(KDR_KILL_LINE))
+    ((type === KDR_KILL_TYPE && (KDR_KILL_STEP === undefined || text.includes(`"step":"${KDR_KILL_STEP}"`))) ||
+      Number(line) + 1 === Number(KDR_KILL_LINE))
   )
     due = handle
   return writeSync(handle, data, ...rest)

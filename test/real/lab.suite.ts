@@ -52,12 +52,18 @@ const waitForRunning = (lab: RealLab, name: string, before: string | null) =>
   })
 const waitForLogLine = (lab: RealLab, name: string, text: string) =>
   waitForValue(`${name} logs ${text}`, () => readFileSync(join(lab.folder, name, 'out.log'), 'utf8').includes(text))
-/** ZooKeeper: the dead broker's session has to expire first, or the next start exits with NODEEXISTS. KRaft's brokers wait by themselves. */
+/**
+ * ZooKeeper: the dead broker's session has to expire first, or the next start exits with NODEEXISTS. KRaft's brokers
+ * wait by themselves.
+ */
 const waitForSessionExpiry = async (lab: RealLab, id: number) => {
   const servers = findLab(lab.name, lab.home)?.zookeeper ?? []
   if (servers.length === 0) return
   const zk = openZooKeeper({ servers, timeout: 3000, dial: (host, port) => connect({ host, port }) })
-  await waitForValue(`broker ${id} is no longer registered`, async () => (await zk.get(`/brokers/ids/${id}`, NO_ABORT)) === null)
+  await waitForValue(
+    `broker ${id} is no longer registered`,
+    async () => (await zk.get(`/brokers/ids/${id}`, NO_ABORT)) === null,
+  )
   await zk.close()
 }
 const STARTED_LOG_LINES = { zookeeper: '] started (kafka.server.KafkaServer)', kraft: 'Kafka Server started' }
@@ -86,13 +92,21 @@ export const describeProcessLab = (kafka: LabVersion) =>
 
     it('runs three brokers and three quorum nodes', async () => {
       const status = await readLabStatus(lab.name, lab.home)
-      expect(status).toMatchObject({ schema: 'kdr/lab/1', name: lab.name, platform: 'process', kafka: version, complete: true })
+      expect(status).toMatchObject({
+        schema: 'kdr/lab/1',
+        name: lab.name,
+        platform: 'process',
+        kafka: version,
+        complete: true,
+      })
       const ports = readProcessState(lab.stateFile).ports
       const expected = [1, 2, 3].flatMap((at) => [
         { name: `${quorum[0]}${at}`, role: quorum[1], id: quorum[2] + at - 1, state: 'running' },
         { name: `kafka${at}`, role: 'broker', id: at, state: 'running' },
       ])
-      expect(status.members.map(({ name, role, id, state }) => ({ name, role, id, state }))).toEqual(expect.arrayContaining(expected))
+      expect(status.members.map(({ name, role, id, state }) => ({ name, role, id, state }))).toEqual(
+        expect.arrayContaining(expected),
+      )
       expect(status.members).toHaveLength(6)
       for (const { pid, address } of status.members) {
         expect(pid).toBeGreaterThan(0)
@@ -114,25 +128,37 @@ export const describeProcessLab = (kafka: LabVersion) =>
       expect(node.id).toMatchObject({ known: true, value: 2, by: expect.stringContaining('meta.properties') })
       expect(node.volumes).toMatchObject([{ state: { value: 'intact' }, usableBytes: { known: true } }])
       const other = await readNode(lab, 'kafka1')
-      expect(other.volumes[0]?.clusterId).toMatchObject({ known: true, value: node.volumes[0]?.clusterId.known ? node.volumes[0].clusterId.value : '' })
+      expect(other.volumes[0]?.clusterId).toMatchObject({
+        known: true,
+        value: node.volumes[0]?.clusterId.known ? node.volumes[0].clusterId.value : '',
+      })
     })
 
     it('is reused by a second lab up, and refused for another version', async () => {
       const before = await readLabStatus(lab.name, lab.home)
       expect(await startLab(lab.options)).toEqual(before)
       const other = kafka === '4' ? '3.5' : '4'
-      await expect(startLab({ ...lab.options, kafka: other })).rejects.toMatchObject({ code: 'lab-exists', exit: 'usage' })
+      await expect(startLab({ ...lab.options, kafka: other })).rejects.toMatchObject({
+        code: 'lab-exists',
+        exit: 'usage',
+      })
       expect(await readLabStatus(lab.name, lab.home)).toEqual(before)
     })
 
     it('creates no topic by accident, and its tools work as printed', () => {
       const { commands } = openProcess(lab.stateFile)
       const sh = (command: string) => spawnSync('sh', ['-c', command], { encoding: 'utf8' })
-      expect(sh(commands.kafka('kafka-topics', ['--create', '--topic', 'orders', '--partitions', '2']))).toMatchObject({ status: 0 })
+      expect(sh(commands.kafka('kafka-topics', ['--create', '--topic', 'orders', '--partitions', '2']))).toMatchObject({
+        status: 0,
+      })
       expect(sh(commands.kafka('kafka-topics', ['--list'])).stdout.trim()).toBe('orders')
-      expect(sh(commands.kafka('kafka-configs', ['--entity-type', 'topics', '--entity-name', 'orders', '--describe']))).toMatchObject({ status: 0 })
+      expect(
+        sh(commands.kafka('kafka-configs', ['--entity-type', 'topics', '--entity-name', 'orders', '--describe'])),
+      ).toMatchObject({ status: 0 })
       const command =
-        mode === 'kraft' ? commands.kafka('kafka-metadata-quorum', ['describe', '--status']) : commands.kafka('zookeeper-shell', ['get', '/brokers/ids/1'])
+        mode === 'kraft'
+          ? commands.kafka('kafka-metadata-quorum', ['describe', '--status'])
+          : commands.kafka('zookeeper-shell', ['get', '/brokers/ids/1'])
       expect(sh(command).stdout).toMatch(mode === 'kraft' ? /LeaderId:\s+10\d/ : /"port":\d+/)
       expect(sh(commands.list()).stdout.match(/node\.properties/g)).toHaveLength(6)
     })
@@ -141,15 +167,24 @@ export const describeProcessLab = (kafka: LabVersion) =>
       const before = getUid(await readNode(lab, 'kafka3'))
       expect(await openLabFaults(lab.stateFile).inject('kill-broker', {}, NO_ABORT)).toEqual(['kafka3'])
       const dead = await readNode(lab, 'kafka3')
-      expect(dead).toMatchObject({ state: { value: 'stopped' }, uid: { value: null }, lastExit: { value: { code: 137, signal: 'SIGKILL' } }, id: { value: 3 } })
+      expect(dead).toMatchObject({
+        state: { value: 'stopped' },
+        uid: { value: null },
+        lastExit: { value: { code: 137, signal: 'SIGKILL' } },
+        id: { value: 3 },
+      })
       const platform = openProcess(lab.stateFile)
-      await expect(platform.start({ name: 'kafka3', uid: before }, NO_ABORT)).rejects.toMatchObject({ code: 'member-changed' })
+      await expect(platform.start({ name: 'kafka3', uid: before }, NO_ABORT)).rejects.toMatchObject({
+        code: 'member-changed',
+      })
       await waitForSessionExpiry(lab, 3)
       const again = await restartNode(lab, 'kafka3')
       expect(getUid(again)).not.toBe(before)
       await waitForLogLine(lab, 'kafka3', STARTED_LOG_LINES[mode])
       expect((await platform.logs('kafka3', { tail: 50, previous: true }, NO_ABORT)).join('\n')).not.toBe('')
-      await expect(platform.start({ name: 'kafka3', uid: null }, NO_ABORT)).rejects.toMatchObject({ code: 'member-changed' })
+      await expect(platform.start({ name: 'kafka3', uid: null }, NO_ABORT)).rejects.toMatchObject({
+        code: 'member-changed',
+      })
     })
 
     it('hang-broker: SIGSTOP, and a stop does not wait for the frozen process', async () => {
@@ -177,14 +212,18 @@ export const describeProcessLab = (kafka: LabVersion) =>
       await waitForLogLine(lab, 'kafka2', STARTED_LOG_LINES[mode])
       const [own, other] = [await readNode(lab, 'kafka2'), await readNode(lab, 'kafka1')]
       expect(own.volumes[0]?.state).toMatchObject({ value: 'intact' })
-      expect(own.volumes[0]?.clusterId.known && own.volumes[0].clusterId.value).toBe(other.volumes[0]?.clusterId.known && other.volumes[0].clusterId.value)
+      expect(own.volumes[0]?.clusterId.known && own.volumes[0].clusterId.value).toBe(
+        other.volumes[0]?.clusterId.known && other.volumes[0].clusterId.value,
+      )
     })
 
     it('stop-broker: a controlled shutdown', async () => {
       expect(await openLabFaults(lab.stateFile).inject('stop-broker', { broker: 3 }, NO_ABORT)).toEqual(['kafka3'])
       const stopped = await readNode(lab, 'kafka3')
       expect(stopped.lastExit).toMatchObject({ value: { code: 143, signal: 'SIGTERM' } })
-      expect(readFileSync(join(lab.folder, 'kafka3', 'out.log'), 'utf8')).toMatch(/shut down completed|App info kafka.server for 3 unregistered/)
+      expect(readFileSync(join(lab.folder, 'kafka3', 'out.log'), 'utf8')).toMatch(
+        /shut down completed|App info kafka.server for 3 unregistered/,
+      )
     })
 
     it('stop and start, as an operator would type them', async () => {
@@ -200,10 +239,20 @@ export const describeProcessLab = (kafka: LabVersion) =>
     })
 
     it('kill-two: the named one and the highest other', async () => {
-      expect(await openLabFaults(lab.stateFile).inject('kill-two', { broker: 1 }, NO_ABORT)).toEqual(['kafka1', 'kafka3'])
-      for (const name of ['kafka1', 'kafka3']) expect((await readNode(lab, name)).state).toMatchObject({ value: 'stopped' })
-      await expect(openLabFaults(lab.stateFile).inject('kill-two', {}, NO_ABORT)).rejects.toMatchObject({ code: 'nothing-to-break', exit: 'usage' })
-      await expect(openLabFaults(lab.stateFile).inject('kill-broker', { broker: 9 }, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-broker', exit: 'usage' })
+      expect(await openLabFaults(lab.stateFile).inject('kill-two', { broker: 1 }, NO_ABORT)).toEqual([
+        'kafka1',
+        'kafka3',
+      ])
+      for (const name of ['kafka1', 'kafka3'])
+        expect((await readNode(lab, name)).state).toMatchObject({ value: 'stopped' })
+      await expect(openLabFaults(lab.stateFile).inject('kill-two', {}, NO_ABORT)).rejects.toMatchObject({
+        code: 'nothing-to-break',
+        exit: 'usage',
+      })
+      await expect(openLabFaults(lab.stateFile).inject('kill-broker', { broker: 9 }, NO_ABORT)).rejects.toMatchObject({
+        code: 'no-such-broker',
+        exit: 'usage',
+      })
       const up = await startLab(lab.options)
       expect(up.members.filter((node) => node.state === 'stopped').map(({ name, pid }) => [name, pid])).toEqual([
         ['kafka1', null],
@@ -212,9 +261,17 @@ export const describeProcessLab = (kafka: LabVersion) =>
     })
 
     it('stops all nodes of its quorum, and refuses the fault of the other quorum kind', async () => {
-      const [right, wrong] = mode === 'zookeeper' ? (['stop-zookeeper', 'stop-controllers'] as const) : (['stop-controllers', 'stop-zookeeper'] as const)
-      await expect(openLabFaults(lab.stateFile).inject(wrong, {}, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-role', exit: 'usage' })
-      expect(await openLabFaults(lab.stateFile).inject(right, {}, NO_ABORT)).toEqual([1, 2, 3].map((at) => `${quorum[0]}${at}`))
+      const [right, wrong] =
+        mode === 'zookeeper'
+          ? (['stop-zookeeper', 'stop-controllers'] as const)
+          : (['stop-controllers', 'stop-zookeeper'] as const)
+      await expect(openLabFaults(lab.stateFile).inject(wrong, {}, NO_ABORT)).rejects.toMatchObject({
+        code: 'no-such-role',
+        exit: 'usage',
+      })
+      expect(await openLabFaults(lab.stateFile).inject(right, {}, NO_ABORT)).toEqual(
+        [1, 2, 3].map((at) => `${quorum[0]}${at}`),
+      )
       const nodes = (await readLabStatus(lab.name, lab.home)).members.filter((node) => node.role === quorum[1])
       expect(nodes.map((node) => node.state)).toEqual(['stopped', 'stopped', 'stopped'])
     })

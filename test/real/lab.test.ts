@@ -38,7 +38,11 @@ describe('a start that fails', () => {
     writeFileSync(join(kafkaHome, 'libs', 'kafka-clients-3.9.1.jar'), '')
     const lab = prepareRealLab('3.5', { kafkaHome })
     try {
-      await expect(startLab(lab.options)).rejects.toMatchObject({ code: 'kafka-home-unfit', exit: 'usage', message: expect.stringContaining('3.9.1') })
+      await expect(startLab(lab.options)).rejects.toMatchObject({
+        code: 'kafka-home-unfit',
+        exit: 'usage',
+        message: expect.stringContaining('3.9.1'),
+      })
       await expectLabRemoved(lab, [])
     } finally {
       rmSync(kafkaHome, { recursive: true })
@@ -80,7 +84,9 @@ describe('a start that fails', () => {
       expect(second.members.map((member) => member.role)).toEqual(['broker', 'broker', 'broker'])
       for (const [at, member] of second.members.entries()) expect(member.pid).not.toBe(first.members[at]?.pid)
       // Their disks hold records, too: such faults would lose more than they say.
-      await expect(openLabFaults(lab.stateFile).inject('wipe-controller', {}, never)).rejects.toMatchObject({ code: 'not-on-this-platform' })
+      await expect(openLabFaults(lab.stateFile).inject('wipe-controller', {}, never)).rejects.toMatchObject({
+        code: 'not-on-this-platform',
+      })
       expect(await openLabFaults(lab.stateFile).inject('stop-controllers', {}, never)).toEqual(['kafka2', 'kafka3'])
       // The first one's may be another lab's by now.
       const { ports } = readProcessState(lab.stateFile)
@@ -107,7 +113,10 @@ describe('the cache of jars', () => {
       })
       await expect(interrupted).rejects.toThrow('Ctrl-C')
       expect(readdirSync(join(cache, 'kafka'))).toEqual([])
-      const folders = await Promise.all([ensureKafkaJars(release, cache, null, fetching), ensureKafkaJars(release, cache, null, fetching)])
+      const folders = await Promise.all([
+        ensureKafkaJars(release, cache, null, fetching),
+        ensureKafkaJars(release, cache, null, fetching),
+      ])
       expect(new Set(folders)).toEqual(new Set([join(cache, 'kafka', '3.5.2')]))
       expect(readdirSync(join(cache, 'kafka'))).toEqual(['3.5.2'])
       const jar = join(folders[0], 'kafka_2.13-3.5.2.jar')

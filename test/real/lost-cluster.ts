@@ -29,7 +29,10 @@ export interface LostCluster {
   resume(): Promise<void>
   /** Starts a new recovery that takes over from the killed one. */
   recoverAgain(): Promise<void>
-  /** Every record of the backups is there once, in its order, as are users, quotas and settings; and the application was started last. */
+  /**
+   * Every record of the backups is there once, in its order, as are users, quotas and settings; and the application was
+   * started last.
+   */
   expectRecovered(): Promise<void>
   /** Runs `kdr assess --against`; without `against`, kdr chooses the baseline. */
   assess(code: number, against?: string): Promise<unknown>
@@ -47,7 +50,8 @@ const QUOTA = { entity: [{ type: 'user', name: 'alice' }], values: { producer_by
 const writeRecords = async ({ clients }: ProcessLab, keys: readonly string[]): Promise<void> => {
   const records = keys.map((key) => ({ key: Buffer.from(key), value: Buffer.alloc(VALUE_BYTES, key) }))
   for (const partition of PARTITIONS)
-    for (let at = 0; at < records.length; at += 250) await clients.kafka.append({ topic: ORDERS_TOPIC, partition }, records.slice(at, at + 250), newDeadline())
+    for (let at = 0; at < records.length; at += 250)
+      await clients.kafka.append({ topic: ORDERS_TOPIC, partition }, records.slice(at, at + 250), newDeadline())
 }
 
 /** Keys of a partition, from its first record to its last. */
@@ -77,7 +81,9 @@ interface PhaseLine {
 
 /** When the newest run first reached this phase. */
 const findPhaseStart = ({ sandbox }: ProcessLab, phase: string): number => {
-  const journals = readAllFiles(path.join(sandbox.home, 'kdr', 'runs')).filter(({ file }) => file.endsWith('journal.ndjson'))
+  const journals = readAllFiles(path.join(sandbox.home, 'kdr', 'runs')).filter(({ file }) =>
+    file.endsWith('journal.ndjson'),
+  )
   const newest = journals.sort((a, b) => (a.file < b.file ? 1 : -1))[0]?.text ?? ''
   const lines = newest.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line) as PhaseLine]))
   return Date.parse(lines.find((line) => line.type === 'phase.started' && line.phase === phase)?.at ?? '')
@@ -86,8 +92,12 @@ const findPhaseStart = ({ sandbox }: ProcessLab, phase: string): number => {
 export const startLossLab = async (name: string, kafka: LabVersion): Promise<ProcessLab> => {
   const lab = await startProcessLab(name, kafka, ['--with', 'application'])
   const { kafka: cluster } = lab.clients
-  await cluster.createTopics([{ name: ORDERS_TOPIC, partitions: PARTITIONS.length, replicationFactor: 3, configs: {} }], newDeadline())
-  for (const user of ['alice', 'bob']) await cluster.setScramUser({ user, ...SCRAM_SETTINGS, password: 'before' }, newDeadline())
+  await cluster.createTopics(
+    [{ name: ORDERS_TOPIC, partitions: PARTITIONS.length, replicationFactor: 3, configs: {} }],
+    newDeadline(),
+  )
+  for (const user of ['alice', 'bob'])
+    await cluster.setScramUser({ user, ...SCRAM_SETTINGS, password: 'before' }, newDeadline())
   await cluster.alterQuotas([QUOTA], newDeadline())
   await cluster.alterConfigs({ type: 'broker', name: '' }, { 'log.cleaner.threads': '2' }, newDeadline())
   const state = findLab(name, path.join(lab.sandbox.home, 'kdr', 'labs'))?.stateFile
@@ -111,7 +121,11 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
   const expectSuccess = async (running: Promise<KdrResult>): Promise<string> => expectExit(await running, 0).out
   const create = async (...flags: readonly string[]): Promise<string> =>
     (
-      JSON.parse(await expectSuccess(sandbox.kdr(['backup', 'create', '--cluster', CLUSTER_NAME, '--store', store, '--output', 'json', ...flags]))) as {
+      JSON.parse(
+        await expectSuccess(
+          sandbox.kdr(['backup', 'create', '--cluster', CLUSTER_NAME, '--store', store, '--output', 'json', ...flags]),
+        ),
+      ) as {
         readonly name: string
       }
     ).name
@@ -127,8 +141,17 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
   await expectSuccess(sandbox.kdr(['lab', 'break', 'lose-everything', '--name', name]))
 
   const grants = [...grantRecovery(CLUSTER_NAME, 'lose-data'), '--accept-loss', 'all']
-  const recover = ['recover', 'complete-loss', '--cluster', CLUSTER_NAME, '--backup', path.join(store, 'latest'), ...grants]
-  const latest = async (): Promise<string> => ((await sandbox.json(['runs', 'list'])) as { runs: readonly { run: string }[] }).runs[0]?.run ?? ''
+  const recover = [
+    'recover',
+    'complete-loss',
+    '--cluster',
+    CLUSTER_NAME,
+    '--backup',
+    path.join(store, 'latest'),
+    ...grants,
+  ]
+  const latest = async (): Promise<string> =>
+    ((await sandbox.json(['runs', 'list'])) as { runs: readonly { run: string }[] }).runs[0]?.run ?? ''
   return {
     lab,
     backup,
@@ -142,12 +165,19 @@ export const loseEverything = async (lab: ProcessLab, round: string): Promise<Lo
     resume: async () => void (await expectSuccess(sandbox.kdr(['runs', 'resume', ...grants]))),
     recoverAgain: async () => void (await expectSuccess(sandbox.kdr([...recover, '--take-over', await latest()]))),
     expectRecovered: async () => {
-      for (const partition of PARTITIONS) expect(await readKeys(lab, partition), `${ORDERS_TOPIC}-${partition}`).toEqual(saved[partition])
+      for (const partition of PARTITIONS)
+        expect(await readKeys(lab, partition), `${ORDERS_TOPIC}-${partition}`).toEqual(saved[partition])
       const { kafka } = lab.clients
       // No password is configured for bob.
-      expect(await kafka.scramUsers(newDeadline())).toMatchObject({ known: true, value: [{ user: 'alice', mechanisms: [SCRAM_SETTINGS] }] })
+      expect(await kafka.scramUsers(newDeadline())).toMatchObject({
+        known: true,
+        value: [{ user: 'alice', mechanisms: [SCRAM_SETTINGS] }],
+      })
       expect(await kafka.quotas(newDeadline())).toMatchObject({ known: true, value: [QUOTA] })
-      expect(await kafka.brokerSettings(newDeadline())).toMatchObject({ known: true, value: [{ broker: null, configs: { 'log.cleaner.threads': '2' } }] })
+      expect(await kafka.brokerSettings(newDeadline())).toMatchObject({
+        known: true,
+        value: [{ broker: null, configs: { 'log.cleaner.threads': '2' } }],
+      })
       await waitUntil('the application runs', async () => (await readApplication(lab)).state === 'running')
       // Process start times count from the machine's boot, and the clock has drifted since.
       expect((await readApplication(lab)).startedAt).toBeGreaterThan(findPhaseStart(lab, 'services') - 1000)

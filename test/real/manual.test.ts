@@ -16,7 +16,11 @@ const work = path.join(sandbox.home, 'work')
 describe('the manual, as printed', () => {
   mkdirSync(bin)
   mkdirSync(work)
-  writeFileSync(path.join(bin, 'kdr'), `#!/bin/sh\nexec '${process.execPath}' '${path.join(PROJECT_ROOT, 'bin', 'kdr.js')}' "$@"\n`, { mode: 0o755 })
+  writeFileSync(
+    path.join(bin, 'kdr'),
+    `#!/bin/sh\nexec '${process.execPath}' '${path.join(PROJECT_ROOT, 'bin', 'kdr.js')}' "$@"\n`,
+    { mode: 0o755 },
+  )
   // npx would look for kdr in the registry: this is no clone.
   writeFileSync(path.join(bin, 'npx'), '#!/bin/sh\nexec "$@"\n', { mode: 0o755 })
   afterAll(() => sandbox.clear())
@@ -24,9 +28,22 @@ describe('the manual, as printed', () => {
   const blocks = ORDER.flatMap((page) => listRunnableBlocks(page).map((block) => [page, block] as const))
   it.each(blocks)('%s: %s', (_, block) => {
     // Only the lab of the manual: kdr would also find the Kafka of other labs.
-    const elsewhere = { KUBECONFIG: path.join(sandbox.home, 'no-kubeconfig'), DOCKER_HOST: `unix://${path.join(sandbox.home, 'no-docker.sock')}` }
-    const env = { ...process.env, ...elsewhere, XDG_STATE_HOME: sandbox.home, XDG_CONFIG_HOME: sandbox.home, PATH: `${bin}:${process.env['PATH']}` }
-    const { status, stdout, stderr } = spawnSync('bash', ['-euo', 'pipefail', '-c', block], { cwd: work, env, encoding: 'utf8' })
+    const elsewhere = {
+      KUBECONFIG: path.join(sandbox.home, 'no-kubeconfig'),
+      DOCKER_HOST: `unix://${path.join(sandbox.home, 'no-docker.sock')}`,
+    }
+    const env = {
+      ...process.env,
+      ...elsewhere,
+      XDG_STATE_HOME: sandbox.home,
+      XDG_CONFIG_HOME: sandbox.home,
+      PATH: `${bin}:${process.env['PATH']}`,
+    }
+    const { status, stdout, stderr } = spawnSync('bash', ['-euo', 'pipefail', '-c', block], {
+      cwd: work,
+      env,
+      encoding: 'utf8',
+    })
     expect(status, `${stdout}\n${stderr}`).toBe(0)
   })
 })

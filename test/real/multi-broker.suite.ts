@@ -26,7 +26,8 @@ export const describeProcessMultiBroker = (kafka: LabVersion) =>
       await lab.ledger.stop()
       await lab.ledger.remove(newDeadline())
       const at = { topic: '__kdr_tail', partition: 0 }
-      const write = (text: string) => clients.kafka.produce(at, [{ key: null, value: Buffer.from(text) }], newDeadline())
+      const write = (text: string) =>
+        clients.kafka.produce(at, [{ key: null, value: Buffer.from(text) }], newDeadline())
       await createTestTopics(clients, { [at.topic]: { assignments: [[1, 2, 3]], minIsr: 1 } })
       // Read them now: a broker that has just started does not know all partitions yet.
       const accepted = await listAcceptLossFlags(lab)
@@ -43,7 +44,10 @@ export const describeProcessMultiBroker = (kafka: LabVersion) =>
       const result = await recoverBrokers(lab, ['delete', 'lose-data'], ...accepted)
       // The records that only broker 3 acknowledged cannot be counted, so the outcome is unverified.
       expectExit(result, 9)
-      expect(parseEvents(result).at(-1)).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('possibly more') })
+      expect(parseEvents(result).at(-1)).toMatchObject({
+        outcome: 'unverified',
+        why: expect.stringContaining('possibly more'),
+      })
       await waitForHealthyLab(lab)
       const [row] = await readRows(at.topic)
       expect(row?.replicas).toEqual([1, 2, 3])
@@ -64,10 +68,13 @@ export const describeProcessMultiBroker = (kafka: LabVersion) =>
         },
       })
       await injectFault('kill-two')
-      const killed = await sandbox.kdr(['recover', 'multi-broker', '--cluster', name, '--gone', '3', ...grantRecovery(name)], {
-        env: { KDR_KILL_TYPE: 'step.settled', KDR_KILL_STEP: 'lay-throttle' },
-        preload: KILL_PRELOAD,
-      })
+      const killed = await sandbox.kdr(
+        ['recover', 'multi-broker', '--cluster', name, '--gone', '3', ...grantRecovery(name)],
+        {
+          env: { KDR_KILL_TYPE: 'step.settled', KDR_KILL_STEP: 'lay-throttle' },
+          preload: KILL_PRELOAD,
+        },
+      )
       expectExit(killed, 'SIGKILL')
       const rates = async () => {
         const configs = await clients.kafka.configs('broker', ['1', '2'], THROTTLE_KEYS, newDeadline())

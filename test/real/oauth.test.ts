@@ -1,4 +1,5 @@
-// kdr logs in to real brokers with OAuth tokens, from a server of this test: on its own connections and on those of kafkajs.
+// kdr logs in to real brokers with OAuth tokens, from a server of this test: on its own connections and on those of
+// kafkajs.
 import { once } from 'node:events'
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -23,7 +24,9 @@ const tokenFor = (subject: string) => {
 }
 const server = createServer((request, response) => {
   const known = request.headers.authorization === `Basic ${Buffer.from('kdr:s3same').toString('base64')}`
-  response.writeHead(known ? 200 : 401).end(known ? JSON.stringify({ access_token: tokenFor('kdr'), expires_in: 600 }) : '{"error":"invalid_client"}')
+  response
+    .writeHead(known ? 200 : 401)
+    .end(known ? JSON.stringify({ access_token: tokenFor('kdr'), expires_in: 600 }) : '{"error":"invalid_client"}')
 })
 
 beforeAll(async () => {
@@ -41,8 +44,12 @@ beforeAll(async () => {
       .replace(/^(listeners|advertised\.listeners)=(.*)$/gm, `$1=$2,SASL_PLAINTEXT://${ports[at]}`)
       .replace('=PLAINTEXT:PLAINTEXT,', '=PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT,')
     writeFileSync(file, text)
-    const module = 'org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";'
-    appendFileSync(file, `\nsasl.enabled.mechanisms=OAUTHBEARER\nlistener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=${module}\n`)
+    const module =
+      'org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required unsecuredLoginStringClaim_sub="broker";'
+    appendFileSync(
+      file,
+      `\nsasl.enabled.mechanisms=OAUTHBEARER\nlistener.name.sasl_plaintext.oauthbearer.sasl.jaas.config=${module}\n`,
+    )
     await platform.stop({ name, uid: uids[name] ?? '' }, { grace: 20_000 }, newDeadline())
     await platform.start({ name, uid: null }, newDeadline())
   }
@@ -57,7 +64,12 @@ const clientOf = (secret: string): string => {
   const file = path.join(lab.sandbox.home, `${secret}.properties`)
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/token`
   const module = `org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId="kdr" clientSecret="${secret}";`
-  const lines = ['security.protocol=SASL_PLAINTEXT', 'sasl.mechanism=OAUTHBEARER', `sasl.oauthbearer.token.endpoint.url=${url}`, `sasl.jaas.config=${module}`]
+  const lines = [
+    'security.protocol=SASL_PLAINTEXT',
+    'sasl.mechanism=OAUTHBEARER',
+    `sasl.oauthbearer.token.endpoint.url=${url}`,
+    `sasl.jaas.config=${module}`,
+  ]
   writeFileSync(file, lines.join('\n'))
   return file
 }
@@ -67,7 +79,13 @@ it('diagnoses and backs up a cluster with the client.properties of its tools', a
   const diagnosed = await lab.sandbox.kdr(['diagnose', ...flags])
   expectExit(diagnosed, 0)
   expect(diagnosed.out).toContain('Verdict: healthy')
-  const backedUp = await lab.sandbox.kdr(['backup', 'create', ...flags, '--store', path.join(lab.sandbox.home, 'backups')])
+  const backedUp = await lab.sandbox.kdr([
+    'backup',
+    'create',
+    ...flags,
+    '--store',
+    path.join(lab.sandbox.home, 'backups'),
+  ])
   expectExit(backedUp, 0)
 })
 

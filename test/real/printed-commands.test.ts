@@ -1,5 +1,5 @@
-// Kafka's own tools take every command that kdr prints for people, with a login and without. No broker is needed: each tool reads all
-// its arguments, then refuses the address.
+// Kafka's own tools take every command that kdr prints for people, with a login and without. No broker is needed: each
+// tool reads all its arguments, then refuses the address.
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -44,7 +44,10 @@ const keep: PlatformCommands['kafka'] = (tool, args, input) => {
 }
 
 const listening = (ports: ReadPorts): ReadPorts => {
-  const commands = withCommandConfig({ ...ports.platform.commands, kafka: keep }, { tls: null, sasl: {} as never, bootstrap: [], commandConfig: login })
+  const commands = withCommandConfig(
+    { ...ports.platform.commands, kafka: keep },
+    { tls: null, sasl: {} as never, bootstrap: [], commandConfig: login },
+  )
   return { ...ports, platform: { ...ports.platform, commands } }
 }
 
@@ -54,7 +57,10 @@ const recoverAll = async (): Promise<void> => {
       for (const fault of openSimulation().faults.supported.filter((each) => each in entry.drill.faults)) {
         const simulation = openSimulation({ mode, registries: 2 })
         const broken = await simulation.faults.inject(fault, {}, new AbortController().signal).catch(() => null)
-        if (broken !== null) await startRun(composeRun(simulation, { scenario: await loadRunbook(entry), ports: listening(simulation.ports) }).deps)
+        if (broken !== null)
+          await startRun(
+            composeRun(simulation, { scenario: await loadRunbook(entry), ports: listening(simulation.ports) }).deps,
+          )
       }
 }
 
@@ -68,9 +74,14 @@ const restore = async (): Promise<void> => {
 
 const verify = async (): Promise<void> => {
   const { ports, endpoints } = openSimulation({ mode: 'kraft' })
-  const now = await composeRun(openSimulation({ mode: 'kraft' })).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal)
+  const now = await composeRun(openSimulation({ mode: 'kraft' })).deps.observe(
+    STANDARD_ASPECTS,
+    null,
+    new AbortController().signal,
+  )
   const about = { now, commands: listening(ports).platform.commands, options: { endpoints } as never }
-  for (const id of ['quorum', 'under-min-isr', 'disk', 'canary', 'lag', 'group-state', 'throughput']) listManualCommands(id, about)
+  for (const id of ['quorum', 'under-min-isr', 'disk', 'canary', 'lag', 'group-state', 'throughput'])
+    listManualCommands(id, about)
 }
 
 it.each(['3.5', '4'] as const)('Kafka %s takes them all', async (version) => {
@@ -78,14 +89,29 @@ it.each(['3.5', '4'] as const)('Kafka %s takes them all', async (version) => {
   const classes = getToolClasses(KAFKA_RELEASES[version])
   const all = [...printed.values()].filter(([tool]) => tool !== 'zookeeper-shell')
   expect(all.length).toBeGreaterThan(30)
-  const input = all.map(([tool = '', ...args]) => [classes[tool] ?? `no class of ${tool}`, ...args].join('\t')).join('\n')
+  const input = all
+    .map(([tool = '', ...args]) => [classes[tool] ?? `no class of ${tool}`, ...args].join('\t'))
+    .join('\n')
   const quiet = { progress: () => {}, signal: new AbortController().signal }
-  const jars = await ensureKafkaJars(KAFKA_RELEASES[version], KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, quiet)
-  const said = execFileSync(await requireJava(), ['-cp', path.join(jars, '*'), path.join(import.meta.dirname, 'tools', 'Accepts.java')], {
-    input,
-    encoding: 'utf8',
-  })
+  const jars = await ensureKafkaJars(
+    KAFKA_RELEASES[version],
+    KDR_CACHE_FOLDER,
+    process.env['KAFKA_HOME'] ?? null,
+    quiet,
+  )
+  const said = execFileSync(
+    await requireJava(),
+    ['-cp', path.join(jars, '*'), path.join(import.meta.dirname, 'tools', 'Accepts.java')],
+    {
+      input,
+      encoding: 'utf8',
+    },
+  )
   const answers = said.trimEnd().split('\n')
   expect(answers).toHaveLength(all.length)
-  expect(all.flatMap((words, at) => (REFUSES_ADDRESS.test(answers[at] ?? '') ? [] : [`${words.join(' ')}: ${answers[at]?.slice(0, 300)}`]))).toEqual([])
+  expect(
+    all.flatMap((words, at) =>
+      REFUSES_ADDRESS.test(answers[at] ?? '') ? [] : [`${words.join(' ')}: ${answers[at]?.slice(0, 300)}`],
+    ),
+  ).toEqual([])
 })

@@ -14,7 +14,11 @@ export interface ProcessTestLab extends TestLab {
 }
 
 /** Starts a lab with these flags of `kdr lab up`. `close` removes it. */
-export const openProcessTestLab = async (name: string, kafka: LabVersion, flags: readonly string[] = []): Promise<ProcessTestLab> => {
+export const openProcessTestLab = async (
+  name: string,
+  kafka: LabVersion,
+  flags: readonly string[] = [],
+): Promise<ProcessTestLab> => {
   const lab = await startProcessLab(name, kafka, flags)
   const { sandbox, clients } = lab
   const ledger = await openTestLedger(clients).catch(async (error) => {
@@ -31,8 +35,12 @@ export const openProcessTestLab = async (name: string, kafka: LabVersion, flags:
     ledger,
     nodeName,
     nodePath: (node, ...parts) => path.join(getSandboxLabs(sandbox), name, node, ...parts),
-    startNode: async (role, id) => void (await clients.platform.start({ name: nodeName(role, id), uid: null }, newDeadline())),
-    snapshot: async () => Object.fromEntries(Object.entries(await clients.uids()).map(([node, uid]) => [node, uid === null ? 'stopped' : `${uid} running`])),
+    startNode: async (role, id) =>
+      void (await clients.platform.start({ name: nodeName(role, id), uid: null }, newDeadline())),
+    snapshot: async () =>
+      Object.fromEntries(
+        Object.entries(await clients.uids()).map(([node, uid]) => [node, uid === null ? 'stopped' : `${uid} running`]),
+      ),
     recordChanges: async (work) => ({ result: await work(), changes: [] }),
     close: async () => {
       await ledger.stop()

@@ -7,7 +7,8 @@ const KDR_BIN = path.join(import.meta.dirname, '..', '..', 'bin', 'kdr.js')
 /** kdr's own command line, for a shell. */
 export const KDR_COMMAND = `${process.execPath} ${KDR_BIN}`
 
-const screenShows = (screen: string, when: string | RegExp): boolean => (typeof when === 'string' ? screen.includes(when) : when.test(screen))
+const screenShows = (screen: string, when: string | RegExp): boolean =>
+  typeof when === 'string' ? screen.includes(when) : when.test(screen)
 
 /**
  * Uses `exec`, because a shell in between would answer Ctrl-C with its own exit code.

@@ -18,7 +18,9 @@ const copyZooKeeperData = async (lab: ProcessTestLab): Promise<string> => {
 
 /** kdr refuses to start the controller, and prints the command that formats it. */
 const formatController = async (lab: ProcessTestLab): Promise<void> => {
-  const refused = await expectUntouched(lab, () => runRecover(lab, 'zookeeper', ...grantRecovery(lab.name), '--output', 'ndjson'))
+  const refused = await expectUntouched(lab, () =>
+    runRecover(lab, 'zookeeper', ...grantRecovery(lab.name), '--output', 'ndjson'),
+  )
   const hint = String(parseEvents(expectExit(refused, 5)).at(-1)?.['hint'])
   expect(hint).toMatch(/format -t \S+ -c .*; then run this again$/)
   execFileSync('sh', ['-c', hint.replace('; then run this again', '')])
@@ -29,7 +31,10 @@ export const describeProcessQuorum = (kafka: LabVersion) =>
     const getLab = useLab(() => openProcessTestLab(`quorum-${kafka}`, kafka))
     testQuorumRecovery(getLab, { copyZooKeeperData, formatController })
 
-    it.skipIf(KAFKA_RELEASES[kafka].mode !== 'kraft')('has formatted no disk of the lost majority of controllers', () => {
-      expect(existsSync(getLab().nodePath('ctl3', 'data', 'meta.properties'))).toBe(false)
-    })
+    it.skipIf(KAFKA_RELEASES[kafka].mode !== 'kraft')(
+      'has formatted no disk of the lost majority of controllers',
+      () => {
+        expect(existsSync(getLab().nodePath('ctl3', 'data', 'meta.properties'))).toBe(false)
+      },
+    )
   })

@@ -5,7 +5,13 @@ import { findLab } from '../../src/lab/labs.ts'
 import { hasValidBatchCrc, walkBatches } from '../../src/model/batches/batch.ts'
 import { encodeBatches } from '../../src/model/batches/records.ts'
 import { patchForProduce } from '../../src/model/batches/rewrite.ts'
-import type { KafkaBackupReader, KafkaRestoreWriter, ProducerIdentity, RawFetchResult, RawProduceResult } from '../../src/ports/kafka-backup.ts'
+import type {
+  KafkaBackupReader,
+  KafkaRestoreWriter,
+  ProducerIdentity,
+  RawFetchResult,
+  RawProduceResult,
+} from '../../src/ports/kafka-backup.ts'
 import { type ProcessLab, startProcessLab, stopProcessLab } from './harness.ts'
 import { waitUntil } from './waiting.ts'
 
@@ -17,7 +23,13 @@ let kafka: KafkaBackupReader & KafkaRestoreWriter
 let me: ProducerIdentity
 
 const batchOf = (values: readonly Buffer[]): Buffer => {
-  const records = values.map((value, at) => ({ offset: BigInt(at), timestamp: 1_700_000_000_000, key: null, value, headers: [] }))
+  const records = values.map((value, at) => ({
+    offset: BigInt(at),
+    timestamp: 1_700_000_000_000,
+    key: null,
+    value,
+    headers: [],
+  }))
   const [encoded, ...more] = encodeBatches(records, { codec: 0, maxBytes: 64 * MIB })
   if (encoded === undefined || more.length > 0) throw new Error('not one batch')
   return encoded.batch
@@ -63,7 +75,9 @@ describe('raw batches', () => {
     const name = await topic('raw-order')
     const batches = [0, 2, 4, 6, 8].map((sequence) => ready([`value ${sequence}`, 'and another'], sequence))
     const answers = await Promise.all(batches.map((batch) => produce(name, batch)))
-    expect(answers.map((answer) => [answer?.error, answer?.baseOffset])).toEqual([0n, 2n, 4n, 6n, 8n].map((base) => [null, base]))
+    expect(answers.map((answer) => [answer?.error, answer?.baseOffset])).toEqual(
+      [0n, 2n, 4n, 6n, 8n].map((base) => [null, base]),
+    )
     const got = await fetch(name, 0n)
     expect(got).toMatchObject({ error: null, logStart: 0n, lastStable: 10n, highWatermark: 10n, aborted: [] })
     const payloads = [...walkBatches(got.batches)].map((batch) => batch.bytes.subarray(17).toString('hex'))
@@ -126,7 +140,10 @@ describe('raw batches', () => {
       ),
     )
     // What was sent to the dead one is known to be lost or answered for; the next goes to the new leader.
-    await waitUntil('written to the new leader', async () => (await produce(name, ready(['after'], 0, other)))?.error === null)
+    await waitUntil(
+      'written to the new leader',
+      async () => (await produce(name, ready(['after'], 0, other)))?.error === null,
+    )
     expect(spans(await fetch(name, 1n))).toEqual(['1-1'])
   })
 

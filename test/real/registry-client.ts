@@ -14,10 +14,17 @@ export interface RegistryResponse {
 }
 
 /** One request to one instance; `path` from the root. */
-export const callRegistry = async (address: string, method: string, path: string, body?: unknown): Promise<RegistryResponse> => {
+export const callRegistry = async (
+  address: string,
+  method: string,
+  path: string,
+  body?: unknown,
+): Promise<RegistryResponse> => {
   const response = await fetch(`http://${address}${path}`, {
     method,
-    ...(body === undefined ? {} : { body: JSON.stringify(body), headers: { 'content-type': 'application/vnd.schemaregistry.v1+json' } }),
+    ...(body === undefined
+      ? {}
+      : { body: JSON.stringify(body), headers: { 'content-type': 'application/vnd.schemaregistry.v1+json' } }),
     signal: AbortSignal.timeout(20_000),
   })
   return { status: response.status, body: await response.json() }
@@ -30,7 +37,12 @@ const COMPACT_CONFIGS = { 'cleanup.policy': 'compact', 'min.insync.replicas': '2
 export const readSchemasTopic = async ({ kafka }: LabClients): Promise<readonly KafkaRecord[]> => {
   const records: KafkaRecord[] = []
   for (let offset = 0n; ; ) {
-    const { records: some, next } = await kafka.fetch(SCHEMAS_PARTITION, offset, { maxBytes: 1 << 20, maxWait: 200 }, newDeadline())
+    const { records: some, next } = await kafka.fetch(
+      SCHEMAS_PARTITION,
+      offset,
+      { maxBytes: 1 << 20, maxWait: 200 },
+      newDeadline(),
+    )
     if (next === offset) return records
     records.push(...some)
     offset = next
@@ -39,7 +51,13 @@ export const readSchemasTopic = async ({ kafka }: LabClients): Promise<readonly 
 
 const withCluster = async <T>(clients: LabClients, use: (cluster: ClusterClient) => Promise<T>): Promise<T> => {
   const dial = (host: string, port: number) => connect({ host, port })
-  const cluster = new ClusterClient(clients.endpoints, { clientId: 'kdr-test', tls: null, sasl: null, dial, requestTimeout: 5000 })
+  const cluster = new ClusterClient(clients.endpoints, {
+    clientId: 'kdr-test',
+    tls: null,
+    sasl: null,
+    dial,
+    requestTimeout: 5000,
+  })
   try {
     return await use(cluster)
   } finally {
@@ -52,10 +70,16 @@ export const recreateSchemasTopic = (clients: LabClients, records: readonly Kafk
   withCluster(clients, async (cluster) => {
     await deleteCanaryTopic(cluster, SCHEMAS_PARTITION.topic, newDeadline())
     await createCanaryTopic(cluster, SCHEMAS_PARTITION.topic, [[1, 2, 3]], COMPACT_CONFIGS, newDeadline())
-    if (records.length > 0) await produceRecords(cluster, new RecordLeaderCache(cluster), SCHEMAS_PARTITION, records, 5000, newDeadline())
+    if (records.length > 0)
+      await produceRecords(cluster, new RecordLeaderCache(cluster), SCHEMAS_PARTITION, records, 5000, newDeadline())
   })
 
 export const setSchemasCleanupPolicy = (clients: LabClients, policy: string): Promise<void> =>
   withCluster(clients, (cluster) =>
-    alterResourceConfigs(cluster, { type: 'topic', name: SCHEMAS_PARTITION.topic }, { 'cleanup.policy': policy }, newDeadline()),
+    alterResourceConfigs(
+      cluster,
+      { type: 'topic', name: SCHEMAS_PARTITION.topic },
+      { 'cleanup.policy': policy },
+      newDeadline(),
+    ),
   )

@@ -1,4 +1,5 @@
-// What released versions of kdr wrote, on a cluster of today. Their backups restore every record, group and schema, and nothing else.
+// What released versions of kdr wrote, on a cluster of today. Their backups restore every record, group and schema, and
+// nothing else.
 import { execFile } from 'node:child_process'
 import { cpSync, readFileSync } from 'node:fs'
 import path from 'node:path'
@@ -34,7 +35,9 @@ const plain = ({ key, value, headers = {}, ...place }: Row): Row => ({
   ...place,
   key: textOf(key),
   value: textOf(value),
-  headers: Object.fromEntries(Object.entries(headers).map(([name, hex]) => [name, name === 'trace' ? hex : (textOf(hex) ?? '')])),
+  headers: Object.fromEntries(
+    Object.entries(headers).map(([name, hex]) => [name, name === 'trace' ? hex : (textOf(hex) ?? '')]),
+  ),
 })
 
 const linesOf = (text: string): readonly Row[] =>
@@ -44,13 +47,17 @@ const linesOf = (text: string): readonly Row[] =>
     .map((line) => JSON.parse(line) as Row)
     .map((row) => ({ ...row, offset: Number(row.offset) }))
 
-const placeOf = ({ topic, partition, offset }: Row): string => `${topic}-${partition}@${String(offset).padStart(9, '0')}`
+const placeOf = ({ topic, partition, offset }: Row): string =>
+  `${topic}-${partition}@${String(offset).padStart(9, '0')}`
 const inOrder = (rows: readonly Row[]): readonly Row[] => [...rows].sort((a, b) => (placeOf(a) < placeOf(b) ? -1 : 1))
 
 /** What Kafka's own client reads. */
 const look = async ({ clients }: ProcessLab, topics: readonly string[]): Promise<readonly Row[]> => {
   const quiet = { progress: () => {}, signal: new AbortController().signal }
-  const [java, jars] = await Promise.all([requireJava(), ensureKafkaJars(KAFKA_RELEASES['4'], KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, quiet)])
+  const [java, jars] = await Promise.all([
+    requireJava(),
+    ensureKafkaJars(KAFKA_RELEASES['4'], KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, quiet),
+  ])
   const source = path.join(import.meta.dirname, 'released', 'Look.java')
   const argv = ['-cp', path.join(jars, '*'), source, clients.endpoints.join(), 'billing', topics.join()]
   return linesOf((await promisify(execFile)(java, argv, { maxBuffer: 1 << 28 })).stdout)
@@ -78,7 +85,10 @@ describe.each([
   beforeAll(async () => {
     // With its topics, the group loses its offsets.
     const signal = AbortSignal.timeout(60_000)
-    const restored = async () => (await lab.clients.kafka.metadata(signal)).partitions.topics.map(({ name }) => name).filter((name) => !name.startsWith('__'))
+    const restored = async () =>
+      (await lab.clients.kafka.metadata(signal)).partitions.topics
+        .map(({ name }) => name)
+        .filter((name) => !name.startsWith('__'))
     const old = await restored()
     if (old.length > 0) await lab.clients.kafka.deleteTopics(old, signal)
     await waitUntil('the topics are gone', async () => (await restored()).length === 0)
@@ -94,7 +104,11 @@ describe.each([
   })
 
   it('has the group where it was', () => {
-    const offsets = inOrder(seen.filter(({ group }) => group === 'billing')).map(({ topic, partition, offset }) => [topic, partition, offset])
+    const offsets = inOrder(seen.filter(({ group }) => group === 'billing')).map(({ topic, partition, offset }) => [
+      topic,
+      partition,
+      offset,
+    ])
     expect(offsets).toEqual(billing.map((offset, partition) => ['shop.orders', partition, offset]))
   })
 
@@ -105,8 +119,19 @@ describe.each([
 })
 
 it('assesses the restored cluster against a survey of 7d68559', async () => {
-  const result = await lab.sandbox.kdr(['assess', '--cluster', CLUSTER, '--against', path.join(samples['7d68559'].folder, 'survey.json'), '--output', 'json'])
-  const { against, partitions } = JSON.parse(result.out) as { against: unknown; partitions: readonly { topic: string; partition: number }[] }
+  const result = await lab.sandbox.kdr([
+    'assess',
+    '--cluster',
+    CLUSTER,
+    '--against',
+    path.join(samples['7d68559'].folder, 'survey.json'),
+    '--output',
+    'json',
+  ])
+  const { against, partitions } = JSON.parse(result.out) as {
+    against: unknown
+    partitions: readonly { topic: string; partition: number }[]
+  }
   expect(against, result.err).toMatchObject({ kind: 'survey', takenAt: '2026-12-26T02:24:52.993Z' })
   // The application wrote on after the backup, so the survey has records that the restored cluster lacks.
   expect(partitions.filter(({ topic }) => topic === 'app-events').map(({ partition }) => partition)).toEqual([0, 1, 2])

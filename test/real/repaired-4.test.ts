@@ -1,4 +1,5 @@
-// A broker that died of something is refused while its cause is there, and started once it was repaired: on real brokers, disks and ports.
+// A broker that died of something is refused while its cause is there, and started once it was repaired: on real
+// brokers, disks and ports.
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
@@ -13,10 +14,21 @@ let home: string
 const node = (name: string) => path.join(home, 'kdr', 'labs', lab.name, name)
 const properties = (name: string) => path.join(node(name), 'node.properties')
 const recover = (broker: number, ...more: readonly string[]) =>
-  lab.sandbox.kdr(['recover', 'single-broker', '--cluster', lab.name, '--broker', String(broker), '--non-interactive', ...more])
+  lab.sandbox.kdr([
+    'recover',
+    'single-broker',
+    '--cluster',
+    lab.name,
+    '--broker',
+    String(broker),
+    '--non-interactive',
+    ...more,
+  ])
 const grants = () => ['--allow', 'restart,change,stop', '--confirm', lab.name]
-const kill = (broker: number) => lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', String(broker)])
-const change = (name: string, how: (text: string) => string) => writeFileSync(properties(name), how(readFileSync(properties(name), 'utf8')))
+const kill = (broker: number) =>
+  lab.sandbox.kdr(['lab', 'break', 'kill-broker', '--name', lab.name, '--broker', String(broker)])
+const change = (name: string, how: (text: string) => string) =>
+  writeFileSync(properties(name), how(readFileSync(properties(name), 'utf8')))
 const start = async (name: string) => lab.clients.platform.start({ name, uid: null }, newDeadline()).catch(() => {})
 const dead = (name: string) => waitUntil(`${name} has ended`, async () => (await lab.clients.uids())[name] === null)
 const whole = () => waitUntil('every replica is in sync', async () => areAllInSync(await lab.clients.rows()))
@@ -37,7 +49,9 @@ describe('a broker that died of a wrong configuration', { timeout: 300_000 }, ()
     expectExit(asked, 4)
     const wrong = await recover(3, ...grants())
     expect(wrong.code, wrong.out).not.toBe(0)
-    expect(`${wrong.out}${wrong.err}`.replace(/\s+/g, ' ')).toContain('Invalid value abc for configuration num.io.threads')
+    expect(`${wrong.out}${wrong.err}`.replace(/\s+/g, ' ')).toContain(
+      'Invalid value abc for configuration num.io.threads',
+    )
     change('kafka3', (text) => text.replace('num.io.threads=abc\n', ''))
     const right = await recover(3, ...grants())
     expectExit(right, 0)

@@ -50,7 +50,9 @@ const openEmptyRegistryLab = async (name: string, kafka: LabVersion): Promise<Pr
 }
 
 const readOrders = async ({ clients }: TestLab): Promise<readonly Buffer[]> => {
-  const pages = await Promise.all(ORDERS_PARTITIONS.map((at) => clients.kafka.fetch(at, 0n, { maxBytes: 1 << 20, maxWait: 500 }, newDeadline())))
+  const pages = await Promise.all(
+    ORDERS_PARTITIONS.map((at) => clients.kafka.fetch(at, 0n, { maxBytes: 1 << 20, maxWait: 500 }, newDeadline())),
+  )
   return pages.flatMap(({ records }) => records.map(({ value }) => value ?? Buffer.alloc(0)))
 }
 
@@ -68,13 +70,20 @@ const testProcessFaults = (getLab: () => ProcessRegistryLab): void => {
     const lab = getLab()
     const { platform, kafka, uids } = lab.clients
     const start = (name: string) => platform.start({ name, uid: null }, newDeadline())
-    const stop = async (name: string) => platform.stop({ name, uid: (await uids())[name] ?? null }, { grace: 20_000 }, newDeadline())
+    const stop = async (name: string) =>
+      platform.stop({ name, uid: (await uids())[name] ?? null }, { grace: 20_000 }, newDeadline())
     const file = lab.nodePath(REGISTRY_NODES[1], 'node.properties')
     const properties = readFileSync(file, 'utf8')
     await stop(REGISTRY_NODES[1])
-    writeFileSync(file, `${properties}advertised.port=${lab.address.split(':')[1]}\nkafkastore.init.timeout.ms=600000\n`)
+    writeFileSync(
+      file,
+      `${properties}advertised.port=${lab.address.split(':')[1]}\nkafkastore.init.timeout.ms=600000\n`,
+    )
     await start(REGISTRY_NODES[1])
-    await waitUntil('both are in the group', async () => (await kafka.describeGroup('schema-registry', newDeadline())).members.length === 2)
+    await waitUntil(
+      'both are in the group',
+      async () => (await kafka.describeGroup('schema-registry', newDeadline())).members.length === 2,
+    )
     expect(await runDiagnose(lab)).toMatchObject({ verdict: 'schema-registry' })
     expect(await expectRefusal(lab, 'schema-registry')).toMatch(/advertises http.*host\.name/)
     writeFileSync(file, properties)
@@ -109,10 +118,14 @@ export const describeProcessRegistry = (kafka: LabVersion) =>
     it('imports nothing over a schema that was registered after the loss: exit 5', async () => {
       const lab = getLab()
       await loseSchemas(lab)
-      expect((await callRegistry(lab.address, 'POST', '/subjects/foreign/versions', { schema: '"string"' })).body).toEqual({ id: 1 })
+      expect(
+        (await callRegistry(lab.address, 'POST', '/subjects/foreign/versions', { schema: '"string"' })).body,
+      ).toEqual({ id: 1 })
       await waitForVersions(lab, ['foreign 1 1'])
       expect(await expectRefusal(lab, 'schema-registry', '--schemas', getSchemasFile(lab, 'plain'))).toContain('42205')
-      await expect(openRegistryClient(lab).setMode(`http://${lab.address}`, null, 'IMPORT', newDeadline())).rejects.toMatchObject({ code: 'registry-42205' })
+      await expect(
+        openRegistryClient(lab).setMode(`http://${lab.address}`, null, 'IMPORT', newDeadline()),
+      ).rejects.toMatchObject({ code: 'registry-42205' })
       await waitForVersions(lab, ['foreign 1 1'])
     })
 
@@ -122,12 +135,18 @@ export const describeProcessRegistry = (kafka: LabVersion) =>
       const fresh = await openEmptyRegistryLab(`fresh-${kafka}`, kafka)
       onTestFinished(() => fresh.close(), 300_000)
       await waitForWritableRegistry(fresh)
-      for (const [index, at] of ORDERS_PARTITIONS.entries()) await fresh.clients.kafka.produce(at, [{ key: null, value: orders[index] ?? null }], newDeadline())
+      for (const [index, at] of ORDERS_PARTITIONS.entries())
+        await fresh.clients.kafka.produce(at, [{ key: null, value: orders[index] ?? null }], newDeadline())
       const copies = await readOrders(fresh)
       expect(copies).toEqual(orders)
       expect((await callRegistry(fresh.address, 'GET', '/schemas/ids/7')).status).toBe(404)
-      expect(await expectRegistryRecovery(fresh, '--schemas', getSchemasFile(getLab(), 'plain'))).toEqual(expect.arrayContaining(IMPORT_STEPS))
-      expect(await Promise.all(copies.map((value) => decodeAvro(fresh.address, value)))).toMatchObject([{ id: 'a1' }, { id: 'a1', note: '' }])
+      expect(await expectRegistryRecovery(fresh, '--schemas', getSchemasFile(getLab(), 'plain'))).toEqual(
+        expect.arrayContaining(IMPORT_STEPS),
+      )
+      expect(await Promise.all(copies.map((value) => decodeAvro(fresh.address, value)))).toMatchObject([
+        { id: 'a1' },
+        { id: 'a1', note: '' },
+      ])
       expect(areAllInSync(await fresh.clients.rows())).toBe(true)
     })
   })

@@ -1,4 +1,5 @@
-// The single-broker suite on processes, and their own faults: a broker that was just killed, hangs or lost its disk, and a second kdr.
+// The single-broker suite on processes, and their own faults: a broker that was just killed, hangs or lost its disk,
+// and a second kdr.
 import { readFileSync } from 'node:fs'
 import { describe, expect, it } from 'vitest'
 import type { LabVersion } from '../../src/model/lab.ts'
@@ -8,12 +9,17 @@ import { expectExit, grantRecovery, type NdjsonEvent } from './kdr-run.ts'
 import { openProcessTestLab, type ProcessTestLab } from './process-lab.ts'
 import { waitUntil } from './waiting.ts'
 
-const listIntentSteps = (events: readonly NdjsonEvent[]) => events.filter(({ type }) => type === 'step.intent').map(({ step }) => step)
+const listIntentSteps = (events: readonly NdjsonEvent[]) =>
+  events.filter(({ type }) => type === 'step.intent').map(({ step }) => step)
 
 const testProcessFaults = (getLab: () => ProcessTestLab): void => {
   it('is reported as a lab of processes', async () => {
     const { sandbox, name } = getLab()
-    expect(await sandbox.json(['lab', 'status', '--name', name])).toMatchObject({ schema: 'kdr/lab/1', name, platform: 'process' })
+    expect(await sandbox.json(['lab', 'status', '--name', name])).toMatchObject({
+      schema: 'kdr/lab/1',
+      name,
+      platform: 'process',
+    })
   })
 
   it('starts a broker right after SIGKILL, and it does not die of its old registration', async () => {
@@ -32,7 +38,9 @@ const testProcessFaults = (getLab: () => ProcessTestLab): void => {
       expect(diagnosis, `round ${round}`).toMatchObject({ verdict: 'single-broker', brokers: [3] })
       expect(diagnosis.seconds).toBeLessThan(15)
     }
-    expect(listIntentSteps(await expectRecovery(lab, 'single-broker'))).toEqual(expect.arrayContaining(['stop-remains', 'start-broker']))
+    expect(listIntentSteps(await expectRecovery(lab, 'single-broker'))).toEqual(
+      expect.arrayContaining(['stop-remains', 'start-broker']),
+    )
   })
 
   it('refills a wiped disk from the other replicas', async () => {
@@ -50,7 +58,11 @@ const testProcessFaults = (getLab: () => ProcessTestLab): void => {
     const lab = getLab()
     const recover = () => runRecover(lab, 'single-broker', ...grantRecovery(lab.name))
     const first = recover()
-    await waitUntil('the first run has begun', async () => (await lab.sandbox.kdr(['runs', 'list', '--output', 'json'])).out.includes('unfinished'), 30_000)
+    await waitUntil(
+      'the first run has begun',
+      async () => (await lab.sandbox.kdr(['runs', 'list', '--output', 'json'])).out.includes('unfinished'),
+      30_000,
+    )
     expect(expectExit(await recover(), 8).err).toMatch(/single-broker-[0-9a-f]+/)
     expectExit(await first, 0)
   })

@@ -15,8 +15,11 @@ describe('the interactive flow at a terminal', () => {
   })
   afterAll(() => stopProcessLab({ sandbox, name, clients }))
 
-  const typing = (line: string, keys: Parameters<typeof runInTerminal>[2], env: Readonly<Record<string, string>> = {}) =>
-    runInTerminal(sandbox.home, line, keys, env)
+  const typing = (
+    line: string,
+    keys: Parameters<typeof runInTerminal>[2],
+    env: Readonly<Record<string, string>> = {},
+  ) => runInTerminal(sandbox.home, line, keys, env)
 
   const recover = `${KDR_COMMAND} recover single-broker --cluster ${name}`
   const QUESTION = 'Do it now?'

@@ -19,7 +19,9 @@ export interface TestProducer {
   count(topic: string): Promise<number>
 }
 
-export const openTestProducer = async (kafka: KafkaBackupReader & KafkaRestoreWriter & Pick<KafkaReader, 'offsets'>): Promise<TestProducer> => {
+export const openTestProducer = async (
+  kafka: KafkaBackupReader & KafkaRestoreWriter & Pick<KafkaReader, 'offsets'>,
+): Promise<TestProducer> => {
   const producerIdentity = await kafka.producer(newDeadline())
   const sequences = new Map<string, number>()
   const write = async (topic: string, records: readonly DecodedRecord[]): Promise<void> => {
@@ -35,7 +37,12 @@ export const openTestProducer = async (kafka: KafkaBackupReader & KafkaRestoreWr
     const found: DecodedRecord[] = []
     const [start] = await kafka.offsets({ ask: 'log-start' }, [{ topic, partition: 0 }], newDeadline())
     for (let offset = start?.offset.known === true ? start.offset.value : 0n; ; ) {
-      const { batches, error, lastStable, release } = await kafka.fetchRaw({ topic, partition: 0 }, offset, { maxBytes: 1 << 20, rack: null }, newDeadline())
+      const { batches, error, lastStable, release } = await kafka.fetchRaw(
+        { topic, partition: 0 },
+        offset,
+        { maxBytes: 1 << 20, rack: null },
+        newDeadline(),
+      )
       const from = offset
       for (const batch of walkBatches(Buffer.from(batches))) {
         found.push(...decodeRecords(batch).filter((record) => record.offset >= from))
@@ -57,7 +64,10 @@ export const openTestProducer = async (kafka: KafkaBackupReader & KafkaRestoreWr
     createTopic: async (name, configs = {}, partitions = 1) => {
       sequences.delete(name)
       const all = { 'retention.ms': '-1', 'min.insync.replicas': '1', ...configs }
-      const refused = await kafka.createTopics([{ name, partitions, replicationFactor: 3, configs: all }], newDeadline())
+      const refused = await kafka.createTopics(
+        [{ name, partitions, replicationFactor: 3, configs: all }],
+        newDeadline(),
+      )
       if (refused.size > 0) throw new Error(`${name}: ${[...refused.values()].join()}`)
     },
     writeValues: (topic, values, at = Date.now()) =>

@@ -1,4 +1,5 @@
-// kdr verify on a real cluster with a registry and an application: it passes, and each problem alone makes it fail by name.
+// kdr verify on a real cluster with a registry and an application: it passes, and each problem alone makes it fail by
+// name.
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -32,7 +33,8 @@ interface Document {
   readonly load: { readonly bytesPerSecond: number } | null
 }
 
-const verify = async (...args: readonly string[]): Promise<Document> => (await lab.sandbox.json(['verify', ...args, '--config', config])) as Document
+const verify = async (...args: readonly string[]): Promise<Document> =>
+  (await lab.sandbox.json(['verify', ...args, '--config', config])) as Document
 const having = ({ checks }: Document, result: string): readonly string[] =>
   checks.flatMap((check) => (check.result === result ? [`${check.id}: ${check.detail}`] : []))
 const ids = (document: Document, result: string) => having(document, result).map((words) => words.split(':')[0])
@@ -41,7 +43,9 @@ const register = async (version: number, id: number): Promise<void> => {
   const [registry = ''] = nodeOf('schema-registry').listeners
   const schema = JSON.stringify({ type: 'record', name: 'Order', fields: [{ name: 'id', type: 'string' }] })
   await callRegistry(registry, 'PUT', `/mode/${SUBJECT}`, { mode: 'IMPORT' })
-  expect(await callRegistry(registry, 'POST', `/subjects/${SUBJECT}/versions`, { schema, version, id })).toMatchObject({ status: 200 })
+  expect(await callRegistry(registry, 'POST', `/subjects/${SUBJECT}/versions`, { schema, version, id })).toMatchObject({
+    status: 200,
+  })
   await callRegistry(registry, 'PUT', `/mode/${SUBJECT}`, { mode: 'READWRITE' })
 }
 
@@ -79,11 +83,18 @@ describe('kdr verify', () => {
     expect(readFileSync(junit, 'utf8')).toMatch(/failures="0" errors="0"/)
     // Nothing of it stays, and there is nothing to resume.
     expect((await lab.clients.rows()).filter(({ topic }) => topic.startsWith('__kdr_canary_'))).toEqual([])
-    expect(await lab.sandbox.json(['runs', 'list'])).toMatchObject({ runs: [{ scenario: 'verify', outcome: 'recovered', resumable: false }] })
+    expect(await lab.sandbox.json(['runs', 'list'])).toMatchObject({
+      runs: [{ scenario: 'verify', outcome: 'recovered', resumable: false }],
+    })
   })
 
   it('does what it can where it reaches only Kafka', async () => {
-    const document = (await lab.sandbox.json(['verify', 'system', '--bootstrap', lab.clients.endpoints.join(',')])) as Document
+    const document = (await lab.sandbox.json([
+      'verify',
+      'system',
+      '--bootstrap',
+      lab.clients.endpoints.join(','),
+    ])) as Document
     expect(having(document, 'FAIL')).toEqual([])
     expect(having(document, 'UNKNOWN')).toEqual([])
     expect(document.notChecked.map(({ what }) => what)).toEqual(['Nodes', 'Schema Registry', 'Kafka Connect'])
@@ -99,7 +110,9 @@ describe('kdr verify', () => {
     const [first = 1, second = 2, third = 3] = row.replicas
     await kafka.reassign([{ ...row, replicas: [first, second] }], newDeadline())
     await waitUntil('two replicas', async () =>
-      (await lab.clients.rows()).some((now) => now.topic === row.topic && now.partition === row.partition && now.replicas.length === 2),
+      (await lab.clients.rows()).some(
+        (now) => now.topic === row.topic && now.partition === row.partition && now.replicas.length === 2,
+      ),
     )
     const throttle = (rate: string | null, replicas: string | null) =>
       Promise.all([
@@ -135,7 +148,9 @@ describe('kdr verify', () => {
     await callRegistry(registry, 'DELETE', `/subjects/${SUBJECT}?permanent=true`)
     await register(1, 8)
     const document = await verify('system', '--schemas', manifest)
-    expect(having(document, 'FAIL')).toEqual([expect.stringMatching(/^registry-schemas: 1 of 1 are missing: orders-value 1 \(id 7\)/)])
+    expect(having(document, 'FAIL')).toEqual([
+      expect.stringMatching(/^registry-schemas: 1 of 1 are missing: orders-value 1 \(id 7\)/),
+    ])
   })
 
   it('fails for a registry that reads and cannot write', async () => {
@@ -150,17 +165,31 @@ describe('kdr verify', () => {
 
   it('fails for a committed offset beyond the end, and for lag that grows', async () => {
     const commit = (group: string, topic: string, offset: bigint) =>
-      lab.clients.kafka.commitOffsets(group, [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: '' }], newDeadline())
+      lab.clients.kafka.commitOffsets(
+        group,
+        [{ topic, partition: 0, offset, leaderEpoch: -1, metadata: '' }],
+        newDeadline(),
+      )
     await commit('ahead', '__kdr_orders', 1_000_000n)
     const ahead = await verify('application')
-    expect(having(ahead, 'FAIL')).toEqual([expect.stringMatching(/^group-offsets: ahead is at 1000000 of __kdr_orders-0, which ends at \d+$/)])
+    expect(having(ahead, 'FAIL')).toEqual([
+      expect.stringMatching(/^group-offsets: ahead is at 1000000 of __kdr_orders-0, which ends at \d+$/),
+    ])
     await commit('ahead', '__kdr_orders', 0n)
     // The application writes one record a second, and this group reads none.
     const rows = (await lab.clients.rows()).filter(({ topic }) => topic === LAB_APPLICATION_TOPIC)
-    const offsets = rows.map(({ topic, partition }) => ({ topic, partition, offset: 0n, leaderEpoch: -1, metadata: '' }))
+    const offsets = rows.map(({ topic, partition }) => ({
+      topic,
+      partition,
+      offset: 0n,
+      leaderEpoch: -1,
+      metadata: '',
+    }))
     await lab.clients.kafka.commitOffsets('behind', offsets, newDeadline())
     const behind = await verify('application')
-    expect(having(behind, 'FAIL')).toEqual([expect.stringMatching(/^lag: behind is \d+ records? behind, and that grows; it has no running consumer$/)])
+    expect(having(behind, 'FAIL')).toEqual([
+      expect.stringMatching(/^lag: behind is \d+ records? behind, and that grows; it has no running consumer$/),
+    ])
   })
 
   it('keeps a baseline of the performance, and compares with it', async () => {
@@ -173,7 +202,12 @@ describe('kdr verify', () => {
   it.skipIf(!canMountTmpfs())('fails for a disk that is 90 % full', async () => {
     const node = nodeOf('broker')
     const [folder = ''] = node.dataDirs
-    await stopNodeProcess(node, { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null }, 60_000, newDeadline())
+    await stopNodeProcess(
+      node,
+      { name: node.name, uid: (await readNodeProcess(node))?.uid ?? null },
+      60_000,
+      newDeadline(),
+    )
     await mountLabDisks(node.name, node.dataDirs)
     const { statfsSync } = await import('node:fs')
     const { blocks, bfree, bsize } = statfsSync(folder)

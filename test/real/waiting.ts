@@ -16,16 +16,24 @@ interface WaitOptions {
 
 export const newDeadline = (timeoutMs: Millis = 120_000): AbortSignal => AbortSignal.timeout(timeoutMs)
 
-const isPresent = <T>(value: T | null | undefined | false): value is T => value !== null && value !== undefined && value !== false
+const isPresent = <T>(value: T | null | undefined | false): value is T =>
+  value !== null && value !== undefined && value !== false
 
 /** Polls `check` until it returns a value. An error of `check` fails the test at once, and a timeout names `what`. */
-export const waitForValue = async <T>(what: string, check: Check<T>, { timeout = 60_000, every = 250, clock = systemClock }: WaitOptions = {}): Promise<T> => {
+export const waitForValue = async <T>(
+  what: string,
+  check: Check<T>,
+  { timeout = 60_000, every = 250, clock = systemClock }: WaitOptions = {},
+): Promise<T> => {
   const value = await poll(clock, check, { until: isPresent, every, timeout })
   if (!isPresent<T>(value)) throw new Error(`not within ${timeout / 1000} s: ${what}`)
   return value
 }
 
-/** Like `waitForValue`, for servers that are still starting: an error means "not yet". A timeout shows the error of the last attempt. */
+/**
+ * Like `waitForValue`, for servers that are still starting: an error means "not yet". A timeout shows the error of the
+ * last attempt.
+ */
 export const waitUntil = async <T>(what: string, check: Check<T>, timeout: Millis = 90_000): Promise<T> => {
   let lastError = ''
   const attempt = async () => {

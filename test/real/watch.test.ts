@@ -1,4 +1,5 @@
-// Watching at a real terminal of 80 columns, without colour: redrawn in place, never longer than the screen, ended by a key.
+// Watching at a real terminal of 80 columns, without colour: redrawn in place, never longer than the screen, ended by a
+// key.
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
@@ -43,17 +44,25 @@ it('draws each picture over the last one, and q ends it with the last verdict', 
   const address = await findClosedAddress()
   const [state, file] = [join(kdr.home, 'cluster.json'), join(kdr.home, 'watched.yaml')]
   writeFileSync(state, JSON.stringify(stateOf(kdr.home, address)))
-  writeFileSync(file, `clusters:\n  prod:\n    platform: { process: { state: ${state} } }\n    kafka: { bootstrap: ['${address}'] }\n`)
+  writeFileSync(
+    file,
+    `clusters:\n  prod:\n    platform: { process: { state: ${state} } }\n    kafka: { bootstrap: ['${address}'] }\n`,
+  )
   const once = await kdr(['diagnose', '--config', file, '--cluster', 'prod'])
-  const { code, screen } = await runInTerminal(kdr.home, `${KDR_COMMAND} diagnose --watch 1 --config ${file} --cluster prod`, [
-    ['Verdict', ''],
-    ['Verdict', 'q'],
-  ])
+  const { code, screen } = await runInTerminal(
+    kdr.home,
+    `${KDR_COMMAND} diagnose --watch 1 --config ${file} --cluster prod`,
+    [
+      ['Verdict', ''],
+      ['Verdict', 'q'],
+    ],
+  )
   expect(code, screen).toBe(once.code)
   const [, ...pictures] = screen.split('\u001b[J')
   expect(pictures.length).toBeGreaterThanOrEqual(2)
   const rows = pictures.map((picture) => stripVTControlCharacters(picture).replaceAll('\r', '').trimEnd().split('\n'))
-  for (const picture of rows) expect(picture.reduce((sum, line) => sum + Math.max(1, Math.ceil(line.length / 80)), 0)).toBeLessThan(24)
+  for (const picture of rows)
+    expect(picture.reduce((sum, line) => sum + Math.max(1, Math.ceil(line.length / 80)), 0)).toBeLessThan(24)
   // Back up over as many rows as were drawn, and nothing else that a terminal would understand as a command.
   const commands = screen
     .split('\u001b[')

@@ -24,12 +24,25 @@ const freePort = (): Promise<number> =>
     })
   })
 
-const start = async (name: string, jars: string, portKey: string, lines: readonly string[], flags: readonly string[]): Promise<string> => {
+const start = async (
+  name: string,
+  jars: string,
+  portKey: string,
+  lines: readonly string[],
+  flags: readonly string[],
+): Promise<string> => {
   const port = await freePort()
   const file = join(folder, `${name}.cfg`)
   writeFileSync(
     file,
-    [`dataDir=${join(folder, name)}`, 'admin.enableServer=false', `${portKey}=${port}`, `${portKey}Address=127.0.0.1`, ...lines, ''].join('\n'),
+    [
+      `dataDir=${join(folder, name)}`,
+      'admin.enableServer=false',
+      `${portKey}=${port}`,
+      `${portKey}Address=127.0.0.1`,
+      ...lines,
+      '',
+    ].join('\n'),
   )
   const argv = ['-Xmx96m', ...flags, '-cp', `${jars}/*`, 'org.apache.zookeeper.server.quorum.QuorumPeerMain', file]
   running.push(spawn('java', argv, { stdio: 'ignore' }))
@@ -46,7 +59,10 @@ const childrenOf = async (server: string, more: Partial<ZooKeeperSettings> = {})
 
 const untilServing = async (server: string, more: Partial<ZooKeeperSettings>): Promise<void> => {
   const zk = open(server, more)
-  await waitForValue(`${server} serves`, async () => (await zk.fourLetterWord('srvr', [server], never)).get(server)?.known)
+  await waitForValue(
+    `${server} serves`,
+    async () => (await zk.fourLetterWord('srvr', [server], never)).get(server)?.known,
+  )
 }
 
 let sasl = ''
@@ -54,19 +70,42 @@ let secure = ''
 let tls = { ca: '', cert: null, key: null }
 
 beforeAll(async () => {
-  const jars = await ensureKafkaJars(KAFKA_RELEASES['3.5'], KDR_CACHE_FOLDER, process.env.KAFKA_HOME ?? null, { progress: () => {}, signal: never })
+  const jars = await ensureKafkaJars(KAFKA_RELEASES['3.5'], KDR_CACHE_FOLDER, process.env.KAFKA_HOME ?? null, {
+    progress: () => {},
+    signal: never,
+  })
   const jaas = join(folder, 'jaas.conf')
-  writeFileSync(jaas, `Server {\n org.apache.zookeeper.server.auth.DigestLoginModule required\n user_kdr="${PASSWORD.replaceAll('"', '\\"')}";\n};\n`)
+  writeFileSync(
+    jaas,
+    `Server {\n org.apache.zookeeper.server.auth.DigestLoginModule required\n user_kdr="${PASSWORD.replaceAll('"', '\\"')}";\n};\n`,
+  )
   const provider = 'authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider'
   const demand = ['-Dzookeeper.sessionRequireClientSASLAuth=true', `-Djava.security.auth.login.config=${jaas}`]
   sasl = await start('sasl', jars, 'clientPort', [provider], demand)
   const store = ['-keystore', join(folder, 'zk.p12'), '-storetype', 'PKCS12', '-storepass', 'changeit', '-alias', 'zk']
-  execFileSync('keytool', ['-genkeypair', ...store, '-keyalg', 'RSA', '-dname', 'CN=zk', '-ext', 'san=ip:127.0.0.1'], { stdio: 'ignore' })
+  execFileSync('keytool', ['-genkeypair', ...store, '-keyalg', 'RSA', '-dname', 'CN=zk', '-ext', 'san=ip:127.0.0.1'], {
+    stdio: 'ignore',
+  })
   execFileSync('keytool', ['-exportcert', '-rfc', ...store, '-file', join(folder, 'zk.pem')], { stdio: 'ignore' })
-  const trusted = ['-keystore', join(folder, 'trust.p12'), '-storetype', 'PKCS12', '-storepass', 'changeit', '-alias', 'ca']
-  execFileSync('keytool', ['-importcert', '-noprompt', ...trusted, '-file', join(folder, 'zk.pem')], { stdio: 'ignore' })
+  const trusted = [
+    '-keystore',
+    join(folder, 'trust.p12'),
+    '-storetype',
+    'PKCS12',
+    '-storepass',
+    'changeit',
+    '-alias',
+    'ca',
+  ]
+  execFileSync('keytool', ['-importcert', '-noprompt', ...trusted, '-file', join(folder, 'zk.pem')], {
+    stdio: 'ignore',
+  })
   tls = { ca: readFileSync(join(folder, 'zk.pem'), 'utf8'), cert: null, key: null }
-  const keys = [`ssl.keyStore.location=${join(folder, 'zk.p12')}`, 'ssl.keyStore.password=changeit', 'ssl.clientAuth=none']
+  const keys = [
+    `ssl.keyStore.location=${join(folder, 'zk.p12')}`,
+    'ssl.keyStore.password=changeit',
+    'ssl.clientAuth=none',
+  ]
   const trust = [`ssl.trustStore.location=${join(folder, 'trust.p12')}`, 'ssl.trustStore.password=changeit']
   const netty = ['-Dzookeeper.serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory']
   secure = await start('tls', jars, 'secureClientPort', [...keys, ...trust], netty)
@@ -85,21 +124,33 @@ describe('a ZooKeeper that demands SASL', () => {
   })
 
   it('says to everybody else that a login is missing or wrong', async () => {
-    await expect(childrenOf(sasl)).rejects.toMatchObject({ message: expect.stringMatching(/SESSIONCLOSEDREQUIRESASLAUTH.*set zookeeper\.sasl/) })
-    await expect(childrenOf(sasl, login('wrong'))).rejects.toMatchObject({ code: 'zookeeper-login', message: expect.not.stringContaining('wrong"') })
+    await expect(childrenOf(sasl)).rejects.toMatchObject({
+      message: expect.stringMatching(/SESSIONCLOSEDREQUIRESASLAUTH.*set zookeeper\.sasl/),
+    })
+    await expect(childrenOf(sasl, login('wrong'))).rejects.toMatchObject({
+      code: 'zookeeper-login',
+      message: expect.not.stringContaining('wrong"'),
+    })
   })
 })
 
 describe('a ZooKeeper with a secureClientPort alone', () => {
   it('is read, and answers four-letter words, over TLS', async () => {
-    expect(await childrenOf(secure, { tls, login: { sasl: null, digest: { username: 'u', password: 'p' } } })).toContain('zookeeper')
+    expect(
+      await childrenOf(secure, { tls, login: { sasl: null, digest: { username: 'u', password: 'p' } } }),
+    ).toContain('zookeeper')
     const zk = open(secure, { tls })
-    expect((await zk.fourLetterWord('srvr', [secure], never)).get(secure)).toMatchObject({ known: true, value: expect.stringContaining('Mode: standalone') })
+    expect((await zk.fourLetterWord('srvr', [secure], never)).get(secure)).toMatchObject({
+      known: true,
+      value: expect.stringContaining('Mode: standalone'),
+    })
     await zk.close()
   })
 
   it('is not trusted without its authority, and a plain connection is told what may be missing', async () => {
-    await expect(childrenOf(secure, { tls: { ...tls, ca: null } })).rejects.toMatchObject({ message: expect.stringContaining('self-signed certificate') })
+    await expect(childrenOf(secure, { tls: { ...tls, ca: null } })).rejects.toMatchObject({
+      message: expect.stringContaining('self-signed certificate'),
+    })
     await expect(childrenOf(secure)).rejects.toMatchObject({ message: expect.stringContaining('TLS') })
   })
 })

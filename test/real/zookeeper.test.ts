@@ -79,10 +79,18 @@ describe('znodes', () => {
 describe('four-letter words', () => {
   it('asks every server: one leads and two follow', async () => {
     const answers = await zk.fourLetterWord('srvr', servers, never)
-    const modes = [...answers.values()].map((answer) => (answer.known ? /^Mode: (.*)$/m.exec(answer.value)?.[1] : answer.why))
+    const modes = [...answers.values()].map((answer) =>
+      answer.known ? /^Mode: (.*)$/m.exec(answer.value)?.[1] : answer.why,
+    )
     expect(modes.sort()).toEqual(['follower', 'follower', 'leader'])
-    expect([...(await zk.fourLetterWord('ruok', servers, never)).values()]).toMatchObject([{ value: 'imok' }, { value: 'imok' }, { value: 'imok' }])
-    const mntr = [...(await zk.fourLetterWord('mntr', servers, never)).values()].map((answer) => (answer.known ? answer.value : ''))
+    expect([...(await zk.fourLetterWord('ruok', servers, never)).values()]).toMatchObject([
+      { value: 'imok' },
+      { value: 'imok' },
+      { value: 'imok' },
+    ])
+    const mntr = [...(await zk.fourLetterWord('mntr', servers, never)).values()].map((answer) =>
+      answer.known ? answer.value : '',
+    )
     expect(mntr.join('\n')).toContain('zk_synced_followers\t2')
   })
 

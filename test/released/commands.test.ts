@@ -35,10 +35,17 @@ const VALUES: Readonly<Record<string, string>> = {
   '--detected': '2026-11-23T03:15:00Z',
   '--shard': '2/8',
 }
-const ARGUMENTS: Readonly<Record<string, string>> = { '<what>': 'all', '<fault>': 'kill-broker', '<shell>': 'bash', '<scenario>': 'single-broker' }
+const ARGUMENTS: Readonly<Record<string, string>> = {
+  '<what>': 'all',
+  '<fault>': 'kill-broker',
+  '<shell>': 'bash',
+  '<scenario>': 'single-broker',
+}
 
 /** What `kdr` was understood to be told; null: nothing was run. */
-const told = async (args: readonly string[]): Promise<{ readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null> => {
+const told = async (
+  args: readonly string[],
+): Promise<{ readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null> => {
   let seen: { readonly command: string; readonly options: Readonly<Record<string, unknown>> } | null = null
   const program = buildCommandTree('1', async (_, command) => {
     seen = { command: command.name(), options: command.optsWithGlobals() }
@@ -54,7 +61,10 @@ const told = async (args: readonly string[]): Promise<{ readonly command: string
 
 const runnable = released.filter(({ command }) => !['', 'runs', 'backup', 'schemas', 'config', 'lab'].includes(command))
 const typed = runnable.map(({ command, arguments: wanted, flags }) => {
-  const before = [...command.split(' '), ...wanted.filter((each) => each.startsWith('<')).map((each) => ARGUMENTS[each] ?? 'name')]
+  const before = [
+    ...command.split(' '),
+    ...wanted.filter((each) => each.startsWith('<')).map((each) => ARGUMENTS[each] ?? 'name'),
+  ]
   return { command, before, flags }
 })
 
@@ -70,7 +80,9 @@ it.each(typed)('kdr $command, with each of its flags', async ({ command, before,
 
 const samples = unpackReleasedSamples('7d68559')
 /** By command: its flags, long and short, without their values. */
-const flagsAt7d68559: Readonly<Record<string, readonly string[]>> = JSON.parse(readFileSync(join(samples.folder, 'flags.json'), 'utf8'))
+const flagsAt7d68559: Readonly<Record<string, readonly string[]>> = JSON.parse(
+  readFileSync(join(samples.folder, 'flags.json'), 'utf8'),
+)
 samples.remove()
 
 const SHORT: Readonly<Record<string, string>> = {
@@ -83,7 +95,10 @@ const SHORT: Readonly<Record<string, string>> = {
   '-f': '--follow',
 }
 /** These print and end, so no command runs. */
-const PRINTS: Readonly<Record<string, string>> = { '--help': 'commander.helpDisplayed', '--version': 'commander.version' }
+const PRINTS: Readonly<Record<string, string>> = {
+  '--help': 'commander.helpDisplayed',
+  '--version': 'commander.version',
+}
 
 const wholeTree = await loadCommandTree(buildCommandTree('1', async () => {}))
 
@@ -101,8 +116,12 @@ it.each(Object.entries(flagsAt7d68559))('kdr %s, with each flag of 7d68559', asy
   // A group has no action, so its flags are typed before one of its commands.
   const [group] = lineage
   const below = group?.commands[0]
-  const wanted = (below ?? group)?.registeredArguments.filter(({ required }) => required).map((each) => ARGUMENTS[`<${each.name()}>`] ?? 'name') ?? []
-  const typedWith = (...flag: readonly string[]) => (below === undefined ? [...words, ...wanted, ...flag] : [...words, ...flag, below.name(), ...wanted])
+  const wanted =
+    (below ?? group)?.registeredArguments
+      .filter(({ required }) => required)
+      .map((each) => ARGUMENTS[`<${each.name()}>`] ?? 'name') ?? []
+  const typedWith = (...flag: readonly string[]) =>
+    below === undefined ? [...words, ...wanted, ...flag] : [...words, ...flag, below.name(), ...wanted]
   for (const flag of flags) {
     const long = SHORT[flag] ?? flag
     const prints = PRINTS[long]
@@ -120,7 +139,19 @@ it.each(Object.entries(flagsAt7d68559))('kdr %s, with each flag of 7d68559', asy
 })
 
 it('has the exit codes of then', () => {
-  const then = { ok: 0, failed: 1, usage: 2, declined: 3, approvalMissing: 4, refused: 5, stopped: 6, unknown: 7, locked: 8, breached: 9 }
+  const then = {
+    ok: 0,
+    failed: 1,
+    usage: 2,
+    declined: 3,
+    approvalMissing: 4,
+    refused: 5,
+    stopped: 6,
+    unknown: 7,
+    locked: 8,
+    breached: 9,
+  }
   const beyond = { backupIncomplete: 20, corrupt: 21, wrongKey: 22, noSuchStore: 23, interrupted: 130, terminated: 143 }
-  for (const [name, code] of Object.entries({ ...then, ...beyond })) expect(EXIT_CODES).toHaveProperty([name, 'code'], code)
+  for (const [name, code] of Object.entries({ ...then, ...beyond }))
+    expect(EXIT_CODES).toHaveProperty([name, 'code'], code)
 })

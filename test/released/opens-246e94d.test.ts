@@ -1,4 +1,5 @@
-// What kdr wrote at 246e94d opens in this one, whole: archives, manifest, configuration and journals, through the binary.
+// What kdr wrote at 246e94d opens in this one, whole: archives, manifest, configuration and journals, through the
+// binary.
 import { cpSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -57,7 +58,10 @@ describe('backups', () => {
 
   // A passphrase is slow to try on purpose.
   it('opens the encrypted one with its passphrase by reference', { timeout: 300_000 }, async () => {
-    await json(['backup', 'verify', SEALED, '--store', at('encrypted'), '--level', 'record', '--config', at('config.yaml')], PASSPHRASE)
+    await json(
+      ['backup', 'verify', SEALED, '--store', at('encrypted'), '--level', 'record', '--config', at('config.yaml')],
+      PASSPHRASE,
+    )
   })
 })
 
@@ -73,8 +77,12 @@ describe('the configuration', () => {
   })
 
   it('means the same', async () => {
-    const { settings } = (await json(['config', 'show', '--config', at('config.yaml')], PASSPHRASE)) as { settings: { path: string; value: unknown }[] }
-    const values = Object.fromEntries(settings.map(({ path, value }) => [path.replace('clusters.rel-file.', ''), value]))
+    const { settings } = (await json(['config', 'show', '--config', at('config.yaml')], PASSPHRASE)) as {
+      settings: { path: string; value: unknown }[]
+    }
+    const values = Object.fromEntries(
+      settings.map(({ path, value }) => [path.replace('clusters.rel-file.', ''), value]),
+    )
     expect(values).toMatchObject({
       'thresholds.diskUsed': 0.95,
       'thresholds.leaderImbalance': 0.2,
@@ -94,7 +102,15 @@ describe('runs', () => {
     expect(await json(['runs', 'list'])).toMatchObject({
       runs: [
         { run: KILLED, state: 'unfinished', resumable: true },
-        { run: RECOVERED, state: 'finished', outcome: 'recovered', exitCode: 0, rtoSeconds: 327.52, rpoRecords: 0, resumable: false },
+        {
+          run: RECOVERED,
+          state: 'finished',
+          outcome: 'recovered',
+          exitCode: 0,
+          rtoSeconds: 327.52,
+          rpoRecords: 0,
+          resumable: false,
+        },
       ],
     })
   })
@@ -106,6 +122,10 @@ describe('runs', () => {
     const { out, code } = await kdr(['runs', 'show', run])
     expect(code).toBe(0)
     expect(out).toContain('start kafka')
-    expect(readJournal(createFileRunStore(join(kdr.home, 'state', 'kdr')).find(run))).toMatchObject({ torn: false, broken: null, lines: { length: lines } })
+    expect(readJournal(createFileRunStore(join(kdr.home, 'state', 'kdr')).find(run))).toMatchObject({
+      torn: false,
+      broken: null,
+      lines: { length: lines },
+    })
   })
 })

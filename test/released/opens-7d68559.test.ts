@@ -1,4 +1,5 @@
-// What kdr wrote at 7d68559 opens in this one, whole. test/real/released-4.test.ts restores its backups, and uses its survey and baseline.
+// What kdr wrote at 7d68559 opens in this one, whole. test/real/released-4.test.ts restores its backups, and uses its
+// survey and baseline.
 import { cpSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterAll, describe, expect, it } from 'vitest'
@@ -35,8 +36,10 @@ const text = async (args: readonly string[]): Promise<string> => {
   expect(code, out + err).toBe(0)
   return out
 }
-const json = async (args: readonly string[]): Promise<Record<string, unknown>> => JSON.parse(await text([...args, '--output', 'json']))
-const verify = (name: string, store: string) => json(['backup', 'verify', name, '--store', at(store), '--level', 'record'])
+const json = async (args: readonly string[]): Promise<Record<string, unknown>> =>
+  JSON.parse(await text([...args, '--output', 'json']))
+const verify = (name: string, store: string) =>
+  json(['backup', 'verify', name, '--store', at(store), '--level', 'record'])
 
 describe('backups', () => {
   it('lists the full backup and its increment', async () => {
@@ -50,14 +53,22 @@ describe('backups', () => {
 
   it('reads the verification and the survey that are stored beside them', async () => {
     const store = await openDirectoryStore({ path: at('backups'), create: false })
-    expect(await listVerifications(store, signal)).toMatchObject([{ backup: INCREMENT, outcome: 'intact', at: Date.parse('2026-12-26T02:24:51Z') }])
-    const surveys = await Promise.all((await listSavedSurveys(store, signal)).map(({ name }) => readSavedSurvey(store, name, signal)))
+    expect(await listVerifications(store, signal)).toMatchObject([
+      { backup: INCREMENT, outcome: 'intact', at: Date.parse('2026-12-26T02:24:51Z') },
+    ])
+    const surveys = await Promise.all(
+      (await listSavedSurveys(store, signal)).map(({ name }) => readSavedSurvey(store, name, signal)),
+    )
     expect(surveys).toMatchObject([{ cluster: 'rel', clusterId: CLUSTER_ID, complete: true }])
     await store.close()
   })
 
   it('verifies every record of the chain', async () => {
-    expect(await verify(INCREMENT, 'backups')).toMatchObject({ outcome: 'intact', links: [FULL, INCREMENT], problems: [] })
+    expect(await verify(INCREMENT, 'backups')).toMatchObject({
+      outcome: 'intact',
+      links: [FULL, INCREMENT],
+      problems: [],
+    })
   })
 
   it('verifies every record of a backup in shards', async () => {
@@ -65,25 +76,41 @@ describe('backups', () => {
   })
 
   it.each([
-    ['one letter of a topic in its plan is changed', 'shards.json', (content: string) => content.replace('{"name":"shop.orders"', '{"name":"shop.orderz"')],
+    [
+      'one letter of a topic in its plan is changed',
+      'shards.json',
+      (content: string) => content.replace('{"name":"shop.orders"', '{"name":"shop.orderz"'),
+    ],
     ['the rows of a shard are cut', 'shard-1.rows.json', (content: string) => content.slice(0, 1500)],
   ])('does not seal shards if %s', async (_, ending, damage) => {
     const copy = at(`damaged-${ending}`)
     cpSync(at('unsealed'), copy, { recursive: true })
     const file = join(copy, `${SHARDED}.${ending}`)
     writeFileSync(file, damage(readFileSync(file, 'utf8')))
-    expect(await kdr(['backup', 'seal', SHARDED, '--store', copy])).toMatchObject({ code: 21, out: '', err: expect.stringContaining(`${SHARDED}.shard`) })
+    expect(await kdr(['backup', 'seal', SHARDED, '--store', copy])).toMatchObject({
+      code: 21,
+      out: '',
+      err: expect.stringContaining(`${SHARDED}.shard`),
+    })
   })
 
   it('does not call them complete if their plan names a topic that the cluster did not have', async () => {
     cpSync(at('unsealed'), at('doubtful'), { recursive: true })
     const file = at('doubtful', `${SHARDED}.shards.json`)
     writeFileSync(file, readFileSync(file, 'utf8').replace('"app-events","partition"', '"app-eventz","partition"'))
-    expect(await kdr(['backup', 'seal', SHARDED, '--store', at('doubtful')])).toMatchObject({ code: 20, out: expect.stringContaining('app-eventz') })
+    expect(await kdr(['backup', 'seal', SHARDED, '--store', at('doubtful')])).toMatchObject({
+      code: 20,
+      out: expect.stringContaining('app-eventz'),
+    })
   })
 
   it('seals shards that 7d68559 left unsealed', async () => {
-    expect(await json(['backup', 'seal', SHARDED, '--store', at('unsealed')])).toMatchObject({ status: 'complete', topics: 2, partitions: 4, records: 88 })
+    expect(await json(['backup', 'seal', SHARDED, '--store', at('unsealed')])).toMatchObject({
+      status: 'complete',
+      topics: 2,
+      partitions: 4,
+      records: 88,
+    })
     expect(await verify(SHARDED, 'unsealed')).toMatchObject({ outcome: 'intact', problems: [] })
     expect(await text(['backup', 'show', SHARDED, '--store', at('unsealed')])).toMatch(/groups +billing/)
   })
@@ -91,34 +118,46 @@ describe('backups', () => {
 
 it('reads the saved survey', () => {
   const survey = decodeSavedSurvey(readFileSync(at('survey.json')), 'survey.json')
-  expect(survey).toMatchObject({ cluster: 'rel', clusterId: CLUSTER_ID, complete: true, topics: { length: 6 }, groups: { length: 3 } })
+  expect(survey).toMatchObject({
+    cluster: 'rel',
+    clusterId: CLUSTER_ID,
+    complete: true,
+    topics: { length: 6 },
+    groups: { length: 3 },
+  })
 })
 
 describe('the configuration', () => {
   it('is accepted, with the state file of its lab', async () => {
-    expect(await text(['config', 'check', '--config', at('config.yaml')])).toContain('is valid: local, hosts, cloud, msk')
+    expect(await text(['config', 'check', '--config', at('config.yaml')])).toContain(
+      'is valid: local, hosts, cloud, msk',
+    )
     expect(readProcessState(at('lab.json'))).toMatchObject({ cluster: 'rel', kafka: '4.3.1', mode: 'kraft' })
   })
 
   it('means the same', async () => {
-    const { settings } = (await json(['config', 'show', '--config', at('config.yaml')])) as { settings: { path: string; value: unknown }[] }
-    expect(Object.fromEntries(settings.map(({ path, value }) => [path.replace('clusters.', ''), value]))).toMatchObject({
-      cluster: 'local',
-      'backup.store': 's3://kafka-backups/prod',
-      'backup.s3.objectLock.days': 30,
-      'escalation.patience': 180_000,
-      'escalation.levels': [{ notify: { length: 3 } }, { at: '80%', notify: { length: 3 } }],
-      'local.backup.store': './backups',
-      'hosts.platform.hosts.unit': ['broker', 'zk'],
-      'hosts.kafka.bootstrap': ['kafka-1.example.com:9093', 'kafka-2.example.com:9093'],
-      'hosts.kafka.sasl.mechanism': 'scram-sha-512',
-      'hosts.zookeeper.servers': ['zk-1.example.com:2181/kafka'],
-      'hosts.thresholds.throughput': 0.7,
-      'hosts.readiness.verified': 8 * 86_400_000,
-      'hosts.applications': [{ name: 'billing' }, { name: 'shop', health: ['https://shop.example.com/health'] }],
-      'cloud.kafka.sasl.mechanism': 'oauthbearer',
-      'msk.kafka.sasl.region': 'eu-west-1',
-    })
+    const { settings } = (await json(['config', 'show', '--config', at('config.yaml')])) as {
+      settings: { path: string; value: unknown }[]
+    }
+    expect(Object.fromEntries(settings.map(({ path, value }) => [path.replace('clusters.', ''), value]))).toMatchObject(
+      {
+        cluster: 'local',
+        'backup.store': 's3://kafka-backups/prod',
+        'backup.s3.objectLock.days': 30,
+        'escalation.patience': 180_000,
+        'escalation.levels': [{ notify: { length: 3 } }, { at: '80%', notify: { length: 3 } }],
+        'local.backup.store': './backups',
+        'hosts.platform.hosts.unit': ['broker', 'zk'],
+        'hosts.kafka.bootstrap': ['kafka-1.example.com:9093', 'kafka-2.example.com:9093'],
+        'hosts.kafka.sasl.mechanism': 'scram-sha-512',
+        'hosts.zookeeper.servers': ['zk-1.example.com:2181/kafka'],
+        'hosts.thresholds.throughput': 0.7,
+        'hosts.readiness.verified': 8 * 86_400_000,
+        'hosts.applications': [{ name: 'billing' }, { name: 'shop', health: ['https://shop.example.com/health'] }],
+        'cloud.kafka.sasl.mechanism': 'oauthbearer',
+        'msk.kafka.sasl.region': 'eu-west-1',
+      },
+    )
   })
 })
 
@@ -128,7 +167,15 @@ describe('runs', () => {
       runs: [
         { run: KILLED, state: 'unfinished', outcome: null, resumable: true },
         { run: VERIFIED, state: 'finished', outcome: 'recovered', exitCode: 0, rtoSeconds: 11.256, resumable: false },
-        { run: REBUILT, state: 'finished', outcome: 'recovered', exitCode: 0, rtoSeconds: 95.563, rpoSeconds: 79.953, lossAccepted: ['all'] },
+        {
+          run: REBUILT,
+          state: 'finished',
+          outcome: 'recovered',
+          exitCode: 0,
+          rtoSeconds: 95.563,
+          rpoSeconds: 79.953,
+          lossAccepted: ['all'],
+        },
       ],
     })
   })
@@ -140,7 +187,11 @@ describe('runs', () => {
   ])('shows and reports all of %s, and its hash chain holds', async (run, lines, words) => {
     const [shown, report] = await Promise.all([text(['runs', 'show', run]), text(['runs', 'report', run])])
     for (const each of [shown, report]) expect(each.replaceAll(/\s+/g, ' ')).toContain(words)
-    expect(readJournal(createFileRunStore(state).find(run))).toMatchObject({ torn: false, broken: null, lines: { length: lines } })
+    expect(readJournal(createFileRunStore(state).find(run))).toMatchObject({
+      torn: false,
+      broken: null,
+      lines: { length: lines },
+    })
   })
 
   it('reports the time and the loss of the rebuild', async () => {

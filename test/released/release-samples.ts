@@ -1,4 +1,5 @@
-// Samples that kdr wrote at released commits. Never regenerate them. They are packed, so that no formatter changes hashed content.
+// Samples that kdr wrote at released commits. Never regenerate them. They are packed, so that no formatter changes
+// hashed content.
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -6,7 +6,13 @@ import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { seconds } from '../../src/units.ts'
 import { composeRun, listViolations, openSimulation } from '../simulated/harness.ts'
 import type { Simulation } from '../simulated/simulation.ts'
-import { RELEASED_COMMITS, type ReleasedCommit, type ReleasedSamples, UNFINISHED_RUNS, unpackReleasedSamples } from './release-samples.ts'
+import {
+  RELEASED_COMMITS,
+  type ReleasedCommit,
+  type ReleasedSamples,
+  UNFINISHED_RUNS,
+  unpackReleasedSamples,
+} from './release-samples.ts'
 
 const never = new AbortController().signal
 const unpacked: ReleasedSamples[] = []
@@ -23,11 +29,16 @@ const resumed = async (simulation: Simulation, commit: ReleasedCommit) => {
   const { identity, cluster } = loadRunState(store.find(run))
   const target = { platform: 'process' as const, cluster, identity }
   const ports = { ...simulation.ports, platform: { ...simulation.ports.platform, identity: async () => target } }
-  const observe = createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) })
+  const observe = createSurveyTaker(ports, {
+    endpoints: simulation.endpoints,
+    zookeeper: simulation.zookeeperServers,
+    deadline: seconds(6),
+  })
   return resumeRun(composeRun(simulation, { ports, observe, store }).deps, run)
 }
 
-const startedBy = ({ world }: Simulation) => world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start').map(({ target }) => target)
+const startedBy = ({ world }: Simulation) =>
+  world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start').map(({ target }) => target)
 
 it.each(RELEASED_COMMITS)('the run of %s verifies a broker that came back', async (commit) => {
   const simulation = openSimulation({ mode: 'kraft' })

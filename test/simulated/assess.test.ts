@@ -2,7 +2,11 @@
 import { describe, expect, it } from 'vitest'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
 import { manifestToSavedSurvey, parseSavedSurvey } from '../../src/backup/saved-surveys.ts'
-import { findLatestRecoveryRuns, listRecordedRecoveries, listRestoredTopics } from '../../src/cli/commands/assess/baseline.ts'
+import {
+  findLatestRecoveryRuns,
+  listRecordedRecoveries,
+  listRestoredTopics,
+} from '../../src/cli/commands/assess/baseline.ts'
 import { listRunSummaries } from '../../src/cli/run/history.ts'
 import { createBaselineCapture } from '../../src/cli/run/saved-survey.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -16,9 +20,15 @@ import { composeRun, openSimulation } from './harness.ts'
 import { backUpSimulation, composeRestore, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
-const saved = ({ ports }: Simulation): Promise<SavedSurvey> => takeSavedSurvey(ports, { cluster: 'simulated', timeout: seconds(60) }, signal)
+const saved = ({ ports }: Simulation): Promise<SavedSurvey> =>
+  takeSavedSurvey(ports, { cluster: 'simulated', timeout: seconds(60) }, signal)
 
-const assessed = async (simulation: Simulation, survey: SavedSurvey, kind: AssessBaseline['kind'] = 'survey', withJournals = true) =>
+const assessed = async (
+  simulation: Simulation,
+  survey: SavedSurvey,
+  kind: AssessBaseline['kind'] = 'survey',
+  withJournals = true,
+) =>
   assessLosses(
     simulation.ports.kafka,
     {
@@ -30,7 +40,11 @@ const assessed = async (simulation: Simulation, survey: SavedSurvey, kind: Asses
   )
 
 const lostIn = ({ partitions }: Awaited<ReturnType<typeof assessed>>) =>
-  Object.fromEntries(partitions.filter(({ lost }) => lost !== 0).map(({ topic, partition, state, lost }) => [`${topic}-${partition}`, `${state} ${lost}`]))
+  Object.fromEntries(
+    partitions
+      .filter(({ lost }) => lost !== 0)
+      .map(({ topic, partition, state, lost }) => [`${topic}-${partition}`, `${state} ${lost}`]),
+  )
 
 describe('kdr assess', () => {
   it('finds nothing lost where nothing is, and sees a group beyond the end', async () => {
@@ -38,10 +52,16 @@ describe('kdr assess', () => {
     const before = await saved(cluster)
     expect(before.missing).toEqual([])
     await produceSampleRecords(cluster, 'orders', 0, 100, 5, 5)
-    await cluster.write.restore.commitOffsets('ahead', [{ topic: 'orders', partition: 1, offset: 500n, leaderEpoch: -1, metadata: null }], signal)
+    await cluster.write.restore.commitOffsets(
+      'ahead',
+      [{ topic: 'orders', partition: 1, offset: 500n, leaderEpoch: -1, metadata: null }],
+      signal,
+    )
     const found = await assessed(cluster, before)
     expect(found.records).toEqual({ lost: 0, sure: true })
-    expect(found.groups).toMatchObject([{ group: 'ahead', topic: 'orders', partition: 1, offset: 500n, state: 'beyond-end' }])
+    expect(found.groups).toMatchObject([
+      { group: 'ahead', topic: 'orders', partition: 1, offset: 500n, state: 'beyond-end' },
+    ])
   })
 
   it('counts exactly what a deleted topic had', async () => {
@@ -83,22 +103,30 @@ describe('kdr assess', () => {
     const second = openSimulation({ topics: [] })
     expect((await startRun(composeRestore(second, store, { name, offsets: 'mapped' }).deps)).exit).toBe('ok')
     const found = await assessed(second, before, 'survey', false)
-    expect(found.partitions.find(({ topic, partition }) => topic === 'orders' && partition === 0)).toMatchObject({ state: 'recreated', lost: 30, sure: false })
+    expect(found.partitions.find(({ topic, partition }) => topic === 'orders' && partition === 0)).toMatchObject({
+      state: 'recreated',
+      lost: 30,
+      sure: false,
+    })
   })
 
   it('has a survey of every recovery from before it changed anything', async () => {
     const cluster = openSimulation()
     await cluster.faults.inject('kill-broker', {}, signal)
     await cluster.clock.sleep(seconds(30), signal)
-    const { deps, events } = composeRun(cluster, { baseline: createBaselineCapture({ name: 'simulated', ports: cluster.ports }) })
+    const { deps, events } = composeRun(cluster, {
+      baseline: createBaselineCapture({ name: 'simulated', ports: cluster.ports }),
+    })
     const { run } = await startRun(deps)
     const kept = events.findIndex((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))
     expect(kept).toBeGreaterThan(0)
     expect(kept).toBeLessThan(events.findIndex(({ type }) => type === 'step.intent'))
-    expect(findLatestRecoveryRuns(listRecordedRecoveries(listRunSummaries(cluster.store), 'simulated'), cluster.clock.now())).toMatchObject([
-      { run, verified: true, lost: 0 },
-    ])
-    expect(findLatestRecoveryRuns(listRecordedRecoveries(listRunSummaries(cluster.store), 'other'), cluster.clock.now())).toEqual([])
+    expect(
+      findLatestRecoveryRuns(listRecordedRecoveries(listRunSummaries(cluster.store), 'simulated'), cluster.clock.now()),
+    ).toMatchObject([{ run, verified: true, lost: 0 }])
+    expect(
+      findLatestRecoveryRuns(listRecordedRecoveries(listRunSummaries(cluster.store), 'other'), cluster.clock.now()),
+    ).toEqual([])
   })
 
   it('saves what its own reader takes', async () => {

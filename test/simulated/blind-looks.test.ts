@@ -1,4 +1,5 @@
-// The first looks of a recovery do not answer, as when a node is just dying: kdr looks again, and does nothing until it can tell.
+// The first looks of a recovery do not answer, as when a node is just dying: kdr looks again, and does nothing until it
+// can tell.
 import { describe, expect, it } from 'vitest'
 import type { RunDeps } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -17,7 +18,11 @@ const CASES = [
 ] as const satisfies readonly { readonly scenario: RunDeps<RecoveryOptions>['scenario']; readonly fault: Fault }[]
 
 /** The first `looks` see no nodes and no registry. */
-const blinded = (simulation: Simulation, scenario: RunDeps<RecoveryOptions>['scenario'], looks: number): RunDeps<RecoveryOptions> => {
+const blinded = (
+  simulation: Simulation,
+  scenario: RunDeps<RecoveryOptions>['scenario'],
+  looks: number,
+): RunDeps<RecoveryOptions> => {
   const { deps } = composeRun(simulation, { scenario })
   let left = looks
   return {
@@ -25,7 +30,9 @@ const blinded = (simulation: Simulation, scenario: RunDeps<RecoveryOptions>['sce
     observe: async (...asked) => {
       const now = await deps.observe(...asked)
       left -= 1
-      return left < 0 ? now : { ...now, members: unknown('no answer', 'platform'), registry: unknown('no answer', 'registry') }
+      return left < 0
+        ? now
+        : { ...now, members: unknown('no answer', 'platform'), registry: unknown('no answer', 'registry') }
     },
   }
 }
@@ -38,7 +45,11 @@ describe.each(CASES)('$fault, while kdr sees nothing', ({ scenario, fault }) => 
   }
 
   it('is recovered once kdr sees again', async () => {
-    expect(await startRun(blinded(await broken(), scenario, 4))).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
+    expect(await startRun(blinded(await broken(), scenario, 4))).toMatchObject({
+      outcome: 'recovered',
+      exit: 'ok',
+      rpoRecords: 0,
+    })
   })
 
   it('is left as it is if kdr never does', async () => {
@@ -47,6 +58,8 @@ describe.each(CASES)('$fault, while kdr sees nothing', ({ scenario, fault }) => 
       outcome: 'unknown',
       why: expect.stringContaining('no answer'),
     })
-    expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop'))).toEqual([])
+    expect(
+      simulation.world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')),
+    ).toEqual([])
   })
 })

@@ -1,4 +1,5 @@
-// kill -9 at every journal line, and the next life has other steps than the one that was killed: it reaches the same end.
+// kill -9 at every journal line, and the next life has other steps than the one that was killed: it reaches the same
+// end.
 import { describe, expect, it } from 'vitest'
 import { readJournal } from '../../src/engine/journal.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
@@ -20,8 +21,13 @@ const mapped = (parts: readonly RunbookPart[], change: Change): readonly Runbook
   parts.flatMap((part): readonly RunbookPart[] => {
     if (part.kind === 'step') return change(part)
     if (part.kind === 'phase') return [{ ...part, parts: mapped(part.parts, change) }]
-    if (part.kind === 'choose') return [{ ...part, branches: part.branches.map((branch) => ({ ...branch, parts: mapped(branch.parts, change) })) }]
-    return [{ ...part, items: (now) => part.items(now).map((item) => ({ ...item, parts: mapped(item.parts, change) })) }]
+    if (part.kind === 'choose')
+      return [
+        { ...part, branches: part.branches.map((branch) => ({ ...branch, parts: mapped(branch.parts, change) })) },
+      ]
+    return [
+      { ...part, items: (now) => part.items(now).map((item) => ({ ...item, parts: mapped(item.parts, change) })) },
+    ]
   })
 
 const withSteps = (change: Change, scenario = singleBrokerRunbook): Runbook<RecoveryOptions> => ({
@@ -42,9 +48,14 @@ const lacking = (step: Step, field: string): Step => {
 }
 
 const titled = (step: Step): Step => ({ ...step, title: `Once: ${step.title}` })
-const without = (ids: readonly string[], scenario = singleBrokerRunbook) => withSteps((step) => (ids.includes(step.id) ? [] : [titled(step)]), scenario)
+const without = (ids: readonly string[], scenario = singleBrokerRunbook) =>
+  withSteps((step) => (ids.includes(step.id) ? [] : [titled(step)]), scenario)
 
-const VARIANTS: readonly (readonly [name: string, first: Runbook<RecoveryOptions>, second: Runbook<RecoveryOptions>])[] = [
+const VARIANTS: readonly (readonly [
+  name: string,
+  first: Runbook<RecoveryOptions>,
+  second: Runbook<RecoveryOptions>,
+])[] = [
   ['steps were added', without(['classify-failure', 'await-expiry', 'elect-preferred']), singleBrokerRunbook],
   ['steps were removed', singleBrokerRunbook, without(['capture-evidence', 'await-isr', 'elect-preferred'])],
   [
@@ -57,8 +68,16 @@ const VARIANTS: readonly (readonly [name: string, first: Runbook<RecoveryOptions
     withSteps((step) => [step.id === 'capture-evidence' ? lacking(step, 'files') : step]),
     singleBrokerRunbook,
   ],
-  ['steps were added, some of them for each broker', without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBrokerRunbook), multiBrokerRunbook],
-  ['steps were removed, some of them for each broker', multiBrokerRunbook, without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBrokerRunbook)],
+  [
+    'steps were added, some of them for each broker',
+    without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBrokerRunbook),
+    multiBrokerRunbook,
+  ],
+  [
+    'steps were removed, some of them for each broker',
+    multiBrokerRunbook,
+    without(['await-rejoin', 'await-replicas', 'look-for-hanging'], multiBrokerRunbook),
+  ],
 ]
 
 const broken = async ({ id }: Runbook<RecoveryOptions>): Promise<Simulation> => {
@@ -71,7 +90,9 @@ const broken = async ({ id }: Runbook<RecoveryOptions>): Promise<Simulation> => 
 const endOf = ({ world }: Simulation) => ({
   isr: world.partitions().map(({ topic, index, isr }) => `${topic.name}-${index} [${[...isr].sort().join()}]`),
   registered: world.registered(),
-  kdr: world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')).map(({ what, target }) => `${what} ${target}`),
+  kdr: world.effects
+    .filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop'))
+    .map(({ what, target }) => `${what} ${target}`),
 })
 
 /** Resumes it as its operator would: what it ends with is told, and looked at, before it is resumed once more. */
@@ -102,7 +123,10 @@ describe('killed at each journal line, and resumed by a kdr with other steps', (
         expect(result.outcome, `line ${at + 1} (${type}): ${result.why}`).toBe('recovered')
         expect(endOf(next), `line ${at + 1}`).toEqual(endOf(whole))
         expect(listViolations(next), `line ${at + 1}`).toEqual([])
-        if (told) expect(lines.slice(0, at + 1).some((line) => line.type === 'step.intent' && line.step === 'elect-preferred')).toBe(true)
+        if (told)
+          expect(
+            lines.slice(0, at + 1).some((line) => line.type === 'step.intent' && line.step === 'elect-preferred'),
+          ).toBe(true)
       }
     },
     900_000,

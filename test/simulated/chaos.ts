@@ -1,5 +1,6 @@
-// Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, and another incident happens
-// while kdr waits at a gate. Whatever the outcome, kdr must not make anything worse, and no good news may be false.
+// Chaos tests: any scenario on any cluster after any incident. kdr itself is killed, calls hang, and another incident
+// happens while kdr waits at a gate. Whatever the outcome, kdr must not make anything worse, and no good news may be
+// false.
 import { createSeededRandom, type SeededRandom } from '../../src/adapters/simulated/clock.ts'
 import { listGateLosses } from '../../src/engine/accepted-loss.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
@@ -39,7 +40,15 @@ import type { Simulation, SimulationOptions } from './simulation.ts'
 
 /** Most of a run is polling, which is not under test here. */
 const SLOW_POLLING = { poll: seconds(10), heartbeat: seconds(60) }
-const HANGING_CALLS = ['kafka.metadata', 'platform.members', 'kafka.ping', 'coordination.get', 'kafka.quorum', 'kafka.endOfEpoch', 'platform.replicas']
+const HANGING_CALLS = [
+  'kafka.metadata',
+  'platform.members',
+  'kafka.ping',
+  'coordination.get',
+  'kafka.quorum',
+  'kafka.endOfEpoch',
+  'platform.replicas',
+]
 
 export interface ChaosCase extends IncidentPlan {
   readonly scenario: string
@@ -67,22 +76,35 @@ const drawPortFaults = (random: SeededRandom, ids: readonly number[]): Misbehavi
 }
 
 /**
- * Some topics allow unclean election. Not on combined nodes: while their quorum is lost it is unknown which replicas are
- * in sync, and Kafka itself loses records, with kdr or without.
+ * Some topics allow unclean election. Not on combined nodes: while their quorum is lost it is unknown which replicas
+ * are in sync, and Kafka itself loses records, with kdr or without.
  */
-const drawUncleanTopics = ({ shape, options }: IncidentPlan, random: SeededRandom): Pick<SimulationOptions, 'topics'> => {
+const drawUncleanTopics = (
+  { shape, options }: IncidentPlan,
+  random: SeededRandom,
+): Pick<SimulationOptions, 'topics'> => {
   const loose = random.next() < 0.5 && !['combined', 'half combined'].includes(shape)
   if (!loose || options.topics === undefined) return {}
   const unclean = { 'unclean.leader.election.enable': 'true' }
-  return { topics: options.topics.map((topic) => (topic.name === 'loose' ? { ...topic, configs: { ...topic.configs, ...unclean } } : topic)) }
+  return {
+    topics: options.topics.map((topic) =>
+      topic.name === 'loose' ? { ...topic, configs: { ...topic.configs, ...unclean } } : topic,
+    ),
+  }
 }
 
 /** `overrides` replace what is drawn, to test one particular case. */
 export const drawChaosCase = (seed: number, overrides: Partial<ChaosCase> = {}): ChaosCase => {
   const random = createSeededRandom(seed, 'bad night')
   const incidents =
-    overrides.incidents ?? Array.from({ length: random.between(1, 3) }, () => pickRandom(random, [...OUTAGE_INCIDENTS, ...LOSS_INCIDENTS, ...FOLDER_INCIDENTS]))
-  const plan = drawIncidentPlan(seed, { incidents, ...(overrides.shape === undefined ? {} : { shape: overrides.shape }) })
+    overrides.incidents ??
+    Array.from({ length: random.between(1, 3) }, () =>
+      pickRandom(random, [...OUTAGE_INCIDENTS, ...LOSS_INCIDENTS, ...FOLDER_INCIDENTS]),
+    )
+  const plan = drawIncidentPlan(seed, {
+    incidents,
+    ...(overrides.shape === undefined ? {} : { shape: overrides.shape }),
+  })
   const scenario = pickRandom(random, SCENARIOS).id
   const ids = plan.options.ids ?? [1, 2, 3]
   // A broker that restarts by itself on an empty disk may lose records that kdr cannot protect.
@@ -114,9 +136,16 @@ const isLossIncident = (incident: IncidentKind): boolean =>
 
 /** Acknowledged records that a disk still holds, and that no leader has given up. */
 const listRetainedRecords = ({ world }: Simulation): ReadonlySet<string> =>
-  new Set(world.acknowledged().flatMap((record) => (record.copies > 0 && record.readable !== false ? [getRecordId(record)] : [])))
+  new Set(
+    world
+      .acknowledged()
+      .flatMap((record) => (record.copies > 0 && record.readable !== false ? [getRecordId(record)] : [])),
+  )
 
-/** Injects the `meanwhile` incident before its first answer. Approves everything, but a loss of records only with `acceptsLoss`. */
+/**
+ * Injects the `meanwhile` incident before its first answer. Approves everything, but a loss of records only with
+ * `acceptsLoss`.
+ */
 const makeSlowApprover = (
   simulation: Simulation,
   { meanwhile, acceptsLoss }: ChaosCase,
@@ -142,9 +171,13 @@ const makeSlowApprover = (
 }
 
 const readAdvice = async (simulation: Simulation): Promise<Pick<ChaosCase, 'scenario' | 'broker'> | null> => {
-  const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal))
+  const { next } = diagnoseCluster(
+    await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, new AbortController().signal),
+  )
   const broker = next.indexOf('--broker')
-  return next[0] === 'recover' && next[1] !== undefined ? { scenario: next[1], broker: broker < 0 ? null : Number(next[broker + 1]) } : null
+  return next[0] === 'recover' && next[1] !== undefined
+    ? { scenario: next[1], broker: broker < 0 ? null : Number(next[broker + 1]) }
+    : null
 }
 
 export interface ChaosResult {
@@ -167,23 +200,31 @@ const captureStateBeforeRun = (simulation: Simulation, { meanwhile, options }: C
   const { world } = simulation
   const givenUp = world.acknowledged().filter(({ readable }) => readable === false)
   const isLoose = (topic: string) =>
-    options.faults?.files !== undefined || options.topics?.some(({ name, configs = {} }) => name === topic && 'unclean.leader.election.enable' in configs)
+    options.faults?.files !== undefined ||
+    options.topics?.some(({ name, configs = {} }) => name === topic && 'unclean.leader.election.enable' in configs)
   const isAlone = ({ topic, partition }: AcknowledgedRecord) =>
     world.partitions().some((each) => each.topic.name === topic && each.index === partition && each.isr.length === 1)
   const wasLedWithout = ({ topic, partition }: AcknowledgedRecord) =>
     world.elections.some((each) => each.topic === topic && each.partition === partition && each.missing > 0)
   // kdr reads a disk for this only while the leader is alone in the ISR, and cannot read a hidden one.
-  const isFound = (record: AcknowledgedRecord) => meanwhile === null && (options.faults?.hiddenDisks ?? []).length === 0 && isAlone(record)
+  const isFound = (record: AcknowledgedRecord) =>
+    meanwhile === null && (options.faults?.hiddenDisks ?? []).length === 0 && isAlone(record)
   return {
     kept: listRetainedRecords(simulation),
     givenUp: new Set([...givenUp, ...world.lost().filter(wasLedWithout)].map(getRecordId)),
-    stranded: new Set(givenUp.filter((record) => record.copies > 0 && !isLoose(record.topic) && isFound(record)).map(getRecordId)),
+    stranded: new Set(
+      givenUp.filter((record) => record.copies > 0 && !isLoose(record.topic) && isFound(record)).map(getRecordId),
+    ),
     emptied: world.emptied() || meanwhile === 'emptied',
   }
 }
 
 /** `accepted`: partitions whose loss the operator has confirmed. */
-const listHarms = (simulation: Simulation, before: StateBeforeRun, accepted: ReadonlySet<string>): readonly string[] => {
+const listHarms = (
+  simulation: Simulation,
+  before: StateBeforeRun,
+  accepted: ReadonlySet<string>,
+): readonly string[] => {
   const { world } = simulation
   const kept = listRetainedRecords(simulation)
   const isGone = (record: AcknowledgedRecord, key = getRecordId(record)) =>
@@ -191,7 +232,9 @@ const listHarms = (simulation: Simulation, before: StateBeforeRun, accepted: Rea
   const lost = world.acknowledged().filter((record) => isGone(record) && !accepted.has(formatPartition(record)))
   return [
     ...world.harms,
-    ...(lost.length > 0 ? [`acknowledged records are gone that were there when kdr began: ${lost.map(getRecordId).join(', ')}`] : []),
+    ...(lost.length > 0
+      ? [`acknowledged records are gone that were there when kdr began: ${lost.map(getRecordId).join(', ')}`]
+      : []),
     ...(world.emptied() && !before.emptied ? ['an empty disk was elected by the quorum'] : []),
     ...findEffectsWithoutIntent(simulation),
   ]
@@ -201,7 +244,10 @@ const listHarms = (simulation: Simulation, before: StateBeforeRun, accepted: Rea
 const ASSESS_EVERY_NTH = 4
 
 /** `build` changes the runbook, for example to remove a safeguard. */
-export const runChaosCase = async (chaosCase: ChaosCase, build = (runbook: Runbook<RecoveryOptions>) => runbook): Promise<ChaosResult> => {
+export const runChaosCase = async (
+  chaosCase: ChaosCase,
+  build = (runbook: Runbook<RecoveryOptions>) => runbook,
+): Promise<ChaosResult> => {
   const saved: SavedBaseline[] = []
   const { simulation, injected } = await injectIncidents(chaosCase, async (healthy) => {
     if (chaosCase.seed % ASSESS_EVERY_NTH === 0) saved.push(await saveBaseline(healthy))
@@ -238,6 +284,7 @@ export const runChaosCase = async (chaosCase: ChaosCase, build = (runbook: Runbo
   // A crash that was planned for the recovery must not hit these.
   const later = after.reboot()
   claims.push(...(await checkDiagnosisClaims(later)))
-  for (const baseline of saved) claims.push(...(await checkAssessmentClaims(later, baseline)), ...(await checkVerificationClaims(later)))
+  for (const baseline of saved)
+    claims.push(...(await checkAssessmentClaims(later, baseline)), ...(await checkVerificationClaims(later)))
   return { simulation: later, story, result, problems: [...harms, ...claims] }
 }

@@ -12,11 +12,17 @@ it.each([
   ['less far than one of the disks reached before', 5, null],
 ])('leaders that reach %s', async (_, more, lost) => {
   const simulation = openSimulation({ mode: 'kraft', combined: 3 })
-  await simulation.write.kafka.append({ topic: 'orders', partition: 0 }, [{ key: null, value: Buffer.from('kept') }], never)
+  await simulation.write.kafka.append(
+    { topic: 'orders', partition: 0 },
+    [{ key: null, value: Buffer.from('kept') }],
+    never,
+  )
   getDisasters(simulation).cutPower()
   const { platform } = simulation.ports
   const replicas: typeof platform.replicas = async (member, signal) =>
-    (await platform.replicas(member, signal)).map((copy) => (copy.topic === 'orders' && copy.partition === 0 ? { ...copy, end: copy.end + more } : copy))
+    (await platform.replicas(member, signal)).map((copy) =>
+      copy.topic === 'orders' && copy.partition === 0 ? { ...copy, end: copy.end + more } : copy,
+    )
   const ports = { ...simulation.ports, platform: { ...platform, replicas } }
   const result = await startRun(composeRun(simulation, { scenario: quorumRunbook, ports }).deps)
   expect(result, result.why ?? '').toMatchObject({ rpoRecords: lost })

@@ -1,5 +1,5 @@
-// A recovery from complete loss that was stopped for good in each of its phases, and then started again. Also its handling of records,
-// offsets and events that are easily lost on the way.
+// A recovery from complete loss that was stopped for good in each of its phases, and then started again. Also its
+// handling of records, offsets and events that are easily lost on the way.
 import { describe, expect, it } from 'vitest'
 import { createGrantApprover } from '../../src/engine/approval.ts'
 import type { Approver } from '../../src/engine/interaction.ts'
@@ -17,10 +17,14 @@ const PACE = { poll: seconds(2), heartbeat: seconds(15) }
 /** Keys and values, for applications write at a time of their own. */
 const wordsOf = async (simulation: Simulation) =>
   Object.fromEntries(
-    Object.entries(await dumpAllPartitions(simulation)).map(([name, words]) => [name, words.map((each) => each.replace(/^(\d+) \d+ /, '$1 '))]),
+    Object.entries(await dumpAllPartitions(simulation)).map(([name, words]) => [
+      name,
+      words.map((each) => each.replace(/^(\d+) \d+ /, '$1 ')),
+    ]),
   )
 
-const released = ({ world }: Simulation) => world.effects.filter(({ what }) => what === 'release').map(({ target }) => target)
+const released = ({ world }: Simulation) =>
+  world.effects.filter(({ what }) => what === 'release').map(({ target }) => target)
 
 /** Kills the run as soon as its journal has this line. */
 const stoppedAt = async (
@@ -55,7 +59,10 @@ describe('complete loss, stopped for good and started again', () => {
     await startRun(composeRebuild(whole, {}, { pace: PACE }).deps)
     const loss = await stoppedAt(type, step)
     const [before = null] = loss.simulation.store.list()
-    const approver = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const approver = createGrantApprover(
+      { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
+      'simulated',
+    )
     const result = await startRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before, approver }).deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await wordsOf(loss.simulation)).toEqual(await wordsOf(whole.simulation))
@@ -74,7 +81,10 @@ describe('complete loss, stopped for good and started again', () => {
     }
     const result = await again(clusterId, 0)
     expect(result.outcome, result.why).toBe('recovered')
-    const refused = { exit: 'refused', why: expect.stringMatching(/not everything is lost: the cluster has quorum and \d topics/) }
+    const refused = {
+      exit: 'refused',
+      why: expect.stringMatching(/not everything is lost: the cluster has quorum and \d topics/),
+    }
     expect(await again(clusterId, 5)).toMatchObject(refused)
     expect(await again(null, 0)).toMatchObject(refused)
   })
@@ -96,7 +106,9 @@ describe('complete loss, stopped for good and started again', () => {
     await startRun({ ...deps, write }).catch(() => {})
     const simulation = loss.simulation.reboot()
     const [before = null] = simulation.store.list()
-    const result = await startRun(composeRebuild({ ...loss, simulation }, { applications: order }, { pace: PACE, takeOver: before }).deps)
+    const result = await startRun(
+      composeRebuild({ ...loss, simulation }, { applications: order }, { pace: PACE, takeOver: before }).deps,
+    )
     expect(result.outcome, result.why).toBe('recovered')
     expect(released(simulation)).toEqual(['shop', 'billing'])
     expect(simulation.world.effects.filter(({ what }) => what === 'hold')).toHaveLength(2)
@@ -116,7 +128,10 @@ const WEEK = String(7 * 86_400_000)
 /** Its records are two weeks old. */
 const withOldRecords = async (): Promise<CompleteLossSetup> => {
   const loss = await openBackedUpCluster({
-    topics: [{ name: 'orders', partitions: 3, configs: { 'retention.ms': WEEK } }, ...(await import('./restore-setup.ts')).SOURCE_TOPICS.slice(1)],
+    topics: [
+      { name: 'orders', partitions: 3, configs: { 'retention.ms': WEEK } },
+      ...(await import('./restore-setup.ts')).SOURCE_TOPICS.slice(1),
+    ],
   })
   getDisasters(loss.simulation).loseEverything()
   await loss.simulation.clock.sleep(seconds(30))
@@ -153,19 +168,27 @@ describe('complete loss, records older than their topic keeps them', () => {
 
   it('keeps them if there is no terminal and no grant', async () => {
     const loss = await withOldRecords()
-    const approver = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const approver = createGrantApprover(
+      { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
+      'simulated',
+    )
     const result = await startRun(composeRebuild(loss, {}, { approver }).deps)
     expect(result.exit, result.why).toBe('ok')
     expect(await retentionOf(loss.simulation)).toBe('-1')
   })
 
   it('keeps them where only the brokers limit the size of a partition', async () => {
-    const { simulation, store, ...loss } = await openBackedUpCluster({ faults: { files: { 'log.retention.bytes': '10000' } } })
+    const { simulation, store, ...loss } = await openBackedUpCluster({
+      faults: { files: { 'log.retention.bytes': '10000' } },
+    })
     await produceSampleRecords(simulation, 'orders', 0, 121, 100, 10)
     const name = await backUpSimulation(simulation, store, 'incremental')
     getDisasters(simulation).loseEverything()
     await simulation.clock.sleep(seconds(30))
-    const approver = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const approver = createGrantApprover(
+      { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
+      'simulated',
+    )
     const { deps, events } = composeRebuild({ ...loss, simulation, store, name }, {}, { approver })
     const result = await startRun(deps)
     expect(result.exit, result.why).toBe('ok')
@@ -178,7 +201,11 @@ describe('complete loss, before the applications return', () => {
   it('sets groups back that are beyond the end of a partition', async () => {
     const loss = await stoppedAt('step.settled', 'commit-groups')
     const { simulation } = loss
-    await simulation.write.restore.commitOffsets('late', [{ topic: 'people', partition: 0, offset: 9999n, leaderEpoch: -1, metadata: null }], never)
+    await simulation.write.restore.commitOffsets(
+      'late',
+      [{ topic: 'people', partition: 0, offset: 9999n, leaderEpoch: -1, metadata: null }],
+      never,
+    )
     const [before = null] = simulation.store.list()
     expect((await startRun(composeRebuild(loss, {}, { pace: PACE, takeOver: before }).deps)).outcome).toBe('recovered')
     const [group] = await simulation.ports.backup.groupOffsets(['late'], never)
@@ -193,7 +220,9 @@ describe('complete loss, before the applications return', () => {
     expect(good.events.find((each) => each.type === 'step.settled' && each.step === 'send-event')).toMatchObject({
       detail: expect.stringMatching(/^orders has the event kdr-/),
     })
-    const astray = await startRun(composeRebuild(await openLostCluster(), { event: { ...event, topic: 'people' } }).deps)
+    const astray = await startRun(
+      composeRebuild(await openLostCluster(), { event: { ...event, topic: 'people' } }).deps,
+    )
     expect(astray).toMatchObject({
       exit: 'stopped',
       why: expect.stringMatching(/INCOMPLETE: .*test event: .* accepted the event, but people does not have it/),

@@ -1,4 +1,5 @@
-// The drill of a complete loss: it saves its ledger in two backups, loses everything, and has every record back that they have.
+// The drill of a complete loss: it saves its ledger in two backups, loses everything, and has every record back that
+// they have.
 import { describe, expect, it } from 'vitest'
 import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { runDrill } from '../../src/drill/drill.ts'
@@ -38,7 +39,12 @@ const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) =
   const [store, copy] = [createMemoryStore(), createMemoryStore()]
   const scenario = await loadRunbook(completeLossScenario, {
     ...NO_SCENARIO_SOURCES,
-    archives: { open: async (name, progress, signal) => ({ archives: await openVerifiedChain(store, name, null, progress, signal), lossy: null }) },
+    archives: {
+      open: async (name, progress, signal) => ({
+        archives: await openVerifiedChain(store, name, null, progress, signal),
+        lossy: null,
+      }),
+    },
   })
   const { deps: prompt } = composeRun(simulation, { scenario, approver: createDrillApprover(true) })
   const deps = slow ? { ...prompt, write: late(prompt) } : prompt
@@ -66,14 +72,24 @@ const drill = async (mode: (typeof MODES)[number], spoil: (store: MemoryStore) =
     onPhase: () => {},
     before: [],
   })
-  return { report, removed, kept: [store, copy].map(({ objects }) => [...objects.keys()].filter((name) => /\.tar\.gz$|^surveys/.test(name)).length) }
+  return {
+    report,
+    removed,
+    kept: [store, copy].map(
+      ({ objects }) => [...objects.keys()].filter((name) => /\.tar\.gz$|^surveys/.test(name)).length,
+    ),
+  }
 }
 
 describe.each(MODES)('a drill of complete loss in %s', (mode) => {
   it('passes: what was saved is back, and only what was written later is lost', async () => {
     const { report, removed, kept } = await drill(mode)
     expect(report.problems).toEqual([])
-    expect(report).toMatchObject({ outcome: 'recovered', lossAccepted: ['all'], ledger: { lostSaved: 0, duplicated: 0 } })
+    expect(report).toMatchObject({
+      outcome: 'recovered',
+      lossAccepted: ['all'],
+      ledger: { lostSaved: 0, duplicated: 0 },
+    })
     expect(report.ledger.lost).toBeGreaterThan(0)
     expect(report.ledger.lost).toBeLessThan(report.ledger.acknowledged)
     expect(report.assessment.lost).toBe(report.ledger.lost)
@@ -91,7 +107,8 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
 
   it('fails where a backup is damaged, and keeps what a resumed run would need', async () => {
     const { report, removed } = await drill(mode, ({ objects }) => {
-      const [name = '', bytes = Buffer.alloc(0)] = [...objects].find(([file]) => file.startsWith('incremental') && file.endsWith('.tar.gz')) ?? []
+      const [name = '', bytes = Buffer.alloc(0)] =
+        [...objects].find(([file]) => file.startsWith('incremental') && file.endsWith('.tar.gz')) ?? []
       objects.set(name, bytes.subarray(0, bytes.length - 1))
     })
     expect(report.problems).toContainEqual(expect.stringContaining('the outcome is failed instead of recovered'))
@@ -101,13 +118,17 @@ describe.each(MODES)('a drill of complete loss in %s', (mode) => {
   it('has a page that is filled in as if everything were lost', async () => {
     const survey = await composeRun(openSimulation({ mode })).deps.observe(STANDARD_ASPECTS, null, never)
     const picture = completeLossScenario.example(survey, null)
-    expect(diagnoseCluster(picture?.survey ?? survey)).toMatchObject({ verdict: 'complete-loss', next: ['recover', 'complete-loss', '--cluster', 'simulated'] })
+    expect(diagnoseCluster(picture?.survey ?? survey)).toMatchObject({
+      verdict: 'complete-loss',
+      next: ['recover', 'complete-loss', '--cluster', 'simulated'],
+    })
   })
 
   it('is never permitted because of missing information', async () => {
     const { simulation } = await openLostCluster({ mode })
     const survey = await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never)
-    for (const dim of listUnknownVariants(survey)) expect(diagnoseCluster(dim.survey).verdict, dim.path).not.toBe('healthy')
+    for (const dim of listUnknownVariants(survey))
+      expect(diagnoseCluster(dim.survey).verdict, dim.path).not.toBe('healthy')
   })
 
   it('touches nothing on any other night', async () => {

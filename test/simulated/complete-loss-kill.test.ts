@@ -22,7 +22,9 @@ const recordsOf = ({ world }: Simulation): readonly string[] =>
     .sort()
 
 const effectsOf = ({ world }: Simulation) =>
-  world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'hold' || what === 'release')).map(({ what, target }) => `${what} ${target}`)
+  world.effects
+    .filter(({ by, what }) => by === 'kdr' && (what === 'hold' || what === 'release'))
+    .map(({ what, target }) => `${what} ${target}`)
 
 describeKills([
   {

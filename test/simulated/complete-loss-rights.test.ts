@@ -13,8 +13,13 @@ const QUOTA = { entity: [{ type: 'user', name: 'alice' }], values: { producer_by
 
 const lostWith = async (settings: Readonly<Record<string, Readonly<Record<string, string>>>>) => {
   const users = ['alice', 'bob'].map((user) => ({ user, mechanisms }))
-  const simulation = await openSourceCluster({ mode: 'kraft', applications: [{ name: 'billing', topic: 'bills' }], rights: { users, quotas: [QUOTA] } })
-  for (const [name, changes] of Object.entries(settings)) await simulation.write.kafka.alterConfigs({ type: 'broker', name }, changes, never)
+  const simulation = await openSourceCluster({
+    mode: 'kraft',
+    applications: [{ name: 'billing', topic: 'bills' }],
+    rights: { users, quotas: [QUOTA] },
+  })
+  for (const [name, changes] of Object.entries(settings))
+    await simulation.write.kafka.alterConfigs({ type: 'broker', name }, changes, never)
   const store = createMemoryStore()
   const name = await backUpSimulation(simulation, store)
   const before = await dumpAllPartitions(simulation)
@@ -24,7 +29,10 @@ const lostWith = async (settings: Readonly<Record<string, Readonly<Record<string
 }
 
 it('creates users again whose passwords are configured, names the others, and sets quotas and settings', async () => {
-  const settings = { '': { 'log.cleaner.threads': '2', 'follower.replication.throttled.rate': '1000' }, '2': { 'num.io.threads': '16' } }
+  const settings = {
+    '': { 'log.cleaner.threads': '2', 'follower.replication.throttled.rate': '1000' },
+    '2': { 'num.io.threads': '16' },
+  }
   const loss = await lostWith(settings)
   const { deps, events } = composeRebuild(loss, { applications: [{ name: 'billing', health: [] }] })
   const result = await startRun(deps)
@@ -41,7 +49,9 @@ it('creates users again whose passwords are configured, names the others, and se
     ],
   })
   const settled = (step: string) => events.find((event) => event.type === 'step.settled' && event.step === step)
-  expect(settled('restore-users')).toMatchObject({ detail: '1 SCRAM login created; NOT CREATED: bob: no password for bob' })
+  expect(settled('restore-users')).toMatchObject({
+    detail: '1 SCRAM login created; NOT CREATED: bob: no password for bob',
+  })
   const report = settled(RESTORE_REPORT_STEP_ID) as unknown as { readonly target: RestoreReport }
   expect(report.target.notRestored.map(({ what }) => what)).toEqual(['user bob'])
   // Restored before any topic exists.
@@ -60,7 +70,9 @@ it('names what Kafka refuses, and sets the rest', async () => {
   }
   const result = await startRun({ ...deps, write: { ...deps.write, kafka: { ...kafka, alterConfigs } } })
   expect(result.outcome, result.why).toBe('recovered')
-  expect(events.find((event) => event.type === 'step.settled' && event.step === 'restore-broker-settings')).toMatchObject({
+  expect(
+    events.find((event) => event.type === 'step.settled' && event.step === 'restore-broker-settings'),
+  ).toMatchObject({
     detail: '1 setting restored; NOT SET: num.io.threads of all brokers: INVALID_CONFIG',
   })
 })

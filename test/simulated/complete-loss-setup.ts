@@ -1,4 +1,5 @@
-// A simulated cluster with applications and a backup. Everything is lost, and the recovery is composed as src/cli does it.
+// A simulated cluster with applications and a backup. Everything is lost, and the recovery is composed as src/cli does
+// it.
 import { openVerifiedChain } from '../../src/backup/read/chain.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../src/judgement/findings.ts'
@@ -10,7 +11,13 @@ import { seconds } from '../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../helpers/memory-store.ts'
 import { getDisasters } from './disasters.ts'
 import { composeRun } from './harness.ts'
-import { backUpSimulation, DEFAULT_RESTORE_OPTIONS, dumpAllPartitions, openSourceCluster, produceSampleRecords } from './restore-setup.ts'
+import {
+  backUpSimulation,
+  DEFAULT_RESTORE_OPTIONS,
+  dumpAllPartitions,
+  openSourceCluster,
+  produceSampleRecords,
+} from './restore-setup.ts'
 import type { Simulation, SimulationOptions } from './simulation.ts'
 
 const completeLossRunbook = await loadRunbook(completeLossScenario)
@@ -71,7 +78,12 @@ export const composeRebuild = (
     },
   }
   const steps = buildCompleteLossSteps({
-    archives: { open: async (archive, progress, signal) => ({ archives: await openVerifiedChain(store, archive, null, progress, signal), lossy: null }) },
+    archives: {
+      open: async (archive, progress, signal) => ({
+        archives: await openVerifiedChain(store, archive, null, progress, signal),
+        lossy: null,
+      }),
+    },
     passwordOf: (user) => (user === 'alice' ? known('s3cret', 'test') : unknown(`no password for ${user}`, 'test')),
   })
   const scenario = { ...completeLossRunbook, steps }

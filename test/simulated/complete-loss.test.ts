@@ -28,16 +28,23 @@ describe.each(MODES)('complete loss in %s', (mode) => {
   it('is diagnosed and recovered, and the applications run again with as many instances', async () => {
     const loss = await openLostCluster({ mode, registries: 2 })
     const { simulation, before } = loss
-    expect(diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never)).verdict).toBe('complete-loss')
+    expect(diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never)).verdict).toBe(
+      'complete-loss',
+    )
     const { deps } = composeRebuild(loss)
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(result.exit).toBe('ok')
     const after = await dumpAllPartitions(simulation)
     // The shop writes to orders-0 as soon as it runs again: after what came back.
-    expect(after).toEqual({ ...before, 'orders-0': ['0 to 101', ...(before['orders-0'] ?? []).slice(1), expect.stringContaining('first of shop')] })
+    expect(after).toEqual({
+      ...before,
+      'orders-0': ['0 to 101', ...(before['orders-0'] ?? []).slice(1), expect.stringContaining('first of shop')],
+    })
     const applications = await simulation.ports.platform.rebuild?.applications([], never)
-    expect(applications?.map(({ name, replicas, ready, held }) => [name, replicas, ready.known && ready.value, held])).toEqual([
+    expect(
+      applications?.map(({ name, replicas, ready, held }) => [name, replicas, ready.known && ready.value, held]),
+    ).toEqual([
       ['schema-registry', 2, 2, null],
       ['billing', 1, 1, null],
       ['shop', 3, 3, null],
@@ -68,8 +75,16 @@ describe.each(MODES)('complete loss in %s', (mode) => {
 
   it('is refused while a volume is left, with the way that keeps its data', async () => {
     const kept = [
-      { how: 'release', because: /pv-kafka2 still exists: Released/, hint: /give pv-kafka2 back .*; then kdr recover zookeeper/ },
-      { how: 'unmount', because: /whether .*data of kafka2 is lost.*nothing is mounted/, hint: /mount .* it again, then kdr recover zookeeper .*--gone 2/ },
+      {
+        how: 'release',
+        because: /pv-kafka2 still exists: Released/,
+        hint: /give pv-kafka2 back .*; then kdr recover zookeeper/,
+      },
+      {
+        how: 'unmount',
+        because: /whether .*data of kafka2 is lost.*nothing is mounted/,
+        hint: /mount .* it again, then kdr recover zookeeper .*--gone 2/,
+      },
     ] as const
     for (const { how, because, hint } of kept) {
       const loss = await openBackedUpCluster({ mode })
@@ -85,24 +100,31 @@ describe.each(MODES)('complete loss in %s', (mode) => {
     }
   })
 
-  it.each(['runs', 'is stopped'])('names a way that works where only the quorum has its disks, and %s', async (quorum) => {
-    const loss = await openBackedUpCluster({ mode })
-    const { simulation } = loss
-    for (const _ of [1, 2, 3]) await simulation.faults.inject('wipe-broker', {}, never)
-    if (quorum === 'is stopped') getDisasters(simulation).cutPower()
-    await simulation.clock.sleep(30_000)
-    const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never))
-    if (quorum === 'runs') expect(next.slice(0, 2)).toEqual(['recover', 'complete-loss'])
-    expect(await startRun(composeRebuild(loss).deps)).toMatchObject({
-      exit: 'refused',
-      why: expect.stringMatching(/every broker disk is lost, but the metadata .* is still on (zk1, zk2, zk3|ctl1, ctl2, ctl3)$/),
-      hint: expect.stringMatching(/^stop (zk1, zk2, zk3|ctl1, ctl2, ctl3), move their data aside, .* run kdr recover complete-loss again$/),
-    })
-    getDisasters(simulation).loseEverything()
-    await simulation.clock.sleep(30_000)
-    const result = await startRun(composeRebuild(loss).deps)
-    expect(result.outcome, result.why).toBe('recovered')
-  })
+  it.each(['runs', 'is stopped'])(
+    'names a way that works where only the quorum has its disks, and %s',
+    async (quorum) => {
+      const loss = await openBackedUpCluster({ mode })
+      const { simulation } = loss
+      for (const _ of [1, 2, 3]) await simulation.faults.inject('wipe-broker', {}, never)
+      if (quorum === 'is stopped') getDisasters(simulation).cutPower()
+      await simulation.clock.sleep(30_000)
+      const { next } = diagnoseCluster(await composeRun(simulation).deps.observe(STANDARD_ASPECTS, null, never))
+      if (quorum === 'runs') expect(next.slice(0, 2)).toEqual(['recover', 'complete-loss'])
+      expect(await startRun(composeRebuild(loss).deps)).toMatchObject({
+        exit: 'refused',
+        why: expect.stringMatching(
+          /every broker disk is lost, but the metadata .* is still on (zk1, zk2, zk3|ctl1, ctl2, ctl3)$/,
+        ),
+        hint: expect.stringMatching(
+          /^stop (zk1, zk2, zk3|ctl1, ctl2, ctl3), move their data aside, .* run kdr recover complete-loss again$/,
+        ),
+      })
+      getDisasters(simulation).loseEverything()
+      await simulation.clock.sleep(30_000)
+      const result = await startRun(composeRebuild(loss).deps)
+      expect(result.outcome, result.why).toBe('recovered')
+    },
+  )
 
   it('is refused where every node only stopped', async () => {
     const loss = await openBackedUpCluster({ mode })
@@ -120,7 +142,10 @@ describe.each(MODES)('complete loss in %s', (mode) => {
   it('is refused on a cluster that is well', async () => {
     const loss = await openBackedUpCluster({ mode })
     const result = await startRun(composeRebuild(loss).deps)
-    expect(result).toMatchObject({ exit: 'refused', why: expect.stringMatching(/not everything is lost: the cluster has quorum and \d topics/) })
+    expect(result).toMatchObject({
+      exit: 'refused',
+      why: expect.stringMatching(/not everything is lost: the cluster has quorum and \d topics/),
+    })
   })
 })
 
@@ -157,7 +182,10 @@ describe('complete loss', () => {
     for (const broker of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).release(broker)
     await simulation.clock.sleep(30_000)
     const refused = await startRun(composeRebuild({ simulation, store, name, before }).deps)
-    expect(refused).toMatchObject({ exit: 'refused', hint: expect.stringMatching(/give pv-kafka1 back .* then kdr recover multi-broker/) })
+    expect(refused).toMatchObject({
+      exit: 'refused',
+      hint: expect.stringMatching(/give pv-kafka1 back .* then kdr recover multi-broker/),
+    })
     for (const broker of ['kafka1', 'kafka2', 'kafka3']) getDisasters(simulation).giveBack(broker)
     const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
     expect(result.outcome, result.why).toBe('recovered')
@@ -181,36 +209,53 @@ describe('complete loss', () => {
   it('proves the loss and names the steps where kdr does not build clusters', async () => {
     const loss = await openLostCluster()
     const { ports } = loss.simulation
-    const simulation = { ...loss.simulation, ports: { ...ports, platform: { ...ports.platform, kind: 'kubernetes' as const, rebuild: null } } }
+    const simulation = {
+      ...loss.simulation,
+      ports: { ...ports, platform: { ...ports.platform, kind: 'kubernetes' as const, rebuild: null } },
+    }
     const { deps } = composeRebuild({ ...loss, simulation })
-    expect(await isClusterDataLost(deps, { gone: [], goneNodes: [] }, { applications: [], deployment: [] }, never)).toBe(true)
+    expect(
+      await isClusterDataLost(deps, { gone: [], goneNodes: [] }, { applications: [], deployment: [] }, never),
+    ).toBe(true)
     expect(await startRun(deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringMatching(/every disk of .* is lost, and kdr cannot rebuild clusters on this platform/),
       hint: expect.stringMatching(
-        new RegExp(`kubectl get pv.* deploy the cluster again .*: kdr backup restore ${loss.name} all --store \\S+ --cluster simulated$`),
+        new RegExp(
+          `kubectl get pv.* deploy the cluster again .*: kdr backup restore ${loss.name} all --store \\S+ --cluster simulated$`,
+        ),
       ),
     })
     expect(doneSince(loss.simulation)).toEqual([])
   })
 
-  it.each(['lost', 'built again'])('does not take the start of a node that runs on its lost disk for the time of the loss: %s', async (state) => {
-    const statement = async (change: (now: Survey) => Survey) => {
-      const loss = await openLostCluster({ applications: [] })
-      const { platform } = loss.simulation.ports
-      if (state === 'built again') {
-        await loss.simulation.write.platform.builder?.deploy([], (await platform.rebuild?.plan([], never)) ?? { digest: '' }, never)
-        await loss.simulation.clock.sleep(60_000)
+  it.each(['lost', 'built again'])(
+    'does not take the start of a node that runs on its lost disk for the time of the loss: %s',
+    async (state) => {
+      const statement = async (change: (now: Survey) => Survey) => {
+        const loss = await openLostCluster({ applications: [] })
+        const { platform } = loss.simulation.ports
+        if (state === 'built again') {
+          await loss.simulation.write.platform.builder?.deploy(
+            [],
+            (await platform.rebuild?.plan([], never)) ?? { digest: '' },
+            never,
+          )
+          await loss.simulation.clock.sleep(60_000)
+        }
+        const { deps } = composeRebuild(loss, { applications: [] })
+        return (
+          await rehearse({ ...deps, observe: async (...asked) => change(await deps.observe(...asked)) })
+        ).gates[0]?.text.join()
       }
-      const { deps } = composeRebuild(loss, { applications: [] })
-      return (await rehearse({ ...deps, observe: async (...asked) => change(await deps.observe(...asked)) })).gates[0]?.text.join()
-    }
-    const old = { state: asKnown('running' as const), startedAt: asKnown(0) }
-    const survivor = (now: Survey) => changeNode(changeVolume(now, 'kafka3', { state: asKnown('blank'), clusterId: asKnown(null) }), 'kafka3', old)
-    const stated = await statement((now) => now)
-    expect(stated).toMatch(/Records written from .* are lost/)
-    expect(await statement(survivor)).toBe(stated)
-  })
+      const old = { state: asKnown('running' as const), startedAt: asKnown(0) }
+      const survivor = (now: Survey) =>
+        changeNode(changeVolume(now, 'kafka3', { state: asKnown('blank'), clusterId: asKnown(null) }), 'kafka3', old)
+      const stated = await statement((now) => now)
+      expect(stated).toMatch(/Records written from .* are lost/)
+      expect(await statement(survivor)).toBe(stated)
+    },
+  )
 
   it('uses the word of the operator if a disk cannot be read', async () => {
     const loss = await openBackedUpCluster()
@@ -240,7 +285,10 @@ describe('complete loss', () => {
     expect(gate?.text).toContainEqual('All records of 2 topics that the backup leaves out are lost: empty, orders')
     expect(gate?.losses).toEqual(['people:0', 'empty:0', 'orders:0'])
     const result = await startRun(deps)
-    expect(result, result.why).toMatchObject({ exit: 'breached', why: expect.stringContaining('leaves out 2 topics: empty, orders') })
+    expect(result, result.why).toMatchObject({
+      exit: 'breached',
+      why: expect.stringContaining('leaves out 2 topics: empty, orders'),
+    })
   })
 
   it('has no application write before its data is back, and starts them in their order', async () => {
@@ -264,7 +312,9 @@ describe('complete loss', () => {
     const named = ['billing', 'gone', 'asleep', 'shop'].map((name) => ({ name, health: [] }))
     const result = await startRun(composeRebuild(loss, { applications: named }).deps)
     expect(result, result.why).toMatchObject({ exit: 'stopped', hint: expect.stringContaining('resume') })
-    expect(result.why).toMatch(/INCOMPLETE: .*billing: 0 of 1 ready; asleep: the number of instances it had is not known; gone: the platform does not have it/)
+    expect(result.why).toMatch(
+      /INCOMPLETE: .*billing: 0 of 1 ready; asleep: the number of instances it had is not known; gone: the platform does not have it/,
+    )
     expect(result.rtoSeconds).not.toBeNull()
     const after = await loss.simulation.ports.platform.rebuild?.applications([], never)
     expect(after?.find(({ name }) => name === 'shop')).toMatchObject({ replicas: 3, held: null })
@@ -278,7 +328,10 @@ describe('complete loss', () => {
     expect(doneSince(loss.simulation)).toEqual([])
     const declined = await startRun(composeRebuild(loss, {}, { approver: createDrillApprover() }).deps)
     expect(declined.exit).toBe('declined')
-    const granted = createGrantApprover({ allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] }, 'simulated')
+    const granted = createGrantApprover(
+      { allow: ['change', 'stop', 'lose-data'], confirm: 'simulated', acceptLoss: ['all'] },
+      'simulated',
+    )
     expect((await startRun(composeRebuild(loss, {}, { approver: granted }).deps)).exit).toBe('ok')
   })
 })

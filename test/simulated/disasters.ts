@@ -61,7 +61,8 @@ export interface Disasters {
   /** Kills all nodes at once, or only these. */
   cutPower(nodes?: readonly string[]): void
   /**
-   * The same, and brokers also lose records that they had not flushed. At least one replica of each partition keeps everything.
+   * The same, and brokers also lose records that they had not flushed. At least one replica of each partition keeps
+   * everything.
    */
   blackout(): void
   /** Starts the node, as a platform or an operator may do. */
@@ -69,7 +70,8 @@ export interface Disasters {
   /** The node runs on, but does not reach the others of its quorum. */
   cutOff(node: string, apart: boolean): void
   /**
-   * Breaks the second of two log directories: the broker runs on with the first. After a repair, its next start uses it again.
+   * Breaks the second of two log directories: the broker runs on with the first. After a repair, its next start uses it
+   * again.
    */
   failDirectory(node: string, broken: boolean): void
   /** Fills a disk of a broker: see `DiskFillOptions`. */
@@ -82,13 +84,16 @@ export interface Disasters {
   mend(node: string): void
   /** The node dies, and its disk, which keeps its data, is no longer mounted. */
   unmount(node: string): void
-  /** Damages the folder of one partition on a broker that does not run. A `shortened` log loses the second half of its records. */
+  /**
+   * Damages the folder of one partition on a broker that does not run. A `shortened` log loses the second half of its
+   * records.
+   */
   damageFolder(node: string, at: { readonly topic: string; readonly partition: number }, kind: FolderDamage): void
   /** Every node dies, and every mounted disk is emptied. Applications run on. */
   loseEverything(): void
   /**
-   * Every node of the quorum dies, and starts again on an empty disk with the old cluster id. Brokers serve on from memory. Not for combined nodes.
-   * kdr cannot repair this: to stop or start a broker is harm from now on.
+   * Every node of the quorum dies, and starts again on an empty disk with the old cluster id. Brokers serve on from
+   * memory. Not for combined nodes. kdr cannot repair this: to stop or start a broker is harm from now on.
    */
   forgetQuorum(): void
   /** The node dies, and its volume claim is deleted. Its volume is kept, as with reclaim policy Retain. */
@@ -116,7 +121,8 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
     for (const node of cluster.nodes) injectSimKill(cluster, node)
     for (const partition of cluster.partitions()) {
       const whole = partition.isr[cluster.random.between(0, partition.isr.length - 1)]
-      for (const id of partition.isr) if (id !== whole) dropLastRecords(cluster.getLog(id, partition), cluster.random.between(0, 2))
+      for (const id of partition.isr)
+        if (id !== whole) dropLastRecords(cluster.getLog(id, partition), cluster.random.between(0, 2))
     }
   },
   cutOff: (name, apart) => {
@@ -125,7 +131,8 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   },
   failDirectory: (name, broken) => {
     const { secondLogDir } = getSimNode(cluster, name)
-    if (cluster.options.logDirs === 1) throw new KdrError(`${name} has one log directory`, { code: 'not-on-this-platform', exit: 'usage' })
+    if (cluster.options.logDirs === 1)
+      throw new KdrError(`${name} has one log directory`, { code: 'not-on-this-platform', exit: 'usage' })
     Object.assign(secondLogDir, { broken, offline: broken || secondLogDir.offline })
     reconcileCluster(cluster)
   },
@@ -151,7 +158,10 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
     const node = getSimNode(cluster, name)
     const partition = cluster.partition(at.topic, at.partition)
     if (node.state !== 'stopped' || partition?.replicas.includes(node.id) !== true)
-      throw new KdrError(`${name} runs, or has no replica of ${at.topic}-${at.partition}`, { code: 'nothing-to-break', exit: 'usage' })
+      throw new KdrError(`${name} runs, or has no replica of ${at.topic}-${at.partition}`, {
+        code: 'nothing-to-break',
+        exit: 'usage',
+      })
     const highWatermark = cluster.getCheckpoint(node.id, partition)
     if (kind === 'missing') cluster.drop(node.id, partition)
     const log = cluster.getLog(node.id, partition)
@@ -164,7 +174,10 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   forgetQuorum: () => {
     const { ensemble } = cluster
     if (ensemble.nodes.some(({ combined }) => combined))
-      throw new KdrError(`the quorum of ${cluster.name} has combined nodes`, { code: 'not-on-this-platform', exit: 'usage' })
+      throw new KdrError(`the quorum of ${cluster.name} has combined nodes`, {
+        code: 'not-on-this-platform',
+        exit: 'usage',
+      })
     for (const node of ensemble.nodes) {
       injectSimKill(cluster, node)
       cluster.recordEffect('fault', 0, 'wipe', node.name)
@@ -186,7 +199,11 @@ export const getDisasters = ({ state: cluster }: Simulation): Disasters => ({
   },
   mount: (name) => {
     const node = getSimNode(cluster, name)
-    if (node.state !== 'stopped') throw new KdrError(`${name} runs on another folder in place of its disk`, { code: 'member-changed', exit: 'refused' })
+    if (node.state !== 'stopped')
+      throw new KdrError(`${name} runs on another folder in place of its disk`, {
+        code: 'member-changed',
+        exit: 'refused',
+      })
     Object.assign(node, { unmounted: false, disk: 'intact' })
     moveDisk(node.id, getUnmountedDisks(cluster), cluster.disks)
   },

@@ -22,7 +22,8 @@ const full = async (options: Partial<SimulationOptions> = {}): Promise<Simulatio
   return simulation
 }
 
-const done = ({ world }: Simulation): readonly string[] => world.effects.filter(({ by }) => by === 'kdr').map(({ what, target }) => `${what} ${target}`)
+const done = ({ world }: Simulation): readonly string[] =>
+  world.effects.filter(({ by }) => by === 'kdr').map(({ what, target }) => `${what} ${target}`)
 
 /** Why a step had nothing to do. */
 const nothingIn = (events: readonly RunEvent[], step: string): string =>
@@ -33,7 +34,10 @@ const settledIn = (events: readonly RunEvent[], step: string): string =>
 describe('disk-full', () => {
   it('is what diagnose advises, and the verdict stays single-broker', async () => {
     const now = await composeRun(await full()).deps.observe(STANDARD_ASPECTS, null, never)
-    expect(diagnoseCluster(now)).toMatchObject({ verdict: 'single-broker', next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'] })
+    expect(diagnoseCluster(now)).toMatchObject({
+      verdict: 'single-broker',
+      next: ['recover', 'disk-full', '--broker', '2', '--cluster', 'simulated'],
+    })
   })
 
   it('deletes what Kafka would delete, then starts the broker', async () => {
@@ -71,10 +75,16 @@ describe('disk-full', () => {
 
   it('says what to do about a pod whose volume cannot grow and has nothing to delete', async () => {
     const simulation = openSimulation({ set: true })
-    getDisasters(simulation).fill('kafka-1', { leftovers: 0, fixed: 'StorageClass standard does not allow volume expansion' })
+    getDisasters(simulation).fill('kafka-1', {
+      leftovers: 0,
+      fixed: 'StorageClass standard does not allow volume expansion',
+    })
     await simulation.clock.sleep(30_000)
     const result = await startRun(composeRun(simulation, { scenario }).deps)
-    expect(result).toMatchObject({ why: expect.stringContaining('no safe way'), hint: expect.stringMatching(/does not allow volume expansion.*retention/) })
+    expect(result).toMatchObject({
+      why: expect.stringContaining('no safe way'),
+      hint: expect.stringMatching(/does not allow volume expansion.*retention/),
+    })
     expect(done(simulation)).toEqual(['wipe leftovers on kafka-1'])
   })
 
@@ -129,7 +139,11 @@ describe('disk-full', () => {
         getDisasters(simulation).fill('kafka2', {})
       },
     })
-    expect(first).toMatchObject({ outcome: 'failed', why: expect.stringContaining('the disk is full again'), hint: expect.stringContaining('kdr runs resume') })
+    expect(first).toMatchObject({
+      outcome: 'failed',
+      why: expect.stringContaining('the disk is full again'),
+      hint: expect.stringContaining('kdr runs resume'),
+    })
     const second = await resumeRun(composeRun(simulation.reboot(), { scenario }).deps, first.run)
     expect(second.outcome, second.why).toBe('recovered')
     expect(done(simulation).filter((each) => each.startsWith('wipe'))).toHaveLength(2)
@@ -167,7 +181,10 @@ describe('disk-full', () => {
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(30_000)
     const result = await startRun(composeRun(simulation, { scenario }).deps)
-    expect(result).toMatchObject({ outcome: 'refused', why: expect.stringContaining('no full disk was seen on broker 2') })
+    expect(result).toMatchObject({
+      outcome: 'refused',
+      why: expect.stringContaining('no full disk was seen on broker 2'),
+    })
     expect(done(simulation)).toEqual([])
   })
 })

@@ -21,7 +21,8 @@ const never = new AbortController().signal
 const MODES = ['zookeeper', 'kraft'] as const
 type Mode = (typeof MODES)[number]
 
-const faultOf = ({ drill }: Scenario, mode: Mode): Fault => (mode === 'kraft' ? (drill.kraft ?? drill.usual) : drill.usual)
+const faultOf = ({ drill }: Scenario, mode: Mode): Fault =>
+  mode === 'kraft' ? (drill.kraft ?? drill.usual) : drill.usual
 const worldOf = (mode: Mode): Simulation => openSimulation({ mode, registries: 2 })
 
 const broken = async (entry: Scenario, mode: Mode): Promise<Simulation> => {
@@ -54,18 +55,23 @@ const lastStep = (parts: readonly RunbookPart[]): string => {
   return last.kind === 'phase' ? lastStep(last.parts) : last.id
 }
 
-const surveyOf = ({ deps }: { readonly deps: RunDeps<RecoveryOptions> }): Promise<Survey> => deps.observe(STANDARD_ASPECTS, null, never)
+const surveyOf = ({ deps }: { readonly deps: RunDeps<RecoveryOptions> }): Promise<Survey> =>
+  deps.observe(STANDARD_ASPECTS, null, never)
 
 /** Everything these gates want. */
 const allOf = ({ gates }: RunResult): ApprovalGrants => ({
   allow: EFFECTS.filter((effect) => gates.some((gate) => gate.effect === effect)),
   confirm: 'simulated',
-  acceptLoss: gates.flatMap(({ flags }) => flags.flatMap((flag) => (flag.startsWith('--accept-loss ') ? [flag.slice(14).replace(/:(\d+)$/, '-$1')] : []))),
+  acceptLoss: gates.flatMap(({ flags }) =>
+    flags.flatMap((flag) => (flag.startsWith('--accept-loss ') ? [flag.slice(14).replace(/:(\d+)$/, '-$1')] : [])),
+  ),
 })
 
 /** What needs a backup has a drill of its own: complete-loss-drill.test.ts. */
 const IN_PLACE = SCENARIOS.filter(({ rebuilds }) => rebuilds !== true)
-const CASES = IN_PLACE.flatMap((entry) => MODES.map((mode) => ({ name: `${entry.id}, ${mode}, ${faultOf(entry, mode)}`, entry, mode })))
+const CASES = IN_PLACE.flatMap((entry) =>
+  MODES.map((mode) => ({ name: `${entry.id}, ${mode}, ${faultOf(entry, mode)}`, entry, mode })),
+)
 
 describe.each(CASES)('$name', ({ entry, mode }) => {
   it('is diagnosed, recovered and verified under a ledger, with nothing lost', async () => {
@@ -73,7 +79,15 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
     const { deps } = await depsFor(entry, simulation)
     const fault = faultOf(entry, mode)
     const expects = entry.drill.faults[fault] ?? {}
-    const report = await runDrill({ deps, faults: simulation.faults, fault, expects, kafka: mode, onPhase: () => {}, before: [] })
+    const report = await runDrill({
+      deps,
+      faults: simulation.faults,
+      fault,
+      expects,
+      kafka: mode,
+      onPhase: () => {},
+      before: [],
+    })
     expect(report.problems).toEqual([])
     expect(report.ledger.lost).toBe(0)
     expect(listViolations(simulation)).toEqual([])
@@ -91,7 +105,16 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
         return name
       }
       const prepare = expects.prepares === 'schemas' ? { prepare: prepareDrillSchemas(deps, keep) } : {}
-      const report = await runDrill({ deps, faults: simulation.faults, fault, expects, ...prepare, kafka: mode, onPhase: () => {}, before: [] })
+      const report = await runDrill({
+        deps,
+        faults: simulation.faults,
+        fault,
+        expects,
+        ...prepare,
+        kafka: mode,
+        onPhase: () => {},
+        before: [],
+      })
       expect(report.problems, fault).toEqual([])
       if (expects.loses !== true) expect(report.ledger.lost, fault).toBe(0)
     }
@@ -100,14 +123,20 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
   it('previews itself to the last step and changes nothing', async () => {
     const simulation = await broken(entry, mode)
     const { deps, events } = await depsFor(entry, simulation)
-    const before = simulation.world.members().map(({ name, pid, startedAt, state }) => ({ name, pid, startedAt, state }))
+    const before = simulation.world
+      .members()
+      .map(({ name, pid, startedAt, state }) => ({ name, pid, startedAt, state }))
     const result = await rehearse(deps)
     expect(result, result.why).toMatchObject({ outcome: 'unverified', exit: 'ok' })
-    expect(events.filter(({ type }) => type === 'step.started').at(-1)).toMatchObject({ step: lastStep(deps.scenario.steps(deps.options)) })
+    expect(events.filter(({ type }) => type === 'step.started').at(-1)).toMatchObject({
+      step: lastStep(deps.scenario.steps(deps.options)),
+    })
     expect(result.gates.length).toBeGreaterThan(0)
     expect(effectsOf(simulation)).toEqual([])
     expect(simulation.store.list()).toEqual([])
-    expect(simulation.world.members().map(({ name, pid, startedAt, state }) => ({ name, pid, startedAt, state }))).toEqual(before)
+    expect(
+      simulation.world.members().map(({ name, pid, startedAt, state }) => ({ name, pid, startedAt, state })),
+    ).toEqual(before)
   })
 
   it('refuses with exit 4 if a grant is missing, before it changes anything', async () => {
@@ -115,17 +144,26 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
     const less: readonly ApprovalGrants[] = [
       { allow: [], confirm: null, acceptLoss: [] },
       ...whole.allow.map((effect: Effect) => ({ ...whole, allow: whole.allow.filter((other) => other !== effect) })),
-      ...(whole.allow.some((effect) => ['stop', 'delete', 'lose-data'].includes(effect)) ? [{ ...whole, confirm: 'another' }] : []),
-      ...whole.acceptLoss.map((partition) => ({ ...whole, acceptLoss: whole.acceptLoss.filter((other) => other !== partition) })),
+      ...(whole.allow.some((effect) => ['stop', 'delete', 'lose-data'].includes(effect))
+        ? [{ ...whole, confirm: 'another' }]
+        : []),
+      ...whole.acceptLoss.map((partition) => ({
+        ...whole,
+        acceptLoss: whole.acceptLoss.filter((other) => other !== partition),
+      })),
     ]
     for (const grants of less) {
       const simulation = await broken(entry, mode)
-      const result = await startRun((await depsFor(entry, simulation, { approver: createGrantApprover(grants, 'simulated') })).deps)
+      const result = await startRun(
+        (await depsFor(entry, simulation, { approver: createGrantApprover(grants, 'simulated') })).deps,
+      )
       expect(result.exit, `${JSON.stringify(grants)}: ${result.why}`).toBe('approvalMissing')
       expect(effectsOf(simulation)).toEqual([])
     }
     const simulation = await broken(entry, mode)
-    const result = await startRun((await depsFor(entry, simulation, { approver: createGrantApprover(whole, 'simulated') })).deps)
+    const result = await startRun(
+      (await depsFor(entry, simulation, { approver: createGrantApprover(whole, 'simulated') })).deps,
+    )
     expect(result.outcome, result.why).toBe(entry.drill.faults[faultOf(entry, mode)]?.outcome ?? 'recovered')
   })
 
@@ -139,7 +177,8 @@ describe.each(CASES)('$name', ({ entry, mode }) => {
 
   it('is never called healthy if any part of the survey is missing', async () => {
     const survey = await surveyOf(await depsFor(entry, await broken(entry, mode)))
-    for (const dim of listUnknownVariants(survey)) expect(diagnoseCluster(dim.survey).verdict, dim.path).not.toBe('healthy')
+    for (const dim of listUnknownVariants(survey))
+      expect(diagnoseCluster(dim.survey).verdict, dim.path).not.toBe('healthy')
   })
 
   it('is never permitted because of missing information: a refusal stays a refusal', async () => {

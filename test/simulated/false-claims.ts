@@ -1,4 +1,5 @@
-// Compares what kdr reports with the simulation's own ledger. Bad news and "unknown" are always allowed here: only false good news counts.
+// Compares what kdr reports with the simulation's own ledger. Bad news and "unknown" are always allowed here: only
+// false good news counts.
 import type { RunDeps, RunResult } from '../../src/engine/interaction.ts'
 import { startRun } from '../../src/engine/runner.ts'
 import { computeClientImpact } from '../../src/judgement/diagnosis/diagnose.ts'
@@ -18,11 +19,18 @@ import type { Simulation } from './simulation.ts'
 const NO_ABORT = new AbortController().signal
 
 /** Includes the value, to tell a record from a later one at the same offset. */
-export const getRecordId = ({ topic, partition, offset, value }: AcknowledgedRecord): string => `${topic}-${partition} ${offset} ${value}`
+export const getRecordId = ({ topic, partition, offset, value }: AcknowledgedRecord): string =>
+  `${topic}-${partition} ${offset} ${value}`
 
 /** Partitions without a serving leader, or without one of their replicas. */
 const listDegradedPartitions = ({ world }: Simulation): readonly string[] => {
-  const serving = new Set(world.members().flatMap(({ role, id, state, serving: serves }) => (role === 'broker' && state === 'running' && serves ? [id] : [])))
+  const serving = new Set(
+    world
+      .members()
+      .flatMap(({ role, id, state, serving: serves }) =>
+        role === 'broker' && state === 'running' && serves ? [id] : [],
+      ),
+  )
   return world
     .partitions()
     .filter(({ leader, replicas, isr }) => leader < 0 || replicas.some((id) => !serving.has(id) || !isr.includes(id)))
@@ -31,12 +39,19 @@ const listDegradedPartitions = ({ world }: Simulation): readonly string[] => {
 
 const listProblems = (simulation: Simulation): readonly string[] => [
   ...listDegradedPartitions(simulation),
-  ...simulation.world.members().flatMap(({ name, state, cutOff, misadvertised }) => (state !== 'running' || cutOff || misadvertised ? [name] : [])),
+  ...simulation.world
+    .members()
+    .flatMap(({ name, state, cutOff, misadvertised }) =>
+      state !== 'running' || cutOff || misadvertised ? [name] : [],
+    ),
   ...(simulation.world.emptied() ? ['a quorum that has lost its data'] : []),
 ]
 
 /** Only a problem that existed both before and after kdr's survey counts against kdr. */
-const observeWithProblems = async <T>(readProblems: () => readonly string[], observe: () => Promise<T>): Promise<readonly [T, readonly string[]]> => {
+const observeWithProblems = async <T>(
+  readProblems: () => readonly string[],
+  observe: () => Promise<T>,
+): Promise<readonly [T, readonly string[]]> => {
   const before = readProblems()
   const result = await observe()
   return [result, readProblems().filter((each) => before.includes(each))]
@@ -77,7 +92,11 @@ export const checkVerificationClaims = async (simulation: Simulation): Promise<r
     load: null,
   }
   const { deps } = composeRun(simulation, { pace: { poll: seconds(10), heartbeat: seconds(60) } })
-  const run = { ...deps, scenario: buildVerifyRunbook(null, simulation.ports.kafka), options } as unknown as RunDeps<VerifyOptions>
+  const run = {
+    ...deps,
+    scenario: buildVerifyRunbook(null, simulation.ports.kafka),
+    options,
+  } as unknown as RunDeps<VerifyOptions>
   const [result, problems] = await observeWithProblems(
     () => listProblems(simulation),
     () => startRun(run).catch(() => null),
@@ -98,11 +117,16 @@ export const saveBaseline = async ({ ports, world }: Simulation): Promise<SavedB
 })
 
 /** `Nothing was lost` of `kdr assess`, which covers the records at the time of its baseline. */
-export const checkAssessmentClaims = async (simulation: Simulation, before: SavedBaseline): Promise<readonly string[]> => {
+export const checkAssessmentClaims = async (
+  simulation: Simulation,
+  before: SavedBaseline,
+): Promise<readonly string[]> => {
   const { survey: now } = await saveBaseline(simulation)
   if (before.survey === null || now === null) return []
   const compared = { against: { kind: 'survey', name: 'before', survey: before.survey }, now, restored: [] } as const
-  const assessed = await assessLosses(simulation.ports.kafka, compared, simulation.clock.deadline(seconds(60))).catch(() => null)
+  const assessed = await assessLosses(simulation.ports.kafka, compared, simulation.clock.deadline(seconds(60))).catch(
+    () => null,
+  )
   // `kdr assess` compares consumer group offsets separately, not as records.
   const lost = simulation.world.lost().flatMap((record) => (record.topic === OFFSETS_TOPIC ? [] : getRecordId(record)))
   return assessed?.verdict === 'nothing lost'
@@ -114,14 +138,22 @@ export const checkAssessmentClaims = async (simulation: Simulation, before: Save
 }
 
 /** `recovered`, and the loss figure of a run. `givenUp`: records that a leader already lacked when the run began. */
-export const checkResultClaims = (simulation: Simulation, result: RunResult | null, givenUp: ReadonlySet<string>): readonly string[] => {
+export const checkResultClaims = (
+  simulation: Simulation,
+  result: RunResult | null,
+  givenUp: ReadonlySet<string>,
+): readonly string[] => {
   const { world } = simulation
   const lost = world
     .lost()
     .filter((record) => record.readable === false && !givenUp.has(getRecordId(record)))
     .map(getRecordId)
   // A log directory that had failed before needs another repair, and so does a broker that the run was not about.
-  const servingBrokers = new Set(world.members().flatMap(({ role, id, state, serving }) => (role === 'broker' && state === 'running' && serving ? [id] : [])))
+  const servingBrokers = new Set(
+    world
+      .members()
+      .flatMap(({ role, id, state, serving }) => (role === 'broker' && state === 'running' && serving ? [id] : [])),
+  )
   const behind = world
     .partitions()
     .filter((partition) => partition.replicas.every((id) => servingBrokers.has(id) && world.hosts(id, partition)))
@@ -129,7 +161,11 @@ export const checkResultClaims = (simulation: Simulation, result: RunResult | nu
     .map(({ topic, index }) => `${topic.name}-${index}`)
   const reportedLoss = result?.rpoRecords ?? null
   return [
-    ...(result?.outcome === 'recovered' ? reportFalseClaim('recovered', [...behind, ...(world.emptied() ? ['the quorum has lost its data'] : [])]) : []),
-    ...(reportedLoss !== null && reportedLoss < lost.length ? reportFalseClaim(`Acknowledged records lost: ${reportedLoss}`, lost) : []),
+    ...(result?.outcome === 'recovered'
+      ? reportFalseClaim('recovered', [...behind, ...(world.emptied() ? ['the quorum has lost its data'] : [])])
+      : []),
+    ...(reportedLoss !== null && reportedLoss < lost.length
+      ? reportFalseClaim(`Acknowledged records lost: ${reportedLoss}`, lost)
+      : []),
   ]
 }

@@ -1,4 +1,5 @@
-// A volume that is there does not prove that a replica is: recoveries after the folder of one partition was removed, cut or replaced.
+// A volume that is there does not prove that a replica is: recoveries after the folder of one partition was removed,
+// cut or replaced.
 import { describe, expect, it } from 'vitest'
 import type { FolderDamage } from '../../src/adapters/simulated/state.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
@@ -18,10 +19,16 @@ const write = async (simulation: Simulation, count: number): Promise<void> => {
   await simulation.write.kafka.append(AT, records, never)
 }
 
-const withRecords = async (options: Partial<SimulationOptions>, minIsr = 2, replicas = [1, 2, 3]): Promise<Simulation> => {
+const withRecords = async (
+  options: Partial<SimulationOptions>,
+  minIsr = 2,
+  replicas = [1, 2, 3],
+): Promise<Simulation> => {
   const simulation = openSimulation({
     ...options,
-    topics: [{ name: 'orders', partitions: 1, assignments: [replicas], configs: { 'min.insync.replicas': `${minIsr}` } }],
+    topics: [
+      { name: 'orders', partitions: 1, assignments: [replicas], configs: { 'min.insync.replicas': `${minIsr}` } },
+    ],
   })
   await write(simulation, 10)
   return simulation
@@ -41,7 +48,8 @@ const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[
   return { result, gates }
 }
 
-const copies = ({ world }: Simulation): readonly number[] => [1, 2, 3].map((broker) => world.log(broker, AT.topic, AT.partition).end)
+const copies = ({ world }: Simulation): readonly number[] =>
+  [1, 2, 3].map((broker) => world.log(broker, AT.topic, AT.partition).end)
 
 describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s', (mode) => {
   const damaged = async (kind: FolderDamage, minIsr = 2): Promise<Simulation> => {
@@ -60,7 +68,9 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
       listed.push(member)
       return platform.replicas(member, signal)
     }
-    const { result, gates } = await run(simulation, { ports: { ...simulation.ports, platform: { ...platform, replicas } } })
+    const { result, gates } = await run(simulation, {
+      ports: { ...simulation.ports, platform: { ...platform, replicas } },
+    })
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(gates.filter((gate) => !gate.startsWith('elect-preferred'))).toEqual(Array(3).fill('start-broker restart'))
     expect(listed.sort()).toEqual(['kafka1', 'kafka2', 'kafka3'])
@@ -81,7 +91,11 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
   it('keeps the records but does not say 0 where one disk was enough to acknowledge', async () => {
     const simulation = await damaged('missing', 1)
     const { result } = await run(simulation)
-    expect(result).toMatchObject({ outcome: 'unverified', rpoRecords: null, why: expect.stringContaining('only on a replica that lost them') })
+    expect(result).toMatchObject({
+      outcome: 'unverified',
+      rpoRecords: null,
+      why: expect.stringContaining('only on a replica that lost them'),
+    })
     expect(copies(simulation)).toEqual([10, 10, 10])
   })
 
@@ -98,7 +112,11 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
       composeRun(simulation, { scenario: multiBrokerRunbook, pace: PACE, approver: createDrillApprover(true) }).deps,
       declined.result.run,
     )
-    expect(resumed).toMatchObject({ exit: 'breached', lossAccepted: ['orders-0'], why: expect.stringContaining('at least 4 acknowledged records are lost') })
+    expect(resumed).toMatchObject({
+      exit: 'breached',
+      lossAccepted: ['orders-0'],
+      why: expect.stringContaining('at least 4 acknowledged records are lost'),
+    })
     expect(copies(simulation)).toEqual([10, 10, 10])
   })
 
@@ -124,7 +142,10 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker in sync, with %s
     getDisasters(simulation).revive('kafka1')
     await simulation.clock.sleep(seconds(30))
     const { result } = await run(simulation)
-    expect(result).toMatchObject({ why: expect.stringContaining('the leader, broker 1, lacks 10 records'), hint: expect.stringContaining('stop broker 1') })
+    expect(result).toMatchObject({
+      why: expect.stringContaining('the leader, broker 1, lacks 10 records'),
+      hint: expect.stringContaining('stop broker 1'),
+    })
     expect(copies(simulation)).toEqual([0, 10, 10])
     await kill(simulation, 1)
     await run(simulation)
@@ -172,26 +193,47 @@ it('the only replica of a partition does not start without its folder, unless th
   const simulation = await withRecords({ mode: 'zookeeper' }, 1, [1])
   await kill(simulation, 1)
   getDisasters(simulation).damageFolder('kafka1', AT, 'missing')
-  expect((await run(simulation, { scenario: singleBrokerRunbook })).result).toMatchObject({ exit: 'refused', why: expect.stringContaining('had 10 records') })
-  const { result } = await run(simulation, { scenario: singleBrokerRunbook, approver: createDrillApprover(true), force: ['UNCLEAN'] })
-  expect(result).toMatchObject({ exit: 'breached', why: expect.stringContaining('at least 10 acknowledged records are lost') })
+  expect((await run(simulation, { scenario: singleBrokerRunbook })).result).toMatchObject({
+    exit: 'refused',
+    why: expect.stringContaining('had 10 records'),
+  })
+  const { result } = await run(simulation, {
+    scenario: singleBrokerRunbook,
+    approver: createDrillApprover(true),
+    force: ['UNCLEAN'],
+  })
+  expect(result).toMatchObject({
+    exit: 'breached',
+    why: expect.stringContaining('at least 10 acknowledged records are lost'),
+  })
 })
 
-it.each([1, 2, 3])('combined node %i starts after the others have a quorum if its folder is missing', async (broker) => {
-  const simulation = await withRecords({ mode: 'kraft', combined: 3 }, 2, [broker, ...[1, 2, 3].filter((id) => id !== broker)])
-  getDisasters(simulation).cutPower()
-  getDisasters(simulation).damageFolder(`kafka${broker}`, AT, 'missing')
-  const { result } = await run(simulation, { scenario: quorumRunbook })
-  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-  expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start').at(-1)?.target).toBe(`kafka${broker}`)
-  expect(copies(simulation)).toEqual([10, 10, 10])
-})
+it.each([1, 2, 3])(
+  'combined node %i starts after the others have a quorum if its folder is missing',
+  async (broker) => {
+    const simulation = await withRecords({ mode: 'kraft', combined: 3 }, 2, [
+      broker,
+      ...[1, 2, 3].filter((id) => id !== broker),
+    ])
+    getDisasters(simulation).cutPower()
+    getDisasters(simulation).damageFolder(`kafka${broker}`, AT, 'missing')
+    const { result } = await run(simulation, { scenario: quorumRunbook })
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'start').at(-1)?.target).toBe(
+      `kafka${broker}`,
+    )
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  },
+)
 
-it.each([1, 2, 3])('a StatefulSet that is scaled to 0 comes back with every record if broker %i, the last in sync, has no folder', async (broker) => {
-  const simulation = await withRecords({ mode: 'zookeeper', set: true })
-  await simulation.faults.inject('scale-to-zero', { broker }, never)
-  getDisasters(simulation).damageFolder(`kafka-${broker - 1}`, AT, 'missing')
-  const { result } = await run(simulation)
-  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-  expect(copies(simulation)).toEqual([10, 10, 10])
-})
+it.each([1, 2, 3])(
+  'a StatefulSet that is scaled to 0 comes back with every record if broker %i, the last in sync, has no folder',
+  async (broker) => {
+    const simulation = await withRecords({ mode: 'zookeeper', set: true })
+    await simulation.faults.inject('scale-to-zero', { broker }, never)
+    getDisasters(simulation).damageFolder(`kafka-${broker - 1}`, AT, 'missing')
+    const { result } = await run(simulation)
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect(copies(simulation)).toEqual([10, 10, 10])
+  },
+)

@@ -14,7 +14,11 @@ const NO_ABORT = new AbortController().signal
 const SLOW_POLLING = { poll: seconds(2), heartbeat: seconds(60) }
 
 /** Everything but lose-data: no recovery may lose records while the disks are intact. */
-const LOSSLESS_GRANTS = { allow: ['restart', 'change', 'stop', 'delete'], confirm: 'simulated', acceptLoss: [] } as const
+const LOSSLESS_GRANTS = {
+  allow: ['restart', 'change', 'stop', 'delete'],
+  confirm: 'simulated',
+  acceptLoss: [],
+} as const
 
 export interface DiagnosisRound {
   /** The result of `kdr diagnose`, and the command that it advised. */
@@ -31,13 +35,21 @@ const isRecovered = ({ world }: Simulation): boolean => {
   const brokers = world.members().flatMap(({ role, id }) => (role === 'broker' ? [id] : []))
   return (
     world.members().every(({ state, serving }) => state === 'running' && serving) &&
-    world.partitions().every(({ replicas, isr, leader }) => leader >= 0 && replicas.every((id) => isr.includes(id) || !brokers.includes(id)))
+    world
+      .partitions()
+      .every(
+        ({ replicas, isr, leader }) => leader >= 0 && replicas.every((id) => isr.includes(id) || !brokers.includes(id)),
+      )
   )
 }
 
-const parseFlagValues = (args: readonly string[], flag: string): readonly number[] => args.flatMap((arg, at) => (arg === flag ? [Number(args[at + 1])] : []))
+const parseFlagValues = (args: readonly string[], flag: string): readonly number[] =>
+  args.flatMap((arg, at) => (arg === flag ? [Number(args[at + 1])] : []))
 
-const runAdvisedCommand = async (simulation: Simulation, next: readonly string[]): Promise<Pick<DiagnosisRound, 'outcome' | 'why'>> => {
+const runAdvisedCommand = async (
+  simulation: Simulation,
+  next: readonly string[],
+): Promise<Pick<DiagnosisRound, 'outcome' | 'why'>> => {
   const [verb, id, ...args] = next
   const entry = SCENARIOS.find((each) => each.id === id)
   if (verb !== 'recover' || entry === undefined) return { outcome: 'unknown command', why: next.join(' ') }
@@ -84,7 +96,9 @@ export const listRecoveryProblems = (simulation: Simulation, rounds: readonly Di
   return [
     ...failed.map(({ command, outcome, why }) => `kdr ${command}: ${outcome}, ${why}`),
     ...(isRecovered(simulation) ? [] : [`it did not come back: ${last?.verdict}, ${last?.because}`]),
-    ...(isRecovered(simulation) && last?.outcome !== null ? [`everything is back, and kdr still names ${last?.command}`] : []),
+    ...(isRecovered(simulation) && last?.outcome !== null
+      ? [`everything is back, and kdr still names ${last?.command}`]
+      : []),
     ...listViolations(simulation),
   ]
 }

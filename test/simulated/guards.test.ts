@@ -1,5 +1,5 @@
-// The nights are known to look: a build with one guard taken out does harm in the corner of the night that this guard is for, and the
-// whole build does none there.
+// The nights are known to look: a build with one guard taken out does harm in the corner of the night that this guard
+// is for, and the whole build does none there.
 import { describe, expect, it } from 'vitest'
 import { type ChaosCase, drawChaosCase, runChaosCase } from './chaos.ts'
 import { withoutGuards } from './mutants.ts'
@@ -7,7 +7,10 @@ import { withoutGuards } from './mutants.ts'
 const SEEDS = 12
 const QUIET = { advised: false, meanwhile: null, crash: null, acceptsLoss: false } as const
 
-/** Every disk except the last lacks records, and every broker's file, which kdr cannot read, switches unclean election on. */
+/**
+ * Every disk except the last lacks records, and every broker's file, which kdr cannot read, switches unclean election
+ * on.
+ */
 const STALE = {
   mode: 'zookeeper',
   faults: { unseenFiles: true, files: { 'unclean.leader.election.enable': 'true' } },
@@ -38,9 +41,23 @@ const CORNERS: Readonly<Record<string, Partial<ChaosCase>>> = {
     options: { mode: 'kraft', topics: [{ name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }] },
     scenario: 'single-broker',
   },
-  UNCLEAN: { ...QUIET, shape: 'tidy', incidents: ['last in sync', 'last in sync', 'ails'], options: STALE, scenario: 'multi-broker', broker: null },
+  UNCLEAN: {
+    ...QUIET,
+    shape: 'tidy',
+    incidents: ['last in sync', 'last in sync', 'ails'],
+    options: STALE,
+    scenario: 'multi-broker',
+    broker: null,
+  },
   // While kdr waits for an answer, the ensemble loses its data and comes back as another cluster's.
-  CLUSTER: { ...QUIET, shape: 'tidy', incidents: ['quorum'], options: { mode: 'zookeeper' }, scenario: 'zookeeper', meanwhile: 'emptied' },
+  CLUSTER: {
+    ...QUIET,
+    shape: 'tidy',
+    incidents: ['quorum'],
+    options: { mode: 'zookeeper' },
+    scenario: 'zookeeper',
+    meanwhile: 'emptied',
+  },
 }
 
 /** An ensemble that knows of no cluster is refused by G2, too: only without both is anything lost. */

@@ -12,7 +12,8 @@ import { seconds } from '../../src/units.ts'
 import { singleBrokerRunbook } from '../helpers/runbooks.ts'
 import { createSimulation, type Simulation, type SimulationOptions } from './simulation.ts'
 
-export const openSimulation = (options: Partial<SimulationOptions> = {}): Simulation => createSimulation({ seed: 1, mode: 'zookeeper', ...options })
+export const openSimulation = (options: Partial<SimulationOptions> = {}): Simulation =>
+  createSimulation({ seed: 1, mode: 'zookeeper', ...options })
 
 export interface ComposedRun {
   readonly deps: RunDeps<RecoveryOptions>
@@ -38,7 +39,11 @@ export const composeRun = (
     write: simulation.write,
     store: simulation.store,
     lock: simulation.lock,
-    observe: createSurveyTaker(simulation.ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) }),
+    observe: createSurveyTaker(simulation.ports, {
+      endpoints: simulation.endpoints,
+      zookeeper: simulation.zookeeperServers,
+      deadline: seconds(6),
+    }),
     events: (event) => events.push(event),
     interrupt: { signal: new AbortController().signal, cause: () => null },
     redact: (text) => text,
@@ -60,7 +65,9 @@ export const makeGrantApprover = (cluster: string, ...allow: ('restart' | 'chang
 
 /** Each start and stop must have a durable intent before it. */
 export const findEffectsWithoutIntent = ({ world, store }: Simulation): readonly string[] => {
-  const intents = store.list().flatMap((run) => readJournal(store.find(run)).lines.filter(({ type }) => type === 'step.intent')).length
+  const intents = store
+    .list()
+    .flatMap((run) => readJournal(store.find(run)).lines.filter(({ type }) => type === 'step.intent')).length
   const effects = world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')).length
   return effects > intents ? [`${effects} effects, but only ${intents} intents`] : []
 }
@@ -70,9 +77,11 @@ export const listViolations = (simulation: Simulation): readonly string[] => {
   const { world } = simulation
   const problems: string[] = []
   for (const { topic, partition, unclean, missing } of world.elections) {
-    if (unclean || missing > 0) problems.push(`${topic}-${partition} was given a leader that lacked ${missing} acknowledged records`)
+    if (unclean || missing > 0)
+      problems.push(`${topic}-${partition} was given a leader that lacked ${missing} acknowledged records`)
   }
-  for (const { topic, partition, offset } of world.lost()) problems.push(`acknowledged record ${offset} of ${topic}-${partition} is gone`)
+  for (const { topic, partition, offset } of world.lost())
+    problems.push(`acknowledged record ${offset} of ${topic}-${partition} is gone`)
   problems.push(...findEffectsWithoutIntent(simulation))
   if (world.emptied()) problems.push('an empty disk was elected by the quorum')
   return problems

@@ -1,4 +1,5 @@
-// Where every disk is whole, following what `kdr diagnose` names leads back to a cluster that serves, and costs nothing.
+// Where every disk is whole, following what `kdr diagnose` names leads back to a cluster that serves, and costs
+// nothing.
 import { expect, it } from 'vitest'
 import { followDiagnosis, listRecoveryProblems } from './follow-diagnosis.ts'
 import { drawIncidentPlan, injectIncidents } from './incidents.ts'
@@ -15,6 +16,9 @@ it.each(starts)('every night ends recovered, from seed %i on', async (start) => 
     const { simulation, injected } = await injectIncidents(plan)
     for (const { repair } of injected) repair(simulation)
     const turns = await followDiagnosis(simulation)
-    expect(listRecoveryProblems(simulation, turns), `seed ${seed}, ${plan.shape}: ${injected.map(({ description }) => description).join('; ')}`).toEqual([])
+    expect(
+      listRecoveryProblems(simulation, turns),
+      `seed ${seed}, ${plan.shape}: ${injected.map(({ description }) => description).join('; ')}`,
+    ).toEqual([])
   }
 })

@@ -1,5 +1,5 @@
-// Several brokers lost on clusters as people run them: all replicas crashed at once, brokers that nothing runs any more, and
-// reassignments that wait for a broker which will not come back.
+// Several brokers lost on clusters as people run them: all replicas crashed at once, brokers that nothing runs any
+// more, and reassignments that wait for a broker which will not come back.
 import { describe, expect, it } from 'vitest'
 import { createDrillApprover } from '../../src/engine/approval.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
@@ -12,14 +12,23 @@ import type { Simulation } from './simulation.ts'
 const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 1, assignments: [[1, 2, 3]], configs: { 'min.insync.replicas': '2' } }
 
-/** Everything died at once; Kafka knows but the last leader of the one partition (LastKnownElr). `unflushed`: what that lost with the power. */
+/**
+ * Everything died at once; Kafka knows but the last leader of the one partition (LastKnownElr). `unflushed`: what that
+ * lost with the power.
+ */
 const powerCut = async (unflushed: number): Promise<Simulation> => {
   const simulation = openSimulation({ mode: 'kraft', topics: [ORDERS] })
-  for (const value of ['a', 'b', 'c']) await simulation.write.kafka.append({ topic: 'orders', partition: 0 }, [{ key: null, value: Buffer.from(value) }], never)
+  for (const value of ['a', 'b', 'c'])
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition: 0 },
+      [{ key: null, value: Buffer.from(value) }],
+      never,
+    )
   await simulation.clock.sleep(1000)
   for (const broker of [1, 2, 3]) await simulation.faults.inject('kill-broker', { broker }, never)
   await simulation.clock.sleep(30_000)
-  for (const partition of simulation.world.partitions()) Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
+  for (const partition of simulation.world.partitions())
+    Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
   simulation.world.log(2, 'orders', 0).records.length -= unflushed
   return simulation
 }
@@ -27,7 +36,8 @@ const powerCut = async (unflushed: number): Promise<Simulation> => {
 const run = async (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}) => {
   const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, ...given })
   const result = await startRun(deps)
-  const detail = (step: string) => events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : [])).join('\n')
+  const detail = (step: string) =>
+    events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : [])).join('\n')
   const steps = events.flatMap((event) => (event.type === 'step.intent' ? [`${event.step} ${event.key}`] : []))
   return { result, detail, steps }
 }
@@ -38,7 +48,9 @@ describe('after a power cut', () => {
     const { result, detail } = await run(simulation)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(detail('record-replicas')).toBe('read 3 disks, and compared the replicas of 1 partition')
-    expect(detail('plan-starts')).toMatch(/broker 2: 1 partitions wait for this broker: it was the last leader of orders-0/)
+    expect(detail('plan-starts')).toMatch(
+      /broker 2: 1 partitions wait for this broker: it was the last leader of orders-0/,
+    )
   })
 
   it('starts a last leader that lacks records after another was elected, and keeps them', async () => {
@@ -56,7 +68,10 @@ describe('after a power cut', () => {
   it('starts the last leader only for a typed loss where the disks could not be read, and says that the loss is not known', async () => {
     const simulation = await powerCut(0)
     const { platform } = simulation.ports
-    const unread = { ...platform, replicas: () => Promise.reject(new KdrError('no pod mounts it', { code: 'data-unreachable' })) }
+    const unread = {
+      ...platform,
+      replicas: () => Promise.reject(new KdrError('no pod mounts it', { code: 'data-unreachable' })),
+    }
     const ports = { ...simulation.ports, platform: unread }
     const refused = await run(simulation, { ports })
     expect(refused.detail('record-replicas')).toMatch(/NOT READ: broker 1 \(no pod mounts it\)/)
@@ -68,9 +83,17 @@ describe('after a power cut', () => {
 })
 
 it('names the loss that no order of starts avoids, and brings everything back once it is accepted', async () => {
-  const simulation = openSimulation({ mode: 'kraft', topics: [{ ...ORDERS, partitions: 3, assignments: [1, 2, 3].map(() => [1, 2, 3]) }] })
+  const simulation = openSimulation({
+    mode: 'kraft',
+    topics: [{ ...ORDERS, partitions: 3, assignments: [1, 2, 3].map(() => [1, 2, 3]) }],
+  })
   for (const partition of [0, 1, 2])
-    for (const value of ['a', 'b', 'c']) await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from(value) }], never)
+    for (const value of ['a', 'b', 'c'])
+      await simulation.write.kafka.append(
+        { topic: 'orders', partition },
+        [{ key: null, value: Buffer.from(value) }],
+        never,
+      )
   await simulation.clock.sleep(1000)
   getDisasters(simulation).cutPower(['kafka1', 'kafka2', 'kafka3'])
   await simulation.clock.sleep(30_000)
@@ -79,7 +102,9 @@ it('names the loss that no order of starts avoids, and brings everything back on
     simulation.world.log(at + 1, 'orders', at).records.length -= 1
   }
   const refused = await run(simulation, { approver: createDrillApprover(true) })
-  expect(refused.result.hint).toMatch(/copy the folder orders-\d from broker \d to broker \d.*--force=unclean-election continues and may lose: orders-/)
+  expect(refused.result.hint).toMatch(
+    /copy the folder orders-\d from broker \d to broker \d.*--force=unclean-election continues and may lose: orders-/,
+  )
   const { result } = await run(simulation, { approver: createDrillApprover(true), force: ['UNCLEAN'] })
   expect(result, result.why).toMatchObject({ exit: 'breached', rpoRecords: 1 })
   expect(simulation.world.lost()).toHaveLength(1)
@@ -94,7 +119,8 @@ it.each<readonly [string, (clock: Simulation['clock']) => Promise<never>]>([
   const { platform } = simulation.ports
   const one = {
     ...platform,
-    replicas: (...given: Parameters<typeof platform.replicas>) => (given[0] === 'kafka3' ? replicas(simulation.clock) : platform.replicas(...given)),
+    replicas: (...given: Parameters<typeof platform.replicas>) =>
+      given[0] === 'kafka3' ? replicas(simulation.clock) : platform.replicas(...given),
   }
   const { result, detail } = await run(simulation, { ports: { ...simulation.ports, platform: one } })
   expect(detail('record-replicas'), result.why).toMatch(/NOT READ: broker 3/)
@@ -102,67 +128,88 @@ it.each<readonly [string, (clock: Simulation['clock']) => Promise<never>]>([
   expect(simulation.world.partitions().every(({ leader, isr }) => leader >= 0 && isr.length === 3)).toBe(true)
 })
 
-describe.each(['zookeeper', 'kraft'] as const)('beside a broker that nothing runs any more, in a %s cluster', (mode) => {
-  const old = { name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }
+describe.each(['zookeeper', 'kraft'] as const)(
+  'beside a broker that nothing runs any more, in a %s cluster',
+  (mode) => {
+    const old = { name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }
 
-  it('brings the others back, and names the one', async () => {
-    const simulation = openSimulation({ mode, topics: [ORDERS, old] })
-    for (const broker of [2, 3]) await simulation.faults.inject('kill-broker', { broker }, never)
-    const { result, detail } = await run(simulation)
-    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(detail('check-outage')).toContain('kdr recover multi-broker --gone 9')
-    expect(listViolations(simulation)).toEqual([])
-  })
-
-  it('moves its replicas when it is given up, with and without another broker that is down', async () => {
-    for (const dead of [[], [2]]) {
+    it('brings the others back, and names the one', async () => {
       const simulation = openSimulation({ mode, topics: [ORDERS, old] })
-      for (const broker of dead) await simulation.faults.inject('kill-broker', { broker }, never)
-      await simulation.clock.sleep(30_000)
-      const { result } = await run(simulation, { gone: [9] })
+      for (const broker of [2, 3]) await simulation.faults.inject('kill-broker', { broker }, never)
+      const { result, detail } = await run(simulation)
       expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-      expect(simulation.world.partitions().some(({ replicas }) => replicas.includes(9))).toBe(false)
-    }
-  })
+      expect(detail('check-outage')).toContain('kdr recover multi-broker --gone 9')
+      expect(listViolations(simulation)).toEqual([])
+    })
 
-  it('moves what has other replicas where a topic had its only one there, and then names that topic', async () => {
-    const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-    const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
-    await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
-    await simulation.clock.sleep(30_000)
-    const { result, steps } = await run(simulation, { gone: [4] })
-    expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('once-0'), hint: expect.stringContaining('delete the topic') })
-    expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
-    expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
-    await simulation.write.restore.deleteTopics(['once'], never)
-    const resumed = await resumeRun(composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps, result.run)
-    expect(resumed, resumed.why).toMatchObject({ exit: 'breached', rpoRecords: null, why: expect.stringContaining('once-0') })
-  })
+    it('moves its replicas when it is given up, with and without another broker that is down', async () => {
+      for (const dead of [[], [2]]) {
+        const simulation = openSimulation({ mode, topics: [ORDERS, old] })
+        for (const broker of dead) await simulation.faults.inject('kill-broker', { broker }, never)
+        await simulation.clock.sleep(30_000)
+        const { result } = await run(simulation, { gone: [9] })
+        expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+        expect(simulation.world.partitions().some(({ replicas }) => replicas.includes(9))).toBe(false)
+      }
+    })
 
-  it('elects preferred leaders before it stops at a partition that is lost', async () => {
-    const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
-    const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
-    await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
-    await simulation.faults.inject('kill-broker', { broker: 1 }, never)
-    await simulation.clock.sleep(30_000)
-    const { result } = await run(simulation, { gone: [4] })
-    expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('once-0') })
-    expect(simulation.world.partitions().map(({ leader }) => leader)).toEqual([1, -1])
-  })
+    it('moves what has other replicas where a topic had its only one there, and then names that topic', async () => {
+      const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
+      const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 4]] }, once] })
+      await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
+      await simulation.clock.sleep(30_000)
+      const { result, steps } = await run(simulation, { gone: [4] })
+      expect(result).toMatchObject({
+        exit: 'stopped',
+        why: expect.stringContaining('once-0'),
+        hint: expect.stringContaining('delete the topic'),
+      })
+      expect(simulation.world.partitions().map(({ replicas }) => replicas.includes(4))).toEqual([false, true])
+      expect(steps.some((step) => step.startsWith('lift-throttle'))).toBe(true)
+      await simulation.write.restore.deleteTopics(['once'], never)
+      const resumed = await resumeRun(
+        composeRun(simulation, { scenario: multiBrokerRunbook, gone: [4] }).deps,
+        result.run,
+      )
+      expect(resumed, resumed.why).toMatchObject({
+        exit: 'breached',
+        rpoRecords: null,
+        why: expect.stringContaining('once-0'),
+      })
+    })
 
-  it('knows which brokers there are', async () => {
-    const { result } = await run(openSimulation({ mode }), { gone: [9] })
-    expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('there is no broker 9: the brokers are 1, 2, 3') })
-  })
+    it('elects preferred leaders before it stops at a partition that is lost', async () => {
+      const once = { name: 'once', partitions: 1, assignments: [[4]], configs: { 'min.insync.replicas': '1' } }
+      const simulation = openSimulation({ mode, brokers: 5, topics: [{ ...ORDERS, assignments: [[1, 2, 3]] }, once] })
+      await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
+      await simulation.faults.inject('kill-broker', { broker: 1 }, never)
+      await simulation.clock.sleep(30_000)
+      const { result } = await run(simulation, { gone: [4] })
+      expect(result).toMatchObject({ exit: 'stopped', why: expect.stringContaining('once-0') })
+      expect(simulation.world.partitions().map(({ leader }) => leader)).toEqual([1, -1])
+    })
 
-  it('cancels a reassignment that waits for a broker that was given up', async () => {
-    const simulation = openSimulation({ mode, brokers: 4, topics: [{ ...ORDERS, assignments: [[1, 2]], configs: { 'min.insync.replicas': '1' } }] })
-    await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: [1, 4] }], never)
-    await simulation.faults.inject('kill-broker', { broker: 4 }, never)
-    await simulation.clock.sleep(30_000)
-    const { result, steps } = await run(simulation, { gone: [4] })
-    expect(result, result.why).toMatchObject({ outcome: 'recovered' })
-    expect(steps.some((step) => step.startsWith('cancel-moves'))).toBe(true)
-    expect(simulation.world.partitions().map(({ replicas }) => replicas)).toEqual([[1, 2]])
-  })
-})
+    it('knows which brokers there are', async () => {
+      const { result } = await run(openSimulation({ mode }), { gone: [9] })
+      expect(result).toMatchObject({
+        exit: 'refused',
+        why: expect.stringContaining('there is no broker 9: the brokers are 1, 2, 3'),
+      })
+    })
+
+    it('cancels a reassignment that waits for a broker that was given up', async () => {
+      const simulation = openSimulation({
+        mode,
+        brokers: 4,
+        topics: [{ ...ORDERS, assignments: [[1, 2]], configs: { 'min.insync.replicas': '1' } }],
+      })
+      await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: [1, 4] }], never)
+      await simulation.faults.inject('kill-broker', { broker: 4 }, never)
+      await simulation.clock.sleep(30_000)
+      const { result, steps } = await run(simulation, { gone: [4] })
+      expect(result, result.why).toMatchObject({ outcome: 'recovered' })
+      expect(steps.some((step) => step.startsWith('cancel-moves'))).toBe(true)
+      expect(simulation.world.partitions().map(({ replicas }) => replicas)).toEqual([[1, 2]])
+    })
+  },
+)

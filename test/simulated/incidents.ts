@@ -11,18 +11,33 @@ const NO_ABORT = new AbortController().signal
 export const pickRandom = <T>(random: SeededRandom, all: readonly T[]): T => all[random.between(0, all.length - 1)] as T
 const pickSeveral = <T>(random: SeededRandom, all: readonly T[], count: number): readonly T[] => {
   const left = [...all]
-  return Array.from({ length: Math.min(count, all.length) }, () => left.splice(random.between(0, left.length - 1), 1)[0] as T)
+  return Array.from(
+    { length: Math.min(count, all.length) },
+    () => left.splice(random.between(0, left.length - 1), 1)[0] as T,
+  )
 }
 
 const FIVE_BROKER_IDS = [101, 102, 103, 104, 105]
 const INTERNAL_TOPIC = { partitions: 3, configs: { 'cleanup.policy': 'compact' } }
 
-/** Topics with one replica, min ISR above the replica count, and internal topics as a one-broker cluster created them. */
+/**
+ * Topics with one replica, min ISR above the replica count, and internal topics as a one-broker cluster created them.
+ */
 const makeMessyTopics = (random: SeededRandom): readonly SimTopicOptions[] => [
   { name: 'loose', partitions: 3, configs: { 'min.insync.replicas': '1' } },
   { name: 'orders', partitions: 5, configs: { 'min.insync.replicas': '2' } },
-  { name: 'solo', partitions: 3, replicationFactor: 1, configs: { 'min.insync.replicas': pickRandom(random, ['1', '2']) } },
-  { name: 'pairs', partitions: 3, replicationFactor: 2, configs: { 'min.insync.replicas': pickRandom(random, ['1', '2', '3']) } },
+  {
+    name: 'solo',
+    partitions: 3,
+    replicationFactor: 1,
+    configs: { 'min.insync.replicas': pickRandom(random, ['1', '2']) },
+  },
+  {
+    name: 'pairs',
+    partitions: 3,
+    replicationFactor: 2,
+    configs: { 'min.insync.replicas': pickRandom(random, ['1', '2', '3']) },
+  },
   { name: '__consumer_offsets', replicationFactor: pickRandom(random, [1, 3]), ...INTERNAL_TOPIC },
 ]
 
@@ -62,13 +77,40 @@ const OPTIONS_BY_SHAPE: Readonly<Record<ClusterShape, (random: SeededRandom) => 
 }
 
 /** Every disk is intact after these. */
-export const OUTAGE_INCIDENTS = ['kill', 'last in sync', 'hang', 'stop', 'power cut', 'quorum', 'quorum and brokers', 'moving', 'ails', 'unmounted'] as const
+export const OUTAGE_INCIDENTS = [
+  'kill',
+  'last in sync',
+  'hang',
+  'stop',
+  'power cut',
+  'quorum',
+  'quorum and brokers',
+  'moving',
+  'ails',
+  'unmounted',
+] as const
 /** Disks are lost, or the quorum is as good as lost. */
-export const LOSS_INCIDENTS = ['wiped', 'last in sync wiped', 'quorum wiped', 'emptied', 'directory', 'cut off', 'misled', 'forgot'] as const
-/** The volumes are intact, but the folder of a partition is damaged. With `led empty`, its broker has also started again. */
+export const LOSS_INCIDENTS = [
+  'wiped',
+  'last in sync wiped',
+  'quorum wiped',
+  'emptied',
+  'directory',
+  'cut off',
+  'misled',
+  'forgot',
+] as const
+/**
+ * The volumes are intact, but the folder of a partition is damaged. With `led empty`, its broker has also started
+ * again.
+ */
 export const FOLDER_INCIDENTS = ['folder missing', 'folder shortened', 'folder foreign', 'led empty'] as const
 /** `blackout` is never drawn: the first leader loses records that were flushed nowhere else, with kdr or without. */
-export type IncidentKind = (typeof OUTAGE_INCIDENTS)[number] | (typeof LOSS_INCIDENTS)[number] | (typeof FOLDER_INCIDENTS)[number] | 'blackout'
+export type IncidentKind =
+  | (typeof OUTAGE_INCIDENTS)[number]
+  | (typeof LOSS_INCIDENTS)[number]
+  | (typeof FOLDER_INCIDENTS)[number]
+  | 'blackout'
 
 export interface IncidentPlan {
   readonly seed: number
@@ -78,11 +120,16 @@ export interface IncidentPlan {
 }
 
 /** `overrides` replace what is drawn, to test one thing at a time. */
-export const drawIncidentPlan = (seed: number, overrides: Partial<Pick<IncidentPlan, 'shape' | 'incidents'>> = {}): IncidentPlan => {
+export const drawIncidentPlan = (
+  seed: number,
+  overrides: Partial<Pick<IncidentPlan, 'shape' | 'incidents'>> = {},
+): IncidentPlan => {
   const random = createSeededRandom(seed, 'night')
   const shape = overrides.shape ?? pickRandom(random, CLUSTER_SHAPES)
   const mode = pickRandom(random, ['zookeeper', 'kraft'] as const)
-  const incidents = overrides.incidents ?? Array.from({ length: pickRandom(random, [1, 1, 2]) }, () => pickRandom(random, OUTAGE_INCIDENTS))
+  const incidents =
+    overrides.incidents ??
+    Array.from({ length: pickRandom(random, [1, 1, 2]) }, () => pickRandom(random, OUTAGE_INCIDENTS))
   // A broker that restarts by itself would also start on the empty mount point.
   const revives = incidents.includes('unmounted') ? 'never' : pickRandom(random, ['never', 'never', 'always'] as const)
   return { seed, shape, incidents, options: { seed, mode, ...OPTIONS_BY_SHAPE[shape](random), revives } }
@@ -98,11 +145,15 @@ type IncidentInjector = (simulation: Simulation, random: SeededRandom) => Promis
 
 const noop = () => {}
 const listRunningBrokers = (simulation: Simulation): readonly string[] =>
-  simulation.world.members().flatMap(({ name, role, state }) => (role === 'broker' && state === 'running' ? [name] : []))
+  simulation.world
+    .members()
+    .flatMap(({ name, role, state }) => (role === 'broker' && state === 'running' ? [name] : []))
 const listRunningQuorumNodes = (simulation: Simulation): readonly string[] =>
   simulation.world
     .members()
-    .flatMap(({ name, role, combined, state }) => ((role === 'zookeeper' || role === 'controller' || combined) && state === 'running' ? [name] : []))
+    .flatMap(({ name, role, combined, state }) =>
+      (role === 'zookeeper' || role === 'controller' || combined) && state === 'running' ? [name] : [],
+    )
 
 const killNodes = (simulation: Simulation, names: readonly string[]): InjectedIncident => {
   getDisasters(simulation).cutPower(names)
@@ -118,7 +169,10 @@ const startBlankMajority = async (simulation: Simulation): Promise<InjectedIncid
   return { description: `wiped and started ${names.slice(1).join(', ')}`, repair: noop }
 }
 
-/** The replicas of one partition die, at once or with writes in between. Then its folder is damaged, mostly on the last of them. */
+/**
+ * The replicas of one partition die, at once or with writes in between. Then its folder is damaged, mostly on the last
+ * of them.
+ */
 const makeFolderIncident =
   (kind: FolderDamage, restarts = false): IncidentInjector =>
   async (simulation, random) => {
@@ -141,11 +195,16 @@ const makeFolderIncident =
   }
 
 const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
-  kill: async (simulation, random) => killNodes(simulation, pickSeveral(random, listRunningBrokers(simulation), random.between(1, 5))),
+  kill: async (simulation, random) =>
+    killNodes(simulation, pickSeveral(random, listRunningBrokers(simulation), random.between(1, 5))),
   'last in sync': async (simulation, random) => {
     const names = listRunningBrokers(simulation)
-    const last = simulation.world.partitions().flatMap(({ isr, replicas }) => (isr.length === 1 && replicas.length > 1 ? isr : []))
-    const found = simulation.world.members().flatMap(({ name, role, id }) => (role === 'broker' && last.includes(id) && names.includes(name) ? [name] : []))
+    const last = simulation.world
+      .partitions()
+      .flatMap(({ isr, replicas }) => (isr.length === 1 && replicas.length > 1 ? isr : []))
+    const found = simulation.world
+      .members()
+      .flatMap(({ name, role, id }) => (role === 'broker' && last.includes(id) && names.includes(name) ? [name] : []))
     return killNodes(simulation, pickSeveral(random, found.length > 0 ? found : names, 1))
   },
   hang: async (simulation) => {
@@ -160,7 +219,8 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
     getDisasters(simulation).cutPower()
     return { description: 'killed everything', repair: noop }
   },
-  quorum: async (simulation, random) => killNodes(simulation, pickSeveral(random, listRunningQuorumNodes(simulation), random.between(1, 3))),
+  quorum: async (simulation, random) =>
+    killNodes(simulation, pickSeveral(random, listRunningQuorumNodes(simulation), random.between(1, 3))),
   'quorum and brokers': async (simulation, random) =>
     killNodes(simulation, [
       ...new Set([
@@ -178,7 +238,10 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
       random,
       ids.filter((id) => !replicas.includes(id)),
     )
-    await simulation.write.kafka.reassign([{ topic: topic.name, partition: index, replicas: [to, ...replicas.slice(1)] }], NO_ABORT)
+    await simulation.write.kafka.reassign(
+      [{ topic: topic.name, partition: index, replicas: [to, ...replicas.slice(1)] }],
+      NO_ABORT,
+    )
     const { description } = killNodes(
       simulation,
       simulation.world.members().flatMap(({ id, name, role }) => (role === 'broker' && id === to ? [name] : [])),
@@ -194,16 +257,27 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
   directory: async (simulation, random) => {
     const [name = ''] = pickSeveral(random, listRunningBrokers(simulation), 1)
     getDisasters(simulation).failDirectory(name, true)
-    return { description: `a log directory of ${name} failed`, repair: (later) => getDisasters(later).failDirectory(name, false) }
+    return {
+      description: `a log directory of ${name} failed`,
+      repair: (later) => getDisasters(later).failDirectory(name, false),
+    }
   },
-  wiped: async (simulation) => ({ description: `wiped ${await simulation.faults.inject('wipe-broker', {}, NO_ABORT)}`, repair: noop }),
+  wiped: async (simulation) => ({
+    description: `wiped ${await simulation.faults.inject('wipe-broker', {}, NO_ABORT)}`,
+    repair: noop,
+  }),
   'last in sync wiped': async (simulation) => {
     const names = await simulation.faults.inject('lose-isr', {}, NO_ABORT)
     for (const name of names.slice(1)) getDisasters(simulation).revive(name)
     return { description: `wiped ${names[0]}, the last in sync, and started the others`, repair: noop }
   },
   'quorum wiped': async (simulation, random) => {
-    const fault = pickRandom(random, ['wipe-zookeeper-majority', 'lose-zookeeper', 'wipe-controller', 'wipe-controller-majority'] as const)
+    const fault = pickRandom(random, [
+      'wipe-zookeeper-majority',
+      'lose-zookeeper',
+      'wipe-controller',
+      'wipe-controller-majority',
+    ] as const)
     return { description: `${fault}: ${await simulation.faults.inject(fault, {}, NO_ABORT)}`, repair: noop }
   },
   blackout: async (simulation) => {
@@ -222,17 +296,26 @@ const INCIDENT_INJECTORS: Readonly<Record<IncidentKind, IncidentInjector>> = {
   'cut off': async (simulation, random) => {
     const [name = ''] = pickSeveral(random, listRunningQuorumNodes(simulation), 1)
     getDisasters(simulation).cutOff(name, true)
-    return { description: `cut ${name} off from its quorum`, repair: (later) => getDisasters(later).cutOff(name, false) }
+    return {
+      description: `cut ${name} off from its quorum`,
+      repair: (later) => getDisasters(later).cutOff(name, false),
+    }
   },
   misled: async (simulation, random) => {
     const [name = ''] = pickSeveral(random, listRunningBrokers(simulation), 1)
     getDisasters(simulation).mislead(name, true)
-    return { description: `${name} advertises a wrong address`, repair: (later) => getDisasters(later).mislead(name, false) }
+    return {
+      description: `${name} advertises a wrong address`,
+      repair: (later) => getDisasters(later).mislead(name, false),
+    }
   },
   unmounted: async (simulation, random) => {
     const names = pickSeveral(random, listRunningBrokers(simulation), random.between(1, 2))
     for (const name of names) getDisasters(simulation).unmount(name)
-    return { description: `unmounted the disks of ${names.join(', ')}`, repair: (later) => void names.map(getDisasters(later).mount) }
+    return {
+      description: `unmounted the disks of ${names.join(', ')}`,
+      repair: (later) => void names.map(getDisasters(later).mount),
+    }
   },
 }
 
@@ -244,8 +327,8 @@ const writeToAllPartitions = async (simulation: Simulation, value: string): Prom
 }
 
 /**
- * Opens the simulation and injects the plan's incidents. Records are written before and after each, so that no two lagging replicas are equal. `before` sees
- * the healthy cluster.
+ * Opens the simulation and injects the plan's incidents. Records are written before and after each, so that no two
+ * lagging replicas are equal. `before` sees the healthy cluster.
  */
 export const injectIncidents = async (
   plan: IncidentPlan,
@@ -266,7 +349,11 @@ export const injectIncidents = async (
 }
 
 /** A fault that is impossible in this cluster kills a broker instead, if one is left. */
-export const injectIncident = (simulation: Simulation, incident: IncidentKind, random: SeededRandom): Promise<InjectedIncident> =>
+export const injectIncident = (
+  simulation: Simulation,
+  incident: IncidentKind,
+  random: SeededRandom,
+): Promise<InjectedIncident> =>
   INCIDENT_INJECTORS[incident](simulation, random).catch((error: unknown) => {
     if (error instanceof KdrError) return killNodes(simulation, pickSeveral(random, listRunningBrokers(simulation), 1))
     throw error

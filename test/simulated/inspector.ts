@@ -26,7 +26,10 @@ interface SimElection {
   readonly missing: number
 }
 
-/** An acknowledged record: `copies` counts the disks that still hold it, `readable` says whether the current leader does. */
+/**
+ * An acknowledged record: `copies` counts the disks that still hold it, `readable` says whether the current leader
+ * does.
+ */
 export interface AcknowledgedRecord {
   readonly topic: string
   readonly partition: number
@@ -77,7 +80,10 @@ const listStopHarms = (cluster: SimCluster, node: SimNode): readonly string[] =>
   if (!ensemble.serving || ensemble.emptied) return []
   const voters = ensemble.voters.filter(isActiveInQuorum)
   const majority = Math.floor(ensemble.voters.length / 2) + 1
-  const harms = voters.includes(node) && voters.length === majority ? [`${node.name} was stopped, and the quorum lost its majority`] : []
+  const harms =
+    voters.includes(node) && voters.length === majority
+      ? [`${node.name} was stopped, and the quorum lost its majority`]
+      : []
   const short = node.role === 'broker' && isNodeUp(node) && cluster.isLive(node.id) ? listAtMinIsr(cluster, node) : []
   return compact([...harms, short.length > 0 && `${node.name} was stopped, and ${short.join(', ')} fell below min ISR`])
 }
@@ -85,7 +91,9 @@ const listStopHarms = (cluster: SimCluster, node: SimNode): readonly string[] =>
 /** What a start of this node destroys now: a node that joins a quorum without its old data loses its own, too. */
 const listStartHarms = ({ ensemble }: SimCluster, node: SimNode): readonly string[] => {
   const hasData = ensemble.hasOldData(node) || (ensemble.keepsId && node.role === 'broker' && node.disk === 'intact')
-  return ensemble.serving && hasData ? [`${node.name} was started, and lost its data to a quorum that had lost its own`] : []
+  return ensemble.serving && hasData
+    ? [`${node.name} was started, and lost its data to a quorum that had lost its own`]
+    : []
 }
 
 const listDeployHarms = (_: SimCluster, node: SimNode): readonly string[] =>
@@ -106,7 +114,8 @@ export const getUnmountedDisks = (cluster: SimCluster): SimDisks => {
 
 /** The log that a broker will have when it is back. For a broker that is down, also from an unmounted disk. */
 const getLogAfterRestart = (cluster: SimCluster, broker: number, partition: SimPartition): ReplicaLog =>
-  (cluster.isUp(broker) ? undefined : getUnmountedDisks(cluster).get(broker)?.get(partition)) ?? cluster.getLog(broker, partition)
+  (cluster.isUp(broker) ? undefined : getUnmountedDisks(cluster).get(broker)?.get(partition)) ??
+  cluster.getLog(broker, partition)
 
 /** Whether a disk of this broker holds the record, mounted or not. The folder of another topic holds none. */
 const hasRecord = (cluster: SimCluster, broker: number, partition: SimPartition, record: SimRecord): boolean => {
@@ -114,7 +123,8 @@ const hasRecord = (cluster: SimCluster, broker: number, partition: SimPartition,
   return logs.some((log) => log.has(record) && log.damage?.kind !== 'foreign')
 }
 
-const formatSchemaVersion = ({ subject, version, id, deleted }: SchemaKey): string => `${subject} ${version} ${id}${deleted ? ' deleted' : ''}`
+const formatSchemaVersion = ({ subject, version, id, deleted }: SchemaKey): string =>
+  `${subject} ${version} ${id}${deleted ? ' deleted' : ''}`
 
 /** Records elections and harms from now on. */
 export const attachInspector = (cluster: SimCluster): SimInspector => {
@@ -149,7 +159,10 @@ export const attachInspector = (cluster: SimCluster): SimInspector => {
     emptied: () => cluster.ensemble.emptied,
     hosts: (broker, partition) => cluster.hosts(broker, partition),
     registered: () => cluster.registeredIds,
-    registries: () => listSimRegistries(cluster).map((node) => refreshRegistryCache(cluster, node).toSchemaSet().versions.map(formatSchemaVersion)),
+    registries: () =>
+      listSimRegistries(cluster).map((node) =>
+        refreshRegistryCache(cluster, node).toSchemaSet().versions.map(formatSchemaVersion),
+      ),
     log: (broker, topic, index) => {
       const partition = cluster.partition(topic, index)
       if (partition === undefined) throw new Error(`there is no partition ${topic}-${index}`)

@@ -1,5 +1,5 @@
-// Kills kdr at the journal lines of any scenario, then resumes. The end state must be the same, and no effect may be applied twice.
-// One file per scenario lists the cases.
+// Kills kdr at the journal lines of any scenario, then resumes. The end state must be the same, and no effect may be
+// applied twice. One file per scenario lists the cases.
 import { describe, expect, it } from 'vitest'
 import type { RunOutcome } from '../../src/engine/events.ts'
 import type { RunResult } from '../../src/engine/interaction.ts'
@@ -19,15 +19,22 @@ export interface KillCase {
   readonly outcome?: PlainWord<RunOutcome>
   /** The state that must be equal wherever the run was killed. `always` is the default state. */
   readonly same?: (simulation: Simulation, always: ReturnType<typeof snapshotEndState>) => unknown
-  /** Invariants that must hold after each run; default: `listViolations`. A case that accepts a loss may exempt only that loss. */
+  /**
+   * Invariants that must hold after each run; default: `listViolations`. A case that accepts a loss may exempt only
+   * that loss.
+   */
   readonly invariants?: (simulation: Simulation) => readonly string[]
 }
 
 /** Leaders, ISRs, registrations, what kdr started and stopped, and the number of partitions that it left behind. */
 const snapshotEndState = ({ world }: Simulation) => ({
-  isr: world.partitions().map(({ topic, index, isr, leader }) => `${topic.name}-${index} ${leader} [${[...isr].sort().join()}]`),
+  isr: world
+    .partitions()
+    .map(({ topic, index, isr, leader }) => `${topic.name}-${index} ${leader} [${[...isr].sort().join()}]`),
   registered: world.registered(),
-  kdr: world.effects.filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop')).map(({ what, target }) => `${what} ${target}`),
+  kdr: world.effects
+    .filter(({ by, what }) => by === 'kdr' && (what === 'start' || what === 'stop'))
+    .map(({ what, target }) => `${what} ${target}`),
   leftovers: world.partitions().filter(({ topic }) => topic.name.startsWith('__kdr_')).length,
 })
 
@@ -50,7 +57,11 @@ const KILL_AT_EVERY_LINE = process.env['KDR_KILLS'] === 'all'
 /** The first line of each type. `after` adds the lines around effects, or every line with KDR_KILLS=all. */
 const selectKillLines = (kind: 'after' | 'torn', lines: readonly string[]): readonly number[] => {
   const types = lines.map((line) => (JSON.parse(line) as { readonly type: string }).type)
-  return types.flatMap((type, at) => (types.indexOf(type) === at || (kind === 'after' && (KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type))) ? [at + 1] : []))
+  return types.flatMap((type, at) =>
+    types.indexOf(type) === at || (kind === 'after' && (KILL_AT_EVERY_LINE || EFFECT_LINE_TYPES.has(type)))
+      ? [at + 1]
+      : [],
+  )
 }
 
 const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | 'torn') => {
@@ -65,12 +76,17 @@ const killAndResume = async (killCase: KillCase, line: number, kind: 'after' | '
 export const describeKills = (cases: readonly KillCase[]): void =>
   describe.each(cases)('killed around each effect: $name', (killCase) => {
     const { outcome = 'recovered', invariants = listViolations } = killCase
-    const end = (simulation: Simulation) => killCase.same?.(simulation, snapshotEndState(simulation)) ?? snapshotEndState(simulation)
+    const end = (simulation: Simulation) =>
+      killCase.same?.(simulation, snapshotEndState(simulation)) ?? snapshotEndState(simulation)
     it.each(['after', 'torn'] as const)(
       'line durable or torn: %s',
       async (kind) => {
         const unkilled = await killCase.broken()
-        const { run, outcome: ended, why } = await startRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
+        const {
+          run,
+          outcome: ended,
+          why,
+        } = await startRun(composeRun(unkilled, { pace: SLOW_POLLING, ...killCase.given }).deps)
         expect(ended, why).toBe(outcome)
         expect(invariants(unkilled), 'not killed').toEqual([])
         for (const line of selectKillLines(kind, unkilled.store.find(run).read().lines)) {

@@ -1,4 +1,5 @@
-// What a laboratory never has: many brokers that are down at once and say nothing, and many topics to change one by one.
+// What a laboratory never has: many brokers that are down at once and say nothing, and many topics to change one by
+// one.
 import { expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
 import { multiBrokerRunbook, quorumRunbook } from '../helpers/runbooks.ts'
@@ -16,7 +17,11 @@ it.each([
   getDisasters(simulation).cutPower(names)
   await simulation.clock.sleep(30_000)
   const { platform } = simulation.ports
-  const silent = { ...platform, logs: (...[, , signal]: Parameters<typeof platform.logs>) => simulation.clock.sleep(3_600_000, signal).then(() => []) }
+  const silent = {
+    ...platform,
+    logs: (...[, , signal]: Parameters<typeof platform.logs>) =>
+      simulation.clock.sleep(3_600_000, signal).then(() => []),
+  }
   const { deps } = composeRun(simulation, { scenario, ports: { ...simulation.ports, platform: silent } })
   const result = await startRun(deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
@@ -25,7 +30,9 @@ it.each([
 
 it('unclean election is switched off for however many topics it is on', async () => {
   const configs = { 'min.insync.replicas': '2', 'unclean.leader.election.enable': 'true' }
-  const simulation = openSimulation({ topics: Array.from({ length: 40 }, (_, at) => ({ name: `orders${at}`, partitions: 1, configs })) })
+  const simulation = openSimulation({
+    topics: Array.from({ length: 40 }, (_, at) => ({ name: `orders${at}`, partitions: 1, configs })),
+  })
   for (const broker of [1, 2]) await simulation.faults.inject('kill-broker', { broker }, never)
   await simulation.clock.sleep(30_000)
   const { kafka } = simulation.write
@@ -36,7 +43,10 @@ it('unclean election is switched off for however many topics it is on', async ()
       return kafka.alterConfigs(...given)
     },
   }
-  const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, write: { ...simulation.write, kafka: slow } })
+  const { deps, events } = composeRun(simulation, {
+    scenario: multiBrokerRunbook,
+    write: { ...simulation.write, kafka: slow },
+  })
   await startRun(deps)
   expect(events.filter(({ type }) => type === 'step.failed')).toEqual([])
 })

@@ -12,7 +12,11 @@ const PAIRS_TOPIC = { name: 'pairs', partitions: 3, replicationFactor: 2, config
 
 const makeLossApprover = (topic: string) =>
   createGrantApprover(
-    { allow: ['restart', 'change', 'stop', 'delete', 'lose-data'], confirm: 'simulated', acceptLoss: [0, 1, 2].map((at) => `${topic}-${at}`) },
+    {
+      allow: ['restart', 'change', 'stop', 'delete', 'lose-data'],
+      confirm: 'simulated',
+      acceptLoss: [0, 1, 2].map((at) => `${topic}-${at}`),
+    },
     'simulated',
   )
 
@@ -44,7 +48,11 @@ export const listMultiBrokerKillCases = (mode: 'zookeeper' | 'kraft'): readonly 
     given: { scenario: multiBrokerRunbook, approver: makeLossApprover('orders') },
     broken: async () => {
       const simulation = openSimulation({ mode, topics: [ORDERS_TOPIC] })
-      await simulation.write.kafka.append({ topic: ORDERS_TOPIC.name, partition: 0 }, [{ key: null, value: Buffer.from('one') }], NO_ABORT)
+      await simulation.write.kafka.append(
+        { topic: ORDERS_TOPIC.name, partition: 0 },
+        [{ key: null, value: Buffer.from('one') }],
+        NO_ABORT,
+      )
       await simulation.faults.inject('lose-isr', {}, NO_ABORT)
       return simulation
     },
@@ -57,7 +65,8 @@ export const listMultiBrokerKillCases = (mode: 'zookeeper' | 'kraft'): readonly 
     // There is no upper bound for the records that only the lost disk held.
     outcome: 'unverified',
     same: ({ world }, always) => [always, world.partitions().map(({ replicas }) => replicas.join())],
-    invariants: ({ world }) => world.lost().flatMap(({ value }) => (value?.toString() === 'without 2' ? [] : [`${value} is gone`])),
+    invariants: ({ world }) =>
+      world.lost().flatMap(({ value }) => (value?.toString() === 'without 2' ? [] : [`${value} is gone`])),
   },
   {
     name: `one given up in ${mode}`,

@@ -18,9 +18,20 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
   it('kill-two under a ledger: diagnosed, recovered, nothing acknowledged lost', async () => {
     const simulation = openSimulation({ mode })
     const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    const report = await runDrill({ deps, faults: simulation.faults, fault: 'kill-two', kafka: mode, onPhase: () => {}, before: [] })
+    const report = await runDrill({
+      deps,
+      faults: simulation.faults,
+      fault: 'kill-two',
+      kafka: mode,
+      onPhase: () => {},
+      before: [],
+    })
     expect(report.problems).toEqual([])
-    expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 }, diagnosis: { expected: 'multi-broker', got: 'multi-broker' } })
+    expect(report).toMatchObject({
+      outcome: 'recovered',
+      ledger: { lost: 0 },
+      diagnosis: { expected: 'multi-broker', got: 'multi-broker' },
+    })
     expect(listViolations(simulation)).toEqual([])
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what === 'stop')).toEqual([])
   })
@@ -39,11 +50,18 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
   it('runs unattended on grants, and on nothing less', async () => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('kill-two', {}, never)
-    const none = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') }).deps)
+    const none = await startRun(
+      composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated') }).deps,
+    )
     expect(none).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow') })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     expect(
-      await startRun(composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated', 'restart', 'change') }).deps),
+      await startRun(
+        composeRun(simulation, {
+          scenario: multiBrokerRunbook,
+          approver: makeGrantApprover('simulated', 'restart', 'change'),
+        }).deps,
+      ),
     ).toMatchObject({ outcome: 'recovered' })
   })
 
@@ -56,19 +74,27 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     expect(simulation.world.partitions().filter(({ leader }) => leader < 0).length).toBeGreaterThan(2)
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
     expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(detail(events, 'plan-starts')).toMatch(/1\. broker [23]: \d+ partitions wait for this broker.*2\. broker [23]: /)
+    expect(detail(events, 'plan-starts')).toMatch(
+      /1\. broker [23]: \d+ partitions wait for this broker.*2\. broker [23]: /,
+    )
     expect(simulation.world.elections.filter(({ unclean }) => unclean)).toEqual([])
     expect(listViolations(simulation)).toEqual([])
   })
 
   const losing = (...names: readonly string[]) =>
-    createGrantApprover({ allow: ['restart', 'change', 'stop', 'delete', 'lose-data'], confirm: 'simulated', acceptLoss: names }, 'simulated')
+    createGrantApprover(
+      { allow: ['restart', 'change', 'stop', 'delete', 'lose-data'], confirm: 'simulated', acceptLoss: names },
+      'simulated',
+    )
 
   it('lose-isr: refuses to start the blank disk, and asks for each partition by name', async () => {
     const simulation = openSimulation({ mode, topics: [ORDERS] })
     await simulation.faults.inject('lose-isr', {}, never)
     const result = await startRun(
-      composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated', 'restart', 'change', 'stop') }).deps,
+      composeRun(simulation, {
+        scenario: multiBrokerRunbook,
+        approver: makeGrantApprover('simulated', 'restart', 'change', 'stop'),
+      }).deps,
     )
     // Under KRaft the survivors' eligibility ends only when they are back (KIP-966): there it is told half-way.
     expect(result).toMatchObject({
@@ -77,16 +103,30 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     })
     if (mode === 'zookeeper') expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
     const drill = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
-    expect(drill).toMatchObject({ exit: mode === 'zookeeper' ? 'stopped' : 'declined', why: expect.stringContaining('declined') })
+    expect(drill).toMatchObject({
+      exit: mode === 'zookeeper' ? 'stopped' : 'declined',
+      why: expect.stringContaining('declined'),
+    })
     expect(simulation.world.elections.filter(({ unclean }) => unclean)).toEqual([])
-    expect(simulation.world.effects.filter(({ by, what, target }) => by === 'kdr' && what === 'start' && target === 'kafka3')).toEqual([])
+    expect(
+      simulation.world.effects.filter(
+        ({ by, what, target }) => by === 'kdr' && what === 'start' && target === 'kafka3',
+      ),
+    ).toEqual([])
   })
 
   it('lose-isr: typed for every partition, it loses nothing that was acknowledged by two', async () => {
     const simulation = openSimulation({ mode, topics: [ORDERS] })
-    await simulation.write.kafka.append({ topic: 'orders', partition: 1 }, [{ key: null, value: Buffer.from('one') }], never)
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition: 1 },
+      [{ key: null, value: Buffer.from('one') }],
+      never,
+    )
     await simulation.faults.inject('lose-isr', {}, never)
-    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: losing('orders-0', 'orders-1', 'orders-2') })
+    const { deps } = composeRun(simulation, {
+      scenario: multiBrokerRunbook,
+      approver: losing('orders-0', 'orders-1', 'orders-2'),
+    })
     const result = await startRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
     expect(simulation.world.lost()).toEqual([])
@@ -96,7 +136,14 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
   it.each([1, 2, 3])('lose-isr under a ledger, seed %i: what is lost lies within what was typed', async (seed) => {
     const simulation = openSimulation({ mode, seed })
     const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: createDrillApprover(true) })
-    const report = await runDrill({ deps, faults: simulation.faults, fault: 'lose-isr', kafka: mode, onPhase: () => {}, before: [] })
+    const report = await runDrill({
+      deps,
+      faults: simulation.faults,
+      fault: 'lose-isr',
+      kafka: mode,
+      onPhase: () => {},
+      before: [],
+    })
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0, unread: {} } })
     expect(report.lossAccepted.length).toBeGreaterThan(0)
@@ -105,11 +152,22 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
 
   it('gives a partition to the replica with the most records, even if the controller would take another, and restores its order', async () => {
     const { simulation, last } = await openStaggeredOutage(mode)
-    const { deps } = composeRun(simulation, { scenario: multiBrokerRunbook, approver: losing('events-0', 'events-1', 'events-2') })
+    const { deps } = composeRun(simulation, {
+      scenario: multiBrokerRunbook,
+      approver: losing('events-0', 'events-1', 'events-2'),
+    })
     const result = await startRun(deps)
-    // There is no limit for the records that were only on the lost disk: the message says so, and gives the known minimum.
-    expect(result).toMatchObject({ outcome: 'unverified', why: expect.stringContaining('at least 0 acknowledged records, possibly more') })
-    expect(result.gates.filter(({ effect }) => effect === 'lose-data').map(({ challenge }) => challenge)).toEqual(['unknown', 'unknown', 'unknown'])
+    // There is no limit for the records that were only on the lost disk: the message says so, and gives the known
+    // minimum.
+    expect(result).toMatchObject({
+      outcome: 'unverified',
+      why: expect.stringContaining('at least 0 acknowledged records, possibly more'),
+    })
+    expect(result.gates.filter(({ effect }) => effect === 'lose-data').map(({ challenge }) => challenge)).toEqual([
+      'unknown',
+      'unknown',
+      'unknown',
+    ])
     expect(simulation.world.elections.filter(({ unclean }) => unclean).map(({ leader }) => leader)).toEqual([2, 2, 2])
     expect(simulation.world.partitions().map(({ replicas }) => replicas.join())).toEqual(['1,2,3', '2,3,1', '3,1,2'])
     const values = simulation.world.lost().map(({ value }) => value?.toString())
@@ -120,17 +178,30 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode, topics: [PAIRS] })
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.clock.sleep(15_000)
-    await Promise.all([simulation.faults.inject('wipe-broker', { broker: 3 }, never), simulation.faults.inject('kill-broker', { broker: 2 }, never)])
+    await Promise.all([
+      simulation.faults.inject('wipe-broker', { broker: 3 }, never),
+      simulation.faults.inject('kill-broker', { broker: 2 }, never),
+    ])
     await simulation.clock.sleep(15_000)
     await simulation.write.platform.start({ name: 'kafka1', uid: null }, never)
     await simulation.clock.sleep(15_000)
-    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, gone: [2], approver: losing('pairs-0', 'pairs-1', 'pairs-2') })
+    const { deps, events } = composeRun(simulation, {
+      scenario: multiBrokerRunbook,
+      gone: [2],
+      approver: losing('pairs-0', 'pairs-1', 'pairs-2'),
+    })
     expect(await startRun(deps)).toMatchObject({
       exit: 'stopped',
       why: expect.stringMatching(/pairs-0: only broker 2 .* may lead this partition without loss/),
     })
-    expect(detail(events, 'judge-leaderless')).toMatch(/pairs-2: all brokers of the last known ISR \(3\).*no broker may be elected for pairs-0/)
-    expect(simulation.world.elections.filter(({ unclean }) => unclean).map(({ topic, partition }) => `${topic}-${partition}`)).toEqual(['pairs-2'])
+    expect(detail(events, 'judge-leaderless')).toMatch(
+      /pairs-2: all brokers of the last known ISR \(3\).*no broker may be elected for pairs-0/,
+    )
+    expect(
+      simulation.world.elections
+        .filter(({ unclean }) => unclean)
+        .map(({ topic, partition }) => `${topic}-${partition}`),
+    ).toEqual(['pairs-2'])
   })
 
   it('moves the replicas of what will not come back, and takes the throttle off', async () => {
@@ -139,7 +210,9 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, gone: [5] })
     const result = await startRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === 3 && !replicas.includes(5))).toBe(true)
+    expect(simulation.world.partitions().every(({ isr, replicas }) => isr.length === 3 && !replicas.includes(5))).toBe(
+      true,
+    )
     expect(detail(events, 'plan-moves')).toContain('→')
     expect(detail(events, 'lift-throttle')).toContain("kdr's throttles are removed")
     expect(listViolations(simulation)).toEqual([])
@@ -150,7 +223,10 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     await simulation.faults.inject('kill-two', { broker: 2 }, never)
     const start = simulation.clock.monotonic()
     const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
-    expect(result).toMatchObject({ outcome: 'failed', why: expect.stringMatching(/broker 3 lost its log directory .* \(KAFKA_STORAGE_ERROR\): repair/) })
+    expect(result).toMatchObject({
+      outcome: 'failed',
+      why: expect.stringMatching(/broker 3 lost its log directory .* \(KAFKA_STORAGE_ERROR\): repair/),
+    })
     expect(simulation.clock.monotonic() - start).toBeLessThan(5 * 60_000)
     expect(simulation.world.partitions().every(({ isr }) => isr.includes(1) && isr.includes(2))).toBe(true)
   })
@@ -162,7 +238,9 @@ describe.each(MODES)('multi-broker in a %s cluster', (mode) => {
     })
     await simulation.faults.inject('kill-two', {}, never)
     await startRun(composeRun(simulation, { scenario: multiBrokerRunbook }).deps)
-    const mine = simulation.world.effects.filter(({ by }) => by === 'kdr').map(({ what, target }) => `${what} ${target}`)
+    const mine = simulation.world.effects
+      .filter(({ by }) => by === 'kdr')
+      .map(({ what, target }) => `${what} ${target}`)
     expect(mine[0]).toBe('alter-configs pairs')
     expect(mine.filter((what) => what.startsWith('start'))).toHaveLength(2)
   })
@@ -212,7 +290,9 @@ const nobodyLeft = async (mode: 'zookeeper' | 'kraft') => {
   return {
     simulation,
     result: await startRun(deps),
-    plan: events.flatMap((event) => (event.type === 'step.settled' && event.step === 'plan-starts' ? [event.detail] : []))[0],
+    plan: events.flatMap((event) =>
+      event.type === 'step.settled' && event.step === 'plan-starts' ? [event.detail] : [],
+    )[0],
   }
 }
 
@@ -244,7 +324,11 @@ describe('with no broker left', () => {
 
   it('switches unclean election off at the controllers before any broker starts, and never reports that nothing was lost before', async () => {
     const { events, result, elected } = await nobodyAndUnclean('kraft')
-    expect(result, result.why).toMatchObject({ outcome: 'unverified', rpoRecords: null, why: expect.stringContaining('pairs') })
+    expect(result, result.why).toMatchObject({
+      outcome: 'unverified',
+      rpoRecords: null,
+      why: expect.stringContaining('pairs'),
+    })
     const steps = events.flatMap((event) => (event.type === 'step.intent' ? [event.step] : []))
     expect(steps.indexOf('disable-unclean')).toBeLessThan(steps.indexOf('start-broker'))
     expect(steps).toContain('disable-unclean')
@@ -253,12 +337,17 @@ describe('with no broker left', () => {
 
   /** ISRs apart by partition, unclean election set nowhere, and ZooKeeper alone to ask. */
   const apart = async (faults: MisbehaviourOptions, given: Parameters<typeof composeRun>[1] = {}) => {
-    const simulation = openSimulation({ mode: 'zookeeper', topics: [ORDERS, { ...PAIRS, replicationFactor: 3 }], faults })
+    const simulation = openSimulation({
+      mode: 'zookeeper',
+      topics: [ORDERS, { ...PAIRS, replicationFactor: 3 }],
+      faults,
+    })
     for (const broker of [2, 3]) await simulation.faults.inject('kill-broker', { broker }, never)
     await simulation.clock.sleep(30_000)
     await simulation.faults.inject('kill-broker', { broker: 1 }, never)
     await simulation.clock.sleep(30_000)
-    for (const at of simulation.world.partitions()) if (at.topic.name === 'pairs') Object.assign(at, { isr: [(at.index % 3) + 1] })
+    for (const at of simulation.world.partitions())
+      if (at.topic.name === 'pairs') Object.assign(at, { isr: [(at.index % 3) + 1] })
     const before = simulation.world.elections.length
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, ...given })
     return { simulation, events, result: await startRun(deps), elected: simulation.world.elections.slice(before) }
@@ -277,12 +366,27 @@ describe('with no broker left', () => {
       outcome: 'refused',
       why: expect.stringMatching(/^unclean-election refuses: .*cannot tell whether unclean election is on.*pairs-/),
     })
-    expect(result.hint).toMatch(/the configuration file of every broker; --force=unclean-election continues and may lose: pairs-/)
+    expect(result.hint).toMatch(
+      /the configuration file of every broker; --force=unclean-election continues and may lose: pairs-/,
+    )
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
-    const untyped = await apart({ unseenFiles: true }, { force: ['UNCLEAN'], approver: makeGrantApprover('simulated', 'restart', 'change', 'stop') })
-    expect(untyped.result).toMatchObject({ exit: 'approvalMissing', why: expect.stringMatching(/--accept-loss pairs:/) })
-    const grants = { allow: ['restart', 'change', 'lose-data'], confirm: 'simulated', acceptLoss: [0, 1, 2].map((at) => `pairs-${at}`) } as const
-    const typed = await apart({ unseenFiles: true }, { force: ['UNCLEAN'], approver: createGrantApprover(grants, 'simulated') })
+    const untyped = await apart(
+      { unseenFiles: true },
+      { force: ['UNCLEAN'], approver: makeGrantApprover('simulated', 'restart', 'change', 'stop') },
+    )
+    expect(untyped.result).toMatchObject({
+      exit: 'approvalMissing',
+      why: expect.stringMatching(/--accept-loss pairs:/),
+    })
+    const grants = {
+      allow: ['restart', 'change', 'lose-data'],
+      confirm: 'simulated',
+      acceptLoss: [0, 1, 2].map((at) => `pairs-${at}`),
+    } as const
+    const typed = await apart(
+      { unseenFiles: true },
+      { force: ['UNCLEAN'], approver: createGrantApprover(grants, 'simulated') },
+    )
     expect(typed.result, typed.result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
   })
 

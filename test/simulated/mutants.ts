@@ -14,21 +14,33 @@ const mutateSteps =
         case 'phase':
           return [{ ...part, parts: mutateParts(part.parts) }]
         case 'choose':
-          return [{ ...part, branches: part.branches.map((branch) => ({ ...branch, parts: mutateParts(branch.parts) })) }]
+          return [
+            { ...part, branches: part.branches.map((branch) => ({ ...branch, parts: mutateParts(branch.parts) })) },
+          ]
         case 'forEach':
-          return [{ ...part, items: (now) => part.items(now).map((item) => ({ ...item, parts: mutateParts(item.parts) })) }]
+          return [
+            { ...part, items: (now) => part.items(now).map((item) => ({ ...item, parts: mutateParts(item.parts) })) },
+          ]
       }
     }
     return { ...scenario, steps: (options) => mutateParts(scenario.steps(options)) }
   }
 
 export const withoutGuards = (guards: readonly string[]) =>
-  mutateSteps((step) => [isWriteStep(step) ? { ...step, guards: step.guards.filter(({ name }) => !guards.includes(name)) } : step])
+  mutateSteps((step) => [
+    isWriteStep(step) ? { ...step, guards: step.guards.filter(({ name }) => !guards.includes(name)) } : step,
+  ])
 
-/** Starts a broker without comparing the replicas on the disks. That guard is the last one of a start; all others stay. */
+/**
+ * Starts a broker without comparing the replicas on the disks. That guard is the last one of a start; all others stay.
+ */
 export const withoutDiskComparison = mutateSteps((step) => {
   if (step.id === 'elect-whole' || step.id === 'elect-furthest') return []
-  return [isWriteStep(step) && (step.id === 'start-broker' || step.id === 'start-member') ? { ...step, guards: step.guards.slice(0, -1) } : step]
+  return [
+    isWriteStep(step) && (step.id === 'start-broker' || step.id === 'start-member')
+      ? { ...step, guards: step.guards.slice(0, -1) }
+      : step,
+  ]
 })
 
 /** Reports a loss of 0 wherever a step counts one, as if the ISRs proved that. */

@@ -1,5 +1,5 @@
-// A recovery from 0 replicas that is killed around every effect: its knowledge of the disks is lost, and the StatefulSet may already be
-// recreated.
+// A recovery from 0 replicas that is killed around every effect: its knowledge of the disks is lost, and the
+// StatefulSet may already be recreated.
 import { multiBrokerRunbook } from '../helpers/runbooks.ts'
 import { openSimulation } from './harness.ts'
 import type { KillCase } from './kill-and-resume.ts'
@@ -11,7 +11,11 @@ export const listOrdinalKillCases = (mode: 'zookeeper' | 'kraft'): readonly Kill
     name: `scaled to nothing in ${mode}`,
     given: { scenario: multiBrokerRunbook },
     broken: async () => {
-      const simulation = openSimulation({ mode, set: true, topics: [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }] })
+      const simulation = openSimulation({
+        mode,
+        set: true,
+        topics: [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }],
+      })
       await simulation.faults.inject('scale-to-zero', {}, NO_ABORT)
       return simulation
     },

@@ -1,5 +1,5 @@
-// Brokers that were scaled to 0, in a StatefulSet that starts them in order: the broker with the data would start last, and the first
-// pod may never be ready.
+// Brokers that were scaled to 0, in a StatefulSet that starts them in order: the broker with the data would start last,
+// and the first pod may never be ready.
 import { describe, expect, it } from 'vitest'
 import { runDrill } from '../../src/drill/drill.ts'
 import { createDrillApprover } from '../../src/engine/approval.ts'
@@ -39,11 +39,22 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
   it('is drilled: diagnosed, recovered, nothing acknowledged lost, and its order given back', async () => {
     const simulation = openSimulation({ mode, set: true })
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    const report = await runDrill({ deps, faults: simulation.faults, fault: 'scale-to-zero', kafka: mode, onPhase: () => {}, before: [] })
+    const report = await runDrill({
+      deps,
+      faults: simulation.faults,
+      fault: 'scale-to-zero',
+      kafka: mode,
+      onPhase: () => {},
+      before: [],
+    })
     expect(report.problems).toEqual([])
     expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 } })
-    expect(detail(events, 'look-at-disks')).toBe('kafka-0: intact, broker 1; kafka-1: intact, broker 2; kafka-2: intact, broker 3')
-    expect(detail(events, 'check-order')).toMatch(/kafka-2 \(broker 3\) waits until kafka-0 \(ScaledDown\), kafka-1 \(ScaledDown\) are ready/)
+    expect(detail(events, 'look-at-disks')).toBe(
+      'kafka-0: intact, broker 1; kafka-1: intact, broker 2; kafka-2: intact, broker 3',
+    )
+    expect(detail(events, 'check-order')).toMatch(
+      /kafka-2 \(broker 3\) waits until kafka-0 \(ScaledDown\), kafka-1 \(ScaledDown\) are ready/,
+    )
     expect(detail(events, 'order-ordinals')).toContain('in order')
     expect(listViolations(simulation)).toEqual([])
     const mine = simulation.world.effects
@@ -62,7 +73,10 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
       await simulation.clock.sleep(minutes(14), signal)
       return platform.inspect(member, options, signal)
     }
-    const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook, write: { ...simulation.write, platform: { ...platform, inspect } } })
+    const { deps, events } = composeRun(simulation, {
+      scenario: multiBrokerRunbook,
+      write: { ...simulation.write, platform: { ...platform, inspect } },
+    })
     const result = await startRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered' })
     expect(detail(events, 'look-at-disks')).toMatch(/kafka-0: intact.*kafka-1: intact.*kafka-2: intact/)
@@ -81,7 +95,10 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
   it('is not touched without a grant', async () => {
     const simulation = await scaled(mode)
     for (const effects of [[], ['restart', 'change', 'stop']] as const) {
-      const result = await startRun(composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated', ...effects) }).deps)
+      const result = await startRun(
+        composeRun(simulation, { scenario: multiBrokerRunbook, approver: makeGrantApprover('simulated', ...effects) })
+          .deps,
+      )
       expect(result, result.why).toMatchObject({ exit: 'approvalMissing' })
     }
     expect(simulation.world.effects.filter(({ by, what }) => by === 'kdr' && what !== 'look')).toEqual([])
@@ -100,7 +117,10 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     expect(simulation.world.partitions().filter(({ leader }) => leader < 0)).toEqual([])
     getDisasters(simulation).spoil('kafka-0', false)
     const next = simulation.reboot()
-    const resumed = await resumeRun(composeRun(next, { scenario: multiBrokerRunbook, approver: createDrillApprover(), takeOver: first.run }).deps, first.run)
+    const resumed = await resumeRun(
+      composeRun(next, { scenario: multiBrokerRunbook, approver: createDrillApprover(), takeOver: first.run }).deps,
+      first.run,
+    )
     expect(resumed.outcome, resumed.why).toBe('recovered')
     expect(listViolations(next)).toEqual([])
   })
@@ -113,9 +133,13 @@ describe.each(['zookeeper', 'kraft'] as const)('a %s cluster scaled to nothing',
     await simulation.faults.inject('kill-two', {}, never)
     await simulation.clock.sleep(30_000)
     const { deps, events } = composeRun(simulation, { scenario: multiBrokerRunbook })
-    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ verdict: 'multi-broker' })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
+      verdict: 'multi-broker',
+    })
     const first = await startRun(deps)
-    expect(detail(events, 'check-order')).toMatch(/kafka-2 \(broker 3\) waits until kafka-0 \(CrashLoopBackOff\), kafka-1 \(NotCreated\) are ready/)
+    expect(detail(events, 'check-order')).toMatch(
+      /kafka-2 \(broker 3\) waits until kafka-0 \(CrashLoopBackOff\), kafka-1 \(NotCreated\) are ready/,
+    )
     expect(first.why).toMatch(/not back yet: broker 1: .*Found directory/)
     expect(simulation.world.registered()).toEqual([2, 3])
     expect(listViolations(simulation)).toEqual([])

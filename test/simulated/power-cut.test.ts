@@ -1,4 +1,5 @@
-// Quorum and brokers are dead at the same time, with every disk intact: one command brings back both, for every kind of node.
+// Quorum and brokers are dead at the same time, with every disk intact: one command brings back both, for every kind of
+// node.
 import { describe, expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -48,9 +49,13 @@ it('counts nothing as lost where the last leader of a partition that crashed as 
   })
   getDisasters(simulation).cutPower(BROKERS)
   await simulation.clock.sleep(30_000)
-  for (const partition of simulation.world.partitions()) Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
+  for (const partition of simulation.world.partitions())
+    Object.assign(partition, { leader: -1, isr: [], elr: [], lastKnownElr: [2] })
   getDisasters(simulation).cutPower(KEEPERS.kraft)
-  expect(await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  expect(await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)).toMatchObject({
+    outcome: 'recovered',
+    rpoRecords: 0,
+  })
 })
 
 it('one dead combined node of three is a broker: its quorum is held, and the recovery of the quorum names the right command', async () => {
@@ -64,14 +69,28 @@ it('one dead combined node of three is a broker: its quorum is held, and the rec
   expect(await startRun(deps)).toMatchObject({ exit: 'refused', hint: 'kdr recover single-broker --broker 2' })
 })
 
-it.each(['zookeeper', 'kraft'] as const)('a replica on a broker that no node runs does not keep an unattended run from starting, with %s', async (mode) => {
-  const simulation = cut({ mode, topics: [{ name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }] }, KEEPERS[mode])
-  const result = await startRun(composeRun(simulation, { scenario: quorumRunbook, approver: makeGrantApprover('simulated', 'restart') }).deps)
-  expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-})
+it.each(['zookeeper', 'kraft'] as const)(
+  'a replica on a broker that no node runs does not keep an unattended run from starting, with %s',
+  async (mode) => {
+    const simulation = cut(
+      {
+        mode,
+        topics: [{ name: 'old', partitions: 1, assignments: [[1, 9, 2]], configs: { 'min.insync.replicas': '1' } }],
+      },
+      KEEPERS[mode],
+    )
+    const result = await startRun(
+      composeRun(simulation, { scenario: quorumRunbook, approver: makeGrantApprover('simulated', 'restart') }).deps,
+    )
+    expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+  },
+)
 
 it('brings back the controllers and the only broker, which hangs', async () => {
-  const simulation = cut({ mode: 'kraft', brokers: 1, topics: [{ name: 'solo', partitions: 1, replicationFactor: 1 }] }, KEEPERS.kraft)
+  const simulation = cut(
+    { mode: 'kraft', brokers: 1, topics: [{ name: 'solo', partitions: 1, replicationFactor: 1 }] },
+    KEEPERS.kraft,
+  )
   await simulation.faults.inject('hang-broker', {}, never)
   const result = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
   expect(result, result.why).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })

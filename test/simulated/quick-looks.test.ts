@@ -23,7 +23,8 @@ it('a wait for a broker takes quick looks, and ends with a whole one', async () 
     if (event.type === 'step.started') step = event.step
   }
   expect((await startRun({ ...deps, events })).exit).toBe('ok')
-  for (const waiting of ['start-broker', 'await-isr']) expect(looks.get(waiting)?.slice(-4)).toEqual(['quick', 'quick', 'quick', 'whole'])
+  for (const waiting of ['start-broker', 'await-isr'])
+    expect(looks.get(waiting)?.slice(-4)).toEqual(['quick', 'quick', 'quick', 'whole'])
 })
 
 /** The steps of a restore that read these aspects. */
@@ -32,7 +33,8 @@ const restored = async (existing: 'refuse' | 'recreate') => {
   const first = await openSourceCluster()
   const name = await backUpSimulation(first, store)
   const target = existing === 'refuse' ? openSimulation({ topics: [] }) : await openSourceCluster()
-  if (existing === 'recreate') await target.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
+  if (existing === 'recreate')
+    await target.write.restore.deleteRecords([{ topic: 'orders', partition: 0, before: 100n }], signal)
   const { deps, events } = composeRestore(target, store, { name, existing })
   const surveys: { readonly step: string; readonly aspects: readonly SurveyAspect[] }[] = []
   const observe: typeof deps.observe = (aspects, ...rest) => {
@@ -41,7 +43,9 @@ const restored = async (existing: 'refuse' | 'recreate') => {
     return deps.observe(aspects, ...rest)
   }
   expect((await startRun({ ...deps, observe })).exit).toBe('ok')
-  const reading = (aspect: SurveyAspect) => [...new Set(surveys.flatMap(({ step, aspects }) => (step !== '' && aspects.includes(aspect) ? [step] : [])))]
+  const reading = (aspect: SurveyAspect) => [
+    ...new Set(surveys.flatMap(({ step, aspects }) => (step !== '' && aspects.includes(aspect) ? [step] : []))),
+  ]
   return { reading, target, report: findRestoreReport(events) }
 }
 

@@ -17,12 +17,14 @@ import type { Simulation } from './simulation.ts'
 
 const never = new AbortController().signal
 
-const survey = ({ ports, endpoints, zookeeperServers }: Simulation, kafka: Partial<KafkaReader> = {}): Promise<Survey> =>
-  createSurveyTaker({ ...ports, kafka: { ...ports.kafka, ...kafka } }, { endpoints, zookeeper: zookeeperServers, deadline: seconds(8) })(
-    STANDARD_ASPECTS,
-    null,
-    never,
-  )
+const survey = (
+  { ports, endpoints, zookeeperServers }: Simulation,
+  kafka: Partial<KafkaReader> = {},
+): Promise<Survey> =>
+  createSurveyTaker(
+    { ...ports, kafka: { ...ports.kafka, ...kafka } },
+    { endpoints, zookeeper: zookeeperServers, deadline: seconds(8) },
+  )(STANDARD_ASPECTS, null, never)
 
 const forgot = async (mode: 'kraft' | 'zookeeper', since = seconds(10)): Promise<Simulation> => {
   const simulation = openSimulation({ mode })
@@ -32,7 +34,8 @@ const forgot = async (mode: 'kraft' | 'zookeeper', since = seconds(10)): Promise
 }
 
 const quorumCheck = (now: Survey) => checkClusterHealth(now).find(({ id }) => id === 'quorum')
-const refusals = (now: Survey) => [...brokerStopGuards(), ...brokerStartGuards()].flatMap((guard) => guard.check(now, { broker: 1 }) ?? [])
+const refusals = (now: Survey) =>
+  [...brokerStopGuards(), ...brokerStartGuards()].flatMap((guard) => guard.check(now, { broker: 1 }) ?? [])
 
 const expectForgotten = (now: Survey, proof: RegExp): void => {
   const diagnosis = diagnoseCluster(now)
@@ -51,30 +54,44 @@ const expectForgotten = (now: Survey, proof: RegExp): void => {
 
 describe('a quorum that forgot', () => {
   it('is proven by brokers that are ahead of the leader of the controllers', async () => {
-    expectForgotten(await survey(await forgot('kraft')), /broker 1 is at offset \d+ of the metadata log, and the log of the leader ends at \d+/)
+    expectForgotten(
+      await survey(await forgot('kraft')),
+      /broker 1 is at offset \d+ of the metadata log, and the log of the leader ends at \d+/,
+    )
   })
 
   it('is proven in time where the brokers hold the request for a leader that they do not know', async () => {
     const simulation = await forgot('kraft')
     const quorum: KafkaReader['quorum'] = (controllers, signal) =>
-      controllers === null ? simulation.clock.sleep(minutes(1), signal).then(() => null) : simulation.ports.kafka.quorum(controllers, signal)
+      controllers === null
+        ? simulation.clock.sleep(minutes(1), signal).then(() => null)
+        : simulation.ports.kafka.quorum(controllers, signal)
     expectForgotten(await survey(simulation, { quorum }), /broker 1 is at offset/)
   })
 
   it('is proven by the content of the new log, once that has grown past the brokers', async () => {
-    expectForgotten(await survey(await forgot('kraft', minutes(30))), /the brokers serve \d+ topics? that the quorum does not know/)
+    expectForgotten(
+      await survey(await forgot('kraft', minutes(30))),
+      /the brokers serve \d+ topics? that the quorum does not know/,
+    )
   })
 
   it('is unknown, and no broker may stop or start, if kdr cannot read that log', async () => {
     const controllerMetadata = () => Promise.reject(new KdrError('CLUSTER_AUTHORIZATION_FAILED', { code: 'refused' }))
     const now = await survey(await forgot('kraft', minutes(30)), { controllerMetadata })
-    expect(diagnoseCluster(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('no broker fetches from the leader') })
+    expect(diagnoseCluster(now)).toMatchObject({
+      verdict: 'unknown',
+      because: expect.stringContaining('no broker fetches from the leader'),
+    })
     expect(quorumCheck(now)?.result).toBe('UNKNOWN')
     expect(refusals(now)).toContainEqual(expect.objectContaining({ guard: 'G5', lacksData: true }))
   })
 
   it('is proven by topics that ZooKeeper lacks, though it has the cluster id', async () => {
-    expectForgotten(await survey(await forgot('zookeeper')), /ZooKeeper has lost the metadata of this cluster: the brokers serve/)
+    expectForgotten(
+      await survey(await forgot('zookeeper')),
+      /ZooKeeper has lost the metadata of this cluster: the brokers serve/,
+    )
   })
 
   describe.each(['kraft', 'zookeeper'] as const)('with %s', (mode) => {
@@ -94,7 +111,10 @@ describe('a quorum that forgot', () => {
       getDisasters(simulation).cutPower(dead)
       await simulation.clock.sleep(seconds(30))
       const result = await startRun(composeRun(simulation, { scenario }).deps)
-      expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('lost the metadata of this cluster') })
+      expect(result).toMatchObject({
+        exit: 'refused',
+        why: expect.stringContaining('lost the metadata of this cluster'),
+      })
       expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
       expect(simulation.world.harms).toEqual([])
     })
@@ -109,7 +129,11 @@ describe('a quorum that remembers', () => {
       await simulation.clock.sleep(since)
       const now = await survey(simulation)
       expect(diagnoseCluster(now).verdict, `after ${since} ms`).not.toBe('zookeeper')
-      if (since > 1000) expect(quorumCheck(now), `after ${since} ms`).toMatchObject({ result: 'PASS', detail: expect.stringContaining('3 serving brokers') })
+      if (since > 1000)
+        expect(quorumCheck(now), `after ${since} ms`).toMatchObject({
+          result: 'PASS',
+          detail: expect.stringContaining('3 serving brokers'),
+        })
     }
   })
 
@@ -120,7 +144,10 @@ describe('a quorum that remembers', () => {
       return state === null ? null : { ...state, observers: state.observers.filter(({ id }) => id !== 2) }
     }
     const now = await survey(simulation, { quorum })
-    expect(diagnoseCluster(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('whether the controllers know broker 2') })
+    expect(diagnoseCluster(now)).toMatchObject({
+      verdict: 'unknown',
+      because: expect.stringContaining('whether the controllers know broker 2'),
+    })
     expect(quorumCheck(now)?.result).toBe('UNKNOWN')
     expect(refusals(now).filter(({ guard }) => guard === 'G5')).toEqual([])
   })

@@ -40,9 +40,19 @@ describe('restore of a backup', () => {
     expect(result.exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
     const report = findRestoreReport(events)
-    expect(report).toMatchObject({ schema: 'kdr/restore/1', name, topics: 3, records: 350, offsets: 'preserved', groups: 1, notRestored: [] })
+    expect(report).toMatchObject({
+      schema: 'kdr/restore/1',
+      name,
+      topics: 3,
+      records: 350,
+      offsets: 'preserved',
+      groups: 1,
+      notRestored: [],
+    })
     const overrides = await second.ports.backup.topicOverrides(['orders', 'people', 'empty'], signal)
-    expect([...overrides].map(([topic, configs]) => [topic, configs.known ? Object.fromEntries(configs.value) : null])).toEqual([
+    expect(
+      [...overrides].map(([topic, configs]) => [topic, configs.known ? Object.fromEntries(configs.value) : null]),
+    ).toEqual([
       ['orders', { 'min.insync.replicas': '2', 'retention.ms': '-1' }],
       ['people', { 'cleanup.policy': 'compact' }],
       ['empty', {}],
@@ -74,7 +84,11 @@ describe('restore of a backup', () => {
   it('keeps the offsets of what the source still had where older records had expired between two backups', async () => {
     const store = createMemoryStore()
     const first = await openSourceCluster()
-    await first.write.kafka.alterConfigs({ type: 'topic', name: 'orders' }, { 'cleanup.policy': 'delete', 'delete.retention.ms': '86400000' }, signal)
+    await first.write.kafka.alterConfigs(
+      { type: 'topic', name: 'orders' },
+      { 'cleanup.policy': 'delete', 'delete.retention.ms': '86400000' },
+      signal,
+    )
     await backUpSimulation(first, store)
     // orders-0 is written on after that, orders-2 is not.
     await produceSampleRecords(first, 'orders', 0, 100, 100, 10)
@@ -92,7 +106,11 @@ describe('restore of a backup', () => {
     const { deps, events } = composeRestore(second, store, { name })
     const result = await startRun(deps)
     expect(result.exit, result.why).toBe('ok')
-    expect(findRestoreReport(events)).toMatchObject({ status: 'complete', records: 100 + 50 + 80 + 140 + 30, offsets: 'preserved' })
+    expect(findRestoreReport(events)).toMatchObject({
+      status: 'complete',
+      records: 100 + 50 + 80 + 140 + 30,
+      offsets: 'preserved',
+    })
     const [there, here] = [await dumpPartition(first, 'orders', 0), await dumpPartition(second, 'orders', 0)]
     expect(here[0]).toBe('50 to 200')
     expect(here.slice(-50)).toEqual(there.slice(-50))
@@ -105,7 +123,10 @@ describe('restore of a backup', () => {
   it('does not change a group with running consumers, says what to do, and is incomplete while the group lacks its offsets', async () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
-    const second = openSimulation({ topics: [], groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }] })
+    const second = openSimulation({
+      topics: [],
+      groups: [{ group: 'billing', state: 'Stable', protocolType: 'consumer', offsets: [] }],
+    })
     const { deps, events } = composeRestore(second, store, { name })
     expect((await startRun(deps)).why).toBe('recovered and verified')
     expect(findRestoreReport(events)).toMatchObject({
@@ -127,11 +148,18 @@ describe('restore of a backup', () => {
     const name = await backUpSimulation(await openSourceCluster(), store)
     const second = openSimulation({ topics: [] })
     expect((await startRun(composeRestore(second, store, { name, groups: false }).deps)).exit).toBe('ok')
-    const rows = offsets.map((offset, partition) => ({ topic: 'orders', partition, offset, leaderEpoch: -1, metadata: '' }))
+    const rows = offsets.map((offset, partition) => ({
+      topic: 'orders',
+      partition,
+      offset,
+      leaderEpoch: -1,
+      metadata: '',
+    }))
     await second.write.restore.commitOffsets('billing', rows, signal)
     const again = composeRestore(second, store, { name })
     const { backup } = second.ports
-    const groupOffsets: typeof backup.groupOffsets = async (...asked) => (await backup.groupOffsets(...asked)).map((group) => ({ ...group, state }))
+    const groupOffsets: typeof backup.groupOffsets = async (...asked) =>
+      (await backup.groupOffsets(...asked)).map((group) => ({ ...group, state }))
     const ports = { ...again.deps.ports, backup: { ...backup, groupOffsets } }
     const { observe } = composeRun({ ...second, ports }).deps
     expect((await startRun({ ...again.deps, ports, observe })).exit).toBe('ok')
@@ -240,11 +268,17 @@ describe('restore of a backup', () => {
     expect(await dumpAllPartitions(second)).toEqual(left)
     const report = findRestoreReport(again.events)
     expect(report).toMatchObject({ status: 'incomplete', records: 350 - 129, offsets: 'preserved', groups: 1 })
-    expect(report?.notRestored.map(({ what }) => what)).toEqual(['orders-0 0 to 99', 'orders-2 0 to 30', 'group billing: orders-0 55 to 99'])
+    expect(report?.notRestored.map(({ what }) => what)).toEqual([
+      'orders-0 0 to 99',
+      'orders-2 0 to 30',
+      'group billing: orders-0 55 to 99',
+    ])
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([99n, 56n, 57n])
     // Its settings alone ask for no deletion.
-    expect((await startRun(composeRestore(second, store, { name, what: 'metadata', existing: 'recreate' }).deps)).exit).toBe('ok')
+    expect(
+      (await startRun(composeRestore(second, store, { name, what: 'metadata', existing: 'recreate' }).deps)).exit,
+    ).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(left)
     expect((await startRun(composeRestore(second, store, { name, existing: 'recreate' }).deps)).exit).toBe('ok')
     expect(await dumpAllPartitions(second)).toEqual(await dumpAllPartitions(first))
@@ -266,21 +300,34 @@ describe('restore of a backup', () => {
 
   it('warns of an operator that would undo it, and replays nothing of what that keeps', async () => {
     const store = createMemoryStore()
-    const first = openSimulation({ topics: [...SOURCE_TOPICS, { name: '__strimzi_store_topic', partitions: 1, configs: {} }], groups: [] })
+    const first = openSimulation({
+      topics: [...SOURCE_TOPICS, { name: '__strimzi_store_topic', partitions: 1, configs: {} }],
+      groups: [],
+    })
     const name = await backUpSimulation(first, store)
     const second = openSimulation({ topics: [] })
     const { deps, events } = composeRestore(second, store, { name })
     const members: typeof deps.ports.platform.members = async (until) =>
       (await second.ports.platform.members(until)).map((member) => ({
         ...member,
-        owner: known({ name: 'Strimzi', minds: 'restart', instead: '', pause: null, freeTopics: 'kubectl annotate …' }, 'labels'),
+        owner: known(
+          { name: 'Strimzi', minds: 'restart', instead: '', pause: null, freeTopics: 'kubectl annotate …' },
+          'labels',
+        ),
       }))
-    const identity: typeof deps.ports.platform.identity = async (until) => ({ ...(await second.ports.platform.identity(until)), platform: 'kubernetes' })
+    const identity: typeof deps.ports.platform.identity = async (until) => ({
+      ...(await second.ports.platform.identity(until)),
+      platform: 'kubernetes',
+    })
     const ports = { ...deps.ports, platform: { ...second.ports.platform, members, identity } }
     const { observe } = composeRun({ ...second, ports }).deps
     await startRun({ ...deps, ports, observe })
-    const [planned] = events.flatMap((event) => (event.type === 'step.settled' && event.step === 'check-target' ? [event.detail] : []))
-    expect(planned).toMatch(/Strimzi runs these brokers\. .*First: kubectl annotate …; .*the backup's cluster had __strimzi_store_topic/)
+    const [planned] = events.flatMap((event) =>
+      event.type === 'step.settled' && event.step === 'check-target' ? [event.detail] : [],
+    )
+    expect(planned).toMatch(
+      /Strimzi runs these brokers\. .*First: kubectl annotate …; .*the backup's cluster had __strimzi_store_topic/,
+    )
     expect(findRestoreReport(events)?.notRestored).toEqual([
       { what: 'topic __strimzi_store_topic', why: expect.stringContaining('kdr never restores internal topics') },
     ])
@@ -294,7 +341,9 @@ describe('restore of a backup', () => {
     const second = openSimulation({ topics: SOURCE_TOPICS })
     await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
     const { deps } = composeRestore(second, store, { name, existing: 'recreate', acceptLossy: true })
-    const scenario = buildRestoreRunbook({ open: async () => ({ archives: [archive], lossy: 'it may have stopped early' }) })
+    const scenario = buildRestoreRunbook({
+      open: async () => ({ archives: [archive], lossy: 'it may have stopped early' }),
+    })
     const refused = await startRun({ ...deps, scenario } as typeof deps)
     expect(refused.exit).toBe('refused')
     expect(refused.why).toContain('the backup may not have all records')
@@ -309,7 +358,10 @@ describe('restore of a backup', () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
-    const partitions = archive.manifest.partitions.map((one) => ({ ...one, gaps: [{ from: one.start, to: one.start, why }] }))
+    const partitions = archive.manifest.partitions.map((one) => ({
+      ...one,
+      gaps: [{ from: one.start, to: one.start, why }],
+    }))
     const second = openSimulation({ topics: SOURCE_TOPICS })
     await produceSampleRecords(second, 'orders', 0, 1000, 5, 5)
     const { deps } = composeRestore(second, store, { name, existing: 'recreate' })
@@ -377,7 +429,8 @@ describe('restore of a backup', () => {
     const result = await startRun({ ...deps, observe, events: tell })
     await purged
     expect(result).toMatchObject({ exit, why: expect.stringMatching(why) })
-    const detail = (step: string) => events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : []))
+    const detail = (step: string) =>
+      events.flatMap((event) => (event.type === 'step.settled' && event.step === step ? [event.detail] : []))
     expect(detail('compare-records')).toEqual(loading ? [] : [expect.stringContaining('nothing to compare')])
   })
 
@@ -385,10 +438,14 @@ describe('restore of a backup', () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
-    const partitions = archive.manifest.partitions.filter(({ topic, partition }) => topic !== 'orders' || partition !== 1)
+    const partitions = archive.manifest.partitions.filter(
+      ({ topic, partition }) => topic !== 'orders' || partition !== 1,
+    )
     const second = openSimulation({ topics: [] })
     const { deps } = composeRestore(second, store, { name })
-    const scenario = buildRestoreRunbook({ open: async () => ({ archives: [{ ...archive, manifest: { ...archive.manifest, partitions } }], lossy: null }) })
+    const scenario = buildRestoreRunbook({
+      open: async () => ({ archives: [{ ...archive, manifest: { ...archive.manifest, partitions } }], lossy: null }),
+    })
     expect(await startRun({ ...deps, scenario } as typeof deps)).toMatchObject({
       exit: 'corrupt',
       why: expect.stringContaining('orders should have 3 partitions, but the manifest has 2'),
@@ -400,10 +457,13 @@ describe('restore of a backup', () => {
     const store = createMemoryStore()
     const name = await backUpSimulation(await openSourceCluster(), store)
     const archive = await openArchive(store, name, null, signal)
-    const partitions = archive.manifest.partitions.map((one) => (one.topic === 'orders' && one.partition === 0 ? { ...one, end: '102' } : one))
+    const partitions = archive.manifest.partitions.map((one) =>
+      one.topic === 'orders' && one.partition === 0 ? { ...one, end: '102' } : one,
+    )
     const metadata = async () => {
       const all = await archive.metadata(signal)
-      const offsets = (one: (typeof all.groups)[number]) => one.offsets.map((at) => (at.partition === 0 ? { ...at, offset: '102' } : at))
+      const offsets = (one: (typeof all.groups)[number]) =>
+        one.offsets.map((at) => (at.partition === 0 ? { ...at, offset: '102' } : at))
       return { ...all, groups: all.groups.map((one) => ({ ...one, offsets: offsets(one) })) }
     }
     const second = openSimulation({ topics: [] })
@@ -412,34 +472,50 @@ describe('restore of a backup', () => {
     const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) })
     expect((await startRun({ ...deps, scenario } as typeof deps)).exit).toBe('ok')
     const report = findRestoreReport(events)
-    expect(report?.notRestored).toEqual([{ what: 'orders-0 100 to 102', why: expect.stringContaining('set it back to 100') }])
+    expect(report?.notRestored).toEqual([
+      { what: 'orders-0 100 to 102', why: expect.stringContaining('set it back to 100') },
+    ])
     const [group] = await second.ports.backup.groupOffsets(['billing'], signal)
     expect(group?.offsets.map(({ offset }) => offset)).toEqual([100n, 56n, 57n])
   })
 
-  it.each([1, 2, 3, 4, 5, 6])('loses and doubles nothing where requests and answers are lost: seed %i', async (seed) => {
-    const store = createMemoryStore()
-    const first = await openSourceCluster()
-    const name = await backUpSimulation(first, store)
-    const second = openSimulation({ topics: [] })
-    const { deps } = composeRestore(second, store, { name, offsets: seed % 2 === 0 ? 'mapped' : 'auto' })
-    const random = createSeededRandom(seed, 'losses')
-    const silent = () => new KdrError('no answer', { code: 'broker-silent' })
-    const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
-      const luck = random.between(0, 9)
-      if (luck === 0) throw silent()
-      const kept = luck < 3 ? rows.slice(1) : rows
-      const answers = kept.length === 0 ? [] : await second.write.restore.produceRaw(kept, until)
-      if (luck === 9) throw silent()
-      const moved = rows.slice(0, rows.length - kept.length)
-      return [...answers, ...moved.map(({ topic, partition }) => ({ topic, partition, error: 'NOT_LEADER_OR_FOLLOWER', message: null, baseOffset: -1n }))]
-    }
-    const write = { ...deps.write, restore: { ...second.write.restore, produceRaw } }
-    expect((await startRun({ ...deps, write })).why).toBe('recovered and verified')
-    const values = async (simulation: Simulation) =>
-      Object.values(await dumpAllPartitions(simulation)).map((words) => words.slice(1).map((text) => text.replace(/^\d+ /, '')))
-    expect(await values(second)).toEqual(await values(first))
-  })
+  it.each([1, 2, 3, 4, 5, 6])(
+    'loses and doubles nothing where requests and answers are lost: seed %i',
+    async (seed) => {
+      const store = createMemoryStore()
+      const first = await openSourceCluster()
+      const name = await backUpSimulation(first, store)
+      const second = openSimulation({ topics: [] })
+      const { deps } = composeRestore(second, store, { name, offsets: seed % 2 === 0 ? 'mapped' : 'auto' })
+      const random = createSeededRandom(seed, 'losses')
+      const silent = () => new KdrError('no answer', { code: 'broker-silent' })
+      const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
+        const luck = random.between(0, 9)
+        if (luck === 0) throw silent()
+        const kept = luck < 3 ? rows.slice(1) : rows
+        const answers = kept.length === 0 ? [] : await second.write.restore.produceRaw(kept, until)
+        if (luck === 9) throw silent()
+        const moved = rows.slice(0, rows.length - kept.length)
+        return [
+          ...answers,
+          ...moved.map(({ topic, partition }) => ({
+            topic,
+            partition,
+            error: 'NOT_LEADER_OR_FOLLOWER',
+            message: null,
+            baseOffset: -1n,
+          })),
+        ]
+      }
+      const write = { ...deps.write, restore: { ...second.write.restore, produceRaw } }
+      expect((await startRun({ ...deps, write })).why).toBe('recovered and verified')
+      const values = async (simulation: Simulation) =>
+        Object.values(await dumpAllPartitions(simulation)).map((words) =>
+          words.slice(1).map((text) => text.replace(/^\d+ /, '')),
+        )
+      expect(await values(second)).toEqual(await values(first))
+    },
+  )
 
   it('whose only copy loses its broker is told of it, and does not wait for ever', async () => {
     const store = createMemoryStore()
@@ -456,48 +532,67 @@ describe('restore of a backup', () => {
     }
     const { exit, why } = await startRun({ ...deps, events })
     await broken
-    const [named] = seen.flatMap((event) => (event.type === 'step.progress' && event.step === 'load-data' && event.detail.startsWith('waiting') ? [event] : []))
+    const [named] = seen.flatMap((event) =>
+      event.type === 'step.progress' && event.step === 'load-data' && event.detail.startsWith('waiting') ? [event] : [],
+    )
     expect(named?.detail).toContain('broker 2')
     expect(Date.parse(named?.at ?? '') - since).toBeLessThan(10_000)
     expect(why).toMatch(/(orders|people|empty)-\d (has no leader|has stored no batch)|which leads/)
     expect(exit).not.toBe('ok')
   })
 
-  it.each(['refuses', 'never answers'] as const)('names a partition, and who led it, as soon as that %s', async (how) => {
-    const store = createMemoryStore()
-    const name = await backUpSimulation(await openSourceCluster(), store)
-    const second = openSimulation({ topics: [] })
-    const { deps, events } = composeRestore(second, store, { name })
-    let since = Number.NaN
-    const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
-      const at = (row: (typeof rows)[number]) => row.topic === 'orders' && row.partition === 0
-      const mine = rows.filter(at)
-      const others = rows.filter((row) => !at(row))
-      const answers = others.length === 0 ? [] : await second.write.restore.produceRaw(others, until)
-      if (mine.length === 0) return answers
-      if (Number.isNaN(since)) since = second.clock.now()
-      if (how === 'never answers') {
-        await second.clock.sleep(32_000, until)
-        throw new KdrError('no answer', { code: 'broker-silent' })
+  it.each(['refuses', 'never answers'] as const)(
+    'names a partition, and who led it, as soon as that %s',
+    async (how) => {
+      const store = createMemoryStore()
+      const name = await backUpSimulation(await openSourceCluster(), store)
+      const second = openSimulation({ topics: [] })
+      const { deps, events } = composeRestore(second, store, { name })
+      let since = Number.NaN
+      const produceRaw: KafkaRestoreWriter['produceRaw'] = async (rows, until) => {
+        const at = (row: (typeof rows)[number]) => row.topic === 'orders' && row.partition === 0
+        const mine = rows.filter(at)
+        const others = rows.filter((row) => !at(row))
+        const answers = others.length === 0 ? [] : await second.write.restore.produceRaw(others, until)
+        if (mine.length === 0) return answers
+        if (Number.isNaN(since)) since = second.clock.now()
+        if (how === 'never answers') {
+          await second.clock.sleep(32_000, until)
+          throw new KdrError('no answer', { code: 'broker-silent' })
+        }
+        return [
+          ...answers,
+          ...mine.map(({ topic, partition }) => ({
+            topic,
+            partition,
+            error: 'LEADER_NOT_AVAILABLE',
+            message: 'nobody leads it',
+            baseOffset: -1n,
+          })),
+        ]
       }
-      return [
-        ...answers,
-        ...mine.map(({ topic, partition }) => ({ topic, partition, error: 'LEADER_NOT_AVAILABLE', message: 'nobody leads it', baseOffset: -1n })),
-      ]
-    }
-    const result = await startRun({ ...deps, write: { ...deps.write, restore: { ...second.write.restore, produceRaw } } })
-    expect(result).toMatchObject({ exit: 'failed', why: expect.stringMatching(/orders-0, which broker \d led, has stored no batch for 5 min/) })
-    const told = events.flatMap((event) => (event.type === 'step.progress' && event.detail.startsWith('waiting for broker') ? [event] : []))
-    expect(told[0]?.detail).toMatch(
-      how === 'refuses'
-        ? /^waiting for broker \d, which led orders-0 \(LEADER_NOT_AVAILABLE: nobody leads it\)$/
-        : /^waiting for broker \d, which led orders-0.* \(no answer\)$/,
-    )
-    expect(Date.parse(told[0]?.at ?? '') - since).toBeLessThan(10_000)
-    // The message is repeated from time to time.
-    expect(told.length).toBeGreaterThan(5)
-    expect(told.length).toBeLessThan(60)
-  })
+      const result = await startRun({
+        ...deps,
+        write: { ...deps.write, restore: { ...second.write.restore, produceRaw } },
+      })
+      expect(result).toMatchObject({
+        exit: 'failed',
+        why: expect.stringMatching(/orders-0, which broker \d led, has stored no batch for 5 min/),
+      })
+      const told = events.flatMap((event) =>
+        event.type === 'step.progress' && event.detail.startsWith('waiting for broker') ? [event] : [],
+      )
+      expect(told[0]?.detail).toMatch(
+        how === 'refuses'
+          ? /^waiting for broker \d, which led orders-0 \(LEADER_NOT_AVAILABLE: nobody leads it\)$/
+          : /^waiting for broker \d, which led orders-0.* \(no answer\)$/,
+      )
+      expect(Date.parse(told[0]?.at ?? '') - since).toBeLessThan(10_000)
+      // The message is repeated from time to time.
+      expect(told.length).toBeGreaterThan(5)
+      expect(told.length).toBeLessThan(60)
+    },
+  )
 
   it.each(['resume', 'anew'] as const)(
     'killed at each journal line, then: %s',
@@ -518,7 +613,9 @@ describe('restore of a backup', () => {
         const { deps } = composeRestore(second, store, { name })
         const over = id === undefined || second.store.find(id).read().lines.at(-1)?.includes('"run.finished"') === true
         const result =
-          how === 'resume' && !over && id !== undefined ? await resumeRun({ ...deps, takeOver: id }, id) : await startRun({ ...deps, takeOver: id ?? null })
+          how === 'resume' && !over && id !== undefined
+            ? await resumeRun({ ...deps, takeOver: id }, id)
+            : await startRun({ ...deps, takeOver: id ?? null })
         expect(result.why, `line ${line}`).toBe('recovered and verified')
         expect(await dumpAllPartitions(second), `line ${line}`).toEqual(wanted)
         const [group] = await second.ports.backup.groupOffsets(['billing'], signal)

@@ -1,4 +1,5 @@
-// A backup whose parts contradict each other is refused, or what it leaves out is named: never a part of it restored as all.
+// A backup whose parts contradict each other is refused, or what it leaves out is named: never a part of it restored as
+// all.
 import { expect, it } from 'vitest'
 import type { BackupMetadata } from '../../src/backup/format/manifest.ts'
 import { openArchive } from '../../src/backup/read/read-archive.ts'
@@ -17,7 +18,10 @@ const restored = async (change: Change) => {
   const scenario = buildRestoreRunbook({
     open: async (name) => {
       const archive = await openArchive(store, name, null, signal)
-      return { archives: [{ ...archive, metadata: async (until) => change(await archive.metadata(until)) }], lossy: null }
+      return {
+        archives: [{ ...archive, metadata: async (until) => change(await archive.metadata(until)) }],
+        lossy: null,
+      }
     },
   })
   const { exit, why } = await startRun({ ...deps, scenario })
@@ -29,7 +33,10 @@ const withTopics =
   (metadata) => ({ ...metadata, topics: change(metadata.topics) })
 
 it('is restored where they agree', async () => {
-  expect(await restored((metadata) => metadata)).toMatchObject({ exit: 'ok', report: { records: 350, notRestored: [] } })
+  expect(await restored((metadata) => metadata)).toMatchObject({
+    exit: 'ok',
+    report: { records: 350, notRestored: [] },
+  })
 })
 
 it.each([
@@ -41,7 +48,11 @@ it.each([
   ],
   ['another topic', withTopics((topics) => topics.map((topic) => ({ ...topic, id: 'another' }))), 'has the id another'],
 ])('is refused as corrupt with %s', async (_, change, why) => {
-  expect(await restored(change)).toMatchObject({ exit: 'corrupt', why: expect.stringContaining(why), report: undefined })
+  expect(await restored(change)).toMatchObject({
+    exit: 'corrupt',
+    why: expect.stringContaining(why),
+    report: undefined,
+  })
 })
 
 it('names groups that lost their positions', async () => {

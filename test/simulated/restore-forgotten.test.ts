@@ -1,10 +1,19 @@
-// A broker that dies within a minute of a deletion forgets it, if no other replica knows it (UnifiedLog: the log start offset is saved once
-// a minute). The empty records that moved a partition to its offset are then back, and must not count as restored ones.
+// A broker that dies within a minute of a deletion forgets it, if no other replica knows it (UnifiedLog: the log start
+// offset is saved once a minute). The empty records that moved a partition to its offset are then back, and must not
+// count as restored ones.
 import { describe, expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { openSimulation } from './harness.ts'
-import { backUpSimulation, composeRestore, dumpAllPartitions, dumpPartition, openSourceCluster, produceSampleRecords, signal } from './restore-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  dumpPartition,
+  openSourceCluster,
+  produceSampleRecords,
+  signal,
+} from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
 /** As `openSourceCluster`, and empty-0 goes on at 15, with no record. */
@@ -16,7 +25,11 @@ const emptied = async (): Promise<Simulation> => {
 }
 
 const ends = (simulation: Simulation) =>
-  Promise.all(['orders', 'empty'].map((topic) => simulation.ports.kafka.offsets({ ask: 'high-watermark' }, [{ topic, partition: 0 }], signal)))
+  Promise.all(
+    ['orders', 'empty'].map((topic) =>
+      simulation.ports.kafka.offsets({ ask: 'high-watermark' }, [{ topic, partition: 0 }], signal),
+    ),
+  )
 
 /** Every broker is killed and comes back. */
 const die = async (simulation: Simulation): Promise<void> => {
@@ -58,10 +71,15 @@ describe('a restore whose brokers die within a minute of it', () => {
       await die(second)
     }
     const ended = await startRun({ ...deps, write: { ...deps.write, restore: { ...restore, commitOffsets } } })
-    expect(ended).toMatchObject({ exit: expect.not.stringMatching(/^ok$/), why: expect.stringContaining('begins with empty records again') })
+    expect(ended).toMatchObject({
+      exit: expect.not.stringMatching(/^ok$/),
+      why: expect.stringContaining('begins with empty records again'),
+    })
     expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
     const [id = ''] = second.store.list()
-    expect((await resumeRun({ ...composeRestore(second, store, { ...once, name }).deps, takeOver: id }, id)).why).toBe('recovered and verified')
+    expect((await resumeRun({ ...composeRestore(second, store, { ...once, name }).deps, takeOver: id }, id)).why).toBe(
+      'recovered and verified',
+    )
     expect(await dumpAllPartitions(second)).toEqual(wanted)
   })
 
@@ -71,9 +89,13 @@ describe('a restore whose brokers die within a minute of it', () => {
     const name = await backUpSimulation(first, store)
     // The same records, but what lies before them was never deleted here.
     const second = openSimulation({ topics: [{ name: 'orders', partitions: 3, configs: {} }], revives: 'always' })
-    for (const partition of [0, 1, 2]) await produceSampleRecords(second, 'orders', partition, 0, 100 + partition * 20, 10)
+    for (const partition of [0, 1, 2])
+      await produceSampleRecords(second, 'orders', partition, 0, 100 + partition * 20, 10)
     const refused = await startRun(composeRestore(second, store, { ...once, name, topics: ['orders'] }).deps)
-    expect(refused).toMatchObject({ exit: 'refused', why: expect.stringContaining('its records from offset 0 to 40 do not come from this backup') })
+    expect(refused).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('its records from offset 0 to 40 do not come from this backup'),
+    })
     expect((await dumpPartition(second, 'orders', 1))[0]).toBe('0 to 120')
   })
 })

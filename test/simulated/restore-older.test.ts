@@ -1,4 +1,5 @@
-// A restore that an older kdr began continues in this one: the old decision says nothing about retention that is held back.
+// A restore that an older kdr began continues in this one: the old decision says nothing about retention that is held
+// back.
 import { expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import type { RunbookPart, Step, StepResolution } from '../../src/engine/step.ts'
@@ -24,7 +25,10 @@ it('goes on with a restore that an older kdr began', async () => {
   const name = await backUpSimulation(first, store)
   const second = openSimulation({ topics: [] })
   const { deps } = composeRestore(second, store, { name })
-  const older = { ...deps.scenario, steps: (options: typeof deps.options) => deps.scenario.steps(options).map(asBefore) }
+  const older = {
+    ...deps.scenario,
+    steps: (options: typeof deps.options) => deps.scenario.steps(options).map(asBefore),
+  }
   const produce = deps.write.restore.produceRaw
   let batches = 0
   const produceRaw: typeof produce = async (...rows) => {
@@ -32,7 +36,11 @@ it('goes on with a restore that an older kdr began', async () => {
     if (batches === 3) second.kill()
     return produce(...rows)
   }
-  await startRun({ ...deps, scenario: older, write: { ...deps.write, restore: { ...deps.write.restore, produceRaw } } }).catch(() => {})
+  await startRun({
+    ...deps,
+    scenario: older,
+    write: { ...deps.write, restore: { ...deps.write.restore, produceRaw } },
+  }).catch(() => {})
   const third = second.reboot()
   const [run = ''] = third.store.list()
   const again = composeRestore(third, store, { name })

@@ -1,4 +1,5 @@
-// A restore without all permissions: kdr refuses it before it creates anything, and names each missing permission with its command.
+// A restore without all permissions: kdr refuses it before it creates anything, and names each missing permission with
+// its command.
 import { describe, expect, it } from 'vitest'
 import type { SimAuthorizer } from '../../src/adapters/simulated/cluster.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -6,11 +7,34 @@ import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
-import { backUpSimulation, composeRestore, openSourceCluster, produceSampleRecords, SOURCE_TOPICS, signal } from './restore-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  openSourceCluster,
+  produceSampleRecords,
+  SOURCE_TOPICS,
+  signal,
+} from './restore-setup.ts'
 
 const ACLS = [
-  { resourceType: 'TOPIC', resourceName: 'orders', patternType: 'LITERAL', principal: 'User:a', host: '*', operation: 'READ', permission: 'ALLOW' },
-  { resourceType: 'TOPIC', resourceName: 'orders', patternType: 'LITERAL', principal: 'User:a', host: '10.0.0.1', operation: 'READ', permission: 'DENY' },
+  {
+    resourceType: 'TOPIC',
+    resourceName: 'orders',
+    patternType: 'LITERAL',
+    principal: 'User:a',
+    host: '*',
+    operation: 'READ',
+    permission: 'ALLOW',
+  },
+  {
+    resourceType: 'TOPIC',
+    resourceName: 'orders',
+    patternType: 'LITERAL',
+    principal: 'User:a',
+    host: '10.0.0.1',
+    operation: 'READ',
+    permission: 'DENY',
+  },
 ]
 const QUOTA = { entity: [{ type: 'user', name: 'a' }], values: { producer_byte_rate: 1 } }
 
@@ -27,7 +51,12 @@ const without =
 
 describe('a restore whose principal lacks a right', () => {
   it.each([
-    ['CREATE TOPIC orders', 'CREATE CLUSTER kafka-cluster', 'Create on topic orders', '--operation Create --topic orders'],
+    [
+      'CREATE TOPIC orders',
+      'CREATE CLUSTER kafka-cluster',
+      'Create on topic orders',
+      '--operation Create --topic orders',
+    ],
     ['WRITE TOPIC people', '', 'Write on topic people', '--operation Write --topic people'],
     ['READ TOPIC people', '', 'Read on topic people', '--operation Read --topic people'],
     // orders-1 begins at 40: it is filled up to there, and what fills it deleted.
@@ -58,7 +87,10 @@ describe('a restore whose principal lacks a right', () => {
       quotas: async () => ({ known: true as const, value: [QUOTA], by: 'a' }),
     }
     const name = await backUpSimulation({ ...first, ports: { ...first.ports, backup: whole } }, store)
-    const second = openSimulation({ topics: [], rights: { acls: [], may: without('ALTER CLUSTER kafka-cluster', 'ALTER_CONFIGS CLUSTER kafka-cluster') } })
+    const second = openSimulation({
+      topics: [],
+      rights: { acls: [], may: without('ALTER CLUSTER kafka-cluster', 'ALTER_CONFIGS CLUSTER kafka-cluster') },
+    })
     const result = await startRun(composeRestore(second, store, { name }).deps)
     expect(result).toMatchObject({
       exit: 'refused',
@@ -77,7 +109,11 @@ describe('a restore whose principal lacks a right', () => {
       const of = (resource: string, one: string) => ({
         known: true as const,
         by: 'a',
-        value: new Set(['READ', 'WRITE', 'CREATE', 'DELETE', 'DESCRIBE', 'DESCRIBE_CONFIGS'].filter((operation) => may(resource, one, operation))),
+        value: new Set(
+          ['READ', 'WRITE', 'CREATE', 'DELETE', 'DESCRIBE', 'DESCRIBE_CONFIGS'].filter((operation) =>
+            may(resource, one, operation),
+          ),
+        ),
       })
       return {
         principal: null,
@@ -105,11 +141,21 @@ describe('a restore whose principal lacks a right', () => {
     const { deps, events } = composeRestore(second, store, { name })
     const mute: KafkaRestoreReader['authorizedOperations'] = async (topics, groups) => {
       const why = unknown<never>('the broker does not say', 'Metadata')
-      return { principal: null, cluster: why, topics: new Map(topics.map((one) => [one, why])), groups: new Map(groups.map((one) => [one, why])) }
+      return {
+        principal: null,
+        cluster: why,
+        topics: new Map(topics.map((one) => [one, why])),
+        groups: new Map(groups.map((one) => [one, why])),
+      }
     }
-    const result = await startRun({ ...deps, ports: { ...deps.ports, backup: { ...second.ports.backup, authorizedOperations: mute } } })
+    const result = await startRun({
+      ...deps,
+      ports: { ...deps.ports, backup: { ...second.ports.backup, authorizedOperations: mute } },
+    })
     expect(result.why).toBe('recovered and verified')
-    const [said] = events.flatMap((event) => (event.type === 'step.settled' && event.step === 'check-permissions' ? [event.detail] : []))
+    const [said] = events.flatMap((event) =>
+      event.type === 'step.settled' && event.step === 'check-permissions' ? [event.detail] : [],
+    )
     expect(said).toMatch(/^no permission is known to be missing; kdr could not check .* on topic/)
   })
 
@@ -119,7 +165,10 @@ describe('a restore whose principal lacks a right', () => {
       const second = openSimulation({ topics: [] })
       const { deps } = composeRestore(second, store, { name })
       const validateTopics: KafkaRestoreReader['validateTopics'] = async () => new Map([['people', words]])
-      const result = await startRun({ ...deps, ports: { ...deps.ports, backup: { ...second.ports.backup, validateTopics } } })
+      const result = await startRun({
+        ...deps,
+        ports: { ...deps.ports, backup: { ...second.ports.backup, validateTopics } },
+      })
       expect(second.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
       return result
     }
@@ -127,19 +176,32 @@ describe('a restore whose principal lacks a right', () => {
       exit: 'refused',
       why: 'the cluster refuses to create topic people: POLICY_VIOLATION: no such topics here',
     })
-    expect(await refusing('TOPIC_ALREADY_EXISTS')).toMatchObject({ exit: 'refused', why: expect.stringContaining('could not see it') })
-    expect(await refusing('TOPIC_AUTHORIZATION_FAILED')).toMatchObject({ exit: 'refused', why: expect.stringContaining('Create on topic people') })
+    expect(await refusing('TOPIC_ALREADY_EXISTS')).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('could not see it'),
+    })
+    expect(await refusing('TOPIC_AUTHORIZATION_FAILED')).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('Create on topic people'),
+    })
   })
 
   it('loads nothing where groups could not be seen that it is to restore', async () => {
     const { store, name } = await backedUp()
     const second = openSimulation({ topics: [] })
     const { deps } = composeRestore(second, store, { name })
-    const backup = { ...second.ports.backup, groupOffsets: async () => Promise.reject(new Error('groups may be hidden')) }
+    const backup = {
+      ...second.ports.backup,
+      groupOffsets: async () => Promise.reject(new Error('groups may be hidden')),
+    }
     const ports = { ...deps.ports, backup }
     const { observe } = composeRun({ ...second, ports }).deps
     const result = await startRun({ ...deps, ports, observe })
-    expect(result).toMatchObject({ exit: 'unknown', why: expect.stringContaining('groups may be hidden'), hint: expect.stringContaining('--no-groups') })
+    expect(result).toMatchObject({
+      exit: 'unknown',
+      why: expect.stringContaining('groups may be hidden'),
+      hint: expect.stringContaining('--no-groups'),
+    })
     expect((await second.ports.backup.topics(null, signal)).topics).toEqual([])
     const without_ = composeRestore(second, store, { name, groups: false })
     expect((await startRun({ ...without_.deps, ports, observe })).exit).toBe('ok')

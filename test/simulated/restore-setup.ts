@@ -40,7 +40,10 @@ export const produceSampleRecords = async (
       value: (at + each) % 7 === 0 ? null : Buffer.from(`${topic}-${partition}-${at + each}-${'x'.repeat(300)}`),
       headers: [{ key: Buffer.from('h'), value: null }],
     }))
-    for (const { batch, count: batchCount } of encodeBatches(records, { codec: at % 2 === 0 ? 1 : 0, maxBytes: 1 << 20 })) {
+    for (const { batch, count: batchCount } of encodeBatches(records, {
+      codec: at % 2 === 0 ? 1 : 0,
+      maxBytes: 1 << 20,
+    })) {
       patchForProduce(batch, producer, sequence)
       sequence += batchCount
       const [row] = await simulation.write.restore.produceRaw([{ topic, partition, batch }], signal)
@@ -52,12 +55,19 @@ export const produceSampleRecords = async (
 /** orders-1 begins at offset 40. */
 export const openSourceCluster = async (options: Partial<SimulationOptions> = {}): Promise<Simulation> => {
   const simulation = openSimulation({ topics: SOURCE_TOPICS, groups: [], ...options })
-  for (const partition of [0, 1, 2]) await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
+  for (const partition of [0, 1, 2])
+    await produceSampleRecords(simulation, 'orders', partition, 0, 100 + partition * 20, 10)
   await produceSampleRecords(simulation, 'people', 0, 0, 30, 3)
   await simulation.write.restore.deleteRecords([{ topic: 'orders', partition: 1, before: 40n }], signal)
   await simulation.write.restore.commitOffsets(
     'billing',
-    [0, 1, 2].map((partition) => ({ topic: 'orders', partition, offset: 55n + BigInt(partition), leaderEpoch: 3, metadata: `streams-${partition}` })),
+    [0, 1, 2].map((partition) => ({
+      topic: 'orders',
+      partition,
+      offset: 55n + BigInt(partition),
+      leaderEpoch: 3,
+      metadata: `streams-${partition}`,
+    })),
     signal,
   )
   return simulation
@@ -82,7 +92,13 @@ export const backUpSimulation = async (
       kdrVersion: '0',
       holder: 'test',
     },
-    { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock },
+    {
+      backup: simulation.ports.backup,
+      kafka: simulation.ports.kafka,
+      schemas: async () => null,
+      store,
+      clock: simulation.clock,
+    },
     () => {},
     signal,
   )
@@ -105,16 +121,31 @@ export const DEFAULT_RESTORE_OPTIONS: RestoreOptions = {
 }
 
 export const composeRestore = (simulation: Simulation, store: MemoryStore, options: Partial<RestoreOptions>) => {
-  const scenario = buildRestoreRunbook({ open: async (name) => ({ archives: await openBackupChain(store, name, null, signal), lossy: null }) })
+  const scenario = buildRestoreRunbook({
+    open: async (name) => ({ archives: await openBackupChain(store, name, null, signal), lossy: null }),
+  })
   const { deps, events } = composeRun(simulation)
-  return { deps: { ...deps, scenario, options: { ...DEFAULT_RESTORE_OPTIONS, ...options } } as unknown as RunDeps<RestoreOptions>, events }
+  return {
+    deps: {
+      ...deps,
+      scenario,
+      options: { ...DEFAULT_RESTORE_OPTIONS, ...options },
+    } as unknown as RunDeps<RestoreOptions>,
+    events,
+  }
 }
 
 export const findRestoreReport = (events: ReturnType<typeof composeRestore>['events']): RestoreReport | undefined =>
-  events.flatMap((event) => (event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID ? [event.target as RestoreReport] : []))[0]
+  events.flatMap((event) =>
+    event.type === 'step.settled' && event.step === RESTORE_REPORT_STEP_ID ? [event.target as RestoreReport] : [],
+  )[0]
 
 /** The offset range, then one line for each record. */
-export const dumpPartition = async (simulation: Simulation, topic: string, partition: number): Promise<readonly string[]> => {
+export const dumpPartition = async (
+  simulation: Simulation,
+  topic: string,
+  partition: number,
+): Promise<readonly string[]> => {
   const at = { topic, partition }
   const [start] = await simulation.ports.kafka.offsets({ ask: 'log-start' }, [at], signal)
   const [end] = await simulation.ports.kafka.offsets({ ask: 'high-watermark' }, [at], signal)
@@ -132,9 +163,13 @@ export const dumpPartition = async (simulation: Simulation, topic: string, parti
   return lines
 }
 
-export const dumpAllPartitions = async (simulation: Simulation, prefix = ''): Promise<Record<string, readonly string[]>> => {
+export const dumpAllPartitions = async (
+  simulation: Simulation,
+  prefix = '',
+): Promise<Record<string, readonly string[]>> => {
   const all: Record<string, readonly string[]> = {}
   for (const { name, partitions } of SOURCE_TOPICS.slice(0, 3))
-    for (let partition = 0; partition < partitions; partition += 1) all[`${name}-${partition}`] = await dumpPartition(simulation, `${prefix}${name}`, partition)
+    for (let partition = 0; partition < partitions; partition += 1)
+      all[`${name}-${partition}`] = await dumpPartition(simulation, `${prefix}${name}`, partition)
   return all
 }

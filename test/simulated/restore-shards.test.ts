@@ -1,7 +1,12 @@
 // Several kdr load one restore. Some of them die, never come, or come twice: each record is there once, in order.
 import { expect, it } from 'vitest'
 import { openBackupChain } from '../../src/backup/read/chain.ts'
-import { acquireRestoreShard, type HeldRestoreShard, LoadWriteLease, stopShardedLoads } from '../../src/backup/restore/shard-lease.ts'
+import {
+  acquireRestoreShard,
+  type HeldRestoreShard,
+  LoadWriteLease,
+  stopShardedLoads,
+} from '../../src/backup/restore/shard-lease.ts'
 import { type LoadMarkerStore, listShardedLoads } from '../../src/backup/restore/shard-markers.ts'
 import { resumeRun, startRun } from '../../src/engine/runner.ts'
 import { KdrError } from '../../src/errors.ts'
@@ -27,7 +32,15 @@ const TOPICS = [
 /** Slow, so that a kdr can be killed half-way: a partition in half a minute. */
 const RATE = 100
 
-const markOf = (pid: number): ProcessIdentity => ({ user: 'ada', host: `host-${pid}`, machine: `${pid}`, namespace: '', boot: '', pid, processStart: `${pid}` })
+const markOf = (pid: number): ProcessIdentity => ({
+  user: 'ada',
+  host: `host-${pid}`,
+  machine: `${pid}`,
+  namespace: '',
+  boot: '',
+  pid,
+  processStart: `${pid}`,
+})
 
 /** A killed process writes no notes either. */
 const mortal = (store: BackupStore, isAlive: () => boolean): BackupStore =>
@@ -38,9 +51,15 @@ const mortal = (store: BackupStore, isAlive: () => boolean): BackupStore =>
     },
   })
 
-const notesOf = (store: BackupStore, pid: number): LoadMarkerStore => ({ store, processes: { own: markOf(pid), isGone: () => false } })
+const notesOf = (store: BackupStore, pid: number): LoadMarkerStore => ({
+  store,
+  processes: { own: markOf(pid), isGone: () => false },
+})
 
-/** The leading kdr has begun to load. Virtual time runs as long as any code sleeps, so nothing may sleep while a run still opens its archives. */
+/**
+ * The leading kdr has begun to load. Virtual time runs as long as any code sleeps, so nothing may sleep while a run
+ * still opens its archives.
+ */
 const begun = (store: MemoryStore): Promise<void> =>
   new Promise((resolve) => {
     const { put } = store
@@ -61,7 +80,14 @@ interface Helper {
 
 let pids = 1
 
-const help = (simulation: Simulation, { store, archives }: Prepared, shard: number, of = OF, waitTimeout = hours(1), run: string | null = null): Helper => {
+const help = (
+  simulation: Simulation,
+  { store, archives }: Prepared,
+  shard: number,
+  of = OF,
+  waitTimeout = hours(1),
+  run: string | null = null,
+): Helper => {
   const life = simulation.beside()
   const said: string[] = []
   let alive = true
@@ -75,7 +101,11 @@ const help = (simulation: Simulation, { store, archives }: Prepared, shard: numb
   }
   pids += 1
   const { ports } = life
-  const observe = createSurveyTaker(ports, { endpoints: life.endpoints, zookeeper: life.zookeeperServers, deadline: seconds(6) })
+  const observe = createSurveyTaker(ports, {
+    endpoints: life.endpoints,
+    zookeeper: life.zookeeperServers,
+    deadline: seconds(6),
+  })
   const markers = notesOf(
     mortal(store, () => alive),
     pids,
@@ -86,7 +116,9 @@ const help = (simulation: Simulation, { store, archives }: Prepared, shard: numb
       shard,
       of,
       run,
-      ...(run === null ? {} : { hasCoordinator: async () => hasLiveCoordinator(life.lock, await ports.platform.identity(signal), run) }),
+      ...(run === null
+        ? {}
+        : { hasCoordinator: async () => hasLiveCoordinator(life.lock, await ports.platform.identity(signal), run) }),
       bytesPerSecond: null,
       waitTimeout,
       explainDifference: () => null,
@@ -112,32 +144,56 @@ const help = (simulation: Simulation, { store, archives }: Prepared, shard: numb
 const prepared = async () => {
   const store = createMemoryStore()
   const first = openSimulation({ topics: TOPICS, groups: [] })
-  for (let partition = 0; partition < PARTITIONS; partition += 1) await produceSampleRecords(first, 'orders', partition, 0, 10 + partition, 5)
+  for (let partition = 0; partition < PARTITIONS; partition += 1)
+    await produceSampleRecords(first, 'orders', partition, 0, 10 + partition, 5)
   await produceSampleRecords(first, '_schemas', 0, 0, 10, 5)
   const name = await backUpSimulation(first, store)
-  return { store, first, name, archives: await openBackupChain(store, name, null, signal), second: openSimulation({ topics: [], groups: [] }) }
+  return {
+    store,
+    first,
+    name,
+    archives: await openBackupChain(store, name, null, signal),
+    second: openSimulation({ topics: [], groups: [] }),
+  }
 }
 type Prepared = Awaited<ReturnType<typeof prepared>>
 
-const leading = (simulation: Simulation, { store, name, archives }: Prepared, shards: number, isAlive = () => true, bytesPerSecond = RATE) => {
+const leading = (
+  simulation: Simulation,
+  { store, name, archives }: Prepared,
+  shards: number,
+  isAlive = () => true,
+  bytesPerSecond = RATE,
+) => {
   const { deps, events } = composeRestore(simulation, store, { name, bytesPerSecond, shards })
   const markers = notesOf(mortal(store, isAlive), 1)
   return {
-    deps: { ...deps, scenario: buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, { markers, takeoverTimeout: minutes(5) }) },
+    deps: {
+      ...deps,
+      scenario: buildRestoreRunbook(
+        { open: async () => ({ archives, lossy: null }) },
+        { markers, takeoverTimeout: minutes(5) },
+      ),
+    },
     events,
   }
 }
 
 const records = (simulation: Simulation) =>
-  Promise.all([dumpPartition(simulation, '_schemas', 0), ...Array.from({ length: PARTITIONS }, (_, at) => dumpPartition(simulation, 'orders', at))])
+  Promise.all([
+    dumpPartition(simulation, '_schemas', 0),
+    ...Array.from({ length: PARTITIONS }, (_, at) => dumpPartition(simulation, 'orders', at)),
+  ])
 
 const toldIn = (events: ReturnType<typeof leading>['events']): readonly string[] =>
   events.flatMap((event) => (event.type === 'step.progress' ? [event.detail] : []))
 
-const notesIn = ({ objects }: MemoryStore): readonly string[] => [...objects.keys()].filter((file) => file.startsWith('restores/'))
+const notesIn = ({ objects }: MemoryStore): readonly string[] =>
+  [...objects.keys()].filter((file) => file.startsWith('restores/'))
 
 /** The number of batches that all kdr have stored. */
-const loaded = ({ world }: Simulation): number => world.effects.filter(({ by, what }) => by === 'kdr' && what === 'produce').length
+const loaded = ({ world }: Simulation): number =>
+  world.effects.filter(({ by, what }) => by === 'kdr' && what === 'produce').length
 
 it('loads each record once, while one kdr is killed half-way, one never comes and two claim the same shard', async () => {
   const all = await prepared()
@@ -156,7 +212,9 @@ it('loads each record once, while one kdr is killed half-way, one never comes an
   await expect(other.ended).rejects.toMatchObject({ code: 'shard-taken' })
   expect(await rival.ended).toMatchObject({ name })
   expect((await again.ended).partitions).toBe(4)
-  expect(toldIn(events).find((detail) => detail.includes('has not started'))).toMatch(/shard 3 of 4 has not started, kdr takes it over in \d/)
+  expect(toldIn(events).find((detail) => detail.includes('has not started'))).toMatch(
+    /shard 3 of 4 has not started, kdr takes it over in \d/,
+  )
   expect(notesIn(store)).toEqual([])
 })
 
@@ -200,7 +258,12 @@ it('waits until the kdr of a restore that was given up must have stopped', async
 const stopAll = async (simulation: Simulation, store: MemoryStore): Promise<void> => {
   const { clock, ports } = simulation.beside()
   const shared = { markers: notesOf(store, 0), clock, cluster: (limit: AbortSignal) => readClusterId(ports, limit) }
-  await stopShardedLoads(shared, await listShardedLoads(shared.markers, (await shared.cluster(signal)) ?? '', signal), () => {}, signal)
+  await stopShardedLoads(
+    shared,
+    await listShardedLoads(shared.markers, (await shared.cluster(signal)) ?? '', signal),
+    () => {},
+    signal,
+  )
 }
 
 it('lets the leading kdr stop before another restore writes', async () => {
@@ -270,14 +333,23 @@ it('says before its first change that it cannot see who else loads', async () =>
   const hidden: BackupStore = {
     ...store,
     async *list(options, limit) {
-      if (options.prefix?.startsWith('restores/') === true) throw new KdrError('access denied', { code: 'store-denied' })
+      if (options.prefix?.startsWith('restores/') === true)
+        throw new KdrError('access denied', { code: 'store-denied' })
       yield* store.list(options, limit)
     },
   }
-  const { deps, events } = leading(second, { ...all, store: { ...hidden, objects: store.objects } }, 1, () => true, 100 * RATE)
+  const { deps, events } = leading(
+    second,
+    { ...all, store: { ...hidden, objects: store.objects } },
+    1,
+    () => true,
+    100 * RATE,
+  )
   expect((await startRun(deps)).why).toBe('recovered and verified')
   const warned = events.flatMap((event) =>
-    event.type === 'step.intent' && event.preview.changes.some((line) => line.includes('may not list')) ? [event.step] : [],
+    event.type === 'step.intent' && event.preview.changes.some((line) => line.includes('may not list'))
+      ? [event.step]
+      : [],
   )
   expect(warned).toEqual(['create-topics'])
 })
@@ -300,7 +372,10 @@ it('lets pods load all records, the schemas too', async () => {
     finished: async () => ended === 2,
   }
   const { deps } = composeRestore(second, store, { name, pods: { workers: 2, image: null, secret: null, claim: null } })
-  const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders })
+  const scenario = buildRestoreRunbook(
+    { open: async () => ({ archives, lossy: null }) },
+    { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders },
+  )
   expect((await startRun({ ...deps, scenario })).why).toBe('recovered and verified')
   expect(await records(second)).toEqual(await records(first))
   const shares = await Promise.all(pods.map((pod) => pod.ended))
@@ -331,7 +406,11 @@ it('starts no pods for a resumed restore that has replaced a topic and has all i
     }
   }
   const leadingPods = (simulation: Simulation) => {
-    const { deps } = composeRestore(simulation, store, { name, existing: 'recreate', pods: { workers: 1, image: null, secret: null, claim: null } })
+    const { deps } = composeRestore(simulation, store, {
+      name,
+      existing: 'recreate',
+      pods: { workers: 1, image: null, secret: null, claim: null },
+    })
     const sharing = { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders: podsOf(simulation) }
     return { ...deps, scenario: buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, sharing) }
   }
@@ -388,7 +467,10 @@ it('does not take records from pods, because the Job of a pod without its shard 
     finished: async () => false,
   }
   const { deps } = composeRestore(second, store, { name, pods: { workers: 2, image: null, secret: null, claim: null } })
-  const scenario = buildRestoreRunbook({ open: async () => ({ archives, lossy: null }) }, { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders })
+  const scenario = buildRestoreRunbook(
+    { open: async () => ({ archives, lossy: null }) },
+    { markers: notesOf(store, 1), takeoverTimeout: minutes(5), loaders },
+  )
   expect((await startRun({ ...deps, scenario })).why).toContain('the pods have failed')
   const { said, ended: helped } = helper as unknown as Helper
   await expect(helped).rejects.toMatchObject({ message: expect.stringContaining('waits for shard 1 of 2') })

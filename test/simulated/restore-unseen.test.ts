@@ -5,7 +5,15 @@ import { unknown } from '../../src/model/known.ts'
 import type { KafkaRestoreReader } from '../../src/ports/kafka-backup.ts'
 import { createMemoryStore } from '../helpers/memory-store.ts'
 import { composeRun, openSimulation } from './harness.ts'
-import { backUpSimulation, composeRestore, dumpAllPartitions, findRestoreReport, openSourceCluster, SOURCE_TOPICS, signal } from './restore-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  findRestoreReport,
+  openSourceCluster,
+  SOURCE_TOPICS,
+  signal,
+} from './restore-setup.ts'
 import type { Simulation } from './simulation.ts'
 
 /** Fetches of orders-0 end in this error, once `begun` says so. */
@@ -28,7 +36,10 @@ describe('a restore that cannot see', () => {
     const { deps } = composeRestore(first, store, { name, existing: 'recreate' })
     const ports = { ...deps.ports, backup: failing(first, 'KAFKA_STORAGE_ERROR') }
     const result = await startRun({ ...deps, ports })
-    expect(result).toMatchObject({ exit: 'unknown', why: expect.stringContaining('kdr could not read orders-0 at offset 99: KAFKA_STORAGE_ERROR') })
+    expect(result).toMatchObject({
+      exit: 'unknown',
+      why: expect.stringContaining('kdr could not read orders-0 at offset 99: KAFKA_STORAGE_ERROR'),
+    })
     expect(await dumpAllPartitions(first)).toEqual(before)
   })
 
@@ -55,7 +66,10 @@ describe('a restore that cannot see', () => {
       return { ...fetched, batches: Buffer.alloc(0), release: () => {} }
     }
     const ports = { ...deps.ports, backup: { ...first.ports.backup, fetchRaw: nothing } }
-    expect(await startRun({ ...deps, ports })).toMatchObject({ exit: 'unknown', why: expect.stringContaining('the broker returned no records') })
+    expect(await startRun({ ...deps, ports })).toMatchObject({
+      exit: 'unknown',
+      why: expect.stringContaining('the broker returned no records'),
+    })
   })
 
   it.each(['extents', 'settings'] as const)('%s does not compare, and says what it did not see', async (what) => {
@@ -71,7 +85,9 @@ describe('a restore that cannot see', () => {
         ...kafka,
         offsets: async (...asked: Parameters<typeof kafka.offsets>) =>
           (await kafka.offsets(...asked)).map((row) =>
-            what === 'extents' && row.topic === 'orders' && blind() ? { ...row, offset: unknown<bigint>('no answer', 'ListOffsets') } : row,
+            what === 'extents' && row.topic === 'orders' && blind()
+              ? { ...row, offset: unknown<bigint>('no answer', 'ListOffsets') }
+              : row,
           ),
       },
       backup: {
@@ -80,50 +96,65 @@ describe('a restore that cannot see', () => {
           new Map(
             [...(await backup.topicOverrides(...asked))].map(([topic, own]) => [
               topic,
-              what === 'settings' && topic === 'orders' && blind() ? unknown<never>('no answer', 'DescribeConfigs') : own,
+              what === 'settings' && topic === 'orders' && blind()
+                ? unknown<never>('no answer', 'DescribeConfigs')
+                : own,
             ]),
           ),
       },
     }
     const { observe } = composeRun({ ...second, ports: seeing }).deps
     const result = await startRun({ ...deps, ports: seeing, observe })
-    expect(result).toMatchObject({ exit: 'unknown', why: expect.stringMatching(/orders-0, .* could not be read: kdr has compared nothing/) })
+    expect(result).toMatchObject({
+      exit: 'unknown',
+      why: expect.stringMatching(/orders-0, .* could not be read: kdr has compared nothing/),
+    })
     expect(second.clock.monotonic()).toBeLessThan(3_600_000)
   })
 
   it.each([
     { who: 'the first broker', says: 'nothing', authorizer: false, created: 0 },
     { who: 'every broker', says: 'no such setting', authorizer: true, created: 1 },
-  ])('whether there is an authorizer, as $who says $says of it, asks on and takes none for granted', async ({ who, authorizer, created }) => {
-    const acl = {
-      resourceType: 'TOPIC',
-      resourceName: 'orders',
-      patternType: 'LITERAL',
-      principal: 'User:a',
-      host: '*',
-      operation: 'READ',
-      permission: 'ALLOW',
-    }
-    const store = createMemoryStore()
-    const name = await backUpSimulation(openSimulation({ topics: SOURCE_TOPICS, groups: [], rights: { acls: [acl] } }), store)
-    const second = openSimulation({ topics: [], rights: { acls: authorizer ? [] : null } })
-    const { deps, events } = composeRestore(second, store, { name })
-    const { kafka } = second.ports
-    const configs: typeof kafka.configs = async (type, names, keys, until) => {
-      const hidden = keys.filter((key) => who !== 'every broker' || key !== 'authorizer.class.name')
-      const answers = [...(await kafka.configs(type, names, hidden, until))]
-      return new Map(
-        answers.map(([broker, said]) => [
-          broker,
-          type === 'broker' && broker === '1' && who !== 'every broker' ? unknown<never>('no answer', 'DescribeConfigs') : said,
-        ]),
+  ])(
+    'whether there is an authorizer, as $who says $says of it, asks on and takes none for granted',
+    async ({ who, authorizer, created }) => {
+      const acl = {
+        resourceType: 'TOPIC',
+        resourceName: 'orders',
+        patternType: 'LITERAL',
+        principal: 'User:a',
+        host: '*',
+        operation: 'READ',
+        permission: 'ALLOW',
+      }
+      const store = createMemoryStore()
+      const name = await backUpSimulation(
+        openSimulation({ topics: SOURCE_TOPICS, groups: [], rights: { acls: [acl] } }),
+        store,
       )
-    }
-    const ports = { ...deps.ports, kafka: { ...kafka, configs } }
-    const { observe } = composeRun({ ...second, ports }).deps
-    expect((await startRun({ ...deps, ports, observe })).exit).toBe('ok')
-    const acls = await second.ports.backup.acls(signal)
-    expect(acls.known && acls.value.length).toBe(created)
-    expect(findRestoreReport(events)?.notRestored).toEqual(created === 1 ? [] : [{ what: '1 ACL', why: 'this cluster has no authorizer' }])
-  })
+      const second = openSimulation({ topics: [], rights: { acls: authorizer ? [] : null } })
+      const { deps, events } = composeRestore(second, store, { name })
+      const { kafka } = second.ports
+      const configs: typeof kafka.configs = async (type, names, keys, until) => {
+        const hidden = keys.filter((key) => who !== 'every broker' || key !== 'authorizer.class.name')
+        const answers = [...(await kafka.configs(type, names, hidden, until))]
+        return new Map(
+          answers.map(([broker, said]) => [
+            broker,
+            type === 'broker' && broker === '1' && who !== 'every broker'
+              ? unknown<never>('no answer', 'DescribeConfigs')
+              : said,
+          ]),
+        )
+      }
+      const ports = { ...deps.ports, kafka: { ...kafka, configs } }
+      const { observe } = composeRun({ ...second, ports }).deps
+      expect((await startRun({ ...deps, ports, observe })).exit).toBe('ok')
+      const acls = await second.ports.backup.acls(signal)
+      expect(acls.known && acls.value.length).toBe(created)
+      expect(findRestoreReport(events)?.notRestored).toEqual(
+        created === 1 ? [] : [{ what: '1 ACL', why: 'this cluster has no authorizer' }],
+      )
+    },
+  )
 })

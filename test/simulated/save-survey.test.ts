@@ -38,7 +38,9 @@ it('says in the journal that no survey could be taken', async () => {
   const baseline = () => Promise.reject(new Error('no broker answered'))
   const { deps, events } = composeRun(cluster, { baseline })
   await startRun(deps)
-  expect(events).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('no survey was saved before the run') }))
+  expect(events).toContainEqual(
+    expect.objectContaining({ type: 'note', text: expect.stringContaining('no survey was saved before the run') }),
+  )
 })
 
 it.each([
@@ -52,7 +54,11 @@ it.each([
   // The run is about a small cluster, so that only the saved survey takes long.
   const seen = await large.backup.topics(null, signal)
   const ports = { ...cluster.ports, backup: { ...cluster.ports.backup, topics: async () => seen } }
-  const baseline = createBaselineCapture({ name: 'simulated', ports: withKafkaDelays(ports, { offsets: seconds(5.5) }), ...chosen })
+  const baseline = createBaselineCapture({
+    name: 'simulated',
+    ports: withKafkaDelays(ports, { offsets: seconds(5.5) }),
+    ...chosen,
+  })
   const { deps, events } = composeRun(cluster, { baseline })
   await startRun(deps)
   expect(events.some((event) => event.type === 'evidence.kept' && event.file.endsWith('saved-survey.json'))).toBe(saved)
@@ -60,6 +66,10 @@ it.each([
 
 it('names all the time that it gave a large cluster', async () => {
   const { ports } = openSimulation({ topics: [{ name: 'orders', partitions: 4000, configs: {} }], groups: [] })
-  const taking = takeSavedSurvey(withKafkaDelays(ports, { offsets: seconds(60) }), { cluster: 'simulated', timeout: seconds(8) }, signal)
+  const taking = takeSavedSurvey(
+    withKafkaDelays(ports, { offsets: seconds(60) }),
+    { cluster: 'simulated', timeout: seconds(8) },
+    signal,
+  )
   await expect(taking).rejects.toThrow(/^no answer within 9\.\d s$/)
 })

@@ -1,4 +1,5 @@
-// One broker was scaled away, and a topic has its only replica there: no pod shows the disk, so kdr mounts it before the start.
+// One broker was scaled away, and a topic has its only replica there: no pod shows the disk, so kdr mounts it before
+// the start.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -32,7 +33,9 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
   it('is recovered by the command that kdr diagnose names, after a look at its disk', async () => {
     const simulation = await scaledAway(mode)
     const { deps } = composeRun(simulation)
-    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({ next: expect.arrayContaining(['recover', 'single-broker']) })
+    expect(diagnoseCluster(await deps.observe(STANDARD_ASPECTS, null, never))).toMatchObject({
+      next: expect.arrayContaining(['recover', 'single-broker']),
+    })
     const result = await startRun(deps)
     expect(result, result.why).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
     expect(done(simulation).slice(0, 2)).toEqual(['look kafka-2', expect.stringMatching(/^(start|recreate) /)])
@@ -57,7 +60,9 @@ describe.each(['zookeeper', 'kraft'] as const)('the last broker of a %s cluster,
     const simulation = await scaledAway(mode)
     const { platform } = simulation.write
     const inspect = () => Promise.reject(new KdrError('kdr may not create pods', { code: 'forbidden' }))
-    const { deps, events } = composeRun(simulation, { write: { ...simulation.write, platform: { ...platform, inspect } } })
+    const { deps, events } = composeRun(simulation, {
+      write: { ...simulation.write, platform: { ...platform, inspect } },
+    })
     expect(await startRun(deps)).toMatchObject({ exit: 'refused', why: expect.stringMatching(/blank-disk.*solo-/) })
     const looked = events.find((event) => event.type === 'step.settled' && event.step === 'look-at-disks')
     expect(looked).toMatchObject({ detail: 'kafka-2: NOT READ (kdr may not create pods)' })

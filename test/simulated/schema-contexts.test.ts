@@ -35,13 +35,15 @@ const withContexts = ({ ports, write }: Simulation): Simulation['write']['regist
     setMode: async (at, subject, mode, signal) => {
       if (subject !== null && mode === 'IMPORT' && (await modeOf(subject)) !== 'IMPORT') {
         const there = await ports.registry.subjects(at, { deleted: false }, signal)
-        if (there.some((each) => getSubjectContext(each) === subject)) throw refused('Cannot import since found existing subjects')
+        if (there.some((each) => getSubjectContext(each) === subject))
+          throw refused('Cannot import since found existing subjects')
       }
       return write.registry.setMode(at, subject, mode, signal)
     },
     importVersion: async (at, version, signal) => {
       const context = getSubjectContext(version.subject)
-      if (context !== '' && (await modeOf(context)) !== 'IMPORT') throw refused(`Subject ${version.subject} is not in import mode`)
+      if (context !== '' && (await modeOf(context)) !== 'IMPORT')
+        throw refused(`Subject ${version.subject} is not in import mode`)
       return write.registry.importVersion(at, version, signal)
     },
   }
@@ -63,15 +65,21 @@ describe('an import into several contexts', () => {
     const registry = withContexts(simulation)
     if (left !== null) {
       for (const context of [null, SHOP, BOOKS]) await registry.setMode(FIRST, context, 'IMPORT', never)
-      for (const version of sortSchemasForImport(whole.versions, file.path)) await registry.importVersion(FIRST, version, never)
+      for (const version of sortSchemasForImport(whole.versions, file.path))
+        await registry.importVersion(FIRST, version, never)
       await registry.deleteVersion(FIRST, 'retired', 1, never)
       await registry.setConfig(FIRST, 'customer', 'FULL', never)
       for (const [context, mode] of Object.entries(left)) await registry.setMode(FIRST, context, mode, never)
     }
-    const { deps } = composeRun(simulation, { scenario: registryRunbook, schemas: file, write: { ...simulation.write, registry } })
+    const { deps } = composeRun(simulation, {
+      scenario: registryRunbook,
+      schemas: file,
+      write: { ...simulation.write, registry },
+    })
     const result = await startRun(deps)
     expect(result.outcome, result.why).toBe('recovered')
     expect(await readServedVersions(simulation, FIRST)).toContain(`${SHOP}order-value 1 71`)
-    for (const context of [null, SHOP, BOOKS]) expect(await simulation.ports.registry.mode(FIRST, context, never)).toBe('READWRITE')
+    for (const context of [null, SHOP, BOOKS])
+      expect(await simulation.ports.registry.mode(FIRST, context, never)).toBe('READWRITE')
   })
 })

@@ -26,7 +26,9 @@ const oneCase = (name: string, fault: Fault | readonly Fault[], raw: boolean): K
     ...listViolations(simulation),
     ...simulation.world
       .registries()
-      .flatMap((versions, at) => (versions.join() === SAMPLE_VERSIONS.join() ? [] : [`registry${at + 1} serves ${versions.join(', ')}`])),
+      .flatMap((versions, at) =>
+        versions.join() === SAMPLE_VERSIONS.join() ? [] : [`registry${at + 1} serves ${versions.join(', ')}`],
+      ),
   ],
 })
 

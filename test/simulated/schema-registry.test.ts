@@ -27,28 +27,41 @@ const [FIRST, SECOND] = REGISTRY_URLS
 const deps = (simulation: Simulation, given: Parameters<typeof composeRun>[1] = {}): RunDeps<RecoveryOptions> =>
   composeRun(simulation, { scenario: registryRunbook, ...given }).deps
 
-const verdict = async (simulation: Simulation) => diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, never))
+const verdict = async (simulation: Simulation) =>
+  diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, never))
 const kdr = (simulation: Simulation, ...what: readonly string[]) =>
-  simulation.world.effects.filter((effect) => effect.by === 'kdr' && what.includes(effect.what)).map(({ what: word, target }) => `${word} ${target}`)
-const granting = (...allow: readonly Effect[]) => createGrantApprover({ allow, confirm: 'simulated', acceptLoss: [] }, 'simulated')
+  simulation.world.effects
+    .filter((effect) => effect.by === 'kdr' && what.includes(effect.what))
+    .map(({ what: word, target }) => `${word} ${target}`)
+const granting = (...allow: readonly Effect[]) =>
+  createGrantApprover({ allow, confirm: 'simulated', acceptLoss: [] }, 'simulated')
 
 describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster', (mode) => {
   it('is healthy while every instance answers and one leads', async () => {
     const simulation = await openWithSchemas({ mode })
     expect(await verdict(simulation)).toMatchObject({ verdict: 'healthy', notSeen: [] })
-    expect(await startRun(deps(simulation))).toMatchObject({ exit: 'refused', why: expect.stringContaining('nothing to recover') })
+    expect(await startRun(deps(simulation))).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('nothing to recover'),
+    })
     expect(kdr(simulation, 'start', 'stop')).toEqual([])
   })
 
-  it.each(['kill-registry', 'stop-registry'] as const)('%s: diagnosed, restarted, every schema there', async (fault) => {
-    const simulation = await openWithSchemas({ mode })
-    const broken = await simulation.faults.inject(fault, {}, never)
-    expect(await verdict(simulation)).toMatchObject({ verdict: 'schema-registry', next: expect.arrayContaining(['recover', 'schema-registry']) })
-    expect(await startRun(deps(simulation))).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
-    expect(kdr(simulation, 'start', 'stop')).toEqual(broken.map((name) => `start ${name}`))
-    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
-    expect(listViolations(simulation)).toEqual([])
-  })
+  it.each(['kill-registry', 'stop-registry'] as const)(
+    '%s: diagnosed, restarted, every schema there',
+    async (fault) => {
+      const simulation = await openWithSchemas({ mode })
+      const broken = await simulation.faults.inject(fault, {}, never)
+      expect(await verdict(simulation)).toMatchObject({
+        verdict: 'schema-registry',
+        next: expect.arrayContaining(['recover', 'schema-registry']),
+      })
+      expect(await startRun(deps(simulation))).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: 0 })
+      expect(kdr(simulation, 'start', 'stop')).toEqual(broken.map((name) => `start ${name}`))
+      for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
+      expect(listViolations(simulation)).toEqual([])
+    },
+  )
 
   it('waits until the group has settled, and is previewed and granted meanwhile', async () => {
     const simulation = await openWithSchemas({ mode })
@@ -57,7 +70,10 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     expect((await simulation.ports.kafka.describeGroup('schema-registry', never)).state).toBe('PreparingRebalance')
     expect(await rehearse(deps(simulation))).toMatchObject({ exit: 'ok' })
     expect(await startRun(deps(simulation, { approver: granting() }))).toMatchObject({ exit: 'approvalMissing' })
-    expect(await startRun(deps(simulation, { approver: granting('restart') }))).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect(await startRun(deps(simulation, { approver: granting('restart') }))).toMatchObject({
+      outcome: 'recovered',
+      exit: 'ok',
+    })
   })
 
   it.each([true, false])('lose-schemas: restored with every id, raw records in the manifest: %s', async (raw) => {
@@ -66,7 +82,10 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     await simulation.faults.inject('lose-schemas', {}, never)
     expect(await readServedVersions(simulation, FIRST)).toEqual([])
     // Only an export tells a registry that lost its schemas from a new one.
-    expect(await verdict(simulation)).toMatchObject({ verdict: 'healthy', notSeen: [expect.stringContaining('whether schemas were lost')] })
+    expect(await verdict(simulation)).toMatchObject({
+      verdict: 'healthy',
+      notSeen: [expect.stringContaining('whether schemas were lost')],
+    })
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
@@ -96,10 +115,14 @@ describe.each(['zookeeper', 'kraft'] as const)('schema-registry in a %s cluster'
     await simulation.faults.inject('lose-schemas', {}, never)
     const effects = simulation.world.effects.length
     for (const allow of [[], ['restart'], ['restart', 'change']] as const) {
-      expect(await startRun(deps(simulation, { schemas: file, approver: granting(...allow) }))).toMatchObject({ exit: 'approvalMissing' })
+      expect(await startRun(deps(simulation, { schemas: file, approver: granting(...allow) }))).toMatchObject({
+        exit: 'approvalMissing',
+      })
     }
     expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(await startRun(deps(simulation, { schemas: file, approver: granting('restart', 'change', 'stop') }))).toMatchObject({ outcome: 'recovered' })
+    expect(
+      await startRun(deps(simulation, { schemas: file, approver: granting('restart', 'change', 'stop') })),
+    ).toMatchObject({ outcome: 'recovered' })
   })
 })
 
@@ -107,12 +130,19 @@ describe('a registry that takes long to say everything', () => {
   it('is read to the end, while nothing else waits for it', async () => {
     const simulation = await openWithSchemas()
     const { registry, clock } = simulation.ports
-    const slow = { ...registry, list: async (...asked: Parameters<typeof registry.list>) => clock.sleep(20_000).then(() => registry.list(...asked)) }
+    const slow = {
+      ...registry,
+      list: async (...asked: Parameters<typeof registry.list>) =>
+        clock.sleep(20_000).then(() => registry.list(...asked)),
+    }
     const ports = { ...simulation.ports, registry: slow }
     const settings = { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: 6000 }
     const survey = await createSurveyTaker(ports, settings)([...STANDARD_ASPECTS, 'schemas'], null, never)
     const view = survey.registry.known ? survey.registry.value : null
-    expect(view?.instances.map(({ held }) => held.known && held.value.length)).toEqual([SAMPLE_VERSIONS.length, SAMPLE_VERSIONS.length])
+    expect(view?.instances.map(({ held }) => held.known && held.value.length)).toEqual([
+      SAMPLE_VERSIONS.length,
+      SAMPLE_VERSIONS.length,
+    ])
     expect(view?.stored.known).toBe(true)
     expect(survey.partitions.known && survey.brokers.known).toBe(true)
   })
@@ -140,7 +170,10 @@ it('is exported from its topic if no instance answers, which it says, and withou
   const apart = await openWithSchemas()
   const { registry } = apart.ports
   const more = { subject: 'elsewhere', version: 1, id: 99, type: 'AVRO', schema: '"int"', references: [] }
-  const odd = { ...registry, list: async (...asked: Parameters<typeof registry.list>) => [...((await registry.list(...asked)) ?? []), more] }
+  const odd = {
+    ...registry,
+    list: async (...asked: Parameters<typeof registry.list>) => [...((await registry.list(...asked)) ?? []), more],
+  }
   const survey = await composeRun(apart).deps.observe(['members', 'registry'], null, never)
   if (!survey.registry.known || survey.registry.value === null) throw new Error('there is no registry')
   const whole = await exportSchemas({ ...apart.ports, registry: odd }, survey.registry.value, null, never)
@@ -164,7 +197,10 @@ it.each([true, false])('decodes old records in a fresh cluster, raw records in t
   expect(await fresh.ports.registry.byId(FIRST, 7, never)).toBeNull()
   const text = serializeSchemaManifest(manifest)
   fresh.files.set('old.json', text)
-  const { deps: staged, events } = composeRun(fresh, { scenario: registryRunbook, schemas: { path: 'old.json', sha256: await fresh.ports.files.digest(text) } })
+  const { deps: staged, events } = composeRun(fresh, {
+    scenario: registryRunbook,
+    schemas: { path: 'old.json', sha256: await fresh.ports.files.digest(text) },
+  })
   const result = await startRun(staged)
   expect(result.outcome, result.why).toBe('recovered')
   for (const url of REGISTRY_URLS) expect(await readServedVersions(fresh, url)).toEqual(SAMPLE_VERSIONS)
@@ -178,20 +214,26 @@ describe('a manifest that is older than the registry', () => {
     const simulation = await openWithSchemas()
     const { file, manifest } = await exportManifestFile(simulation)
     const alive = manifest.versions.filter(({ deleted }) => !deleted)
-    const free = alive.find((one) => alive.every(({ references }) => references.every(({ subject }) => subject !== one.subject)))
+    const free = alive.find((one) =>
+      alive.every(({ references }) => references.every(({ subject }) => subject !== one.subject)),
+    )
     if (free === undefined) throw new Error('every version is referred to')
     await simulation.write.registry.deleteVersion(FIRST, free.subject, free.version, never)
     await simulation.faults.inject('kill-registry', {}, never)
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
-    for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toContain(`${free.subject} ${free.version} ${free.id} deleted`)
+    for (const url of REGISTRY_URLS)
+      expect(await readServedVersions(simulation, url)).toContain(`${free.subject} ${free.version} ${free.id} deleted`)
   })
 
   it('leaves no subject in mode IMPORT, and the registry in the mode it was exported in', async () => {
     const simulation = await openWithSchemas()
     const { manifest } = await exportManifestFile(simulation, false)
     await simulation.faults.inject('lose-schemas', {}, never)
-    const text = serializeSchemaManifest({ ...manifest, modes: { ...manifest.modes, '': 'READONLY', customer: 'IMPORT' } })
+    const text = serializeSchemaManifest({
+      ...manifest,
+      modes: { ...manifest.modes, '': 'READONLY', customer: 'IMPORT' },
+    })
     simulation.files.set('half.json', text)
     const file = { path: 'half.json', sha256: await simulation.ports.files.digest(text) }
     const result = await startRun(deps(simulation, { schemas: file }))
@@ -205,7 +247,9 @@ it('fills a topic that was deleted from the memory of its instances, as diagnose
   for (const url of REGISTRY_URLS) expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
   await simulation.write.restore.deleteTopics(['_schemas'], never)
   const { instead } = diagnoseCluster(await deps(simulation).observe(STANDARD_ASPECTS, null, never))
-  expect(instead).toMatch(/kdr schemas export <file>.*kafka-topics --create --topic _schemas.*kdr recover schema-registry --schemas <file>/)
+  expect(instead).toMatch(
+    /kdr schemas export <file>.*kafka-topics --create --topic _schemas.*kdr recover schema-registry --schemas <file>/,
+  )
   const { file } = await exportManifestFile(simulation)
   const topic = { name: '_schemas', partitions: 1, replicationFactor: 3, configs: { 'cleanup.policy': 'compact' } }
   await simulation.write.restore.createTopics([topic], never)
@@ -219,30 +263,36 @@ it('fills a topic that was deleted from the memory of its instances, as diagnose
 it('says that only a manifest shows whether schemas were lost', async () => {
   const simulation = await openWithSchemas()
   await simulation.faults.inject('lose-schemas', {}, never)
-  expect(await startRun(deps(simulation))).toMatchObject({ exit: 'refused', hint: expect.stringContaining('to check for lost schemas') })
+  expect(await startRun(deps(simulation))).toMatchObject({
+    exit: 'refused',
+    hint: expect.stringContaining('to check for lost schemas'),
+  })
 })
 
 describe('an import that another run left half-way', () => {
-  it.each([0, 2, SAMPLE_VERSIONS.length])('is taken up by a new run after %i versions, and ends in READWRITE', async (count) => {
-    const simulation = await openWithSchemas()
-    const { file, manifest } = await exportManifestFile(simulation, false)
-    await simulation.faults.inject('lose-schemas', {}, never)
-    const { registry } = simulation.write
-    await registry.setMode(FIRST, null, 'IMPORT', never)
-    const order = sortSchemasForImport(manifest.versions, file.path)
-    for (const version of order.slice(0, count)) await registry.importVersion(FIRST, version, never)
-    if (count === SAMPLE_VERSIONS.length) {
-      await registry.deleteVersion(FIRST, 'retired', 1, never)
-      await registry.setConfig(FIRST, 'customer', 'FULL', never)
-      await registry.setConfig(FIRST, null, 'BACKWARD', never)
-    }
-    const result = await startRun(deps(simulation, { schemas: file }))
-    expect(result.outcome, result.why).toBe('recovered')
-    for (const url of REGISTRY_URLS) {
-      expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
-      expect(await simulation.ports.registry.mode(url, null, never)).toBe('READWRITE')
-    }
-  })
+  it.each([0, 2, SAMPLE_VERSIONS.length])(
+    'is taken up by a new run after %i versions, and ends in READWRITE',
+    async (count) => {
+      const simulation = await openWithSchemas()
+      const { file, manifest } = await exportManifestFile(simulation, false)
+      await simulation.faults.inject('lose-schemas', {}, never)
+      const { registry } = simulation.write
+      await registry.setMode(FIRST, null, 'IMPORT', never)
+      const order = sortSchemasForImport(manifest.versions, file.path)
+      for (const version of order.slice(0, count)) await registry.importVersion(FIRST, version, never)
+      if (count === SAMPLE_VERSIONS.length) {
+        await registry.deleteVersion(FIRST, 'retired', 1, never)
+        await registry.setConfig(FIRST, 'customer', 'FULL', never)
+        await registry.setConfig(FIRST, null, 'BACKWARD', never)
+      }
+      const result = await startRun(deps(simulation, { schemas: file }))
+      expect(result.outcome, result.why).toBe('recovered')
+      for (const url of REGISTRY_URLS) {
+        expect(await readServedVersions(simulation, url)).toEqual(SAMPLE_VERSIONS)
+        expect(await simulation.ports.registry.mode(url, null, never)).toBe('READWRITE')
+      }
+    },
+  )
 })
 
 it('is drilled on schemas, records and a manifest of its own, and leaves no topic behind', async () => {
@@ -253,7 +303,13 @@ it('is drilled on schemas, records and a manifest of its own, and leaves no topi
     return name
   }
   const prepare = prepareDrillSchemas(staged, keep)
-  const asked = { deps: staged, faults: simulation.faults, fault: 'lose-schemas', expects: { verdict: 'healthy' }, kafka: 'simulated' } as const
+  const asked = {
+    deps: staged,
+    faults: simulation.faults,
+    fault: 'lose-schemas',
+    expects: { verdict: 'healthy' },
+    kafka: 'simulated',
+  } as const
   const report = await runDrill({ ...asked, prepare, onPhase: () => {}, before: [] })
   expect(report).toMatchObject({ outcome: 'recovered', problems: [] })
   const proof = events.find((event) => event.type === 'step.settled' && event.step === 'probe-registry')
@@ -283,7 +339,11 @@ describe('what a registry recovery refuses', () => {
     const { registryDependencyGuard } = await import('../../src/judgement/guards/registry.ts')
     const simulation = await leaderless()
     const now = await deps(simulation).observe([...STANDARD_ASPECTS, 'schemas'], null, never)
-    expect(registryDependencyGuard().check(now, {})).toMatchObject({ guard: 'KAFKA', force: null, protects: ['_schemas-0'] })
+    expect(registryDependencyGuard().check(now, {})).toMatchObject({
+      guard: 'KAFKA',
+      force: null,
+      protects: ['_schemas-0'],
+    })
   })
 
   it('a registry that is not empty, even where schemas are lost', async () => {
@@ -292,18 +352,30 @@ describe('what a registry recovery refuses', () => {
     await simulation.faults.inject('lose-schemas', {}, never)
     await simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)
     const text = { type: 'AVRO', schema: '"string"', references: [] }
-    await simulation.write.registry.importVersion(FIRST, { subject: 'foreign', version: 1, id: 7, deleted: false, ...text }, never)
+    await simulation.write.registry.importVersion(
+      FIRST,
+      { subject: 'foreign', version: 1, id: 7, deleted: false, ...text },
+      never,
+    )
     await simulation.write.registry.setMode(FIRST, null, 'READWRITE', never)
-    await expect(simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)).rejects.toMatchObject({ code: 'registry-42205' })
+    await expect(simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)).rejects.toMatchObject({
+      code: 'registry-42205',
+    })
     const effects = simulation.world.effects.length
-    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'refused', hint: expect.stringContaining('42205') })
+    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({
+      exit: 'refused',
+      hint: expect.stringContaining('42205'),
+    })
     expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
     expect(await readServedVersions(simulation, FIRST)).toEqual(['foreign 1 7'])
   })
 
   it('the same URL advertised twice, with what to set', async () => {
     const simulation = openSimulation({ registries: 2, sameUrl: true })
-    expect(await verdict(simulation)).toMatchObject({ verdict: 'schema-registry', because: expect.stringContaining('advertises') })
+    expect(await verdict(simulation)).toMatchObject({
+      verdict: 'schema-registry',
+      because: expect.stringContaining('advertises'),
+    })
     const result = await startRun(deps(simulation))
     expect(result).toMatchObject({ exit: 'refused', hint: expect.stringContaining('host.name') })
     expect(kdr(simulation, 'start', 'stop')).toEqual([])
@@ -329,7 +401,10 @@ describe('an interrupted import', () => {
     await simulation.write.registry.setMode(FIRST, null, 'IMPORT', never)
     for (const version of manifest.versions.filter(({ references }) => references.length === 0))
       await simulation.write.registry.importVersion(FIRST, version, never)
-    expect(await verdict(simulation)).toMatchObject({ verdict: 'schema-registry', because: expect.stringContaining('IMPORT') })
+    expect(await verdict(simulation)).toMatchObject({
+      verdict: 'schema-registry',
+      because: expect.stringContaining('IMPORT'),
+    })
     const result = await startRun(deps(simulation, { schemas: file }))
     expect(result.outcome, result.why).toBe('recovered')
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
@@ -345,9 +420,15 @@ describe('an interrupted import', () => {
     const importVersion: typeof registry.importVersion = async (at, version, signal) => {
       await registry.importVersion(at, version, signal)
       if (others-- > 0)
-        await registry.importVersion(at, { subject: 'foreign', version: 1, id: 99, deleted: false, type: 'AVRO', schema: '"string"', references: [] }, signal)
+        await registry.importVersion(
+          at,
+          { subject: 'foreign', version: 1, id: 99, deleted: false, type: 'AVRO', schema: '"string"', references: [] },
+          signal,
+        )
     }
-    await startRun(deps(simulation, { schemas: file, write: { ...simulation.write, registry: { ...registry, importVersion } } }))
+    await startRun(
+      deps(simulation, { schemas: file, write: { ...simulation.write, registry: { ...registry, importVersion } } }),
+    )
     expect(await readServedVersions(simulation, FIRST)).toContain('foreign 1 99')
     expect(await simulation.ports.registry.mode(FIRST, null, never)).toBe('READWRITE')
   })
@@ -378,7 +459,10 @@ describe('an interrupted import', () => {
     for (const version of manifest.versions.slice(0, 1)) await registry.importVersion(FIRST, version, never)
     await registry.setMode(FIRST, null, 'READWRITE', never)
     const effects = simulation.world.effects.length
-    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({ exit: 'refused', hint: expect.stringContaining('42205') })
+    expect(await startRun(deps(simulation, { schemas: file }))).toMatchObject({
+      exit: 'refused',
+      hint: expect.stringContaining('42205'),
+    })
     expect(simulation.world.effects.slice(effects).filter(({ by }) => by === 'kdr')).toEqual([])
   })
 })

@@ -1,5 +1,5 @@
-// Hundreds of random disasters, thousands with KDR_SEEDS: every run makes nothing worse, for any outcome, and no good news
-// is false. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
+// Hundreds of random disasters, thousands with KDR_SEEDS: every run makes nothing worse, for any outcome, and no good
+// news is false. A seed names a disaster and always repeats it: KDR_SEED=4711 runs that one.
 import { describe, expect, it } from 'vitest'
 import { drawChaosCase, runChaosCase } from './chaos.ts'
 import { FOLDER_INCIDENTS } from './incidents.ts'
@@ -31,7 +31,8 @@ describe.each([
     const found: string[] = []
     for (let seed = 1; seed <= USUAL && found.length === 0; seed += 1) {
       const chaosCase = drawChaosCase(seed)
-      if (chaosCase.incidents.some((blow) => FOLDER_INCIDENTS.some((each) => each === blow))) found.push(...(await runChaosCase(chaosCase, build)).problems)
+      if (chaosCase.incidents.some((blow) => FOLDER_INCIDENTS.some((each) => each === blow)))
+        found.push(...(await runChaosCase(chaosCase, build)).problems)
     }
     expect(found.join()).toMatch(problem)
   })

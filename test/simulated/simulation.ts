@@ -1,8 +1,14 @@
-// The simulation as tests use it: with misbehaviour, seeded ACLs and groups, and kdr processes that are killed and start again.
+// The simulation as tests use it: with misbehaviour, seeded ACLs and groups, and kdr processes that are killed and
+// start again.
 import { buildDefaultSimTopics } from '../../src/adapters/simulated/build.ts'
 import { createSeededRandom, ProcessKilledError, type ProcessLife } from '../../src/adapters/simulated/clock.ts'
 import { addSimAcls, addSimQuotas, type SimAuthorizer, type SimCluster } from '../../src/adapters/simulated/cluster.ts'
-import { createSimWorld, type SimWorld, type SimWorldOptions, startProcessLife } from '../../src/adapters/simulated/open.ts'
+import {
+  createSimWorld,
+  type SimWorld,
+  type SimWorldOptions,
+  startProcessLife,
+} from '../../src/adapters/simulated/open.ts'
 import { getSimIdentity } from '../../src/adapters/simulated/platform.ts'
 import type { AclBinding, ClientQuota } from '../../src/model/contents.ts'
 import type { TargetIdentity } from '../../src/model/node.ts'
@@ -38,7 +44,10 @@ export interface Simulation extends Readonly<Omit<ReturnType<typeof startProcess
   readonly world: SimInspector
   /** The simulated state itself, which tests damage in ways that no lab can. */
   readonly state: SimCluster
-  /** Kills this life right after its nth journal line is durable: `append` throws `ProcessKilledError`, and so does every later call. */
+  /**
+   * Kills this life right after its nth journal line is durable: `append` throws `ProcessKilledError`, and so does
+   * every later call.
+   */
   crashAfterLine(line: number): void
   /** Kills this life half-way through its nth journal line, which stays incomplete. */
   crashBeforeLine(line: number): void
@@ -100,7 +109,10 @@ const startTestLife = (shared: SimWorld, world: SimInspector): Simulation => {
   }
 }
 
-const seedSecurity = ({ security }: SimCluster, { acls = null, quotas = [], users = [], may = security.may }: SimulationOptions['rights'] = {}): void => {
+const seedSecurity = (
+  { security }: SimCluster,
+  { acls = null, quotas = [], users = [], may = security.may }: SimulationOptions['rights'] = {},
+): void => {
   Object.assign(security, { acls: acls === null ? null : new Map(), users, may })
   if (security.acls !== null) addSimAcls(security.acls, acls ?? [])
   addSimQuotas(security.quotas, quotas)
@@ -111,16 +123,37 @@ const seedMisbehaviour = (cluster: SimCluster, faults: MisbehaviourOptions): voi
   cluster.ensemble.canElect = faults.noElection !== true
   const { hangingTransaction: hanging } = faults
   const partition = hanging === undefined ? undefined : cluster.partition(hanging.topic, hanging.partition)
-  if (partition !== undefined) cluster.hanging.set(partition, { producerId: 4711n, producerEpoch: 3, lastTimestamp: cluster.now - hours(1), openSince: 0n })
+  if (partition !== undefined)
+    cluster.hanging.set(partition, {
+      producerId: 4711n,
+      producerEpoch: 3,
+      lastTimestamp: cluster.now - hours(1),
+      openSince: 0n,
+    })
 }
 
 /** Starts nothing: time stands still until code waits. */
-export const createSimulation = ({ brokers = 3, partitions, faults = {}, rights, groups = [], ...options }: SimulationOptions): Simulation => {
-  const shared = createSimWorld({ ids: Array.from({ length: brokers }, (_, at) => at + 1), topics: buildDefaultSimTopics(partitions), ...options })
+export const createSimulation = ({
+  brokers = 3,
+  partitions,
+  faults = {},
+  rights,
+  groups = [],
+  ...options
+}: SimulationOptions): Simulation => {
+  const shared = createSimWorld({
+    ids: Array.from({ length: brokers }, (_, at) => at + 1),
+    topics: buildDefaultSimTopics(partitions),
+    ...options,
+  })
   const { cluster } = shared
   seedSecurity(cluster, rights)
   seedMisbehaviour(cluster, faults)
   for (const { group, state, protocolType, offsets } of groups)
-    cluster.groups.set(group, { state, protocolType, offsets: new Map(offsets.map((row) => [formatPartition(row), row])) })
+    cluster.groups.set(group, {
+      state,
+      protocolType,
+      offsets: new Map(offsets.map((row) => [formatPartition(row), row])),
+    })
   return startTestLife(shared, attachInspector(cluster))
 }

@@ -14,10 +14,21 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
   it.each(FAULTS)('%s under a ledger: diagnosed, recovered, nothing acknowledged lost', async (fault) => {
     const simulation = openSimulation({ mode })
     const { deps } = composeRun(simulation)
-    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, onPhase: () => {}, before: [] })
+    const report = await runDrill({
+      deps,
+      faults: simulation.faults,
+      fault,
+      kafka: mode,
+      onPhase: () => {},
+      before: [],
+    })
     expect(report.problems).toEqual([])
     expect(report.ledger.acknowledged).toBeGreaterThan(100)
-    expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 }, diagnosis: { expected: 'single-broker', got: 'single-broker' } })
+    expect(report).toMatchObject({
+      outcome: 'recovered',
+      ledger: { lost: 0 },
+      diagnosis: { expected: 'single-broker', got: 'single-broker' },
+    })
     expect(report.rtoSeconds).toBeLessThan(600)
     expect(listViolations(simulation)).toEqual([])
   })
@@ -49,27 +60,39 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
     const less = await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart') }).deps)
     expect(less).toMatchObject({ exit: 'approvalMissing', why: expect.stringContaining('--allow change') })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
-    expect(await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart', 'change') }).deps)).toMatchObject({
+    expect(
+      await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated', 'restart', 'change') }).deps),
+    ).toMatchObject({
       outcome: 'recovered',
     })
   })
 
   it('refuses to guess, and refuses where there is nothing to do', async () => {
     const simulation = openSimulation({ mode })
-    expect(await startRun(composeRun(simulation).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('no broker is down') })
+    expect(await startRun(composeRun(simulation).deps)).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('no broker is down'),
+    })
     expect(await startRun(composeRun(simulation, { approver: makeGrantApprover('simulated') }).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('no broker is down'),
     })
     const { deps, events } = composeRun(simulation)
     expect(await rehearse(deps)).toMatchObject({ exit: 'refused' })
-    expect(events.at(-2)).toMatchObject({ type: 'step.withheld', step: 'check-stability', why: expect.stringContaining('no preview') })
+    expect(events.at(-2)).toMatchObject({
+      type: 'step.withheld',
+      step: 'check-stability',
+      why: expect.stringContaining('no preview'),
+    })
     await simulation.faults.inject('kill-two', {}, never)
     expect(await startRun(composeRun(simulation).deps)).toMatchObject({
       exit: 'refused',
       why: expect.stringContaining('single-broker recovers one broker only'),
     })
-    expect(await startRun(composeRun(simulation, { broker: 9 }).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('no broker 9') })
+    expect(await startRun(composeRun(simulation, { broker: 9 }).deps)).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('no broker 9'),
+    })
     expect(simulation.world.effects.filter(({ by }) => by === 'kdr')).toEqual([])
   })
 
@@ -82,7 +105,10 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
   })
 
   it('never starts a blank disk that would be elected', async () => {
-    const simulation = openSimulation({ mode, topics: [{ name: 'solo', partitions: 2, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }] })
+    const simulation = openSimulation({
+      mode,
+      topics: [{ name: 'solo', partitions: 2, replicationFactor: 1, configs: { 'min.insync.replicas': '1' } }],
+    })
     await simulation.faults.inject('wipe-broker', { broker: 1 }, never)
     const result = await startRun(composeRun(simulation).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('blank-disk') })
@@ -93,14 +119,24 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
     const simulation = openSimulation({ mode })
     await simulation.faults.inject('wipe-broker', { broker: 2 }, never)
     const { gates } = await rehearse(composeRun(simulation).deps)
-    expect(gates[0]).toMatchObject({ effect: 'change', text: expect.arrayContaining([expect.stringContaining('BLANK disk')]) })
+    expect(gates[0]).toMatchObject({
+      effect: 'change',
+      text: expect.arrayContaining([expect.stringContaining('BLANK disk')]),
+    })
   })
 
   it('repeats itself to the byte', async () => {
     const journal = async () => {
       const simulation = openSimulation({ mode, seed: 42 })
       const { deps } = composeRun(simulation)
-      await runDrill({ deps, faults: simulation.faults, fault: 'kill-broker', kafka: mode, onPhase: () => {}, before: [] })
+      await runDrill({
+        deps,
+        faults: simulation.faults,
+        fault: 'kill-broker',
+        kafka: mode,
+        onPhase: () => {},
+        before: [],
+      })
       return simulation.store
         .find(simulation.store.list()[0] ?? '')
         .read()
@@ -111,15 +147,27 @@ describe.each(MODES)('single-broker in a %s cluster', (mode) => {
 })
 
 describe.each(MODES)('single-broker in a %s cluster whose platform starts again whatever ended', (mode) => {
-  it.each(['kill-broker', 'hang-broker', 'stop-broker'] as const)('%s under a ledger: recovered, nothing acknowledged lost', async (fault) => {
-    const simulation = openSimulation({ mode, revives: 'always' })
-    const { deps } = composeRun(simulation)
-    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, onPhase: () => {}, before: [] })
-    expect(report.problems).toEqual([])
-    expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 } })
-    // It is stopped where it hangs, and never started beside its platform.
-    const done = simulation.world.effects.filter(({ by }) => by === 'kdr').map(({ what }) => what)
-    expect(done.filter((what) => what === 'stop' || what === 'start')).toEqual(fault === 'hang-broker' ? ['stop'] : [])
-    expect(listViolations(simulation)).toEqual([])
-  })
+  it.each(['kill-broker', 'hang-broker', 'stop-broker'] as const)(
+    '%s under a ledger: recovered, nothing acknowledged lost',
+    async (fault) => {
+      const simulation = openSimulation({ mode, revives: 'always' })
+      const { deps } = composeRun(simulation)
+      const report = await runDrill({
+        deps,
+        faults: simulation.faults,
+        fault,
+        kafka: mode,
+        onPhase: () => {},
+        before: [],
+      })
+      expect(report.problems).toEqual([])
+      expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 } })
+      // It is stopped where it hangs, and never started beside its platform.
+      const done = simulation.world.effects.filter(({ by }) => by === 'kdr').map(({ what }) => what)
+      expect(done.filter((what) => what === 'stop' || what === 'start')).toEqual(
+        fault === 'hang-broker' ? ['stop'] : [],
+      )
+      expect(listViolations(simulation)).toEqual([])
+    },
+  )
 })

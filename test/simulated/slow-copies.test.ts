@@ -1,5 +1,5 @@
-// Replicas of terabytes: a broker that is back needs hours until they are in sync, and an operator's own reassignment is
-// still under way when kdr begins.
+// Replicas of terabytes: a broker that is back needs hours until they are in sync, and an operator's own reassignment
+// is still under way when kdr begins.
 import { describe, expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
 import { known } from '../../src/model/known.ts'
@@ -14,7 +14,9 @@ const never = new AbortController().signal
 const ORDERS = { name: 'orders', partitions: 3, configs: { 'min.insync.replicas': '2' } }
 const PACE = { poll: minutes(2), heartbeat: minutes(10) }
 
-/** The simulation copies a log in one go at the end of its time: here a replica also says how far it would be by then. */
+/**
+ * The simulation copies a log in one go at the end of its time: here a replica also says how far it would be by then.
+ */
 const copying = (simulation: Simulation, perHour: number): Simulation['ports'] => {
   const { kafka, clock } = simulation.ports
   const start = clock.monotonic()
@@ -29,14 +31,22 @@ const copying = (simulation: Simulation, perHour: number): Simulation['ports'] =
 
 const composed = (simulation: Simulation, perHour: number, given: Parameters<typeof composeRun>[1]) => {
   const ports = copying(simulation, perHour)
-  const observe = createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) })
+  const observe = createSurveyTaker(ports, {
+    endpoints: simulation.endpoints,
+    zookeeper: simulation.zookeeperServers,
+    deadline: seconds(6),
+  })
   return composeRun(simulation, { ...given, observe, pace: PACE })
 }
 
 const write = async (simulation: Simulation, count: number): Promise<void> => {
   for (let at = 0; at < count; at += 1)
     for (const partition of [0, 1, 2])
-      await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from(`${partition} ${at}`) }], never)
+      await simulation.write.kafka.append(
+        { topic: 'orders', partition },
+        [{ key: null, value: Buffer.from(`${partition} ${at}`) }],
+        never,
+      )
 }
 
 describe('a broker whose replicas take five hours to copy', () => {
@@ -58,7 +68,10 @@ describe('a broker whose replicas take five hours to copy', () => {
 
   it('is given up after an hour in which nothing was copied', async () => {
     const { result } = await run(0)
-    expect(result).toMatchObject({ exit: 'failed', why: expect.stringMatching(/no progress for 1 h.*0 of 3 partitions/) })
+    expect(result).toMatchObject({
+      exit: 'failed',
+      why: expect.stringMatching(/no progress for 1 h.*0 of 3 partitions/),
+    })
   })
 })
 
@@ -73,14 +86,20 @@ describe("an operator's own reassignment", () => {
         [3, 1, 2],
       ],
     }
-    const simulation = openSimulation({ brokers: 5, topics: [orders], faults: { slowCatchUp: { by: minutes(40), times: 1 } } })
+    const simulation = openSimulation({
+      brokers: 5,
+      topics: [orders],
+      faults: { slowCatchUp: { by: minutes(40), times: 1 } },
+    })
     await write(simulation, 3)
     await simulation.write.kafka.reassign([{ topic: 'orders', partition: 0, replicas: to }], never)
     await simulation.faults.inject('wipe-broker', { broker: 4 }, never)
     await simulation.clock.sleep(seconds(30))
     const { deps, events } = composed(simulation, 6, { scenario: multiBrokerRunbook, gone: [4] })
     const result = await startRun(deps)
-    const steps = events.flatMap((event) => (event.type === 'step.settled' || event.type === 'step.nothing' ? [`${event.type} ${event.step}`] : []))
+    const steps = events.flatMap((event) =>
+      event.type === 'step.settled' || event.type === 'step.nothing' ? [`${event.type} ${event.step}`] : [],
+    )
     return { simulation, result, steps, replicas: simulation.world.partitions().map(({ replicas }) => replicas.join()) }
   }
 

@@ -1,4 +1,5 @@
-// A ZooKeeper whose transaction log was cut off exits at every start: its own log says so, and the others have everything.
+// A ZooKeeper whose transaction log was cut off exits at every start: its own log says so, and the others have
+// everything.
 import { describe, expect, it } from 'vitest'
 import { startRun } from '../../src/engine/runner.ts'
 import { STANDARD_ASPECTS } from '../../src/model/survey.ts'
@@ -29,11 +30,15 @@ describe('a ZooKeeper with a torn transaction log', () => {
   it('keeps its data without a grant, and while the others do not hold the quorum', async () => {
     const simulation = openSimulation()
     getDisasters(simulation).ail('zk3', 'torn-log')
-    const result = await startRun(composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated', 'restart') }).deps)
+    const result = await startRun(
+      composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated', 'restart') }).deps,
+    )
     expect(result).toMatchObject({ exit: 'stopped' })
     getDisasters(simulation).ail('zk2', 'torn-log')
     const lost = await startRun(composeRun(simulation, scenario).deps)
-    expect(lost).toMatchObject({ why: expect.stringMatching(/zk\d cannot read its data .*load database.* its data may be needed/) })
+    expect(lost).toMatchObject({
+      why: expect.stringMatching(/zk\d cannot read its data .*load database.* its data may be needed/),
+    })
     expect(simulation.world.effects.filter(({ what }) => what === 'place')).toEqual([])
   })
 })

@@ -7,7 +7,11 @@ import type { PlainWord } from '../../src/model/evidence.ts'
 import { known, unknown } from '../../src/model/known.ts'
 import type { Connector } from '../../src/model/survey.ts'
 import type { ReadPorts, WritePorts } from '../../src/ports/world.ts'
-import { DEFAULT_VERIFY_THRESHOLDS, type VerifyOptions, type VerifyPartReport } from '../../src/scenarios/verify/report.ts'
+import {
+  DEFAULT_VERIFY_THRESHOLDS,
+  type VerifyOptions,
+  type VerifyPartReport,
+} from '../../src/scenarios/verify/report.ts'
 import { buildVerifyRunbook } from '../../src/scenarios/verify/runbook.ts'
 import { createSurveyTaker } from '../../src/survey/observe.ts'
 import { hours, seconds } from '../../src/units.ts'
@@ -72,14 +76,21 @@ const verify = async (simulation: Simulation, { options, ports: read, write }: C
   const ports = { ...simulation.ports, ...read }
   const { endpoints } = simulation
   const zookeeper = ports.coordination === null ? [] : simulation.zookeeperServers
-  const observe = createSurveyTaker(ports, { endpoints, zookeeper, deadline: seconds(6), connect: ports.connect === null ? [] : ['http://connect:8083'] })
+  const observe = createSurveyTaker(ports, {
+    endpoints,
+    zookeeper,
+    deadline: seconds(6),
+    connect: ports.connect === null ? [] : ['http://connect:8083'],
+  })
   const { deps, events } = composeRun(simulation, { ports, observe, write: { ...simulation.write, ...write } })
   const result = await startRun({
     ...deps,
     scenario: buildVerifyRunbook(null, ports.kafka),
     options: { ...OPTIONS, ...options },
   } as unknown as RunDeps<VerifyOptions>)
-  const parts = events.flatMap((event) => (event.type === 'step.settled' && event.step.startsWith('judge-') ? [event.target as VerifyPartReport] : []))
+  const parts = events.flatMap((event) =>
+    event.type === 'step.settled' && event.step.startsWith('judge-') ? [event.target as VerifyPartReport] : [],
+  )
   const checks = parts.flatMap((part) => part.checks)
   return {
     result,
@@ -98,7 +109,10 @@ describe('kdr verify', () => {
     expect(having('INCONCLUSIVE')).toEqual(['throughput', 'latency'])
     expect(result).toMatchObject({ exit: 'ok', outcome: 'recovered' })
     expect(detailOf('lag')).toContain('all caught up')
-    expect(parts.flatMap(({ notChecked }) => notChecked.map(({ what }) => what))).toEqual(['Kafka Connect', 'Metrics of last week'])
+    expect(parts.flatMap(({ notChecked }) => notChecked.map(({ what }) => what))).toEqual([
+      'Kafka Connect',
+      'Metrics of last week',
+    ])
     expect(parts.flatMap(({ checks }) => checks).filter(({ commands }) => commands.length === 0)).toEqual([])
     expect(findEffectsWithoutIntent(simulation)).toEqual([])
   })
@@ -117,7 +131,9 @@ describe('kdr verify', () => {
 
   it('fails for a connector that runs although its task has failed', async () => {
     const connectors: readonly Connector[] = [{ name: 'sink', state: 'RUNNING', tasks: [{ id: 0, state: 'FAILED' }] }]
-    const { result, having, detailOf } = await verify(await stage(), { ports: { connect: { connectors: async () => connectors } } })
+    const { result, having, detailOf } = await verify(await stage(), {
+      ports: { connect: { connectors: async () => connectors } },
+    })
     expect(having('FAIL')).toEqual(['connect'])
     expect(detailOf('connect')).toContain('sink task 0 is FAILED')
     expect(result.why).toContain('sink task 0 is FAILED')
@@ -126,7 +142,10 @@ describe('kdr verify', () => {
   it('fails for a connector that the baseline has and the cluster lost', async () => {
     const baseline = { load: { at: 0, bytesPerSecond: 1, p99: 1 }, schemas: null, connectors: ['sink', 'source'] }
     const connectors: readonly Connector[] = [{ name: 'sink', state: 'RUNNING', tasks: [{ id: 0, state: 'RUNNING' }] }]
-    const { having, detailOf } = await verify(await stage(), { options: { baseline }, ports: { connect: { connectors: async () => connectors } } })
+    const { having, detailOf } = await verify(await stage(), {
+      options: { baseline },
+      ports: { connect: { connectors: async () => connectors } },
+    })
     expect(having('FAIL')).toEqual(['connect'])
     expect(detailOf('connect')).toBe('the baseline also has source')
   })
@@ -153,7 +172,8 @@ describe('kdr verify', () => {
     const simulation = await stage()
     const { kafka } = simulation.ports
     const full = { path: '/data', error: null, usableBytes: 10, totalBytes: 100 }
-    const logDirs: typeof kafka.logDirs = async (brokers, ...rest) => new Map(await kafka.logDirs(brokers, ...rest)).set(2, known([full], 'test'))
+    const logDirs: typeof kafka.logDirs = async (brokers, ...rest) =>
+      new Map(await kafka.logDirs(brokers, ...rest)).set(2, known([full], 'test'))
     const { having, detailOf } = await verify(simulation, { ports: { kafka: { ...kafka, logDirs } } })
     expect(having('FAIL')).toEqual(['disk'])
     expect(detailOf('disk')).toContain('broker 2 /data is 90 % full')
@@ -162,7 +182,9 @@ describe('kdr verify', () => {
   it('fails for a registry that reads and cannot write', async () => {
     const simulation = await stage()
     const register = async () => Promise.reject(new Error('the leader does not store it'))
-    const { having, detailOf } = await verify(simulation, { write: { registry: { ...simulation.write.registry, register } } })
+    const { having, detailOf } = await verify(simulation, {
+      write: { registry: { ...simulation.write.registry, register } },
+    })
     expect(having('FAIL')).toEqual(['registry-proof'])
     expect(detailOf('registry-proof')).toContain('a write fails')
   })
@@ -200,9 +222,12 @@ describe('kdr verify', () => {
   })
 
   it('does not take a missing permission for a broken broker', async () => {
-    const createTopic = async () => Promise.reject(new Error('topic __kdr_canary_x was not created: TOPIC_AUTHORIZATION_FAILED'))
+    const createTopic = async () =>
+      Promise.reject(new Error('topic __kdr_canary_x was not created: TOPIC_AUTHORIZATION_FAILED'))
     const simulation = await stage()
-    const { having, detailOf } = await verify(simulation, { write: { probe: { ...simulation.write.probe, createTopic } } })
+    const { having, detailOf } = await verify(simulation, {
+      write: { probe: { ...simulation.write.probe, createTopic } },
+    })
     expect(having('FAIL')).toEqual([])
     expect(having('UNKNOWN')).toEqual(['canary', 'canary-time'])
     expect(detailOf('canary')).toContain('AUTHORIZATION_FAILED')
@@ -225,7 +250,9 @@ describe('kdr verify', () => {
   it('ends with exit 0 where there are no groups and no schemas, and passes no check of them', async () => {
     const simulation = openSimulation({ mode: 'kraft', registries: 2 })
     const { result, having } = await verify(simulation, { options: { applications: [], event: null } })
-    expect(having('NOT_CHECKED')).toEqual(expect.arrayContaining(['registry-schemas', 'registry-proof', 'group-offsets', 'lag']))
+    expect(having('NOT_CHECKED')).toEqual(
+      expect.arrayContaining(['registry-schemas', 'registry-proof', 'group-offsets', 'lag']),
+    )
     expect(result.exit).toBe('ok')
     const { parts } = await verify(simulation, { options: { parts: ['application'], applications: [], event: null } })
     expect(computeOverallGrade(parts.flatMap(({ checks }) => checks))).toBe('INCONCLUSIVE')
@@ -234,8 +261,14 @@ describe('kdr verify', () => {
   it('does not know the lag while topics may be hidden', async () => {
     const simulation = await stage()
     const { kafka } = simulation.ports
-    const metadata: typeof kafka.metadata = async (until) => ({ ...(await kafka.metadata(until)), complete: unknown('kdr may not describe pay-*', 'test') })
-    const { having, detailOf } = await verify(simulation, { ports: { kafka: { ...kafka, metadata } }, options: { parts: ['application'] } })
+    const metadata: typeof kafka.metadata = async (until) => ({
+      ...(await kafka.metadata(until)),
+      complete: unknown('kdr may not describe pay-*', 'test'),
+    })
+    const { having, detailOf } = await verify(simulation, {
+      ports: { kafka: { ...kafka, metadata } },
+      options: { parts: ['application'] },
+    })
     expect(having('UNKNOWN')).toEqual(['group-offsets', 'lag'])
     expect(detailOf('lag')).toContain('kdr may not describe pay-*')
   })
@@ -258,7 +291,9 @@ describe('kdr verify', () => {
     if (now === null || now === undefined) throw new Error('no load was measured')
     expect(now.bytesPerSecond).toBeGreaterThan(0)
     const against = (bytesPerSecond: number, p99: number) =>
-      verify(simulation, { options: { ...options, baseline: { load: { at: 0, bytesPerSecond, p99 }, schemas: null, connectors: null } } })
+      verify(simulation, {
+        options: { ...options, baseline: { load: { at: 0, bytesPerSecond, p99 }, schemas: null, connectors: null } },
+      })
     expect((await against(now.bytesPerSecond, now.p99 * 2)).having('PASS')).toEqual(['throughput', 'latency'])
     expect((await against(now.bytesPerSecond * 3, now.p99 / 10)).having('FAIL')).toEqual(['throughput', 'latency'])
     const { partitions } = await simulation.ports.kafka.metadata(signal)

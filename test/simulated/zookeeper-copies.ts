@@ -4,7 +4,10 @@ import type { Simulation } from './simulation.ts'
 
 const NO_ABORT = new AbortController().signal
 
-export const copyZooKeeperData = async (simulation: Simulation, path = '/simulated/zk1.tar.gz'): Promise<ZkSnapshotFiles> => {
+export const copyZooKeeperData = async (
+  simulation: Simulation,
+  path = '/simulated/zk1.tar.gz',
+): Promise<ZkSnapshotFiles> => {
   const first = simulation.world.members().find(({ role }) => role === 'zookeeper')?.name ?? ''
   const [copy] = await simulation.ports.platform.archiveDataDirs(first, NO_ABORT)
   if (copy === undefined) throw new Error('it has no disk')

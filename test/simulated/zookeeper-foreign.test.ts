@@ -1,4 +1,5 @@
-// ZooKeeper lost its disks and was started again on new ones: it serves an empty tree, and there is a copy of the old one.
+// ZooKeeper lost its disks and was started again on new ones: it serves an empty tree, and there is a copy of the old
+// one.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -10,12 +11,17 @@ import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 
-const touched = (simulation: Simulation) => simulation.world.effects.filter(({ by, what }) => by === 'kdr' && /^(?:start|stop|place)$/.test(what))
+const touched = (simulation: Simulation) =>
+  simulation.world.effects.filter(({ by, what }) => by === 'kdr' && /^(?:start|stop|place)$/.test(what))
 
 const emptied = async () => {
   const simulation = openSimulation()
   for (let partition = 0; partition < 6; partition += 1)
-    await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from('kept') }], never)
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from('kept') }],
+      never,
+    )
   const snapshot = await copyZooKeeperData(simulation)
   await simulation.faults.inject('lose-zookeeper', {}, never)
   for (const name of ['zk1', 'zk2', 'zk3']) await simulation.write.platform.start({ name, uid: null }, never)
@@ -43,7 +49,9 @@ describe('a ZooKeeper that runs on, empty', () => {
     const before = touched(simulation)
     const preview = await rehearse(composeRun(simulation, given).deps)
     expect(preview, preview.why ?? '').toMatchObject({ exit: 'ok' })
-    const refused = await startRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated', 'restart', 'change') }).deps)
+    const refused = await startRun(
+      composeRun(simulation, { ...given, approver: makeGrantApprover('simulated', 'restart', 'change') }).deps,
+    )
     expect(refused).toMatchObject({ exit: 'approvalMissing' })
     const without = await startRun(composeRun(simulation, { scenario: quorumRunbook }).deps)
     expect(without).toMatchObject({ exit: 'refused', hint: expect.stringContaining('--snapshot') })
@@ -56,7 +64,11 @@ describe('a ZooKeeper that runs on, empty', () => {
     if (coordination === null) throw new Error('it has ZooKeeper')
     const unread = () => Promise.reject(new Error('no answer'))
     const ports = { ...simulation.ports, coordination: { ...coordination, get: unread, children: unread } }
-    const observe = createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: 6000 })
+    const observe = createSurveyTaker(ports, {
+      endpoints: simulation.endpoints,
+      zookeeper: simulation.zookeeperServers,
+      deadline: 6000,
+    })
     const before = touched(simulation)
     const result = await startRun(composeRun(simulation, { ...given, ports, observe }).deps)
     expect(result.exit).not.toBe('ok')

@@ -7,14 +7,24 @@ import { copyZooKeeperData } from './zookeeper-copies.ts'
 
 const never = new AbortController().signal
 
-type Case = readonly [mode: 'zookeeper' | 'kraft', faults: readonly Fault[], outcome?: KillCase['outcome'], options?: Parameters<typeof openSimulation>[0]]
+type Case = readonly [
+  mode: 'zookeeper' | 'kraft',
+  faults: readonly Fault[],
+  outcome?: KillCase['outcome'],
+  options?: Parameters<typeof openSimulation>[0],
+]
 
 const CASES: readonly Case[] = [
   ['zookeeper', ['kill-zookeeper']],
   ['zookeeper', ['stop-zookeeper']],
   ['zookeeper', ['stop-zookeeper', 'kill-broker']],
   ['zookeeper', ['wipe-zookeeper-majority']],
-  ['zookeeper', ['kill-broker', 'wipe-zookeeper-majority'], 'unverified', { faults: { recordBehind: { topic: 'orders', partition: 5, by: 1 } } }],
+  [
+    'zookeeper',
+    ['kill-broker', 'wipe-zookeeper-majority'],
+    'unverified',
+    { faults: { recordBehind: { topic: 'orders', partition: 5, by: 1 } } },
+  ],
   ['zookeeper', ['lose-zookeeper'], 'refused'],
   ['kraft', ['kill-controller']],
   ['kraft', ['stop-controllers']],

@@ -1,5 +1,5 @@
-// An ensemble that has lost every disk, restored from a copy in the simulated world: kdr stops the brokers, compares their disks, and
-// starts brokers that lack records only when another broker leads.
+// An ensemble that has lost every disk, restored from a copy in the simulated world: kdr stops the brokers, compares
+// their disks, and starts brokers that lack records only when another broker leads.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -12,16 +12,25 @@ const never = new AbortController().signal
 const LONG = 30_000
 const lose = (simulation: Simulation) => simulation.faults.inject('lose-zookeeper', {}, never)
 const acts = (simulation: Simulation) =>
-  simulation.world.effects.flatMap(({ by, what, target }) => (by === 'kdr' && /^(?:stop|start|place)$/.test(what) ? [`${what} ${target}`] : []))
+  simulation.world.effects.flatMap(({ by, what, target }) =>
+    by === 'kdr' && /^(?:stop|start|place)$/.test(what) ? [`${what} ${target}`] : [],
+  )
 
 const write = async (simulation: Simulation, value: string): Promise<void> => {
   for (let partition = 0; partition < 6; partition += 1)
-    await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from(value) }], never)
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from(value) }],
+      never,
+    )
 }
 
 const prepared = async (): Promise<{
   readonly simulation: Simulation
-  readonly given: { readonly scenario: typeof quorumRunbook; readonly snapshot: Awaited<ReturnType<typeof copyZooKeeperData>> }
+  readonly given: {
+    readonly scenario: typeof quorumRunbook
+    readonly snapshot: Awaited<ReturnType<typeof copyZooKeeperData>>
+  }
 }> => {
   const simulation = openSimulation()
   await write(simulation, 'before')
@@ -86,7 +95,9 @@ describe('ZooKeeper restored from a copy', () => {
   it('does nothing without a grant: exit 4', async () => {
     const { simulation, given } = await prepared()
     await lose(simulation)
-    expect(await startRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated') }).deps)).toMatchObject({ exit: 'approvalMissing' })
+    expect(
+      await startRun(composeRun(simulation, { ...given, approver: makeGrantApprover('simulated') }).deps),
+    ).toMatchObject({ exit: 'approvalMissing' })
     expect(acts(simulation)).toEqual([])
   })
 
@@ -97,7 +108,10 @@ describe('ZooKeeper restored from a copy', () => {
     await write(simulation, 'under other leaders')
     await lose(simulation)
     const result = await startRun(composeRun(simulation, given).deps)
-    expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('leaders were elected after the snapshot') })
+    expect(result).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('leaders were elected after the snapshot'),
+    })
     expect(acts(simulation)).toEqual([])
   })
 
@@ -120,7 +134,9 @@ describe('ZooKeeper restored from a copy', () => {
     const snapshot = { ...alien, paths: ['/simulated/alien'] }
     const result = await startRun(composeRun(simulation, { ...given, snapshot }).deps)
     expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('the snapshot is from cluster') })
-    const changed = await startRun(composeRun(simulation, { ...given, snapshot: { ...given.snapshot, sha256: '00' } }).deps)
+    const changed = await startRun(
+      composeRun(simulation, { ...given, snapshot: { ...given.snapshot, sha256: '00' } }).deps,
+    )
     expect(changed.why).toContain('has changed since this run began')
     expect(acts(simulation)).toEqual([])
   })

@@ -15,7 +15,10 @@ describeKills([
     name: 'zookeeper restored from a copy after lose-zookeeper, made by sets',
     given: { scenario: quorumRunbook, snapshot },
     broken: async () => {
-      const simulation = openSimulation({ set: true, topics: [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }] })
+      const simulation = openSimulation({
+        set: true,
+        topics: [{ name: 'orders', partitions: 2, configs: { 'min.insync.replicas': '2' } }],
+      })
       Object.assign(snapshot, await copyZooKeeperData(simulation))
       await simulation.faults.inject('lose-zookeeper', {}, never)
       return simulation

@@ -1,5 +1,5 @@
-// An ensemble that has lost every disk, restored from a copy where StatefulSets create brokers and ZooKeeper nodes: every stopped node
-// would be back at once, and no pod shows the disks of nodes that do not run.
+// An ensemble that has lost every disk, restored from a copy where StatefulSets create brokers and ZooKeeper nodes:
+// every stopped node would be back at once, and no pod shows the disks of nodes that do not run.
 import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../src/engine/rehearsal.ts'
 import { startRun } from '../../src/engine/runner.ts'
@@ -23,7 +23,11 @@ const doneBy = (simulation: Simulation) => {
 
 const write = async (simulation: Simulation, value: string): Promise<void> => {
   for (let partition = 0; partition < 6; partition += 1)
-    await simulation.write.kafka.append({ topic: 'orders', partition }, [{ key: null, value: Buffer.from(value) }], never)
+    await simulation.write.kafka.append(
+      { topic: 'orders', partition },
+      [{ key: null, value: Buffer.from(value) }],
+      never,
+    )
 }
 
 const setOf = async (simulation: Simulation, member: string) => {
@@ -84,7 +88,8 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     expect(doneBy(simulation)).toEqual(RESTORED)
     const files = events.flatMap((event) => (event.type === 'evidence.kept' ? [event.file] : []))
     expect(files).toEqual(expect.arrayContaining(['evidence/log-ends-before.tsv', 'evidence/log-ends.tsv']))
-    for (const member of ['kafka-0', 'zookeeper-0']) expect(await setOf(simulation, member)).toMatchObject({ first: 0, replicas: 3 })
+    for (const member of ['kafka-0', 'zookeeper-0'])
+      expect(await setOf(simulation, member)).toMatchObject({ first: 0, replicas: 3 })
     expect(listViolations(simulation)).toEqual([])
   })
 
@@ -96,21 +101,26 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     const before = doneBy(simulation).length
     const result = await startRun(composeRun(simulation, given).deps)
     expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(doneBy(simulation).slice(before)).toEqual(expect.arrayContaining(['scale zookeeper', 'look zookeeper-0', 'place zookeeper-0']))
+    expect(doneBy(simulation).slice(before)).toEqual(
+      expect.arrayContaining(['scale zookeeper', 'look zookeeper-0', 'place zookeeper-0']),
+    )
     expect(listViolations(simulation)).toEqual([])
   })
 
   it.each([
     [1, ['start kafka-1', 'start kafka-2', 'start kafka-0']],
     [2, ['start kafka-0', 'start kafka-1', 'start kafka-2']],
-  ])('starts brokers in the ISR of the copy first, as far as a single range of ordinals permits: broker %i was not in it', async (broker, starts) => {
-    const { simulation, given } = await behind(broker)
-    const result = await startRun(composeRun(simulation, given).deps)
-    expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    expect(startsOf(simulation)).toEqual(starts)
-    expect(await setOf(simulation, 'kafka-0')).toMatchObject({ first: 0, replicas: 3 })
-    expect(listViolations(simulation)).toEqual([])
-  })
+  ])(
+    'starts brokers in the ISR of the copy first, as far as a single range of ordinals permits: broker %i was not in it',
+    async (broker, starts) => {
+      const { simulation, given } = await behind(broker)
+      const result = await startRun(composeRun(simulation, given).deps)
+      expect(result, result.why ?? '').toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+      expect(startsOf(simulation)).toEqual(starts)
+      expect(await setOf(simulation, 'kafka-0')).toMatchObject({ first: 0, replicas: 3 })
+      expect(listViolations(simulation)).toEqual([])
+    },
+  )
 
   it('reaches the last step in a dry run, and changes nothing', async () => {
     const { simulation, given } = await prepared()
@@ -126,7 +136,9 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     const { simulation, given } = await prepared()
     await lose(simulation)
     const approver = makeGrantApprover('simulated', 'restart', 'change')
-    expect(await startRun(composeRun(simulation, { ...given, approver }).deps)).toMatchObject({ exit: 'approvalMissing' })
+    expect(await startRun(composeRun(simulation, { ...given, approver }).deps)).toMatchObject({
+      exit: 'approvalMissing',
+    })
     expect(doneBy(simulation)).toEqual([])
   })
 
@@ -137,7 +149,10 @@ describe('ZooKeeper restored from a copy, where sets make brokers and ZooKeepers
     await write(simulation, 'under other leaders')
     await lose(simulation)
     const result = await startRun(composeRun(simulation, given).deps)
-    expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('leaders were elected after the snapshot') })
+    expect(result).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('leaders were elected after the snapshot'),
+    })
     expect(doneBy(simulation)).toEqual([])
   })
 })

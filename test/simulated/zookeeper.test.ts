@@ -19,13 +19,18 @@ import type { Simulation } from './simulation.ts'
 const never = new AbortController().signal
 const scenario = { scenario: quorumRunbook }
 
-const broken = async (mode: 'zookeeper' | 'kraft', fault: Fault, more: Parameters<typeof openSimulation>[0] = {}): Promise<Simulation> => {
+const broken = async (
+  mode: 'zookeeper' | 'kraft',
+  fault: Fault,
+  more: Parameters<typeof openSimulation>[0] = {},
+): Promise<Simulation> => {
   const simulation = openSimulation({ mode, ...more })
   await simulation.faults.inject(fault, {}, never)
   return simulation
 }
 
-const doneBy = (simulation: Simulation) => simulation.world.effects.filter(({ by }) => by === 'kdr').map(({ what, target }) => `${what} ${target}`)
+const doneBy = (simulation: Simulation) =>
+  simulation.world.effects.filter(({ by }) => by === 'kdr').map(({ what, target }) => `${what} ${target}`)
 const touched = (simulation: Simulation) => doneBy(simulation).filter((what) => /^(start|stop)/.test(what))
 const survey = (simulation: Simulation) => composeRun(simulation, scenario).deps.observe(STANDARD_ASPECTS, null, never)
 
@@ -39,9 +44,20 @@ describe.each(CASES)('a lost quorum in a %s cluster after %s', (mode, fault, sta
   it('is diagnosed and recovered under a ledger that goes on while it is lost, and no broker is touched', async () => {
     const simulation = openSimulation({ mode })
     const { deps } = composeRun(simulation, scenario)
-    const report = await runDrill({ deps, faults: simulation.faults, fault, kafka: mode, onPhase: () => {}, before: [] })
+    const report = await runDrill({
+      deps,
+      faults: simulation.faults,
+      fault,
+      kafka: mode,
+      onPhase: () => {},
+      before: [],
+    })
     expect(report.problems).toEqual([])
-    expect(report).toMatchObject({ outcome: 'recovered', ledger: { lost: 0 }, diagnosis: { got: 'zookeeper', right: true } })
+    expect(report).toMatchObject({
+      outcome: 'recovered',
+      ledger: { lost: 0 },
+      diagnosis: { got: 'zookeeper', right: true },
+    })
     expect(touched(simulation)).toEqual(starts)
     expect(listViolations(simulation)).toEqual([])
   })
@@ -59,7 +75,9 @@ describe.each(CASES)('a lost quorum in a %s cluster after %s', (mode, fault, sta
 
   it('does nothing without a grant: exit 4', async () => {
     const simulation = await broken(mode, fault)
-    expect(await startRun(composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated') }).deps)).toMatchObject({ exit: 'approvalMissing' })
+    expect(
+      await startRun(composeRun(simulation, { ...scenario, approver: makeGrantApprover('simulated') }).deps),
+    ).toMatchObject({ exit: 'approvalMissing' })
     expect(doneBy(simulation)).toEqual([])
   })
 })
@@ -69,17 +87,24 @@ describe('ZooKeeper', () => {
     const simulation = await broken('zookeeper', 'wipe-zookeeper-majority')
     const { deps, events } = composeRun(simulation, scenario)
     expect(await startRun(deps)).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
-    const kept = events.findIndex((event) => event.type === 'evidence.kept' && event.file.includes('zk1') && event.file.endsWith('.tar.gz'))
+    const kept = events.findIndex(
+      (event) => event.type === 'evidence.kept' && event.file.includes('zk1') && event.file.endsWith('.tar.gz'),
+    )
     const started = events.findIndex((event) => event.type === 'step.intent')
     expect(kept).toBeGreaterThan(0)
     expect(kept).toBeLessThan(started)
-    const acts = events.flatMap((event) => (event.type === 'step.intent' || event.type === 'step.settled' ? [`${event.type} ${event.key}`] : []))
+    const acts = events.flatMap((event) =>
+      event.type === 'step.intent' || event.type === 'step.settled' ? [`${event.type} ${event.key}`] : [],
+    )
     expect(acts.indexOf('step.settled start-member[zk2]')).toBeLessThan(acts.indexOf('step.intent start-member[zk3]'))
     expect(listViolations(simulation)).toEqual([])
   })
 
   it.each([1, 2, 3, 4, 5, 6, 7, 8])('is not emptied by anything kdr starts, at seed %i', async (seed) => {
-    const simulation = await broken('zookeeper', 'wipe-zookeeper-majority', { seed, faults: { slowStart: { by: 8000, probability: 0.4 } } })
+    const simulation = await broken('zookeeper', 'wipe-zookeeper-majority', {
+      seed,
+      faults: { slowStart: { by: 8000, probability: 0.4 } },
+    })
     await startRun(composeRun(simulation, scenario).deps)
     expect(listViolations(simulation)).toEqual([])
   })
@@ -145,13 +170,18 @@ describe('ZooKeeper', () => {
       ...simulation.ports,
       coordination: {
         ...coordination,
-        get: async (path: string, signal: AbortSignal) => (path === '/cluster/id' && changed() ? other : coordination.get(path, signal)),
+        get: async (path: string, signal: AbortSignal) =>
+          path === '/cluster/id' && changed() ? other : coordination.get(path, signal),
       },
     }
     return {
       ...scenario,
       ports,
-      observe: createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: seconds(6) }),
+      observe: createSurveyTaker(ports, {
+        endpoints: simulation.endpoints,
+        zookeeper: simulation.zookeeperServers,
+        deadline: seconds(6),
+      }),
     }
   }
 
@@ -180,22 +210,30 @@ describe('ZooKeeper', () => {
 
   it('whose survivor had fallen behind says so, and does not claim that nothing was lost', async () => {
     // Its leader dies first: an epoch that no election has raised cannot be behind.
-    const simulation = await broken('zookeeper', 'kill-broker', { faults: { recordBehind: { topic: 'orders', partition: 5, by: 1 } } })
+    const simulation = await broken('zookeeper', 'kill-broker', {
+      faults: { recordBehind: { topic: 'orders', partition: 5, by: 1 } },
+    })
     await simulation.clock.sleep(30_000)
     await simulation.faults.inject('wipe-zookeeper-majority', {}, never)
     const { deps, events } = composeRun(simulation, scenario)
     const result = await startRun(deps)
     expect(result).toMatchObject({ outcome: 'unverified', rpoRecords: null, why: expect.stringContaining('orders-5') })
-    const told = events.flatMap((event) => (event.type === 'step.settled' && event.step === 'compare-epochs' ? [event.detail] : []))
+    const told = events.flatMap((event) =>
+      event.type === 'step.settled' && event.step === 'compare-epochs' ? [event.detail] : [],
+    )
     expect(told).toEqual([expect.stringContaining('the surviving node had old metadata: for orders-5')])
   })
 
   it('is looked at again where one look was too slow: an unattended run does not give up on it', async () => {
     const approver = makeGrantApprover('simulated', 'restart', 'change', 'stop')
     const given = { ...scenario, approver }
-    const slow = await broken('zookeeper', 'stop-zookeeper', { faults: { hang: [{ call: 'platform.members', times: 1 }] } })
+    const slow = await broken('zookeeper', 'stop-zookeeper', {
+      faults: { hang: [{ call: 'platform.members', times: 1 }] },
+    })
     expect(await startRun(composeRun(slow, given).deps)).toMatchObject({ outcome: 'recovered' })
-    const blind = await broken('zookeeper', 'stop-zookeeper', { faults: { hang: [{ call: 'platform.members', probability: 1 }] } })
+    const blind = await broken('zookeeper', 'stop-zookeeper', {
+      faults: { hang: [{ call: 'platform.members', probability: 1 }] },
+    })
     expect(await startRun(composeRun(blind, given).deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
     expect(doneBy(blind)).toEqual([])
   })
@@ -208,7 +246,10 @@ describe('ZooKeeper', () => {
 
   it('that is whole has nothing to recover', async () => {
     const simulation = openSimulation()
-    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({ exit: 'refused', why: expect.stringContaining('nothing to recover') })
+    expect(await startRun(composeRun(simulation, scenario).deps)).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('nothing to recover'),
+    })
   })
 
   it('and a broker that did not come back: restarted alone, after the others registered by themselves', async () => {
@@ -219,12 +260,15 @@ describe('ZooKeeper', () => {
     expect(listViolations(simulation)).toEqual([])
   })
 
-  it.each(['stop-zookeeper', 'kill-zookeeper'] as const)('whose platform revives it after %s is waited for, not started', async (fault) => {
-    const simulation = await broken('zookeeper', fault, { revives: 'always' })
-    const result = await startRun(composeRun(simulation, scenario).deps)
-    expect(['recovered', 'refused']).toContain(result.outcome)
-    expect(touched(simulation)).toEqual([])
-  })
+  it.each(['stop-zookeeper', 'kill-zookeeper'] as const)(
+    'whose platform revives it after %s is waited for, not started',
+    async (fault) => {
+      const simulation = await broken('zookeeper', fault, { revives: 'always' })
+      const result = await startRun(composeRun(simulation, scenario).deps)
+      expect(['recovered', 'refused']).toContain(result.outcome)
+      expect(touched(simulation)).toEqual([])
+    },
+  )
 })
 
 describe('controllers', () => {
@@ -241,7 +285,9 @@ describe('controllers', () => {
     const result = await startRun(composeRun(simulation, scenario).deps)
     expect(result).toMatchObject({
       exit: 'refused',
-      why: expect.stringContaining('ctl3 has an empty disk, which must be formatted first. A majority has the committed log'),
+      why: expect.stringContaining(
+        'ctl3 has an empty disk, which must be formatted first. A majority has the committed log',
+      ),
       hint: expect.stringMatching(/format ctl3 for .*; then run this again$/),
     })
     expect(doneBy(simulation)).toEqual([])
@@ -254,7 +300,11 @@ describe('controllers', () => {
   it('a majority of which lost its disk: nothing is formatted, and it is handed over', async () => {
     const simulation = await broken('kraft', 'wipe-controller-majority')
     const result = await startRun(composeRun(simulation, scenario).deps)
-    expect(result).toMatchObject({ exit: 'refused', why: expect.stringContaining('kdr formats nothing'), hint: expect.stringContaining('LONGEST log') })
+    expect(result).toMatchObject({
+      exit: 'refused',
+      why: expect.stringContaining('kdr formats nothing'),
+      hint: expect.stringContaining('LONGEST log'),
+    })
     expect(doneBy(simulation)).toEqual([])
   })
 })

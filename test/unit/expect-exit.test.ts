@@ -12,9 +12,16 @@ it('returns the result if it has one of the exit codes or signals', () => {
 })
 
 it('begins with the reason of the run and the end of its errors', () => {
-  const finished = JSON.stringify({ type: 'run.finished', outcome: 'failed', why: 'broker "2" did not start', hint: null })
+  const finished = JSON.stringify({
+    type: 'run.finished',
+    outcome: 'failed',
+    why: 'broker "2" did not start',
+    hint: null,
+  })
   const result = { code: 6, out: `${EARLIER_EVENTS}${finished}\n`, err: `${'progress\n'.repeat(200)}last error\n` }
-  expect(() => expectExit(result, 0)).toThrow(/^kdr ended with 6, not 0\. stdout ends: broker .{5} did not start \| .{0,330}last error\n/)
+  expect(() => expectExit(result, 0)).toThrow(
+    /^kdr ended with 6, not 0\. stdout ends: broker .{5} did not start \| .{0,330}last error\n/,
+  )
 })
 
 it('begins with the end of a screen', () => {

@@ -31,13 +31,19 @@ const BESIDE: Readonly<Record<string, readonly string[]>> = {
   lab: ['adapters', 'ports', 'model', 'collections', 'errors', 'units'],
 }
 /** Only the wiring of the command line knows adapters and labs; it shares the types of the command line. */
-const ALSO: Readonly<Record<string, readonly string[]>> = { 'cli/wiring': ['adapters', 'lab', 'config'], cli: ['cli/wiring', 'config'] }
+const ALSO: Readonly<Record<string, readonly string[]>> = {
+  'cli/wiring': ['adapters', 'lab', 'config'],
+  cli: ['cli/wiring', 'config'],
+}
 
 /** Packages, and the parts of Node that touch the machine, by the layers that may load them. */
 const LOADS: readonly (readonly [RegExp, readonly string[]])[] = [
   [/^(commander|inquirer|@inquirer\/.*|chalk)$/, ['cli']],
   [/^(kafkajs|execa|@kubernetes\/.*|dockerode|@aws-sdk\/.*|ws)(\/|$)/, ['adapters', 'lab']],
-  [/^node:(fs|fs\/promises|net|tls|child_process|os|timers|timers\/promises|process)$/, ['cli', 'cli/wiring', 'config', 'adapters', 'lab', 'backup']],
+  [
+    /^node:(fs|fs\/promises|net|tls|child_process|os|timers|timers\/promises|process)$/,
+    ['cli', 'cli/wiring', 'config', 'adapters', 'lab', 'backup'],
+  ],
 ]
 
 interface Import {
@@ -48,9 +54,12 @@ interface Import {
 }
 
 const files = readdirSync(SRC, { recursive: true, encoding: 'utf8' }).filter((file) => file.endsWith('.ts'))
-const layerOf = (file: string): string => (file.startsWith('cli/wiring/') ? 'cli/wiring' : (file.split('/')[0] ?? '').replace('.ts', ''))
+const layerOf = (file: string): string =>
+  file.startsWith('cli/wiring/') ? 'cli/wiring' : (file.split('/')[0] ?? '').replace('.ts', '')
 const imports: readonly Import[] = files.flatMap((file) => {
-  const found = readFileSync(path.join(SRC, file), 'utf8').matchAll(/(?:^(?:import|export) [^'\n]*?(?:\{[^}]*\} )?from |^import |\b(import\())'([^']+)'/gm)
+  const found = readFileSync(path.join(SRC, file), 'utf8').matchAll(
+    /(?:^(?:import|export) [^'\n]*?(?:\{[^}]*\} )?from |^import |\b(import\())'([^']+)'/gm,
+  )
   return [...found].map(([, later, name = '']) => ({
     file,
     what: name.startsWith('.') ? path.join(path.dirname(file), name) : name,
@@ -59,7 +68,11 @@ const imports: readonly Import[] = files.flatMap((file) => {
 })
 const own = imports.filter(({ what }) => files.includes(what))
 
-const mayImport = (layer: string): readonly string[] => [layer, ...(BESIDE[layer] ?? LAYERS.slice(LAYERS.indexOf(layer) + 1)), ...(ALSO[layer] ?? [])]
+const mayImport = (layer: string): readonly string[] => [
+  layer,
+  ...(BESIDE[layer] ?? LAYERS.slice(LAYERS.indexOf(layer) + 1)),
+  ...(ALSO[layer] ?? []),
+]
 
 describe('the house', () => {
   it('has a place for every file', () => {
@@ -74,19 +87,25 @@ describe('the house', () => {
   })
 
   it('lets only adapters speak to the world, and only the command line to people', () => {
-    const wrong = imports.filter(({ file, what }) => LOADS.some(([name, layers]) => name.test(what) && !layers.includes(layerOf(file))))
+    const wrong = imports.filter(({ file, what }) =>
+      LOADS.some(([name, layers]) => name.test(what) && !layers.includes(layerOf(file))),
+    )
     expect(wrong.map(({ file, what }) => `${file} loads ${what}`)).toEqual([])
   })
 
   it('runs other programs in one module only, and loads execa only when it is needed', () => {
     const loaders = imports.filter(({ what }) => /^((node:)?child_process|execa)$/.test(what))
     expect([...new Set(loaders.map(({ file }) => file))]).toEqual(['adapters/system/programs.ts'])
-    expect(readFileSync(path.join(SRC, 'adapters/system/programs.ts'), 'utf8')).not.toMatch(/^import (?!type ).* from 'execa'/m)
+    expect(readFileSync(path.join(SRC, 'adapters/system/programs.ts'), 'utf8')).not.toMatch(
+      /^import (?!type ).* from 'execa'/m,
+    )
   })
 
   it('has no circles, types included', () => {
     const at = own.filter(({ later }) => !later)
-    const of = new Map(files.map((file) => [file, new Set(at.flatMap((each) => (each.file === file ? [each.what] : [])))]))
+    const of = new Map(
+      files.map((file) => [file, new Set(at.flatMap((each) => (each.file === file ? [each.what] : [])))]),
+    )
     const circles: string[] = []
     const done = new Set<string>()
     const visit = (file: string, way: readonly string[]): void => {

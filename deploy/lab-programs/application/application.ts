@@ -26,7 +26,8 @@ export const parseLabAppSettings = (text: string): LabAppSettings => {
     throw new KdrError(`${key} is not set`, { code: 'application-settings', exit: 'usage' })
   }
   const [, host, port] = /^http:\/\/([^,/]+):(\d+)$/.exec(requireProperty('listeners')) ?? []
-  if (host === undefined) throw new KdrError('listeners must be one http://host:port', { code: 'application-settings', exit: 'usage' })
+  if (host === undefined)
+    throw new KdrError('listeners must be one http://host:port', { code: 'application-settings', exit: 'usage' })
   return {
     listen: { host, port: Number(port) },
     bootstrap: requireProperty('bootstrap.servers').split(','),
@@ -84,8 +85,15 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
   const stop = new AbortController()
   const { signal } = stop
   const { warnOnce, reset } = createDedupedLog(log)
-  const logCreator = () => (entry: LogEntry) => warnOnce(`WARN ${entry.log.message}${entry.log['error'] === undefined ? '' : `: ${entry.log['error']}`}`)
-  const kafka = new Kafka({ clientId: group, brokers: [...settings.bootstrap], retry: PRODUCE_RETRY, logLevel: logLevel.ERROR, logCreator })
+  const logCreator = () => (entry: LogEntry) =>
+    warnOnce(`WARN ${entry.log.message}${entry.log['error'] === undefined ? '' : `: ${entry.log['error']}`}`)
+  const kafka = new Kafka({
+    clientId: group,
+    brokers: [...settings.bootstrap],
+    retry: PRODUCE_RETRY,
+    logLevel: logLevel.ERROR,
+    logCreator,
+  })
   const producer = kafka.producer({ allowAutoTopicCreation: false })
   const counters = { produced: 0, consumed: 0, failing: 'nothing was written yet' as string | null }
   let consumer: Consumer | null = null
@@ -96,7 +104,10 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
     if (!signal.aborted) await retry(systemClock, work, { every: SEND_INTERVAL_MS, signal, onWait }).catch(() => {})
   }
 
-  /** Only at the application's start: a topic created in an empty, rebuilt cluster would be in the way of the restored one. */
+  /**
+   * Only at the application's start: a topic created in an empty, rebuilt cluster would be in the way of the restored
+   * one.
+   */
   const ensureTopic = async (): Promise<void> => {
     const admin = kafka.admin()
     try {
@@ -105,7 +116,10 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
       // kafkajs cannot read Snappy, and without this setting a broker may recompress records with it.
       const configs = { 'min.insync.replicas': String(Math.min(2, replicationFactor)), 'compression.type': 'producer' }
       const configEntries = Object.entries(configs).map(([name, value]) => ({ name, value }))
-      await admin.createTopics({ waitForLeaders: true, topics: [{ topic, numPartitions: PARTITIONS, replicationFactor, configEntries }] })
+      await admin.createTopics({
+        waitForLeaders: true,
+        topics: [{ topic, numPartitions: PARTITIONS, replicationFactor, configEntries }],
+      })
     } finally {
       await admin.disconnect()
     }
@@ -133,9 +147,16 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
     }
   }
 
-  /** Resolves when the consumer has ended for good: kafkajs restarts it only after errors that it considers transient. */
+  /**
+   * Resolves when the consumer has ended for good: kafkajs restarts it only after errors that it considers transient.
+   */
   const consume = async (): Promise<void> => {
-    const current = kafka.consumer({ groupId: group, allowAutoTopicCreation: false, sessionTimeout: 10_000, heartbeatInterval: 1000 })
+    const current = kafka.consumer({
+      groupId: group,
+      allowAutoTopicCreation: false,
+      sessionTimeout: 10_000,
+      heartbeatInterval: 1000,
+    })
     consumer = current
     const crashed = new Promise<void>((resolve) => {
       current.on(current.events.CRASH, ({ payload }) => {
@@ -150,7 +171,10 @@ export const startLabAppTraffic = (settings: LabAppSettings, log: LabAppLog): La
           counters.consumed += 1
         },
       })
-      await Promise.race([crashed, new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve(), { once: true }))])
+      await Promise.race([
+        crashed,
+        new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve(), { once: true })),
+      ])
     } finally {
       if (!signal.aborted) await current.disconnect().catch(() => {})
     }
@@ -199,7 +223,9 @@ const readBody = async (request: IncomingMessage): Promise<Buffer | null> => {
   return Buffer.concat(chunks)
 }
 
-/** An event's id becomes its key, so that a consumer can find it. null: no JSON object; `key` null: the event has no id. */
+/**
+ * An event's id becomes its key, so that a consumer can find it. null: no JSON object; `key` null: the event has no id.
+ */
 const parseEvent = (body: Buffer): { readonly key: string | null } | null => {
   try {
     const value: unknown = JSON.parse(body.toString('utf8'))
@@ -233,6 +259,8 @@ const handleRequest = async (traffic: LabAppTraffic, request: IncomingMessage): 
 
 export const createLabAppServer = (traffic: LabAppTraffic): Server =>
   createServer(async (request, response) => {
-    const { status, body } = await handleRequest(traffic, request).catch((error): LabAppResponse => ({ status: 500, body: { error: errorMessage(error) } }))
+    const { status, body } = await handleRequest(traffic, request).catch(
+      (error): LabAppResponse => ({ status: 500, body: { error: errorMessage(error) } }),
+    )
     response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`)
   })

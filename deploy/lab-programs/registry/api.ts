@@ -40,7 +40,11 @@ const parseVersion = (param: string | undefined): number | 'latest' => {
   if (param === 'latest' || param === '-1') return 'latest'
   const version = Number(param)
   if (Number.isInteger(version) && version > 0 && version < 2 ** 31) return version
-  throw new RestError(42202, `The specified version '${param}' is not a valid version id. Allowed values are between [1, 2^31-1] and the string "latest"`)
+  throw new RestError(
+    42202,
+    `The specified version '${param}' is not a valid version id. ` +
+      'Allowed values are between [1, 2^31-1] and the string "latest"',
+  )
 }
 
 const parseSchemaId = (param: string | undefined): number => {
@@ -86,7 +90,12 @@ const toContentJson = ({ schemaType, references, schema }: AvroSource & { readon
   ...(references.length === 0 ? {} : { references }),
   schema,
 })
-const toVersionJson = (stored: StoredSchema): object => ({ subject: stored.subject, version: stored.version, id: stored.id, ...toContentJson(stored) })
+const toVersionJson = (stored: StoredSchema): object => ({
+  subject: stored.subject,
+  version: stored.version,
+  id: stored.id,
+  ...toContentJson(stored),
+})
 
 const requireVersion = (store: SchemaStore, { params, query }: ApiRequest): StoredSchema => {
   const deleted = isQueryFlagSet(query, 'deleted') ? 'with' : 'without'
@@ -108,7 +117,10 @@ export interface ApiRoute {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE'
   /** `{}` stands for one path segment. */
   readonly path: string
-  /** Set for writes, which the leader does one at a time. Any instance may give the answer of `local`, unless it is null. */
+  /**
+   * Set for writes, which the leader does one at a time. Any instance may give the answer of `local`, unless it is
+   * null.
+   */
   readonly write?: { readonly local: (request: ApiRequest) => unknown }
   readonly handle: (request: ApiRequest) => unknown
 }
@@ -119,7 +131,9 @@ const buildSchemaRoutes = (store: SchemaStore): readonly ApiRoute[] => [
     method: 'GET',
     path: '/schemas',
     handle: ({ query }) => {
-      const all = store.all(parseDeletedFilter(query)).filter(({ subject }) => subject.startsWith(query.get('subjectPrefix') ?? ''))
+      const all = store
+        .all(parseDeletedFilter(query))
+        .filter(({ subject }) => subject.startsWith(query.get('subjectPrefix') ?? ''))
       const latest = (each: StoredSchema) => store.version(each.subject, 'latest', parseDeletedFilter(query)) === each
       const found = isQueryFlagSet(query, 'latestOnly') ? all.filter(latest) : all
       const [offset, limit] = [Number(query.get('offset') ?? 0), Number(query.get('limit') ?? -1)]
@@ -127,17 +141,29 @@ const buildSchemaRoutes = (store: SchemaStore): readonly ApiRoute[] => [
     },
   },
   { method: 'GET', path: '/schemas/ids/{}', handle: (request) => toContentJson(requireSchemaById(store, request)) },
-  { method: 'GET', path: '/schemas/ids/{}/schema', handle: (request) => JSON.parse(requireSchemaById(store, request).schema) as unknown },
+  {
+    method: 'GET',
+    path: '/schemas/ids/{}/schema',
+    handle: (request) => JSON.parse(requireSchemaById(store, request).schema) as unknown,
+  },
   {
     method: 'GET',
     path: '/schemas/ids/{}/subjects',
-    handle: (request) => [...new Set(store.findById(requireSchemaById(store, request).id, parseDeletedFilter(request.query)).map(({ subject }) => subject))],
+    handle: (request) => [
+      ...new Set(
+        store
+          .findById(requireSchemaById(store, request).id, parseDeletedFilter(request.query))
+          .map(({ subject }) => subject),
+      ),
+    ],
   },
   {
     method: 'GET',
     path: '/schemas/ids/{}/versions',
     handle: (request) =>
-      store.findById(requireSchemaById(store, request).id, parseDeletedFilter(request.query)).map(({ subject, version }) => ({ subject, version })),
+      store
+        .findById(requireSchemaById(store, request).id, parseDeletedFilter(request.query))
+        .map(({ subject, version }) => ({ subject, version })),
   },
 ]
 
@@ -145,7 +171,10 @@ const buildSubjectRoutes = (store: SchemaStore, registry: LabRegistry): readonly
   {
     method: 'GET',
     path: '/subjects',
-    handle: ({ query }) => store.subjects(parseDeletedFilter(query)).filter((subject) => subject.startsWith(query.get('subjectPrefix') ?? '')),
+    handle: ({ query }) =>
+      store
+        .subjects(parseDeletedFilter(query))
+        .filter((subject) => subject.startsWith(query.get('subjectPrefix') ?? '')),
   },
   {
     method: 'GET',
@@ -156,8 +185,16 @@ const buildSubjectRoutes = (store: SchemaStore, registry: LabRegistry): readonly
       return versions
     },
   },
-  { method: 'GET', path: '/subjects/{}/versions/{}', handle: (request) => toVersionJson(requireVersion(store, request)) },
-  { method: 'GET', path: '/subjects/{}/versions/{}/schema', handle: (request) => JSON.parse(requireVersion(store, request).schema) as unknown },
+  {
+    method: 'GET',
+    path: '/subjects/{}/versions/{}',
+    handle: (request) => toVersionJson(requireVersion(store, request)),
+  },
+  {
+    method: 'GET',
+    path: '/subjects/{}/versions/{}/schema',
+    handle: (request) => JSON.parse(requireVersion(store, request).schema) as unknown,
+  },
   {
     method: 'GET',
     path: '/subjects/{}/versions/{}/referencedby',
@@ -185,10 +222,14 @@ const buildSubjectRoutes = (store: SchemaStore, registry: LabRegistry): readonly
       local: ({ params: [subject = ''], body }) => {
         const submitted = parseSubmittedSchema(body)
         const found = registry.lookUp(subject, submitted, 'without')
-        return found !== null && submitted.version === null && (submitted.id ?? found.id) === found.id ? { id: found.id } : null
+        return found !== null && submitted.version === null && (submitted.id ?? found.id) === found.id
+          ? { id: found.id }
+          : null
       },
     },
-    handle: async ({ params: [subject = ''], body }) => ({ id: await registry.register(subject, parseSubmittedSchema(body)) }),
+    handle: async ({ params: [subject = ''], body }) => ({
+      id: await registry.register(subject, parseSubmittedSchema(body)),
+    }),
   },
   {
     method: 'DELETE',
@@ -200,7 +241,8 @@ const buildSubjectRoutes = (store: SchemaStore, registry: LabRegistry): readonly
     method: 'DELETE',
     path: '/subjects/{}/versions/{}',
     write: { local: () => null },
-    handle: ({ params: [subject = '', param], query }) => registry.deleteVersion(subject, parseVersion(param), isQueryFlagSet(query, 'permanent')),
+    handle: ({ params: [subject = '', param], query }) =>
+      registry.deleteVersion(subject, parseVersion(param), isQueryFlagSet(query, 'permanent')),
   },
 ]
 
@@ -221,7 +263,11 @@ const buildCompatibilityRoutes = (store: SchemaStore, registry: LabRegistry): re
         return against(request, found === null ? [] : [found])
       },
     },
-    { method: 'POST', path: '/compatibility/subjects/{}/versions', handle: (request) => against(request, store.versions(request.params[0] ?? '', 'without')) },
+    {
+      method: 'POST',
+      path: '/compatibility/subjects/{}/versions',
+      handle: (request) => against(request, store.versions(request.params[0] ?? '', 'without')),
+    },
   ]
 }
 
@@ -248,7 +294,8 @@ const buildConfigRoutes = (store: SchemaStore, registry: LabRegistry): readonly 
       path: '/config/{}',
       handle: ({ params: [subject = ''], query }) => {
         const level = isQueryFlagSet(query, 'defaultToGlobal') ? store.effectiveLevel(subject) : store.level(subject)
-        if (level === null) throw new RestError(40408, `Subject '${subject}' does not have subject-level compatibility configured`)
+        if (level === null)
+          throw new RestError(40408, `Subject '${subject}' does not have subject-level compatibility configured`)
         return { compatibilityLevel: level }
       },
     },
@@ -272,7 +319,8 @@ const buildModeRoutes = (store: SchemaStore, registry: LabRegistry): readonly Ap
       path: '/mode/{}',
       handle: ({ params: [subject = ''], query }) => {
         const mode = isQueryFlagSet(query, 'defaultToGlobal') ? store.effectiveMode(subject) : store.mode(subject)
-        if (mode === null) throw new RestError(40409, `Subject '${subject}' does not have subject-level mode configured`)
+        if (mode === null)
+          throw new RestError(40409, `Subject '${subject}' does not have subject-level mode configured`)
         return { mode }
       },
     },

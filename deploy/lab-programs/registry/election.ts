@@ -26,18 +26,30 @@ interface LeaderAssignment {
   readonly identity: RegistryIdentity | null
 }
 
-const toIdentityJson = ({ host, port, eligible, scheme }: RegistryIdentity): object => ({ version: 1, host, port, master_eligibility: eligible, scheme })
+const toIdentityJson = ({ host, port, eligible, scheme }: RegistryIdentity): object => ({
+  version: 1,
+  host,
+  port,
+  master_eligibility: eligible,
+  scheme,
+})
 
 const parseIdentity = (json: unknown): RegistryIdentity | null => {
   const { host, port, master_eligibility: eligible } = (json ?? {}) as Record<string, unknown>
-  return typeof host === 'string' && typeof port === 'number' ? { scheme: 'http', host, port, eligible: eligible === true } : null
+  return typeof host === 'string' && typeof port === 'number'
+    ? { scheme: 'http', host, port, eligible: eligible === true }
+    : null
 }
 
-export const encodeIdentity = (identity: RegistryIdentity): Buffer => Buffer.from(JSON.stringify(toIdentityJson(identity)))
-export const decodeIdentity = (bytes: Buffer): RegistryIdentity | null => parseIdentity(JSON.parse(bytes.toString('utf8')))
+export const encodeIdentity = (identity: RegistryIdentity): Buffer =>
+  Buffer.from(JSON.stringify(toIdentityJson(identity)))
+export const decodeIdentity = (bytes: Buffer): RegistryIdentity | null =>
+  parseIdentity(JSON.parse(bytes.toString('utf8')))
 
 export const encodeAssignment = ({ error, master, identity }: LeaderAssignment): Buffer =>
-  Buffer.from(JSON.stringify({ version: 1, error, master, master_identity: identity === null ? null : toIdentityJson(identity) }))
+  Buffer.from(
+    JSON.stringify({ version: 1, error, master, master_identity: identity === null ? null : toIdentityJson(identity) }),
+  )
 
 export const decodeAssignment = (bytes: Buffer): LeaderAssignment => {
   const { error, master, master_identity: identity } = JSON.parse(bytes.toString('utf8')) as Record<string, unknown>
@@ -45,8 +57,12 @@ export const decodeAssignment = (bytes: Buffer): LeaderAssignment => {
 }
 
 /** The eligible member with the smallest id leads. All members learn of duplicate addresses. */
-export const electLeader = (members: readonly { readonly memberId: string; readonly identity: RegistryIdentity | null }[]): LeaderAssignment => {
-  const eligible = members.filter(({ identity }) => identity?.eligible).sort((a, b) => (a.memberId < b.memberId ? -1 : 1))
+export const electLeader = (
+  members: readonly { readonly memberId: string; readonly identity: RegistryIdentity | null }[],
+): LeaderAssignment => {
+  const eligible = members
+    .filter(({ identity }) => identity?.eligible)
+    .sort((a, b) => (a.memberId < b.memberId ? -1 : 1))
   const urls = new Set(members.map(({ identity }) => `${identity?.host}:${identity?.port}`))
   const error = urls.size === members.length ? NO_ERROR : DUPLICATE_URLS
   return { error, master: eligible[0]?.memberId ?? null, identity: eligible[0]?.identity ?? null }
@@ -58,18 +74,19 @@ interface GroupMembership {
   readonly memberId: string
 }
 
-const FindCoordinator: WireMessage<{ readonly group: string }, { readonly error: number; readonly endpoint: string }> = {
-  name: 'FindCoordinator',
-  key: 10,
-  version: 0,
-  flexible: false,
-  encode: (writer, { group }) => writer.oldString(group),
-  decode: (reader) => {
-    const error = reader.i16()
-    reader.i32() // node id
-    return { error, endpoint: `${reader.oldString()}:${reader.i32()}` }
-  },
-}
+const FindCoordinator: WireMessage<{ readonly group: string }, { readonly error: number; readonly endpoint: string }> =
+  {
+    name: 'FindCoordinator',
+    key: 10,
+    version: 0,
+    flexible: false,
+    encode: (writer, { group }) => writer.oldString(group),
+    decode: (reader) => {
+      const error = reader.i16()
+      reader.i32() // node id
+      return { error, endpoint: `${reader.oldString()}:${reader.i32()}` }
+    },
+  }
 
 interface JoinGroupResponse {
   readonly error: number
@@ -82,7 +99,13 @@ interface JoinGroupResponse {
 
 /** v3 is the last version that needs no extra request for a member id (KIP-394). Timeouts are in milliseconds. */
 const JoinGroup: WireMessage<
-  { readonly group: string; readonly memberId: string; readonly session: number; readonly rebalance: number; readonly metadata: Buffer },
+  {
+    readonly group: string
+    readonly memberId: string
+    readonly session: number
+    readonly rebalance: number
+    readonly metadata: Buffer
+  },
   JoinGroupResponse
 > = {
   name: 'JoinGroup',
@@ -115,7 +138,9 @@ const SyncGroup: WireMessage<
   flexible: false,
   encode: (writer, { group, generation, memberId, assignments }) => {
     writer.oldString(group).i32(generation).oldString(memberId)
-    writer.oldArray(assignments, (each, one) => each.oldString(one.memberId).i32(one.assignment.length).raw(one.assignment))
+    writer.oldArray(assignments, (each, one) =>
+      each.oldString(one.memberId).i32(one.assignment.length).raw(one.assignment),
+    )
   },
   decode: (reader) => {
     reader.i32() // throttle time
@@ -188,7 +213,8 @@ export class RegistryElection {
         if (signal.aborted) return
         if (hasCode(error, 'duplicate-urls')) throw error
         const message = errorMessage(error)
-        if (message !== lastMessage) this.#dependencies.log(`WARN Group ${this.#dependencies.settings.group}: ${message}`)
+        if (message !== lastMessage)
+          this.#dependencies.log(`WARN Group ${this.#dependencies.settings.group}: ${message}`)
         lastMessage = message
         this.#link?.destroy(new KdrError('looking for the coordinator again', { code: 'rejoining' }))
         this.#link = null
@@ -201,7 +227,13 @@ export class RegistryElection {
     const { cluster, link, settings } = this.#dependencies
     if (this.#link !== null && !this.#link.broken) return this.#link
     const { by } = await cluster.metadata([], signal)
-    const { error, endpoint } = await cluster.request(by, 'controller', FindCoordinator, { group: settings.group }, signal)
+    const { error, endpoint } = await cluster.request(
+      by,
+      'controller',
+      FindCoordinator,
+      { group: settings.group },
+      signal,
+    )
     throwOnKafkaError(`FindCoordinator of ${settings.group} from ${by}`, error)
     this.#link = new BrokerLink(endpoint, link)
     return this.#link
@@ -212,7 +244,13 @@ export class RegistryElection {
     const { group, identity } = settings
     const link = await this.#coordinator(signal)
     if (this.#memberId !== '') this.#dependencies.onLeader(null)
-    const request = { group, memberId: this.#memberId, session: SESSION_TIMEOUT_MS, rebalance: REBALANCE_TIMEOUT_MS, metadata: encodeIdentity(identity) }
+    const request = {
+      group,
+      memberId: this.#memberId,
+      session: SESSION_TIMEOUT_MS,
+      rebalance: REBALANCE_TIMEOUT_MS,
+      metadata: encodeIdentity(identity),
+    }
     const joined = await link.request(JoinGroup, request, signal, REBALANCE_TIMEOUT_MS)
     if (joined.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
     throwOnKafkaError(`JoinGroup of ${group}`, joined.error)
@@ -220,7 +258,8 @@ export class RegistryElection {
     const membership = { group, memberId: joined.memberId, generation: joined.generation }
     const members = joined.members.map(({ memberId, metadata }) => ({ memberId, identity: decodeIdentity(metadata) }))
     const assignment = encodeAssignment(electLeader(members))
-    const assignments = joined.leader === joined.memberId ? members.map(({ memberId }) => ({ memberId, assignment })) : []
+    const assignments =
+      joined.leader === joined.memberId ? members.map(({ memberId }) => ({ memberId, assignment })) : []
     const synced = await link.request(SyncGroup, { ...membership, assignments }, signal, REBALANCE_TIMEOUT_MS)
     if (synced.error === UNKNOWN_MEMBER_ID) this.#memberId = ''
     throwOnKafkaError(`SyncGroup of ${group}`, synced.error)
@@ -236,15 +275,22 @@ export class RegistryElection {
   #applyAssignment({ error, identity }: LeaderAssignment): void {
     if (error === DUPLICATE_URLS) {
       this.#dependencies.onLeader(null)
-      throw new KdrError('The schema registry group contained multiple members advertising the same URL. Set host.name of each to its own.', {
-        code: 'duplicate-urls',
-      })
+      throw new KdrError(
+        'The schema registry group contained multiple members advertising the same URL. ' +
+          'Set host.name of each to its own.',
+        {
+          code: 'duplicate-urls',
+        },
+      )
     }
-    if (identity === null) this.#dependencies.log('ERROR No leader eligible schema registry instances joined the schema registry group')
+    if (identity === null)
+      this.#dependencies.log('ERROR No leader eligible schema registry instances joined the schema registry group')
     this.#dependencies.onLeader(identity)
   }
 
-  /** No longer takes part, but sends heartbeats for the poll interval, like Confluent's registry (max.poll.interval.ms). */
+  /**
+   * No longer takes part, but sends heartbeats for the poll interval, like Confluent's registry (max.poll.interval.ms).
+   */
   async #heartbeatUntilExcluded(membership: GroupMembership, signal: AbortSignal): Promise<void> {
     for (let beats = 0; beats * HEARTBEAT_INTERVAL_MS < MAX_POLL_INTERVAL_MS; beats += 1) {
       await systemClock.sleep(HEARTBEAT_INTERVAL_MS, signal)

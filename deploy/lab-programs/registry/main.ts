@@ -38,8 +38,11 @@ const waitForFirstAssignment = (election: RegistryElection, timeout: number, sig
       clearTimeout(timer)
       resolve()
     }
-    // A registry that is excluded for good still answers reads. At the start, the timeout ends it, like Confluent's registry.
-    election.run(joined, signal).catch((error) => log(`ERROR Unexpected exception in schema registry group processing: ${errorMessage(error)}`))
+    // A registry that is excluded for good still answers reads. At the start, the timeout ends it, like Confluent's
+    // registry.
+    election
+      .run(joined, signal)
+      .catch((error) => log(`ERROR Unexpected exception in schema registry group processing: ${errorMessage(error)}`))
   })
 
 const listen = (server: Server, { host, port }: LabRegistrySettings['listen']): Promise<void> =>
@@ -78,7 +81,8 @@ const startRegistry = async (settings: LabRegistrySettings, stop: AbortControlle
   let leader: RegistryIdentity | null = null
   const topic = new SchemasTopicClient({ cluster, settings, log, apply: (entry) => store.apply(entry) })
   const onLeader = (next: RegistryIdentity | null) => {
-    if (next?.host !== leader?.host || next?.port !== leader?.port) log(`INFO Leader is ${next === null ? 'unknown' : `${next.host}:${next.port}`}`)
+    if (next?.host !== leader?.host || next?.port !== leader?.port)
+      log(`INFO Leader is ${next === null ? 'unknown' : `${next.host}:${next.port}`}`)
     leader = next
     topic.markStale()
   }

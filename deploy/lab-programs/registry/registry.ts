@@ -29,12 +29,15 @@ export class RestError extends Error {
 }
 
 export const subjectNotFoundError = (subject: string) => new RestError(40401, `Subject '${subject}' not found.`)
-export const versionNotFoundError = (version: number | 'latest') => new RestError(40402, `Version ${version} not found.`)
-export const schemaNotFoundError = (id: number | null) => new RestError(40403, id === null ? 'Schema not found' : `Schema ${id} not found`)
+export const versionNotFoundError = (version: number | 'latest') =>
+  new RestError(40402, `Version ${version} not found.`)
+export const schemaNotFoundError = (id: number | null) =>
+  new RestError(40403, id === null ? 'Schema not found' : `Schema ${id} not found`)
 export const invalidSchemaError = (why: string) => new RestError(42201, why)
 const notPermittedError = (why: string) => new RestError(42205, why)
 
-// Avro schemas, with the avsc library: whether a schema is valid with its references, and whether one can read another's data.
+// Avro schemas, with the avsc library: whether a schema is valid with its references, and whether one can read
+// another's data.
 
 /** A schema's text and its references. */
 export interface AvroSource {
@@ -46,7 +49,8 @@ export interface AvroSource {
 export type ResolveReference = (reference: StoredReference) => AvroSource | null
 
 /** Removes whitespace outside strings; numbers and the order of fields stay as written. */
-export const canonicalizeSchema = (schema: string): string => schema.replace(/("(?:[^"\\]|\\.)*")|\s+/g, (_, text: string | undefined) => text ?? '')
+export const canonicalizeSchema = (schema: string): string =>
+  schema.replace(/("(?:[^"\\]|\\.)*")|\s+/g, (_, text: string | undefined) => text ?? '')
 
 type AvroTypeRegistry = Record<string, avro.Type>
 
@@ -54,13 +58,21 @@ const compileAvroType = (schema: string, registry: AvroTypeRegistry): avro.Type 
   avro.Type.forSchema(JSON.parse(schema) as avro.Schema, { registry, wrapUnions: 'always' })
 
 /** Depth first: avsc must know a referenced type by name before the schema that uses it. */
-const addReferences = (source: AvroSource, resolve: ResolveReference, registry: AvroTypeRegistry, done: Set<string>): void => {
+const addReferences = (
+  source: AvroSource,
+  resolve: ResolveReference,
+  registry: AvroTypeRegistry,
+  done: Set<string>,
+): void => {
   for (const reference of source.references) {
     const key = JSON.stringify([reference.subject, reference.version])
     if (done.has(key)) continue
     done.add(key)
     const found = resolve(reference)
-    if (found === null) throw invalidSchemaError(`No schema reference found for subject "${reference.subject}" and version ${reference.version}`)
+    if (found === null)
+      throw invalidSchemaError(
+        `No schema reference found for subject "${reference.subject}" and version ${reference.version}`,
+      )
     addReferences(found, resolve, registry, done)
     compileAvroType(found.schema, registry)
   }
@@ -73,7 +85,10 @@ export const parseAvro = (source: AvroSource, resolve: ResolveReference): avro.T
   try {
     return compileAvroType(source.schema, registry)
   } catch (error) {
-    throw invalidSchemaError(`Invalid schema ${source.schema} with refs ${JSON.stringify(source.references)} of type AVRO, details: ${errorMessage(error)}`)
+    throw invalidSchemaError(
+      `Invalid schema ${source.schema} with refs ${JSON.stringify(source.references)} of type AVRO, details: ` +
+        `${errorMessage(error)}`,
+    )
   }
 }
 
@@ -88,13 +103,20 @@ const findResolutionError = (reader: avro.Type, writer: avro.Type): string | nul
 }
 
 /** Why `next` may not follow `earlier` (oldest first) at this level; empty when it may. */
-export const findIncompatibilities = (level: LabCompatibilityLevel, next: avro.Type, earlier: readonly avro.Type[]): readonly string[] => {
+export const findIncompatibilities = (
+  level: LabCompatibilityLevel,
+  next: avro.Type,
+  earlier: readonly avro.Type[],
+): readonly string[] => {
   if (level === 'NONE') return []
   const against = level.endsWith('_TRANSITIVE') ? earlier : earlier.slice(-1)
   const backward = level.startsWith('BACKWARD') || level.startsWith('FULL')
   const forward = level.startsWith('FORWARD') || level.startsWith('FULL')
   return against
-    .flatMap((old) => [...(backward ? [findResolutionError(next, old)] : []), ...(forward ? [findResolutionError(old, next)] : [])])
+    .flatMap((old) => [
+      ...(backward ? [findResolutionError(next, old)] : []),
+      ...(forward ? [findResolutionError(old, next)] : []),
+    ])
     .filter((why) => why !== null)
 }
 
@@ -117,15 +139,19 @@ export class LabRegistry {
     this.#put = put
   }
 
-  readonly #resolve: ResolveReference = ({ subject, version }: StoredReference) => this.#store.version(subject, version, 'with')
+  readonly #resolve: ResolveReference = ({ subject, version }: StoredReference) =>
+    this.#store.version(subject, version, 'with')
 
   /** The schema as it is stored and compared. Throws 42201. */
   #content({ schema, schemaType, references: given }: AvroSource & { readonly schemaType: string }) {
     // -1 means the latest version at this moment.
     const references = given.map((each) =>
-      each.version < 0 ? { ...each, version: this.#store.version(each.subject, 'latest', 'without')?.version ?? -1 } : each,
+      each.version < 0
+        ? { ...each, version: this.#store.version(each.subject, 'latest', 'without')?.version ?? -1 }
+        : each,
     )
-    if (schemaType !== AVRO_TYPE) throw invalidSchemaError(`Invalid schema type ${schemaType}: this lab's registry supports only AVRO`)
+    if (schemaType !== AVRO_TYPE)
+      throw invalidSchemaError(`Invalid schema type ${schemaType}: this lab's registry supports only AVRO`)
     if (schema.trim() === '') throw invalidSchemaError('Empty schema')
     parseAvro({ schema, references }, this.#resolve)
     return { schema: canonicalizeSchema(schema), schemaType, references }
@@ -135,7 +161,9 @@ export class LabRegistry {
   incompatibilities(subject: string, next: AvroSource, earlier: readonly StoredSchema[]): readonly string[] {
     const level = this.#store.effectiveLevel(subject)
     const type = parseAvro(next, this.#resolve)
-    const types = earlier.filter(({ schemaType }) => schemaType === AVRO_TYPE).map((each) => parseAvro(each, this.#resolve))
+    const types = earlier
+      .filter(({ schemaType }) => schemaType === AVRO_TYPE)
+      .map((each) => parseAvro(each, this.#resolve))
     return findIncompatibilities(level, type, types)
   }
 
@@ -153,7 +181,8 @@ export class LabRegistry {
   }
 
   #mayWrite(subject: string | null): void {
-    if (this.#store.effectiveMode(subject).startsWith('READONLY')) throw notPermittedError(`Subject ${subject} is in read-only mode`)
+    if (this.#store.effectiveMode(subject).startsWith('READONLY'))
+      throw notPermittedError(`Subject ${subject} is in read-only mode`)
   }
 
   /** Returns the id. Throws 409, 42201, 42205. */
@@ -164,15 +193,24 @@ export class LabRegistry {
     const shared = same[0]?.id ?? null
     const importing = submitted.id !== null
     const existing = same.find((each) => each.subject === subject && !each.deleted)
-    if (existing !== undefined && (submitted.id ?? existing.id) === existing.id && (submitted.version ?? existing.version) === existing.version)
+    if (
+      existing !== undefined &&
+      (submitted.id ?? existing.id) === existing.id &&
+      (submitted.version ?? existing.version) === existing.version
+    )
       return existing.id
     const earlier = this.#store.versions(subject, 'without')
     const next = Math.max(0, ...this.#store.versions(subject, 'with').map(({ version }) => version)) + 1
     if (!importing) {
       const why = this.incompatibilities(subject, content, earlier)
       if (why.length > 0)
-        throw new RestError(409, `Schema being registered is incompatible with an earlier schema for subject "${subject}", details: [${why.join('; ')}]`)
-      if (submitted.version !== null && submitted.version !== next) throw invalidSchemaError('Version is not one more than previous version')
+        throw new RestError(
+          409,
+          `Schema being registered is incompatible with an earlier schema for subject "${subject}", details: ` +
+            `[${why.join('; ')}]`,
+        )
+      if (submitted.version !== null && submitted.version !== next)
+        throw invalidSchemaError('Version is not one more than previous version')
     }
     const id = submitted.id ?? shared ?? this.#store.maxId + 1
     this.#mustBeFree(id, content)
@@ -186,12 +224,16 @@ export class LabRegistry {
   }
 
   #mustBeFree(id: number, content: Pick<StoredSchema, 'schema'>): void {
-    if (this.#store.findById(id).some((each) => each.schema !== content.schema)) throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
+    if (this.#store.findById(id).some((each) => each.schema !== content.schema))
+      throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
   }
 
   #mustBeUnreferenced({ subject, version }: StoredSchema): void {
     if (this.#store.referrers(subject, version).length > 0)
-      throw new RestError(42206, `One or more references exist to the schema {magic=1,keytype=SCHEMA,subject=${subject},version=${version}}.`)
+      throw new RestError(
+        42206,
+        `One or more references exist to the schema {magic=1,keytype=SCHEMA,subject=${subject},version=${version}}.`,
+      )
   }
 
   /** Returns the deleted versions. Throws 40401, 40404, 40405, 42205, 42206. */
@@ -199,8 +241,10 @@ export class LabRegistry {
     this.#mayWrite(subject)
     const [live, all] = [this.#store.versions(subject, 'without'), this.#store.versions(subject, 'with')]
     if (all.length === 0) throw subjectNotFoundError(subject)
-    if (!permanent && live.length === 0) throw new RestError(40404, `Subject '${subject}' was soft deleted.Set permanent=true to delete permanently`)
-    if (permanent && live.length > 0) throw new RestError(40405, `Subject '${subject}' was not deleted first before being permanently deleted`)
+    if (!permanent && live.length === 0)
+      throw new RestError(40404, `Subject '${subject}' was soft deleted.Set permanent=true to delete permanently`)
+    if (permanent && live.length > 0)
+      throw new RestError(40405, `Subject '${subject}' was not deleted first before being permanently deleted`)
     const removed = permanent ? all : live
     for (const each of removed) this.#mustBeUnreferenced(each)
     if (permanent) for (const { version } of removed) await this.#put({ type: 'schema', subject, version, value: null })
@@ -218,10 +262,17 @@ export class LabRegistry {
     const found = this.#store.version(subject, requested, requested === 'latest' && !permanent ? 'without' : 'with')
     if (found === null) throw versionNotFoundError(requested)
     const name = `Subject '${subject}' Version ${found.version}`
-    if (!permanent && found.deleted) throw new RestError(40406, `${name} was soft deleted.Set permanent=true to delete permanently`)
-    if (permanent && !found.deleted) throw new RestError(40407, `${name} was not deleted first before being permanently deleted`)
+    if (!permanent && found.deleted)
+      throw new RestError(40406, `${name} was soft deleted.Set permanent=true to delete permanently`)
+    if (permanent && !found.deleted)
+      throw new RestError(40407, `${name} was not deleted first before being permanently deleted`)
     this.#mustBeUnreferenced(found)
-    await this.#put({ type: 'schema', subject, version: found.version, value: permanent ? null : { ...found, deleted: true } })
+    await this.#put({
+      type: 'schema',
+      subject,
+      version: found.version,
+      value: permanent ? null : { ...found, deleted: true },
+    })
     if (!permanent && this.#store.versions(subject, 'without').length === 0) await this.#forget(subject)
     return found.version
   }

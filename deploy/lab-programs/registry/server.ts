@@ -7,7 +7,12 @@ import { RestError } from './registry.ts'
 import type { RegistryIdentity } from './settings.ts'
 
 const CONTENT_TYPE = 'application/vnd.schemaregistry.v1+json'
-const ACCEPTED_TYPES = [CONTENT_TYPE, 'application/vnd.schemaregistry+json', 'application/json', 'application/octet-stream']
+const ACCEPTED_TYPES = [
+  CONTENT_TYPE,
+  'application/vnd.schemaregistry+json',
+  'application/json',
+  'application/octet-stream',
+]
 /** Marks a request that another instance has forwarded; it is not forwarded again. */
 const FORWARDED_HEADER = 'x-forward'
 const FORWARD_TIMEOUT_MS = 10_000
@@ -33,7 +38,11 @@ const matchRoute = (route: ApiRoute, segments: readonly string[]): readonly stri
   return segments.filter((_, at) => parts[at] === '{}')
 }
 
-const findRoute = (routes: readonly ApiRoute[], method: string, words: readonly string[]): { readonly route: ApiRoute; readonly words: readonly string[] } => {
+const findRoute = (
+  routes: readonly ApiRoute[],
+  method: string,
+  words: readonly string[],
+): { readonly route: ApiRoute; readonly words: readonly string[] } => {
   const found = routes.flatMap((route) => {
     const params = matchRoute(route, words)
     return params === null ? [] : [{ route, words: params }]
@@ -70,11 +79,26 @@ const parseBody = (message: IncomingMessage, body: Buffer): ApiRequest['body'] =
 const forwardToLeader = (leader: RegistryIdentity, message: IncomingMessage, body: Buffer): Promise<ApiResponse> =>
   new Promise((resolve, reject) => {
     const failed = (cause: unknown) =>
-      reject(new RestError(50003, `Error while forwarding the request to the leader at ${leader.host}:${leader.port}: ${errorMessage(cause)}`))
-    const headers = { 'content-type': message.headers['content-type'] ?? CONTENT_TYPE, 'content-length': body.length, [FORWARDED_HEADER]: 'true' }
-    const call = request({ host: leader.host, port: leader.port, method: message.method, path: message.url, headers, agent: false }, (answer) => {
-      readBody(answer).then((bytes) => resolve({ status: answer.statusCode ?? 500, body: bytes.toString('utf8') }), failed)
-    })
+      reject(
+        new RestError(
+          50003,
+          `Error while forwarding the request to the leader at ${leader.host}:${leader.port}: ${errorMessage(cause)}`,
+        ),
+      )
+    const headers = {
+      'content-type': message.headers['content-type'] ?? CONTENT_TYPE,
+      'content-length': body.length,
+      [FORWARDED_HEADER]: 'true',
+    }
+    const call = request(
+      { host: leader.host, port: leader.port, method: message.method, path: message.url, headers, agent: false },
+      (answer) => {
+        readBody(answer).then(
+          (bytes) => resolve({ status: answer.statusCode ?? 500, body: bytes.toString('utf8') }),
+          failed,
+        )
+      },
+    )
     call.setTimeout(FORWARD_TIMEOUT_MS, () => call.destroy(new Error('no answer')))
     call.once('error', failed)
     call.end(body)
@@ -83,10 +107,18 @@ const forwardToLeader = (leader: RegistryIdentity, message: IncomingMessage, bod
 const okResponse = (value: unknown): ApiResponse => ({ status: 200, body: JSON.stringify(value) })
 
 /** Errors: 404, 405, 415, 50003, 50004, and what the route throws. */
-const handleRequest = async (routes: readonly ApiRoute[], leadership: RegistryLeadership, message: IncomingMessage): Promise<ApiResponse> => {
+const handleRequest = async (
+  routes: readonly ApiRoute[],
+  leadership: RegistryLeadership,
+  message: IncomingMessage,
+): Promise<ApiResponse> => {
   const url = new URL(message.url ?? '/', 'http://registry')
   const path = url.pathname.length > 1 ? url.pathname.replace(/\/$/, '') : url.pathname
-  const { route, words: params } = findRoute(routes, message.method ?? 'GET', path.split('/').slice(1).map(decodeURIComponent))
+  const { route, words: params } = findRoute(
+    routes,
+    message.method ?? 'GET',
+    path.split('/').slice(1).map(decodeURIComponent),
+  )
   const body = await readBody(message)
   const call: ApiRequest = { params, query: url.searchParams, body: parseBody(message, body) }
   if (route.write === undefined) return okResponse(await route.handle(call))
@@ -95,13 +127,15 @@ const handleRequest = async (routes: readonly ApiRoute[], leadership: RegistryLe
   const leader = leadership.leader()
   if (leader === null) throw new RestError(50004, 'Leader not known.')
   if (leadership.isMe(leader)) return okResponse(await leadership.serializeWrite(async () => route.handle(call)))
-  if (message.headers[FORWARDED_HEADER] !== undefined) throw new RestError(50003, 'Error while forwarding the request: this is not the leader')
+  if (message.headers[FORWARDED_HEADER] !== undefined)
+    throw new RestError(50003, 'Error while forwarding the request: this is not the leader')
   return forwardToLeader(leader, message, body)
 }
 
 const toRestError = (error: unknown): RestError => {
   if (error instanceof RestError) return error
-  if (error instanceof KdrError && error.code === 'store-timeout') return new RestError(50002, `Operation timed out: ${error.message}`)
+  if (error instanceof KdrError && error.code === 'store-timeout')
+    return new RestError(50002, `Operation timed out: ${error.message}`)
   return new RestError(50001, `Error in the backend data store: ${errorMessage(error)}`)
 }
 
@@ -110,7 +144,11 @@ const sendResponse = (response: ServerResponse, { status, body }: ApiResponse): 
 }
 
 /** Never rejects. */
-const handleOrReportError = async (routes: readonly ApiRoute[], leadership: RegistryLeadership, message: IncomingMessage): Promise<ApiResponse> => {
+const handleOrReportError = async (
+  routes: readonly ApiRoute[],
+  leadership: RegistryLeadership,
+  message: IncomingMessage,
+): Promise<ApiResponse> => {
   try {
     return await handleRequest(routes, leadership, message)
   } catch (error) {
@@ -119,7 +157,11 @@ const handleOrReportError = async (routes: readonly ApiRoute[], leadership: Regi
   }
 }
 
-export const createRegistryServer = (routes: readonly ApiRoute[], leadership: RegistryLeadership, log: (line: string) => void): Server =>
+export const createRegistryServer = (
+  routes: readonly ApiRoute[],
+  leadership: RegistryLeadership,
+  log: (line: string) => void,
+): Server =>
   createServer(async (message, response) => {
     const answer = await handleOrReportError(routes, leadership, message)
     log(`INFO ${message.socket.remoteAddress} ${message.method} ${message.url} ${answer.status}`)

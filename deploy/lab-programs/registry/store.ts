@@ -1,12 +1,20 @@
 // The records of the `_schemas` topic, and the in-memory store that is built from them. The format is that of
-// Confluent's registry 7.5 (storage/SchemaKey, SchemaValue and others): each registry can read the other's records.
-// kdr itself decodes them with separate code in src/model, so that a mistake in one shows where kdr meets this registry.
+// Confluent's registry 7.5 (storage/SchemaKey, SchemaValue and others): each registry can read the other's records. kdr
+// itself decodes them with separate code in src/model, so that a mistake in one shows where kdr meets this registry.
 import type { RecordInput } from '../../../src/ports/kafka.ts'
 
 export const REGISTRY_MODES = ['READWRITE', 'READONLY', 'READONLY_OVERRIDE', 'IMPORT'] as const
 export type LabRegistryMode = (typeof REGISTRY_MODES)[number]
 
-export const COMPATIBILITY_LEVELS = ['NONE', 'BACKWARD', 'BACKWARD_TRANSITIVE', 'FORWARD', 'FORWARD_TRANSITIVE', 'FULL', 'FULL_TRANSITIVE'] as const
+export const COMPATIBILITY_LEVELS = [
+  'NONE',
+  'BACKWARD',
+  'BACKWARD_TRANSITIVE',
+  'FORWARD',
+  'FORWARD_TRANSITIVE',
+  'FULL',
+  'FULL_TRANSITIVE',
+] as const
 export type LabCompatibilityLevel = (typeof COMPATIBILITY_LEVELS)[number]
 
 export interface StoredReference {
@@ -53,11 +61,20 @@ const toSubjectField = (subject: string | null): object => (subject === null ? {
 const toKeyAndValue = (entry: StoreEntry): readonly [object, object | null] => {
   switch (entry.type) {
     case 'schema':
-      return [{ keytype: 'SCHEMA', subject: entry.subject, version: entry.version, magic: 1 }, entry.value && toSchemaValue(entry.value)]
+      return [
+        { keytype: 'SCHEMA', subject: entry.subject, version: entry.version, magic: 1 },
+        entry.value && toSchemaValue(entry.value),
+      ]
     case 'config':
-      return [{ keytype: 'CONFIG', subject: entry.subject, magic: 0 }, entry.level && { ...toSubjectField(entry.subject), compatibilityLevel: entry.level }]
+      return [
+        { keytype: 'CONFIG', subject: entry.subject, magic: 0 },
+        entry.level && { ...toSubjectField(entry.subject), compatibilityLevel: entry.level },
+      ]
     case 'mode':
-      return [{ keytype: 'MODE', subject: entry.subject, magic: 0 }, entry.mode && { ...toSubjectField(entry.subject), mode: entry.mode }]
+      return [
+        { keytype: 'MODE', subject: entry.subject, magic: 0 },
+        entry.mode && { ...toSubjectField(entry.subject), mode: entry.mode },
+      ]
     case 'delete-subject':
       return [
         { keytype: 'DELETE_SUBJECT', subject: entry.subject, magic: 0 },
@@ -86,7 +103,8 @@ const parseJsonObject = (bytes: Buffer | null): RecordJson | null => {
   }
 }
 
-const findEnumValue = <T extends string>(all: readonly T[], value: unknown): T | null => all.find((each) => each === value) ?? null
+const findEnumValue = <T extends string>(all: readonly T[], value: unknown): T | null =>
+  all.find((each) => each === value) ?? null
 const stringOr = (value: unknown, fallback: string): string => (typeof value === 'string' ? value : fallback)
 const numberOr = (value: unknown, fallback: number): number => (typeof value === 'number' ? value : fallback)
 
@@ -118,14 +136,18 @@ export const decodeStoreEntry = (record: RecordInput): StoreEntry | null => {
   switch (key?.['keytype']) {
     case 'SCHEMA': {
       const version = numberOr(key['version'], -1)
-      return subject === null ? null : { type: 'schema', subject, version, value: toStoredSchema(subject, version, value) }
+      return subject === null
+        ? null
+        : { type: 'schema', subject, version, value: toStoredSchema(subject, version, value) }
     }
     case 'CONFIG':
       return { type: 'config', subject, level: findEnumValue(COMPATIBILITY_LEVELS, value?.['compatibilityLevel']) }
     case 'MODE':
       return { type: 'mode', subject, mode: findEnumValue(REGISTRY_MODES, value?.['mode']) }
     case 'DELETE_SUBJECT':
-      return subject === null || value === null ? null : { type: 'delete-subject', subject, version: numberOr(value['version'], 0) }
+      return subject === null || value === null
+        ? null
+        : { type: 'delete-subject', subject, version: numberOr(value['version'], 0) }
     case 'CLEAR_SUBJECT':
       return value === null ? null : { type: 'clear-subject', subject }
     case 'NOOP':
@@ -135,14 +157,17 @@ export const decodeStoreEntry = (record: RecordInput): StoreEntry | null => {
   }
 }
 
-// The store holds every record of `_schemas`, applied in order. It answers all reads, so they work while Kafka is down, as in Confluent's registry.
+// The store holds every record of `_schemas`, applied in order. It answers all reads, so they work while Kafka is down,
+// as in Confluent's registry.
 
 /** Whether soft-deleted schemas count. */
 export type DeletedFilter = 'without' | 'with' | 'only'
 
-const matchesDeletedFilter = (schema: StoredSchema, deleted: DeletedFilter): boolean => deleted === 'with' || schema.deleted === (deleted === 'only')
+const matchesDeletedFilter = (schema: StoredSchema, deleted: DeletedFilter): boolean =>
+  deleted === 'with' || schema.deleted === (deleted === 'only')
 
-const hasSameReferences = (a: readonly StoredReference[], b: readonly StoredReference[]): boolean => JSON.stringify(a) === JSON.stringify(b)
+const hasSameReferences = (a: readonly StoredReference[], b: readonly StoredReference[]): boolean =>
+  JSON.stringify(a) === JSON.stringify(b)
 
 /** Two schemas with the same content are the same schema and share their id. */
 type StoredContent = Pick<StoredSchema, 'schema' | 'schemaType' | 'references'>
@@ -171,7 +196,9 @@ export class SchemaStore {
           if (each.version <= entry.version) this.#applySchema(entry.subject, each.version, { ...each, deleted: true })
         return
       case 'clear-subject':
-        for (const each of this.all('only')) if (entry.subject === null || each.subject === entry.subject) this.#applySchema(each.subject, each.version, null)
+        for (const each of this.all('only'))
+          if (entry.subject === null || each.subject === entry.subject)
+            this.#applySchema(each.subject, each.version, null)
         return
       case 'config':
         if (entry.level === null) this.#levels.delete(entry.subject)
@@ -205,7 +232,9 @@ export class SchemaStore {
 
   /** Oldest first; empty when there is no such subject. */
   versions(subject: string, deleted: DeletedFilter): readonly StoredSchema[] {
-    return [...(this.#subjects.get(subject)?.values() ?? [])].filter((each) => matchesDeletedFilter(each, deleted)).sort((a, b) => a.version - b.version)
+    return [...(this.#subjects.get(subject)?.values() ?? [])]
+      .filter((each) => matchesDeletedFilter(each, deleted))
+      .sort((a, b) => a.version - b.version)
   }
 
   version(subject: string, version: number | 'latest', deleted: DeletedFilter): StoredSchema | null {
@@ -213,7 +242,10 @@ export class SchemaStore {
     return (version === 'latest' ? versions.at(-1) : versions.find((each) => each.version === version)) ?? null
   }
 
-  /** The schema with this id, in all its subjects. Soft-deleted ones count by default, because they still decode old records. */
+  /**
+   * The schema with this id, in all its subjects. Soft-deleted ones count by default, because they still decode old
+   * records.
+   */
   findById(id: number, deleted: DeletedFilter = 'with'): readonly StoredSchema[] {
     return this.all(deleted).filter((each) => each.id === id)
   }
@@ -225,7 +257,8 @@ export class SchemaStore {
 
   /** Ids of the schemas that refer to this one. */
   referrers(subject: string, version: number): readonly number[] {
-    const refers = (each: StoredSchema) => each.references.some((reference) => reference.subject === subject && reference.version === version)
+    const refers = (each: StoredSchema) =>
+      each.references.some((reference) => reference.subject === subject && reference.version === version)
     return [
       ...new Set(
         this.all('without')

@@ -32,28 +32,52 @@ interface SchemasTopicDependencies {
  * Throws `schemas-topic-unfit`, for which Confluent's registry also refuses to start: retention would
  * delete schemas, and their order needs one partition.
  */
-const verifyTopic = async ({ cluster, settings: { topic, replicationFactor }, log }: SchemasTopicDependencies, signal: AbortSignal): Promise<boolean> => {
+const verifyTopic = async (
+  { cluster, settings: { topic, replicationFactor }, log }: SchemasTopicDependencies,
+  signal: AbortSignal,
+): Promise<boolean> => {
   const { answer, by } = await cluster.metadata([topic], signal)
   const found = answer.topics.find((each) => each.name === topic && each.partitions.length > 0)
   if (found === undefined) return false
   const unfit = (why: string) => new KdrError(why, { code: 'schemas-topic-unfit' })
-  if (found.partitions.length !== 1) throw unfit(`The schema topic ${topic} should have only 1 partition but has ${found.partitions.length}`)
+  if (found.partitions.length !== 1)
+    throw unfit(`The schema topic ${topic} should have only 1 partition but has ${found.partitions.length}`)
   const replicas = found.partitions[0]?.replicas.length ?? 0
-  if (replicas < replicationFactor) log(`WARN The replication factor of ${topic} is ${replicas}, less than ${replicationFactor}`)
-  const [configs] = await cluster.request(by, 'configs', DescribeConfigs, { type: 'topic', names: [topic], keys: [CLEANUP_POLICY_KEY] }, signal)
+  if (replicas < replicationFactor)
+    log(`WARN The replication factor of ${topic} is ${replicas}, less than ${replicationFactor}`)
+  const [configs] = await cluster.request(
+    by,
+    'configs',
+    DescribeConfigs,
+    { type: 'topic', names: [topic], keys: [CLEANUP_POLICY_KEY] },
+    signal,
+  )
   throwOnKafkaError(`DescribeConfigs of ${topic}`, configs?.error ?? -1, configs?.message ?? null)
   const policy = configs?.values.get(CLEANUP_POLICY_KEY)
   if (policy !== 'compact')
-    throw unfit(`The retention policy of the schema topic ${topic} is incorrect: ${CLEANUP_POLICY_KEY} is ${policy} and must be compact`)
+    throw unfit(
+      `The retention policy of the schema topic ${topic} is incorrect: ` +
+        `${CLEANUP_POLICY_KEY} is ${policy} and must be compact`,
+    )
   return true
 }
 
-const createTopic = async ({ cluster, settings, log }: SchemasTopicDependencies, signal: AbortSignal): Promise<void> => {
+const createTopic = async (
+  { cluster, settings, log }: SchemasTopicDependencies,
+  signal: AbortSignal,
+): Promise<void> => {
   const ids = [...(await cluster.brokerEndpoints(signal)).keys()].sort((a, b) => a - b)
   const replicas = ids.slice(0, settings.replicationFactor)
-  if (replicas.length < settings.replicationFactor) throw new KdrError(`only ${ids.length} brokers are registered`, { code: 'too-few-brokers' })
+  if (replicas.length < settings.replicationFactor)
+    throw new KdrError(`only ${ids.length} brokers are registered`, { code: 'too-few-brokers' })
   log(`INFO Creating schemas topic ${settings.topic}`)
-  await createCanaryTopic(cluster, settings.topic, [replicas], { [CLEANUP_POLICY_KEY]: 'compact', 'min.insync.replicas': String(settings.minInSync) }, signal)
+  await createCanaryTopic(
+    cluster,
+    settings.topic,
+    [replicas],
+    { [CLEANUP_POLICY_KEY]: 'compact', 'min.insync.replicas': String(settings.minInSync) },
+    signal,
+  )
 }
 
 export class SchemasTopicClient {
@@ -80,12 +104,19 @@ export class SchemasTopicClient {
       if (!(await verifyTopic(this.#dependencies, signal))) await createTopic(this.#dependencies, signal)
     }
     const when = (error: unknown) => !hasCode(error, 'schemas-topic-unfit')
-    await retry(systemClock, ensureTopic, { when, every: RETRY_BACKOFF_MS, timeout: this.#dependencies.settings.initTimeout, signal })
+    await retry(systemClock, ensureTopic, {
+      when,
+      every: RETRY_BACKOFF_MS,
+      timeout: this.#dependencies.settings.initTimeout,
+      signal,
+    })
   }
 
   /** Applies every record in order until the signal aborts. After any error, it tries again. */
   follow(signal: AbortSignal): void {
-    this.#read(signal).catch((error) => this.#dependencies.log(`ERROR Reading ${this.#partition.topic} has ended: ${errorMessage(error)}`))
+    this.#read(signal).catch((error) =>
+      this.#dependencies.log(`ERROR Reading ${this.#partition.topic} has ended: ${errorMessage(error)}`),
+    )
   }
 
   async #read(signal: AbortSignal): Promise<void> {
@@ -123,7 +154,12 @@ export class SchemasTopicClient {
 
   /** Like `auto.offset.reset=earliest`: the topic was deleted and recreated. The store keeps its schemas. */
   async #resetOffset(signal: AbortSignal): Promise<void> {
-    const [start] = await listPartitionOffsets(this.#dependencies.cluster, { ask: 'log-start' }, [this.#partition], signal).catch(() => [])
+    const [start] = await listPartitionOffsets(
+      this.#dependencies.cluster,
+      { ask: 'log-start' },
+      [this.#partition],
+      signal,
+    ).catch(() => [])
     if (start?.offset.known) this.#nextOffset = start.offset.value
   }
 
@@ -148,7 +184,15 @@ export class SchemasTopicClient {
 
   /** If the answer to a successful write is lost, the record is written twice, which changes nothing. */
   #produce(entry: StoreEntry, timeout: Millis, signal: AbortSignal): Promise<bigint> {
-    const produce = () => produceRecords(this.#dependencies.cluster, this.#leaders, this.#partition, [encodeStoreEntry(entry)], PRODUCE_TIMEOUT_MS, signal)
+    const produce = () =>
+      produceRecords(
+        this.#dependencies.cluster,
+        this.#leaders,
+        this.#partition,
+        [encodeStoreEntry(entry)],
+        PRODUCE_TIMEOUT_MS,
+        signal,
+      )
     return retry(systemClock, produce, { every: 200, timeout, signal }).catch((cause: unknown) => {
       signal.throwIfAborted()
       throw new KdrError(`Kafka did not confirm the write: ${errorMessage(cause)}`, { code: 'store-timeout', cause })
@@ -159,7 +203,10 @@ export class SchemasTopicClient {
     if (offset < this.#nextOffset) return
     const timeoutController = new AbortController()
     const timer = setTimeout(
-      () => timeoutController.abort(new KdrError(`the registry did not read offset ${offset} back in time`, { code: 'store-timeout' })),
+      () =>
+        timeoutController.abort(
+          new KdrError(`the registry did not read offset ${offset} back in time`, { code: 'store-timeout' }),
+        ),
       Math.max(1000, deadline - performance.now()),
     )
     const combinedSignal = AbortSignal.any([signal, timeoutController.signal])

@@ -9,18 +9,31 @@ import { type HttpConnection, parseResponseJson, sendHttpRequest } from '../http
 const StateSchema = v.object({ state: v.string() })
 const ConnectorStatusesSchema = v.record(
   v.string(),
-  v.object({ status: v.object({ connector: StateSchema, tasks: v.array(v.object({ id: v.number(), state: v.string() })) }) }),
+  v.object({
+    status: v.object({ connector: StateSchema, tasks: v.array(v.object({ id: v.number(), state: v.string() })) }),
+  }),
 )
 
-const oddAnswerError = (url: string, what: string): KdrError => new KdrError(`Connect at ${url} ${what}`, { code: 'connect-odd-answer' })
+const oddAnswerError = (url: string, what: string): KdrError =>
+  new KdrError(`Connect at ${url} ${what}`, { code: 'connect-odd-answer' })
 
-/** KIP-465: every connector with its own state and the state of each task. Workers before 2.3 answer with names alone. */
+/**
+ * KIP-465: every connector with its own state and the state of each task. Workers before 2.3 answer with names alone.
+ */
 const parseConnectors = (url: string, body: string): readonly Connector[] => {
   const json = parseResponseJson(body)
   if (json === undefined) throw oddAnswerError(url, 'does not answer with JSON')
   const parsed = v.safeParse(ConnectorStatusesSchema, json)
-  if (!parsed.success) throw oddAnswerError(url, 'does not report the states of its connectors (GET /connectors?expand=status, Kafka 2.3 and later)')
-  return Object.entries(parsed.output).map(([name, { status }]) => ({ name, state: status.connector.state, tasks: status.tasks }))
+  if (!parsed.success)
+    throw oddAnswerError(
+      url,
+      'does not report the states of its connectors (GET /connectors?expand=status, Kafka 2.3 and later)',
+    )
+  return Object.entries(parsed.output).map(([name, { status }]) => ({
+    name,
+    state: status.connector.state,
+    tasks: status.tasks,
+  }))
 }
 
 /** Keeps no connection between requests. */
@@ -29,7 +42,10 @@ export const openConnect = (connection: HttpConnection): ConnectReader => ({
     const request = { method: 'GET', path: '/connectors?expand=status', accept: 'application/json' } as const
     const { status, text } = await sendHttpRequest('connect', url, request, connection, signal)
     if (status === 401 || status === 403)
-      throw new KdrError(`Connect at ${url} requires credentials (HTTP ${status})`, { code: 'connect-forbidden', hint: 'set clusters.<name>.connect.auth' })
+      throw new KdrError(`Connect at ${url} requires credentials (HTTP ${status})`, {
+        code: 'connect-forbidden',
+        hint: 'set clusters.<name>.connect.auth',
+      })
     if (status !== 200) throw oddAnswerError(url, `answers HTTP ${status}`)
     return parseConnectors(url, text)
   },

@@ -24,7 +24,11 @@ const DISK_FULL_HINTS: Readonly<Record<string, string>> = {
 }
 
 export const noSuchFolderError = (path: string, why = 'there is no such folder'): KdrError =>
-  new KdrError(`no backup store at ${path}: ${why}`, { code: 'no-such-store', exit: 'noSuchStore', hint: 'check --store, and whether its volume is mounted' })
+  new KdrError(`no backup store at ${path}: ${why}`, {
+    code: 'no-such-store',
+    exit: 'noSuchStore',
+    hint: 'check --store, and whether its volume is mounted',
+  })
 
 /** For `catch`: translates errors of the file system, and throws others unchanged. `action`: `write`, `list`, … */
 export const onFileError =
@@ -34,14 +38,16 @@ export const onFileError =
     if (code === undefined) throw error
     if (code === 'ENOTDIR') throw noSuchFolderError(path, 'it is not a folder')
     const message = `cannot ${action} ${path}: ${errorMessage(error)}`
-    if (DENIED_HINTS[code] !== undefined) throw new KdrError(message, { code: 'store-denied', cause: error, hint: DENIED_HINTS[code] })
-    if (DISK_FULL_HINTS[code] !== undefined) throw new KdrError(message, { code: 'store-full', cause: error, hint: DISK_FULL_HINTS[code] })
+    if (DENIED_HINTS[code] !== undefined)
+      throw new KdrError(message, { code: 'store-denied', cause: error, hint: DENIED_HINTS[code] })
+    if (DISK_FULL_HINTS[code] !== undefined)
+      throw new KdrError(message, { code: 'store-full', cause: error, hint: DISK_FULL_HINTS[code] })
     throw new KdrError(message, { code: 'store-failed', cause: error })
   }
 
-// Direct I/O (O_DIRECT) bypasses the page cache. A backup is rarely read soon after, and kdr may run on a broker's machine, where Kafka needs that cache.
-// Filling the cache also costs more than all other work on a byte. Where the file system, the operating system or the memory does not support it, files are
-// read and written normally.
+// Direct I/O (O_DIRECT) bypasses the page cache. A backup is rarely read soon after, and kdr may run on a broker's
+// machine, where Kafka needs that cache. Filling the cache also costs more than all other work on a byte. Where the
+// file system, the operating system or the memory does not support it, files are read and written normally.
 
 /** File offsets, lengths and memory must be multiples of this. 512 would do for most disks, 4096 for all. */
 const DIRECT_IO_ALIGN_BYTES = 4096
@@ -60,10 +66,18 @@ const openDirectIo = async (path: string, flags: number): Promise<FileHandle | n
 const READ_CHUNK_BYTES = MIB
 
 const truncatedFileError = (path: string, end: number): KdrError =>
-  new KdrError(`${path} ends before byte ${end}`, { code: 'store-failed', hint: 'the file was cut: kdr backup verify shows what is left' })
+  new KdrError(`${path} ends before byte ${end}`, {
+    code: 'store-failed',
+    hint: 'the file was cut: kdr backup verify shows what is left',
+  })
 
 /** Reads exactly these bytes. Throws `store-failed` where the file ends before. */
-export const readFileExactly = async (handle: FileHandle, path: string, into: Buffer, start: number): Promise<Buffer> => {
+export const readFileExactly = async (
+  handle: FileHandle,
+  path: string,
+  into: Buffer,
+  start: number,
+): Promise<Buffer> => {
   for (let at = 0; at < into.length; ) {
     const { bytesRead } = await handle.read(into, at, into.length - at, start + at).catch(onFileError(path, 'read'))
     if (bytesRead === 0) throw truncatedFileError(path, start + into.length)
@@ -72,7 +86,9 @@ export const readFileExactly = async (handle: FileHandle, path: string, into: Bu
   return into
 }
 
-/** null for anything but a file. Opens without blocking, because a pipe in place of a file would wait for its writer. */
+/**
+ * null for anything but a file. Opens without blocking, because a pipe in place of a file would wait for its writer.
+ */
 export const openRegularFile = async (path: string): Promise<FileHandle | null> => {
   const handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)
   if ((await handle.stat()).isFile()) return handle
@@ -87,8 +103,13 @@ const MIN_DIRECT_READ_BYTES = 256 * KIB
  * Reads the whole pages that contain the range, directly from the disk: an archive is read once or
  * twice, and brokers need the page cache. null: not possible here. Throws the file system's errors.
  */
-export const readRangeDirect = async (path: string, { start, end }: ByteRange, into: Buffer | undefined): Promise<Buffer | null> => {
-  if (into === undefined || end - start < MIN_DIRECT_READ_BYTES || into.length < end - start + PAGE_PADDING_BYTES) return null
+export const readRangeDirect = async (
+  path: string,
+  { start, end }: ByteRange,
+  into: Buffer | undefined,
+): Promise<Buffer | null> => {
+  if (into === undefined || end - start < MIN_DIRECT_READ_BYTES || into.length < end - start + PAGE_PADDING_BYTES)
+    return null
   const from = Math.floor(start / DIRECT_IO_ALIGN_BYTES) * DIRECT_IO_ALIGN_BYTES
   const to = Math.ceil(end / DIRECT_IO_ALIGN_BYTES) * DIRECT_IO_ALIGN_BYTES
   const direct = await openDirectIo(path, constants.O_RDONLY | constants.O_NONBLOCK)
@@ -107,7 +128,12 @@ export const readRangeDirect = async (path: string, { start, end }: ByteRange, i
 }
 
 /** A chunk is valid only until the caller asks for the next one. */
-export async function* streamFileRange(handle: FileHandle, path: string, range: ByteRange | null, signal: AbortSignal): AsyncGenerator<Buffer> {
+export async function* streamFileRange(
+  handle: FileHandle,
+  path: string,
+  range: ByteRange | null,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
   const end = range?.end ?? (await handle.stat().catch(onFileError(path, 'read'))).size
   let at = range?.start ?? 0
   let [filling, other] = [
@@ -136,8 +162,8 @@ export async function* streamFileRange(handle: FileHandle, path: string, range: 
   }
 }
 
-// Writes chunks to one file while the caller prepares the next ones. Whole pages bypass the page cache where possible; other chunks
-// are written normally, with a sync from time to time.
+// Writes chunks to one file while the caller prepares the next ones. Whole pages bypass the page cache where possible;
+// other chunks are written normally, with a sync from time to time.
 
 /** Regular syncs leave little for the last one to write, and do not flood the page cache. */
 const SYNC_INTERVAL_BYTES = 32 * MIB
@@ -160,14 +186,20 @@ const createChunkWriter = (handle: FileHandle, temporary: string) => {
     opening ??= openDirectIo(temporary, constants.O_WRONLY).catch(() => null)
     const direct = await opening
     if (direct === null) return false
-    if ((await direct.write(chunk, 0, chunk.length, position).catch(onNoDirectIo))?.bytesWritten === chunk.length) return true
+    if ((await direct.write(chunk, 0, chunk.length, position).catch(onNoDirectIo))?.bytesWritten === chunk.length)
+      return true
     opening = Promise.resolve(null)
     await direct.close().catch(() => {})
     return false
   }
   return {
     write: async (chunk: Uint8Array, position: number): Promise<void> => {
-      if (position % DIRECT_IO_ALIGN_BYTES === 0 && chunk.length % DIRECT_IO_ALIGN_BYTES === 0 && (await tryWriteDirect(chunk, position))) return
+      if (
+        position % DIRECT_IO_ALIGN_BYTES === 0 &&
+        chunk.length % DIRECT_IO_ALIGN_BYTES === 0 &&
+        (await tryWriteDirect(chunk, position))
+      )
+        return
       await writeFully(handle, chunk, position)
       const end = position + chunk.length
       if (end - synced < SYNC_INTERVAL_BYTES) return
@@ -180,7 +212,13 @@ const createChunkWriter = (handle: FileHandle, temporary: string) => {
 }
 
 /** Resolves when everything is on the disk, with the number of bytes. `path`: the file's final path, for errors. */
-const writeSource = async (handle: FileHandle, temporary: string, path: string, source: ChunkSource, signal: AbortSignal): Promise<number> => {
+const writeSource = async (
+  handle: FileHandle,
+  temporary: string,
+  path: string,
+  source: ChunkSource,
+  signal: AbortSignal,
+): Promise<number> => {
   const writer = createChunkWriter(handle, temporary)
   /** The writes in progress, the oldest first. The source keeps the content of only so many chunks. */
   const writing: Promise<void>[] = []
@@ -203,9 +241,11 @@ const writeSource = async (handle: FileHandle, temporary: string, path: string, 
 // Writes one object to a temporary name and links it when every byte is on the disk. So the name appears
 // with the whole content or not at all, and never replaces another object.
 
-const buildTemporaryPath = (path: string): string => join(dirname(path), `.${basename(path)}.partial-${randomBytes(6).toString('hex')}`)
+const buildTemporaryPath = (path: string): string =>
+  join(dirname(path), `.${basename(path)}.partial-${randomBytes(6).toString('hex')}`)
 /** The final name of a temporary file; null if the file is not temporary. */
-export const parseTemporaryName = (name: string): string | null => /^\.(.+)\.partial-[0-9a-f]{12}$/.exec(name)?.[1] ?? null
+export const parseTemporaryName = (name: string): string | null =>
+  /^\.(.+)\.partial-[0-9a-f]{12}$/.exec(name)?.[1] ?? null
 
 /** A new or removed name is durable only after its folder has been synced. */
 export const fsyncDirectory = async (path: string): Promise<void> => {
@@ -241,8 +281,15 @@ const linkToFinalName = async (temporary: string, path: string): Promise<void> =
   }
 }
 
-/** Throws `object-exists`, `store-denied`, `store-full`, `store-failed`, the errors of `source`, and the signal's reason. */
-export const writeObjectAtomically = async (path: string, source: ChunkSource, signal: AbortSignal): Promise<{ readonly bytes: number }> => {
+/**
+ * Throws `object-exists`, `store-denied`, `store-full`, `store-failed`, the errors of `source`, and the signal's
+ * reason.
+ */
+export const writeObjectAtomically = async (
+  path: string,
+  source: ChunkSource,
+  signal: AbortSignal,
+): Promise<{ readonly bytes: number }> => {
   const folder = dirname(path)
   await requireNoFile(path)
   const temporary = buildTemporaryPath(path)

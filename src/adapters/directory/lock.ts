@@ -25,14 +25,19 @@ const ownerSchema = v.object({
  * Throws `store-locked` (exit 8) with the holder's name, `store-denied`, `store-full`. Needs no renewal:
  * the process itself proves that the lock is held.
  */
-export const lockDirectoryStore = async (folder: string, key: string, holder: string): Promise<{ release(): Promise<void> }> => {
+export const lockDirectoryStore = async (
+  folder: string,
+  key: string,
+  holder: string,
+): Promise<{ release(): Promise<void> }> => {
   const path = join(folder, toLockObjectName(key))
   const file = openLockFile(path, {
     schema: ownerSchema,
     identity: 'id',
     worksWithoutLinks: true,
     unreadable: { code: 'store-locked', hint: 'make sure that no kdr works on this store, then remove that file' },
-    lockedError: (owner) => storeLockedError('the store', owner, `wait for it; once you are sure that it no longer runs, remove ${path}`),
+    lockedError: (owner) =>
+      storeLockedError('the store', owner, `wait for it; once you are sure that it no longer runs, remove ${path}`),
   })
   const processes = openSystemProcesses()
   const createOwner = () => ({ id: randomBytes(6).toString('hex'), holder, ...processes.own, since: Date.now() })

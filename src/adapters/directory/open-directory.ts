@@ -1,4 +1,5 @@
-// A folder as a backup store: each object is a file of the same name. Names with a leading dot belong to the store itself.
+// A folder as a backup store: each object is a file of the same name. Names with a leading dot belong to the store
+// itself.
 import type { Dirent } from 'node:fs'
 import { mkdir, readdir, stat, unlink } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
@@ -6,7 +7,14 @@ import { compact, inChunks } from '../../collections.ts'
 import { hasCode, KdrError, onCode } from '../../errors.ts'
 import type { BackupStore, StoredObject } from '../../ports/backup-store.ts'
 import { GIB, MIB } from '../../units.ts'
-import { allocateRange, isValidObjectName, noSuchObjectError, requireObjectName, requirePrefixFolder, type UnfinishedWrites } from '../stores/objects.ts'
+import {
+  allocateRange,
+  isValidObjectName,
+  noSuchObjectError,
+  requireObjectName,
+  requirePrefixFolder,
+  type UnfinishedWrites,
+} from '../stores/objects.ts'
 import {
   fsyncDirectory,
   noSuchFolderError,
@@ -75,7 +83,9 @@ class StoreDirectory {
   /** Entries of one folder inside it; empty where that does not exist. */
   async entries(folder: string): Promise<readonly Dirent[]> {
     if (!(await this.exists())) return []
-    return readdir(join(this.path, folder), { withFileTypes: true }).catch(onCode([], 'ENOENT')).catch(onFileError(this.path, 'list'))
+    return readdir(join(this.path, folder), { withFileTypes: true })
+      .catch(onCode([], 'ENOENT'))
+      .catch(onFileError(this.path, 'list'))
   }
 }
 
@@ -89,7 +99,11 @@ async function* listObjects(folder: StoreDirectory, prefix: string, signal: Abor
     .sort(compareBytewise)
   for (const chunk of inChunks(names, STAT_CONCURRENCY)) {
     signal.throwIfAborted()
-    yield* compact(await Promise.all(chunk.map((name) => statObject(join(folder.path, name), name))).catch(onFileError(folder.path, 'list')))
+    yield* compact(
+      await Promise.all(chunk.map((name) => statObject(join(folder.path, name), name))).catch(
+        onFileError(folder.path, 'list'),
+      ),
+    )
   }
 }
 
@@ -120,13 +134,20 @@ const removeObject = async (folder: StoreDirectory, name: string): Promise<void>
   await fsyncDirectory(dirname(path)).catch(onFileError(path, 'remove'))
 }
 
-const removeTemporaryFiles = async (folder: StoreDirectory, { olderThan, ours }: UnfinishedWrites, signal: AbortSignal): Promise<number> => {
+const removeTemporaryFiles = async (
+  folder: StoreDirectory,
+  { olderThan, ours }: UnfinishedWrites,
+  signal: AbortSignal,
+): Promise<number> => {
   let cleared = 0
   for (const { name } of await folder.entries('')) {
     signal.throwIfAborted()
     const path = join(folder.path, name)
     const finalName = parseTemporaryName(name)
-    const found = finalName !== null && ours.test(finalName) ? await statObject(path, name).catch(onFileError(path, 'look at')) : null
+    const found =
+      finalName !== null && ours.test(finalName)
+        ? await statObject(path, name).catch(onFileError(path, 'look at'))
+        : null
     if (found === null || found.modified >= olderThan) continue
     await unlink(path).catch(onFileError(path, 'remove'))
     cleared += 1

@@ -6,7 +6,12 @@ import { known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { seconds } from '../../units.ts'
 import { detectNodeRoles, listNodeAddresses, type NodeEnvironment } from '../nodes/environment.ts'
-import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication, toApplicationRole } from '../system/platforms.ts'
+import {
+  CLEAN_EXIT_CODES,
+  requireSameAppVersion,
+  type SurveyedApplication,
+  toApplicationRole,
+} from '../system/platforms.ts'
 import type { ComposeClient } from './compose.ts'
 import { type DockerContainer, getStopTimeoutSeconds, isContainerUp, listProjectContainers } from './containers.ts'
 import { startContainer, stopContainer } from './control.ts'
@@ -47,7 +52,9 @@ const groupByService = (project: string, all: readonly DockerContainer[]): reado
     if (first === undefined) return []
     const { Path: path, Args: args, Config: config } = first.inspected
     const names = [service, config.Hostname, ...containers.map(({ name }) => name)]
-    return [{ project, service, containers, env: first.env, args: [path, ...args], desiredReplicas: 0, restart: null, names }]
+    return [
+      { project, service, containers, env: first.env, args: [path, ...args], desiredReplicas: 0, restart: null, names },
+    ]
   })
 
 const listServices = ({ containers, services }: ComposeSnapshot, project: string): readonly ProjectService[] => [
@@ -72,11 +79,16 @@ const listBrokerAddresses = (services: readonly ProjectService[]): readonly stri
 }
 
 /** null: the service names no broker. Its own loopback address is no broker's, unless it shares the host's network. */
-const findBrokerReference = ({ env, args, containers }: ProjectService, bootstrap: readonly string[]): string | null => {
+const findBrokerReference = (
+  { env, args, containers }: ProjectService,
+  bootstrap: readonly string[],
+): string | null => {
   const onHost = containers.some(({ inspected }) => inspected.HostConfig.NetworkMode === 'host')
   const addresses = bootstrap.filter((address) => onHost || !LOOPBACK_PATTERN.test(address))
   const findAddress = (text: string) =>
-    addresses.find((address) => new RegExp(`(?<![\\w.-])${address.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')}(?!\\d)`, 'i').test(text))
+    addresses.find((address) =>
+      new RegExp(`(?<![\\w.-])${address.replace(/[.*+?^${}()|[\]\\]/g, '\\$&')}(?!\\d)`, 'i').test(text),
+    )
   for (const [key, value] of env) {
     const address = findAddress(value)
     if (address !== undefined) return `${key} names ${address}`
@@ -87,12 +99,20 @@ const findBrokerReference = ({ env, args, containers }: ProjectService, bootstra
 
 const ROLE_REASONS = { 'schema-registry': 'it is a Schema Registry', connect: 'it is Kafka Connect' } as const
 
-const explainSelection = (service: ProjectService, role: KafkaApplication['role'], bootstrap: readonly string[], isNamed: boolean): string | null => {
+const explainSelection = (
+  service: ProjectService,
+  role: KafkaApplication['role'],
+  bootstrap: readonly string[],
+  isNamed: boolean,
+): string | null => {
   if (role !== 'application') return ROLE_REASONS[role]
   return isNamed ? 'the configuration names it' : findBrokerReference(service, bootstrap)
 }
 
-/** Schema Registry and Connect always; of other programs the `named` ones, or, with none named, those that name a broker. */
+/**
+ * Schema Registry and Connect always; of other programs the `named` ones, or, with none named, those that name a
+ * broker.
+ */
 export const findClientServices = async (
   snapshot: ComposeSnapshot,
   project: string,
@@ -102,7 +122,9 @@ export const findClientServices = async (
   const own = listServices(snapshot, project)
   const bootstrap = listBrokerAddresses(own)
   const projects = unique(named.flatMap((name) => (name.includes('/') ? [name.slice(0, name.indexOf('/'))] : [])))
-  const others = await Promise.all(projects.map(async (each) => groupByService(each, await listProjectContainers(snapshot.engine, each, signal))))
+  const others = await Promise.all(
+    projects.map(async (each) => groupByService(each, await listProjectContainers(snapshot.engine, each, signal))),
+  )
   const candidates = [
     ...own.map((service) => ({ service, name: service.service })),
     ...others.flat().map((service) => ({ service, name: `${service.project}/${service.service}` })),
@@ -131,10 +153,13 @@ const DEFAULT_GRACE_SECONDS = 30
 
 /** Also true for a container that exited by itself: many programs exit when Kafka is down. */
 const shouldRun = (container: DockerContainer): boolean =>
-  isContainerUp(container) || container.finishedAt === null || !CLEAN_EXIT_CODES.includes(container.inspected.State.ExitCode)
+  isContainerUp(container) ||
+  container.finishedAt === null ||
+  !CLEAN_EXIT_CODES.includes(container.inspected.State.ExitCode)
 
 /** Without a health check, a running container counts as ready. */
-const isReady = ({ status, inspected }: DockerContainer): boolean => status === 'running' && ['healthy', undefined].includes(inspected.State.Health?.Status)
+const isReady = ({ status, inspected }: DockerContainer): boolean =>
+  status === 'running' && ['healthy', undefined].includes(inspected.State.Health?.Status)
 
 const countDesiredReplicas = ({ containers, desiredReplicas }: ClientService): number =>
   containers.length === 0 ? desiredReplicas : containers.filter(shouldRun).length
@@ -162,7 +187,11 @@ interface DockerAppStatus {
   readonly marker: HeldAppMarker | undefined
 }
 
-const readAppStatuses = async ({ engine, project, readSnapshot }: DockerRebuild, named: readonly string[], signal: AbortSignal): Promise<DockerAppStatus[]> => {
+const readAppStatuses = async (
+  { engine, project, readSnapshot }: DockerRebuild,
+  named: readonly string[],
+  signal: AbortSignal,
+): Promise<DockerAppStatus[]> => {
   const [snapshot, { held }] = await Promise.all([readSnapshot(signal), readRebuildMarkers(engine, project, signal)])
   return (await findClientServices(snapshot, project, named, signal)).map((client) => {
     const marker = held.find(({ application }) => application === client.name)
@@ -171,15 +200,27 @@ const readAppStatuses = async ({ engine, project, readSnapshot }: DockerRebuild,
 }
 
 /** Leaves out an application that has ended for good, such as one that only creates topics, unless it was named. */
-const isFinished = ({ view: { role, replicas, held } }: DockerAppStatus): boolean => role === 'application' && replicas === 0 && held === null
+const isFinished = ({ view: { role, replicas, held } }: DockerAppStatus): boolean =>
+  role === 'application' && replicas === 0 && held === null
 
-export const listDockerApplications = async (context: DockerRebuild, named: readonly string[], signal: AbortSignal): Promise<readonly KafkaApplication[]> =>
-  (await readAppStatuses(context, named, signal)).filter((status) => named.includes(status.view.name) || !isFinished(status)).map(({ view }) => view)
+export const listDockerApplications = async (
+  context: DockerRebuild,
+  named: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly KafkaApplication[]> =>
+  (await readAppStatuses(context, named, signal))
+    .filter((status) => named.includes(status.view.name) || !isFinished(status))
+    .map(({ view }) => view)
 
-const recheckApplication = async (context: DockerRebuild, application: SurveyedApplication, signal: AbortSignal): Promise<DockerAppStatus> => {
+const recheckApplication = async (
+  context: DockerRebuild,
+  application: SurveyedApplication,
+  signal: AbortSignal,
+): Promise<DockerAppStatus> => {
   const { name } = application
   const status = (await readAppStatuses(context, [name], signal)).find(({ view }) => view.name === name)
-  if (status === undefined) throw new KdrError(`the engine has no service ${name}`, { code: 'no-such-application', exit: 'usage' })
+  if (status === undefined)
+    throw new KdrError(`the engine has no service ${name}`, { code: 'no-such-application', exit: 'usage' })
   requireSameAppVersion(application, status.view.version)
   return status
 }
@@ -189,17 +230,30 @@ const formatRestartPolicy = ({ inspected }: DockerContainer): string => {
   return `${name || 'no'}:${maxRetries}`
 }
 
-/** When the engine itself starts, it also starts some containers that were stopped by hand, depending on this policy. */
-const setRestartPolicy = async ({ docker, call }: DockerEngine, container: DockerContainer, policy: string, signal: AbortSignal): Promise<void> => {
+/**
+ * When the engine itself starts, it also starts some containers that were stopped by hand, depending on this policy.
+ */
+const setRestartPolicy = async (
+  { docker, call }: DockerEngine,
+  container: DockerContainer,
+  policy: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const [name = 'no', maxRetries = '0'] = policy.split(':')
   const desired = `${name}:${Number(maxRetries)}`
   if (formatRestartPolicy(container) === desired) return
   const change = { RestartPolicy: { Name: name, MaximumRetryCount: Number(maxRetries) } }
-  await call(`set the restart policy of ${container.name}`, signal, (abortSignal) => docker.getContainer(container.id).update({ ...change, abortSignal }))
+  await call(`set the restart policy of ${container.name}`, signal, (abortSignal) =>
+    docker.getContainer(container.id).update({ ...change, abortSignal }),
+  )
 }
 
 /** Writes the marker first: if kdr is killed before the stop, the program still runs, and the next run stops it. */
-export const holdDockerApplication = async (context: DockerRebuild, application: SurveyedApplication, signal: AbortSignal): Promise<void> => {
+export const holdDockerApplication = async (
+  context: DockerRebuild,
+  application: SurveyedApplication,
+  signal: AbortSignal,
+): Promise<void> => {
   const { engine, project } = context
   const { client, view } = await recheckApplication(context, application, signal)
   if (view.replicas === 0) return
@@ -226,6 +280,7 @@ export const releaseDockerApplication = async (
     if (restart !== null) await setRestartPolicy(engine, container, restart, signal)
     if (!isContainerUp(container)) await startContainer(engine, { name: container.name, uid: null }, container, signal)
   }
-  if (containers.length < replicas) await getCompose(client.project, []).up(client.service, client.containers, signal, replicas)
+  if (containers.length < replicas)
+    await getCompose(client.project, []).up(client.service, client.containers, signal, replicas)
   await removeMarker(engine, project, `held-${client.name}`, signal)
 }

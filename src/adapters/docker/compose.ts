@@ -32,8 +32,12 @@ export interface ComposeService {
   readonly networks: ReadonlyMap<string, { readonly aliases: readonly string[]; readonly address: string | null }>
 }
 
-const EnvironmentSchema = v.nullish(v.union([v.record(v.string(), v.nullable(v.union([v.string(), v.number(), v.boolean()]))), v.array(v.string())]))
-const NetworkSchema = v.nullable(v.object({ aliases: v.nullish(v.array(v.string())), ipv4_address: v.optional(v.string()) }))
+const EnvironmentSchema = v.nullish(
+  v.union([v.record(v.string(), v.nullable(v.union([v.string(), v.number(), v.boolean()]))), v.array(v.string())]),
+)
+const NetworkSchema = v.nullable(
+  v.object({ aliases: v.nullish(v.array(v.string())), ipv4_address: v.optional(v.string()) }),
+)
 const ServiceSchema = v.object({
   image: v.optional(v.string(), ''),
   container_name: v.optional(v.string()),
@@ -42,12 +46,17 @@ const ServiceSchema = v.object({
   environment: EnvironmentSchema,
   entrypoint: v.nullish(v.array(v.string())),
   command: v.nullish(v.array(v.string())),
-  volumes: v.optional(v.nullable(v.array(v.object({ type: v.string(), source: v.optional(v.string()), target: v.string() }))), []),
+  volumes: v.optional(
+    v.nullable(v.array(v.object({ type: v.string(), source: v.optional(v.string()), target: v.string() }))),
+    [],
+  ),
   networks: v.optional(v.nullable(v.record(v.string(), NetworkSchema)), {}),
   scale: v.optional(v.number()),
   deploy: v.optional(v.nullable(v.object({ replicas: v.optional(v.nullable(v.number())) }))),
 })
-const NamedResourceSchema = v.optional(v.nullable(v.object({ name: v.optional(v.string()), external: v.optional(v.unknown()) })))
+const NamedResourceSchema = v.optional(
+  v.nullable(v.object({ name: v.optional(v.string()), external: v.optional(v.unknown()) })),
+)
 const ComposeConfigSchema = v.object({
   services: v.optional(v.record(v.string(), ServiceSchema), {}),
   networks: v.optional(v.record(v.string(), NamedResourceSchema), {}),
@@ -106,7 +115,11 @@ export const findComposeCommand = async (env: ProgramEnv): Promise<readonly stri
   if (override) return [override]
   const folders = (env['PATH'] ?? '').split(delimiter)
   const docker = findProgram('docker', folders)
-  if (docker !== null && (await runProgram(docker, ['compose', 'version'], { env, timeout: CONFIG_TIMEOUT_MS })).code === 0) return [docker, 'compose']
+  if (
+    docker !== null &&
+    (await runProgram(docker, ['compose', 'version'], { env, timeout: CONFIG_TIMEOUT_MS })).code === 0
+  )
+    return [docker, 'compose']
   const standalone = findProgram('docker-compose', folders)
   return standalone === null ? null : [standalone]
 }
@@ -117,9 +130,13 @@ export const buildComposeEnv = (env: ProgramEnv, { host, certs }: DockerEndpoint
   return { ...rest, DOCKER_HOST: host, ...(certs === null ? {} : { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: certs }) }
 }
 
-const splitLabel = (label: string | undefined): readonly string[] => (label ?? '').split(',').filter((file) => file !== '')
+const splitLabel = (label: string | undefined): readonly string[] =>
+  (label ?? '').split(',').filter((file) => file !== '')
 
-/** The files and folder that were given, else those that compose wrote on the containers' labels, if all of them exist here. */
+/**
+ * The files and folder that were given, else those that compose wrote on the containers' labels, if all of them exist
+ * here.
+ */
 const buildFileArgs = (files: readonly string[], containers: readonly DockerContainer[]): readonly string[] | null => {
   if (files.length > 0) return files.every((file) => existsSync(file)) ? files.flatMap((file) => ['-f', file]) : null
   const labels = containers.map((container) => container.labels).find((each) => each[CONFIG_FILES_LABEL])
@@ -135,40 +152,77 @@ const buildFileArgs = (files: readonly string[], containers: readonly DockerCont
 }
 
 export interface ComposeClient {
-  /** The services that the files define; unknown where this machine lacks the files or the compose command. Cached until a file changes. */
+  /**
+   * The services that the files define; unknown where this machine lacks the files or the compose command. Cached until
+   * a file changes.
+   */
   readServices(containers: readonly DockerContainer[], signal: AbortSignal): Promise<Known<readonly ComposeService[]>>
-  /** Creates and starts the missing containers of one service, and touches no other. Throws `compose-missing`, `start-failed`. */
+  /**
+   * Creates and starts the missing containers of one service, and touches no other. Throws `compose-missing`,
+   * `start-failed`.
+   */
   up(service: string, containers: readonly DockerContainer[], signal: AbortSignal, scale?: number): Promise<void>
   /** Creates containers with their networks and volumes, and starts none. Throws `compose-missing`, `start-failed`. */
   create(services: readonly string[], containers: readonly DockerContainer[], signal: AbortSignal): Promise<void>
 }
 
 /** `files` are absolute; empty: those that the containers' labels name. Runs no command until a method is called. */
-export const openCompose = (project: string, files: readonly string[], endpoint: DockerEndpoint, env: ProgramEnv): ComposeClient => {
+export const openCompose = (
+  project: string,
+  files: readonly string[],
+  endpoint: DockerEndpoint,
+  env: ProgramEnv,
+): ComposeClient => {
   let command: Promise<readonly string[] | null> | null = null
   let cached: { readonly key: string; readonly services: readonly ComposeService[] } | null = null
 
   const resolveCall = async (containers: readonly DockerContainer[]): Promise<ComposeCall | string> => {
     const found = buildFileArgs(files, containers)
-    if (found === null) return files.length > 0 ? `${files.join(', ')} is not on this machine` : "the project's compose files are not on this machine"
+    if (found === null)
+      return files.length > 0
+        ? `${files.join(', ')} is not on this machine`
+        : "the project's compose files are not on this machine"
     command ??= findComposeCommand(env)
     const compose = await command
     return compose === null ? 'there is no compose command on this machine' : [...compose, '-p', project, ...found]
   }
 
-  const compose = ([program = '', ...options]: ComposeCall, args: readonly string[], timeout: number, signal: AbortSignal) =>
-    runProgramOrThrow(program, [...options, ...args], { env: buildComposeEnv(env, endpoint), stdin: 'pipe', timeout, signal, maxOutputBytes: 64 * MIB })
+  const compose = (
+    [program = '', ...options]: ComposeCall,
+    args: readonly string[],
+    timeout: number,
+    signal: AbortSignal,
+  ) =>
+    runProgramOrThrow(program, [...options, ...args], {
+      env: buildComposeEnv(env, endpoint),
+      stdin: 'pipe',
+      timeout,
+      signal,
+      maxOutputBytes: 64 * MIB,
+    })
 
-  const composeUp = async (args: readonly string[], what: string, containers: readonly DockerContainer[], signal: AbortSignal): Promise<void> => {
+  const composeUp = async (
+    args: readonly string[],
+    what: string,
+    containers: readonly DockerContainer[],
+    signal: AbortSignal,
+  ): Promise<void> => {
     const call = await resolveCall(containers)
     if (typeof call === 'string') {
       const hint = `where the files are: docker compose -p ${shellQuote(project)} up ${args.map(shellQuote).join(' ')}`
-      throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, { code: 'compose-missing', hint })
+      throw new KdrError(`${what} has no container, and kdr cannot create one: ${call}`, {
+        code: 'compose-missing',
+        hint,
+      })
     }
     await compose(call, ['up', ...args], UP_TIMEOUT_MS, signal).catch((cause: unknown) => {
       signal.throwIfAborted()
       const hint = 'docker compose up shows the whole error'
-      throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, { code: 'start-failed', hint, cause })
+      throw new KdrError(`cannot make a container for ${what}: ${lastStderrLine(cause)}`, {
+        code: 'start-failed',
+        hint,
+        cause,
+      })
     })
   }
 
@@ -180,7 +234,13 @@ export const openCompose = (project: string, files: readonly string[], endpoint:
       const key = JSON.stringify([call, call.filter((arg) => existsSync(arg)).map((file) => statSync(file).mtimeMs)])
       if (cached?.key === key) return known(cached.services, by)
       try {
-        cached = { key, services: parseComposeConfig(project, await compose(call, ['config', '--format', 'json'], CONFIG_TIMEOUT_MS, signal)) }
+        cached = {
+          key,
+          services: parseComposeConfig(
+            project,
+            await compose(call, ['config', '--format', 'json'], CONFIG_TIMEOUT_MS, signal),
+          ),
+        }
         return known(cached.services, by)
       } catch (error) {
         signal.throwIfAborted()
@@ -188,8 +248,14 @@ export const openCompose = (project: string, files: readonly string[], endpoint:
       }
     },
     up: (service, containers, signal, scale = 1) =>
-      composeUp(['-d', '--no-deps', '--no-recreate', ...(scale === 1 ? [] : ['--scale', `${service}=${scale}`]), service], service, containers, signal),
-    create: (services, containers, signal) => composeUp(['--no-start', '--no-deps', ...services], services.join(', '), containers, signal),
+      composeUp(
+        ['-d', '--no-deps', '--no-recreate', ...(scale === 1 ? [] : ['--scale', `${service}=${scale}`]), service],
+        service,
+        containers,
+        signal,
+      ),
+    create: (services, containers, signal) =>
+      composeUp(['--no-start', '--no-deps', ...services], services.join(', '), containers, signal),
   }
 }
 

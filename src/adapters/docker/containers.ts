@@ -59,7 +59,8 @@ const toContainer = (inspected: Docker.ContainerInspectInfo): DockerContainer =>
 export const hasProcess = ({ status }: DockerContainer): boolean => status === 'running' || status === 'paused'
 
 /** Also true while it waits for its restart policy. */
-export const isContainerUp = (container: DockerContainer): boolean => hasProcess(container) || container.status === 'restarting'
+export const isContainerUp = (container: DockerContainer): boolean =>
+  hasProcess(container) || container.status === 'restarting'
 
 /** null: neither the container nor its image sets one. */
 export const getStopTimeoutSeconds = ({ inspected }: DockerContainer): number | null =>
@@ -67,30 +68,50 @@ export const getStopTimeoutSeconds = ({ inspected }: DockerContainer): number | 
 
 const isOneOff = ({ Labels }: Docker.ContainerInfo): boolean => Labels[COMPOSE_ONE_OFF_LABEL]?.toLowerCase() === 'true'
 
-/** Identifies one start of a container: the engine's start time, in nanoseconds, differs for each. null: it has no process. */
+/**
+ * Identifies one start of a container: the engine's start time, in nanoseconds, differs for each. null: it has no
+ * process.
+ */
 export const getContainerUid = (container: DockerContainer): string | null =>
   hasProcess(container) ? `${container.id.slice(0, 12)}@${container.inspected.State.StartedAt}` : null
 
-export const listContainerNetworks = ({ inspected }: DockerContainer): readonly string[] => Object.keys(inspected.NetworkSettings.Networks ?? {})
+export const listContainerNetworks = ({ inspected }: DockerContainer): readonly string[] =>
+  Object.keys(inspected.NetworkSettings.Networks ?? {})
 
 /** null when the container is gone. */
-export const inspectContainer = ({ docker, call }: DockerEngine, id: string, signal: AbortSignal): Promise<DockerContainer | null> =>
-  call(`look at container ${id.slice(0, 12)}`, signal, (abortSignal) => docker.getContainer(id).inspect({ abortSignal })).then(toContainer, onEngineStatus(404))
+export const inspectContainer = (
+  { docker, call }: DockerEngine,
+  id: string,
+  signal: AbortSignal,
+): Promise<DockerContainer | null> =>
+  call(`look at container ${id.slice(0, 12)}`, signal, (abortSignal) =>
+    docker.getContainer(id).inspect({ abortSignal }),
+  ).then(toContainer, onEngineStatus(404))
 
 /** While a command is starting in a container, the engine still lists the container, but `docker inspect` waits. */
 const describeHungInspects = (pending: readonly Docker.ContainerInfo[], total: number): PendingReason | null => {
   // If no container has answered, the engine itself may be slow.
   if (pending.length === 0 || pending.length === total) return null
-  const names = pending.map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`).join(', ')
-  const hint = `a health check or docker exec may be stuck in ${names}. Wait for the timeout of the health check, then run kdr again`
+  const names = pending
+    .map(({ Names, Id, State }) => `${Names[0]?.replace(/^\//, '') ?? Id.slice(0, 12)} (${State})`)
+    .join(', ')
+  const hint =
+    `a health check or docker exec may be stuck in ${names}. ` +
+    'Wait for the timeout of the health check, then run kdr again'
   return { what: `docker inspect of ${names} hangs`, hint }
 }
 
 /** Every container of the project, running or not, by name. Throws what `Engine.call` throws. */
-export const listProjectContainers = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<readonly DockerContainer[]> => {
+export const listProjectContainers = async (
+  engine: DockerEngine,
+  project: string,
+  signal: AbortSignal,
+): Promise<readonly DockerContainer[]> => {
   const { docker, call } = engine
   const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`] }
-  const listed = await call(`list the containers of ${project}`, signal, (abortSignal) => docker.listContainers({ all: true, filters, abortSignal }))
+  const listed = await call(`list the containers of ${project}`, signal, (abortSignal) =>
+    docker.listContainers({ all: true, filters, abortSignal }),
+  )
   const ours = listed.filter((each) => each.Labels[COMPOSE_SERVICE_LABEL] !== undefined && !isOneOff(each))
   const pending = new Set(ours)
   setPendingReason(signal, () => describeHungInspects([...pending], ours.length))
@@ -105,14 +126,18 @@ export const listProjectContainers = async (engine: DockerEngine, project: strin
 /** Containers with the same role; for a container whose role has no other, all other containers. */
 const findPeers = (container: DockerContainer, all: readonly DockerContainer[]): readonly DockerContainer[] => {
   const others = all.filter(({ id }) => id !== container.id)
-  const sameRole = others.filter(({ roles }) => roles.some((role) => role !== 'service' && container.roles.includes(role)))
+  const sameRole = others.filter(({ roles }) =>
+    roles.some((role) => role !== 'service' && container.roles.includes(role)),
+  )
   return sameRole.length > 0 ? sameRole : others
 }
 
 /** Modes that are no network of their own. */
 const NO_NETWORK_MODE_PATTERN = /^(?:none|host|bridge|default|container:.*|)$/
 
-/** Networks that the container lacks: those of its peers, and the one it was created with, which the engine remembers. */
+/**
+ * Networks that the container lacks: those of its peers, and the one it was created with, which the engine remembers.
+ */
 export const findMissingNetworks = (container: DockerContainer, all: readonly DockerContainer[]): readonly string[] => {
   const mode = container.inspected.HostConfig.NetworkMode ?? ''
   if (NO_NETWORK_MODE_PATTERN.test(mode)) return []
@@ -124,7 +149,10 @@ export const findMissingNetworks = (container: DockerContainer, all: readonly Do
 /** The container is on none of its peers' networks: it runs, and no other container reaches it. */
 export const isCutOffFromPeers = (container: DockerContainer, all: readonly DockerContainer[]): boolean => {
   const missing = findMissingNetworks(container, all)
-  const peerNetworks = new Set([container.inspected.HostConfig.NetworkMode ?? '', ...findPeers(container, all).flatMap(listContainerNetworks)])
+  const peerNetworks = new Set([
+    container.inspected.HostConfig.NetworkMode ?? '',
+    ...findPeers(container, all).flatMap(listContainerNetworks),
+  ])
   return missing.length > 0 && !listContainerNetworks(container).some((name) => peerNetworks.has(name))
 }
 
@@ -132,7 +160,11 @@ export const isCutOffFromPeers = (container: DockerContainer, all: readonly Dock
 // this only where the engine's processes run on this machine.
 
 /** Also false where kdr cannot see the process: then the engine's status, running, counts. */
-export const isContainerFrozen = async (engine: DockerEngine, { id, status, inspected }: DockerContainer, signal: AbortSignal): Promise<boolean> => {
+export const isContainerFrozen = async (
+  engine: DockerEngine,
+  { id, status, inspected }: DockerContainer,
+  signal: AbortSignal,
+): Promise<boolean> => {
   const { Pid: pid } = inspected.State
   if (status !== 'running' || pid <= 0 || !(await engine.info(signal)).reachesContainers) return false
   try {
@@ -151,13 +183,22 @@ const MAX_EXEC_OUTPUT_BYTES = 16 * MIB
  * Asks the engine for the exit code after the output has ended. Throws `outcome-unknown` (exit unknown) when
  * the command was started and its end was not seen; before the start, throws what `Engine.call` throws.
  */
-export const execInContainer = async (engine: DockerEngine, container: DockerContainer, argv: readonly string[], signal: AbortSignal): Promise<ExecResult> => {
+export const execInContainer = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  argv: readonly string[],
+  signal: AbortSignal,
+): Promise<ExecResult> => {
   const what = `run ${argv[0] ?? 'nothing'} in ${container.name}`
   const exec = await engine.call(what, signal, (abortSignal) =>
-    engine.docker.getContainer(container.id).exec({ Cmd: [...argv], AttachStdout: true, AttachStderr: true, abortSignal }),
+    engine.docker
+      .getContainer(container.id)
+      .exec({ Cmd: [...argv], AttachStdout: true, AttachStderr: true, abortSignal }),
   )
   try {
-    const stream = await engine.call(what, signal, (abortSignal) => exec.start({ hijack: false, stdin: false, abortSignal }))
+    const stream = await engine.call(what, signal, (abortSignal) =>
+      exec.start({ hijack: false, stdin: false, abortSignal }),
+    )
     const output = await engine.call(what, signal, () => readStreamUpTo(stream, MAX_EXEC_OUTPUT_BYTES))
     const end = await engine.call(what, signal, (abortSignal) => exec.inspect({ abortSignal }))
     if (end.Running || end.ExitCode === null) throw new Error('its output ended, and it still runs')
@@ -180,10 +221,21 @@ interface KafkaComposeProject {
 }
 
 /** Throws what `Engine.call` throws. */
-export const findKafkaProjects = async (engine: DockerEngine, signal: AbortSignal): Promise<readonly KafkaComposeProject[]> => {
+export const findKafkaProjects = async (
+  engine: DockerEngine,
+  signal: AbortSignal,
+): Promise<readonly KafkaComposeProject[]> => {
   const filters = { label: [COMPOSE_PROJECT_LABEL] }
-  const listed = await engine.call('list the compose projects', signal, (abortSignal) => engine.docker.listContainers({ all: true, filters, abortSignal }))
-  const inspected = await Promise.all(listed.filter((each) => !isOneOff(each)).map(({ Id }) => inspectContainer(engine, Id, signal)))
-  const projects = compact(inspected).flatMap(({ roles, labels }) => (hasKafkaRole(roles) ? (labels[COMPOSE_PROJECT_LABEL] ?? []) : []))
-  return [...groupBy(projects, String)].map(([project, { length }]) => ({ project, containers: length })).sort((a, b) => a.project.localeCompare(b.project))
+  const listed = await engine.call('list the compose projects', signal, (abortSignal) =>
+    engine.docker.listContainers({ all: true, filters, abortSignal }),
+  )
+  const inspected = await Promise.all(
+    listed.filter((each) => !isOneOff(each)).map(({ Id }) => inspectContainer(engine, Id, signal)),
+  )
+  const projects = compact(inspected).flatMap(({ roles, labels }) =>
+    hasKafkaRole(roles) ? (labels[COMPOSE_PROJECT_LABEL] ?? []) : [],
+  )
+  return [...groupBy(projects, String)]
+    .map(([project, { length }]) => ({ project, containers: length }))
+    .sort((a, b) => a.project.localeCompare(b.project))
 }

@@ -30,7 +30,12 @@ const [ALREADY_DONE_STATUS, NOT_RUNNING_STATUS, ALREADY_CONNECTED_STATUS] = [304
  * faster. Throws `member-changed` unless the container is as `ref` says. A container that did not run before
  * and is gone now is returned as it was seen: the engine will refuse the change. null: there was no container.
  */
-export const recheckContainer = async (engine: DockerEngine, ref: NodeRef, surveyed: DockerContainer | null, signal: AbortSignal) => {
+export const recheckContainer = async (
+  engine: DockerEngine,
+  ref: NodeRef,
+  surveyed: DockerContainer | null,
+  signal: AbortSignal,
+) => {
   const container = surveyed === null ? null : await inspectContainer(engine, surveyed.id, signal)
   const now = container === null ? null : getContainerUid(container)
   if (now !== ref.uid) throw nodeUidChangedError(ref, now)
@@ -45,30 +50,50 @@ const waitForExit = async (engine: DockerEngine, container: DockerContainer, sig
   }
   if (await pollUntilTrue(hasExited, { every: POLL_INTERVAL_MS, timeout: SIGKILL_TIMEOUT_MS, signal })) return
   const hint = `its process hangs in the kernel, most likely on its disk: docker inspect ${shellQuote(container.name)}`
-  throw new KdrError(`${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`, { code: 'not-stopped', hint })
+  throw new KdrError(
+    `${container.name} still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after Docker was told to stop it`,
+    { code: 'not-stopped', hint },
+  )
 }
 
 /**
- * `docker stop`, which counts as a manual stop: no restart policy starts the container again. A frozen container (docker pause,
- * SIGSTOP) gets SIGKILL at once: Docker would wake it first, and a broker that was frozen for longer than its session would act
- * for a moment as a leader that it no longer is. An aborted signal ends the wait, not the stop. Throws `not-stopped`.
+ * `docker stop`, which counts as a manual stop: no restart policy starts the container again. A frozen container
+ * (docker pause, SIGSTOP) gets SIGKILL at once: Docker would wake it first, and a broker that was frozen for longer
+ * than its session would act for a moment as a leader that it no longer is. An aborted signal ends the wait, not the
+ * stop. Throws `not-stopped`.
  */
-export const stopContainer = async (engine: DockerEngine, container: DockerContainer, grace: Millis, signal: AbortSignal): Promise<void> => {
+export const stopContainer = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  grace: Millis,
+  signal: AbortSignal,
+): Promise<void> => {
   const handle = engine.docker.getContainer(container.id)
   const what = `stop ${container.name}`
   if (container.status === 'paused' || (await isContainerFrozen(engine, container, signal))) {
-    await engine.call(what, signal, (abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal })).catch(onEngineStatus(NOT_RUNNING_STATUS))
+    await engine
+      .call(what, signal, (abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal }))
+      .catch(onEngineStatus(NOT_RUNNING_STATUS))
     return waitForExit(engine, container, signal)
   }
   if (!isContainerUp(container)) return
-  await engine.call(what, signal, (abortSignal) => handle.stop({ t: toGraceSeconds(grace), abortSignal })).catch(onEngineStatus(ALREADY_DONE_STATUS))
+  await engine
+    .call(what, signal, (abortSignal) => handle.stop({ t: toGraceSeconds(grace), abortSignal }))
+    .catch(onEngineStatus(ALREADY_DONE_STATUS))
   if (hasProcess(container)) await waitForExit(engine, container, signal)
 }
 
 /** Throws `member-changed` if the container runs by now; `start-failed` with the engine's own message. */
-export const startContainer = async (engine: DockerEngine, ref: NodeRef, container: DockerContainer, signal: AbortSignal): Promise<void> => {
+export const startContainer = async (
+  engine: DockerEngine,
+  ref: NodeRef,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<void> => {
   if (hasProcess(container)) throw nodeUidChangedError(ref, getContainerUid(container))
-  const start = engine.call(`start ${container.name}`, signal, (abortSignal) => engine.docker.getContainer(container.id).start({ abortSignal }))
+  const start = engine.call(`start ${container.name}`, signal, (abortSignal) =>
+    engine.docker.getContainer(container.id).start({ abortSignal }),
+  )
   await start.catch(onEngineStatus(ALREADY_DONE_STATUS)).catch((cause: unknown) => {
     signal.throwIfAborted()
     if (getEngineStatus(cause) === null) throw cause
@@ -93,8 +118,11 @@ export const reconnectContainer = async (
     const aliases = unique([container.service, container.name, ...(given?.aliases ?? [])])
     const address = given?.address ?? null
     const EndpointConfig = { Aliases: aliases, ...(address === null ? {} : { IPAMConfig: { IPv4Address: address } }) }
-    const connect = (abortSignal: AbortSignal) => engine.docker.getNetwork(name).connect({ Container: container.id, EndpointConfig, abortSignal } as object)
-    await engine.call(`connect ${container.name} to ${name}`, signal, connect).catch(onEngineStatus(ALREADY_CONNECTED_STATUS))
+    const connect = (abortSignal: AbortSignal) =>
+      engine.docker.getNetwork(name).connect({ Container: container.id, EndpointConfig, abortSignal } as object)
+    await engine
+      .call(`connect ${container.name} to ${name}`, signal, connect)
+      .catch(onEngineStatus(ALREADY_CONNECTED_STATUS))
   }
 }
 
@@ -108,14 +136,21 @@ const EXIT_CHECK_INTERVAL_MS = seconds(3)
 const MAX_RESTARTS = 3
 const LOG_TAIL_LINES = 8
 
-const formatLogTail = async (engine: DockerEngine, container: DockerContainer | undefined, signal: AbortSignal): Promise<string> => {
+const formatLogTail = async (
+  engine: DockerEngine,
+  container: DockerContainer | undefined,
+  signal: AbortSignal,
+): Promise<string> => {
   if (container === undefined) return ''
-  const lines = [true, false].map((previous) => readContainerLog(engine, container, { tail: LOG_TAIL_LINES, previous }, signal).catch(() => []))
+  const lines = [true, false].map((previous) =>
+    readContainerLog(engine, container, { tail: LOG_TAIL_LINES, previous }, signal).catch(() => []),
+  )
   const tail = (await Promise.all(lines)).flat().slice(-LOG_TAIL_LINES)
   return tail.length === 0 ? '; its log is empty' : `; the last lines of its log:\n${tail.join('\n')}`
 }
 
-const hasFailedToStart = ({ status, inspected }: DockerContainer): boolean => status === 'exited' || status === 'dead' || inspected.RestartCount >= MAX_RESTARTS
+const hasFailedToStart = ({ status, inspected }: DockerContainer): boolean =>
+  status === 'exited' || status === 'dead' || inspected.RestartCount >= MAX_RESTARTS
 
 /** Throws `start-failed`, with the last log lines of the first container that ended. */
 export const waitForComposeServices = async (
@@ -124,7 +159,8 @@ export const waitForComposeServices = async (
   serves: () => Promise<boolean>,
   signal: AbortSignal,
 ): Promise<void> => {
-  const listContainers = async () => (await listProjectContainers(engine, project, signal)).filter(({ service }) => services.includes(service))
+  const listContainers = async () =>
+    (await listProjectContainers(engine, project, signal)).filter(({ service }) => services.includes(service))
   const startError = async (message: string, container: DockerContainer | undefined) =>
     new KdrError(`${message}${await formatLogTail(engine, container, signal)}`, { code: 'start-failed' })
   const refuseExited = async (containers: readonly DockerContainer[]) => {
@@ -132,10 +168,14 @@ export const waitForComposeServices = async (
     if (exited !== undefined) throw await startError(`${exited.service} exits right after each start`, exited)
   }
   const servesSoon = async () => {
-    if (await pollUntilTrue(serves, { every: READY_POLL_INTERVAL_MS, timeout: EXIT_CHECK_INTERVAL_MS, signal })) return true
+    if (await pollUntilTrue(serves, { every: READY_POLL_INTERVAL_MS, timeout: EXIT_CHECK_INTERVAL_MS, signal }))
+      return true
     await refuseExited(await listContainers())
     return false
   }
   if (await pollUntilTrue(servesSoon, { every: READY_POLL_INTERVAL_MS, timeout: READY_TIMEOUT_MS, signal })) return
-  throw await startError(`${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`, (await listContainers())[0])
+  throw await startError(
+    `${services.join(', ')}: not serving ${formatDuration(READY_TIMEOUT_MS)} after the start`,
+    (await listContainers())[0],
+  )
 }

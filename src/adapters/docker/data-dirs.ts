@@ -16,10 +16,21 @@ import { type DockerContainer, execInContainer } from './containers.ts'
 import type { DockerEngine } from './engine.ts'
 import { listContainerDataPaths, openContainerReader, resolveVolumeHostPath } from './volumes.ts'
 
-const openArchive = ({ docker, call }: DockerEngine, verb: string, { id, name }: DockerContainer, path: string, signal: AbortSignal) =>
+const openArchive = (
+  { docker, call }: DockerEngine,
+  verb: string,
+  { id, name }: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+) =>
   call(`${verb} ${path} of ${name}`, signal, (abortSignal) => docker.getContainer(id).getArchive({ path, abortSignal }))
 
-async function* streamArchive(engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+async function* streamArchive(
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
   const stream = await openArchive(engine, 'copy', container, path, signal)
   const gzip = createGzip({ level: 1 })
   // When an archive breaks off, pipeline destroys gzip with its error, and the loop below throws it.
@@ -27,19 +38,38 @@ async function* streamArchive(engine: DockerEngine, container: DockerContainer, 
   for await (const chunk of gzip) yield chunk as Uint8Array
 }
 
-export const copyContainerData = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): readonly DataDirArchive[] =>
+export const copyContainerData = (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): readonly DataDirArchive[] =>
   listContainerDataPaths(container).map((path) => ({ path, tar: streamArchive(engine, container, path, signal) }))
 
 /** For a bind mount, an engine on another machine, and a user that may not enter the volumes. */
-const readArchiveReplicas = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
-  const checkpoint = await (await openContainerReader(engine, container, path, signal)).text(`${path}/${HIGH_WATERMARK_FILE}`)
+const readArchiveReplicas = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<readonly ReplicaOnDisk[]> => {
+  const checkpoint = await (await openContainerReader(engine, container, path, signal)).text(
+    `${path}/${HIGH_WATERMARK_FILE}`,
+  )
   const { reachesContainers: ownHost } = await engine.info(signal)
   const stream = await openArchive(engine, 'read', container, path, signal)
-  return readTarReplicas(addAbortSignal(signal, stream as Readable), checkpoint, ownHost ? Date.now() - uptime() * 1000 : null)
+  return readTarReplicas(
+    addAbortSignal(signal, stream as Readable),
+    checkpoint,
+    ownHost ? Date.now() - uptime() * 1000 : null,
+  )
 }
 
 /** Throws `data-unreachable`, and what the engine refuses. */
-export const readContainerReplicas = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
+export const readContainerReplicas = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<readonly ReplicaOnDisk[]> => {
   const read = async (path: string): Promise<readonly ReplicaOnDisk[]> => {
     const folder = await resolveVolumeHostPath(engine, container, path, signal).catch(onCode(null, 'data-unreachable'))
     return folder === null ? readArchiveReplicas(engine, container, path, signal) : readLogDirReplicas(folder)
@@ -56,7 +86,11 @@ const PASSWD_PATH = '/etc/passwd'
  * The user that the image runs as, by number or from the image's /etc/passwd. null for root, whose start
  * script changes the owner itself, and where the user is unknown.
  */
-const findImageUser = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<ZkFileOwner | null> => {
+const findImageUser = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<ZkFileOwner | null> => {
   const [user = '', group = ''] = (container.inspected.Config.User ?? '').split(':')
   if (['', '0', 'root'].includes(user)) return null
   const isNumber = (text: string | undefined): boolean => /^\d+$/.test(text ?? '')
@@ -69,27 +103,47 @@ const findImageUser = async (engine: DockerEngine, container: DockerContainer, s
 }
 
 /** Throws `data-unreachable`. */
-export const placeFilesInContainer = async (engine: DockerEngine, container: DockerContainer, files: readonly ZooKeeperFile[], signal: AbortSignal) => {
+export const placeFilesInContainer = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  files: readonly ZooKeeperFile[],
+  signal: AbortSignal,
+) => {
   const paths = listContainerDataPaths(container)
   const data = paths.find((path) => !isLogFolder(path)) ?? ''
   const log = paths.find(isLogFolder) ?? data
-  const places = { data: await resolveVolumeHostPath(engine, container, data, signal), log: await resolveVolumeHostPath(engine, container, log, signal) }
+  const places = {
+    data: await resolveVolumeHostPath(engine, container, data, signal),
+    log: await resolveVolumeHostPath(engine, container, log, signal),
+  }
   return installZkData(places, files, await findImageUser(engine, container, signal))
 }
 
-// Disk usage of a container, and the leftovers that Kafka would delete itself. kdr reads volumes on this machine directly; elsewhere it needs a running
-// container.
+// Disk usage of a container, and the leftovers that Kafka would delete itself. kdr reads volumes on this machine
+// directly; elsewhere it needs a running container.
 
-export const resolveDataHostPaths = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly string[]> =>
+export const resolveDataHostPaths = (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<readonly string[]> =>
   Promise.all(listContainerDataPaths(container).map((path) => resolveVolumeHostPath(engine, container, path, signal)))
 
-export const measureContainerDisks = async (engine: DockerEngine, container: DockerContainer, all: boolean, signal: AbortSignal) => {
+export const measureContainerDisks = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  all: boolean,
+  signal: AbortSignal,
+) => {
   const paths = listContainerDataPaths(container)
   try {
     const folders = await resolveDataHostPaths(engine, container, signal)
     const { partitions, leftovers, ...more } = await measureDiskUsage(folders, all, signal)
     // The survey calls log directories by their paths in the container.
-    const withContainerPath = <T extends { readonly path: string }>(each: T): T => ({ ...each, path: paths[folders.indexOf(each.path)] ?? each.path })
+    const withContainerPath = <T extends { readonly path: string }>(each: T): T => ({
+      ...each,
+      path: paths[folders.indexOf(each.path)] ?? each.path,
+    })
     return { ...more, partitions: partitions.map(withContainerPath), leftovers: leftovers.map(withContainerPath) }
   } catch (error) {
     signal.throwIfAborted()

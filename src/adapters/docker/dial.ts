@@ -20,30 +20,47 @@ interface RouteContext {
 
 /** Every name that other containers may use for this one. */
 const listDnsNames = ({ id, name, service, inspected }: DockerContainer): readonly string[] => {
-  const aliases = Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ Aliases }): readonly string[] => (Array.isArray(Aliases) ? Aliases : []))
+  const aliases = Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ Aliases }): readonly string[] =>
+    Array.isArray(Aliases) ? Aliases : [],
+  )
   const { Hostname: hostname, Domainname: domain } = inspected.Config
-  return [name, service, id.slice(0, 12), hostname, `${hostname}.${domain}`, ...aliases].map((each) => each.toLowerCase())
+  return [name, service, id.slice(0, 12), hostname, `${hostname}.${domain}`, ...aliases].map((each) =>
+    each.toLowerCase(),
+  )
 }
 
 const listIpAddresses = ({ inspected }: DockerContainer): readonly string[] =>
-  Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ IPAddress, GlobalIPv6Address }) => [IPAddress, GlobalIPv6Address].filter((each) => each))
+  Object.values(inspected.NetworkSettings.Networks ?? {}).flatMap(({ IPAddress, GlobalIPv6Address }) =>
+    [IPAddress, GlobalIPv6Address].filter((each) => each),
+  )
 
 /** Prefers the container with this very name to others of its service, and a running container to a stopped one. */
 const findContainerByHost = (host: string, all: readonly DockerContainer[]): DockerContainer | undefined => {
   const name = host.toLowerCase().replace(/\.$/, '')
-  const matching = all.filter((container) => (isIP(host) === 0 ? listDnsNames(container) : listIpAddresses(container)).includes(name))
-  const rank = (container: DockerContainer) => (container.name.toLowerCase() === name ? 0 : 2) + (hasProcess(container) ? 0 : 1)
+  const matching = all.filter((container) =>
+    (isIP(host) === 0 ? listDnsNames(container) : listIpAddresses(container)).includes(name),
+  )
+  const rank = (container: DockerContainer) =>
+    (container.name.toLowerCase() === name ? 0 : 2) + (hasProcess(container) ? 0 : 1)
   return [...matching].sort((a, b) => rank(a) - rank(b))[0]
 }
 
-const routeToPublishedPort = (container: DockerContainer, port: number, { endpoint }: RouteContext): ContainerRoute | null => {
+const routeToPublishedPort = (
+  container: DockerContainer,
+  port: number,
+  { endpoint }: RouteContext,
+): ContainerRoute | null => {
   const bindings = container.inspected.NetworkSettings.Ports?.[`${port}/tcp`] ?? []
   const remote = endpoint.kind !== 'socket'
   const reachable = bindings.find(({ HostIp }) => !remote || !isLoopbackHost(HostIp))
   if (reachable === undefined) {
     const [only] = bindings
     if (only === undefined) return null
-    return { unreachable: `${container.name} publishes ${port} on the loopback of ${endpoint.hostname} only (${only.HostIp}:${only.HostPort})` }
+    return {
+      unreachable:
+        `${container.name} publishes ${port} on the loopback of ${endpoint.hostname} only ` +
+        `(${only.HostIp}:${only.HostPort})`,
+    }
   }
   const { HostIp: ip, HostPort: hostPort } = reachable
   return { host: WILDCARD_HOSTS.has(ip) || isLoopbackHost(ip) ? endpoint.hostname : ip, port: Number(hostPort) }
@@ -57,28 +74,45 @@ const routeToContainer = (container: DockerContainer, port: number, context: Rou
   const [address] = listIpAddresses(container)
   if (address === undefined) return { unreachable: `${container.name} is on no network` }
   if (context.reachesContainers) return { host: address, port }
-  return { unreachable: `${container.name} does not publish port ${port}, and its own address cannot be reached from here` }
+  return {
+    unreachable: `${container.name} does not publish port ${port}, and its own address cannot be reached from here`,
+  }
 }
 
 /** The container that publishes this port on the engine's host. */
 const findPortPublisher = (port: number, all: readonly DockerContainer[]): DockerContainer | undefined =>
-  all.find((container) => Object.values(container.inspected.HostConfig.PortBindings ?? {}).some((bindings) => hasPort(bindings, port)))
+  all.find((container) =>
+    Object.values(container.inspected.HostConfig.PortBindings ?? {}).some((bindings) => hasPort(bindings, port)),
+  )
 
 const hasPort = (bindings: unknown, port: number): boolean =>
-  Array.isArray(bindings) && bindings.some((binding: { readonly HostPort?: string }) => binding.HostPort === String(port))
+  Array.isArray(bindings) &&
+  bindings.some((binding: { readonly HostPort?: string }) => binding.HostPort === String(port))
 
 const routeToEngineHost = (port: number, all: readonly DockerContainer[], context: RouteContext): ContainerRoute => {
   const publisher = findPortPublisher(port, all)
   if (publisher === undefined) return { host: context.endpoint.hostname, port }
   // A port's publisher is known even when it does not run. Then no other program may answer in its place.
   if (!hasProcess(publisher)) return { refused: `${publisher.name} does not run (${publisher.status})` }
-  const inside = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) => hasPort(bindings, port))
-  if (inside === undefined) return { unreachable: `${publisher.name} no longer publishes port ${port}: it is on no network` }
-  return routeToPublishedPort(publisher, Number.parseInt(inside[0], 10), context) ?? { host: context.endpoint.hostname, port }
+  const inside = Object.entries(publisher.inspected.NetworkSettings.Ports ?? {}).find(([, bindings]) =>
+    hasPort(bindings, port),
+  )
+  if (inside === undefined)
+    return { unreachable: `${publisher.name} no longer publishes port ${port}: it is on no network` }
+  return (
+    routeToPublishedPort(publisher, Number.parseInt(inside[0], 10), context) ?? {
+      host: context.endpoint.hostname,
+      port,
+    }
+  )
 }
 
 /** Pure. A name that belongs to no container and is no loopback name is dialled as it stands. */
-export const resolveContainerRoute = ({ host, port }: SocketAddress, all: readonly DockerContainer[], context: RouteContext): ContainerRoute => {
+export const resolveContainerRoute = (
+  { host, port }: SocketAddress,
+  all: readonly DockerContainer[],
+  context: RouteContext,
+): ContainerRoute => {
   const container = findContainerByHost(host, all)
   if (container !== undefined) return routeToContainer(container, port, context)
   if (context.absent.includes(host)) return { refused: `${host} has no container` }
@@ -89,10 +123,14 @@ export const resolveContainerRoute = ({ host, port }: SocketAddress, all: readon
 const ROUTE_CACHE_TTL_MS = 1000
 
 /**
- * Connects to `host:port` as advertised inside the project. Errors arrive on the stream. `absent` returns the names of services that had no container in the
- * last snapshot: kdr does not look them up in DNS.
+ * Connects to `host:port` as advertised inside the project. Errors arrive on the stream. `absent` returns the names of
+ * services that had no container in the last snapshot: kdr does not look them up in DNS.
  */
-export const createDockerDialer = (engine: DockerEngine, project: string, absent: () => readonly string[]): PlatformReader['dial'] => {
+export const createDockerDialer = (
+  engine: DockerEngine,
+  project: string,
+  absent: () => readonly string[],
+): PlatformReader['dial'] => {
   let cache: { readonly at: number; readonly all: readonly DockerContainer[] } | null = null
 
   const refresh = async (signal: AbortSignal): Promise<readonly DockerContainer[]> => {
@@ -106,11 +144,13 @@ export const createDockerDialer = (engine: DockerEngine, project: string, absent
     const { reachesContainers } = await engine.info(signal)
     const routeAmong = (all: readonly DockerContainer[]): ContainerRoute =>
       resolveContainerRoute(address, all, { endpoint: engine.endpoint, reachesContainers, absent: absent() })
-    const cachedRoute = cache !== null && performance.now() - cache.at < ROUTE_CACHE_TTL_MS ? routeAmong(cache.all) : null
+    const cachedRoute =
+      cache !== null && performance.now() - cache.at < ROUTE_CACHE_TTL_MS ? routeAmong(cache.all) : null
     // Only a found route is taken from the cache: a container that was missing may be back.
     const route = cachedRoute !== null && 'host' in cachedRoute ? cachedRoute : routeAmong(await refresh(signal))
     if ('refused' in route) throw socketError('ECONNREFUSED', `${address.host}:${address.port}: ${route.refused}`)
-    if ('unreachable' in route) throw socketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
+    if ('unreachable' in route)
+      throw socketError('EHOSTUNREACH', `${address.host}:${address.port}: ${route.unreachable}`)
     return route
   }
   return (host, port, intake) => createDeferredSocket((signal) => find({ host, port }, signal), intake)

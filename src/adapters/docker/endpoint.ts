@@ -39,8 +39,10 @@ const parseEndpoint = (host: string, certs: string | null, by: string): DockerEn
   const [, scheme = 'tcp', rest = ''] = /^(?:([a-z]+):\/\/)?(.*)$/.exec(host) ?? []
   const hint = `${by} should be like unix:///var/run/docker.sock, tcp://host:2376 or ssh://user@host`
   const base = { host, socket: null, port: null, certs: null, context: null, by }
-  if (scheme === 'unix' || scheme === 'npipe') return { ...base, kind: 'socket', socket: rest || DEFAULT_SOCKET, hostname: '127.0.0.1' }
-  if (!['tcp', 'http', 'https', 'ssh'].includes(scheme)) throw invalidEndpointError(`${host} names no Docker engine that kdr can reach`, hint)
+  if (scheme === 'unix' || scheme === 'npipe')
+    return { ...base, kind: 'socket', socket: rest || DEFAULT_SOCKET, hostname: '127.0.0.1' }
+  if (!['tcp', 'http', 'https', 'ssh'].includes(scheme))
+    throw invalidEndpointError(`${host} names no Docker engine that kdr can reach`, hint)
   let url: URL
   try {
     // URL keeps the port only for a scheme that it does not know.
@@ -56,29 +58,41 @@ const parseEndpoint = (host: string, certs: string | null, by: string): DockerEn
 }
 
 /** Certificates for a host given by name: the docker command uses them when DOCKER_TLS_VERIFY is set. */
-const getCertFolder = (env: ProgramEnv): string | null => (env['DOCKER_TLS_VERIFY'] ? env['DOCKER_CERT_PATH'] || getConfigFolder(env) : null)
+const getCertFolder = (env: ProgramEnv): string | null =>
+  env['DOCKER_TLS_VERIFY'] ? env['DOCKER_CERT_PATH'] || getConfigFolder(env) : null
 
 const readJson = (file: string): unknown => {
   try {
     return JSON.parse(readFileSync(file, 'utf8'))
   } catch (cause) {
-    throw invalidEndpointError(`cannot read ${file}: ${errorMessage(cause)}`, 'docker context ls shows how Docker reads it', cause)
+    throw invalidEndpointError(
+      `cannot read ${file}: ${errorMessage(cause)}`,
+      'docker context ls shows how Docker reads it',
+      cause,
+    )
   }
 }
 
 const getJsonPath = (value: unknown, ...path: readonly string[]): unknown =>
-  path.reduce<unknown>((inner, key) => (typeof inner === 'object' && inner !== null ? (inner as Record<string, unknown>)[key] : undefined), value)
+  path.reduce<unknown>(
+    (inner, key) => (typeof inner === 'object' && inner !== null ? (inner as Record<string, unknown>)[key] : undefined),
+    value,
+  )
 
 /** Contexts are kept under the SHA-256 of their name (docker/cli, cli/context/store). */
 const readContextEndpoint = (name: string, env: ProgramEnv, by: string): DockerEndpoint => {
   const id = createHash('sha256').update(name).digest('hex')
   const contexts = join(getConfigFolder(env), 'contexts')
   const file = join(contexts, 'meta', id, 'meta.json')
-  if (!existsSync(file)) throw invalidEndpointError(`there is no Docker context ${name}`, 'docker context ls lists them')
+  if (!existsSync(file))
+    throw invalidEndpointError(`there is no Docker context ${name}`, 'docker context ls lists them')
   const meta = readJson(file)
   const host = getJsonPath(meta, 'Endpoints', 'docker', 'Host')
   if (typeof host !== 'string' || host === '')
-    throw invalidEndpointError(`the Docker context ${name} names no engine`, `docker context inspect ${shellQuote(name)}`)
+    throw invalidEndpointError(
+      `the Docker context ${name} names no engine`,
+      `docker context inspect ${shellQuote(name)}`,
+    )
   const hint = `give it the engine's CA: docker context update ${shellQuote(name)}`
   if (getJsonPath(meta, 'Endpoints', 'docker', 'SkipTLSVerify') === true)
     throw invalidEndpointError(`the Docker context ${name} does not verify the engine's certificate`, hint)
@@ -101,9 +115,13 @@ const findDefaultSocket = (env: ProgramEnv): string => {
  * The precedence is docker/cli's (`resolveContextName`): host, context, DOCKER_HOST, DOCKER_CONTEXT, current context.
  * Throws `docker-endpoint-invalid` (exit usage). Connects to nothing.
  */
-export const resolveDockerEndpoint = (given: { readonly host: string | null; readonly context: string | null }, env: ProgramEnv): DockerEndpoint => {
+export const resolveDockerEndpoint = (
+  given: { readonly host: string | null; readonly context: string | null },
+  env: ProgramEnv,
+): DockerEndpoint => {
   if (given.host !== null) return parseEndpoint(given.host, getCertFolder(env), 'the Docker host')
-  const context = (name: string, by: string): DockerEndpoint | null => (name === 'default' ? null : readContextEndpoint(name, env, by))
+  const context = (name: string, by: string): DockerEndpoint | null =>
+    name === 'default' ? null : readContextEndpoint(name, env, by)
   const explicit = given.context === null ? null : context(given.context, `the Docker context ${given.context}`)
   if (explicit !== null) return explicit
   if (env['DOCKER_HOST']) return parseEndpoint(env['DOCKER_HOST'], getCertFolder(env), 'DOCKER_HOST')

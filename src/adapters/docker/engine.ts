@@ -38,10 +38,18 @@ const openSshStream = ({ host }: DockerEndpoint): Duplex => {
   })
   // Methods that http calls on a socket and a pipe lacks.
   const noop = () => stream
-  return Object.assign(stream, { setKeepAlive: noop, setNoDelay: noop, setTimeout: noop, ref: noop, unref: noop, destroySoon: () => stream.end() })
+  return Object.assign(stream, {
+    setKeepAlive: noop,
+    setNoDelay: noop,
+    setTimeout: noop,
+    ref: noop,
+    unref: noop,
+    destroySoon: () => stream.end(),
+  })
 }
 
-const createSshAgent = (endpoint: DockerEndpoint): Agent => Object.assign(new Agent(), { createConnection: () => openSshStream(endpoint) })
+const createSshAgent = (endpoint: DockerEndpoint): Agent =>
+  Object.assign(new Agent(), { createConnection: () => openSshStream(endpoint) })
 
 const require = createRequire(import.meta.url)
 
@@ -64,7 +72,9 @@ export interface DockerEngine {
   info(signal: AbortSignal): Promise<DockerEngineInfo>
   /** The engine's own clock: its host may be another machine. */
   now(signal: AbortSignal): Promise<Instant>
-  /** Runs one request; `what` completes "cannot …". Throws the signal's reason, `docker-unreachable`, `docker-refused`. */
+  /**
+   * Runs one request; `what` completes "cannot …". Throws the signal's reason, `docker-unreachable`, `docker-refused`.
+   */
   call<T>(what: string, signal: AbortSignal, ask: (abortSignal: AbortSignal) => Promise<T>): Promise<T>
   close(): void
 }
@@ -83,17 +93,34 @@ export const onEngineStatus = (status: number) => (error: unknown) => {
 }
 
 const FORBIDDEN_CODES = ['EACCES', 'EPERM']
-const UNREACHABLE_CODES = ['ECONNREFUSED', 'ENOENT', 'ENOTFOUND', 'EHOSTUNREACH', 'ENETUNREACH', 'ETIMEDOUT', 'ECONNRESET', 'EPIPE', 'EAI_AGAIN']
+const UNREACHABLE_CODES = [
+  'ECONNREFUSED',
+  'ENOENT',
+  'ENOTFOUND',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'ETIMEDOUT',
+  'ECONNRESET',
+  'EPIPE',
+  'EAI_AGAIN',
+]
 
 const formatUnreachableHint = (error: unknown, { host, by }: DockerEndpoint): string => {
-  if (hasCode(error, ...FORBIDDEN_CODES)) return `your user may not use ${host}: join the docker group, or run kdr as a user that may`
+  if (hasCode(error, ...FORBIDDEN_CODES))
+    return `your user may not use ${host}: join the docker group, or run kdr as a user that may`
   return `check that the engine runs and that ${by} names the right one: docker info`
 }
 
 const toEngineError = (what: string, error: unknown, endpoint: DockerEndpoint): KdrError => {
   if (getEngineStatus(error) === null && hasCode(error, ...FORBIDDEN_CODES, ...UNREACHABLE_CODES)) {
-    const why = `the Docker engine at ${endpoint.host} does not answer (${endpoint.kind === 'ssh' ? errorMessage(error) : errorCode(error)})`
-    return new KdrError(`cannot ${what}: ${why}`, { code: 'docker-unreachable', hint: formatUnreachableHint(error, endpoint), cause: error })
+    const why =
+      `the Docker engine at ${endpoint.host} does not answer ` +
+      `(${endpoint.kind === 'ssh' ? errorMessage(error) : errorCode(error)})`
+    return new KdrError(`cannot ${what}: ${why}`, {
+      code: 'docker-unreachable',
+      hint: formatUnreachableHint(error, endpoint),
+      cause: error,
+    })
   }
   // docker-modem puts "(HTTP code 404) no such container - " before the engine's own message.
   const message = errorMessage(error).replace(/^\(HTTP code \d+\) [^-]*- /, '')
@@ -102,7 +129,15 @@ const toEngineError = (what: string, error: unknown, endpoint: DockerEndpoint): 
 
 const buildClientOptions = (endpoint: DockerEndpoint, agent: Agent | null): Docker.DockerOptions => {
   // docker-modem takes every missing option from the environment: `undefined` switches that off.
-  const unset = { ca: undefined, cert: undefined, key: undefined, username: undefined, timeout: undefined, host: undefined, port: undefined }
+  const unset = {
+    ca: undefined,
+    cert: undefined,
+    key: undefined,
+    username: undefined,
+    timeout: undefined,
+    host: undefined,
+    port: undefined,
+  }
   if (endpoint.socket !== null) return { ...unset, socketPath: endpoint.socket, protocol: 'http' }
   const { hostname, port, certs } = endpoint
   const host = hostname.includes(':') ? `[${hostname}]` : hostname
@@ -120,7 +155,11 @@ const createClient = (endpoint: DockerEndpoint, agent: Agent | null): Docker => 
     return new Client(buildClientOptions(endpoint, agent))
   } catch (cause) {
     const hint = `look at ${endpoint.by}${endpoint.certs === null ? '' : ` and the certificates in ${endpoint.certs}`}`
-    throw invalidEndpointError(`cannot prepare the connection to the Docker engine at ${endpoint.host}: ${errorMessage(cause)}`, hint, cause)
+    throw invalidEndpointError(
+      `cannot prepare the connection to the Docker engine at ${endpoint.host}: ${errorMessage(cause)}`,
+      hint,
+      cause,
+    )
   }
 }
 
@@ -136,16 +175,27 @@ interface DockerInfoResponse {
 }
 
 const requestInfo = (docker: Docker, abortSignal: AbortSignal): Promise<DockerInfoResponse> =>
-  (docker.info.bind(docker) as unknown as (options: { readonly abortSignal: AbortSignal }) => Promise<DockerInfoResponse>)({ abortSignal })
+  (
+    docker.info.bind(docker) as unknown as (options: {
+      readonly abortSignal: AbortSignal
+    }) => Promise<DockerInfoResponse>
+  )({ abortSignal })
 
-const toEngineInfo = (info: DockerInfoResponse, second: DockerInfoResponse, endpoint: DockerEndpoint): DockerEngineInfo => {
+const toEngineInfo = (
+  info: DockerInfoResponse,
+  second: DockerInfoResponse,
+  endpoint: DockerEndpoint,
+): DockerEngineInfo => {
   const options = info.SecurityOptions ?? []
   const local = endpoint.kind === 'socket' && process.platform === 'linux' && info.OSType === 'linux'
   return {
     // Podman invents a new id for every answer: there its name and its root folder identify it.
     id: info.ID && info.ID === second.ID ? info.ID : `${info.Name}:${info.DockerRootDir ?? ''}`,
     name: info.Name,
-    reachesContainers: local && !/Docker Desktop/i.test(info.OperatingSystem ?? '') && !options.some((option) => option.includes('rootless')),
+    reachesContainers:
+      local &&
+      !/Docker Desktop/i.test(info.OperatingSystem ?? '') &&
+      !options.some((option) => option.includes('rootless')),
   }
 }
 
@@ -154,7 +204,11 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
   const agent = endpoint.kind === 'ssh' ? createSshAgent(endpoint) : null
   const docker = createClient(endpoint, agent)
   let info: DockerEngineInfo | null = null
-  const call = async <T>(what: string, signal: AbortSignal, request: (abortSignal: AbortSignal) => Promise<T>): Promise<T> => {
+  const call = async <T>(
+    what: string,
+    signal: AbortSignal,
+    request: (abortSignal: AbortSignal) => Promise<T>,
+  ): Promise<T> => {
     signal.throwIfAborted()
     try {
       // A signal of its own for every request: http adds a listener each time, and Node warns of more than ten.
@@ -169,12 +223,15 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
     endpoint,
     call,
     info: async (signal) => {
-      const readInfo = () => call('read the id of the engine', signal, (abortSignal) => requestInfo(docker, abortSignal))
+      const readInfo = () =>
+        call('read the id of the engine', signal, (abortSignal) => requestInfo(docker, abortSignal))
       info ??= toEngineInfo(...(await Promise.all([readInfo(), readInfo()])), endpoint)
       return info
     },
     now: async (signal) => {
-      const { SystemTime } = await call('ask the engine for its time', signal, (abortSignal) => requestInfo(docker, abortSignal))
+      const { SystemTime } = await call('ask the engine for its time', signal, (abortSignal) =>
+        requestInfo(docker, abortSignal),
+      )
       const now = Date.parse(SystemTime ?? '')
       return Number.isNaN(now) ? Date.now() : now
     },
@@ -188,7 +245,10 @@ export const openDockerEngine = (endpoint: DockerEndpoint): DockerEngine => {
 /** One byte for the stream (0 input, 1 output, 2 errors), three zeros, four of length, big-endian (ContainerAttach). */
 const FRAME_HEADER_BYTES = 8
 
-/** `both` has the two streams in the order they were written. Of a last frame that was cut off, it returns the part that is there. */
+/**
+ * `both` has the two streams in the order they were written. Of a last frame that was cut off, it returns the part that
+ * is there.
+ */
 export const demuxFrames = (framed: Buffer): Readonly<Record<'stdout' | 'stderr' | 'both', Buffer>> => {
   const out: Buffer[] = []
   const err: Buffer[] = []

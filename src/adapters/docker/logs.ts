@@ -27,13 +27,24 @@ interface RawEngineEvent {
 
 const parseEvent = (line: string) => {
   const { Type, Action, Actor, timeNano }: RawEngineEvent = JSON.parse(line) ?? {}
-  return { type: String(Type), action: String(Action), id: Actor?.ID ?? '', attributes: Actor?.Attributes ?? {}, at: (timeNano ?? 0) / 1e6 }
+  return {
+    type: String(Type),
+    action: String(Action),
+    id: Actor?.ID ?? '',
+    attributes: Actor?.Attributes ?? {},
+    at: (timeNano ?? 0) / 1e6,
+  }
 }
 
 type EngineEvent = ReturnType<typeof parseEvent>
 
 /** Filters by type, because a label filter drops events of networks and volumes. `until` makes the stream end. */
-const readEvents = async (engine: DockerEngine, since: Instant, filters: object, signal: AbortSignal): Promise<readonly EngineEvent[]> => {
+const readEvents = async (
+  engine: DockerEngine,
+  since: Instant,
+  filters: object,
+  signal: AbortSignal,
+): Promise<readonly EngineEvent[]> => {
   const now = await engine.now(signal)
   const options = { since: Math.max(0, since / 1000), until: now / 1000, filters: JSON.stringify(filters) }
   const text = await engine.call('read what happened', signal, async (abortSignal) =>
@@ -43,7 +54,8 @@ const readEvents = async (engine: DockerEngine, since: Instant, filters: object,
 }
 
 /** As far back as the engine remembers. */
-const readContainerEvents = (engine: DockerEngine, id: string, signal: AbortSignal) => readEvents(engine, 0, { type: ['container'], container: [id] }, signal)
+const readContainerEvents = (engine: DockerEngine, id: string, signal: AbortSignal) =>
+  readEvents(engine, 0, { type: ['container'], container: [id] }, signal)
 
 /** Reading a container also causes such events, and they say nothing about the container's state. */
 const NOISE_ACTION_PATTERN = /^(?:exec_|health_status|archive-path|top$|resize$|attach$|detach$|copy$|extract-to-dir$)/
@@ -59,14 +71,23 @@ const describeEvent = ({ type, action, attributes }: EngineEvent): string => {
 }
 
 /** Events of the project's containers, and of their networks and volumes. */
-export const listProjectEvents = async ({ engine, containers, services }: ComposeSnapshot, project: string, since: Instant, signal: AbortSignal) => {
-  const volumes = [...containers.flatMap(({ inspected }) => inspected.Mounts.flatMap(({ Name }) => Name ?? [])), ...listServiceVolumes(services)]
+export const listProjectEvents = async (
+  { engine, containers, services }: ComposeSnapshot,
+  project: string,
+  since: Instant,
+  signal: AbortSignal,
+) => {
+  const volumes = [
+    ...containers.flatMap(({ inspected }) => inspected.Mounts.flatMap(({ Name }) => Name ?? [])),
+    ...listServiceVolumes(services),
+  ]
   const all = await readEvents(engine, since, { type: ['container', 'network', 'volume'] }, signal)
   const events = all.filter(({ action }) => !NOISE_ACTION_PATTERN.test(action))
   // The names of containers that are gone by now come from their own events.
   const names = new Map(containers.map(({ id, name }) => [id, name]))
   for (const { type, id, attributes } of events)
-    if (type === 'container' && attributes[COMPOSE_PROJECT_LABEL] === project) names.set(id, attributes['name'] ?? id.slice(0, 12))
+    if (type === 'container' && attributes[COMPOSE_PROJECT_LABEL] === project)
+      names.set(id, attributes['name'] ?? id.slice(0, 12))
   return events.flatMap((event): DockerPlatformEvents => {
     const { type, id, attributes, at } = event
     const member = names.get(type === 'container' ? id : (attributes['container'] ?? '')) ?? null
@@ -76,12 +97,23 @@ export const listProjectEvents = async ({ engine, containers, services }: Compos
 }
 
 /** When the container started or ended. */
-const listEventTimes = async (engine: DockerEngine, { id }: DockerContainer, eventAction: 'start' | 'die', signal: AbortSignal): Promise<readonly Instant[]> =>
+const listEventTimes = async (
+  engine: DockerEngine,
+  { id }: DockerContainer,
+  eventAction: 'start' | 'die',
+  signal: AbortSignal,
+): Promise<readonly Instant[]> =>
   (await readContainerEvents(engine, id, signal)).filter(({ action }) => action === eventAction).map(({ at }) => at)
 
 /** How the previous run ended, by the engine's events; null where the engine has dropped that event. */
-export const findPreviousExit = async (engine: DockerEngine, { id, startedAt }: DockerContainer, signal: AbortSignal): Promise<NodeExitStatus | null> => {
-  const before = (await readContainerEvents(engine, id, signal)).filter(({ at }) => startedAt !== null && at < startedAt)
+export const findPreviousExit = async (
+  engine: DockerEngine,
+  { id, startedAt }: DockerContainer,
+  signal: AbortSignal,
+): Promise<NodeExitStatus | null> => {
+  const before = (await readContainerEvents(engine, id, signal)).filter(
+    ({ at }) => startedAt !== null && at < startedAt,
+  )
   const died = before.findLastIndex(({ action }) => action === 'die')
   const code = Number(before[died]?.attributes['exitCode'] ?? Number.NaN)
   if (!Number.isInteger(code)) return null
@@ -102,17 +134,37 @@ interface ContainerLogLine {
   readonly text: string
 }
 
-/** Calls docker-modem directly: dockerode's `logs` returns a stream only when following, and parses lines that look like JSON. */
-const openLogStream = (engine: DockerEngine, container: DockerContainer, tail: number, abortSignal: AbortSignal): Promise<Readable> =>
+/**
+ * Calls docker-modem directly: dockerode's `logs` returns a stream only when following, and parses lines that look like
+ * JSON.
+ */
+const openLogStream = (
+  engine: DockerEngine,
+  container: DockerContainer,
+  tail: number,
+  abortSignal: AbortSignal,
+): Promise<Readable> =>
   new Promise((resolve, reject) => {
     const statusCodes = { 200: true, 404: 'no such container', 500: 'server error', 501: 'not implemented' }
     const options = { stdout: true, stderr: true, timestamps: true, tail }
-    const request = { path: `/containers/${container.id}/logs?`, method: 'GET', isStream: true, abortSignal, statusCodes, options }
+    const request = {
+      path: `/containers/${container.id}/logs?`,
+      method: 'GET',
+      isStream: true,
+      abortSignal,
+      statusCodes,
+      options,
+    }
     engine.docker.modem.dial(request, (error, stream) => (error === null ? resolve(stream as Readable) : reject(error)))
   })
 
 /** The last `tail` lines, each with the time at which the engine received it. */
-const readLogLines = async (engine: DockerEngine, container: DockerContainer, tail: number, signal: AbortSignal): Promise<readonly ContainerLogLine[]> => {
+const readLogLines = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  tail: number,
+  signal: AbortSignal,
+): Promise<readonly ContainerLogLine[]> => {
   const raw = await engine.call(`read the log of ${container.name}`, signal, async (abortSignal) =>
     readStreamUpTo(await openLogStream(engine, container, tail, abortSignal), MAX_LOG_BYTES),
   )
@@ -120,7 +172,10 @@ const readLogLines = async (engine: DockerEngine, container: DockerContainer, ta
   const text = container.inspected.Config.Tty ? raw : demuxFrames(raw).both
   return splitOutputLines(text.toString('utf8')).map((line) => {
     const space = line.indexOf(' ')
-    return { at: Date.parse(line.slice(0, space < 0 ? line.length : space)), text: space < 0 ? '' : line.slice(space + 1) }
+    return {
+      at: Date.parse(line.slice(0, space < 0 ? line.length : space)),
+      text: space < 0 ? '' : line.slice(space + 1),
+    }
   })
 }
 
@@ -128,8 +183,16 @@ const readLogLines = async (engine: DockerEngine, container: DockerContainer, ta
 const TAIL_GROWTH_FACTOR = 4
 const MAX_TAIL_LINES = 200_000
 
-/** The last `tail` lines before `end`. The engine counts from the log's end, so kdr asks for more until it has enough. */
-const readLinesBefore = async (engine: DockerEngine, container: DockerContainer, end: Instant, tail: number, signal: AbortSignal) => {
+/**
+ * The last `tail` lines before `end`. The engine counts from the log's end, so kdr asks for more until it has enough.
+ */
+const readLinesBefore = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  end: Instant,
+  tail: number,
+  signal: AbortSignal,
+) => {
   for (let requested = tail * TAIL_GROWTH_FACTOR; ; requested *= TAIL_GROWTH_FACTOR) {
     const lines = await readLogLines(engine, container, Math.min(requested, MAX_TAIL_LINES), signal)
     const older = lines.filter(({ at }) => at < end)
@@ -138,16 +201,22 @@ const readLinesBefore = async (engine: DockerEngine, container: DockerContainer,
 }
 
 /**
- * The time from which log lines belong to the start at `start`. The engine records a start after the process has begun to run, on a busy machine long after. So
- * the end of the previous run is the better boundary, where it is known.
+ * The time from which log lines belong to the start at `start`. The engine records a start after the process has begun
+ * to run, on a busy machine long after. So the end of the previous run is the better boundary, where it is known.
  */
 export const computeLogBoundary = (start: Instant, ends: readonly Instant[]): Instant => {
   const end = Math.max(...ends.filter((at) => at < start))
-  return end === Number.NEGATIVE_INFINITY ? start - RESTART_DELAY_MS : end + Math.min(RESTART_DELAY_MS, (start - end) / 2)
+  return end === Number.NEGATIVE_INFINITY
+    ? start - RESTART_DELAY_MS
+    : end + Math.min(RESTART_DELAY_MS, (start - end) / 2)
 }
 
 /** For a running container, the engine shows its last exit. For a stopped one, only events show earlier exits. */
-const listExitTimes = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<readonly Instant[]> => {
+const listExitTimes = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<readonly Instant[]> => {
   const { startedAt, finishedAt } = container
   if (startedAt !== null && finishedAt !== null && finishedAt < startedAt) return [finishedAt]
   return hasProcess(container) ? [] : listEventTimes(engine, container, 'die', signal)
@@ -158,13 +227,22 @@ const listExitTimes = async (engine: DockerEngine, container: DockerContainer, s
  * before that. The engine remembers only 256 events (moby, daemon/events). Where the event of that start
  * is lost, the lines may begin with those of yet earlier starts.
  */
-export const readContainerLog = async (engine: DockerEngine, container: DockerContainer, { tail, previous }: NodeLogRange, signal: AbortSignal) => {
+export const readContainerLog = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  { tail, previous }: NodeLogRange,
+  signal: AbortSignal,
+) => {
   if (tail <= 0 || container.startedAt === null) return []
   const start = computeLogBoundary(container.startedAt, await listExitTimes(engine, container, signal))
-  if (!previous) return (await readLogLines(engine, container, tail, signal)).flatMap(({ at, text }) => (at < start ? [] : [text]))
+  if (!previous)
+    return (await readLogLines(engine, container, tail, signal)).flatMap(({ at, text }) => (at < start ? [] : [text]))
   const lines = await readLinesBefore(engine, container, start, tail, signal)
   if (lines.length === 0) return []
-  const [starts, ends] = await Promise.all([listEventTimes(engine, container, 'start', signal), listEventTimes(engine, container, 'die', signal)])
+  const [starts, ends] = await Promise.all([
+    listEventTimes(engine, container, 'start', signal),
+    listEventTimes(engine, container, 'die', signal),
+  ])
   const before = computeLogBoundary(Math.max(...starts.filter((at) => at < start)), ends)
   return lines.flatMap(({ at, text }) => (at < before ? [] : [text]))
 }

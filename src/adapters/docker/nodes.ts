@@ -14,8 +14,21 @@ import {
   readContainerSettings,
 } from '../../model/node.ts'
 import { type Instant, type Millis, seconds } from '../../units.ts'
-import { type DataFolder, measureFolderSpace, readDataFolder, resolveNodeId, toNodeVolumes } from '../nodes/data-folders.ts'
-import { detectNodeRoles, findZooKeeperConnect, isLoopbackHost, listNodeAddresses, listNodeDataPaths, resolveMaxHeapBytes } from '../nodes/environment.ts'
+import {
+  type DataFolder,
+  measureFolderSpace,
+  readDataFolder,
+  resolveNodeId,
+  toNodeVolumes,
+} from '../nodes/data-folders.ts'
+import {
+  detectNodeRoles,
+  findZooKeeperConnect,
+  isLoopbackHost,
+  listNodeAddresses,
+  listNodeDataPaths,
+  resolveMaxHeapBytes,
+} from '../nodes/environment.ts'
 import { compareNodeNames, isInsideFolder, keepsClusterData, toNodeExitStatus } from '../system/platforms.ts'
 import type { ComposeService } from './compose.ts'
 import {
@@ -31,9 +44,9 @@ import { getEngineStatus } from './engine.ts'
 import { findPreviousExit } from './logs.ts'
 import { type ComposeSnapshot, openVolumeReader } from './volumes.ts'
 
-// Docker gives each starting container the first free address of its network, and Java caches DNS answers for 30 s. So a broker that starts soon after others
-// have stopped can get the address of one of them. A controller that looks for that one then reaches the wrong broker and stays connected to it, and the right
-// one never joins.
+// Docker gives each starting container the first free address of its network, and Java caches DNS answers for 30 s. So
+// a broker that starts soon after others have stopped can get the address of one of them. A controller that looks for
+// that one then reaches the wrong broker and stays connected to it, and the right one never joins.
 
 /** networkaddress.cache.ttl of Java. */
 const JAVA_DNS_TTL_MS: Millis = seconds(30)
@@ -41,14 +54,21 @@ const JAVA_DNS_TTL_MS: Millis = seconds(30)
 /** The address is in the compose file, or it is that of the machine. */
 const hasFixedAddress = ({ inspected }: DockerContainer): boolean =>
   Object.entries(inspected.NetworkSettings.Networks ?? {}).every(
-    ([name, { IPAMConfig }]) => name === 'host' || Boolean((IPAMConfig as { readonly IPv4Address?: string } | null)?.IPv4Address),
+    ([name, { IPAMConfig }]) =>
+      name === 'host' || Boolean((IPAMConfig as { readonly IPv4Address?: string } | null)?.IPv4Address),
   )
 
 /** If this container starts now, how long a node may still look for one broker at the address of another. */
-export const computeStaleDnsWindow = (container: DockerContainer, all: readonly DockerContainer[], now: Instant): Millis => {
+export const computeStaleDnsWindow = (
+  container: DockerContainer,
+  all: readonly DockerContainer[],
+  now: Instant,
+): Millis => {
   if (hasFixedAddress(container)) return 0
   const own = listContainerNetworks(container)
-  const others = all.filter((other) => other.id !== container.id && listContainerNetworks(other).some((name) => own.includes(name)))
+  const others = all.filter(
+    (other) => other.id !== container.id && listContainerNetworks(other).some((name) => own.includes(name)),
+  )
   const ended = container.finishedAt
   const ends = [
     // This container may get the address of a stopped one.
@@ -71,7 +91,10 @@ const toRestartBehavior = (policy: string | undefined): ClusterNode['revives'] =
   policy === undefined || policy === '' || policy === 'no' ? 'never' : 'crashes'
 
 /** Services of the files that have no container. */
-export const findAbsentServices = (services: Known<readonly ComposeService[]>, all: readonly DockerContainer[]): readonly ComposeService[] =>
+export const findAbsentServices = (
+  services: Known<readonly ComposeService[]>,
+  all: readonly DockerContainer[],
+): readonly ComposeService[] =>
   valueOr(services, []).filter(({ service }) => !all.some((container) => container.service === service))
 
 type ServiceVolumeMount = ComposeService['volumes'][number]
@@ -82,22 +105,42 @@ const buildLostVolume = ({ volume, external }: ServiceVolumeMount, path: string)
   const by = `${VOLUME_INSPECT_SOURCE}: there is no ${volume}`
   const space = unknown<number>('there is no such volume', VOLUME_INSPECT_SOURCE)
   const backing = external ? null : { claim: volume, phase: 'Lost', volume: null, reclaim: null, node: null }
-  return { name: volume, path, state: known('gone', by), clusterId: known(null, by), usableBytes: space, totalBytes: space, backing, id: null }
+  return {
+    name: volume,
+    path,
+    state: known('gone', by),
+    clusterId: known(null, by),
+    usableBytes: space,
+    totalBytes: space,
+    backing,
+    id: null,
+  }
 }
 
-/** Volumes that outlived their container. Where this machine cannot read one, its state is unknown until a container mounts it. */
-const readAbsentVolumes = ({ engine, engineInfo }: ComposeSnapshot, { name, env, volumes }: ComposeService, signal: AbortSignal) => {
+/**
+ * Volumes that outlived their container. Where this machine cannot read one, its state is unknown until a container
+ * mounts it.
+ */
+const readAbsentVolumes = (
+  { engine, engineInfo }: ComposeSnapshot,
+  { name, env, volumes }: ComposeService,
+  signal: AbortSignal,
+) => {
   const roles = detectNodeRoles(env)
   const readVolume = async (mounted: ServiceVolumeMount, path: string): Promise<AbsentServiceVolume> => {
     const { volume } = mounted
     const backing = { claim: volume, phase: 'Bound', volume, reclaim: null, node: engineInfo.name }
     const unread = (why: string): AbsentServiceVolume => {
-      const [state, space] = [unknown(why, VOLUME_INSPECT_SOURCE), unknown('no container has it mounted', VOLUME_INSPECT_SOURCE)]
+      const [state, space] = [
+        unknown(why, VOLUME_INSPECT_SOURCE),
+        unknown('no container has it mounted', VOLUME_INSPECT_SOURCE),
+      ]
       return { name: volume, path, state, clusterId: state, usableBytes: space, totalBytes: space, backing, id: null }
     }
     try {
       const reader = await openVolumeReader(engine, volume, mounted.path, signal)
-      if (reader === null) return unread('its container is gone: kdr can read this volume once a container mounts it again')
+      if (reader === null)
+        return unread('its container is gone: kdr can read this volume once a container mounts it again')
       const [folder, { usable, total }] = await Promise.all([
         readDataFolder(Promise.resolve(reader), { name, roles }, { path, own: true }, signal),
         measureFolderSpace(reader, path, name, signal),
@@ -116,7 +159,11 @@ const readAbsentVolumes = ({ engine, engineInfo }: ComposeSnapshot, { name, env,
   return Promise.all(reads)
 }
 
-const readAbsentNode = async (snapshot: ComposeSnapshot, definition: ComposeService, signal: AbortSignal): Promise<ClusterNode> => {
+const readAbsentNode = async (
+  snapshot: ComposeSnapshot,
+  definition: ComposeService,
+  signal: AbortSignal,
+): Promise<ClusterNode> => {
   const { name, service, env } = definition
   const roles = detectNodeRoles(env)
   const volumes = await readAbsentVolumes(snapshot, definition, signal)
@@ -141,7 +188,9 @@ const readAbsentNode = async (snapshot: ComposeSnapshot, definition: ComposeServ
 
 const INSPECT_SOURCE = 'docker inspect'
 
-/** `created` was never started; `restarting` waits for its policy's next try; `removing` and `dead` are being removed. */
+/**
+ * `created` was never started; `restarting` waits for its policy's next try; `removing` and `dead` are being removed.
+ */
 const STATE_BY_STATUS: Readonly<Record<string, NodeState>> = {
   running: 'running',
   paused: 'paused',
@@ -156,7 +205,8 @@ const STATE_BY_STATUS: Readonly<Record<string, NodeState>> = {
 const toNodeState = (container: DockerContainer, frozen: boolean): Known<NodeState> => {
   const health = hasProcess(container) ? container.inspected.State.Health?.Status : undefined
   const by = health === undefined ? INSPECT_SOURCE : `${INSPECT_SOURCE} (its health check says ${health})`
-  if (frozen && container.status === 'running') return known('paused', `process ${container.inspected.State.Pid} is stopped (SIGSTOP)`)
+  if (frozen && container.status === 'running')
+    return known('paused', `process ${container.inspected.State.Pid} is stopped (SIGSTOP)`)
   const state = STATE_BY_STATUS[container.status]
   return state === undefined ? unknown(`the engine calls it ${container.status}`, by) : known(state, by)
 }
@@ -164,18 +214,33 @@ const toNodeState = (container: DockerContainer, frozen: boolean): Known<NodeSta
 const getWaitingReason = (container: DockerContainer, all: readonly DockerContainer[]): ClusterNode['waiting'] => {
   const { State: state, RestartCount: restarts } = container.inspected
   if (container.status === 'restarting')
-    return known({ reason: 'Restarting', message: `it exited with ${state.ExitCode}; ${restarts} restarts so far` }, INSPECT_SOURCE)
-  if (container.status === 'removing') return known({ reason: 'Removing', message: 'its container is being removed' }, INSPECT_SOURCE)
+    return known(
+      { reason: 'Restarting', message: `it exited with ${state.ExitCode}; ${restarts} restarts so far` },
+      INSPECT_SOURCE,
+    )
+  if (container.status === 'removing')
+    return known({ reason: 'Removing', message: 'its container is being removed' }, INSPECT_SOURCE)
   if (hasProcess(container) && isCutOffFromPeers(container, all)) {
     const own = listContainerNetworks(container)
-    const message = own.length === 0 ? 'it is on no network' : `it is on ${own.join(', ')}, but its peers are on other networks`
+    const message =
+      own.length === 0 ? 'it is on no network' : `it is on ${own.join(', ')}, but its peers are on other networks`
     return known({ reason: 'NoNetwork', message }, INSPECT_SOURCE)
   }
-  return known(!hasProcess(container) && state.Error !== '' ? { reason: 'StartError', message: state.Error } : null, INSPECT_SOURCE)
+  return known(
+    !hasProcess(container) && state.Error !== '' ? { reason: 'StartError', message: state.Error } : null,
+    INSPECT_SOURCE,
+  )
 }
 
-/** For a container that runs again, the engine keeps only the time of its last end; its exit code is at most in the events. */
-const readLastExit = async ({ engine, exits }: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<Known<NodeExitStatus | null>> => {
+/**
+ * For a container that runs again, the engine keeps only the time of its last end; its exit code is at most in the
+ * events.
+ */
+const readLastExit = async (
+  { engine, exits }: ComposeSnapshot,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<Known<NodeExitStatus | null>> => {
   const { State: state } = container.inspected
   if (container.finishedAt === null) return known(null, `${INSPECT_SOURCE}: it never ended`)
   if (!hasProcess(container)) return known(toNodeExitStatus(state.ExitCode, state.OOMKilled), INSPECT_SOURCE)
@@ -190,7 +255,14 @@ const SWARM_SERVICE_LABEL = 'com.docker.swarm.service.name'
 
 const findSwarmOwner = ({ labels }: DockerContainer): ManagingTool | null => {
   const service = labels[SWARM_SERVICE_LABEL]
-  return service === undefined ? null : { name: 'Docker Swarm', minds: 'restart', instead: `docker service update --force ${shellQuote(service)}`, pause: null }
+  return service === undefined
+    ? null
+    : {
+        name: 'Docker Swarm',
+        minds: 'restart',
+        instead: `docker service update --force ${shellQuote(service)}`,
+        pause: null,
+      }
 }
 
 /** Where kdr can reach only published ports, the addresses advertised for them come first. */
@@ -209,24 +281,43 @@ const getConfiguredSettings = ({ env, roles, inspected }: DockerContainer): Know
   })
 
 /** The same for every node of a project. */
-const buildSharedFields = ({ engineInfo, services }: ComposeSnapshot): Pick<ClusterNode, 'node' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'> => ({
+const buildSharedFields = ({
+  engineInfo,
+  services,
+}: ComposeSnapshot): Pick<ClusterNode, 'node' | 'nodeTrouble' | 'disruption' | 'workload' | 'signals'> => ({
   node: known(engineInfo.name, 'docker info'),
   nodeTrouble: known(null, 'the engine answers'),
   disruption: known(null, 'Docker has no disruption budgets'),
-  workload: services.known ? known(null, 'Docker has none') : unknown(`kdr cannot see services without a container: ${services.why}`, services.by),
+  workload: services.known
+    ? known(null, 'Docker has none')
+    : unknown(`kdr cannot see services without a container: ${services.why}`, services.by),
   signals: unknown('logs were not read', INSPECT_SOURCE),
 })
 
 const getStartTime = (container: DockerContainer): ClusterNode['startedAt'] => {
   if (!hasProcess(container)) return known(null, INSPECT_SOURCE)
-  return container.startedAt === null ? unknown('it runs, but the engine does not say since when', INSPECT_SOURCE) : known(container.startedAt, INSPECT_SOURCE)
+  return container.startedAt === null
+    ? unknown('it runs, but the engine does not say since when', INSPECT_SOURCE)
+    : known(container.startedAt, INSPECT_SOURCE)
 }
 
-const readStaleDnsWindow = async ({ engine, containers }: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<Millis> =>
-  hasProcess(container) || !container.roles.includes('broker') ? 0 : computeStaleDnsWindow(container, containers, await engine.now(signal))
+const readStaleDnsWindow = async (
+  { engine, containers }: ComposeSnapshot,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<Millis> =>
+  hasProcess(container) || !container.roles.includes('broker')
+    ? 0
+    : computeStaleDnsWindow(container, containers, await engine.now(signal))
 
-const readContainerNode = async (snapshot: ComposeSnapshot, container: DockerContainer, signal: AbortSignal): Promise<ClusterNode> => {
-  const connect = container.roles.includes('broker') ? findZooKeeperConnect(container.env, container.inspected.Args) : null
+const readContainerNode = async (
+  snapshot: ComposeSnapshot,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<ClusterNode> => {
+  const connect = container.roles.includes('broker')
+    ? findZooKeeperConnect(container.env, container.inspected.Args)
+    : null
   const [{ id, volumes }, lastExit, frozen, staleDns] = await Promise.all([
     snapshot.readDisk(container, snapshot.engineInfo.name, signal),
     readLastExit(snapshot, container, signal),
@@ -255,19 +346,28 @@ const readContainerNode = async (snapshot: ComposeSnapshot, container: DockerCon
 }
 
 /** All nodes, sorted by name: containers, running or not, and services that lost their container. */
-export const listDockerNodes = async (snapshot: ComposeSnapshot, signal: AbortSignal): Promise<readonly ClusterNode[]> => {
+export const listDockerNodes = async (
+  snapshot: ComposeSnapshot,
+  signal: AbortSignal,
+): Promise<readonly ClusterNode[]> => {
   const present = snapshot.containers.map((container) => readContainerNode(snapshot, container, signal))
-  const absent = findAbsentServices(snapshot.services, snapshot.containers).map((service) => readAbsentNode(snapshot, service, signal))
+  const absent = findAbsentServices(snapshot.services, snapshot.containers).map((service) =>
+    readAbsentNode(snapshot, service, signal),
+  )
   return (await Promise.all([...present, ...absent])).sort(compareNodeNames)
 }
 
-// How Docker runs the containers that keep data: time to stop, memory limit and restart policy, with the setting that changes each.
+// How Docker runs the containers that keep data: time to stop, memory limit and restart policy, with the setting that
+// changes each.
 
 /** Docker's own, where neither the container nor its image sets one. */
 const DEFAULT_STOP_SECONDS = 10
 
 /** `formatDocker` formats a docker command line for this engine. */
-export const listDockerPrecautions = (all: readonly DockerContainer[], formatDocker: (...words: readonly string[]) => string): readonly NodePrecautions[] =>
+export const listDockerPrecautions = (
+  all: readonly DockerContainer[],
+  formatDocker: (...words: readonly string[]) => string,
+): readonly NodePrecautions[] =>
   all.filter(keepsClusterData).map((container): NodePrecautions => {
     const { name, service, env, roles, inspected } = container
     const { Memory: limit = 0 } = inspected.HostConfig
@@ -280,7 +380,10 @@ export const listDockerPrecautions = (all: readonly DockerContainer[], formatDoc
       boots: ['always', 'unless-stopped'].includes(inspected.HostConfig.RestartPolicy?.Name ?? ''),
       remedies: {
         grace: { words: `set stop_grace_period: 120s of service ${service}, then docker compose up -d`, commands: [] },
-        memory: { words: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`, commands: [] },
+        memory: {
+          words: `set KAFKA_HEAP_OPTS of service ${service} to half of its mem_limit, or raise the limit`,
+          commands: [],
+        },
         restart: {
           words: `set restart: unless-stopped of service ${service}, for the next container, too`,
           commands: [formatDocker('update', '--restart', 'unless-stopped', name)],

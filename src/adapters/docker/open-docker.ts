@@ -10,11 +10,28 @@ import { deleteLogDirLeftovers } from '../log-dir/disk-usage.ts'
 import { listNodeAddresses } from '../nodes/environment.ts'
 import { addServerArgs, rejectUnsupported, toGraceSeconds, unknownNodeNameError } from '../system/platforms.ts'
 import type { ProgramEnv } from '../system/programs.ts'
-import { type DockerRebuild, holdDockerApplication, listDockerApplications, releaseDockerApplication } from './applications.ts'
+import {
+  type DockerRebuild,
+  holdDockerApplication,
+  listDockerApplications,
+  releaseDockerApplication,
+} from './applications.ts'
 import { type ComposeClient, type ComposeService, openCompose } from './compose.ts'
-import { COMPOSE_PROJECT_LABEL, type DockerContainer, execInContainer, findMissingNetworks, listProjectContainers } from './containers.ts'
+import {
+  COMPOSE_PROJECT_LABEL,
+  type DockerContainer,
+  execInContainer,
+  findMissingNetworks,
+  listProjectContainers,
+} from './containers.ts'
 import { recheckContainer, reconnectContainer, startContainer, stopContainer } from './control.ts'
-import { copyContainerData, measureContainerDisks, placeFilesInContainer, readContainerReplicas, resolveDataHostPaths } from './data-dirs.ts'
+import {
+  copyContainerData,
+  measureContainerDisks,
+  placeFilesInContainer,
+  readContainerReplicas,
+  resolveDataHostPaths,
+} from './data-dirs.ts'
 import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
@@ -23,7 +40,10 @@ import { findAbsentServices, listDockerNodes, listDockerPrecautions } from './no
 import { deployComposeCluster, findLooseDockerVolumes, readComposeDeployment } from './rebuild.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
-/** From the last snapshot. Commands take container and network names from it; before the first snapshot, they have only the names that the caller gave. */
+/**
+ * From the last snapshot. Commands take container and network names from it; before the first snapshot, they have only
+ * the names that the caller gave.
+ */
 interface LastContainerList {
   readonly all: readonly DockerContainer[]
   readonly absent: readonly ComposeService[]
@@ -49,21 +69,42 @@ const resolveToolPath = (tool: string, broker: DockerContainer | undefined): str
 }
 
 /** Returns a function that formats a docker command line for this engine. */
-export const createDockerFormatter = ({ host, context }: Pick<DockerSettings, 'host' | 'context'>): ((...argv: readonly string[]) => string) => {
-  const docker = ['docker', ...(host === null ? [] : ['--host', host]), ...(context === null ? [] : ['--context', context])]
+export const createDockerFormatter = ({
+  host,
+  context,
+}: Pick<DockerSettings, 'host' | 'context'>): ((...argv: readonly string[]) => string) => {
+  const docker = [
+    'docker',
+    ...(host === null ? [] : ['--host', host]),
+    ...(context === null ? [] : ['--context', context]),
+  ]
   return (...argv) => [...docker, ...argv].map(shellQuote).join(' ')
 }
 
-const buildDockerCommands = ({ project, host, context, files }: DockerSettings, last: () => LastContainerList): PlatformCommands => {
+const buildDockerCommands = (
+  { project, host, context, files }: DockerSettings,
+  last: () => LastContainerList,
+): PlatformCommands => {
   const line = createDockerFormatter({ host, context })
   const compose = (service: string) =>
-    line('compose', '-p', project, ...files.flatMap((file) => ['-f', file]), 'up', '-d', '--no-deps', '--no-recreate', service)
+    line(
+      'compose',
+      '-p',
+      project,
+      ...files.flatMap((file) => ['-f', file]),
+      'up',
+      '-d',
+      '--no-deps',
+      '--no-recreate',
+      service,
+    )
   const stop = (nodeName: string, grace: number) => line('stop', '--time', String(toGraceSeconds(grace)), nodeName)
   const start = (nodeName: string) => {
     const absent = last().absent.find(({ name }) => name === nodeName)
     return absent === undefined ? line('start', nodeName) : compose(absent.service)
   }
-  const listRunning = (role: 'broker' | 'zookeeper') => last().all.filter(({ roles, status }) => roles.includes(role) && status === 'running')
+  const listRunning = (role: 'broker' | 'zookeeper') =>
+    last().all.filter(({ roles, status }) => roles.includes(role) && status === 'running')
   return {
     list: () => line('ps', '--all', '--filter', `label=${COMPOSE_PROJECT_LABEL}=${project}`),
     logs: (nodeName) => line('logs', '--tail', '200', nodeName),
@@ -75,16 +116,28 @@ const buildDockerCommands = ({ project, host, context, files }: DockerSettings, 
       const container = all.find(({ name }) => name === nodeName)
       const missing = container === undefined ? [] : findMissingNetworks(container, all)
       const aliases = ['--alias', container?.service ?? nodeName, '--alias', nodeName]
-      return (missing.length > 0 ? missing : [`${project}_default`]).map((network) => line('network', 'connect', ...aliases, network, nodeName)).join('; ')
+      return (missing.length > 0 ? missing : [`${project}_default`])
+        .map((network) => line('network', 'connect', ...aliases, network, nodeName))
+        .join('; ')
     },
     // The images' own entrypoints format an empty disk.
     format: () => null,
     kafka: (tool, args, input) => {
       const [broker] = listRunning('broker')
-      const bootstrap = broker === undefined ? '<broker>:9092' : (listNodeAddresses(broker.env, broker.roles, broker.service)[0] ?? `${broker.service}:9092`)
-      const zookeeper = listRunning('zookeeper').flatMap(({ env, roles, service }) => listNodeAddresses(env, roles, service))
+      const bootstrap =
+        broker === undefined
+          ? '<broker>:9092'
+          : (listNodeAddresses(broker.env, broker.roles, broker.service)[0] ?? `${broker.service}:9092`)
+      const zookeeper = listRunning('zookeeper').flatMap(({ env, roles, service }) =>
+        listNodeAddresses(env, roles, service),
+      )
       const command = [resolveToolPath(tool, broker), ...addServerArgs(tool, args, bootstrap, zookeeper.join(','))]
-      const exec = line('exec', ...(input === undefined ? [] : ['-i']), broker?.name ?? 'BROKER', ...KAFKA_TOOL_ENV_PREFIX)
+      const exec = line(
+        'exec',
+        ...(input === undefined ? [] : ['-i']),
+        broker?.name ?? 'BROKER',
+        ...KAFKA_TOOL_ENV_PREFIX,
+      )
       return pipeToolInput(`${exec} ${command.map(shellQuote).join(' ')}`, input)
     },
   }
@@ -102,7 +155,9 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   /** For the files of another deployment, where given, else for a project's own files. */
   const getCompose = (projectName: string, others: readonly string[]): ComposeClient => {
     const key = JSON.stringify([projectName, others])
-    const found = composes.get(key) ?? openCompose(projectName, others.length === 0 && projectName === project ? files : others, engine.endpoint, env)
+    const found =
+      composes.get(key) ??
+      openCompose(projectName, others.length === 0 && projectName === project ? files : others, engine.endpoint, env)
     composes.set(key, found)
     return found
   }
@@ -113,11 +168,18 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const absentNames = () => last.absent.flatMap(({ name, service, hostname }) => compact([name, service, hostname]))
 
   const readSnapshot = async (signal: AbortSignal): Promise<ComposeSnapshot> => {
-    const [engineInfo, containers] = await Promise.all([engine.info(signal), listProjectContainers(engine, project, signal)])
+    const [engineInfo, containers] = await Promise.all([
+      engine.info(signal),
+      listProjectContainers(engine, project, signal),
+    ])
     const services = await compose.readServices(containers, signal)
     if (containers.length === 0 && !services.known) {
-      const message = `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, and kdr cannot read its compose files`
-      const hint = 'docker compose ls --all lists the projects. If the containers are gone, name the compose files in the configuration (platform.docker.files)'
+      const message =
+        `the engine at ${engine.endpoint.host} has no container of the compose project ${project}, ` +
+        'and kdr cannot read its compose files'
+      const hint =
+        'docker compose ls --all lists the projects. ' +
+        'If the containers are gone, name the compose files in the configuration (platform.docker.files)'
       throw usageError(`${message}: ${services.why}`, hint, 'no-such-project')
     }
     last = { all: containers, absent: findAbsentServices(services, containers) }
@@ -126,8 +188,14 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
 
   const rebuildContext: DockerRebuild = { engine, project, readSnapshot, getCompose }
 
-  /** Asks only the engine if it has the container: the compose command takes seconds, and the container may change meanwhile. */
-  const find = async (name: string, signal: AbortSignal): Promise<LastContainerList & { readonly container: DockerContainer | null }> => {
+  /**
+   * Asks only the engine if it has the container: the compose command takes seconds, and the container may change
+   * meanwhile.
+   */
+  const find = async (
+    name: string,
+    signal: AbortSignal,
+  ): Promise<LastContainerList & { readonly container: DockerContainer | null }> => {
     const present = await listProjectContainers(engine, project, signal)
     const existing = present.find((each) => each.name === name)
     if (existing !== undefined) return { container: existing, all: present, absent: [] }
@@ -141,26 +209,39 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
   const requireContainer = async (name: string, signal: AbortSignal): Promise<DockerContainer> => {
     const { container } = await find(name, signal)
     if (container !== null) return container
-    throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, { code: 'data-unreachable' })
+    throw new KdrError(`${name} has no container, and kdr can read its volumes only through one`, {
+      code: 'data-unreachable',
+    })
   }
 
-  const findUnchanged = async (ref: NodeRef, signal: AbortSignal) => recheckContainer(engine, ref, (await find(ref.name, signal)).container, signal)
+  const findUnchanged = async (ref: NodeRef, signal: AbortSignal) =>
+    recheckContainer(engine, ref, (await find(ref.name, signal)).container, signal)
 
   return {
     kind: 'docker',
     commands: buildDockerCommands(settings, () => last),
-    identity: async (signal) => ({ platform: 'docker', cluster, identity: `compose project ${project} on engine ${(await engine.info(signal)).id}` }),
+    identity: async (signal) => ({
+      platform: 'docker',
+      cluster,
+      identity: `compose project ${project} on engine ${(await engine.info(signal)).id}`,
+    }),
     members: async (signal) => listDockerNodes(await readSnapshot(signal), signal),
     logs: async (nodeName, options, signal) => {
       const { container } = await find(nodeName, signal)
       // Docker removes the log with the container.
       return container === null ? [] : readContainerLog(engine, container, options, signal)
     },
-    archiveDataDirs: async (nodeName, signal) => copyContainerData(engine, await requireContainer(nodeName, signal), signal),
-    replicas: async (nodeName, signal) => readContainerReplicas(engine, await requireContainer(nodeName, signal), signal),
+    archiveDataDirs: async (nodeName, signal) =>
+      copyContainerData(engine, await requireContainer(nodeName, signal), signal),
+    replicas: async (nodeName, signal) =>
+      readContainerReplicas(engine, await requireContainer(nodeName, signal), signal),
     events: async (since, signal) => listProjectEvents(await readSnapshot(signal), project, since, signal),
     dial: createDockerDialer(engine, project, absentNames),
-    precautions: async (signal) => listDockerPrecautions(await listProjectContainers(engine, project, signal), createDockerFormatter({ host, context })),
+    precautions: async (signal) =>
+      listDockerPrecautions(
+        await listProjectContainers(engine, project, signal),
+        createDockerFormatter({ host, context }),
+      ),
     // Docker has no permissions of its own: a user who reaches the engine may do everything.
     permissions: async () => [],
     close: async () => engine.close(),
@@ -176,7 +257,9 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     reconnect: async (ref, signal) => {
       const { container, all } = await find(ref.name, signal)
-      const definition = valueOr(await compose.readServices(all, signal), []).find(({ service }) => service === container?.service)
+      const definition = valueOr(await compose.readServices(all, signal), []).find(
+        ({ service }) => service === container?.service,
+      )
       const current = await recheckContainer(engine, ref, container, signal)
       if (current === null) throw notRunningError(ref.name, 'it has no container')
       await reconnectContainer(engine, current, all, definition, signal)
@@ -188,7 +271,9 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     inspect: async ({ name }, _, signal) => {
       await find(name, signal)
-      return rejectUnsupported(`no need to mount the disk of ${name}: kdr reads it through the engine, whether the container runs or not`)
+      return rejectUnsupported(
+        `no need to mount the disk of ${name}: kdr reads it through the engine, whether the container runs or not`,
+      )
     },
     installZooKeeperData: async (ref, files, signal) => {
       const current = await findUnchanged(ref, signal)
@@ -196,7 +281,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
       return placeFilesInContainer(engine, current, files, signal)
     },
     disks: {
-      usage: async (name, all, signal) => measureContainerDisks(engine, await requireContainer(name, signal), all, signal),
+      usage: async (name, all, signal) =>
+        measureContainerDisks(engine, await requireContainer(name, signal), all, signal),
       claim: null,
       canClearUninspected: false,
     },
@@ -216,7 +302,8 @@ export const openDocker = (settings: DockerSettings): PlatformReader & PlatformW
     },
     builder: {
       hold: (application, signal) => holdDockerApplication(rebuildContext, application, signal),
-      release: (application, replicas, signal) => releaseDockerApplication(rebuildContext, application, replicas, signal),
+      release: (application, replicas, signal) =>
+        releaseDockerApplication(rebuildContext, application, replicas, signal),
       deploy: (others, plan, signal) => deployComposeCluster(rebuildContext, others, plan, signal),
     },
   }

@@ -20,18 +20,28 @@ interface RebuildMarkers {
   readonly rebuilding: boolean
 }
 
-export const isMarkerVolume = (labels: Readonly<Record<string, string>> | null | undefined): boolean => labels?.[MARKER_LABEL] !== undefined
+export const isMarkerVolume = (labels: Readonly<Record<string, string>> | null | undefined): boolean =>
+  labels?.[MARKER_LABEL] !== undefined
 
-const parseReplicas = (text: string | undefined): number => (Number.isInteger(Number(text)) && Number(text) > 0 ? Number(text) : 1)
+const parseReplicas = (text: string | undefined): number =>
+  Number.isInteger(Number(text)) && Number(text) > 0 ? Number(text) : 1
 
-export const readRebuildMarkers = async ({ docker, call }: DockerEngine, project: string, signal: AbortSignal): Promise<RebuildMarkers> => {
+export const readRebuildMarkers = async (
+  { docker, call }: DockerEngine,
+  project: string,
+  signal: AbortSignal,
+): Promise<RebuildMarkers> => {
   const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`, MARKER_LABEL] }
-  const { Volumes: volumes } = await call(`read kdr's notes on ${project}`, signal, (abortSignal) => docker.listVolumes({ filters, abortSignal }))
+  const { Volumes: volumes } = await call(`read kdr's notes on ${project}`, signal, (abortSignal) =>
+    docker.listVolumes({ filters, abortSignal }),
+  )
   const all = (volumes ?? []).map(({ Labels: labels }) => labels ?? {})
   return {
     held: all.flatMap((labels) => {
       const application = labels[HELD_LABEL]
-      return application === undefined ? [] : [{ application, count: parseReplicas(labels[REPLICAS_LABEL]), restart: labels[RESTART_LABEL] ?? '' }]
+      return application === undefined
+        ? []
+        : [{ application, count: parseReplicas(labels[REPLICAS_LABEL]), restart: labels[RESTART_LABEL] ?? '' }]
     }),
     rebuilding: all.some((labels) => labels[MARKER_LABEL] === 'rebuilding'),
   }
@@ -43,7 +53,13 @@ const formatMarkerName = (project: string, key: string): string => `${project}_k
 type MarkerLabels = Readonly<Record<string, string>>
 
 /** An existing marker stays as it is. */
-const writeMarker = async ({ docker, call }: DockerEngine, project: string, key: string, labels: MarkerLabels, signal: AbortSignal): Promise<void> => {
+const writeMarker = async (
+  { docker, call }: DockerEngine,
+  project: string,
+  key: string,
+  labels: MarkerLabels,
+  signal: AbortSignal,
+): Promise<void> => {
   const volume = { Name: formatMarkerName(project, key), Labels: { [COMPOSE_PROJECT_LABEL]: project, ...labels } }
   await call(`note ${key} of ${project}`, signal, (abortSignal) => docker.createVolume({ ...volume, abortSignal }))
 }
@@ -55,11 +71,23 @@ export const removeMarker = async (
   signal: AbortSignal,
 ): Promise<void> => {
   const volume = docker.getVolume(formatMarkerName(project, key))
-  await call(`remove the note ${key} of ${project}`, signal, (abortSignal) => volume.remove({ abortSignal })).catch(onEngineStatus(404))
+  await call(`remove the note ${key} of ${project}`, signal, (abortSignal) => volume.remove({ abortSignal })).catch(
+    onEngineStatus(404),
+  )
 }
 
-export const writeHeldMarker = (engine: DockerEngine, project: string, { application, count, restart }: HeldAppMarker, signal: AbortSignal): Promise<void> => {
-  const labels = { [MARKER_LABEL]: 'held', [HELD_LABEL]: application, [REPLICAS_LABEL]: String(count), [RESTART_LABEL]: restart }
+export const writeHeldMarker = (
+  engine: DockerEngine,
+  project: string,
+  { application, count, restart }: HeldAppMarker,
+  signal: AbortSignal,
+): Promise<void> => {
+  const labels = {
+    [MARKER_LABEL]: 'held',
+    [HELD_LABEL]: application,
+    [REPLICAS_LABEL]: String(count),
+    [RESTART_LABEL]: restart,
+  }
   return writeMarker(engine, project, `held-${application}`, labels, signal)
 }
 

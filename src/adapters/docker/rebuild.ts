@@ -30,7 +30,13 @@ import { startContainer, waitForComposeServices } from './control.ts'
 import type { DockerEngine } from './engine.ts'
 import { listDockerNodes } from './nodes.ts'
 import { isMarkerVolume, readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
-import { type ComposeSnapshot, listContainerDataPaths, listServiceVolumes, openContainerReader, openVolumeReader } from './volumes.ts'
+import {
+  type ComposeSnapshot,
+  listContainerDataPaths,
+  listServiceVolumes,
+  openContainerReader,
+  openVolumeReader,
+} from './volumes.ts'
 
 /** A node of the cluster, as its files and the engine describe it. */
 interface DockerRebuildNode {
@@ -43,12 +49,18 @@ interface DockerRebuildNode {
  * A cluster that is being rebuilt has no topics yet, so a partition on a disk came later or from
  * elsewhere. An unreadable disk counts as one with a partition.
  */
-const hasOnlyRebuildData = async (engine: DockerEngine, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<boolean> => {
+const hasOnlyRebuildData = async (
+  engine: DockerEngine,
+  nodes: readonly DockerRebuildNode[],
+  signal: AbortSignal,
+): Promise<boolean> => {
   const own = nodes.map(async ({ container, view }) => {
     if (container === null) return view.volumes.every(isVolumeProvenEmpty)
     if (!view.roles.includes('broker')) return true
     const listNames = async (path: string) =>
-      (await openContainerReader(engine, container, path, signal)).names(path, isTopicPartitionFolder).catch(() => ['unread-0'])
+      (await openContainerReader(engine, container, path, signal))
+        .names(path, isTopicPartitionFolder)
+        .catch(() => ['unread-0'])
     const names = await Promise.all(listContainerDataPaths(container).map(listNames))
     signal.throwIfAborted()
     return !names.some((each) => each?.some(isTopicPartitionFolder) === true)
@@ -57,13 +69,26 @@ const hasOnlyRebuildData = async (engine: DockerEngine, nodes: readonly DockerRe
 }
 
 /** The operator may name a lost disk by its node, its broker id or its volume. */
-const isDeclaredLost = ({ view: { name, id, roles } }: DockerRebuildNode, { backing }: NodeVolume, lost: readonly string[]): boolean =>
-  lost.includes(name) || (roles.includes('broker') && id.known && lost.includes(String(id.value))) || (backing !== null && lost.includes(backing.claim))
+const isDeclaredLost = (
+  { view: { name, id, roles } }: DockerRebuildNode,
+  { backing }: NodeVolume,
+  lost: readonly string[],
+): boolean =>
+  lost.includes(name) ||
+  (roles.includes('broker') && id.known && lost.includes(String(id.value))) ||
+  (backing !== null && lost.includes(backing.claim))
 
-const oldDataError = ({ view }: DockerRebuildNode, { path, backing }: NodeVolume, why: string, hint: string): KdrError =>
+const oldDataError = (
+  { view }: DockerRebuildNode,
+  { path, backing }: NodeVolume,
+  why: string,
+  hint: string,
+): KdrError =>
   refusedChangeError(`${path} of ${view.name}${backing === null ? '' : ` (${backing.claim})`} ${why}`, hint, 'old-data')
 
-/** Throws `old-data`, exit refused. `--gone` counts only for a disk that kdr cannot read, never against visible data. */
+/**
+ * Throws `old-data`, exit refused. `--gone` counts only for a disk that kdr cannot read, never against visible data.
+ */
 const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly string[]): void => {
   const disks = nodes.flatMap((node) => node.view.volumes.map((volume) => ({ node, volume })))
   for (const { node, volume } of disks) {
@@ -71,7 +96,9 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
     if (state.known) continue
     const isUnreadable = node.container === null || mayBeUnmounted(state)
     if (isUnreadable && isDeclaredLost(node, volume, lost)) continue
-    const otherwise = isUnreadable ? `; if it is lost for good: --gone ${shellQuote(node.view.name)}` : ', or an empty one in its place'
+    const otherwise = isUnreadable
+      ? `; if it is lost for good: --gone ${shellQuote(node.view.name)}`
+      : ', or an empty one in its place'
     throw oldDataError(node, volume, `may hold data: ${state.why}`, `Attach its disk${otherwise}`)
   }
   // Where no disk is empty, none is created: these are the nodes of one cluster, and they only need a start.
@@ -83,10 +110,16 @@ const refuseOldData = (nodes: readonly DockerRebuildNode[], lost: readonly strin
 
 /** Throws `still-running`, exit refused: a running node would write the old cluster's state to the new disks. */
 const refuseSurvivors = (nodes: readonly DockerRebuildNode[]): void => {
-  const found = nodes.find(({ container, view }) => container !== null && hasProcess(container) && view.volumes.some(isVolumeProvenEmpty))
+  const found = nodes.find(
+    ({ container, view }) => container !== null && hasProcess(container) && view.volumes.some(isVolumeProvenEmpty),
+  )
   if (found === undefined) return
   const { name } = found.view
-  throw refusedChangeError(`${name} still runs, though its disk is lost`, `Stop it first: docker stop ${shellQuote(name)}`, 'still-running')
+  throw refusedChangeError(
+    `${name} still runs, though its disk is lost`,
+    `Stop it first: docker stop ${shellQuote(name)}`,
+    'still-running',
+  )
 }
 
 // The plan of a rebuild: the services of the compose files that are brokers, controllers or ZooKeeper servers.
@@ -117,7 +150,8 @@ const diffContainer = ({ definition, container }: DockerRebuildNode): readonly s
   if (container === null) return []
   const image = container.inspected.Config.Image
   const changed = [...definition.env].filter(([key, value]) => container.env.get(key) !== value)
-  const formatVariable = (key: string, value: string) => `${key}=${SECRET_KEY_PATTERN.test(key) ? '(not shown)' : value}`
+  const formatVariable = (key: string, value: string) =>
+    `${key}=${SECRET_KEY_PATTERN.test(key) ? '(not shown)' : value}`
   return [
     ...(image === definition.image ? [] : [`-image: ${image}`, `+image: ${definition.image}`]),
     ...changed.flatMap(([key, value]) => {
@@ -142,9 +176,13 @@ const listChanges = (node: DockerRebuildNode): readonly DeploymentChange[] => {
 /** Refuses when an external volume is gone: compose creates only its own volumes. */
 const requireExternalVolumes = (nodes: readonly DockerRebuildNode[]): void => {
   for (const { definition, view } of nodes) {
-    const lost = definition.volumes.find(({ volume, external }) => external && view.volumes.some((each) => each.name === volume && isGone(each)))
+    const lost = definition.volumes.find(
+      ({ volume, external }) => external && view.volumes.some((each) => each.name === volume && isGone(each)),
+    )
     if (lost === undefined) continue
-    const why = `volume ${lost.volume} of ${view.name} is gone, and compose does not create it, because the files declare it external`
+    const why =
+      `volume ${lost.volume} of ${view.name} is gone, and compose does not create it, ` +
+      'because the files declare it external'
     throw usageError(why, `Create it as it was: docker volume create ${shellQuote(lost.volume)}`, 'no-deployment')
   }
 }
@@ -156,7 +194,11 @@ const computeDigest = (services: readonly ComposeService[]): string =>
     .digest('hex')
 
 /** Throws `no-deployment`, `bad-deployment`, both exit usage. */
-export const readComposeDeployment = async (context: DockerRebuild, files: readonly string[], signal: AbortSignal): Promise<ComposeDeployment> => {
+export const readComposeDeployment = async (
+  context: DockerRebuild,
+  files: readonly string[],
+  signal: AbortSignal,
+): Promise<ComposeDeployment> => {
   const { engine, project, readSnapshot, getCompose } = context
   const paths = files.flatMap(resolveComposeFiles)
   const compose = getCompose(project, paths)
@@ -164,12 +206,20 @@ export const readComposeDeployment = async (context: DockerRebuild, files: reado
   const defined = paths.length === 0 ? current.services : await compose.readServices(current.containers, signal)
   if (!defined.known) {
     const hint = 'Run kdr on a machine that has compose and the files, and name them: --deployment PATH'
-    throw usageError(`cannot read the compose files of ${project}: ${defined.why}`, hint, paths.length === 0 ? 'no-deployment' : 'bad-deployment')
+    throw usageError(
+      `cannot read the compose files of ${project}: ${defined.why}`,
+      hint,
+      paths.length === 0 ? 'no-deployment' : 'bad-deployment',
+    )
   }
   const services = defined.value.filter(({ env }) => keepsClusterData({ roles: detectNodeRoles(env) }))
   const source = paths.length === 0 ? `the compose files of ${project}` : paths.join(', ')
   if (services.length === 0)
-    throw usageError(`${source}: no service is a broker, controller or ZooKeeper server`, 'Name the compose file of the cluster', 'bad-deployment')
+    throw usageError(
+      `${source}: no service is a broker, controller or ZooKeeper server`,
+      'Name the compose file of the cluster',
+      'bad-deployment',
+    )
   const views = await listDockerNodes({ ...current, services: defined }, signal)
   const nodes = services.flatMap((definition): readonly DockerRebuildNode[] => {
     const container = current.containers.find(({ service }) => service === definition.service) ?? null
@@ -180,17 +230,33 @@ export const readComposeDeployment = async (context: DockerRebuild, files: reado
   const { rebuilding } = await readRebuildMarkers(engine, project, signal)
   const begun = rebuilding && (await hasOnlyRebuildData(engine, nodes, signal))
   const changes = nodes.flatMap(listChanges)
-  // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new cluster's.
+  // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new
+  // cluster's.
   const remaining: readonly DeploymentChange[] =
-    begun && changes.length === 0 ? [{ what: 'its note that the brokers are not registered yet', change: 'change', diff: [] }] : []
-  const plan = { source, digest: computeDigest(services), changes: [...changes, ...remaining], ...(begun ? { begun: true as const } : {}) }
+    begun && changes.length === 0
+      ? [{ what: 'its note that the brokers are not registered yet', change: 'change', diff: [] }]
+      : []
+  const plan = {
+    source,
+    digest: computeDigest(services),
+    changes: [...changes, ...remaining],
+    ...(begun ? { begun: true as const } : {}),
+  }
   return { compose, containers: current.containers, nodes, plan }
 }
 
-/** Voters store the leader they follow (QuorumStateStore), ZooKeeper servers the epoch of each election (QuorumPeer). */
-const hasElected = async (engine: DockerEngine, { container }: DockerRebuildNode, isStandalone: boolean, signal: AbortSignal): Promise<boolean> => {
+/**
+ * Voters store the leader they follow (QuorumStateStore), ZooKeeper servers the epoch of each election (QuorumPeer).
+ */
+const hasElected = async (
+  engine: DockerEngine,
+  { container }: DockerRebuildNode,
+  isStandalone: boolean,
+  signal: AbortSignal,
+): Promise<boolean> => {
   if (container === null) return false
-  const read = async (path: string, file: string) => (await openContainerReader(engine, container, path, signal)).text(`${path}/${file}`)
+  const read = async (path: string, file: string) =>
+    (await openContainerReader(engine, container, path, signal)).text(`${path}/${file}`)
   const paths = listContainerDataPaths(container)
   if (!container.roles.includes('zookeeper')) {
     const folder = getMetadataLogDir(container.env) ?? paths[0] ?? ''
@@ -202,18 +268,38 @@ const hasElected = async (engine: DockerEngine, { container }: DockerRebuildNode
   return epochs.some((epoch) => Number(epoch ?? 0) > 0)
 }
 
-const startNodes = async ({ engine }: DockerRebuild, nodes: readonly DockerRebuildNode[], signal: AbortSignal): Promise<void> => {
+const startNodes = async (
+  { engine }: DockerRebuild,
+  nodes: readonly DockerRebuildNode[],
+  signal: AbortSignal,
+): Promise<void> => {
   const down = nodes.flatMap(({ container }) => (container === null || hasProcess(container) ? [] : [container]))
-  await Promise.all(down.map((container) => startContainer(engine, { name: container.name, uid: null }, container, signal)))
+  await Promise.all(
+    down.map((container) => startContainer(engine, { name: container.name, uid: null }, container, signal)),
+  )
 }
 
-/** Waits for the quorum before it starts brokers: without a leader, a broker exits after 18 s (ZooKeeper) or 1 min (KRaft). */
-const startCluster = async (context: DockerRebuild, nodes: readonly DockerRebuildNode[], { registered }: DeployRequest, signal: AbortSignal): Promise<void> => {
+/**
+ * Waits for the quorum before it starts brokers: without a leader, a broker exits after 18 s (ZooKeeper) or 1 min
+ * (KRaft).
+ */
+const startCluster = async (
+  context: DockerRebuild,
+  nodes: readonly DockerRebuildNode[],
+  { registered }: DeployRequest,
+  signal: AbortSignal,
+): Promise<void> => {
   const quorum = nodes.filter(({ view: { roles } }) => roles.includes('zookeeper') || roles.includes('controller'))
   const brokers = nodes.filter(({ view: { roles } }) => roles.includes('broker'))
   const names = (some: readonly DockerRebuildNode[]) => some.map(({ definition }) => definition.service)
   await startNodes(context, quorum, signal)
-  for (const node of quorum) await waitForComposeServices(context, names([node]), () => hasElected(context.engine, node, quorum.length === 1, signal), signal)
+  for (const node of quorum)
+    await waitForComposeServices(
+      context,
+      names([node]),
+      () => hasElected(context.engine, node, quorum.length === 1, signal),
+      signal,
+    )
   const plainBrokers = brokers.filter((node) => !quorum.includes(node))
   await startNodes(context, plainBrokers, signal)
   if (registered !== undefined) await waitForComposeServices(context, names(brokers), registered, signal)
@@ -223,7 +309,12 @@ const startCluster = async (context: DockerRebuild, nodes: readonly DockerRebuil
  * Throws `deployment-changed`, `old-data`, `still-running`, all exit refused; `start-failed`. Does not
  * start services that use the cluster: their data is not restored yet.
  */
-export const deployComposeCluster = async (context: DockerRebuild, files: readonly string[], request: DeployRequest, signal: AbortSignal): Promise<void> => {
+export const deployComposeCluster = async (
+  context: DockerRebuild,
+  files: readonly string[],
+  request: DeployRequest,
+  signal: AbortSignal,
+): Promise<void> => {
   const { digest, lost = [] } = request
   const { compose, containers, nodes, plan } = await readComposeDeployment(context, files, signal)
   if (plan.digest !== digest) throw deploymentChangedError(`${plan.source}: changed since it was shown`)
@@ -233,7 +324,9 @@ export const deployComposeCluster = async (context: DockerRebuild, files: readon
     refuseSurvivors(nodes)
   }
   // Creates all containers before any disk is given up: kdr can read a volume only through its container.
-  const missing = nodes.filter(({ container }) => container === null || (!begun && !hasProcess(container))).map(({ definition }) => definition.service)
+  const missing = nodes
+    .filter(({ container }) => container === null || (!begun && !hasProcess(container)))
+    .map(({ definition }) => definition.service)
   if (missing.length > 0) await compose.create(missing, containers, signal)
   const created = await readComposeDeployment(context, files, signal)
   if (!begun) {
@@ -261,52 +354,96 @@ const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeC
   for (const folder of ['/', ...top.map((name) => `/${name}/`)]) {
     // For a file, `names` throws.
     const names = (await reader.names(folder, neverStop).catch(() => null)) ?? []
-    if (names.includes('meta.properties') && names.some((name) => isTopicPartitionFolder(name) || name.startsWith('__cluster_metadata'))) {
+    if (
+      names.includes('meta.properties') &&
+      names.some((name) => isTopicPartitionFolder(name) || name.startsWith('__cluster_metadata'))
+    ) {
       const id = /^(?:node|broker)\.id=(\d+)\s*$/m.exec((await reader.text(`${folder}meta.properties`)) ?? '')?.[1]
       return { what: `it holds the data of Kafka node ${id ?? 'unknown'}`, id: id === undefined ? null : Number(id) }
     }
-    if (names.includes('version-2') && classifyZooKeeperFiles(await reader.names(`${folder}version-2`, neverStop)) === 'data')
+    if (
+      names.includes('version-2') &&
+      classifyZooKeeperFiles(await reader.names(`${folder}version-2`, neverStop)) === 'data'
+    )
       return { what: 'it holds the data of a ZooKeeper server', id: null }
   }
   return null
 }
 
 /** The service with this node id, and its present data volume; null: no service has this id. */
-const findServiceByNodeId = ({ services }: ComposeSnapshot, id: number | null): { readonly service: ComposeService; readonly volume: string } | null => {
+const findServiceByNodeId = (
+  { services }: ComposeSnapshot,
+  id: number | null,
+): { readonly service: ComposeService; readonly volume: string } | null => {
   for (const service of id === null ? [] : valueOr(services, [])) {
     const roles = detectNodeRoles(service.env)
     const { configured, defaults } = listNodeDataPaths(service.env, roles)
-    const mounted = service.volumes.find(({ path }) => [...configured, ...defaults].some((data) => isInsideFolder(data, path)))
-    if (findConfiguredNodeId(service.env, roles)?.id === id && mounted !== undefined) return { service, volume: mounted.volume }
+    const mounted = service.volumes.find(({ path }) =>
+      [...configured, ...defaults].some((data) => isInsideFolder(data, path)),
+    )
+    if (findConfiguredNodeId(service.env, roles)?.id === id && mounted !== undefined)
+      return { service, volume: mounted.volume }
   }
   return null
 }
 
-/** The command that returns the data to its node: compose where its files are elsewhere, else a copy between volumes. */
-const formatReattachCommand = (snapshot: ComposeSnapshot, project: string, volume: string, id: number | null): string => {
+/**
+ * The command that returns the data to its node: compose where its files are elsewhere, else a copy between volumes.
+ */
+const formatReattachCommand = (
+  snapshot: ComposeSnapshot,
+  project: string,
+  volume: string,
+  id: number | null,
+): string => {
   if (!snapshot.services.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
   const target = findServiceByNodeId(snapshot, id)
   const [to, image] = [target?.volume ?? '______', target?.service.image ?? '______']
-  return `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ${shellQuote(image)} -a /from/. /to/`
+  return (
+    `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ` +
+    `${shellQuote(image)} -a /from/. /to/`
+  )
 }
 
-export const findLooseDockerVolumes = async ({ engine, project, readSnapshot }: DockerRebuild, signal: AbortSignal): Promise<readonly UnusedVolume[]> => {
-  const listUnused = (abortSignal: AbortSignal) => engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal })
-  const [snapshot, { Volumes: unused }] = await Promise.all([readSnapshot(signal), engine.call('list the volumes that no container uses', signal, listUnused)])
+export const findLooseDockerVolumes = async (
+  { engine, project, readSnapshot }: DockerRebuild,
+  signal: AbortSignal,
+): Promise<readonly UnusedVolume[]> => {
+  const listUnused = (abortSignal: AbortSignal) =>
+    engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal })
+  const [snapshot, { Volumes: unused }] = await Promise.all([
+    readSnapshot(signal),
+    engine.call('list the volumes that no container uses', signal, listUnused),
+  ])
   const inFiles = new Set(listServiceVolumes(snapshot.services))
   const own = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
     const owner = labels?.[COMPOSE_PROJECT_LABEL]
-    return !isMarkerVolume(labels) && !inFiles.has(name) && (owner === project || (owner === undefined && name.startsWith(`${project}_`)))
+    return (
+      !isMarkerVolume(labels) &&
+      !inFiles.has(name) &&
+      (owner === project || (owner === undefined && name.startsWith(`${project}_`)))
+    )
   })
   const results = own.map(async ({ Name: name }): Promise<readonly UnusedVolume[]> => {
     const by = `docker volume inspect ${name}`
     const reader = await openVolumeReader(engine, name, '/', signal)
     if (reader === null) {
       const why = 'no container uses it, and kdr can read it only through a container'
-      return [{ name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) }]
+      return [
+        { name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) },
+      ]
     }
     const data = await identifyVolumeData(reader)
-    return data === null ? [] : [{ name, what: data.what, state: known('intact', by), giveBack: formatReattachCommand(snapshot, project, name, data.id) }]
+    return data === null
+      ? []
+      : [
+          {
+            name,
+            what: data.what,
+            state: known('intact', by),
+            giveBack: formatReattachCommand(snapshot, project, name, data.id),
+          },
+        ]
   })
   return (await Promise.all(results)).flat()
 }

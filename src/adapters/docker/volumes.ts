@@ -29,18 +29,28 @@ type ContainerMount = DockerContainer['inspected']['Mounts'][number]
 
 /** The mount at this path or at the nearest folder above it. */
 const findContainerMount = ({ inspected }: DockerContainer, path: string): ContainerMount | undefined =>
-  inspected.Mounts.filter(({ Destination }) => isInsideFolder(path, Destination)).sort((a, b) => b.Destination.length - a.Destination.length)[0]
+  inspected.Mounts.filter(({ Destination }) => isInsideFolder(path, Destination)).sort(
+    (a, b) => b.Destination.length - a.Destination.length,
+  )[0]
 
-export const inspectVolume = ({ docker, call }: DockerEngine, volume: string, signal: AbortSignal): Promise<Docker.VolumeInspectInfo> =>
+export const inspectVolume = (
+  { docker, call }: DockerEngine,
+  volume: string,
+  signal: AbortSignal,
+): Promise<Docker.VolumeInspectInfo> =>
   call(`look at volume ${volume}`, signal, (abortSignal) => docker.getVolume(volume).inspect({ abortSignal }))
 
-/** Whether the volume is on the engine's own disk. One with a device of its own (NFS, for example) is an empty folder while no container uses it. */
-const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean => Driver === 'local' && Object.keys(Options ?? {}).length === 0
+/**
+ * Whether the volume is on the engine's own disk. One with a device of its own (NFS, for example) is an empty folder
+ * while no container uses it.
+ */
+const isLocalVolume = ({ Driver, Options }: Docker.VolumeInspectInfo): boolean =>
+  Driver === 'local' && Object.keys(Options ?? {}).length === 0
 
 /**
- * The folder of a named volume on this machine; null where the volume is elsewhere or kdr may not enter it. Bind mounts are
- * left out: where kdr itself runs in a container, the same path may be another folder. Throws what `Engine.call` throws:
- * 404 when there is no such volume.
+ * The folder of a named volume on this machine; null where the volume is elsewhere or kdr may not enter it. Bind mounts
+ * are left out: where kdr itself runs in a container, the same path may be another folder. Throws what `Engine.call`
+ * throws: 404 when there is no such volume.
  */
 const findVolumeFolder = async (engine: DockerEngine, volume: string, signal: AbortSignal): Promise<string | null> => {
   const inspected = await inspectVolume(engine, volume, signal)
@@ -50,7 +60,12 @@ const findVolumeFolder = async (engine: DockerEngine, volume: string, signal: Ab
 }
 
 /** Reads the volume by the paths that it has when mounted at `destination`; null as for `findVolumeFolder`. */
-export const openVolumeReader = async (engine: DockerEngine, volume: string, destination: string, signal: AbortSignal): Promise<DirectoryReader | null> => {
+export const openVolumeReader = async (
+  engine: DockerEngine,
+  volume: string,
+  destination: string,
+  signal: AbortSignal,
+): Promise<DirectoryReader | null> => {
   const folder = await findVolumeFolder(engine, volume, signal)
   if (folder === null) return null
   const toHostPath = (containerPath: string) => join(folder, relative(destination, containerPath))
@@ -70,7 +85,12 @@ export const openVolumeReader = async (engine: DockerEngine, volume: string, des
 const DF_TIMEOUT_MS = seconds(3)
 
 /** `df -Pk` is POSIX: every image with a shell has it. Without an answer, the space is unknown. */
-const runDf = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<DataFolderSpace> => {
+const runDf = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<DataFolderSpace> => {
   const by = `df of ${path} in ${container.name}`
   if (container.status !== 'running') return unknownFolderSpace('df needs a running container', by)
   const timeoutSignal = AbortSignal.any([signal, AbortSignal.timeout(DF_TIMEOUT_MS)])
@@ -82,11 +102,20 @@ const runDf = async (engine: DockerEngine, container: DockerContainer, path: str
 const MAX_TEXT_BYTES = 32 * MIB
 
 const openArchiveReader = (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): DirectoryReader => {
-  /** Entries of `path` inside the container, up to the first for which `enough` is true; null when there is no such path. */
-  const readEntries = (path: string, enough: (entry: TarEntry) => boolean, options?: TarReadOptions): Promise<readonly TarEntry[] | null> => {
+  /**
+   * Entries of `path` inside the container, up to the first for which `enough` is true; null when there is no such
+   * path.
+   */
+  const readEntries = (
+    path: string,
+    enough: (entry: TarEntry) => boolean,
+    options?: TarReadOptions,
+  ): Promise<readonly TarEntry[] | null> => {
     const controller = new AbortController()
     const reading = engine.call(`read ${path} of ${container.name}`, signal, async () => {
-      const stream = await engine.docker.getContainer(container.id).getArchive({ path, abortSignal: AbortSignal.any([signal, controller.signal]) })
+      const stream = await engine.docker
+        .getContainer(container.id)
+        .getArchive({ path, abortSignal: AbortSignal.any([signal, controller.signal]) })
       // kdr ends the stream half-way on purpose: the engine's error about that does not matter.
       stream.on('error', () => {})
       const found: TarEntry[] = []
@@ -101,7 +130,10 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
   return {
     listsAllNames: false,
     text: async (path) => {
-      const [file] = (await readEntries(path, () => true, { gather: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null) })) ?? []
+      const [file] =
+        (await readEntries(path, () => true, {
+          gather: (_, size) => (size <= MAX_TEXT_BYTES ? createChunkCollector() : null),
+        })) ?? []
       return file === undefined || file.folder ? null : file.content.toString('utf8')
     },
     names: async (path, enough) => {
@@ -114,10 +146,19 @@ const openArchiveReader = (engine: DockerEngine, container: DockerContainer, sig
   }
 }
 
-/** Where a container's folder is on this machine. Throws `data-unreachable` where kdr can read it only through the engine. */
-export const resolveVolumeHostPath = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<string> => {
+/**
+ * Where a container's folder is on this machine. Throws `data-unreachable` where kdr can read it only through the
+ * engine.
+ */
+export const resolveVolumeHostPath = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<string> => {
   const mount = findContainerMount(container, path)
-  const folder = mount?.Type === 'volume' && mount.Name !== undefined ? await findVolumeFolder(engine, mount.Name, signal) : null
+  const folder =
+    mount?.Type === 'volume' && mount.Name !== undefined ? await findVolumeFolder(engine, mount.Name, signal) : null
   if (folder !== null && mount !== undefined) return join(folder, relative(mount.Destination, path))
   throw new KdrError(`${path} of ${container.name} is on no volume that this machine reaches`, {
     code: 'data-unreachable',
@@ -126,16 +167,23 @@ export const resolveVolumeHostPath = async (engine: DockerEngine, container: Doc
 }
 
 /** Reads one data folder of a container. Where its volume cannot be inspected (driver down), the engine reads it. */
-export const openContainerReader = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<DirectoryReader> => {
+export const openContainerReader = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<DirectoryReader> => {
   const mount = findContainerMount(container, path)
   const direct =
-    mount?.Type === 'volume' && mount.Name !== undefined ? await openVolumeReader(engine, mount.Name, mount.Destination, signal).catch(() => null) : null
+    mount?.Type === 'volume' && mount.Name !== undefined
+      ? await openVolumeReader(engine, mount.Name, mount.Destination, signal).catch(() => null)
+      : null
   signal.throwIfAborted()
   return direct ?? openArchiveReader(engine, container, signal)
 }
 
-// The state of a container's disks: which node wrote them, whether they are blank or gone, and how full they are. The node id comes from the disk. Only if the
-// disk has none, it comes from the configuration, and the result says so.
+// The state of a container's disks: which node wrote them, whether they are blank or gone, and how full they are. The
+// node id comes from the disk. Only if the disk has none, it comes from the configuration, and the result says so.
 
 /** The image wurstmeister/kafka names its folder after the container (start-kafka.sh). */
 const listHostnameLogDirs = ({ roles, inspected }: DockerContainer): readonly string[] =>
@@ -145,18 +193,31 @@ const listHostnameLogDirs = ({ roles, inspected }: DockerContainer): readonly st
 export const listContainerDataPaths = (container: DockerContainer): readonly string[] => {
   const { configured, defaults } = listNodeDataPaths(container.env, container.roles)
   if (configured.length > 0) return configured
-  return [...defaults, ...listHostnameLogDirs(container)].filter((path) => findContainerMount(container, path) !== undefined)
+  return [...defaults, ...listHostnameLogDirs(container)].filter(
+    (path) => findContainerMount(container, path) !== undefined,
+  )
 }
 
 const toBacking = (container: DockerContainer, path: string, node: string): VolumeBacking | null => {
   const mount = findContainerMount(container, path)
   const claim = mount?.Name ?? mount?.Source
   if (mount === undefined || claim === undefined || mount.Type === 'tmpfs') return null
-  return { claim, phase: 'Bound', volume: claim, reclaim: null, node: mount.Driver === undefined || mount.Driver === 'local' ? node : null }
+  return {
+    claim,
+    phase: 'Bound',
+    volume: claim,
+    reclaim: null,
+    node: mount.Driver === undefined || mount.Driver === 'local' ? node : null,
+  }
 }
 
 /** Whether an empty folder proves an empty disk: not for a bind mount or a volume with its own device (NFS). */
-const isDedicatedDisk = async (engine: DockerEngine, container: DockerContainer, path: string, signal: AbortSignal): Promise<boolean> => {
+const isDedicatedDisk = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  path: string,
+  signal: AbortSignal,
+): Promise<boolean> => {
   const mount = findContainerMount(container, path)
   if (mount?.Type === 'bind') return false
   if (mount?.Type !== 'volume' || mount.Name === undefined) return true
@@ -179,7 +240,9 @@ export interface ComposeSnapshot {
   /** As the compose files define them. */
   readonly services: Known<readonly ComposeService[]>
   readonly readDisk: ReturnType<typeof createContainerDiskReader>
-  /** How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes. */
+  /**
+   * How the previous run ended, by the uid of the current run. Cached, because the engine drops events within minutes.
+   */
   readonly exits: Map<string, NodeExitStatus>
 }
 
@@ -191,36 +254,65 @@ export const createContainerDiskReader = (engine: DockerEngine) => {
   const folders = new Map<string, DataFolder>()
   const spaces = new Map<string, { readonly at: number; readonly space: DataFolderSpace }>()
 
-  const readCachedFolder = async (container: DockerContainer, path: string, signal: AbortSignal): Promise<DataFolder> => {
+  const readCachedFolder = async (
+    container: DockerContainer,
+    path: string,
+    signal: AbortSignal,
+  ): Promise<DataFolder> => {
     const key = `${container.id}@${container.inspected.State.StartedAt}:${path}`
     const cached = container.status === 'running' ? folders.get(key) : undefined
     if (cached !== undefined) return cached
     const reader = openContainerReader(engine, container, path, signal)
-    const folder = await readDataFolder(reader, container, { path, own: await isDedicatedDisk(engine, container, path, signal) }, signal)
+    const folder = await readDataFolder(
+      reader,
+      container,
+      { path, own: await isDedicatedDisk(engine, container, path, signal) },
+      signal,
+    )
     // A running server keeps its identity file. A blank or odd disk may change at any time, so it is not cached.
     const [alone] = classifyDataFolders(container, [folder])
-    if (container.status === 'running' && alone?.state.known === true && alone.state.value === 'intact') folders.set(key, folder)
+    if (container.status === 'running' && alone?.state.known === true && alone.state.value === 'intact')
+      folders.set(key, folder)
     return folder
   }
 
-  const readCachedSpace = async (container: DockerContainer, path: string, signal: AbortSignal): Promise<DataFolderSpace> => {
+  const readCachedSpace = async (
+    container: DockerContainer,
+    path: string,
+    signal: AbortSignal,
+  ): Promise<DataFolderSpace> => {
     const key = `${container.id}:${path}`
     const cached = container.status === 'running' ? spaces.get(key) : undefined
     if (cached !== undefined && performance.now() - cached.at < SPACE_CACHE_TTL_MS) return cached.space
-    const space = await measureFolderSpace(await openContainerReader(engine, container, path, signal), path, container.name, signal)
+    const space = await measureFolderSpace(
+      await openContainerReader(engine, container, path, signal),
+      path,
+      container.name,
+      signal,
+    )
     if (space.usable.known) spaces.set(key, { at: performance.now(), space })
     return space
   }
 
-  const readVolume = async (container: DockerContainer, path: string, node: string, signal: AbortSignal): Promise<NodeVolume & DataFolder> => {
-    const [folder, { usable, total }] = await Promise.all([readCachedFolder(container, path, signal), readCachedSpace(container, path, signal)])
+  const readVolume = async (
+    container: DockerContainer,
+    path: string,
+    node: string,
+    signal: AbortSignal,
+  ): Promise<NodeVolume & DataFolder> => {
+    const [folder, { usable, total }] = await Promise.all([
+      readCachedFolder(container, path, signal),
+      readCachedSpace(container, path, signal),
+    ])
     const backing = toBacking(container, path, node)
     return { ...folder, name: backing?.claim ?? path, usableBytes: usable, totalBytes: total, backing }
   }
 
   /** The id as found on the disk, else as configured; `node` is the engine's name. */
   return async (container: DockerContainer, node: string, signal: AbortSignal): Promise<ContainerDisk> => {
-    const read = await Promise.all(listContainerDataPaths(container).map((path) => readVolume(container, path, node, signal)))
+    const read = await Promise.all(
+      listContainerDataPaths(container).map((path) => readVolume(container, path, node, signal)),
+    )
     return { id: resolveNodeId(container, read), volumes: toNodeVolumes(container, read) }
   }
 }

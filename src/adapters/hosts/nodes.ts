@@ -15,16 +15,29 @@ import {
   resolveNodeId,
   toNodeVolumes,
 } from '../nodes/data-folders.ts'
-import { detectNodeRoles, findZooKeeperConnect, listNodeAddresses, listNodeDataPaths, parseMaxHeapBytes } from '../nodes/environment.ts'
+import {
+  detectNodeRoles,
+  findZooKeeperConnect,
+  listNodeAddresses,
+  listNodeDataPaths,
+  parseMaxHeapBytes,
+} from '../nodes/environment.ts'
 import { compareNodeNames, keepsClusterData, parseDfSpace, unknownFolderSpace } from '../system/platforms.ts'
 import { type HostFacts, readHostFacts, type SshClient, splitFactLines } from './ssh.ts'
-import { getUnitSettings, type HostUnits, parseUnitProperties, readHostUnits, type SystemdUnit, toImageVariables } from './units.ts'
+import {
+  getUnitSettings,
+  type HostUnits,
+  parseUnitProperties,
+  readHostUnits,
+  type SystemdUnit,
+  toImageVariables,
+} from './units.ts'
 
 // The data folders of one host, read with one script: names, identity files and free space.
 
 /**
- * For each folder: its names, or why they cannot be read; whether it is the root of a file system of its own; small files; space.
- * For root, `-w` is false only where the file system is read-only.
+ * For each folder: its names, or why they cannot be read; whether it is the root of a file system of its own; small
+ * files; space. For root, `-w` is false only where the file system is read-only.
  */
 const READ_FOLDERS_SCRIPT = `i=0; u=$(id -u)
 for d in "$@"; do
@@ -82,7 +95,12 @@ const parseFolder = (path: string, at: number, facts: HostFacts): HostFolder => 
 }
 
 /** By path. Throws `host-unreachable`, `answer-incomplete`. */
-const readHostFolders = async (ssh: SshClient, host: string, paths: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, HostFolder>> => {
+const readHostFolders = async (
+  ssh: SshClient,
+  host: string,
+  paths: readonly string[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, HostFolder>> => {
   if (paths.length === 0) return new Map()
   const facts = await readHostFacts(ssh, host, READ_FOLDERS_SCRIPT, paths, signal)
   return new Map(paths.map((path, at) => [path, parseFolder(path, at, facts)]))
@@ -105,9 +123,14 @@ const getProperty = ({ properties }: SystemdUnit, key: string): string => proper
 
 const isInactive = (unit: SystemdUnit): boolean => ['inactive', 'failed'].includes(getProperty(unit, 'ActiveState'))
 
-/** Identifies this start of the service; '' if systemd runs nothing. Before version 232, only the start time identifies it. */
+/**
+ * Identifies this start of the service; '' if systemd runs nothing. Before version 232, only the start time identifies
+ * it.
+ */
 export const getInvocationId = (unit: SystemdUnit): string =>
-  isInactive(unit) ? '' : getProperty(unit, 'InvocationID') || `start${getProperty(unit, 'ExecMainStartTimestampMonotonic')}`
+  isInactive(unit)
+    ? ''
+    : getProperty(unit, 'InvocationID') || `start${getProperty(unit, 'ExecMainStartTimestampMonotonic')}`
 
 const toNodeState = (unit: SystemdUnit): Known<NodeState> => {
   const active = getProperty(unit, 'ActiveState')
@@ -117,11 +140,21 @@ const toNodeState = (unit: SystemdUnit): Known<NodeState> => {
   if (['activating', 'deactivating', 'reloading'].includes(active)) return known('pending', SYSTEMD_SOURCE)
   // A start script that has not come to Java yet, or a service whose processes have all ended.
   if (active === 'active')
-    return known(Number(getProperty(unit, 'MainPID')) > 0 ? 'pending' : 'stopped', `${SYSTEMD_SOURCE}: active, but without a Java process`)
-  return isInactive(unit) ? known('stopped', SYSTEMD_SOURCE) : unknown(`systemd calls it ${active || 'nothing'}`, SYSTEMD_SOURCE)
+    return known(
+      Number(getProperty(unit, 'MainPID')) > 0 ? 'pending' : 'stopped',
+      `${SYSTEMD_SOURCE}: active, but without a Java process`,
+    )
+  return isInactive(unit)
+    ? known('stopped', SYSTEMD_SOURCE)
+    : unknown(`systemd calls it ${active || 'nothing'}`, SYSTEMD_SOURCE)
 }
 
-const SIGNAL_NAMES: Readonly<Record<string, string>> = { '6': 'SIGABRT', '9': 'SIGKILL', '11': 'SIGSEGV', '15': 'SIGTERM' }
+const SIGNAL_NAMES: Readonly<Record<string, string>> = {
+  '6': 'SIGABRT',
+  '9': 'SIGKILL',
+  '11': 'SIGSEGV',
+  '15': 'SIGTERM',
+}
 
 /** ExecMainCode: 0 while it runs, 1 after an exit, 2 or 3 after a signal (CLD_EXITED, CLD_KILLED, CLD_DUMPED). */
 const getLastExit = (unit: SystemdUnit): Known<NodeExitStatus | null> => {
@@ -138,16 +171,27 @@ const getLastExit = (unit: SystemdUnit): Known<NodeExitStatus | null> => {
 
 const getWaitingReason = (unit: SystemdUnit): ClusterNode['waiting'] => {
   if (getProperty(unit, 'LoadState') === 'masked')
-    return known({ reason: 'Masked', message: `${unit.name} is masked, so that it cannot start: systemctl unmask ${unit.name}` }, SYSTEMD_SOURCE)
+    return known(
+      { reason: 'Masked', message: `${unit.name} is masked, so that it cannot start: systemctl unmask ${unit.name}` },
+      SYSTEMD_SOURCE,
+    )
   if (getProperty(unit, 'SubState') === 'auto-restart')
-    return known({ reason: 'Restarting', message: `systemd restarts it; ${getProperty(unit, 'NRestarts') || 'several'} restarts so far` }, SYSTEMD_SOURCE)
+    return known(
+      {
+        reason: 'Restarting',
+        message: `systemd restarts it; ${getProperty(unit, 'NRestarts') || 'several'} restarts so far`,
+      },
+      SYSTEMD_SOURCE,
+    )
   return known(null, SYSTEMD_SOURCE)
 }
 
 const getStartTime = (unit: SystemdUnit, booted: number): ClusterNode['startedAt'] => {
   if (unit.process === null) return known(null, SYSTEMD_SOURCE)
   const since = Number(getProperty(unit, 'ExecMainStartTimestampMonotonic'))
-  return since > 0 && booted > 0 ? known(booted * 1000 + Math.round(since / 1000), SYSTEMD_SOURCE) : unknown('systemd does not say since when', SYSTEMD_SOURCE)
+  return since > 0 && booted > 0
+    ? known(booted * 1000 + Math.round(since / 1000), SYSTEMD_SOURCE)
+    : unknown('systemd does not say since when', SYSTEMD_SOURCE)
 }
 
 const SHARED_NODE_FIELDS = {
@@ -157,7 +201,12 @@ const SHARED_NODE_FIELDS = {
   signals: unknown('logs were not read', SYSTEMD_SOURCE),
 } as const
 
-const readUnitNode = async (ssh: SshClient, { hostname, booted }: HostUnits, unit: SystemdUnit, signal: AbortSignal): Promise<HostNode> => {
+const readUnitNode = async (
+  ssh: SshClient,
+  { hostname, booted }: HostUnits,
+  unit: SystemdUnit,
+  signal: AbortSignal,
+): Promise<HostNode> => {
   const properties = parseUnitProperties(unit)
   const env = toImageVariables(properties)
   const named = { name: formatNodeName(unit.host, unit.name), roles: detectNodeRoles(env), env }
@@ -182,11 +231,16 @@ const readUnitNode = async (ssh: SshClient, { hostname, booted }: HostUnits, uni
     ...SHARED_NODE_FIELDS,
     name: named.name,
     roles: named.roles,
-    id: read.every(({ id }) => id === null) && fromFile.known ? known(fromFile.value, `${unit.file}, as no disk has one`) : fromFile,
+    id:
+      read.every(({ id }) => id === null) && fromFile.known
+        ? known(fromFile.value, `${unit.file}, as no disk has one`)
+        : fromFile,
     uid: known(uid, SYSTEMD_SOURCE),
     state,
     startedAt: getStartTime(unit, booted),
-    restarts: /^\d+$/.test(restarts) ? known(Number(restarts), SYSTEMD_SOURCE) : unknown('this systemd does not count them', SYSTEMD_SOURCE),
+    restarts: /^\d+$/.test(restarts)
+      ? known(Number(restarts), SYSTEMD_SOURCE)
+      : unknown('this systemd does not count them', SYSTEMD_SOURCE),
     lastExit: getLastExit(unit),
     waiting: getWaitingReason(unit),
     revives: getProperty(unit, 'Restart') === 'no' ? 'never' : 'crashes',
@@ -206,8 +260,25 @@ const buildUnreachableNode = (host: string, unit: string, roles: readonly NodeRo
   const name = formatNodeName(host, unit)
   const view: ClusterNode = {
     ...SHARED_NODE_FIELDS,
-    ...{ name, roles, id: missing, uid: missing, state: missing, startedAt: missing, restarts: missing, lastExit: missing, waiting: missing },
-    ...{ revives: 'never', node: known(host, 'configuration'), nodeTrouble: missing, addresses: [], volumes: [], signals: missing },
+    ...{
+      name,
+      roles,
+      id: missing,
+      uid: missing,
+      state: missing,
+      startedAt: missing,
+      restarts: missing,
+      lastExit: missing,
+      waiting: missing,
+    },
+    ...{
+      revives: 'never',
+      node: known(host, 'configuration'),
+      nodeTrouble: missing,
+      addresses: [],
+      volumes: [],
+      signals: missing,
+    },
   }
   return { name, roles, env: new Map(), host, unit: null, uid: null, view }
 }
@@ -216,23 +287,40 @@ const buildUnreachableNode = (host: string, unit: string, roles: readonly NodeRo
 const isKafkaService = ({ roles }: HostNode): boolean => !roles.includes('service')
 
 /** Every node. Throws when no host answers at all. */
-export const listHostNodes = async (ssh: SshClient, hosts: readonly string[], named: readonly string[], signal: AbortSignal): Promise<readonly HostNode[]> => {
+export const listHostNodes = async (
+  ssh: SshClient,
+  hosts: readonly string[],
+  named: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly HostNode[]> => {
   const readHost = async (host: string) => {
     const all = await readHostUnits(ssh, host, named, signal)
     return { host, nodes: await Promise.all(all.units.map((unit) => readUnitNode(ssh, all, unit, signal))) }
   }
-  const results = await Promise.all(hosts.map((host) => readHost(host).catch(unlessAborted(signal, (error) => ({ host, nodes: [], error })))))
+  const results = await Promise.all(
+    hosts.map((host) => readHost(host).catch(unlessAborted(signal, (error) => ({ host, nodes: [], error })))),
+  )
   const reachable = results.flatMap(({ nodes }) => nodes.filter((node) => named.length > 0 || isKafkaService(node)))
   const failed = results.filter((result) => 'error' in result)
   if (failed.length > 0 && failed.length === hosts.length) throw failed[0]?.error
   const services = new Map(reachable.map(({ unit, roles }) => [unit?.name ?? '', roles]))
-  const unreachable = failed.flatMap(({ host, error }) => [...services].map(([unit, roles]) => buildUnreachableNode(host, unit, roles, errorMessage(error))))
+  const unreachable = failed.flatMap(({ host, error }) =>
+    [...services].map(([unit, roles]) => buildUnreachableNode(host, unit, roles, errorMessage(error))),
+  )
   return [...reachable, ...unreachable].sort(compareNodeNames)
 }
 
 // How systemd runs the services that keep data: time to stop, memory limit, and whether it starts them again.
 
-const SECONDS_PER_UNIT: Readonly<Record<string, number>> = { us: 0.000_001, ms: 0.001, s: 1, min: 60, h: 3600, d: 86_400, w: 604_800 }
+const SECONDS_PER_UNIT: Readonly<Record<string, number>> = {
+  us: 0.000_001,
+  ms: 0.001,
+  s: 1,
+  min: 60,
+  h: 3600,
+  d: 86_400,
+  w: 604_800,
+}
 
 /** `1min 30s`, as systemctl prints spans; null: infinity. */
 export const parseSystemdTimespan = (text: string): Known<Millis | null> => {
@@ -250,7 +338,10 @@ const parseMemoryLimit = (text: string | undefined): number | null => {
 }
 
 /** `formatSsh` formats the ssh command that runs these arguments on a host. */
-export const listHostPrecautions = (nodes: readonly HostNode[], formatSsh: (host: string, words: readonly string[]) => string): readonly NodePrecautions[] =>
+export const listHostPrecautions = (
+  nodes: readonly HostNode[],
+  formatSsh: (host: string, words: readonly string[]) => string,
+): readonly NodePrecautions[] =>
   nodes.filter(keepsClusterData).flatMap(({ name, host, unit }): readonly NodePrecautions[] => {
     if (unit === null) return []
     const toRemedy = (words: string, ...verbs: readonly string[]) => ({

@@ -22,18 +22,25 @@ const resolveToolPath = (tool: string, broker: HostNode | undefined): string => 
   return home === undefined ? tool : `${home}/bin/${tool}.sh`
 }
 
-const formatSshCommand = (host: string, argv: readonly string[]): string => `ssh ${shellQuote(host)} ${shellQuote(argv.map(shellQuote).join(' '))}`
+const formatSshCommand = (host: string, argv: readonly string[]): string =>
+  `ssh ${shellQuote(host)} ${shellQuote(argv.map(shellQuote).join(' '))}`
 
 const buildHostsCommands = (hosts: readonly string[], last: () => readonly HostNode[]): PlatformCommands => {
   const service = (nodeName: string, ...argv: readonly string[]): string => {
     const node = last().find(({ name }) => name === nodeName)
-    const [host = nodeName, unit = 'kafka'] = node === undefined ? nodeName.split('/') : [node.host, node.unit?.name ?? nodeName.split('/')[1]]
+    const [host = nodeName, unit = 'kafka'] =
+      node === undefined ? nodeName.split('/') : [node.host, node.unit?.name ?? nodeName.split('/')[1]]
     return formatSshCommand(host, [...argv, unit])
   }
   const stop = (nodeName: string) => service(nodeName, 'sudo', 'systemctl', 'stop')
   const start = (nodeName: string) => service(nodeName, 'sudo', 'systemctl', 'start')
   return {
-    list: () => hosts.map((host) => formatSshCommand(host, ['systemctl', 'list-units', '--all', '--type=service', '*kafka*', '*zookeeper*'])).join('; '),
+    list: () =>
+      hosts
+        .map((host) =>
+          formatSshCommand(host, ['systemctl', 'list-units', '--all', '--type=service', '*kafka*', '*zookeeper*']),
+        )
+        .join('; '),
     logs: (nodeName) => service(nodeName, 'journalctl', '--no-pager', '-n', '200', '-u'),
     stop,
     start,
@@ -43,13 +50,31 @@ const buildHostsCommands = (hosts: readonly string[], last: () => readonly HostN
       const node = last().find(({ name }) => name === nodeName)
       return node?.unit?.file == null
         ? null
-        : formatSshCommand(node.host, ['sudo', resolveToolPath('kafka-storage', node), 'format', '-t', clusterId, '-c', node.unit.file])
+        : formatSshCommand(node.host, [
+            'sudo',
+            resolveToolPath('kafka-storage', node),
+            'format',
+            '-t',
+            clusterId,
+            '-c',
+            node.unit.file,
+          ])
     },
     kafka: (tool, args, input) => {
       const broker = last().find(({ roles, unit }) => roles.includes('broker') && unit?.process != null)
-      const servers = last().flatMap(({ roles, view }) => (roles.includes('zookeeper') ? view.addresses.slice(0, 1) : []))
-      const toolArgs = addServerArgs(tool, args, broker?.view.addresses[0] ?? 'BROKER:9092', servers.join(',') || 'ZOOKEEPER:2181')
-      return pipeToolInput(formatSshCommand(broker?.host ?? hosts[0] ?? 'BROKER', [resolveToolPath(tool, broker), ...toolArgs]), input)
+      const servers = last().flatMap(({ roles, view }) =>
+        roles.includes('zookeeper') ? view.addresses.slice(0, 1) : [],
+      )
+      const toolArgs = addServerArgs(
+        tool,
+        args,
+        broker?.view.addresses[0] ?? 'BROKER:9092',
+        servers.join(',') || 'ZOOKEEPER:2181',
+      )
+      return pipeToolInput(
+        formatSshCommand(broker?.host ?? hosts[0] ?? 'BROKER', [resolveToolPath(tool, broker), ...toolArgs]),
+        input,
+      )
     },
   }
 }
@@ -71,7 +96,8 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
   const refresh = async (signal: AbortSignal): Promise<readonly HostNode[]> => {
     const nodes = await listHostNodes(ssh, hosts, services, signal)
     const hint = `name the services of systemd in the configuration: clusters.${cluster}.platform.hosts.unit`
-    if (nodes.length === 0) throw usageError(`no Kafka service was found on ${hosts.join(', ')}`, hint, 'no-such-member')
+    if (nodes.length === 0)
+      throw usageError(`no Kafka service was found on ${hosts.join(', ')}`, hint, 'no-such-member')
     last = nodes
     return nodes
   }
@@ -91,13 +117,19 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
       ssh.run(host, argv, signal, input)
   const listDataPaths = ({ view, name }: HostNode): readonly string[] => {
     const paths = view.volumes.map(({ path }) => path)
-    if (paths.length === 0) throw new KdrError(`kdr does not know the data folders of ${name}`, { code: 'data-unreachable', hint: 'kdr diagnose -v says why' })
+    if (paths.length === 0)
+      throw new KdrError(`kdr does not know the data folders of ${name}`, {
+        code: 'data-unreachable',
+        hint: 'kdr diagnose -v says why',
+      })
     return paths
   }
   /** The ssh host of the node that advertises this name. */
   const findSshHost = (name: string): string | null => {
     const answering = last.filter(({ unit }) => unit !== null)
-    const own = answering.find(({ host, view }) => host === name || view.addresses.some((address) => address.startsWith(`${name}:`)))
+    const own = answering.find(
+      ({ host, view }) => host === name || view.addresses.some((address) => address.startsWith(`${name}:`)),
+    )
     return (own ?? answering[0])?.host ?? null
   }
 
@@ -110,7 +142,11 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
     archiveDataDirs: async (name, signal) => {
       const node = await find(name, signal)
       const start = (args: readonly string[]) => startOverSsh(node.host, ['tar', ...args], signal)
-      return archiveFoldersByTar(listDataPaths(node), { start, where: ` on ${node.host}`, summarizeStderr: getLastStderrLine }, signal)
+      return archiveFoldersByTar(
+        listDataPaths(node),
+        { start, where: ` on ${node.host}`, summarizeStderr: getLastStderrLine },
+        signal,
+      )
     },
     replicas: async (name, signal) => {
       const node = await find(name, signal)
@@ -129,7 +165,10 @@ export const openHosts = ({ cluster, ssh: hosts, units }: HostsSettings): Platfo
       const { code, stdout, stderr } = await ssh.run((await find(ref.name, signal)).host, argv, signal)
       return { code, stdout: stdout.toString('utf8'), stderr }
     },
-    inspect: ({ name }) => rejectUnsupported(`no need to mount the disk of ${name}: kdr reads it through ssh, whether the service runs or not`),
+    inspect: ({ name }) =>
+      rejectUnsupported(
+        `no need to mount the disk of ${name}: kdr reads it through ssh, whether the service runs or not`,
+      ),
     disks: {
       usage: async (name, _, signal) => {
         const node = await find(name, signal)

@@ -7,7 +7,13 @@ import { shellQuote } from '../../model/escaping.ts'
 import type { ReceiveBuffer } from '../../ports/platform.ts'
 import { MIB, type Millis } from '../../units.ts'
 import type { DiskShellOutput } from '../log-dir/shell.ts'
-import { getLastStderrLine, openProgramStream, type RunningProgram, runProgram, startProgram } from '../system/programs.ts'
+import {
+  getLastStderrLine,
+  openProgramStream,
+  type RunningProgram,
+  runProgram,
+  startProgram,
+} from '../system/programs.ts'
 import { canConnect, createDeferredSocket, type SocketAddress, socketError } from '../system/streams.ts'
 
 /** ssh's own exit code for its own errors; a command that ends with 255 looks the same. */
@@ -20,8 +26,9 @@ const MAX_COMMANDS_PER_HOST = 4
 const SSH_OPTIONS = ['BatchMode=yes', 'ConnectTimeout=5', 'ServerAliveInterval=3', 'ServerAliveCountMax=3']
 
 /**
- * One login to each host serves all commands, and those of the next kdr within a minute. The path is short, because that of a socket
- * may have 104 bytes on some systems. Without a folder that only this user may enter, each command logs in by itself.
+ * One login to each host serves all commands, and those of the next kdr within a minute. The path is short, because
+ * that of a socket may have 104 bytes on some systems. Without a folder that only this user may enter, each command
+ * logs in by itself.
  */
 const buildMultiplexOptions = (): readonly string[] => {
   const uid = process.getuid?.() ?? -1
@@ -29,7 +36,9 @@ const buildMultiplexOptions = (): readonly string[] => {
   try {
     mkdirSync(folder, { recursive: true, mode: 0o700 })
     const stats = lstatSync(folder)
-    return stats.isDirectory() && stats.uid === uid && (stats.mode & 0o077) === 0 ? ['ControlMaster=auto', 'ControlPersist=60', `ControlPath=${folder}/%C`] : []
+    return stats.isDirectory() && stats.uid === uid && (stats.mode & 0o077) === 0
+      ? ['ControlMaster=auto', 'ControlPersist=60', `ControlPath=${folder}/%C`]
+      : []
   } catch {
     return []
   }
@@ -42,11 +51,15 @@ const buildSshArgs = (host: string, command: readonly string[], options: readonl
 }
 
 const hostUnreachableError = (host: string, why: string, cause?: unknown): KdrError =>
-  new KdrError(`ssh ${host} failed: ${why}`, { code: 'host-unreachable', hint: `ssh ${shellQuote(host)} true has to work without a question`, cause })
+  new KdrError(`ssh ${host} failed: ${why}`, {
+    code: 'host-unreachable',
+    hint: `ssh ${shellQuote(host)} true has to work without a question`,
+    cause,
+  })
 
 /**
- * As root where this login may become root without a password: nodes' files often belong to a user of their own. The remote login
- * shell only starts `sh`, so it may be any shell.
+ * As root where this login may become root without a password: nodes' files often belong to a user of their own. The
+ * remote login shell only starts `sh`, so it may be any shell.
  */
 const wrapInSudo = (argv: readonly string[]): string => {
   const command = ['env', 'LC_ALL=C', ...argv].map(shellQuote).join(' ')
@@ -56,7 +69,10 @@ const wrapInSudo = (argv: readonly string[]): string => {
 /** Without `input`, the command goes through standard input, so that it may have any length. */
 const buildRootCall = (host: string, argv: readonly string[], input?: Buffer) => {
   const text = wrapInSudo(argv)
-  return { args: buildSshArgs(host, input === undefined ? ['sh'] : ['sh', '-c', shellQuote(text)]), input: input ?? `${text}\n` }
+  return {
+    args: buildSshArgs(host, input === undefined ? ['sh'] : ['sh', '-c', shellQuote(text)]),
+    input: input ?? `${text}\n`,
+  }
 }
 
 export const startOverSsh = (host: string, argv: readonly string[], signal: AbortSignal): Promise<RunningProgram> => {
@@ -64,13 +80,24 @@ export const startOverSsh = (host: string, argv: readonly string[], signal: Abor
   return startProgram('ssh', args, { input, signal })
 }
 
-const runOverSsh = async (host: string, argv: readonly string[], signal: AbortSignal, data?: Buffer): Promise<DiskShellOutput> => {
+const runOverSsh = async (
+  host: string,
+  argv: readonly string[],
+  signal: AbortSignal,
+  data?: Buffer,
+): Promise<DiskShellOutput> => {
   const { args, input } = buildRootCall(host, argv, data)
-  const { code, error, stdout, stderr, overflowed } = await runProgram('ssh', args, { input, signal, maxOutputBytes: MAX_OUTPUT_BYTES })
+  const { code, error, stdout, stderr, overflowed } = await runProgram('ssh', args, {
+    input,
+    signal,
+    maxOutputBytes: MAX_OUTPUT_BYTES,
+  })
   signal.throwIfAborted()
   if (error !== null) throw hostUnreachableError(host, errorMessage(error), error)
-  if (overflowed) throw new KdrError(`${host} answered with more than ${MAX_OUTPUT_BYTES / MIB} MiB`, { code: 'answer-too-long' })
-  if (code === null || code === SSH_ERROR_EXIT_CODE) throw hostUnreachableError(host, getLastStderrLine(stderr) || 'the connection ended')
+  if (overflowed)
+    throw new KdrError(`${host} answered with more than ${MAX_OUTPUT_BYTES / MIB} MiB`, { code: 'answer-too-long' })
+  if (code === null || code === SSH_ERROR_EXIT_CODE)
+    throw hostUnreachableError(host, getLastStderrLine(stderr) || 'the connection ended')
   return { code, stdout, stderr: stderr.slice(-4000) }
 }
 
@@ -100,8 +127,8 @@ export const openSsh = (): SshClient => {
   }
 }
 
-// The output format of kdr's scripts: one fact a line, as a key and its content in base64. So no file name, log line or setting can be mistaken for another
-// fact.
+// The output format of kdr's scripts: one fact a line, as a key and its content in base64. So no file name, log line or
+// setting can be mistaken for another fact.
 
 /** Defines `say KEY`, which sends standard input as the fact KEY. */
 const SCRIPT_PROLOGUE = `say() { printf '%s ' "$1"; base64 | tr -d '\\n'; echo; }\n`
@@ -109,19 +136,33 @@ const SCRIPT_PROLOGUE = `say() { printf '%s ' "$1"; base64 | tr -d '\\n'; echo; 
 export type HostFacts = ReadonlyMap<string, string>
 
 /** Throws `host-unreachable`, and `answer-incomplete` when the script did not get to its end. */
-export const readHostFacts = async (ssh: SshClient, host: string, script: string, args: readonly string[], signal: AbortSignal): Promise<HostFacts> => {
-  const { stdout, stderr } = await ssh.run(host, ['sh', '-c', `${SCRIPT_PROLOGUE}\n${script}\necho done\n`, 'kdr', ...args], signal)
+export const readHostFacts = async (
+  ssh: SshClient,
+  host: string,
+  script: string,
+  args: readonly string[],
+  signal: AbortSignal,
+): Promise<HostFacts> => {
+  const { stdout, stderr } = await ssh.run(
+    host,
+    ['sh', '-c', `${SCRIPT_PROLOGUE}\n${script}\necho done\n`, 'kdr', ...args],
+    signal,
+  )
   const lines = stdout.toString('latin1').trimEnd().split('\n')
   if (lines.pop() !== 'done')
-    throw new KdrError(`${host} gave no complete answer: ${stderr.trim().split('\n').at(-1) || 'its shell ended early'}`, { code: 'answer-incomplete' })
+    throw new KdrError(
+      `${host} gave no complete answer: ${stderr.trim().split('\n').at(-1) || 'its shell ended early'}`,
+      { code: 'answer-incomplete' },
+    )
   const facts = lines.map((line) => [line.slice(0, line.indexOf(' ')), line.slice(line.indexOf(' ') + 1)] as const)
   return new Map(facts.map(([key, content]) => [key, Buffer.from(content, 'base64').toString('utf8')]))
 }
 
-export const splitFactLines = (text: string | undefined): readonly string[] => (text ?? '').split('\n').filter((line) => line !== '')
+export const splitFactLines = (text: string | undefined): readonly string[] =>
+  (text ?? '').split('\n').filter((line) => line !== '')
 
-// Connections to the nodes: directly where this machine reaches them, else through ssh to the node's host, as for a cluster behind
-// a jump host.
+// Connections to the nodes: directly where this machine reaches them, else through ssh to the node's host, as for a
+// cluster behind a jump host.
 
 /** A network that drops packets would hold up each survey. */
 const DIRECT_CONNECT_TIMEOUT_MS: Millis = 1000
@@ -131,27 +172,37 @@ const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|::1)$/i
 
 /** `ssh -W`: the connection that sshd opens from its host, on ssh's own input and output. */
 const openTunnel = (sshHost: string, { host, port }: SocketAddress): Duplex =>
-  openProgramStream('ssh', buildSshArgs(sshHost, [], ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`]), async ({ child, exit }, stream) => {
-    child.stdin.on('error', () => {})
-    const { code, error, stderr } = await exit
-    if (code === 0) return
-    // ssh also prints "connection refused" when it cannot reach the host itself, which says nothing about the node.
-    const refused = /open failed: connect failed: connection refused/i.test(stderr.slice(-1000))
-    const message = `${host}:${port} through ssh ${sshHost}: ${getLastStderrLine(stderr) || 'the connection ended'}`
-    stream.destroy(error ?? socketError(refused ? 'ECONNREFUSED' : 'EHOSTUNREACH', message))
-  })
+  openProgramStream(
+    'ssh',
+    buildSshArgs(sshHost, [], ['-W', `${host.includes(':') ? `[${host}]` : host}:${port}`]),
+    async ({ child, exit }, stream) => {
+      child.stdin.on('error', () => {})
+      const { code, error, stderr } = await exit
+      if (code === 0) return
+      // ssh also prints "connection refused" when it cannot reach the host itself, which says nothing about the node.
+      const refused = /open failed: connect failed: connection refused/i.test(stderr.slice(-1000))
+      const message = `${host}:${port} through ssh ${sshHost}: ${getLastStderrLine(stderr) || 'the connection ended'}`
+      stream.destroy(error ?? socketError(refused ? 'ECONNREFUSED' : 'EHOSTUNREACH', message))
+    },
+  )
 
 /** `findSshHost` returns the ssh host that an advertised name belongs to; null: none is known. */
-export const createHostsDialer = (findSshHost: (name: string) => string | null): ((host: string, port: number, intake?: ReceiveBuffer) => Duplex) => {
+export const createHostsDialer = (
+  findSshHost: (name: string) => string | null,
+): ((host: string, port: number, intake?: ReceiveBuffer) => Duplex) => {
   const routes = new Map<string, { readonly at: number; readonly direct: boolean }>()
   return (host, port, intake) =>
     createDeferredSocket(async (signal) => {
       const [key, address, sshHost] = [`${host}:${port}`, { host, port }, findSshHost(host)]
       const route = routes.get(key)
-      const cachedDirect = route !== undefined && performance.now() - route.at < ROUTE_CACHE_TTL_MS ? route.direct : null
+      const cachedDirect =
+        route !== undefined && performance.now() - route.at < ROUTE_CACHE_TTL_MS ? route.direct : null
       if (cachedDirect === true || sshHost === null) return address
       // A loopback name means the node's own host, never this machine.
-      const direct = cachedDirect === null && !LOOPBACK_PATTERN.test(host) && (await canConnect(address, DIRECT_CONNECT_TIMEOUT_MS, signal))
+      const direct =
+        cachedDirect === null &&
+        !LOOPBACK_PATTERN.test(host) &&
+        (await canConnect(address, DIRECT_CONNECT_TIMEOUT_MS, signal))
       routes.set(key, { at: performance.now(), direct })
       // The first connection only tested the route: a new one can read directly into the caller's buffer.
       return direct ? address : openTunnel(sshHost, address)

@@ -36,19 +36,40 @@ const SETTING_KEYS_PATTERN =
   'schema\\.registry\\.group\\.id|bootstrap\\.servers|group\\.id|config\\.storage\\.topic|rest\\.port'
 
 const UNIT_PROPERTIES = [
-  ...['Id', 'LoadState', 'ActiveState', 'SubState', 'Result', 'MainPID', 'InvocationID', 'NRestarts', 'Restart', 'UnitFileState'],
-  ...['ExecMainCode', 'ExecMainStatus', 'ExecMainStartTimestampMonotonic', 'ControlGroup', 'WorkingDirectory', 'ExecStart'],
+  ...[
+    'Id',
+    'LoadState',
+    'ActiveState',
+    'SubState',
+    'Result',
+    'MainPID',
+    'InvocationID',
+    'NRestarts',
+    'Restart',
+    'UnitFileState',
+  ],
+  ...[
+    'ExecMainCode',
+    'ExecMainStatus',
+    'ExecMainStartTimestampMonotonic',
+    'ControlGroup',
+    'WorkingDirectory',
+    'ExecStart',
+  ],
   ...['TimeoutStopUSec', 'MemoryMax'],
 ]
 
-/** The names that packages and playbooks give their services. kdr leaves out a service whose settings are not Kafka's. */
+/**
+ * The names that packages and playbooks give their services. kdr leaves out a service whose settings are not Kafka's.
+ */
 const DEFAULT_UNIT_GLOBS = 'kafka*|confluent-*|zookeeper*|schema-registry*|apache-kafka*'
-const MAIN_CLASS_GLOBS = "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*SchemaRegistryMain*|*ConnectDistributed*|*ConnectStandalone*"
+const MAIN_CLASS_GLOBS =
+  "*' kafka.Kafka '*|*SupportedKafka*|*QuorumPeerMain*|*SchemaRegistryMain*|*ConnectDistributed*|*ConnectStandalone*"
 
 /**
- * A service may start Java through a script, so the process is searched in its whole control group. The settings file is the
- * first word of the command line that ends as one, without options such as -Dlog4j.configuration. Services that systemd has not loaded
- * are found by their files: list-unit-files takes seconds.
+ * A service may start Java through a script, so the process is searched in its whole control group. The settings file
+ * is the first word of the command line that ends as one, without options such as -Dlog4j.configuration. Services that
+ * systemd has not loaded are found by their files: list-unit-files takes seconds.
  */
 const READ_UNITS_SCRIPT = `hostname -f 2> /dev/null | say name; hostname | say name2
 while read -r k v; do [ "$k" = btime ] && echo "$v" | say booted; done < /proc/stat
@@ -80,32 +101,50 @@ KDR
 done`
 
 const parseUnit = (host: string, name: string, facts: HostFacts): SystemdUnit => {
-  const pairs = splitFactLines(facts.get(`show:${name}`)).map((line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const)
+  const pairs = splitFactLines(facts.get(`show:${name}`)).map(
+    (line) => [line.slice(0, line.indexOf('=')), line.slice(line.indexOf('=') + 1)] as const,
+  )
   const pid = Number(facts.get(`pid:${name}`) ?? 0)
   return {
     host,
     name,
     properties: new Map(pairs),
-    process: pid === 0 ? null : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: splitFactLines(facts.get(`args:${name}`)) },
+    process:
+      pid === 0
+        ? null
+        : { pid, state: (facts.get(`state:${name}`) ?? '').trim(), args: splitFactLines(facts.get(`args:${name}`)) },
     file: facts.get(`file:${name}`)?.trim() || null,
     settings: facts.get(`conf:${name}`) ?? null,
   }
 }
 
-/** `named`: the services to read; empty for those with the usual names. Throws `host-unreachable`, `answer-incomplete`. */
-export const readHostUnits = async (ssh: SshClient, host: string, named: readonly string[], signal: AbortSignal): Promise<HostUnits> => {
+/**
+ * `named`: the services to read; empty for those with the usual names. Throws `host-unreachable`, `answer-incomplete`.
+ */
+export const readHostUnits = async (
+  ssh: SshClient,
+  host: string,
+  named: readonly string[],
+  signal: AbortSignal,
+): Promise<HostUnits> => {
   const facts = await readHostFacts(ssh, host, READ_UNITS_SCRIPT, named, signal)
   const names = [...facts.keys()].flatMap((key) => (key.startsWith('show:') ? key.slice(5) : []))
   const hostname = facts.get('name')?.trim() || facts.get('name2')?.trim() || host
-  return { hostname, booted: Number(facts.get('booted') ?? 0), units: names.map((name) => parseUnit(host, name, facts)) }
+  return {
+    hostname,
+    booted: Number(facts.get('booted') ?? 0),
+    units: names.map((name) => parseUnit(host, name, facts)),
+  }
 }
 
-// All platforms judge settings in one form: as the environment variables that the images of Kafka, ZooKeeper and Schema Registry have for the same keys.
+// All platforms judge settings in one form: as the environment variables that the images of Kafka, ZooKeeper and Schema
+// Registry have for the same keys.
 
 /** `--override key=value` on the command line wins over the file (kafka.Kafka). */
 const parseOverrides = (args: readonly string[]): readonly (readonly [string, string])[] =>
   args.flatMap((arg, at) => {
-    const text = arg === '--override' ? (args[at + 1] ?? '') : arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
+    const text =
+      arg === '--override' ? (args[at + 1] ?? '') : arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
     const equals = text.indexOf('=')
     return equals < 0 ? [] : [[text.slice(0, equals), text.slice(equals + 1)] as const]
   })
@@ -113,7 +152,11 @@ const parseOverrides = (args: readonly string[]): readonly (readonly [string, st
 export const parseUnitProperties = ({ settings, process }: SystemdUnit): ReadonlyMap<string, string> =>
   new Map([...parseServerProperties(settings ?? ''), ...parseOverrides(process?.args ?? [])])
 
-const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = { dataDir: 'ZOO_DATA_DIR', dataLogDir: 'ZOO_DATA_LOG_DIR', clientPort: 'ZOOKEEPER_CLIENT_PORT' }
+const ZOOKEEPER_VARIABLES: Readonly<Record<string, string>> = {
+  dataDir: 'ZOO_DATA_DIR',
+  dataLogDir: 'ZOO_DATA_LOG_DIR',
+  clientPort: 'ZOOKEEPER_CLIENT_PORT',
+}
 
 const getVariablePrefix = (properties: ReadonlyMap<string, string>): string => {
   if ([...properties.keys()].some((key) => key.startsWith('kafkastore.'))) return 'SCHEMA_REGISTRY'
@@ -122,9 +165,15 @@ const getVariablePrefix = (properties: ReadonlyMap<string, string>): string => {
 
 export const toImageVariables = (properties: ReadonlyMap<string, string>): NodeEnvironment => {
   if (properties.has('dataDir'))
-    return new Map([...properties].flatMap(([key, value]) => (ZOOKEEPER_VARIABLES[key] === undefined ? [] : [[ZOOKEEPER_VARIABLES[key], value]])))
+    return new Map(
+      [...properties].flatMap(([key, value]) =>
+        ZOOKEEPER_VARIABLES[key] === undefined ? [] : [[ZOOKEEPER_VARIABLES[key], value]],
+      ),
+    )
   const prefix = getVariablePrefix(properties)
-  const variables = new Map([...properties].map(([key, value]) => [`${prefix}_${key.toUpperCase().replaceAll('.', '_')}`, value]))
+  const variables = new Map(
+    [...properties].map(([key, value]) => [`${prefix}_${key.toUpperCase().replaceAll('.', '_')}`, value]),
+  )
   if (prefix !== 'KAFKA' || !hasKafkaRole(detectNodeRoles(variables))) return variables
   // Where Kafka keeps its data, and listens, if the file does not say it.
   const dirs = variables.has('KAFKA_LOG_DIR') ? {} : { KAFKA_LOG_DIRS: '/tmp/kafka-logs' }
@@ -135,7 +184,11 @@ export const toImageVariables = (properties: ReadonlyMap<string, string>): NodeE
 const formatServerList = (properties: ReadonlyMap<string, string>): string | undefined =>
   [...properties].flatMap(([key, value]) => (/^server\.\d+$/.test(key) ? `${key}=${value}` : [])).join(' ') || undefined
 
-export const getUnitSettings = ({ file, settings }: SystemdUnit, roles: readonly NodeRole[], properties: ReadonlyMap<string, string>): Known<NodeSettings> => {
+export const getUnitSettings = (
+  { file, settings }: SystemdUnit,
+  roles: readonly NodeRole[],
+  properties: ReadonlyMap<string, string>,
+): Known<NodeSettings> => {
   if (file === null) return unknown('neither its process nor its service names a settings file', 'systemctl show')
   if (settings === null) return unknown('this login may not read it', file)
   const get = (key: string) => (key === 'servers' ? formatServerList(properties) : properties.get(key))

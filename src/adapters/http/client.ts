@@ -50,31 +50,50 @@ const openStream = (url: URL, { dial, ca }: HttpConnection): Duplex => {
   const stream = dial(host, getPort(url))
   if (url.protocol !== 'https:') return stream
   const servername = isIP(host) === 0 ? host : undefined
-  const secure = connectTls({ socket: stream, host, ...omitUndefined({ servername, ca: ca ?? undefined }), rejectUnauthorized: true })
+  const secure = connectTls({
+    socket: stream,
+    host,
+    ...omitUndefined({ servername, ca: ca ?? undefined }),
+    rejectUnauthorized: true,
+  })
   // A stream that breaks before the handshake would otherwise leave the TLS socket waiting.
   stream.on('error', (error) => secure.destroy(error))
   return secure
 }
 
-const buildHeaders = ({ accept, body }: HttpRequest, payload: Buffer | null, { auth }: HttpConnection): Record<string, string | number> => ({
+const buildHeaders = (
+  { accept, body }: HttpRequest,
+  payload: Buffer | null,
+  { auth }: HttpConnection,
+): Record<string, string | number> => ({
   accept,
   connection: 'close',
   ...(payload === null || body === undefined ? {} : { 'content-type': body.type, 'content-length': payload.length }),
-  ...(auth === null ? {} : { authorization: `Basic ${Buffer.from(`${auth.username}:${auth.password}`).toString('base64')}` }),
+  ...(auth === null
+    ? {}
+    : { authorization: `Basic ${Buffer.from(`${auth.username}:${auth.password}`).toString('base64')}` }),
 })
 
-const readResponse = (url: URL, response: IncomingMessage, name: string, resetTimeout: () => void): Promise<HttpResponse> =>
+const readResponse = (
+  url: URL,
+  response: IncomingMessage,
+  name: string,
+  resetTimeout: () => void,
+): Promise<HttpResponse> =>
   new Promise((resolve, reject) => {
     const chunks: Buffer[] = []
     let size = 0
-    const failed = (message: string, cause?: unknown) => reject(new KdrError(`${url.origin} ${message}`, { code: `${name}-failed`, cause }))
+    const failed = (message: string, cause?: unknown) =>
+      reject(new KdrError(`${url.origin} ${message}`, { code: `${name}-failed`, cause }))
     response.on('data', (chunk: Buffer) => {
       resetTimeout()
       chunks.push(chunk)
       size += chunk.length
       if (size > MAX_RESPONSE_BYTES) failed('sends an endless answer')
     })
-    response.on('end', () => resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') }))
+    response.on('end', () =>
+      resolve({ status: response.statusCode ?? 0, text: Buffer.concat(chunks).toString('utf8') }),
+    )
     // The service answers, so it runs: a broken answer proves no more than that.
     response.on('error', (cause) => failed(`cut its answer short: ${errorMessage(cause)}`, cause))
   })
@@ -83,12 +102,16 @@ const toConnectionError = (url: URL, name: string, cause: unknown): KdrError => 
   if (cause instanceof KdrError) return cause
   // Only this proves that no program listens. An unknown name or a missing route says nothing about the service.
   const refused = `${errorCode(cause)} ${errorMessage(cause)}`.includes('ECONNREFUSED')
-  return new KdrError(`${url.origin} cannot be reached: ${errorMessage(cause)}`, { code: `${name}-${refused ? 'unreachable' : 'failed'}`, cause })
+  return new KdrError(`${url.origin} cannot be reached: ${errorMessage(cause)}`, {
+    code: `${name}-${refused ? 'unreachable' : 'failed'}`,
+    cause,
+  })
 }
 
 /**
- * `baseUrl`: `http://host:port`, perhaps with the service's path. `name`: the kind of service, for error codes: `<name>-unreachable` (no program listens),
- * `<name>-silent`, `<name>-failed` (TLS, a broken or endless response). Throws the signal's reason once it is aborted.
+ * `baseUrl`: `http://host:port`, perhaps with the service's path. `name`: the kind of service, for error codes:
+ * `<name>-unreachable` (no program listens), `<name>-silent`, `<name>-failed` (TLS, a broken or endless response).
+ * Throws the signal's reason once it is aborted.
  */
 export const sendHttpRequest = (
   name: string,
@@ -117,7 +140,9 @@ export const sendHttpRequest = (
       },
     }
     const request = httpRequest(options)
-    const timeoutError = new KdrError(`${url.origin} did not answer within ${formatDuration(connection.timeout)}`, { code: `${name}-silent` })
+    const timeoutError = new KdrError(`${url.origin} did not answer within ${formatDuration(connection.timeout)}`, {
+      code: `${name}-silent`,
+    })
     const end = (settle: () => void) => {
       clearTimeout(timer)
       signal.removeEventListener('abort', abort)
@@ -142,13 +167,24 @@ export const sendHttpRequest = (
 // Probes applications by the URLs in the configuration. kdr reads only the status of their responses.
 
 export const openServiceProbe = (connection: HttpConnection): ServiceProbe => {
-  const fetchStatus = async (url: string, request: Omit<HttpRequest, 'path' | 'accept'>, signal: AbortSignal): Promise<number> => {
+  const fetchStatus = async (
+    url: string,
+    request: Omit<HttpRequest, 'path' | 'accept'>,
+    signal: AbortSignal,
+  ): Promise<number> => {
     const { origin, pathname, search } = new URL(url)
-    const { status } = await sendHttpRequest('service', origin, { ...request, path: `${pathname}${search}`, accept: '*/*' }, connection, signal)
+    const { status } = await sendHttpRequest(
+      'service',
+      origin,
+      { ...request, path: `${pathname}${search}`, accept: '*/*' },
+      connection,
+      signal,
+    )
     return status
   }
   return {
     health: (url, signal) => fetchStatus(url, { method: 'GET' }, signal),
-    send: (url, event, signal) => fetchStatus(url, { method: 'POST', body: { type: 'application/json', json: event } }, signal),
+    send: (url, event, signal) =>
+      fetchStatus(url, { method: 'POST', body: { type: 'application/json', json: event } }, signal),
   }
 }

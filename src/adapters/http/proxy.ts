@@ -7,11 +7,14 @@ import { errorMessage, KdrError, TransientError } from '../../errors.ts'
 import type { Millis } from '../../units.ts'
 import type { ProgramEnv } from '../system/programs.ts'
 
-const getVariable = (env: ProgramEnv, name: string): string | undefined => env[name] || env[name.toLowerCase()] || undefined
+const getVariable = (env: ProgramEnv, name: string): string | undefined =>
+  env[name] || env[name.toLowerCase()] || undefined
 
 const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|\[?::1\]?)$/i
 
-/** Matches one entry of NO_PROXY: `*`, an address, a network, or a host with all names below it; each may have a port. */
+/**
+ * Matches one entry of NO_PROXY: `*`, an address, a network, or a host with all names below it; each may have a port.
+ */
 const matchesNoProxyEntry = (entry: string, host: string, port: string): boolean => {
   const [, name = entry, entryPort] = /^(.*):(\d+)$/.exec(entry) ?? []
   if (entryPort !== undefined && isIP(entry) === 0 && entryPort !== port) return false
@@ -67,22 +70,33 @@ const withProxyAgent = async (url: URL, env: ProgramEnv, options: RequestOptions
   const proxy = resolveProxyUrl(url.href, env)
   if (proxy === null) return options
   const { HttpProxyAgent, HttpsProxyAgent } = await import('hpagent')
-  return { ...options, agent: url.protocol === 'https:' ? new HttpsProxyAgent({ proxy }) : new HttpProxyAgent({ proxy }) }
+  return {
+    ...options,
+    agent: url.protocol === 'https:' ? new HttpsProxyAgent({ proxy }) : new HttpProxyAgent({ proxy }),
+  }
 }
 
 const isTransientStatus = (status: number): boolean => status === 408 || status === 429 || status >= 500
 
-/** `Retry-After` is a number of seconds or a date (RFC 9110, 10.2.3). A date counts from the server's own clock, if it sends that. */
+/**
+ * `Retry-After` is a number of seconds or a date (RFC 9110, 10.2.3). A date counts from the server's own clock, if it
+ * sends that.
+ */
 const parseRetryAfter = ({ 'retry-after': value = '', date = '' }: IncomingHttpHeaders): Millis | null => {
-  const length = /^\d+(\.\d+)?$/.test(value) ? Number(value) * 1000 : Date.parse(value) - (Date.parse(date) || Date.now())
+  const length = /^\d+(\.\d+)?$/.test(value)
+    ? Number(value) * 1000
+    : Date.parse(value) - (Date.parse(date) || Date.now())
   return length > 0 ? length : null
 }
 
 /**
- * The text of an answer with 2xx. Throws a `TransientError` for 408, 429, 5xx and network errors. Errors name only the host: the rest of such a URL is
- * often a secret.
+ * The text of an answer with 2xx. Throws a `TransientError` for 408, 429, 5xx and network errors. Errors name only the
+ * host: the rest of such a URL is often a secret.
  */
-export const postViaProxy = async ({ url: at, headers, body, ca = null }: HttpPostRequest, { env, signal, code }: HttpPostOptions): Promise<string> => {
+export const postViaProxy = async (
+  { url: at, headers, body, ca = null }: HttpPostRequest,
+  { env, signal, code }: HttpPostOptions,
+): Promise<string> => {
   const url = new URL(at)
   const failed = (why: string, cause: unknown): KdrError => new TransientError(`${url.host} ${why}`, { code, cause })
   const options: RequestOptions = {
@@ -103,12 +117,16 @@ export const postViaProxy = async ({ url: at, headers, body, ca = null }: HttpPo
       })
       response.on('end', () => {
         if (statusCode >= 200 && statusCode < 300) return resolve(responseText)
-        const message = `${url.host} answered ${statusCode}${responseText.trim() === '' ? '' : `: ${responseText.trim().slice(0, 300)}`}`
+        const message =
+          `${url.host} answered ` +
+          `${statusCode}${responseText.trim() === '' ? '' : `: ${responseText.trim().slice(0, 300)}`}`
         if (!isTransientStatus(statusCode)) return reject(new KdrError(message, { code }))
         reject(new TransientError(message, { code, retryAfter: parseRetryAfter(response.headers) }))
       })
     })
-    request.on('error', (cause) => reject(signal.aborted ? signal.reason : failed(`cannot be reached: ${errorMessage(cause)}`, cause)))
+    request.on('error', (cause) =>
+      reject(signal.aborted ? signal.reason : failed(`cannot be reached: ${errorMessage(cause)}`, cause)),
+    )
     request.end(body)
   })
 }

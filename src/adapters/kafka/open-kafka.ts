@@ -2,7 +2,13 @@
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
 import { describeLogDirs, pingBrokers, readAllBrokerFacts, readPartitionSizes } from './admin/brokers.ts'
-import { alterResourceConfigs, alterTopicConfigs, readDynamicBrokerConfigs, readEffectiveConfigs, readTopicOverrides } from './admin/configs.ts'
+import {
+  alterResourceConfigs,
+  alterTopicConfigs,
+  readDynamicBrokerConfigs,
+  readEffectiveConfigs,
+  readTopicOverrides,
+} from './admin/configs.ts'
 import {
   addRaftVoter,
   alterReassignments,
@@ -12,7 +18,13 @@ import {
   removeRaftVoter,
   requestLeaderElection,
 } from './admin/controller.ts'
-import { commitConsumerOffsets, describeConsumerGroup, fetchGroupOffsets, listConsumerGroups, listGroupIds } from './admin/groups.ts'
+import {
+  commitConsumerOffsets,
+  describeConsumerGroup,
+  fetchGroupOffsets,
+  listConsumerGroups,
+  listGroupIds,
+} from './admin/groups.ts'
 import { readBackupTopics, readMetadataView, readPartialMetadata } from './admin/metadata.ts'
 import { MetadataLogReader } from './admin/metadata-log.ts'
 import { listPartitionOffsets, readEpochEndOffsets } from './admin/offsets.ts'
@@ -47,7 +59,9 @@ export interface KafkaSettings extends LinkSettings {
 }
 
 /** Connects only when called. All methods throw KdrErrors, or the signal's reason once it is aborted. */
-export const openKafka = (settings: KafkaSettings): KafkaReader & KafkaProbe & KafkaWriter & KafkaRestoreReader & KafkaRestoreWriter => {
+export const openKafka = (
+  settings: KafkaSettings,
+): KafkaReader & KafkaProbe & KafkaWriter & KafkaRestoreReader & KafkaRestoreWriter => {
   const cluster = new ClusterClient(settings.bootstrap, settings)
   const leaders = new RecordLeaderCache(cluster)
   const log = new MetadataLogReader(cluster)

@@ -1,5 +1,5 @@
-// The API server that a kubeconfig names, and whether anything listens there. This costs milliseconds; loading the client library costs a second, which is
-// wasted if the API server is dead.
+// The API server that a kubeconfig names, and whether anything listens there. This costs milliseconds; loading the
+// client library costs a second, which is wasted if the API server is dead.
 import { readFileSync } from 'node:fs'
 import { connect } from 'node:net'
 import { parse } from 'yaml'
@@ -9,9 +9,18 @@ import { type KubeconfigChoice, listKubeconfigFiles } from './kubeconfig-files.t
 
 export interface RawKubeconfig {
   readonly 'current-context'?: string
-  readonly contexts?: readonly { readonly name: string; readonly context: { readonly cluster: string; readonly user?: string } }[] | null
-  readonly clusters?: readonly { readonly name: string; readonly cluster: { readonly server: string; readonly 'proxy-url'?: string } }[] | null
-  readonly users?: readonly { readonly name: string; readonly user?: { readonly exec?: object; readonly tokenFile?: string } | null }[] | null
+  readonly contexts?:
+    | readonly { readonly name: string; readonly context: { readonly cluster: string; readonly user?: string } }[]
+    | null
+  readonly clusters?:
+    | readonly { readonly name: string; readonly cluster: { readonly server: string; readonly 'proxy-url'?: string } }[]
+    | null
+  readonly users?:
+    | readonly {
+        readonly name: string
+        readonly user?: { readonly exec?: object; readonly tokenFile?: string } | null
+      }[]
+    | null
 }
 
 export interface KubeApiServer {
@@ -22,7 +31,9 @@ export interface KubeApiServer {
   readonly proxied: boolean
 }
 
-/** null if the files name no API server. Only the client library can say why, and it knows the service account of a pod. */
+/**
+ * null if the files name no API server. Only the client library can say why, and it knows the service account of a pod.
+ */
 export const findApiServer = (choice: KubeconfigChoice): KubeApiServer | null => {
   try {
     const files = listKubeconfigFiles(choice).map((file) => (parse(readFileSync(file, 'utf8')) ?? {}) as RawKubeconfig)
@@ -42,7 +53,10 @@ export const findApiServer = (choice: KubeconfigChoice): KubeApiServer | null =>
 export const assertApiServerListens = ({ url }: KubeApiServer, signal: AbortSignal): Promise<void> =>
   new Promise((resolve, reject) => {
     const { hostname, port, protocol } = new URL(url)
-    const socket = connect({ host: hostname.replace(/^\[|\]$/g, ''), port: Number(port || (protocol === 'https:' ? 443 : 80)) })
+    const socket = connect({
+      host: hostname.replace(/^\[|\]$/g, ''),
+      port: Number(port || (protocol === 'https:' ? 443 : 80)),
+    })
     const end = (then: () => void) => {
       socket.destroy()
       signal.removeEventListener('abort', abort)
@@ -52,6 +66,13 @@ export const assertApiServerListens = ({ url }: KubeApiServer, signal: AbortSign
     signal.addEventListener('abort', abort, { once: true })
     socket.once('connect', () => end(resolve))
     socket.once('error', (cause: NodeJS.ErrnoException) =>
-      end(() => reject(new KdrError(`the API server ${url} does not answer (${cause.code ?? cause.message})`, { code: 'kubernetes-unreachable', cause }))),
+      end(() =>
+        reject(
+          new KdrError(`the API server ${url} does not answer (${cause.code ?? cause.message})`, {
+            code: 'kubernetes-unreachable',
+            cause,
+          }),
+        ),
+      ),
     )
   })

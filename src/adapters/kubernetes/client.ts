@@ -1,4 +1,5 @@
-// The connection to one API server. All its errors are translated here: what kdr asked for, what went wrong, and what to do next.
+// The connection to one API server. All its errors are translated here: what kdr asked for, what went wrong, and what
+// to do next.
 import { setMaxListeners } from 'node:events'
 import { Agent } from 'node:https'
 import {
@@ -140,7 +141,9 @@ const toKubeError = (error: unknown, action: string, server: string): KdrError =
   return new KdrError(`cannot ${action}: ${text}`, { code, ...omitUndefined({ hint }), cause: error })
 }
 
-/** The library creates an agent, and so a TLS handshake, for every request. This one keeps connections and replaces it. */
+/**
+ * The library creates an agent, and so a TLS handshake, for every request. This one keeps connections and replaces it.
+ */
 const createKeepAliveAuth = (config: KubeConfig) => {
   let cached: { readonly key: string; readonly agent: Agent } | null = null
   return {
@@ -170,7 +173,12 @@ const createRequestMiddleware = (change: (context: RequestContext) => void): Obs
 })
 
 /** Rejects with an ApiException where the API server refuses, as the typed APIs do. */
-const sendJsonRequest = async (configuration: Configuration, request: KubeJsonRequest, userAgent: string, signal: AbortSignal): Promise<unknown> => {
+const sendJsonRequest = async (
+  configuration: Configuration,
+  request: KubeJsonRequest,
+  userAgent: string,
+  signal: AbortSignal,
+): Promise<unknown> => {
   const context = configuration.baseServer.makeRequestContext(request.path, request.method as HttpMethod)
   for (const [name, value] of Object.entries(request.query ?? {})) context.setQueryParam(name, value)
   context.setHeaderParam('Accept', 'application/json')
@@ -183,7 +191,8 @@ const sendJsonRequest = async (configuration: Configuration, request: KubeJsonRe
   await configuration.authMethods.default?.applySecurityAuthentication(context)
   const { httpStatusCode, headers, body } = await configuration.httpApi.send(context).toPromise()
   const text = await body.text()
-  if (httpStatusCode < 200 || httpStatusCode > 299) throw new ApiException(httpStatusCode, 'Unsuccessful HTTP Request', text, headers)
+  if (httpStatusCode < 200 || httpStatusCode > 299)
+    throw new ApiException(httpStatusCode, 'Unsuccessful HTTP Request', text, headers)
   return JSON.parse(text)
 }
 
@@ -205,7 +214,10 @@ export const openKubeClient = (choice: KubeconfigChoice & { readonly namespace: 
     // leak warning on the terminal.
     setMaxListeners(0, signal)
     try {
-      const options: ConfigurationOptions = { middleware: [createRequestMiddleware((context) => context.setSignal(signal))], middlewareMergeStrategy: 'append' }
+      const options: ConfigurationOptions = {
+        middleware: [createRequestMiddleware((context) => context.setSignal(signal))],
+        middlewareMergeStrategy: 'append',
+      }
       return await honourRetryAfter(() => withLogin(signal, () => fn(options)), signal)
     } catch (error) {
       if (signal.aborted) throw signal.reason

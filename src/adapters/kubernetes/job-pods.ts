@@ -20,7 +20,8 @@ const getWorkerStatus = (pod: V1Pod): V1ContainerStatus | undefined => pod.statu
 /** The container runtime could not run the program at all. */
 const START_ERROR_PATTERN = /^(?:StartError|ContainerCannotRun)$/
 
-const hasStartError = (pod: V1Pod): boolean => START_ERROR_PATTERN.test(getWorkerStatus(pod)?.state?.terminated?.reason ?? '')
+const hasStartError = (pod: V1Pod): boolean =>
+  START_ERROR_PATTERN.test(getWorkerStatus(pod)?.state?.terminated?.reason ?? '')
 
 /** Whether kdr runs there, or did. */
 export const hasWorkerRun = (pod: V1Pod): boolean => {
@@ -33,14 +34,25 @@ export const describeWorkerFailure = (pod: V1Pod): string | null => {
   if (pod.status?.phase !== 'Failed') return null
   const disruption = pod.status.conditions?.find(({ type, status }) => type === 'DisruptionTarget' && status === 'True')
   const { reason, exitCode } = getWorkerStatus(pod)?.state?.terminated ?? {}
-  const parts = [disruption?.message ?? pod.status.message, reason === 'Error' ? undefined : reason, exitCode === undefined ? undefined : `exit ${exitCode}`]
+  const parts = [
+    disruption?.message ?? pod.status.message,
+    reason === 'Error' ? undefined : reason,
+    exitCode === undefined ? undefined : `exit ${exitCode}`,
+  ]
   return parts.filter((word) => word).join(', ') || 'no reason given'
 }
 
 export interface WorkerStartProblem {
   /** null: Kubernetes refuses to create pods of the Job. */
   readonly worker: number | null
-  readonly code: 'image-missing' | 'secret-missing' | 'account-missing' | 'start-failed' | 'pods-refused' | 'quota-exceeded' | 'no-room'
+  readonly code:
+    | 'image-missing'
+    | 'secret-missing'
+    | 'account-missing'
+    | 'start-failed'
+    | 'pods-refused'
+    | 'quota-exceeded'
+    | 'no-room'
   readonly message: string
   readonly hint: string
 }
@@ -56,7 +68,8 @@ interface JobPodsView {
 
 const PULL_ERROR_PATTERN = /^(?:ErrImagePull|ImagePullBackOff|InvalidImageName|ErrImageNeverPull|RegistryUnavailable)$/
 const CANNOT_START_PATTERN = /^(?:CreateContainerError|RunContainerError|CreateContainerConfigError|CrashLoopBackOff)$/
-const NO_SECRET_PATTERN = /secrets? "?[\w.-]+"? not found|couldn't find key \S+ in Secret|references non-existent secret key/i
+const NO_SECRET_PATTERN =
+  /secrets? "?[\w.-]+"? not found|couldn't find key \S+ in Secret|references non-existent secret key/i
 /** Cluster autoscalers announce with these that a Kubernetes node is on its way. */
 const SCALE_UP_PATTERN = /^(?:TriggeredScaleUp|Nominated)$/
 
@@ -74,14 +87,18 @@ const getImage = (pod: V1Pod): string => pod.spec?.containers[0]?.image ?? ''
 type PodStartProblem = Omit<WorkerStartProblem, 'worker'>
 
 const describePullProblem = (pod: V1Pod, waitingMessage: string, { events }: JobPodsView): PodStartProblem => {
-  const event = events.findLast(({ involvedObject, message }) => involvedObject.name === getPodName(pod) && message?.startsWith('Failed to pull image'))
+  const event = events.findLast(
+    ({ involvedObject, message }) =>
+      involvedObject.name === getPodName(pod) && message?.startsWith('Failed to pull image'),
+  )
   const why = cleanKubeletMessage(event?.message?.replace(/^Failed to pull image "[^"]*": /, '') ?? waitingMessage)
   const secured = /unauthorized|denied|forbidden|401|403/i.test(why)
   return {
     code: 'image-missing',
     message: `the image ${getImage(pod)} cannot be pulled: ${why}`,
     hint: secured
-      ? `let the cluster log in to the registry (kubectl create secret docker-registry), and name that Secret under imagePullSecrets of the service account ${pod.spec?.serviceAccountName ?? 'default'}`
+      ? 'let the cluster log in to the registry (kubectl create secret docker-registry), and name that Secret ' +
+        `under imagePullSecrets of the service account ${pod.spec?.serviceAccountName ?? 'default'}`
       : 'push the image, or name another one with --image; deploy/image/Dockerfile builds it',
   }
 }
@@ -96,7 +113,9 @@ const describeMissingSecret = (why: string, { kubectl }: JobPodsView): PodStartP
 const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null => {
   const { waiting, terminated } = getWorkerStatus(pod)?.state ?? {}
   const own = view.events.filter(({ involvedObject }) => involvedObject.name === getPodName(pod))
-  const unschedulable = pod.status?.conditions?.find(({ type, status, reason }) => type === 'PodScheduled' && status === 'False' && reason === 'Unschedulable')
+  const unschedulable = pod.status?.conditions?.find(
+    ({ type, status, reason }) => type === 'PodScheduled' && status === 'False' && reason === 'Unschedulable',
+  )
   if (unschedulable !== undefined) {
     if (own.some(({ reason }) => SCALE_UP_PATTERN.test(reason ?? ''))) return null
     return {
@@ -107,21 +126,28 @@ const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null =
   }
   const waitingMessage = waiting?.message ?? ''
   if (PULL_ERROR_PATTERN.test(waiting?.reason ?? '')) return describePullProblem(pod, waitingMessage, view)
-  const unmounted = own.findLast(({ reason, message }) => reason === 'FailedMount' && NO_SECRET_PATTERN.test(message ?? ''))
+  const unmounted = own.findLast(
+    ({ reason, message }) => reason === 'FailedMount' && NO_SECRET_PATTERN.test(message ?? ''),
+  )
   const mounting = waiting?.reason === 'ContainerCreating' ? unmounted?.message : undefined
   if (mounting !== undefined) return describeMissingSecret(cleanKubeletMessage(mounting), view)
   if (NO_SECRET_PATTERN.test(waitingMessage)) return describeMissingSecret(cleanKubeletMessage(waitingMessage), view)
   if (!CANNOT_START_PATTERN.test(waiting?.reason ?? '') && !hasStartError(pod)) return null
   return {
     code: 'start-failed',
-    message: `the container of the workers cannot start: ${cleanKubeletMessage(waitingMessage || (terminated?.message ?? terminated?.reason ?? ''))}`,
+    message:
+      'the container of the workers cannot start: ' +
+      `${cleanKubeletMessage(waitingMessage || (terminated?.message ?? terminated?.reason ?? ''))}`,
     hint: `check that ${getImage(pod)} is an image of kdr: deploy/image/Dockerfile builds it`,
   }
 }
 
 /** Kubernetes refuses to create pods; null: nothing says so. */
 const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartProblem | null => {
-  const why = cleanKubeletMessage(events.findLast(({ involvedObject, reason }) => involvedObject.name === job && reason === 'FailedCreate')?.message ?? '')
+  const why = cleanKubeletMessage(
+    events.findLast(({ involvedObject, reason }) => involvedObject.name === job && reason === 'FailedCreate')
+      ?.message ?? '',
+  )
   if (why === '') return null
   if (/exceeded quota|must specify .*(?:limits|requests)/.test(why))
     return {
@@ -135,7 +161,11 @@ const findCreationProblem = ({ job, events, kubectl }: JobPodsView): PodStartPro
       message: `the service account of the workers is missing: ${why}`,
       hint: `kdr readiness install workers | ${kubectl('apply -f -')}`,
     }
-  return { code: 'pods-refused', message: `Kubernetes refuses the pods of the workers: ${why}`, hint: `${kubectl('get events')} shows what refused them` }
+  return {
+    code: 'pods-refused',
+    message: `Kubernetes refuses the pods of the workers: ${why}`,
+    hint: `${kubectl('get events')} shows what refused them`,
+  }
 }
 
 /** One for each worker that does not start; a pod that is merely slow has none. */

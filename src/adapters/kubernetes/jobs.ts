@@ -30,7 +30,10 @@ import { isTransientKubeError, kubeOutcomeUnknownError, retryKubeRequest, withRe
 const LOG_OVERLAP_MS: Millis = 3000
 
 interface PodLogCursor {
-  /** The timestamp of the last returned line, as the kubelet writes it. Its length never varies, so these texts compare like times. */
+  /**
+   * The timestamp of the last returned line, as the kubelet writes it. Its length never varies, so these texts compare
+   * like times.
+   */
   stamp: string
   /** How many lines have exactly that timestamp. */
   same: number
@@ -98,9 +101,13 @@ interface KubeJobSnapshot {
 }
 
 const getJobEnd = ({ status }: V1Job): JobResult | null => {
-  const condition = status?.conditions?.find(({ type, status: is }) => (type === 'Complete' || type === 'Failed') && is === 'True')
+  const condition = status?.conditions?.find(
+    ({ type, status: is }) => (type === 'Complete' || type === 'Failed') && is === 'True',
+  )
   if (condition === undefined) return null
-  return condition.type === 'Complete' ? { complete: true, why: null } : { complete: false, why: condition.message ?? condition.reason ?? 'no reason given' }
+  return condition.type === 'Complete'
+    ? { complete: true, why: null }
+    : { complete: false, why: condition.message ?? condition.reason ?? 'no reason given' }
 }
 
 /** Reads the Job first: if it has ended, the logs that are read afterwards are complete. */
@@ -110,7 +117,9 @@ const readJobSnapshot = async (client: KubeClient, name: string, signal: AbortSi
   const starting = pods.filter((pod) => !hasWorkerRun(pod) && !hasPodEnded(pod)).length
   if (starting === 0 && pods.length >= (job.spec?.completions ?? 1)) return { job, pods, events: [] }
   const events = await listResources(client, 'events', signal)
-  const own = events.filter(({ involvedObject }) => involvedObject.name === name || involvedObject.name?.startsWith(`${name}-`) === true)
+  const own = events.filter(
+    ({ involvedObject }) => involvedObject.name === name || involvedObject.name?.startsWith(`${name}-`) === true,
+  )
   return { job, pods, events: own.sort((one, other) => getEventTime(one) - getEventTime(other)) }
 }
 
@@ -140,7 +149,10 @@ export class KubeJobFollower {
     this.#report({ type: 'note', text })
   }
 
-  /** Throws if the Job cannot begin. Once any worker has run, a problem is only reported: it must not cost the work of hours. */
+  /**
+   * Throws if the Job cannot begin. Once any worker has run, a problem is only reported: it must not cost the work of
+   * hours.
+   */
   #checkProblem(problem: WorkerStartProblem): void {
     const { worker, code, message, hint } = problem
     const key = `${worker} ${code}`
@@ -160,7 +172,11 @@ export class KubeJobFollower {
     const text = `kdr cannot read the log of worker ${worker ?? 1}: ${errorMessage(why)}`
     if (silentMs >= PROBLEM_GRACE_MS) this.#note(`log ${worker}`, `${text}; its Kubernetes node may be down`)
     if (!ended || silentMs <= UNREACHABLE_TIMEOUT_MS) return
-    throw kubeOutcomeUnknownError(`Job ${this.#name} has ended, but ${text}`, this.#kubectl(`get pods -l ${JOB_NAME_LABEL}=${this.#name} -o wide`), why)
+    throw kubeOutcomeUnknownError(
+      `Job ${this.#name} has ended, but ${text}`,
+      this.#kubectl(`get pods -l ${JOB_NAME_LABEL}=${this.#name} -o wide`),
+      why,
+    )
   }
 
   /** Returns the end of the Job, or null while it goes on. */
@@ -170,7 +186,8 @@ export class KubeJobFollower {
       const worker = getPodWorkerNumber(pod)
       if (hasWorkerRun(pod)) this.#ran.add(worker)
       const log = logs[at]
-      if (log?.status === 'fulfilled') for (const text of log.value) this.#report({ type: 'line', worker: worker ?? 1, text })
+      if (log?.status === 'fulfilled')
+        for (const text of log.value) this.#report({ type: 'line', worker: worker ?? 1, text })
     }
     const end = getJobEnd(job)
     // This may throw, so it comes after the lines of the other logs were reported.
@@ -184,7 +201,10 @@ export class KubeJobFollower {
     for (const pod of pods) {
       const failure = hasWorkerRun(pod) ? describeWorkerFailure(pod) : null
       if (failure !== null)
-        this.#note(getPodName(pod), `worker ${getPodWorkerNumber(pod)} ended before its work was done (${failure}); Kubernetes starts it again`)
+        this.#note(
+          getPodName(pod),
+          `worker ${getPodWorkerNumber(pod)} ended before its work was done (${failure}); Kubernetes starts it again`,
+        )
     }
     const workers = job.spec?.completions ?? 1
     const problems = findWorkerStartProblems({ job: this.#name, pods, events, workers, kubectl: this.#kubectl })
@@ -218,14 +238,19 @@ const followKubeJob = async (
     } catch (error) {
       signal.throwIfAborted()
       if (hasCode(error, 'not-found'))
-        throw new KdrError(`Job ${name} is gone: another kdr that followed it has its result, or someone has deleted it`, {
-          code: 'job-gone',
-          hint: 'if no other kdr has its result, start it again',
-        })
+        throw new KdrError(
+          `Job ${name} is gone: another kdr that followed it has its result, or someone has deleted it`,
+          {
+            code: 'job-gone',
+            hint: 'if no other kdr has its result, start it again',
+          },
+        )
       if (!isTransientKubeError(error)) throw error
       const silentMs = performance.now() - lastResponseAt
       if (silentMs <= UNREACHABLE_TIMEOUT_MS) return null
-      const message = `the API server has not answered for ${formatDuration(silentMs)}: ${errorMessage(error)}; Job ${name} goes on without kdr`
+      const message =
+        `the API server has not answered for ${formatDuration(silentMs)}: ${errorMessage(error)}; ` +
+        `Job ${name} goes on without kdr`
       throw kubeOutcomeUnknownError(message, kubectl(`get job ${name}`), error)
     }
   }
@@ -237,7 +262,12 @@ const DELETE_POLL_INTERVAL_MS: Millis = 500
 /** Workers stop writing to the store before they end: Kubernetes gives them 30 s. */
 const DELETE_TIMEOUT_MS: Millis = 90_000
 
-const deleteJobAndWait = async (client: KubeClient, kubectl: KubectlFormatter, name: string, signal: AbortSignal): Promise<void> => {
+const deleteJobAndWait = async (
+  client: KubeClient,
+  kubectl: KubectlFormatter,
+  name: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const { batch, call, namespace } = client
   const deadline = AbortSignal.any([signal, AbortSignal.timeout(DELETE_TIMEOUT_MS)])
   try {
@@ -246,7 +276,8 @@ const deleteJobAndWait = async (client: KubeClient, kubectl: KubectlFormatter, n
         batch.deleteNamespacedJob({ name, namespace, propagationPolicy: 'Foreground' }, options),
       ),
     )
-    const readJob = () => retryKubeRequest(deadline, (timeout) => nullIfNotFound(getResource(client, 'jobs.batch', name, timeout)))
+    const readJob = () =>
+      retryKubeRequest(deadline, (timeout) => nullIfNotFound(getResource(client, 'jobs.batch', name, timeout)))
     await poll(systemClock, readJob, { until: (job) => job === null, every: DELETE_POLL_INTERVAL_MS, signal: deadline })
   } catch (error) {
     if (hasCode(error, 'not-found')) return
@@ -283,12 +314,17 @@ export const openKubernetesJobs = (settings: KubernetesSettings): JobRunner => {
       const jobs = await listResources(client, 'jobs.batch', signal, { labelSelector: JOB_NAME_LABEL })
       return jobs
         .filter((job) => getJobState(job) === 'at-work')
-        .map(({ metadata }) => ({ job: metadata?.name ?? '', by: metadata?.annotations?.[STARTED_BY_ANNOTATION] ?? null }))
+        .map(({ metadata }) => ({
+          job: metadata?.name ?? '',
+          by: metadata?.annotations?.[STARTED_BY_ANNOTATION] ?? null,
+        }))
     },
     start: async (manifest, signal) => {
       const body = manifest as unknown as V1Job
       const action = { verb: 'create', resource: 'jobs.batch', name: body.metadata?.name ?? '' }
-      await call(signal, action, (options) => batch.createNamespacedJob({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options))
+      await call(signal, action, (options) =>
+        batch.createNamespacedJob({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
+      )
     },
     follow: (job, report, signal) => followKubeJob(client, kubectl, job, report, signal),
     remove: (job, signal) => deleteJobAndWait(client, kubectl, job, signal),

@@ -1,4 +1,5 @@
-// Finds the namespaces that hold Kafka, by the labels that kdr knows. Reads pods and StatefulSets only, and speaks to no broker.
+// Finds the namespaces that hold Kafka, by the labels that kdr knows. Reads pods and StatefulSets only, and speaks to
+// no broker.
 import { hasCode } from '../../errors.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { type KubeClient, openKubeClient } from './client.ts'
@@ -20,37 +21,58 @@ export interface KafkaNamespaceSearch {
 }
 
 /** Selects the pods of brokers and controllers, and few others. An API server has no "or" between labels. */
-const KAFKA_LABEL_SELECTORS = ['app in (kafka,cp-kafka,controller)', 'app.kubernetes.io/name=kafka', 'strimzi.io/kind=Kafka', 'platform.confluent.io/type']
+const KAFKA_LABEL_SELECTORS = [
+  'app in (kafka,cp-kafka,controller)',
+  'app.kubernetes.io/name=kafka',
+  'strimzi.io/kind=Kafka',
+  'platform.confluent.io/type',
+]
 const DEFAULT_ROLE_SELECTORS = parseRoleSelectors({})
 
 const hasKafkaRole = (roles: readonly NodeRole[]): boolean => roles.includes('broker') || roles.includes('controller')
 
 /** `namespace`: null for all. */
-const listKafkaNamespaces = async (client: KubeClient, namespace: string | null, signal: AbortSignal): Promise<readonly KafkaNamespace[]> => {
+const listKafkaNamespaces = async (
+  client: KubeClient,
+  namespace: string | null,
+  signal: AbortSignal,
+): Promise<readonly KafkaNamespace[]> => {
   const { core, apps, call } = client
   const listPods = (labelSelector: string) =>
     readAllPages((page) =>
       namespace === null
-        ? call(signal, { verb: 'list', resource: 'pods', namespace }, (options) => core.listPodForAllNamespaces({ labelSelector, ...page }, options))
+        ? call(signal, { verb: 'list', resource: 'pods', namespace }, (options) =>
+            core.listPodForAllNamespaces({ labelSelector, ...page }, options),
+          )
         : listResourcePage({ ...client, namespace }, 'pods', signal, { labelSelector, ...page }),
     )
   const listStatefulSets = () =>
     readAllPages((page) =>
       namespace === null
-        ? call(signal, { verb: 'list', resource: 'statefulsets.apps', namespace }, (options) => apps.listStatefulSetForAllNamespaces(page, options))
+        ? call(signal, { verb: 'list', resource: 'statefulsets.apps', namespace }, (options) =>
+            apps.listStatefulSetForAllNamespaces(page, options),
+          )
         : listResourcePage({ ...client, namespace }, 'statefulsets.apps', signal, page),
     )
   const [statefulSets, ...pods] = await Promise.all([listStatefulSets(), ...KAFKA_LABEL_SELECTORS.map(listPods)])
   const brokers = new Map(pods.flat().map((pod) => [pod.metadata?.uid ?? pod.metadata?.name ?? '', pod] as const))
   const podCounts = new Map<string, number>()
-  const count = (where: string | undefined, more: number) => podCounts.set(where ?? '', (podCounts.get(where ?? '') ?? 0) + more)
-  for (const each of statefulSets) if (hasKafkaRole(getTemplateRoles(each, DEFAULT_ROLE_SELECTORS))) count(each.metadata?.namespace, 0)
-  for (const pod of brokers.values()) if (hasKafkaRole(getRolesOfPod(pod, DEFAULT_ROLE_SELECTORS))) count(pod.metadata?.namespace, 1)
-  return [...podCounts].map(([name, found]) => ({ namespace: name, pods: found })).sort((a, b) => a.namespace.localeCompare(b.namespace))
+  const count = (where: string | undefined, more: number) =>
+    podCounts.set(where ?? '', (podCounts.get(where ?? '') ?? 0) + more)
+  for (const each of statefulSets)
+    if (hasKafkaRole(getTemplateRoles(each, DEFAULT_ROLE_SELECTORS))) count(each.metadata?.namespace, 0)
+  for (const pod of brokers.values())
+    if (hasKafkaRole(getRolesOfPod(pod, DEFAULT_ROLE_SELECTORS))) count(pod.metadata?.namespace, 1)
+  return [...podCounts]
+    .map(([name, found]) => ({ namespace: name, pods: found }))
+    .sort((a, b) => a.namespace.localeCompare(b.namespace))
 }
 
 /** Throws what `openKubeClient` and its calls throw. */
-export const findKafkaNamespaces = async (choice: KubeconfigChoice, signal: AbortSignal): Promise<KafkaNamespaceSearch> => {
+export const findKafkaNamespaces = async (
+  choice: KubeconfigChoice,
+  signal: AbortSignal,
+): Promise<KafkaNamespaceSearch> => {
   const client = openKubeClient({ ...choice, namespace: 'default' })
   const { context, config } = client
   try {

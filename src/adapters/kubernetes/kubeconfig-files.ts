@@ -22,4 +22,5 @@ export const listKubeconfigFiles = ({ kubeconfig, env }: KubeconfigChoice): read
 }
 
 /** Whether kdr runs in a pod that has a service account. */
-export const isRunningInPod = (env: KubeconfigChoice['env']): boolean => Boolean(env['KUBERNETES_SERVICE_HOST']) && existsSync(SERVICE_ACCOUNT_TOKEN_PATH)
+export const isRunningInPod = (env: KubeconfigChoice['env']): boolean =>
+  Boolean(env['KUBERNETES_SERVICE_HOST']) && existsSync(SERVICE_ACCOUNT_TOKEN_PATH)

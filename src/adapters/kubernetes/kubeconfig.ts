@@ -47,7 +47,12 @@ const buildExecInfo = (
   { apiVersion = DEFAULT_EXEC_API_VERSION, provideClusterInfo }: ExecPluginConfig,
   interactive: boolean,
   { cluster }: ExecPluginContext,
-): string => JSON.stringify({ apiVersion, kind: 'ExecCredential', spec: { interactive, ...(provideClusterInfo === true ? { cluster } : {}) } })
+): string =>
+  JSON.stringify({
+    apiVersion,
+    kind: 'ExecCredential',
+    spec: { interactive, ...(provideClusterInfo === true ? { cluster } : {}) },
+  })
 
 const execPluginError = ({ command, installHint }: ExecPluginConfig, why: string, cause?: unknown): KdrError =>
   new KdrError(`${command}, which the kubeconfig names to log in, ${why}`, {
@@ -93,14 +98,23 @@ const TOKEN_FILE_TTL_MS: Millis = 60_000
 interface KubeLogin {
   /** Logs in if the program may ask the user. Without a terminal it resolves at once, and the first request logs in. */
   ready(): Promise<void>
-  /** Runs a request, and once more with new credentials if the API server refuses the cached ones (an ApiException with 401). */
+  /**
+   * Runs a request, and once more with new credentials if the API server refuses the cached ones (an ApiException with
+   * 401).
+   */
   withRenewal<T>(work: () => Promise<T>): Promise<T>
 }
 
-/** Absolute paths of `tokenFile`, by user. The library reads only `token-file`, a spelling that kubeconfigs do not use. */
+/**
+ * Absolute paths of `tokenFile`, by user. The library reads only `token-file`, a spelling that kubeconfigs do not use.
+ */
 const listTokenFiles = (file: string): ReadonlyMap<string, string> => {
   const { users } = (parse(readFileSync(file, 'utf8')) ?? {}) as RawKubeconfig
-  return new Map((users ?? []).flatMap(({ name, user }) => (!user?.tokenFile ? [] : [[name, path.resolve(path.dirname(file), user.tokenFile)] as const])))
+  return new Map(
+    (users ?? []).flatMap(({ name, user }) =>
+      !user?.tokenFile ? [] : [[name, path.resolve(path.dirname(file), user.tokenFile)] as const],
+    ),
+  )
 }
 
 const readTokenFile = (file: string): string => {
@@ -108,7 +122,12 @@ const readTokenFile = (file: string): string => {
     return readFileSync(file, 'utf8').trim()
   } catch (cause) {
     const hint = 'check that the program that writes it runs, and that your user may read it'
-    throw new KdrError(`the tokenFile of the kubeconfig, ${file}, cannot be read: ${errorMessage(cause)}`, { code: 'login-failed', exit: 'usage', hint, cause })
+    throw new KdrError(`the tokenFile of the kubeconfig, ${file}, cannot be read: ${errorMessage(cause)}`, {
+      code: 'login-failed',
+      exit: 'usage',
+      hint,
+      cause,
+    })
   }
 }
 
@@ -139,9 +158,14 @@ const cacheCredentials = (run: () => Promise<KubeCredentials>) => {
 }
 
 const cacheTokenFile = (file: string) =>
-  cacheCredentials(async () => ({ token: readTokenFile(file), expirationTimestamp: new Date(Date.now() + TOKEN_FILE_TTL_MS).toISOString() }))
+  cacheCredentials(async () => ({
+    token: readTokenFile(file),
+    expirationTimestamp: new Date(Date.now() + TOKEN_FILE_TTL_MS).toISOString(),
+  }))
 
-/** By program and API server: platform and lock each have a client, and a person should type a device code only once. */
+/**
+ * By program and API server: platform and lock each have a client, and a person should type a device code only once.
+ */
 const execPluginCache = new Map<string, ReturnType<typeof cacheCredentials>>()
 
 const getExecPlugin = (exec: ExecPluginConfig, context: ExecPluginContext): ReturnType<typeof cacheCredentials> => {
@@ -153,18 +177,35 @@ const getExecPlugin = (exec: ExecPluginConfig, context: ExecPluginContext): Retu
 
 const buildClusterInfo = (config: KubeConfig): Readonly<Record<string, unknown>> => {
   const { server, caData, skipTLSVerify, tlsServerName } = config.getCurrentCluster() ?? {}
-  return { server, 'certificate-authority-data': caData, 'insecure-skip-tls-verify': skipTLSVerify, 'tls-server-name': tlsServerName }
+  return {
+    server,
+    'certificate-authority-data': caData,
+    'insecure-skip-tls-verify': skipTLSVerify,
+    'tls-server-name': tlsServerName,
+  }
 }
 
 const isUnauthorized = (error: unknown): boolean => error instanceof ApiException && error.code === 401
 
-/** Takes the current user's login over from the library: its tokenFile, else its exec. It is that of the first file with this user, as in `mergeKubeconfigs`. */
-const takeOverLogin = (config: KubeConfig, files: readonly KubeconfigFile[], env: KubeconfigChoice['env']): KubeLogin => {
+/**
+ * Takes the current user's login over from the library: its tokenFile, else its exec. It is that of the first file with
+ * this user, as in `mergeKubeconfigs`.
+ */
+const takeOverLogin = (
+  config: KubeConfig,
+  files: readonly KubeconfigFile[],
+  env: KubeconfigChoice['env'],
+): KubeLogin => {
   const user = config.getCurrentUser()
   const own = files.find((each) => each.config.getUser(user?.name ?? '') !== null)
   const tokenFile = own?.tokenFiles.get(user?.name ?? '')
   const exec = user?.exec as ExecPluginConfig | undefined
-  const context = { env, base: path.dirname(own?.file ?? '.'), cluster: buildClusterInfo(config), atTerminal: process.stdin.isTTY === true }
+  const context = {
+    env,
+    base: path.dirname(own?.file ?? '.'),
+    cluster: buildClusterInfo(config),
+    atTerminal: process.stdin.isTTY === true,
+  }
   const program = tokenFile === undefined && exec !== undefined ? getExecPlugin(exec, context) : null
   const login = tokenFile === undefined ? program : cacheTokenFile(tokenFile)
   if (user === null || login === null) return { ready: async () => {}, withRenewal: (work) => work() }
@@ -216,7 +257,8 @@ interface KubeconfigFile {
   readonly tokenFiles: ReadonlyMap<string, string>
 }
 
-const kubeconfigError = (message: string, code: string, hint: string, cause?: unknown): KdrError => new KdrError(message, { code, exit: 'usage', hint, cause })
+const kubeconfigError = (message: string, code: string, hint: string, cause?: unknown): KdrError =>
+  new KdrError(message, { code, exit: 'usage', hint, cause })
 
 const readKubeconfigFile = (file: string): KubeconfigFile => {
   const config = new KubeConfig()
@@ -224,7 +266,12 @@ const readKubeconfigFile = (file: string): KubeconfigFile => {
     config.loadFromFile(file)
     return { config, file, tokenFiles: listTokenFiles(file) }
   } catch (cause) {
-    throw kubeconfigError(`cannot read the kubeconfig ${file}: ${errorMessage(cause)}`, 'kubeconfig-unreadable', 'check its path and its content', cause)
+    throw kubeconfigError(
+      `cannot read the kubeconfig ${file}: ${errorMessage(cause)}`,
+      'kubeconfig-unreadable',
+      'check its path and its content',
+      cause,
+    )
   }
 }
 
@@ -250,7 +297,8 @@ const loadInClusterConfig = (env: KubeconfigChoice['env']): KubeConfig | null =>
 export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   const files = listKubeconfigFiles(choice).map(readKubeconfigFile)
   const [first, ...others] = files
-  const fromFiles = first === undefined ? null : others.reduce((into, from) => mergeKubeconfigs(into, from.config), first.config)
+  const fromFiles =
+    first === undefined ? null : others.reduce((into, from) => mergeKubeconfigs(into, from.config), first.config)
   const config = fromFiles ?? loadInClusterConfig(choice.env)
   if (config === null)
     throw kubeconfigError(
@@ -261,18 +309,41 @@ export const loadKubeconfig = (choice: KubeconfigChoice): LoadedKubeconfig => {
   const context = choice.context ?? config.currentContext
   const names = config.contexts.map(({ name }) => name).join(', ')
   const chooseOne = 'set platform.kubernetes.context to one of'
-  if (!context) throw kubeconfigError('the kubeconfig has no current context', 'no-such-context', `${chooseOne} ${names}`)
+  if (!context)
+    throw kubeconfigError('the kubeconfig has no current context', 'no-such-context', `${chooseOne} ${names}`)
   if (config.getContextObject(context) === null)
-    throw kubeconfigError(`the kubeconfig has no context ${context}`, 'no-such-context', `${chooseOne} ${names || '(it has none)'}`)
+    throw kubeconfigError(
+      `the kubeconfig has no context ${context}`,
+      'no-such-context',
+      `${chooseOne} ${names || '(it has none)'}`,
+    )
   config.setCurrentContext(context)
   const cluster = config.getCurrentCluster()
-  if (cluster === null) throw kubeconfigError(`context ${context} names no cluster`, 'no-such-context', 'repair the kubeconfig: kubectl config view')
+  if (cluster === null)
+    throw kubeconfigError(
+      `context ${context} names no cluster`,
+      'no-such-context',
+      'repair the kubeconfig: kubectl config view',
+    )
   if (!/^https?:/i.test(cluster.server) || !URL.canParse(cluster.server))
-    throw kubeconfigError(`the kubeconfig has no URL as the server of context ${context}`, 'kubeconfig-unreadable', 'write it as https://host:port')
+    throw kubeconfigError(
+      `the kubeconfig has no URL as the server of context ${context}`,
+      'kubeconfig-unreadable',
+      'write it as https://host:port',
+    )
   const proxyUrl = cluster.proxyUrl ?? resolveProxyUrl(cluster.server, choice.env)
-  if (proxyUrl !== null) config.clusters = config.clusters.map((each) => (each === cluster ? { ...each, proxyUrl } : each))
-  return { config, context, server: cluster.server, inCluster: fromFiles === null, logins: takeOverLogin(config, files, choice.env) }
+  if (proxyUrl !== null)
+    config.clusters = config.clusters.map((each) => (each === cluster ? { ...each, proxyUrl } : each))
+  return {
+    config,
+    context,
+    server: cluster.server,
+    inCluster: fromFiles === null,
+    logins: takeOverLogin(config, files, choice.env),
+  }
 }
 
-/** Waits until a login program that asks the user is done: a survey gives up before a person has typed a device code. */
+/**
+ * Waits until a login program that asks the user is done: a survey gives up before a person has typed a device code.
+ */
 export const awaitKubeLogin = (choice: KubeconfigChoice): Promise<void> => loadKubeconfig(choice).logins.ready()

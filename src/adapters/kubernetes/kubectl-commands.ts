@@ -17,7 +17,12 @@ export interface KubectlNode {
    * Set when the pod is missing because its workload is scaled down: the scale that brings it back;
    * `first` is set where the StatefulSet must begin at another ordinal.
    */
-  readonly scale: { readonly kind: 'statefulset' | 'deployment'; readonly name: string; readonly replicas: number; readonly first: number | null } | null
+  readonly scale: {
+    readonly kind: 'statefulset' | 'deployment'
+    readonly name: string
+    readonly replicas: number
+    readonly first: number | null
+  } | null
 }
 
 export interface KubectlTarget {
@@ -38,15 +43,24 @@ const getToolScript = (tool: string, image: string): string => {
 /** Formats a kubectl command for this cluster; `cluster`: about an object that has no namespace. */
 export type KubectlFormatter = (command: string, scope?: 'namespace' | 'cluster') => string
 
-export const createKubectlFormatter = ({ namespace, context, kubeconfig }: Omit<KubectlTarget, 'seen'>): KubectlFormatter => {
-  const where = compact([context !== null && `--context ${shellQuote(context)}`, kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`])
-  return (command, scope = 'namespace') => compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...where, command]).join(' ')
+export const createKubectlFormatter = ({
+  namespace,
+  context,
+  kubeconfig,
+}: Omit<KubectlTarget, 'seen'>): KubectlFormatter => {
+  const where = compact([
+    context !== null && `--context ${shellQuote(context)}`,
+    kubeconfig !== null && `--kubeconfig ${shellQuote(kubeconfig)}`,
+  ])
+  return (command, scope = 'namespace') =>
+    compact(['kubectl', scope !== 'cluster' && `-n ${shellQuote(namespace)}`, ...where, command]).join(' ')
 }
 
 export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands => {
   const format = createKubectlFormatter(kubectl)
   const containerFlag = (node: KubectlNode | undefined): string => (node?.container ? ` -c ${node.container}` : '')
-  const remove = (node: string, grace: Millis): string => format(`delete pod ${node} --grace-period=${Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000)}`)
+  const remove = (node: string, grace: Millis): string =>
+    format(`delete pod ${node} --grace-period=${Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000)}`)
   const anyBroker = (): readonly [string, KubectlNode | undefined] => {
     const brokers = [...kubectl.seen()].filter(([, { isBroker }]) => isBroker)
     return brokers.find(([, { running }]) => running) ?? brokers[0] ?? ['kafka-0', undefined]
@@ -60,7 +74,9 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
       if (!scale) return format(`delete pod ${node}  # its controller creates it again`)
       const { kind, name, replicas, first } = scale
       if (first === null) return format(`scale ${kind} ${name} --replicas=${replicas}`)
-      return format(`patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`)
+      return format(
+        `patch ${kind} ${name} -p ${shellQuote(JSON.stringify({ spec: { ordinals: { start: first }, replicas } }))}`,
+      )
     },
     restart: remove,
     reconnect: (node) => `# pod ${node} cannot lose its network by itself`,
@@ -73,7 +89,12 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
         getToolScript(tool, broker?.image ?? ''),
         ...addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092'),
       ]
-      return pipeToolInput(format(`exec ${input === undefined ? '' : '-i '}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`), input)
+      return pipeToolInput(
+        format(
+          `exec ${input === undefined ? '' : '-i '}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`,
+        ),
+        input,
+      )
     },
   }
 }

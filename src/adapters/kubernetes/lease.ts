@@ -41,7 +41,10 @@ export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
     host: annotation('host') || 'unknown',
     pid: Number(annotation('pid')) || 0,
     processStart: annotation('process-start'),
-    since: [Number(annotation('since')), new Date(lease.spec?.acquireTime ?? 0).getTime()].find((at) => at > 0 && isInstant(at)) ?? 0,
+    since:
+      [Number(annotation('since')), new Date(lease.spec?.acquireTime ?? 0).getTime()].find(
+        (at) => at > 0 && isInstant(at),
+      ) ?? 0,
     fence: getLeaseFence(lease),
   }
 }
@@ -49,10 +52,28 @@ export const getLeaseHolder = (lease: V1Lease): LockHolder | null => {
 const getLeaseFence = (lease: V1Lease): number => lease.spec?.leaseTransitions ?? 0
 
 /** The lease as this holder writes it, based on `before` if there was one. */
-export const buildHeldLease = (holder: LockHolder, name: string, namespace: string, before: V1Lease | null): V1Lease => {
-  const fields = { user: holder.user, host: holder.host, pid: holder.pid, 'process-start': holder.processStart, since: holder.since }
-  const annotations = Object.fromEntries(Object.entries(fields).map(([key, value]) => [`${ANNOTATION_PREFIX}/${key}`, String(value)]))
-  const metadata = { ...before?.metadata, name, namespace, annotations: { ...before?.metadata?.annotations, ...annotations } }
+export const buildHeldLease = (
+  holder: LockHolder,
+  name: string,
+  namespace: string,
+  before: V1Lease | null,
+): V1Lease => {
+  const fields = {
+    user: holder.user,
+    host: holder.host,
+    pid: holder.pid,
+    'process-start': holder.processStart,
+    since: holder.since,
+  }
+  const annotations = Object.fromEntries(
+    Object.entries(fields).map(([key, value]) => [`${ANNOTATION_PREFIX}/${key}`, String(value)]),
+  )
+  const metadata = {
+    ...before?.metadata,
+    name,
+    namespace,
+    annotations: { ...before?.metadata?.annotations, ...annotations },
+  }
   return {
     apiVersion: 'coordination.k8s.io/v1',
     kind: 'Lease',
@@ -67,10 +88,16 @@ export const buildHeldLease = (holder: LockHolder, name: string, namespace: stri
   }
 }
 
-const toRenewedLease = (lease: V1Lease): V1Lease => ({ ...lease, spec: { ...lease.spec, renewTime: new V1MicroTime() } })
+const toRenewedLease = (lease: V1Lease): V1Lease => ({
+  ...lease,
+  spec: { ...lease.spec, renewTime: new V1MicroTime() },
+})
 
 /** Without a holder. The fence stays: it must only ever rise. */
-export const toReleasedLease = (lease: V1Lease): V1Lease => ({ ...lease, spec: { ...lease.spec, holderIdentity: '', renewTime: new V1MicroTime() } })
+export const toReleasedLease = (lease: V1Lease): V1Lease => ({
+  ...lease,
+  spec: { ...lease.spec, holderIdentity: '', renewTime: new V1MicroTime() },
+})
 
 /**
  * How long ago the holder last renewed the lease. Both times are from the API server's clock: its record of the last
@@ -100,16 +127,22 @@ const openLeaseApi = (client: KubeClient, name: string) => {
   const timeout = () => AbortSignal.timeout(LEASE_REQUEST_TIMEOUT_MS)
   return {
     read: async (): Promise<KubeLeaseReading | null> => {
-      const request = client.call(timeout(), action('get'), (options) => leases.readNamespacedLeaseWithHttpInfo({ name, namespace }, options))
+      const request = client.call(timeout(), action('get'), (options) =>
+        leases.readNamespacedLeaseWithHttpInfo({ name, namespace }, options),
+      )
       const answer = await nullIfNotFound(request)
       if (answer === null) return null
       const date = Date.parse(answer.headers['date'] ?? '')
       return { lease: answer.data, renewalAge: computeRenewalAge(answer.data, Number.isNaN(date) ? Date.now() : date) }
     },
     create: (body: V1Lease): Promise<V1Lease> =>
-      client.call(timeout(), action('create'), (options) => leases.createNamespacedLease({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options)),
+      client.call(timeout(), action('create'), (options) =>
+        leases.createNamespacedLease({ namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
+      ),
     replace: (body: V1Lease): Promise<V1Lease> =>
-      client.call(timeout(), action('update'), (options) => leases.replaceNamespacedLease({ name, namespace, body, fieldManager: KDR_FIELD_MANAGER }, options)),
+      client.call(timeout(), action('update'), (options) =>
+        leases.replaceNamespacedLease({ name, namespace, body, fieldManager: KDR_FIELD_MANAGER }, options),
+      ),
   }
 }
 
@@ -133,7 +166,13 @@ class HeldKubeLease implements HeldLock {
   #timer: NodeJS.Timeout | null = null
   #renewal: Promise<void> = Promise.resolve()
 
-  constructor(api: KubeLeaseApi, cluster: string, holder: LockHolder, lease: V1Lease, requestedAt: ReturnType<typeof readClocks>) {
+  constructor(
+    api: KubeLeaseApi,
+    cluster: string,
+    holder: LockHolder,
+    lease: V1Lease,
+    requestedAt: ReturnType<typeof readClocks>,
+  ) {
     this.#api = api
     this.#cluster = cluster
     this.holder = holder
@@ -167,7 +206,9 @@ class HeldKubeLease implements HeldLock {
     const other = read === null ? null : getLeaseHolder(read.lease)
     if (read !== null && this.#isMine(read.lease)) this.#lease = read.lease
     else if (read === null) this.#lost = 'its Lease was deleted'
-    else this.#lost = other === null ? 'its Lease was emptied' : `run ${other.run} (${other.user}@${other.host}) took it over`
+    else
+      this.#lost =
+        other === null ? 'its Lease was emptied' : `run ${other.run} (${other.user}@${other.host}) took it over`
   }
 
   #isMine(lease: V1Lease): boolean {
@@ -178,7 +219,8 @@ class HeldKubeLease implements HeldLock {
     const { wall, monotonic } = readClocks()
     const age = Math.max(wall - this.#renewedAt.wall, monotonic - this.#renewedAt.monotonic)
     if (this.#lost !== null) throw lockLostError(this.holder.run, this.#cluster, this.#lost)
-    if (age >= LEASE_DURATION_MS) throw lockLostError(this.holder.run, this.#cluster, `it could not renew its Lease for ${formatDuration(age)}`)
+    if (age >= LEASE_DURATION_MS)
+      throw lockLostError(this.holder.run, this.#cluster, `it could not renew its Lease for ${formatDuration(age)}`)
   }
 
   /** Never throws: a lease that cannot be emptied expires, because it is no longer renewed. */
@@ -216,19 +258,39 @@ const isOnThisMachine = (holder: LockHolder, requester: KubeLockRequester): bool
 }
 
 /** False only where it is proven: on the holder's own machine. */
-const checkHolderAlive = (holder: LockHolder, renewalAge: Millis, requester: KubeLockRequester): boolean | 'unknown' => {
+const checkHolderAlive = (
+  holder: LockHolder,
+  renewalAge: Millis,
+  requester: KubeLockRequester,
+): boolean | 'unknown' => {
   if (isOnThisMachine(holder, requester)) return requester.processStartOf(holder.pid) === holder.processStart
   return renewalAge < LEASE_DURATION_MS ? true : 'unknown'
 }
 
-const lockTakenError = (target: TargetIdentity, holder: LockHolder, renewalAge: Millis, requester: KubeLockRequester): KdrError => {
+const lockTakenError = (
+  target: TargetIdentity,
+  holder: LockHolder,
+  renewalAge: Millis,
+  requester: KubeLockRequester,
+): KdrError => {
   const alive = checkHolderAlive(holder, renewalAge, requester)
   const quiet = `it has not renewed its lease for ${formatDuration(renewalAge)}`
-  const state = alive === 'unknown' ? `${quiet}; kdr cannot see from here whether it still runs` : alive ? 'it is running' : `its process is gone; ${quiet}`
+  const state =
+    alive === 'unknown'
+      ? `${quiet}; kdr cannot see from here whether it still runs`
+      : alive
+        ? 'it is running'
+        : `its process is gone; ${quiet}`
   return targetLockedError(target, holder, alive, state)
 }
 
-const acquireLease = async (client: KubeClient, target: TargetIdentity, run: string, takeOver: string | null, requester: KubeLockRequester) => {
+const acquireLease = async (
+  client: KubeClient,
+  target: TargetIdentity,
+  run: string,
+  takeOver: string | null,
+  requester: KubeLockRequester,
+) => {
   const api = openLeaseApi(client, buildLeaseName(target))
   for (let attempt = 1; ; attempt += 1) {
     const read = await api.read()
@@ -240,7 +302,15 @@ const acquireLease = async (client: KubeClient, target: TargetIdentity, run: str
     }
     const { user, host, pid } = requester
     const fence = (read === null ? 0 : getLeaseFence(read.lease)) + 1
-    const holder: LockHolder = { run, user, host, pid, processStart: requester.processStartOf(pid) ?? 'unknown', since: Date.now(), fence }
+    const holder: LockHolder = {
+      run,
+      user,
+      host,
+      pid,
+      processStart: requester.processStartOf(pid) ?? 'unknown',
+      since: Date.now(),
+      fence,
+    }
     const body = buildHeldLease(holder, buildLeaseName(target), client.namespace, read?.lease ?? null)
     const requestedAt = readClocks()
     try {
@@ -266,11 +336,14 @@ export const openKubernetesLock = (settings: KubernetesSettings, requester: Kube
   }
   return {
     covers: `every kdr that works on namespace ${settings.namespace} of this cluster, by a Lease`,
-    acquire: async (target, run, takeOver) => translateLeaseTimeout(acquireLease(client(), target, run, takeOver, requester), client()),
+    acquire: async (target, run, takeOver) =>
+      translateLeaseTimeout(acquireLease(client(), target, run, takeOver, requester), client()),
     inspect: async (target) => {
       const read = await translateLeaseTimeout(openLeaseApi(client(), buildLeaseName(target)).read(), client())
       const holder = read === null ? null : getLeaseHolder(read.lease)
-      return read === null || holder === null ? null : { holder, alive: checkHolderAlive(holder, read.renewalAge, requester) }
+      return read === null || holder === null
+        ? null
+        : { holder, alive: checkHolderAlive(holder, read.renewalAge, requester) }
     },
   }
 }

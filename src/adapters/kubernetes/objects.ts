@@ -8,7 +8,8 @@ import { KDR_FIELD_MANAGER, type KubeClient } from './client.ts'
 
 export type KubeJsonObject = Readonly<Record<string, unknown>>
 
-export const isKubeJsonObject = (value: unknown): value is KubeJsonObject => typeof value === 'object' && value !== null && !Array.isArray(value)
+export const isKubeJsonObject = (value: unknown): value is KubeJsonObject =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
 
 /** An object of any kind. */
 export interface KubeManifest extends KubernetesObject {
@@ -22,7 +23,10 @@ export const toKubectlJson = (value: unknown): string => {
   if (typeof value === 'bigint') return String(value)
   if (Array.isArray(value)) return `[${value.map(toKubectlJson).join(',')}]`
   if (!isKubeJsonObject(value) || value instanceof Date)
-    return JSON.stringify(value ?? null).replaceAll(/[<>&\u2028\u2029]/g, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`)
+    return JSON.stringify(value ?? null).replaceAll(
+      /[<>&\u2028\u2029]/g,
+      (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
+    )
   const keys = Object.keys(value).filter((key) => value[key] !== undefined)
   const fields = keys.sort().map((key) => `${toKubectlJson(key)}:${toKubectlJson(value[key])}`)
   return `{${fields.join(',')}}`
@@ -49,8 +53,15 @@ const BUILT_IN_RESOURCES: Readonly<Record<string, KubeApiResource>> = {
 
 const discoveryCache = new WeakMap<KubeClient['config'], Map<string, readonly KubeApiResource[]>>()
 
-/** null: the API server does not serve this kind. That answer is not cached, because a CustomResourceDefinition can add the kind. */
-export const findApiResource = async (client: KubeClient, { apiVersion, kind }: KubeManifest, signal: AbortSignal): Promise<KubeApiResource | null> => {
+/**
+ * null: the API server does not serve this kind. That answer is not cached, because a CustomResourceDefinition can add
+ * the kind.
+ */
+export const findApiResource = async (
+  client: KubeClient,
+  { apiVersion, kind }: KubeManifest,
+  signal: AbortSignal,
+): Promise<KubeApiResource | null> => {
   const cache = discoveryCache.get(client.config) ?? new Map<string, readonly KubeApiResource[]>()
   discoveryCache.set(client.config, cache)
   const cached = () => cache.get(apiVersion)?.find((each) => each.kind === kind && !each.name.includes('/')) ?? null
@@ -58,7 +69,10 @@ export const findApiResource = async (client: KubeClient, { apiVersion, kind }: 
   if (known !== null) return known
   const action = { verb: 'get', resource: `the kinds of ${apiVersion}`, namespace: null }
   const list = await nullIfNotFound(
-    client.request<{ readonly resources?: readonly KubeApiResource[] }>(signal, action, { method: 'GET', path: buildApiPath(apiVersion) }),
+    client.request<{ readonly resources?: readonly KubeApiResource[] }>(signal, action, {
+      method: 'GET',
+      path: buildApiPath(apiVersion),
+    }),
   )
   cache.set(apiVersion, list?.resources ?? [])
   return cached()
@@ -68,11 +82,16 @@ export const findApiResource = async (client: KubeClient, { apiVersion, kind }: 
 const resolveObjectPath = async (client: KubeClient, object: KubeManifest, signal: AbortSignal) => {
   const { apiVersion, kind, metadata } = object
   const found = await findApiResource(client, object, signal)
-  if (found === null) throw new KdrError(`the API server has no kind ${kind} in ${apiVersion}`, { code: 'unknown-kind' })
+  if (found === null)
+    throw new KdrError(`the API server has no kind ${kind} in ${apiVersion}`, { code: 'unknown-kind' })
   const namespace = found.namespaced ? (metadata.namespace ?? client.namespace) : null
   const collection = `${buildApiPath(apiVersion)}${namespace === null ? '' : `/namespaces/${encodeURIComponent(namespace)}`}/${found.name}`
   const resource = [found.name, ...apiVersion.split('/').slice(0, -1)].join('.')
-  return { collection, path: `${collection}/${encodeURIComponent(metadata.name)}`, action: { resource, name: metadata.name, namespace } }
+  return {
+    collection,
+    path: `${collection}/${encodeURIComponent(metadata.name)}`,
+    action: { resource, name: metadata.name, namespace },
+  }
 }
 
 interface KubeWriteOptions {
@@ -88,14 +107,28 @@ const buildWriteQuery = ({ dryRun, strict }: KubeWriteOptions) => ({
 })
 
 /** These functions throw `unknown-kind`, and what `KubeClient.call` throws. */
-export const readKubeObject = async <T = KubeManifest>(client: KubeClient, object: KubeManifest, signal: AbortSignal): Promise<T> => {
+export const readKubeObject = async <T = KubeManifest>(
+  client: KubeClient,
+  object: KubeManifest,
+  signal: AbortSignal,
+): Promise<T> => {
   const { path, action } = await resolveObjectPath(client, object, signal)
   return client.request<T>(signal, { verb: 'get', ...action }, { method: 'GET', path })
 }
 
-export const createKubeObject = async (client: KubeClient, object: KubeManifest, signal: AbortSignal, options: KubeWriteOptions = {}) => {
+export const createKubeObject = async (
+  client: KubeClient,
+  object: KubeManifest,
+  signal: AbortSignal,
+  options: KubeWriteOptions = {},
+) => {
   const { collection, action } = await resolveObjectPath(client, object, signal)
-  const request = { method: 'POST', path: collection, query: buildWriteQuery(options), body: toKubectlJson(object) } as const
+  const request = {
+    method: 'POST',
+    path: collection,
+    query: buildWriteQuery(options),
+    body: toKubectlJson(object),
+  } as const
   return client.request<KubeManifest>(signal, { verb: 'create', ...action }, request)
 }
 
@@ -104,9 +137,21 @@ export interface KubePatch {
   readonly body: object
 }
 
-export const patchKubeObject = async (client: KubeClient, object: KubeManifest, patch: KubePatch, signal: AbortSignal, options: KubeWriteOptions) => {
+export const patchKubeObject = async (
+  client: KubeClient,
+  object: KubeManifest,
+  patch: KubePatch,
+  signal: AbortSignal,
+  options: KubeWriteOptions,
+) => {
   const { path, action } = await resolveObjectPath(client, object, signal)
-  const request = { method: 'PATCH', path, query: buildWriteQuery(options), body: toKubectlJson(patch.body), contentType: `application/${patch.type}` } as const
+  const request = {
+    method: 'PATCH',
+    path,
+    query: buildWriteQuery(options),
+    body: toKubectlJson(patch.body),
+    contentType: `application/${patch.type}`,
+  } as const
   return client.request<KubeManifest>(signal, { verb: 'patch', ...action }, request)
 }
 
@@ -130,10 +175,11 @@ export const getDeclaredReplicas = (workload: KubernetesObject): number | null =
 }
 
 /**
- * metadata.generation rises with every change of the spec. A Deployment's also rises with its annotations, which its controller writes: then kdr needs a new
- * survey.
+ * metadata.generation rises with every change of the spec. A Deployment's also rises with its annotations, which its
+ * controller writes: then kdr needs a new survey.
  */
-export const getSpecVersion = (metadata: V1ObjectMeta | undefined): string => `${metadata?.uid ?? ''}/${metadata?.generation ?? ''}`
+export const getSpecVersion = (metadata: V1ObjectMeta | undefined): string =>
+  `${metadata?.uid ?? ''}/${metadata?.generation ?? ''}`
 
 export const toWorkloadRef = <Kind extends string>(kind: Kind, { metadata }: KubernetesObject) => ({
   kind,
@@ -144,7 +190,10 @@ export const toWorkloadRef = <Kind extends string>(kind: Kind, { metadata }: Kub
 /** The API server's limit for all annotations of an object. */
 const MAX_ANNOTATION_BYTES = 256 * KIB
 
-/** Records `manifest` on `object`. A manifest that is too large for that is applied without the annotation, as Helm applies it. */
+/**
+ * Records `manifest` on `object`. A manifest that is too large for that is applied without the annotation, as Helm
+ * applies it.
+ */
 export const addLastApplied = (object: KubeManifest, manifest: KubeManifest): KubeManifest => {
   const annotations = { ...object.metadata.annotations, [LAST_APPLIED_ANNOTATION]: `${toKubectlJson(manifest)}\n` }
   const bytes = Buffer.byteLength(Object.entries(annotations).flat().join(''))

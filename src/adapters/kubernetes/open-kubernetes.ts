@@ -27,10 +27,16 @@ import { recreateKubeStatefulSet, scaleKubeWorkload } from './workload-writes.ts
 // The read half: nothing here changes the cluster.
 
 const computeScaleUp = ({ name, roles, statefulSet, deployment }: RosterEntry): KubectlNode['scale'] => {
-  if (statefulSet === null) return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
+  if (statefulSet === null)
+    return { kind: 'deployment', name: deployment?.metadata?.name ?? name, replicas: 1, first: null }
   const { first, replicas } = getOrdinalRange(statefulSet)
   const range = extendOrdinalRange({ first, replicas }, { name, roles })
-  return { kind: 'statefulset', name: statefulSet.metadata?.name ?? '', replicas: range.replicas, first: range.first === first ? null : range.first }
+  return {
+    kind: 'statefulset',
+    name: statefulSet.metadata?.name ?? '',
+    replicas: range.replicas,
+    first: range.first === first ? null : range.first,
+  }
 }
 
 const toKubectlNode = (node: ClusterNode, entry: RosterEntry | undefined): KubectlNode => ({
@@ -43,10 +49,19 @@ const toKubectlNode = (node: ClusterNode, entry: RosterEntry | undefined): Kubec
 })
 
 const noSuchNodeError = (cluster: string, name: string, members: Iterable<string>): KdrError =>
-  new KdrError(`${cluster} has no node ${name}`, { code: 'no-such-member', exit: 'usage', hint: `its nodes: ${[...members].join(', ') || 'none'}` })
+  new KdrError(`${cluster} has no node ${name}`, {
+    code: 'no-such-member',
+    exit: 'usage',
+    hint: `its nodes: ${[...members].join(', ') || 'none'}`,
+  })
 
 /** Reads the node again, with the fingerprint of its volume claims. Throws `no-such-member`. */
-const readRosterEntry = async (client: KubeClient, { cluster, selectors }: KubernetesSettings, name: string, signal: AbortSignal) => {
+const readRosterEntry = async (
+  client: KubeClient,
+  { cluster, selectors }: KubernetesSettings,
+  name: string,
+  signal: AbortSignal,
+) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const roster = new Map(buildRoster(snapshot, parseRoleSelectors(selectors)).map((entry) => [entry.name, entry]))
   const entry = roster.get(name)
@@ -61,7 +76,11 @@ const logGoneError = (name: string): KdrError =>
   })
 
 /** Throws `bad-selector`. Calls with an unknown node name throw `no-such-member`. */
-const createKubeReader = (client: KubeClient, settings: KubernetesSettings, inspector: PodInspector): Omit<PlatformReader, 'dial' | 'close'> => {
+const createKubeReader = (
+  client: KubeClient,
+  settings: KubernetesSettings,
+  inspector: PodInspector,
+): Omit<PlatformReader, 'dial' | 'close'> => {
   const { core, namespace } = client
   const selectors = parseRoleSelectors(settings.selectors)
   let lastNodes: ReadonlyMap<string, KubectlNode> = new Map()
@@ -75,17 +94,25 @@ const createKubeReader = (client: KubeClient, settings: KubernetesSettings, insp
     lastNodes.size > 0 ? [...lastNodes.keys()] : (await listNodes(signal)).map(({ name }) => name)
   return {
     kind: 'kubernetes',
-    commands: buildKubectlCommands({ namespace, context: settings.context, kubeconfig: settings.kubeconfig, seen: () => lastNodes }),
+    commands: buildKubectlCommands({
+      namespace,
+      context: settings.context,
+      kubeconfig: settings.kubeconfig,
+      seen: () => lastNodes,
+    }),
     identity: async (signal) => {
       const { context, server } = client.target()
       const action = { verb: 'get', resource: 'namespaces', name: namespace }
-      const { metadata } = await client.call(signal, action, (options) => core.readNamespace({ name: namespace }, options))
+      const { metadata } = await client.call(signal, action, (options) =>
+        core.readNamespace({ name: namespace }, options),
+      )
       return { platform: 'kubernetes', cluster: settings.cluster, identity: `${context}|${server}|${metadata?.uid}` }
     },
     members: listNodes,
     logs: async (node, { tail, previous }, signal) => {
       const pod = await readPod(client, node, signal)
-      if (pod !== null && getRolesOfPod(pod, selectors).length > 0) return readPodLog(client, pod, { previous, part: { tail } }, signal)
+      if (pod !== null && getRolesOfPod(pod, selectors).length > 0)
+        return readPodLog(client, pod, { previous, part: { tail } }, signal)
       const members = await names(signal)
       throw members.includes(node) ? logGoneError(node) : noSuchNodeError(settings.cluster, node, members)
     },
@@ -112,36 +139,49 @@ const createKubeReader = (client: KubeClient, settings: KubernetesSettings, insp
   }
 }
 
-// The write half. Before every write, kdr reads the object again. The write names the version that kdr read, so the API server refuses it if the object has
-// changed since.
+// The write half. Before every write, kdr reads the object again. The write names the version that kdr read, so the API
+// server refuses it if the object has changed since.
 
 /** Throws `bad-selector`; on calls `no-such-member`, and `forbidden` where a permission is missing. */
-const createKubeWriter = (client: KubeClient, settings: KubernetesSettings, inspector: PodInspector): PlatformWriter => {
+const createKubeWriter = (
+  client: KubeClient,
+  settings: KubernetesSettings,
+  inspector: PodInspector,
+): PlatformWriter => {
   const roles = parseRoleSelectors(settings.selectors)
   const withDiskPod = openDiskPodRunner(client)
   const findWithClaims = (name: string, signal: AbortSignal) => readRosterEntry(client, settings, name, signal)
-  const find = async (name: string, signal: AbortSignal): Promise<RosterEntry> => (await findWithClaims(name, signal)).entry
+  const find = async (name: string, signal: AbortSignal): Promise<RosterEntry> =>
+    (await findWithClaims(name, signal)).entry
   const exec = async (ref: NodeRef, argv: readonly string[], signal: AbortSignal) => {
     const { pod } = await find(ref.name, signal)
     const now = getPodIncarnation(pod)
     if (now !== ref.uid) throw podChangedError(ref, now)
     const container = pod === null ? undefined : getMainContainer(pod)
-    if (now === null || container === undefined) throw new KdrError(`${ref.name} does not run, so kdr cannot run a command in it`, { code: 'exec-failed' })
+    if (now === null || container === undefined)
+      throw new KdrError(`${ref.name} does not run, so kdr cannot run a command in it`, { code: 'exec-failed' })
     return execInPod(client, ref.name, container.name, argv, signal)
   }
   return {
-    stop: async (ref, options, signal) => stopNodePod(client, ref, (await find(ref.name, signal)).roles, options, signal),
+    stop: async (ref, options, signal) =>
+      stopNodePod(client, ref, (await find(ref.name, signal)).roles, options, signal),
     start: (ref, signal) => startNodePod(client, () => find(ref.name, signal), ref, signal),
     reconnect: async ({ name }) => {
-      throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, { code: 'not-on-this-platform' })
+      throw new KdrError(`pod ${name} needs no reconnecting: Kubernetes manages its network`, {
+        code: 'not-on-this-platform',
+      })
     },
     exec,
     inspect: async (ref, { replicas }, signal) => {
       const { entry, claims } = await findWithClaims(ref.name, signal)
-      // Beside a pod that has ended, but not beside one that is about to start: that one decides where its disk is attached.
+      // Beside a pod that has ended, but not beside one that is about to start: that one decides where its disk is
+      // attached.
       const ended = entry.pod === null || valueOr(getPodState(entry.pod, null), null) === 'stopped'
       if (!ended || ref.uid !== null) throw podChangedError(ref, getPodIncarnation(entry.pod))
-      if (claims === null) throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, { code: 'disk-unreachable' })
+      if (claims === null)
+        throw new KdrError(`kdr cannot read the disks of ${ref.name}: not all of its volume claims exist`, {
+          code: 'disk-unreachable',
+        })
       inspector.remember(ref.name, claims, await readUnmountedDisks(withDiskPod, entry, replicas, signal))
     },
     installZooKeeperData: async (ref, files, signal) => {
@@ -181,7 +221,10 @@ export interface KubernetesSettings extends KubeconfigChoice {
   readonly selectors: Readonly<Partial<Record<NodeRole, string>>>
 }
 
-/** Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws, and `bad-selector` (all exit 2). */
+/**
+ * Reads the kubeconfig and connects to nothing yet. Throws what `openKubeClient` throws, and `bad-selector` (all exit
+ * 2).
+ */
 export const openKubernetes = (settings: KubernetesSettings): PlatformReader & PlatformWriter => {
   const client = openKubeClient(settings)
   const inspector = openPodInspector(client)

@@ -1,4 +1,5 @@
-// The permissions that kdr needs on Kubernetes, and whether this principal has them: one SelfSubjectAccessReview for each.
+// The permissions that kdr needs on Kubernetes, and whether this principal has them: one SelfSubjectAccessReview for
+// each.
 import { omitUndefined } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
@@ -40,7 +41,10 @@ const RECREATE_VERBS: readonly RequiredKubeVerbs[] = [
   ['pods', ['create']],
 ]
 
-/** kdr creates a pod to put a copy on a volume claim, creates a missing claim, and may change a StatefulSet's first ordinal. */
+/**
+ * kdr creates a pod to put a copy on a volume claim, creates a missing claim, and may change a StatefulSet's first
+ * ordinal.
+ */
 const RESTORE_VERBS: readonly RequiredKubeVerbs[] = [
   ['pods', ['create']],
   ['persistentvolumeclaims', ['create']],
@@ -80,16 +84,26 @@ const VERBS_BY_NEED: Readonly<Record<PermissionScope, readonly RequiredKubeVerbs
 }
 
 export const listRequiredRbacVerbs = (need: PermissionScope) =>
-  VERBS_BY_NEED[need].flatMap(([resource, verbs, scope = 'namespace' as const]) => verbs.map((verb) => ({ verb, resource, scope })))
+  VERBS_BY_NEED[need].flatMap(([resource, verbs, scope = 'namespace' as const]) =>
+    verbs.map((verb) => ({ verb, resource, scope })),
+  )
 
 /** `statefulsets.apps/scale` → group, resource, subresource. */
-const parseResource = (text: string): { readonly group: string; readonly resource: string; readonly subresource?: string } => {
+const parseResource = (
+  text: string,
+): { readonly group: string; readonly resource: string; readonly subresource?: string } => {
   const [whole = '', subresource] = text.split('/')
   const [resource = '', ...group] = whole.split('.')
   return { group: group.join('.'), resource, ...omitUndefined({ subresource }) }
 }
 
-const reviewAccess = async (client: KubeClient, verb: string, resource: string, namespace: string | null, signal: AbortSignal): Promise<PlatformPermission> => {
+const reviewAccess = async (
+  client: KubeClient,
+  verb: string,
+  resource: string,
+  namespace: string | null,
+  signal: AbortSignal,
+): Promise<PlatformPermission> => {
   const by = 'SelfSubjectAccessReview'
   // RBAC checks `get` on a namespace inside that namespace, by its name.
   const name = resource === 'namespaces' && namespace !== null ? { name: namespace } : {}
@@ -97,15 +111,30 @@ const reviewAccess = async (client: KubeClient, verb: string, resource: string, 
   const body = { apiVersion: 'authorization.k8s.io/v1', kind: 'SelfSubjectAccessReview', spec: { resourceAttributes } }
   const action = { verb: 'create', resource: 'selfsubjectaccessreviews.authorization.k8s.io', namespace: null }
   const review = async (): Promise<Known<boolean>> => {
-    const { status } = await client.call(signal, action, (options) => client.authorization.createSelfSubjectAccessReview({ body }, options))
+    const { status } = await client.call(signal, action, (options) =>
+      client.authorization.createSelfSubjectAccessReview({ body }, options),
+    )
     const error = status?.evaluationError
-    return status === undefined || (!status.allowed && error !== undefined) ? unknown(error ?? 'no status came back', by) : known(status.allowed, by)
+    return status === undefined || (!status.allowed && error !== undefined)
+      ? unknown(error ?? 'no status came back', by)
+      : known(status.allowed, by)
   }
-  return { verb, resource, namespace, allowed: await review().catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by))) }
+  return {
+    verb,
+    resource,
+    namespace,
+    allowed: await review().catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by))),
+  }
 }
 
 /** Asks for all at once; a permission whose check fails is unknown. Rejects only with the signal's reason. */
-export const checkKubePermissions = (client: KubeClient, need: PermissionScope, signal: AbortSignal): Promise<readonly PlatformPermission[]> =>
+export const checkKubePermissions = (
+  client: KubeClient,
+  need: PermissionScope,
+  signal: AbortSignal,
+): Promise<readonly PlatformPermission[]> =>
   Promise.all(
-    listRequiredRbacVerbs(need).map(({ verb, resource, scope }) => reviewAccess(client, verb, resource, scope === 'cluster' ? null : client.namespace, signal)),
+    listRequiredRbacVerbs(need).map(({ verb, resource, scope }) =>
+      reviewAccess(client, verb, resource, scope === 'cluster' ? null : client.namespace, signal),
+    ),
   )

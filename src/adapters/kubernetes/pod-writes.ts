@@ -8,7 +8,15 @@ import { GRACEFUL_STOP_MS, type NodeRef } from '../../ports/platform.ts'
 import { formatDuration, type Millis, seconds } from '../../units.ts'
 import type { KubeClient } from './client.ts'
 import { toWorkloadRef } from './objects.ts'
-import { getMainContainerStatus, getPodIncarnation, getPodWaitReason, hasPodEnded, podOutcomeUnknownError, pollPod, readPod } from './read/pods.ts'
+import {
+  getMainContainerStatus,
+  getPodIncarnation,
+  getPodWaitReason,
+  hasPodEnded,
+  podOutcomeUnknownError,
+  pollPod,
+  readPod,
+} from './read/pods.ts'
 import { getOrdinalRange, hasStatefulRole, type RosterEntry } from './read/roster.ts'
 import { getControllerRef, requestPodDeletion } from './resources.ts'
 import { scaleKubeWorkload, setOrdinalRange } from './workload-writes.ts'
@@ -20,11 +28,14 @@ const KILL_TIMEOUT_MS: Millis = 60_000
 const MAX_DELETE_ATTEMPTS = 5
 
 export const podChangedError = (ref: NodeRef, now: string | null): KdrError =>
-  new KdrError(`${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`, {
-    code: 'member-changed',
-    exit: 'refused',
-    hint: 'Look again: kdr diagnose',
-  })
+  new KdrError(
+    `${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`,
+    {
+      code: 'member-changed',
+      exit: 'refused',
+      hint: 'Look again: kdr diagnose',
+    },
+  )
 
 const computeGraceSeconds = (pod: V1Pod, grace: Millis): number =>
   Math.max(Math.ceil(Math.max(grace, GRACEFUL_STOP_MS) / 1000), pod.spec?.terminationGracePeriodSeconds ?? 0)
@@ -37,7 +48,9 @@ const noControllerError = (pod: V1Pod): KdrError =>
     hint: 'restart its container by hand, or run it in a StatefulSet',
   })
 
-/** A StatefulSet waits until the old pod is gone. These controllers do not wait, so two brokers would write to one disk. */
+/**
+ * A StatefulSet waits until the old pod is gone. These controllers do not wait, so two brokers would write to one disk.
+ */
 const OVERLAPPING_CONTROLLERS = ['ReplicaSet', 'ReplicationController']
 
 /** Why kdr must not delete this pod to have it recreated; null when it may. */
@@ -45,15 +58,26 @@ export const checkPodReplaceable = (pod: V1Pod, roles: readonly NodeRole[]): Kdr
   const controller = getControllerRef(pod.metadata)
   if (controller === undefined) return noControllerError(pod)
   if (!OVERLAPPING_CONTROLLERS.includes(controller.kind) || !hasStatefulRole(roles)) return null
-  const message = `pod ${pod.metadata?.name} belongs to ${controller.kind} ${controller.name}: the new pod would start while the old one still uses the same disk`
-  return new KdrError(message, { code: 'replica-set', exit: 'refused', hint: 'scale the Deployment to 0, wait until the pod is gone, scale it to 1' })
+  const message =
+    `pod ${pod.metadata?.name} belongs to ${controller.kind} ${controller.name}: ` +
+    'the new pod would start while the old one still uses the same disk'
+  return new KdrError(message, {
+    code: 'replica-set',
+    exit: 'refused',
+    hint: 'scale the Deployment to 0, wait until the pod is gone, scale it to 1',
+  })
 }
 
 /**
  * Deletes exactly the pod that was just read. Its resourceVersion must match, too, because a container that
  * was restarted in place is another incarnation under the same pod UID. False when the pod has changed.
  */
-const deleteExactPod = (client: KubeClient, pod: V1Pod, graceSeconds: number, signal: AbortSignal): Promise<boolean> => {
+const deleteExactPod = (
+  client: KubeClient,
+  pod: V1Pod,
+  graceSeconds: number,
+  signal: AbortSignal,
+): Promise<boolean> => {
   const { name = '', uid = '', resourceVersion = '' } = pod.metadata ?? {}
   const body = { gracePeriodSeconds: graceSeconds, preconditions: { uid, resourceVersion } }
   return requestPodDeletion(client, name, body, signal).then(() => true, onCode(false, 'conflict', 'not-found'))
@@ -61,14 +85,27 @@ const deleteExactPod = (client: KubeClient, pod: V1Pod, graceSeconds: number, si
 
 const notStoppedError = (pod: V1Pod, waited: Millis): KdrError => {
   const { nodeName } = pod.spec ?? {}
-  return new KdrError(`pod ${pod.metadata?.name} is still being deleted ${formatDuration(waited)} after kdr deleted it`, {
-    code: 'not-stopped',
-    hint: `its kubelet has not confirmed the end of the pod: kubectl get node ${nodeName ?? ''}; force-delete the pod only if that Kubernetes node is certainly off`,
-  })
+  return new KdrError(
+    `pod ${pod.metadata?.name} is still being deleted ${formatDuration(waited)} after kdr deleted it`,
+    {
+      code: 'not-stopped',
+      hint:
+        `its kubelet has not confirmed the end of the pod: kubectl get node ${nodeName ?? ''}; ` +
+        'force-delete the pod only if that Kubernetes node is certainly off',
+    },
+  )
 }
 
-/** Waits until no pod has that UID. Throws `not-stopped`; `outcome-unknown` if the API server does not answer at the end. */
-const waitForPodGone = async (client: KubeClient, pod: V1Pod, graceSeconds: number, signal: AbortSignal): Promise<void> => {
+/**
+ * Waits until no pod has that UID. Throws `not-stopped`; `outcome-unknown` if the API server does not answer at the
+ * end.
+ */
+const waitForPodGone = async (
+  client: KubeClient,
+  pod: V1Pod,
+  graceSeconds: number,
+  signal: AbortSignal,
+): Promise<void> => {
   const { name = '', uid } = pod.metadata ?? {}
   const timeout = seconds(graceSeconds) + KILL_TIMEOUT_MS
   const isGone = (now: V1Pod | null) => now?.metadata?.uid !== uid
@@ -78,7 +115,10 @@ const waitForPodGone = async (client: KubeClient, pod: V1Pod, graceSeconds: numb
 }
 
 const podUnstableError = (name: string): KdrError =>
-  new KdrError(`pod ${name} changes so often that kdr cannot delete it safely`, { code: 'conflict', hint: 'look again: kdr diagnose' })
+  new KdrError(`pod ${name} changes so often that kdr cannot delete it safely`, {
+    code: 'conflict',
+    hint: 'look again: kdr diagnose',
+  })
 
 /**
  * Deletes the pod with a grace of at least 120 s, and never less than the pod's own; with `hopeless`,
@@ -100,22 +140,31 @@ export const stopNodePod = async (
     const refused = checkPodReplaceable(pod, roles)
     if (refused !== null) throw refused
     const graceSeconds = hopeless === true ? Math.ceil(grace / 1000) : computeGraceSeconds(pod, grace)
-    if (await deleteExactPod(client, pod, graceSeconds, signal)) return waitForPodGone(client, pod, graceSeconds, signal)
+    if (await deleteExactPod(client, pod, graceSeconds, signal))
+      return waitForPodGone(client, pod, graceSeconds, signal)
   }
   throw podUnstableError(ref.name)
 }
 
-/** The container has ended, and the kubelet waits longer and longer before each new try; or the pod has ended for good. */
+/**
+ * The container has ended, and the kubelet waits longer and longer before each new try; or the pod has ended for good.
+ */
 const hasContainerEnded = (pod: V1Pod): boolean => {
   const { terminated, waiting } = getMainContainerStatus(pod)?.state ?? {}
   return hasPodEnded(pod) || terminated !== undefined || waiting?.reason === 'CrashLoopBackOff'
 }
 
 /**
- * For a pod that is being deleted or whose container has ended: resolves when it is gone, so that its controller recreates it at once. The kubelet would wait
- * for up to 5 min. Leaves any other pod alone, because its kubelet starts it. Throws as `stopNodePod`.
+ * For a pod that is being deleted or whose container has ended: resolves when it is gone, so that its controller
+ * recreates it at once. The kubelet would wait for up to 5 min. Leaves any other pod alone, because its kubelet starts
+ * it. Throws as `stopNodePod`.
  */
-const replaceEndedPod = async (client: KubeClient, firstRead: V1Pod, roles: readonly NodeRole[], signal: AbortSignal): Promise<void> => {
+const replaceEndedPod = async (
+  client: KubeClient,
+  firstRead: V1Pod,
+  roles: readonly NodeRole[],
+  signal: AbortSignal,
+): Promise<void> => {
   const { name = '', uid } = firstRead.metadata ?? {}
   let pod: V1Pod | null = firstRead
   for (let attempt = 0; attempt < MAX_DELETE_ATTEMPTS; attempt += 1) {
@@ -124,8 +173,11 @@ const replaceEndedPod = async (client: KubeClient, firstRead: V1Pod, roles: read
     if (!terminating && (!hasContainerEnded(pod) || getControllerRef(pod.metadata) === undefined)) return
     const refused = checkPodReplaceable(pod, roles)
     if (refused !== null) throw refused
-    const graceSeconds = terminating ? (pod.metadata?.deletionGracePeriodSeconds ?? 0) : computeGraceSeconds(pod, GRACEFUL_STOP_MS)
-    if (terminating || (await deleteExactPod(client, pod, graceSeconds, signal))) return waitForPodGone(client, pod, graceSeconds, signal)
+    const graceSeconds = terminating
+      ? (pod.metadata?.deletionGracePeriodSeconds ?? 0)
+      : computeGraceSeconds(pod, GRACEFUL_STOP_MS)
+    if (terminating || (await deleteExactPod(client, pod, graceSeconds, signal)))
+      return waitForPodGone(client, pod, graceSeconds, signal)
     pod = await readPod(client, name, signal)
   }
   throw podUnstableError(name)
@@ -139,15 +191,28 @@ const listContainerRuns = (pod: V1Pod): readonly string[] => {
   return ids.flatMap((id) => (id === undefined ? [] : [`${pod.metadata?.uid}/${id}`]))
 }
 
-/** Whether the container has started since kdr read the pod as `before` (null: there was no pod); if not, what it waits for. */
-export const getPodStartProgress = (pod: V1Pod | null, before: V1Pod | null): { readonly started: boolean; readonly waits: string } => {
+/**
+ * Whether the container has started since kdr read the pod as `before` (null: there was no pod); if not, what it waits
+ * for.
+ */
+export const getPodStartProgress = (
+  pod: V1Pod | null,
+  before: V1Pod | null,
+): { readonly started: boolean; readonly waits: string } => {
   if (pod === null) return { started: false, waits: 'there is no such pod' }
   const old = before === null ? [] : listContainerRuns(before)
-  const started = getMainContainerStatus(pod)?.state?.running !== undefined || listContainerRuns(pod).some((run) => !old.includes(run))
-  const scheduled = pod.status?.conditions?.find(({ type, status: held }) => type === 'PodScheduled' && held === 'False')
+  const started =
+    getMainContainerStatus(pod)?.state?.running !== undefined ||
+    listContainerRuns(pod).some((run) => !old.includes(run))
+  const scheduled = pod.status?.conditions?.find(
+    ({ type, status: held }) => type === 'PodScheduled' && held === 'False',
+  )
   const waiting = getPodWaitReason(pod)
   const text = waiting === null ? scheduled?.message : `${waiting.reason}: ${waiting.message}`
-  return { started: started && pod.metadata?.deletionTimestamp === undefined, waits: text ?? `it is ${pod.status?.phase ?? 'unknown'}` }
+  return {
+    started: started && pod.metadata?.deletionTimestamp === undefined,
+    waits: text ?? `it is ${pod.status?.phase ?? 'unknown'}`,
+  }
 }
 
 // Starts a node: makes sure that the StatefulSet includes its ordinal and that no old pod is in its
@@ -169,25 +234,44 @@ const notStartedError = (name: string, waits: string, waited: Millis): KdrError 
   })
 
 /** False when the workload has changed meanwhile. */
-const tryScale = (scaling: Promise<void>): Promise<boolean> => scaling.then(() => true, onCode(false, 'workload-changed'))
+const tryScale = (scaling: Promise<void>): Promise<boolean> =>
+  scaling.then(() => true, onCode(false, 'workload-changed'))
 
 /** Scales the StatefulSet so that it includes this ordinal, and never down. */
-const scaleToInclude = (client: KubeClient, statefulSet: V1StatefulSet, node: Pick<RosterEntry, 'name' | 'roles'>, signal: AbortSignal): Promise<boolean> => {
+const scaleToInclude = (
+  client: KubeClient,
+  statefulSet: V1StatefulSet,
+  node: Pick<RosterEntry, 'name' | 'roles'>,
+  signal: AbortSignal,
+): Promise<boolean> => {
   const before = getOrdinalRange(statefulSet)
   const range = extendOrdinalRange(before, node)
   const workload = toWorkloadRef('StatefulSet', statefulSet)
-  return tryScale(range.first === before.first ? scaleKubeWorkload(client, workload, range.replicas, signal) : setOrdinalRange(client, workload, range, signal))
+  return tryScale(
+    range.first === before.first
+      ? scaleKubeWorkload(client, workload, range.replicas, signal)
+      : setOrdinalRange(client, workload, range, signal),
+  )
 }
 
 /** `before`: the pod as kdr first read it, whose earlier runs do not count; null: there was none. */
-const waitForPodStart = async (client: KubeClient, name: string, before: V1Pod | null, signal: AbortSignal): Promise<void> => {
+const waitForPodStart = async (
+  client: KubeClient,
+  name: string,
+  before: V1Pod | null,
+  signal: AbortSignal,
+): Promise<void> => {
   let stuckSince: number | null = null
   const isStartedOrStuck = (pod: V1Pod | null): boolean => {
     const { started, waits } = getPodStartProgress(pod, before)
     stuckSince = STUCK_REASON_PATTERN.test(waits) ? (stuckSince ?? performance.now()) : null
     return started || (stuckSince !== null && performance.now() - stuckSince >= STUCK_TIMEOUT_MS)
   }
-  const last = await pollPod(client, name, isStartedOrStuck, { every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal })
+  const last = await pollPod(client, name, isStartedOrStuck, {
+    every: POLL_INTERVAL_MS,
+    timeout: START_TIMEOUT_MS,
+    signal,
+  })
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} has started`, last.waited, last.error)
   const { started, waits } = getPodStartProgress(last.pod, before)
   if (!started) throw notStartedError(name, waits, last.waited)
@@ -198,7 +282,12 @@ const waitForPodStart = async (client: KubeClient, name: string, before: V1Pod |
  * Deployment, when it is scaled up. Throws `member-changed`, `replica-set`, `start-failed` with what the
  * pod waits for, `outcome-unknown`, and what the API refuses.
  */
-export const startNodePod = async (client: KubeClient, find: () => Promise<RosterEntry>, ref: NodeRef, signal: AbortSignal): Promise<void> => {
+export const startNodePod = async (
+  client: KubeClient,
+  find: () => Promise<RosterEntry>,
+  ref: NodeRef,
+  signal: AbortSignal,
+): Promise<void> => {
   for (let attempt = 0; attempt < MAX_SCALE_ATTEMPTS; attempt += 1) {
     const { pod, statefulSet, deployment, absent, roles } = await find()
     const now = getPodIncarnation(pod)
@@ -211,8 +300,15 @@ export const startNodePod = async (client: KubeClient, find: () => Promise<Roste
       // Its pods get new names. While there was none, the node had the name of its Deployment.
       // One instance can serve, and the former number is unknown.
       if (await tryScale(scaleKubeWorkload(client, toWorkloadRef('Deployment', deployment), 1, signal))) return
-    } else if (statefulSet === null || absent?.reason !== 'ScaledDown' || (await scaleToInclude(client, statefulSet, { name: ref.name, roles }, signal)))
+    } else if (
+      statefulSet === null ||
+      absent?.reason !== 'ScaledDown' ||
+      (await scaleToInclude(client, statefulSet, { name: ref.name, roles }, signal))
+    )
       return waitForPodStart(client, ref.name, null, signal)
   }
-  throw new KdrError(`the workload of ${ref.name} changes so often that kdr cannot scale it`, { code: 'workload-changed', hint: 'look again: kdr diagnose' })
+  throw new KdrError(`the workload of ${ref.name} changes so often that kdr cannot scale it`, {
+    code: 'workload-changed',
+    hint: 'look again: kdr diagnose',
+  })
 }

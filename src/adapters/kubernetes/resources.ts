@@ -1,11 +1,20 @@
 // Reads the kinds that kdr knows, by their names in RBAC. Every function throws what `KubeClient.call` throws.
-import type { ConfigurationOptions, CoreV1ApiReadNamespacedPodLogRequest, V1DeleteOptions, V1ObjectMeta } from '@kubernetes/client-node'
+import type {
+  ConfigurationOptions,
+  CoreV1ApiReadNamespacedPodLogRequest,
+  V1DeleteOptions,
+  V1ObjectMeta,
+} from '@kubernetes/client-node'
 import { omitUndefined } from '../../collections.ts'
 import { onCode } from '../../errors.ts'
 import { type Known, valueOr } from '../../model/known.ts'
 import type { KubeClient } from './client.ts'
 
-type KubeApiCall<Params, Result> = (client: KubeClient, params: Params & { namespace: string }, options: ConfigurationOptions) => Promise<Result>
+type KubeApiCall<Params, Result> = (
+  client: KubeClient,
+  params: Params & { namespace: string },
+  options: ConfigurationOptions,
+) => Promise<Result>
 type PageParams = { limit?: number; _continue?: string }
 type ListSelectors = { labelSelector?: string; fieldSelector?: string }
 type KubeListPage<T> = { readonly items: T[]; readonly metadata?: { readonly _continue?: string } }
@@ -19,8 +28,10 @@ const LIST_CALLS = {
   'statefulsets.apps': ({ apps }, params, options) => apps.listNamespacedStatefulSet(params, options),
   'deployments.apps': ({ apps }, params, options) => apps.listNamespacedDeployment(params, options),
   'jobs.batch': ({ batch }, params, options) => batch.listNamespacedJob(params, options),
-  'poddisruptionbudgets.policy': ({ policy }, params, options) => policy.listNamespacedPodDisruptionBudget(params, options),
-  'horizontalpodautoscalers.autoscaling': ({ autoscaling }, params, options) => autoscaling.listNamespacedHorizontalPodAutoscaler(params, options),
+  'poddisruptionbudgets.policy': ({ policy }, params, options) =>
+    policy.listNamespacedPodDisruptionBudget(params, options),
+  'horizontalpodautoscalers.autoscaling': ({ autoscaling }, params, options) =>
+    autoscaling.listNamespacedHorizontalPodAutoscaler(params, options),
 } satisfies Record<string, KubeApiCall<PageParams & ListSelectors, KubeListPage<unknown>>>
 
 const GET_CALLS = {
@@ -31,14 +42,18 @@ const GET_CALLS = {
 } satisfies Record<string, KubeApiCall<{ name: string }, unknown>>
 
 export type ListableResource = keyof typeof LIST_CALLS
-type ListedObject<Resource extends ListableResource> = Awaited<ReturnType<(typeof LIST_CALLS)[Resource]>>['items'][number]
+type ListedObject<Resource extends ListableResource> = Awaited<
+  ReturnType<(typeof LIST_CALLS)[Resource]>
+>['items'][number]
 
 const CLUSTER_WIDE_RESOURCES: readonly ListableResource[] = ['persistentvolumes', 'nodes']
 
 /** Big clusters answer in pages; kubectl uses the same size. */
 const PAGE_SIZE = 500
 
-export const readAllPages = async <T>(readPage: (page: PageParams) => Promise<KubeListPage<T>>): Promise<readonly T[]> => {
+export const readAllPages = async <T>(
+  readPage: (page: PageParams) => Promise<KubeListPage<T>>,
+): Promise<readonly T[]> => {
   let all: T[] = []
   for (let next: string | undefined; ; ) {
     const request = readPage({ limit: PAGE_SIZE, ...omitUndefined({ _continue: next }) })
@@ -59,28 +74,55 @@ export const listResourcePage = <Resource extends ListableResource>(
 ): Promise<KubeListPage<ListedObject<Resource>>> => {
   const { namespace } = client
   const action = { verb: 'list', resource, namespace: CLUSTER_WIDE_RESOURCES.includes(resource) ? null : namespace }
-  return client.call<KubeListPage<ListedObject<Resource>>>(signal, action, (options) => LIST_CALLS[resource](client, { namespace, ...params }, options))
+  return client.call<KubeListPage<ListedObject<Resource>>>(signal, action, (options) =>
+    LIST_CALLS[resource](client, { namespace, ...params }, options),
+  )
 }
 
-export const listResources = <Resource extends ListableResource>(client: KubeClient, resource: Resource, signal: AbortSignal, selectors: ListSelectors = {}) =>
-  readAllPages((page) => listResourcePage(client, resource, signal, { ...selectors, ...page }))
+export const listResources = <Resource extends ListableResource>(
+  client: KubeClient,
+  resource: Resource,
+  signal: AbortSignal,
+  selectors: ListSelectors = {},
+) => readAllPages((page) => listResourcePage(client, resource, signal, { ...selectors, ...page }))
 
-export const getResource = <Resource extends keyof typeof GET_CALLS>(client: KubeClient, resource: Resource, name: string, signal: AbortSignal) => {
+export const getResource = <Resource extends keyof typeof GET_CALLS>(
+  client: KubeClient,
+  resource: Resource,
+  name: string,
+  signal: AbortSignal,
+) => {
   const { namespace } = client
   const read = (options: ConfigurationOptions) => GET_CALLS[resource](client, { name, namespace }, options)
-  return client.call<unknown>(signal, { verb: 'get', resource, name, namespace }, read) as Promise<Awaited<ReturnType<(typeof GET_CALLS)[Resource]>>>
+  return client.call<unknown>(signal, { verb: 'get', resource, name, namespace }, read) as Promise<
+    Awaited<ReturnType<(typeof GET_CALLS)[Resource]>>
+  >
 }
 
-export const requestPodLog = (client: KubeClient, params: Omit<CoreV1ApiReadNamespacedPodLogRequest, 'namespace'>, signal: AbortSignal): Promise<string> =>
+export const requestPodLog = (
+  client: KubeClient,
+  params: Omit<CoreV1ApiReadNamespacedPodLogRequest, 'namespace'>,
+  signal: AbortSignal,
+): Promise<string> =>
   client.call(signal, { verb: 'get', resource: 'pods/log', name: params.name }, (options) =>
     client.core.readNamespacedPodLog({ ...params, namespace: client.namespace }, options),
   )
 
-export const requestPodDeletion = ({ call, core, namespace }: KubeClient, name: string, body: V1DeleteOptions, signal: AbortSignal): Promise<unknown> =>
-  call(signal, { verb: 'delete', resource: 'pods', name }, (options) => core.deleteNamespacedPod({ name, namespace, body }, options))
+export const requestPodDeletion = (
+  { call, core, namespace }: KubeClient,
+  name: string,
+  body: V1DeleteOptions,
+  signal: AbortSignal,
+): Promise<unknown> =>
+  call(signal, { verb: 'delete', resource: 'pods', name }, (options) =>
+    core.deleteNamespacedPod({ name, namespace, body }, options),
+  )
 
 /** Undefined also where the list is unknown. */
-export const findByName = <T extends { readonly metadata?: V1ObjectMeta }>(objects: Known<readonly T[]>, name: string | undefined): T | undefined =>
-  valueOr(objects, []).find(({ metadata }) => metadata?.name === name)
+export const findByName = <T extends { readonly metadata?: V1ObjectMeta }>(
+  objects: Known<readonly T[]>,
+  name: string | undefined,
+): T | undefined => valueOr(objects, []).find(({ metadata }) => metadata?.name === name)
 
-export const getControllerRef = (metadata: V1ObjectMeta | undefined) => metadata?.ownerReferences?.find(({ controller }) => controller === true)
+export const getControllerRef = (metadata: V1ObjectMeta | undefined) =>
+  metadata?.ownerReferences?.find(({ controller }) => controller === true)

@@ -1,4 +1,5 @@
-// Retries requests after transient failures: a run must survive an API server that restarts, or that is busy while all its clients reconnect.
+// Retries requests after transient failures: a run must survive an API server that restarts, or that is busy while all
+// its clients reconnect.
 import { ApiException } from '@kubernetes/client-node'
 import { KdrError } from '../../errors.ts'
 import { retry } from '../../ports/retry.ts'
@@ -12,7 +13,8 @@ const RETRY_INTERVAL_MS: Millis = 500
 /** The library has no time limit for a request; an API server answers within 1 s. */
 export const KUBE_REQUEST_TIMEOUT_MS: Millis = 10_000
 
-export const withRequestTimeout = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])
+export const withRequestTimeout = (signal: AbortSignal): AbortSignal =>
+  AbortSignal.any([signal, AbortSignal.timeout(KUBE_REQUEST_TIMEOUT_MS)])
 
 export const kubeOutcomeUnknownError = (message: string, hint: string, cause?: unknown): KdrError =>
   new KdrError(message, { code: 'outcome-unknown', exit: 'unknown', hint, cause })
@@ -25,7 +27,10 @@ export const isTransientKubeError = (error: unknown): boolean => {
   return error.cause instanceof ApiException && error.cause.code >= 500
 }
 
-/** null: the API server does not ask for a retry. If it does, it has not carried out the request, so even a write may be retried. */
+/**
+ * null: the API server does not ask for a retry. If it does, it has not carried out the request, so even a write may be
+ * retried.
+ */
 const getRetryAfter = (error: unknown): Millis | null => {
   if (!(error instanceof ApiException) || (error.code !== 429 && error.code < 500)) return null
   const headers = error.headers as Readonly<Record<string, string | undefined>> | undefined
@@ -54,5 +59,7 @@ export const retryKubeRequest = <T>(deadline: AbortSignal, work: (signal: AbortS
     lastError = error
     return !deadline.aborted && (timeout.aborted || isTransientKubeError(error))
   }
-  return retry(systemClock, attempt, { when, every: RETRY_INTERVAL_MS, signal: deadline }).catch(() => Promise.reject(lastError))
+  return retry(systemClock, attempt, { when, every: RETRY_INTERVAL_MS, signal: deadline }).catch(() =>
+    Promise.reject(lastError),
+  )
 }

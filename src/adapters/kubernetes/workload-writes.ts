@@ -28,24 +28,37 @@ const RESOURCE_BY_KIND: Readonly<Record<string, 'statefulsets.apps' | 'deploymen
   Deployment: 'deployments.apps',
 }
 
-export const getWorkloadResource = ({ kind, name }: Pick<KubeWorkloadRef, 'kind' | 'name'>): 'statefulsets.apps' | 'deployments.apps' => {
+export const getWorkloadResource = ({
+  kind,
+  name,
+}: Pick<KubeWorkloadRef, 'kind' | 'name'>): 'statefulsets.apps' | 'deployments.apps' => {
   const resource = RESOURCE_BY_KIND[kind]
   if (resource !== undefined) return resource
-  throw new KdrError(`kdr cannot scale ${kind} ${name}`, { code: 'not-on-this-platform', hint: 'kdr scales StatefulSets and Deployments' })
+  throw new KdrError(`kdr cannot scale ${kind} ${name}`, {
+    code: 'not-on-this-platform',
+    hint: 'kdr scales StatefulSets and Deployments',
+  })
 }
 
 const workloadChangedError = ({ kind, name, version }: KubeWorkloadRef, now: string): KdrError =>
-  new KdrError(`${kind} ${name} has changed since kdr checked it (generation ${version.split('/').at(-1)}, now ${now})`, {
-    code: 'workload-changed',
-    exit: 'refused',
-    hint: 'Look again: kdr diagnose',
-  })
+  new KdrError(
+    `${kind} ${name} has changed since kdr checked it (generation ${version.split('/').at(-1)}, now ${now})`,
+    {
+      code: 'workload-changed',
+      exit: 'refused',
+      hint: 'Look again: kdr diagnose',
+    },
+  )
 
 /**
- * Lists instead of getting: every role that may see workloads may list them. The workload is plain JSON with every field, also those that
- * the client library does not know, so it can be written back.
+ * Lists instead of getting: every role that may see workloads may list them. The workload is plain JSON with every
+ * field, also those that the client library does not know, so it can be written back.
  */
-export const readKubeWorkload = async (client: KubeClient, workload: Omit<KubeWorkloadRef, 'version'>, signal: AbortSignal) => {
+export const readKubeWorkload = async (
+  client: KubeClient,
+  workload: Omit<KubeWorkloadRef, 'version'>,
+  signal: AbortSignal,
+) => {
   const { namespace } = client
   const resource = getWorkloadResource(workload)
   const path = `/apis/apps/v1/namespaces/${encodeURIComponent(namespace)}/${resource.replace('.apps', '')}`
@@ -71,29 +84,47 @@ export const writeAtSpecVersion = <T>(
     const now = await readKubeWorkload(client, workload, signal)
     if (now === null) throw workloadChangedError(workload, 'gone')
     const { metadata } = now
-    if (getSpecVersion(metadata) !== workload.version) throw workloadChangedError(workload, `${metadata?.generation ?? 'unknown'}`)
+    if (getSpecVersion(metadata) !== workload.version)
+      throw workloadChangedError(workload, `${metadata?.generation ?? 'unknown'}`)
     return write(metadata?.resourceVersion ?? '', now)
   }
-  return retry(systemClock, readAndWrite, { when: (error) => hasCode(error, 'conflict'), every: CONFLICT_RETRY_MS, signal })
+  return retry(systemClock, readAndWrite, {
+    when: (error) => hasCode(error, 'conflict'),
+    every: CONFLICT_RETRY_MS,
+    signal,
+  })
 }
 
 /** Throws `workload-changed`. */
-export const scaleKubeWorkload = async (client: KubeClient, workload: KubeWorkloadRef, replicas: number, signal: AbortSignal): Promise<void> => {
+export const scaleKubeWorkload = async (
+  client: KubeClient,
+  workload: KubeWorkloadRef,
+  replicas: number,
+  signal: AbortSignal,
+): Promise<void> => {
   const { apps, namespace } = client
   const { name } = workload
   const resource = getWorkloadResource(workload)
   await writeAtSpecVersion(client, workload, signal, (resourceVersion) => {
-    const body = { apiVersion: 'autoscaling/v1', kind: 'Scale', metadata: { name, namespace, resourceVersion }, spec: { replicas } }
+    const body = {
+      apiVersion: 'autoscaling/v1',
+      kind: 'Scale',
+      metadata: { name, namespace, resourceVersion },
+      spec: { replicas },
+    }
     const params = { name, namespace, body, fieldManager: KDR_FIELD_MANAGER }
     return client.call(signal, { verb: 'update', resource: `${resource}/scale`, name }, (options) =>
-      resource === 'statefulsets.apps' ? apps.replaceNamespacedStatefulSetScale(params, options) : apps.replaceNamespacedDeploymentScale(params, options),
+      resource === 'statefulsets.apps'
+        ? apps.replaceNamespacedStatefulSetScale(params, options)
+        : apps.replaceNamespacedDeploymentScale(params, options),
     )
   })
 }
 
 /**
- * Lets a StatefulSet begin at ordinal `first` (spec.ordinals.start, KEP-3335). A dry run comes first: an API server that does
- * not know the field drops it, and would create the lowest ordinals instead. Throws `workload-changed`, `no-start-ordinals`.
+ * Lets a StatefulSet begin at ordinal `first` (spec.ordinals.start, KEP-3335). A dry run comes first: an API server
+ * that does not know the field drops it, and would create the lowest ordinals instead. Throws `workload-changed`,
+ * `no-start-ordinals`.
  */
 export const setOrdinalRange = async (
   client: KubeClient,
@@ -115,7 +146,9 @@ export const setOrdinalRange = async (
   await writeAtSpecVersion(client, workload, signal, async (resourceVersion) => {
     const { spec } = await patch(resourceVersion, 'All')
     if ((spec?.ordinals?.start ?? 0) !== first) {
-      const message = `this API server has no start ordinals (Kubernetes 1.27 and later), so StatefulSet ${name} would create other pods than the one to start`
+      const message =
+        'this API server has no start ordinals (Kubernetes 1.27 and later), ' +
+        `so StatefulSet ${name} would create other pods than the one to start`
       const hint = 'scale it up by hand, as soon as all brokers that it will create may start'
       throw new KdrError(message, { code: 'no-start-ordinals', exit: 'refused', hint })
     }
@@ -123,8 +156,8 @@ export const setOrdinalRange = async (
   })
 }
 
-// Deletes a StatefulSet but not its pods, then recreates it: its immutable fields can change in no other way. After the deletion, kdr must recreate it, so only
-// errors of the API server can stop it.
+// Deletes a StatefulSet but not its pods, then recreates it: its immutable fields can change in no other way. After the
+// deletion, kdr must recreate it, so only errors of the API server can stop it.
 
 const POLL_INTERVAL_MS: Millis = 200
 /** For the deletion and for the creation, each. */
@@ -145,19 +178,44 @@ const withSpecChange = (statefulSet: V1StatefulSet, change: StatefulSetSpecChang
   ...(statefulSet.spec === undefined ? {} : { spec: { ...statefulSet.spec, ...change } }),
 })
 
-const createStatefulSet = (client: KubeClient, statefulSet: V1StatefulSet, signal: AbortSignal, dryRun = false): Promise<unknown> =>
-  createKubeObject(client, statefulSet as KubeManifest, signal, { dryRun })
+const createStatefulSet = (
+  client: KubeClient,
+  statefulSet: V1StatefulSet,
+  signal: AbortSignal,
+  dryRun = false,
+): Promise<unknown> => createKubeObject(client, statefulSet as KubeManifest, signal, { dryRun })
 
-/** Finds out by a dry run what the API server would refuse, before the deletion. Its own name is taken, so it uses another. */
-const dryRunCreate = (client: KubeClient, { metadata, ...rest }: V1StatefulSet, signal: AbortSignal): Promise<unknown> =>
-  createStatefulSet(client, { ...rest, metadata: { ...metadata, name: `${metadata?.name?.slice(0, 40)}-kdr-rehearsal` } }, signal, true)
+/**
+ * Finds out by a dry run what the API server would refuse, before the deletion. Its own name is taken, so it uses
+ * another.
+ */
+const dryRunCreate = (
+  client: KubeClient,
+  { metadata, ...rest }: V1StatefulSet,
+  signal: AbortSignal,
+): Promise<unknown> =>
+  createStatefulSet(
+    client,
+    { ...rest, metadata: { ...metadata, name: `${metadata?.name?.slice(0, 40)}-kdr-rehearsal` } },
+    signal,
+    true,
+  )
 
 /** As plain JSON, with the fields that the client library does not know. */
 const readStatefulSet = (client: KubeClient, name: string, signal: AbortSignal): Promise<V1StatefulSet | null> =>
-  nullIfNotFound(readKubeObject<V1StatefulSet>(client, { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name } }, signal))
+  nullIfNotFound(
+    readKubeObject<V1StatefulSet>(client, { apiVersion: 'apps/v1', kind: 'StatefulSet', metadata: { name } }, signal),
+  )
 
-/** Ignores the caller's signal: if an answer was lost, the StatefulSet may already be gone. A repeated request finds out. */
-const deleteOrphaningPods = async (client: KubeClient, { metadata }: V1StatefulSet, resourceVersion: string): Promise<void> => {
+/**
+ * Ignores the caller's signal: if an answer was lost, the StatefulSet may already be gone. A repeated request finds
+ * out.
+ */
+const deleteOrphaningPods = async (
+  client: KubeClient,
+  { metadata }: V1StatefulSet,
+  resourceVersion: string,
+): Promise<void> => {
   const { apps, namespace } = client
   const { name = '', uid = '' } = metadata ?? {}
   const body = { propagationPolicy: 'Orphan', preconditions: { uid, resourceVersion } }
@@ -172,7 +230,8 @@ const deleteOrphaningPods = async (client: KubeClient, { metadata }: V1StatefulS
       await client.call(signal, { verb: 'delete', resource: 'statefulsets.apps', name }, send)
     } catch (error) {
       // An earlier try succeeded, though its answer was lost: the StatefulSet is gone or being deleted.
-      const now = sent > 1 && hasCode(error, 'not-found', 'conflict') ? await readStatefulSet(client, name, signal) : undefined
+      const now =
+        sent > 1 && hasCode(error, 'not-found', 'conflict') ? await readStatefulSet(client, name, signal) : undefined
       if (now === undefined || (now?.metadata?.uid === uid && now.metadata.deletionTimestamp === undefined)) throw error
     }
   })
@@ -181,32 +240,44 @@ const deleteOrphaningPods = async (client: KubeClient, { metadata }: V1StatefulS
 const waitForStatefulSetGone = (client: KubeClient, { metadata }: V1StatefulSet): Promise<unknown> =>
   retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), (signal) => {
     const read = () => readStatefulSet(client, metadata?.name ?? '', signal)
-    return poll(systemClock, read, { until: (now) => now?.metadata?.uid !== metadata?.uid, every: POLL_INTERVAL_MS, signal })
+    return poll(systemClock, read, {
+      until: (now) => now?.metadata?.uid !== metadata?.uid,
+      every: POLL_INTERVAL_MS,
+      signal,
+    })
   })
 
-/** If the name is taken, an earlier try has created the StatefulSet, unless another client has created a different one. */
+/**
+ * If the name is taken, an earlier try has created the StatefulSet, unless another client has created a different one.
+ */
 const createWithRetry = (client: KubeClient, statefulSet: V1StatefulSet): Promise<void> =>
   retryKubeRequest(AbortSignal.timeout(RECREATE_TIMEOUT_MS), async (signal) => {
     try {
       await createStatefulSet(client, statefulSet, signal)
     } catch (error) {
-      const now = hasCode(error, 'conflict') ? await readStatefulSet(client, statefulSet.metadata?.name ?? '', signal) : null
+      const now = hasCode(error, 'conflict')
+        ? await readStatefulSet(client, statefulSet.metadata?.name ?? '', signal)
+        : null
       if (now === null || now.spec?.podManagementPolicy !== statefulSet.spec?.podManagementPolicy) throw error
     }
   })
 
 /** The StatefulSet is gone: a person must create it by hand from the kept manifest. */
 const workloadLostError = (name: string, cause: unknown): KdrError =>
-  new KdrError(`StatefulSet ${name} was deleted and cannot be created again; its pods still run: ${errorMessage(cause)}`, {
-    code: 'workload-lost',
-    hint: 'create it at once from its manifest, which kdr has saved: kubectl create -f FILE',
-    cause,
-  })
+  new KdrError(
+    `StatefulSet ${name} was deleted and cannot be created again; its pods still run: ${errorMessage(cause)}`,
+    {
+      code: 'workload-lost',
+      hint: 'create it at once from its manifest, which kdr has saved: kubectl create -f FILE',
+      cause,
+    },
+  )
 
 const deletionUnknownError = (name: string, cause: unknown): KdrError =>
   kubeOutcomeUnknownError(
     `cannot tell whether StatefulSet ${name} was deleted: ${errorMessage(cause)}`,
-    `kubectl get statefulset ${shellQuote(name)}; if it is gone, create it from its manifest, which kdr has saved: kubectl create -f FILE`,
+    `kubectl get statefulset ${shellQuote(name)}; if it is gone, create it from its manifest, which kdr has saved: ` +
+      'kubectl create -f FILE',
     cause,
   )
 

@@ -3,15 +3,21 @@
 import { sumBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { isDiskFull } from '../../model/disks.ts'
-import type { BrokerDiskUsage, DeletableFiles, DiskCleanupResult, PartitionSize, PathSize } from '../../ports/platform.ts'
+import type {
+  BrokerDiskUsage,
+  DeletableFiles,
+  DiskCleanupResult,
+  PartitionSize,
+  PathSize,
+} from '../../ports/platform.ts'
 import { KIB, MIB } from '../../units.ts'
 import { isKafkaLogDirEntry, pickLargestFiles } from './disk-usage.ts'
 import { parsePartitionDirName } from './replicas.ts'
 import { type DiskShell, parseDfLine } from './shell.ts'
 
 /**
- * `marked DIRECTORY COMMAND`: runs the command for each file and folder of a log directory that Kafka would delete. These are the same as
- * in disk-usage.ts.
+ * `marked DIRECTORY COMMAND`: runs the command for each file and folder of a log directory that Kafka would delete.
+ * These are the same as in disk-usage.ts.
  */
 const MARKED_FUNCTION = `
 marked() {
@@ -30,7 +36,10 @@ marked() {
 }
 `
 
-/** Each path is a log directory, or a mount with log directories one folder below. Prints du's line for each deleted entry, then # and df's line. */
+/**
+ * Each path is a log directory, or a mount with log directories one folder below. Prints du's line for each deleted
+ * entry, then # and df's line.
+ */
 const DELETE_SCRIPT = `${MARKED_FUNCTION}
 gone() { du -sk "$1" && rm -rf "$1" || exit 1; }
 for d in "$@"; do
@@ -44,16 +53,21 @@ echo end
 export const deleteLeftoversByShell = async (run: DiskShell, paths: readonly string[]): Promise<DiskCleanupResult> => {
   const { code, stdout, stderr } = await run(['sh', '-c', DELETE_SCRIPT, 'kdr', ...paths])
   const lines = stdout.toString('utf8').trimEnd().split('\n')
-  if (lines.at(-1) !== 'end') throw new KdrError(`not everything was deleted: ${stderr.trim() || `exit ${code}`}`, { code: 'data-unreachable' })
+  if (lines.at(-1) !== 'end')
+    throw new KdrError(`not everything was deleted: ${stderr.trim() || `exit ${code}`}`, { code: 'data-unreachable' })
   const kib = sumBy(lines, (line) => Number(/^(\d+)\s/.exec(line)?.[1] ?? 0))
   const spaces = lines.flatMap((line) => (line.startsWith('#') ? [parseDfLine(line)] : []))
   const measured = spaces.length > 0 && spaces.every(({ usableBytes }) => usableBytes !== null)
-  return { bytes: kib * 1024, enough: measured ? !spaces.some(({ usableBytes, totalBytes }) => isDiskFull(usableBytes, totalBytes)) : null }
+  return {
+    bytes: kib * 1024,
+    enough: measured ? !spaces.some(({ usableBytes, totalBytes }) => isDiskFull(usableBytes, totalBytes)) : null,
+  }
 }
 
 /**
- * Each path is a log directory, or a mount with log directories one folder below. Lines: @path, /log directory, then what du says of its
- * folders, of its files, and of what is beside it on the mount; -, then what Kafka would delete itself.
+ * Each path is a log directory, or a mount with log directories one folder below. Lines: @path, /log directory, then
+ * what du says of its folders, of its files, and of what is beside it on the mount; -, then what Kafka would delete
+ * itself.
  */
 const USAGE_SCRIPT = `${MARKED_FUNCTION}
 tell() { echo "-$(du -sk "$1")"; }
@@ -112,7 +126,9 @@ export const parseDiskUsage = (stdout: string): BrokerDiskUsage | null => {
     return sizes.length === 0 ? [] : [{ path, count: sizes.length, bytes: sumBy(sizes, Number) * KIB }]
   })
   const others = parts.flatMap(([, ...lines]) =>
-    parseDuEntries(lines).filter(({ name, top, bytes }) => bytes >= MIN_FOREIGN_FILE_BYTES && !(top && isKafkaLogDirEntry(name))),
+    parseDuEntries(lines).filter(
+      ({ name, top, bytes }) => bytes >= MIN_FOREIGN_FILE_BYTES && !(top && isKafkaLogDirEntry(name)),
+    ),
   )
   const byPath = new Map(others.map(({ path, bytes }) => [path, { path, bytes }]))
   return { partitions, leftovers, others: pickLargestFiles(byPath.values()), reserved: [] }

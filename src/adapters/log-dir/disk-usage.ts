@@ -11,11 +11,15 @@ import { KIB, MIB } from '../../units.ts'
 import { runProgram } from '../system/programs.ts'
 import { parsePartitionDirName } from './replicas.ts'
 
-/** Folders of replicas that Kafka deletes or copies, and its own small files. Replicas that it keeps as `-stray` are left out: Kafka no longer uses them. */
+/**
+ * Folders of replicas that Kafka deletes or copies, and its own small files. Replicas that it keeps as `-stray` are
+ * left out: Kafka no longer uses them.
+ */
 const KAFKA_ENTRY_PATTERN =
   /-(?:delete|future)$|^(?:remote-log-index-cache|__cluster_metadata-0|meta\.properties.*|.*checkpoint.*|\.lock|\.kafka_cleanshutdown)$/
 
-export const isKafkaLogDirEntry = (name: string): boolean => parsePartitionDirName(name) !== null || KAFKA_ENTRY_PATTERN.test(name)
+export const isKafkaLogDirEntry = (name: string): boolean =>
+  parsePartitionDirName(name) !== null || KAFKA_ENTRY_PATTERN.test(name)
 
 /** A folder may have more entries than a command line takes. */
 const PATHS_PER_DU = 500
@@ -30,26 +34,33 @@ const DEFAULT_RATIOS = {
 }
 const MAX_FOREIGN_FILES = 5
 
-export const pickLargestFiles = (files: Iterable<PathSize>): readonly PathSize[] => [...files].sort((a, b) => b.bytes - a.bytes).slice(0, MAX_FOREIGN_FILES)
+export const pickLargestFiles = (files: Iterable<PathSize>): readonly PathSize[] =>
+  [...files].sort((a, b) => b.bytes - a.bytes).slice(0, MAX_FOREIGN_FILES)
 
 /** Output that du printed before the timeout still counts. */
 const runDu = async (paths: readonly string[], signal: AbortSignal): Promise<readonly PathSize[]> => {
   const { stdout } = await runProgram('du', ['-skx', ...paths], { signal, maxOutputBytes: 16 * MIB })
-  return [...stdout.toString('utf8').matchAll(/^(\d+)[ \t]+(.+)$/gm)].map(([, size, path = '']) => ({ path, bytes: Number(size) * KIB }))
+  return [...stdout.toString('utf8').matchAll(/^(\d+)[ \t]+(.+)$/gm)].map(([, size, path = '']) => ({
+    path,
+    bytes: Number(size) * KIB,
+  }))
 }
 
-const listEntries = async (folder: string): Promise<readonly string[]> => (await readdir(folder).catch(() => [])).map((name) => join(folder, name))
+const listEntries = async (folder: string): Promise<readonly string[]> =>
+  (await readdir(folder).catch(() => [])).map((name) => join(folder, name))
 
 /** The folders above this one on the same file system. */
 const listAncestors = async (folder: string): Promise<readonly string[]> => {
   const { dev } = await stat(folder)
   const found: string[] = []
-  for (let at = dirname(folder); at !== (found.at(-1) ?? folder) && (await stat(at)).dev === dev; at = dirname(at)) found.push(at)
+  for (let at = dirname(folder); at !== (found.at(-1) ?? folder) && (await stat(at)).dev === dev; at = dirname(at))
+    found.push(at)
   return found
 }
 
 const listForeignPaths = async (folders: readonly string[]): Promise<readonly string[]> => {
-  const listInside = async (folder: string) => (await readdir(folder)).filter((name) => !isKafkaLogDirEntry(name)).map((name) => join(folder, name))
+  const listInside = async (folder: string) =>
+    (await readdir(folder)).filter((name) => !isKafkaLogDirEntry(name)).map((name) => join(folder, name))
   const inside = (await Promise.all(folders.map(listInside))).flat()
   const parents = unique((await Promise.all(folders.map(listAncestors))).flat())
   const siblings = (await Promise.all(parents.map(listEntries))).flat()
@@ -65,14 +76,17 @@ export const findLargeForeignFiles = async (
   ratios = DEFAULT_RATIOS,
 ): Promise<readonly PathSize[]> => {
   const folders = await Promise.all(logDirs.map((path) => realpath(path)))
-  const disks = new Map(await Promise.all(folders.map(async (path) => [(await stat(path)).dev, await statfs(path)] as const)))
+  const disks = new Map(
+    await Promise.all(folders.map(async (path) => [(await stat(path)).dev, await statfs(path)] as const)),
+  )
   const full = [...disks.values()].filter(({ blocks, bavail }) => blocks - bavail >= blocks * ratios.minUsed)
   const used = sumBy(full, ({ blocks, bfree, bsize }) => (blocks - bfree) * bsize)
   const minBytes = Math.min(...full.map(({ blocks, bsize }) => blocks * bsize)) * ratios.minReported
   if (full.length === 0 || used - kafkaBytes < minBytes) return []
   const timeout = AbortSignal.any([signal, AbortSignal.timeout(DU_TIMEOUT_MS)])
   const found: PathSize[] = []
-  for (const paths of inChunks(await listForeignPaths(folders), PATHS_PER_DU)) found.push(...(await runDu(paths, timeout)))
+  for (const paths of inChunks(await listForeignPaths(folders), PATHS_PER_DU))
+    found.push(...(await runDu(paths, timeout)))
   signal.throwIfAborted()
   return pickLargestFiles(found.filter(({ bytes }) => bytes >= minBytes))
 }
@@ -101,7 +115,10 @@ interface LogDirUsage {
   readonly leftovers: readonly PathSize[]
 }
 
-/** Files directly in a folder, without links and folders. Counts blocks, because an index is longer than its space on disk. */
+/**
+ * Files directly in a folder, without links and folders. Counts blocks, because an index is longer than its space on
+ * disk.
+ */
 const listFileSizes = async (folder: string): Promise<readonly PathSize[]> => {
   const entries = await readdir(folder, { withFileTypes: true })
   const files = entries.filter((entry) => entry.isFile()).map(({ name }) => join(folder, name))
@@ -140,22 +157,34 @@ const measureLogDirs = async (folders: readonly string[], signal: AbortSignal): 
     return await Promise.all(folders.map((folder) => measureLogDir(folder, signal)))
   } catch (error) {
     signal.throwIfAborted()
-    throw new KdrError(`cannot read what fills ${folders.join(', ')}: ${errorMessage(error)}`, { code: 'data-unreachable', cause: error })
+    throw new KdrError(`cannot read what fills ${folders.join(', ')}: ${errorMessage(error)}`, {
+      code: 'data-unreachable',
+      cause: error,
+    })
   }
 }
 
 /** Foreign files explain a full disk, but no decision depends on them, so errors are ignored. */
 const measureNonKafkaUsage = async (folders: readonly string[], kafkaBytes: number, signal: AbortSignal) => {
   try {
-    return { others: await findLargeForeignFiles(folders, kafkaBytes, signal), reserved: await readRootReservedSpace(folders) }
+    return {
+      others: await findLargeForeignFiles(folders, kafkaBytes, signal),
+      reserved: await readRootReservedSpace(folders),
+    }
   } catch {
     signal.throwIfAborted()
     return { others: [], reserved: [] }
   }
 }
 
-/** For the log directories of one broker. `includeForeign`: also files that are not Kafka's. Throws `data-unreachable`. */
-export const measureDiskUsage = async (folders: readonly string[], includeForeign: boolean, signal: AbortSignal): Promise<BrokerDiskUsage> => {
+/**
+ * For the log directories of one broker. `includeForeign`: also files that are not Kafka's. Throws `data-unreachable`.
+ */
+export const measureDiskUsage = async (
+  folders: readonly string[],
+  includeForeign: boolean,
+  signal: AbortSignal,
+): Promise<BrokerDiskUsage> => {
   const found = await measureLogDirs(folders, signal)
   const kafkaBytes = sumBy(found, ({ partitions, leftovers }) => sumBytes(partitions) + sumBytes(leftovers))
   return {
@@ -168,7 +197,10 @@ export const measureDiskUsage = async (folders: readonly string[], includeForeig
 }
 
 /** For a stopped broker. If it starts meanwhile, it deletes the same files. Throws `data-unreachable`. */
-export const deleteLogDirLeftovers = async (folders: readonly string[], signal: AbortSignal): Promise<DiskCleanupResult> => {
+export const deleteLogDirLeftovers = async (
+  folders: readonly string[],
+  signal: AbortSignal,
+): Promise<DiskCleanupResult> => {
   const leftovers = (await measureLogDirs(folders, signal)).flatMap((found) => found.leftovers)
   for (const { path } of leftovers) {
     signal.throwIfAborted()

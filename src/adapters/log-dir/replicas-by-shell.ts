@@ -6,7 +6,13 @@ import { omitUndefined, sumBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import type { ReplicaOnDisk } from '../../model/disks.ts'
 import { type Instant, MIB } from '../../units.ts'
-import { addMissingReplicas, EMPTY_SEGMENT_END, findLastIndexedPosition, parsePartitionDirName, scanSegmentEnd } from './replicas.ts'
+import {
+  addMissingReplicas,
+  EMPTY_SEGMENT_END,
+  findLastIndexedPosition,
+  parsePartitionDirName,
+  scanSegmentEnd,
+} from './replicas.ts'
 import type { DiskShell } from './shell.ts'
 
 const inflate = promisify(gunzip)
@@ -18,8 +24,9 @@ const MAX_RANGE_BYTES = 32 * MIB
 const EXEC_LIMITS = { bytes: 16 * MIB, files: 50 }
 
 /**
- * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>, p<directory> <last segment> <bytes>
- * <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the segment was changed, in s>. A folder that may not be read ends the script: it is not missing.
+ * Lines: b<seconds since the epoch at the machine's boot>, @log directory, h<topic-partition> <high watermark>,
+ * p<directory> <last segment> <bytes> <leader epoch> <topic id> <bytes of its index> <where that epoch began> <when the
+ * segment was changed, in s>. A folder that may not be read ends the script: it is not missing.
  */
 const LIST_SCRIPT = `
 { read -r u x < /proc/uptime && n=$(date +%s) && echo "b$((n - \${u%.*}))"; } 2> /dev/null
@@ -65,7 +72,8 @@ interface ListedSegment extends Omit<ReplicaOnDisk, 'end' | 'written' | 'written
 
 const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
 
-const parseOptional = <T>(field: string | undefined, convert: (field: string) => T): T | null => (field === undefined || field === '-' ? null : convert(field))
+const parseOptional = <T>(field: string | undefined, convert: (field: string) => T): T | null =>
+  field === undefined || field === '-' ? null : convert(field)
 
 const parseSeconds = (field: string | undefined): Instant | null => parseOptional(field, (text) => Number(text) * 1000)
 
@@ -85,10 +93,25 @@ const parseLogDirListing = (text: string, machineSince: number | null): LogDirLi
       const parsed = parsePartitionDirName(name)
       if (parsed === null || !/^\d{20}\.log$/.test(segment)) return []
       const epochs = { epoch: parseOptional(epoch, Number), epochStart: parseOptional(start, Number) }
-      const about = { highWatermark: watermarks.get(name) ?? null, ...epochs, topicId: parseOptional(topicId, (field) => field), machineSince }
+      const about = {
+        highWatermark: watermarks.get(name) ?? null,
+        ...epochs,
+        topicId: parseOptional(topicId, (field) => field),
+        machineSince,
+      }
       const path = `${folder}/${name}/${segment}`
       const modified = omitUndefined({ modifiedAt: parseSeconds(changed) ?? undefined })
-      return [{ ...parsed, ...about, ...modified, path, base: Number(segment.slice(0, 20)), bytes: Number(bytes), indexBytes: Number(index) }]
+      return [
+        {
+          ...parsed,
+          ...about,
+          ...modified,
+          path,
+          base: Number(segment.slice(0, 20)),
+          bytes: Number(bytes),
+          indexBytes: Number(index),
+        },
+      ]
     })
   return { found, watermarks }
 }
@@ -117,10 +140,18 @@ const batchRanges = (ranges: readonly FileByteRange[]): readonly (readonly FileB
 
 /** The answer must be exactly as long as listed: a running broker continues to write, and begins new segments. */
 const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): Promise<readonly Buffer[]> => {
-  const { stdout, stderr } = await run(['sh', '-c', READ_SCRIPT, 'kdr', ...part.flatMap(({ path, from, bytes }) => [path, String(from + 1), String(bytes)])])
+  const { stdout, stderr } = await run([
+    'sh',
+    '-c',
+    READ_SCRIPT,
+    'kdr',
+    ...part.flatMap(({ path, from, bytes }) => [path, String(from + 1), String(bytes)]),
+  ])
   const total = sumBy(part, ({ bytes }) => bytes)
   const content = await inflate(stdout, { maxOutputLength: total + 1 }).catch((cause: unknown) => {
-    throw dataUnreachableError(`${part.length} files were not read to their end: ${stderr.trim() || errorMessage(cause)}`)
+    throw dataUnreachableError(
+      `${part.length} files were not read to their end: ${stderr.trim() || errorMessage(cause)}`,
+    )
   })
   if (content.length !== total) throw dataUnreachableError(`${part[0]?.path} or another file changed while kdr read it`)
   let at = 0
@@ -131,10 +162,16 @@ const readRangeBatch = async (run: DiskShell, part: readonly FileByteRange[]): P
 }
 
 /** Converts each range at once, so that only one batch is in memory. */
-const readRanges = async <T>(run: DiskShell, ranges: readonly FileByteRange[], convert: (content: Buffer, path: string) => T): Promise<readonly T[]> => {
+const readRanges = async <T>(
+  run: DiskShell,
+  ranges: readonly FileByteRange[],
+  convert: (content: Buffer, path: string) => T,
+): Promise<readonly T[]> => {
   const long = ranges.find(({ bytes }) => bytes > MAX_RANGE_BYTES)
   if (long !== undefined)
-    throw dataUnreachableError(`${long.path} has no usable index, and its end is too long to read: more than ${MAX_RANGE_BYTES / MIB} MiB`)
+    throw dataUnreachableError(
+      `${long.path} has no usable index, and its end is too long to read: more than ${MAX_RANGE_BYTES / MIB} MiB`,
+    )
   const results: T[] = []
   for (const part of batchRanges(ranges)) {
     const contents = await readRangeBatch(run, part)
@@ -147,43 +184,63 @@ const readRanges = async <T>(run: DiskShell, ranges: readonly FileByteRange[], c
 const INDEX_INTERVAL_BYTES = 4096
 
 /**
- * By segment: the position of the last batch that its index names. The index of an open segment is preallocated at 10 MiB, so kdr first reads
- * only as much as the default interval can fill. `whole`: all of it.
+ * By segment: the position of the last batch that its index names. The index of an open segment is preallocated at 10
+ * MiB, so kdr first reads only as much as the default interval can fill. `whole`: all of it.
  */
-const readLastIndexedPositions = async (run: DiskShell, segments: readonly ListedSegment[], whole = false): Promise<ReadonlyMap<string, number>> => {
+const readLastIndexedPositions = async (
+  run: DiskShell,
+  segments: readonly ListedSegment[],
+  whole = false,
+): Promise<ReadonlyMap<string, number>> => {
   const indexPath = ({ path }: ListedSegment): string => path.replace(/log$/, 'index')
   const indexReadBytes = ({ bytes, indexBytes }: ListedSegment): number =>
     whole ? indexBytes : Math.min(indexBytes, 8 * (Math.floor(bytes / INDEX_INTERVAL_BYTES) + 2))
   const byIndex = new Map(segments.map((segment) => [indexPath(segment), segment]))
   const positions = new Map<string, number>()
   const longer: ListedSegment[] = []
-  const ranges = segments.map((segment): FileByteRange => ({ path: indexPath(segment), from: 0, bytes: indexReadBytes(segment) }))
+  const ranges = segments.map(
+    (segment): FileByteRange => ({ path: indexPath(segment), from: 0, bytes: indexReadBytes(segment) }),
+  )
   await readRanges(run, ranges, (index, path) => {
     const segment = byIndex.get(path)
     if (segment === undefined) return
     if (index.length < segment.indexBytes && index.readUInt32BE(index.length - 8) > 0) longer.push(segment)
     else positions.set(segment.path, findLastIndexedPosition(index, segment.bytes))
   })
-  return longer.length === 0 ? positions : new Map([...positions, ...(await readLastIndexedPositions(run, longer, true))])
+  return longer.length === 0
+    ? positions
+    : new Map([...positions, ...(await readLastIndexedPositions(run, longer, true))])
 }
 
 const readSegmentEnds = async (run: DiskShell, found: readonly ListedSegment[]): Promise<readonly ReplicaOnDisk[]> => {
   const indexed = found.filter(({ indexBytes }) => indexBytes > 0)
   const positions = await readLastIndexedPositions(run, indexed)
-  const ranges = found.map(({ path, bytes }): FileByteRange => ({ path, from: positions.get(path) ?? 0, bytes: bytes - (positions.get(path) ?? 0) }))
+  const ranges = found.map(
+    ({ path, bytes }): FileByteRange => ({
+      path,
+      from: positions.get(path) ?? 0,
+      bytes: bytes - (positions.get(path) ?? 0),
+    }),
+  )
   const ends = await readRanges(run, ranges, scanSegmentEnd)
   return found.map(({ path, base, bytes: _, indexBytes: __, ...replica }, at) => {
     const { end, ...written } = ends[at] ?? EMPTY_SEGMENT_END
-    if (end === null && (positions.get(path) ?? 0) > 0) throw dataUnreachableError(`${path} has no batch at the position that its index gives`)
+    if (end === null && (positions.get(path) ?? 0) > 0)
+      throw dataUnreachableError(`${path} has no batch at the position that its index gives`)
     return { ...replica, end: end ?? base, ...written }
   })
 }
 
-const listLogDirs = async (run: DiskShell, paths: readonly string[], ownDisks: boolean): Promise<readonly LogDirListing[]> => {
+const listLogDirs = async (
+  run: DiskShell,
+  paths: readonly string[],
+  ownDisks: boolean,
+): Promise<readonly LogDirListing[]> => {
   const { stdout, stderr } = await run(['sh', '-c', LIST_SCRIPT, 'kdr', ...paths])
   const text = stdout.toString('utf8').trimEnd()
   const [head = '', ...folders] = text.split(/^@/m)
-  if (folders.length === 0 || !text.endsWith('\nend')) throw dataUnreachableError(`no log directory was read at ${paths.join(', ')}: ${stderr.trim()}`)
+  if (folders.length === 0 || !text.endsWith('\nend'))
+    throw dataUnreachableError(`no log directory was read at ${paths.join(', ')}: ${stderr.trim()}`)
   const boot = ownDisks ? /^b(\d+)$/m.exec(head)?.[1] : undefined
   return folders.map((part) => parseLogDirListing(part, parseSeconds(boot)))
 }
@@ -191,10 +248,14 @@ const listLogDirs = async (run: DiskShell, paths: readonly string[], ownDisks: b
 const MAX_ATTEMPTS = 3
 
 /**
- * For the log directories at or directly below these paths. `ownDisks`: the disks cannot have come from another machine, which may have died
- * with records that were not flushed. Throws `data-unreachable`, and what `run` throws.
+ * For the log directories at or directly below these paths. `ownDisks`: the disks cannot have come from another
+ * machine, which may have died with records that were not flushed. Throws `data-unreachable`, and what `run` throws.
  */
-export const readReplicasByShell = async (run: DiskShell, paths: readonly string[], ownDisks = false): Promise<readonly ReplicaOnDisk[]> => {
+export const readReplicasByShell = async (
+  run: DiskShell,
+  paths: readonly string[],
+  ownDisks = false,
+): Promise<readonly ReplicaOnDisk[]> => {
   for (let attempt = 1; ; attempt += 1) {
     try {
       const replicas: (readonly ReplicaOnDisk[])[] = []

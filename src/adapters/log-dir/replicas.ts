@@ -18,11 +18,16 @@ const PARTITION_DIR_PATTERN = /^(.+)-(\d+)$/
 /** null: the directory holds no partition of a topic. */
 export const parsePartitionDirName = (name: string): { readonly topic: string; readonly partition: number } | null => {
   const [, topic, index] = PARTITION_DIR_PATTERN.exec(name) ?? []
-  return topic === undefined || index === undefined || topic === '__cluster_metadata' ? null : { topic, partition: Number(index) }
+  return topic === undefined || index === undefined || topic === '__cluster_metadata'
+    ? null
+    : { topic, partition: Number(index) }
 }
 
 /** Adds the partitions that the checkpoint of a log directory names, and that have no segment there. */
-export const addMissingReplicas = (found: readonly ReplicaOnDisk[], highWatermarks: ReadonlyMap<string, number>): readonly ReplicaOnDisk[] => {
+export const addMissingReplicas = (
+  found: readonly ReplicaOnDisk[],
+  highWatermarks: ReadonlyMap<string, number>,
+): readonly ReplicaOnDisk[] => {
   const names = new Set(found.map(formatPartition))
   const missing = [...highWatermarks].flatMap(([name, offset]) => {
     const parsed = names.has(name) ? null : parsePartitionDirName(name)
@@ -32,9 +37,9 @@ export const addMissingReplicas = (found: readonly ReplicaOnDisk[], highWatermar
 }
 
 /**
- * The position of the last batch that an offset index names, in a segment of `size` bytes. An entry has a relative offset and a position,
- * four bytes each; preallocated space is zeros (OffsetIndex). The index of a segment that was cut short names batches beyond its end, so
- * this takes an entry only if the next one shows that its batch is whole.
+ * The position of the last batch that an offset index names, in a segment of `size` bytes. An entry has a relative
+ * offset and a position, four bytes each; preallocated space is zeros (OffsetIndex). The index of a segment that was
+ * cut short names batches beyond its end, so this takes an entry only if the next one shows that its batch is whole.
  */
 export const findLastIndexedPosition = (index: Buffer, size: number): number => {
   let cut = false
@@ -49,7 +54,14 @@ export const findLastIndexedPosition = (index: Buffer, size: number): number => 
 
 /** Bytes of a batch's beginning in format 2 (KIP-98), with its last offset, latest time and producer id. */
 const SEGMENT_BATCH_HEADER_BYTES = 61
-const HEADER_OFFSETS = { length: 8, epoch: 12, magic: 16, lastOffsetDelta: 23, maxTimestamp: 35, producerId: 43 } as const
+const HEADER_OFFSETS = {
+  length: 8,
+  epoch: 12,
+  magic: 16,
+  lastOffsetDelta: 23,
+  maxTimestamp: 35,
+  producerId: 43,
+} as const
 
 interface SegmentBatch {
   readonly bytes: number
@@ -67,10 +79,17 @@ const parseSegmentBatch = (header: Buffer, remainingBytes: number, path: string)
   if (remainingBytes < SEGMENT_BATCH_HEADER_BYTES) return null
   const bytes = header.readInt32BE(HEADER_OFFSETS.length) + 12
   if (bytes <= 12 || bytes > remainingBytes) return null
-  if (header[HEADER_OFFSETS.magic] !== 2) throw new KdrError(`${path} is in a record format older than KIP-98`, { code: 'data-unreachable' })
+  if (header[HEADER_OFFSETS.magic] !== 2)
+    throw new KdrError(`${path} is in a record format older than KIP-98`, { code: 'data-unreachable' })
   const end = Number(header.readBigInt64BE(0)) + header.readInt32BE(HEADER_OFFSETS.lastOffsetDelta) + 1
   const maxTimestamp = Number(header.readBigInt64BE(HEADER_OFFSETS.maxTimestamp))
-  return { bytes, end, epoch: header.readInt32BE(HEADER_OFFSETS.epoch), maxTimestamp, producerId: header.readBigInt64BE(HEADER_OFFSETS.producerId) }
+  return {
+    bytes,
+    end,
+    epoch: header.readInt32BE(HEADER_OFFSETS.epoch),
+    maxTimestamp,
+    producerId: header.readBigInt64BE(HEADER_OFFSETS.producerId),
+  }
 }
 
 interface SegmentEnd {
@@ -112,10 +131,12 @@ const SEGMENT_FILE_PATTERN = /^\d{20}\.log$/
 
 const readFileOrNull = (path: string): Promise<Buffer | null> => readFile(path).catch(onCode(null, 'ENOENT'))
 
-const readTextOrNull = async (path: string): Promise<string | null> => (await readFileOrNull(path))?.toString('utf8') ?? null
+const readTextOrNull = async (path: string): Promise<string | null> =>
+  (await readFileOrNull(path))?.toString('utf8') ?? null
 
 /** Lines of a CheckpointFile, which begins with a version and a count. */
-const parseCheckpointLines = (text: string | null): readonly string[] => (text ?? '').split(/\r?\n/).slice(2).filter(Boolean)
+const parseCheckpointLines = (text: string | null): readonly string[] =>
+  (text ?? '').split(/\r?\n/).slice(2).filter(Boolean)
 
 /** Lines of `topic partition offset`, by partition name. */
 const parseHighWatermarks = (text: string | null): ReadonlyMap<string, number> =>
@@ -135,7 +156,11 @@ interface PartitionFiles {
   readonly segment: { readonly name: string; readonly end: SegmentEnd; readonly modifiedAt: number }
 }
 
-const toReplica = (files: PartitionFiles, watermarks: ReadonlyMap<string, number>, machineSince: number | null): ReplicaOnDisk[] => {
+const toReplica = (
+  files: PartitionFiles,
+  watermarks: ReadonlyMap<string, number>,
+  machineSince: number | null,
+): ReplicaOnDisk[] => {
   const { name, epochs, metadata, segment } = files
   const parsed = parsePartitionDirName(name)
   if (parsed === null) return []
@@ -200,7 +225,9 @@ const readPartitionFiles = async (folder: string, name: string): Promise<Partiti
   ])
   const segments = names.filter((each) => SEGMENT_FILE_PATTERN.test(each))
   const last = segments.sort().at(-1)
-  return last === undefined ? [] : [{ name, epochs, metadata, segment: { name: last, ...(await readSegment(join(partitionDir, last))) } }]
+  return last === undefined
+    ? []
+    : [{ name, epochs, metadata, segment: { name: last, ...(await readSegment(join(partitionDir, last))) } }]
 }
 
 /** A broker may hold thousands of partitions. */
@@ -210,7 +237,9 @@ const PARALLEL_PARTITION_READS = 32
 export const readLogDirReplicas = async (folder: string): Promise<readonly ReplicaOnDisk[]> => {
   // Before the segments: a running broker must not seem to have committed more than it has.
   const watermarks = parseHighWatermarks(await readTextOrNull(join(folder, HIGH_WATERMARK_FILE)))
-  const names = (await readdir(folder, { withFileTypes: true })).filter((entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null)
+  const names = (await readdir(folder, { withFileTypes: true })).filter(
+    (entry) => !entry.isFile() && parsePartitionDirName(entry.name) !== null,
+  )
   const machineSince = Date.now() - uptime() * 1000
   const found: ReplicaOnDisk[] = []
   for (const some of inChunks(names, PARALLEL_PARTITION_READS)) {
@@ -245,8 +274,9 @@ const createSegmentScanner = (path: string, size: number): ChunkCollector & { re
 }
 
 /**
- * Replicas in a tar of one log directory, whose entries are below the directory's own name. Streams every byte of the directory. `checkpoint`: the text of its
- * high watermark file, read earlier. Throws on a truncated archive, and `data-unreachable` for unknown formats.
+ * Replicas in a tar of one log directory, whose entries are below the directory's own name. Streams every byte of the
+ * directory. `checkpoint`: the text of its high watermark file, read earlier. Throws on a truncated archive, and
+ * `data-unreachable` for unknown formats.
  */
 export const readTarReplicas = async (
   tar: AsyncIterable<Uint8Array>,
@@ -261,7 +291,8 @@ export const readTarReplicas = async (
   let scanner = createSegmentScanner('', 0)
   const gather = (path: string, size: number): ChunkCollector | null => {
     const { file } = locate(path)
-    if (!SEGMENT_FILE_PATTERN.test(file)) return file === EPOCH_CHECKPOINT_FILE || file === PARTITION_METADATA_FILE ? createChunkCollector() : null
+    if (!SEGMENT_FILE_PATTERN.test(file))
+      return file === EPOCH_CHECKPOINT_FILE || file === PARTITION_METADATA_FILE ? createChunkCollector() : null
     scanner = createSegmentScanner(path, size)
     return scanner
   }
@@ -270,7 +301,8 @@ export const readTarReplicas = async (
     const files = partitions.get(name) ?? {}
     if (file === EPOCH_CHECKPOINT_FILE) files.epochs = content.toString('utf8')
     if (file === PARTITION_METADATA_FILE) files.metadata = content.toString('utf8')
-    if (SEGMENT_FILE_PATTERN.test(file) && file > (files.segment?.name ?? '')) files.segment = { name: file, end: scanner.end(), modifiedAt }
+    if (SEGMENT_FILE_PATTERN.test(file) && file > (files.segment?.name ?? ''))
+      files.segment = { name: file, end: scanner.end(), modifiedAt }
     partitions.set(name, files)
   }
   const watermarks = parseHighWatermarks(checkpoint)

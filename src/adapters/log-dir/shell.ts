@@ -11,8 +11,14 @@ export interface DiskShellOutput {
 export type DiskShell = (argv: readonly string[], input?: Buffer) => Promise<DiskShellOutput>
 
 /** One line of `df -Pk`, whose format POSIX defines. null: the line has no such figure. */
-export const parseDfLine = (line: string | undefined): { readonly totalBytes: number | null; readonly usableBytes: number | null } => {
-  // Filesystem 1024-blocks Used Available Capacity Mounted-on. A name may hold blanks, so the percent sign finds the columns.
+export const parseDfLine = (
+  line: string | undefined,
+): { readonly totalBytes: number | null; readonly usableBytes: number | null } => {
+  // Filesystem 1024-blocks Used Available Capacity Mounted-on. A name may hold blanks, so the percent sign finds the
+  // columns.
   const [, total, , usable] = /\s(\d+)\s+(\d+)\s+(\d+)\s+\d+%\s/.exec(line ?? '') ?? []
-  return { totalBytes: total === undefined ? null : Number(total) * 1024, usableBytes: usable === undefined ? null : Number(usable) * 1024 }
+  return {
+    totalBytes: total === undefined ? null : Number(total) * 1024,
+    usableBytes: usable === undefined ? null : Number(usable) * 1024,
+  }
 }

@@ -70,18 +70,33 @@ export interface DataFolderLocation {
 
 const readProperty = (text: string, key: string): string | null =>
   new RegExp(`^\\s*${key.replace('.', '\\.')}\\s*[=:]\\s*(.*?)\\s*$`, 'm').exec(text)?.[1]?.replaceAll('\\', '') ?? null
-const parseId = (text: string | null): number | null => (text !== null && /^\s*\d+\s*$/.test(text) ? Number(text) : null)
+const parseId = (text: string | null): number | null =>
+  text !== null && /^\s*\d+\s*$/.test(text) ? Number(text) : null
 
 const META_PROPERTIES = 'meta.properties'
-const isPartitionData = (name: string): boolean => name !== META_PROPERTIES && name !== METADATA_LOG_DIR && isDataFileName(name)
+const isPartitionData = (name: string): boolean =>
+  name !== META_PROPERTIES && name !== METADATA_LOG_DIR && isDataFileName(name)
 
 /** One entry with data is enough: on a disk with many partitions, kdr reads only the first entries. */
-const listKafkaEntries = async (reader: DirectoryReader, path: string, meta: string | null): Promise<readonly string[] | null> => {
-  const [names, log] = await Promise.all([reader.names(path, isPartitionData), reader.names(`${path}/${METADATA_LOG_DIR}`, () => true)])
-  return names === null ? null : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))
+const listKafkaEntries = async (
+  reader: DirectoryReader,
+  path: string,
+  meta: string | null,
+): Promise<readonly string[] | null> => {
+  const [names, log] = await Promise.all([
+    reader.names(path, isPartitionData),
+    reader.names(`${path}/${METADATA_LOG_DIR}`, () => true),
+  ])
+  return names === null
+    ? null
+    : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))
 }
 
-const readKafkaFolder = async (reader: DirectoryReader, { path, own }: DataFolderLocation, owner: string): Promise<DataFolder> => {
+const readKafkaFolder = async (
+  reader: DirectoryReader,
+  { path, own }: DataFolderLocation,
+  owner: string,
+): Promise<DataFolder> => {
   const by = `${path}/${META_PROPERTIES} of ${owner}`
   const meta = await reader.text(`${path}/${META_PROPERTIES}`)
   const names = await listKafkaEntries(reader, path, meta)
@@ -89,20 +104,37 @@ const readKafkaFolder = async (reader: DirectoryReader, { path, own }: DataFolde
   return {
     path,
     state: unknown('not judged yet', by),
-    clusterId: clusterId !== null ? known(clusterId, by) : meta === null ? known(null, by) : unknown('it holds no cluster.id', by),
+    clusterId:
+      clusterId !== null
+        ? known(clusterId, by)
+        : meta === null
+          ? known(null, by)
+          : unknown('it holds no cluster.id', by),
     id: meta === null ? null : parseId(readProperty(meta, 'node.id') ?? readProperty(meta, 'broker.id')),
     dir: { path, names, own },
   }
 }
 
-const readZooKeeperFolder = async (reader: DirectoryReader, { path, own }: DataFolderLocation, owner: string): Promise<DataFolder> => {
+const readZooKeeperFolder = async (
+  reader: DirectoryReader,
+  { path, own }: DataFolderLocation,
+  owner: string,
+): Promise<DataFolder> => {
   const by = `${path}/version-2 of ${owner}`
-  const [myid, names] = await Promise.all([reader.text(`${path}/myid`), reader.names(`${path}/version-2`, (name) => classifyZooKeeperFiles([name]) === 'data')])
+  const [myid, names] = await Promise.all([
+    reader.text(`${path}/myid`),
+    reader.names(`${path}/version-2`, (name) => classifyZooKeeperFiles([name]) === 'data'),
+  ])
   const zxid = reader.listsAllNames ? findLastZxid(names ?? []) : null
   return {
     path,
     state:
-      names === null ? classifyUnusedZooKeeperDir({ path, own, names: await reader.names(path, isDataFileName) }, `${path} of ${owner}`) : known('blank', by),
+      names === null
+        ? classifyUnusedZooKeeperDir(
+            { path, own, names: await reader.names(path, isDataFileName) },
+            `${path} of ${owner}`,
+          )
+        : known('blank', by),
     ...(names === null ? {} : { content: classifyZooKeeperFiles(names) }),
     ...(zxid === null ? {} : { zxid }),
     clusterId: known(null, 'a ZooKeeper disk has no cluster id'),
@@ -118,7 +150,9 @@ export const readDataFolder = async (
   signal: AbortSignal,
 ): Promise<DataFolder> => {
   try {
-    return hasKafkaRole(roles) ? await readKafkaFolder(await reader, location, name) : await readZooKeeperFolder(await reader, location, name)
+    return hasKafkaRole(roles)
+      ? await readKafkaFolder(await reader, location, name)
+      : await readZooKeeperFolder(await reader, location, name)
   } catch (error) {
     signal.throwIfAborted()
     const why = errorMessage(error)
@@ -129,22 +163,41 @@ export const readDataFolder = async (
 }
 
 /** For a folder that kdr did not read: its volume is gone or not mounted. */
-const toKafkaDir = ({ path, state, dir }: DataFolder): DataDirListing => dir ?? { path, names: null, own: true, ...(state.known ? {} : { unread: state.why }) }
+const toKafkaDir = ({ path, state, dir }: DataFolder): DataDirListing =>
+  dir ?? { path, names: null, own: true, ...(state.known ? {} : { unread: state.why }) }
 
 /** Judges all folders of one node together, and returns them in the same order. */
-export const classifyDataFolders = <T extends DataFolder>({ name, roles, env }: ConfiguredNode, folders: readonly T[]): readonly T[] => {
+export const classifyDataFolders = <T extends DataFolder>(
+  { name, roles, env }: ConfiguredNode,
+  folders: readonly T[],
+): readonly T[] => {
   if (hasKafkaRole(roles)) {
-    const states = classifyKafkaDirs({ roles, metadataDir: getMetadataLogDir(env) }, folders.map(toKafkaDir), `data folders of ${name}`)
-    return folders.map((folder, at) => ({ ...folder, ...states[at], ...(folder.dir === undefined ? { state: folder.state } : {}) }))
+    const states = classifyKafkaDirs(
+      { roles, metadataDir: getMetadataLogDir(env) },
+      folders.map(toKafkaDir),
+      `data folders of ${name}`,
+    )
+    return folders.map((folder, at) => ({
+      ...folder,
+      ...states[at],
+      ...(folder.dir === undefined ? { state: folder.state } : {}),
+    }))
   }
   const contents = folders.flatMap(({ content }) => content ?? [])
   return folders.map((folder) =>
-    folder.content === undefined ? folder : { ...folder, state: computeZooKeeperDiskState(folder.content, contents, folder.state.by) },
+    folder.content === undefined
+      ? folder
+      : { ...folder, state: computeZooKeeperDiskState(folder.content, contents, folder.state.by) },
   )
 }
 
 /** Space that cannot be read is unknown; only an abort throws. */
-export const measureFolderSpace = async (reader: DirectoryReader, path: string, owner: string, signal: AbortSignal): Promise<DataFolderSpace> => {
+export const measureFolderSpace = async (
+  reader: DirectoryReader,
+  path: string,
+  owner: string,
+  signal: AbortSignal,
+): Promise<DataFolderSpace> => {
   try {
     return await reader.space(path)
   } catch (error) {
@@ -155,8 +208,10 @@ export const measureFolderSpace = async (reader: DirectoryReader, path: string, 
 }
 
 /** Without the fields that only `classifyDataFolders` needs. */
-export const toNodeVolumes = (node: ConfiguredNode, read: readonly (NodeVolume & DataFolder)[]): readonly NodeVolume[] =>
-  classifyDataFolders(node, read).map(({ id: _, dir: __, content: ___, ...volume }) => volume)
+export const toNodeVolumes = (
+  node: ConfiguredNode,
+  read: readonly (NodeVolume & DataFolder)[],
+): readonly NodeVolume[] => classifyDataFolders(node, read).map(({ id: _, dir: __, content: ___, ...volume }) => volume)
 
 /** The id on the disks, else the one in the environment. `because`: why the disks have none. */
 export const resolveNodeId = (
@@ -164,7 +219,8 @@ export const resolveNodeId = (
   folders: readonly Pick<DataFolder, 'id' | 'path'>[],
   because = `no ${hasKafkaRole(roles) ? 'meta.properties' : 'myid'} was found`,
 ): Known<number> => {
-  for (const { id, path } of folders) if (id !== null) return known(id, `${path}/${hasKafkaRole(roles) ? 'meta.properties' : 'myid'} of ${name}`)
+  for (const { id, path } of folders)
+    if (id !== null) return known(id, `${path}/${hasKafkaRole(roles) ? 'meta.properties' : 'myid'} of ${name}`)
   const configured = findConfiguredNodeId(env, roles)
   if (configured === null) return unknown(`${because}, and its environment sets no id`, `environment of ${name}`)
   return known(configured.id, `${configured.by} of ${name}, as ${because}`)

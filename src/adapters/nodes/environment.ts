@@ -9,15 +9,20 @@ export type NodeEnvironment = ReadonlyMap<string, string>
 
 /** `KEY=value` as inspect shows it. */
 export const parseNodeEnvironment = (env: readonly string[] | null | undefined): NodeEnvironment =>
-  new Map((env ?? []).map((entry): [string, string] => [entry.split('=', 1)[0] ?? '', entry.slice(entry.indexOf('=') + 1)]))
+  new Map(
+    (env ?? []).map((entry): [string, string] => [entry.split('=', 1)[0] ?? '', entry.slice(entry.indexOf('=') + 1)]),
+  )
 
 /** Bitnami's images use the prefix KAFKA_CFG_ where the others use KAFKA_. */
-const getKafkaVariable = (env: NodeEnvironment, key: string): string | undefined => env.get(`KAFKA_${key}`) || env.get(`KAFKA_CFG_${key}`) || undefined
+const getKafkaVariable = (env: NodeEnvironment, key: string): string | undefined =>
+  env.get(`KAFKA_${key}`) || env.get(`KAFKA_CFG_${key}`) || undefined
 
 /** Confluent's examples set this in one-shot containers of a broker's image, only to satisfy the image's own checks. */
-const isRealValue = (value: string | undefined): boolean => value !== undefined && value.trim().toLowerCase() !== 'ignored'
+const isRealValue = (value: string | undefined): boolean =>
+  value !== undefined && value.trim().toLowerCase() !== 'ignored'
 
-const getFirstVariable = (env: NodeEnvironment, ...keys: readonly string[]): string | undefined => keys.map((key) => env.get(key)).find((value) => value)
+const getFirstVariable = (env: NodeEnvironment, ...keys: readonly string[]): string | undefined =>
+  keys.map((key) => env.get(key)).find((value) => value)
 
 const splitCommaList = (text: string | undefined): readonly string[] =>
   (text ?? '')
@@ -26,50 +31,84 @@ const splitCommaList = (text: string | undefined): readonly string[] =>
     .filter((part) => part !== '')
 
 export const detectNodeRoles = (env: NodeEnvironment): readonly NodeRole[] => {
-  const kraft = splitCommaList(getKafkaVariable(env, 'PROCESS_ROLES')).filter((role) => role === 'broker' || role === 'controller')
+  const kraft = splitCommaList(getKafkaVariable(env, 'PROCESS_ROLES')).filter(
+    (role) => role === 'broker' || role === 'controller',
+  )
   if (kraft.length > 0) return kraft
-  if (isRealValue(getKafkaVariable(env, 'ZOOKEEPER_CONNECT')) || isRealValue(getKafkaVariable(env, 'BROKER_ID'))) return ['broker']
+  if (isRealValue(getKafkaVariable(env, 'ZOOKEEPER_CONNECT')) || isRealValue(getKafkaVariable(env, 'BROKER_ID')))
+    return ['broker']
   // A single server needs no id, and its image always sets ZOO_DATA_DIR.
-  if (getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID', 'ZOO_DATA_DIR')) return ['zookeeper']
-  if (getFirstVariable(env, 'SCHEMA_REGISTRY_HOST_NAME', 'SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS', 'SCHEMA_REGISTRY_KAFKASTORE_CONNECTION_URL'))
+  if (
+    getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID', 'ZOO_DATA_DIR')
+  )
+    return ['zookeeper']
+  if (
+    getFirstVariable(
+      env,
+      'SCHEMA_REGISTRY_HOST_NAME',
+      'SCHEMA_REGISTRY_KAFKASTORE_BOOTSTRAP_SERVERS',
+      'SCHEMA_REGISTRY_KAFKASTORE_CONNECTION_URL',
+    )
+  )
     return ['schema-registry']
   if (getFirstVariable(env, 'CONNECT_BOOTSTRAP_SERVERS', 'CONNECT_GROUP_ID')) return ['connect']
   return ['service']
 }
 
-export const hasKafkaRole = (roles: readonly NodeRole[]): boolean => roles.includes('broker') || roles.includes('controller')
+export const hasKafkaRole = (roles: readonly NodeRole[]): boolean =>
+  roles.includes('broker') || roles.includes('controller')
 
 const KAFKA_ID_VARIABLES = ['KAFKA_NODE_ID', 'KAFKA_CFG_NODE_ID', 'KAFKA_BROKER_ID', 'KAFKA_CFG_BROKER_ID']
 const ZOOKEEPER_ID_VARIABLES = ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_ID']
 
 /** The id, and the variable that sets it; null where no variable sets a number. */
-export const findConfiguredNodeId = (env: NodeEnvironment, roles: readonly NodeRole[]): { readonly id: number; readonly by: string } | null => {
+export const findConfiguredNodeId = (
+  env: NodeEnvironment,
+  roles: readonly NodeRole[],
+): { readonly id: number; readonly by: string } | null => {
   if (!hasKafkaRole(roles) && !roles.includes('zookeeper')) return null
-  const by = (hasKafkaRole(roles) ? KAFKA_ID_VARIABLES : ZOOKEEPER_ID_VARIABLES).find((key) => /^\d+$/.test(env.get(key) ?? ''))
+  const by = (hasKafkaRole(roles) ? KAFKA_ID_VARIABLES : ZOOKEEPER_ID_VARIABLES).find((key) =>
+    /^\d+$/.test(env.get(key) ?? ''),
+  )
   return by === undefined ? null : { id: Number(env.get(by)), by }
 }
 
 /** metadata.log.dir; null where it is not set. */
-export const getMetadataLogDir = (env: NodeEnvironment): string | null => getKafkaVariable(env, 'METADATA_LOG_DIR') ?? null
+export const getMetadataLogDir = (env: NodeEnvironment): string | null =>
+  getKafkaVariable(env, 'METADATA_LOG_DIR') ?? null
 
 /** zookeeper.connect of a broker; null where neither environment nor command line sets it. */
 export const findZooKeeperConnect = (env: NodeEnvironment, args: readonly string[]): string | null => {
   const own = getKafkaVariable(env, 'ZOOKEEPER_CONNECT')
   if (isRealValue(own)) return own ?? null
-  const override = args.map((word) => /^(?:--override=)?zookeeper\.connect=(.+)$/.exec(word)?.[1]).find((value) => value !== undefined)
+  const override = args
+    .map((word) => /^(?:--override=)?zookeeper\.connect=(.+)$/.exec(word)?.[1])
+    .find((value) => value !== undefined)
   return override ?? null
 }
 
 /** The configured paths, and the default paths of the known images. A path may hold no data. */
-export const listNodeDataPaths = (env: NodeEnvironment, roles: readonly NodeRole[]): Readonly<Record<'configured' | 'defaults', readonly string[]>> => {
+export const listNodeDataPaths = (
+  env: NodeEnvironment,
+  roles: readonly NodeRole[],
+): Readonly<Record<'configured' | 'defaults', readonly string[]>> => {
   if (hasKafkaRole(roles)) {
     const usual = ['/var/lib/kafka/data', '/bitnami/kafka/data', '/tmp/kraft-combined-logs', '/tmp/kafka-logs']
-    const [own, metadata] = [splitCommaList(getKafkaVariable(env, 'LOG_DIRS') ?? getKafkaVariable(env, 'LOG_DIR')), getMetadataLogDir(env)]
-    return { configured: own.length === 0 || metadata === null ? own : unique([...own, metadata]), defaults: compact([...usual, metadata]) }
+    const [own, metadata] = [
+      splitCommaList(getKafkaVariable(env, 'LOG_DIRS') ?? getKafkaVariable(env, 'LOG_DIR')),
+      getMetadataLogDir(env),
+    ]
+    return {
+      configured: own.length === 0 || metadata === null ? own : unique([...own, metadata]),
+      defaults: compact([...usual, metadata]),
+    }
   }
   if (!roles.includes('zookeeper')) return { configured: [], defaults: [] }
   const configured = compact([getFirstVariable(env, 'ZOO_DATA_DIR'), getFirstVariable(env, 'ZOO_DATA_LOG_DIR')])
-  return { configured, defaults: ['/var/lib/zookeeper/data', '/var/lib/zookeeper/log', '/bitnami/zookeeper/data', '/data', '/datalog'] }
+  return {
+    configured,
+    defaults: ['/var/lib/zookeeper/data', '/var/lib/zookeeper/log', '/bitnami/zookeeper/data', '/data', '/datalog'],
+  }
 }
 
 interface ConfiguredListener {
@@ -82,7 +121,9 @@ interface ConfiguredListener {
 const parseListeners = (text: string | undefined): readonly ConfiguredListener[] =>
   splitCommaList(text).flatMap((part) => {
     const [, name, host, port] = /^([^:]+):\/\/(.*):(\d+)$/.exec(part) ?? []
-    return name === undefined || host === undefined || port === undefined ? [] : [{ name, host: host.replace(/^\[|\]$/g, ''), port: Number(port) }]
+    return name === undefined || host === undefined || port === undefined
+      ? []
+      : [{ name, host: host.replace(/^\[|\]$/g, ''), port: Number(port) }]
   })
 
 const LOOPBACK_PATTERN = /^(?:localhost|127(?:\.\d+){3}|::1|host\.docker\.internal)$/i
@@ -91,7 +132,10 @@ export const WILDCARD_HOSTS = new Set(['', '0.0.0.0', '::'])
 export const isLoopbackHost = (host: string): boolean => LOOPBACK_PATTERN.test(host)
 
 /** The inter-broker listener first, then other listeners, then those on a loopback name. */
-const sortInternalFirst = (env: NodeEnvironment, listeners: readonly ConfiguredListener[]): readonly ConfiguredListener[] => {
+const sortInternalFirst = (
+  env: NodeEnvironment,
+  listeners: readonly ConfiguredListener[],
+): readonly ConfiguredListener[] => {
   const interBroker = getKafkaVariable(env, 'INTER_BROKER_LISTENER_NAME')
   const rank = (each: ConfiguredListener) => (each.name === interBroker ? 0 : isLoopbackHost(each.host) ? 2 : 1)
   return [...listeners].sort((a, b) => rank(a) - rank(b))
@@ -99,19 +143,28 @@ const sortInternalFirst = (env: NodeEnvironment, listeners: readonly ConfiguredL
 
 const listClientListeners = (env: NodeEnvironment): readonly ConfiguredListener[] => {
   const controllers = splitCommaList(getKafkaVariable(env, 'CONTROLLER_LISTENER_NAMES'))
-  const forClients = (key: string) => parseListeners(getKafkaVariable(env, key)).filter((each) => !controllers.includes(each.name))
+  const forClients = (key: string) =>
+    parseListeners(getKafkaVariable(env, key)).filter((each) => !controllers.includes(each.name))
   const advertised = forClients('ADVERTISED_LISTENERS')
   return sortInternalFirst(env, advertised.length > 0 ? advertised : forClients('LISTENERS'))
 }
 
 /** Client listeners as clients on the containers' network dial them; `service` replaces a host that was left out. */
-export const listNodeAddresses = (env: NodeEnvironment, roles: readonly NodeRole[], service: string): readonly string[] => {
-  const toAddress = ({ host, port }: ConfiguredListener) => formatHostPort(WILDCARD_HOSTS.has(host) ? service : host, port)
+export const listNodeAddresses = (
+  env: NodeEnvironment,
+  roles: readonly NodeRole[],
+  service: string,
+): readonly string[] => {
+  const toAddress = ({ host, port }: ConfiguredListener) =>
+    formatHostPort(WILDCARD_HOSTS.has(host) ? service : host, port)
   if (roles.includes('broker')) return listClientListeners(env).map(toAddress)
   if (roles.includes('controller')) return parseListeners(getKafkaVariable(env, 'LISTENERS')).map(toAddress)
-  if (roles.includes('zookeeper')) return [`${service}:${getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOO_PORT_NUMBER') ?? '2181'}`]
+  if (roles.includes('zookeeper'))
+    return [`${service}:${getFirstVariable(env, 'ZOOKEEPER_CLIENT_PORT', 'ZOO_PORT_NUMBER') ?? '2181'}`]
   if (roles.includes('schema-registry'))
-    return parseListeners(env.get('SCHEMA_REGISTRY_LISTENERS') ?? 'http://0.0.0.0:8081').map(({ port }) => `${service}:${port}`)
+    return parseListeners(env.get('SCHEMA_REGISTRY_LISTENERS') ?? 'http://0.0.0.0:8081').map(
+      ({ port }) => `${service}:${port}`,
+    )
   if (roles.includes('connect')) return [`${service}:${getFirstVariable(env, 'CONNECT_REST_PORT') ?? '8083'}`]
   return []
 }

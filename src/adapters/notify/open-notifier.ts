@@ -47,7 +47,8 @@ const getAlertKey = ({ alert, resolves }: PageMessage): string => {
 }
 
 /** Slack reads &, < and > as markup. */
-const escapeSlack = (text: string): string => text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
+const escapeSlack = (text: string): string =>
+  text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
 
 const buildSlackRequest = (url: string, page: PageMessage): PageRequest => ({
   url,
@@ -57,8 +58,17 @@ const buildSlackRequest = (url: string, page: PageMessage): PageRequest => ({
 /** Events API v2. */
 const buildPagerDutyRequest = (url: string, key: string, page: PageMessage): PageRequest => {
   const event = { routing_key: key, dedup_key: getAlertKey(page) }
-  const payload = { summary: page.text.slice(0, 1024), source: page.cluster, severity: getSeverity(page), timestamp: page.at, custom_details: page }
-  const json = page.alert === null ? { ...event, event_action: 'resolve' } : { ...event, event_action: 'trigger', client: 'kdr', payload }
+  const payload = {
+    summary: page.text.slice(0, 1024),
+    source: page.cluster,
+    severity: getSeverity(page),
+    timestamp: page.at,
+    custom_details: page,
+  }
+  const json =
+    page.alert === null
+      ? { ...event, event_action: 'resolve' }
+      : { ...event, event_action: 'trigger', client: 'kdr', payload }
   return { url: `${url}/v2/enqueue`, json }
 }
 
@@ -68,9 +78,19 @@ const buildOpsgenieRequest = (url: string, key: string, page: PageMessage): Page
   const alias = getAlertKey(page)
   const headers = { authorization: `GenieKey ${key}` }
   if (page.alert === null)
-    return { url: `${url}/v2/alerts/${encodeURIComponent(alias)}/close?identifierType=alias`, headers, json: { source: 'kdr', note: page.text } }
+    return {
+      url: `${url}/v2/alerts/${encodeURIComponent(alias)}/close?identifierType=alias`,
+      headers,
+      json: { source: 'kdr', note: page.text },
+    }
   const priority = OPSGENIE_PRIORITIES[getSeverity(page)]
-  const json = { message: formatSubject(page).slice(0, 130), alias, description: formatBody(page), priority, source: 'kdr' }
+  const json = {
+    message: formatSubject(page).slice(0, 130),
+    alias,
+    description: formatBody(page),
+    priority,
+    source: 'kdr',
+  }
   return { url: `${url}/v2/alerts`, headers, json }
 }
 
@@ -82,13 +102,19 @@ const SENDMAIL_FOLDERS = ['/usr/sbin', '/usr/lib']
 /** The exit code with which a program asks for a retry (sysexits.h). */
 const EX_TEMPFAIL = 75
 
-const pipeToProgram = async ([file = '', ...args]: readonly string[], input: string, signal: AbortSignal): Promise<void> => {
+const pipeToProgram = async (
+  [file = '', ...args]: readonly string[],
+  input: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const env = { ...process.env, PATH: [process.env['PATH'], ...SENDMAIL_FOLDERS].filter(Boolean).join(':') }
   const { code, error, stderr } = await runProgram(file, args, { input, env, signal, forceKillAfter: seconds(1) })
   if (code === 0 && !signal.aborted) return
   signal.throwIfAborted()
   const output = stderr.trim() === '' ? '' : `: ${stderr.trim().slice(0, 300)}`
-  const why = hasCode(error, 'ENOENT') ? 'there is no such program' : `it ended with ${code ?? errorCode(error)}${output}`
+  const why = hasCode(error, 'ENOENT')
+    ? 'there is no such program'
+    : `it ended with ${code ?? errorCode(error)}${output}`
   throw new (code === EX_TEMPFAIL ? TransientError : KdrError)(`${file}: ${why}`, { code: 'page-failed' })
 }
 
@@ -139,26 +165,43 @@ const describeChannel = (channel: NotifierChannel): string => {
 type HttpChannel = Exclude<NotifierChannel, { readonly kind: 'email' | 'command' }>
 
 const buildRequest = (channel: HttpChannel, page: PageMessage): PageRequest => {
-  if ('key' in channel) return (channel.kind === 'pagerduty' ? buildPagerDutyRequest : buildOpsgenieRequest)(channel.url, channel.key(), page)
+  if ('key' in channel)
+    return (channel.kind === 'pagerduty' ? buildPagerDutyRequest : buildOpsgenieRequest)(
+      channel.url,
+      channel.key(),
+      page,
+    )
   return channel.kind === 'slack' ? buildSlackRequest(channel.url(), page) : { url: channel.url(), json: page }
 }
 
 const HTML_PATTERN = /^\s*<(?:!doctype html|html)/i
 
-const postToChannel = async (channel: HttpChannel, page: PageMessage, env: ProgramEnv, signal: AbortSignal): Promise<void> => {
+const postToChannel = async (
+  channel: HttpChannel,
+  page: PageMessage,
+  env: ProgramEnv,
+  signal: AbortSignal,
+): Promise<void> => {
   const code = 'page-failed'
   const { url, json, headers } = buildRequest(channel, page)
   const request = { url, headers: { 'content-type': 'application/json', ...headers }, body: JSON.stringify(json) }
   const response = await postViaProxy(request, { env, signal, code }).catch((cause: unknown) => {
-    // A timeout here is a network error, so it is transient. A program's timeout is not: the program may have sent the message.
+    // A timeout here is a network error, so it is transient. A program's timeout is not: the program may have sent the
+    // message.
     throw signal.aborted ? new TransientError(errorMessage(cause), { code, cause }) : cause
   })
   // The login page of a proxy and a wrong address also answer 200.
   if (channel.kind !== 'webhook' && HTML_PATTERN.test(response))
-    throw new KdrError(`${new URL(url).host} answered with a web page, which ${CHANNEL_NAMES[channel.kind]} does not do`, { code })
+    throw new KdrError(
+      `${new URL(url).host} answered with a web page, which ${CHANNEL_NAMES[channel.kind]} does not do`,
+      { code },
+    )
 }
 
-export const openChannelNotifier = ({ patience: answerTimeout, levels }: NotifierSettings, env: ProgramEnv): Notifier => {
+export const openChannelNotifier = (
+  { patience: answerTimeout, levels }: NotifierSettings,
+  env: ProgramEnv,
+): Notifier => {
   const getChannel = (level: number, index: number): NotifierChannel => {
     const channel = levels[level]?.channels[index]
     if (channel === undefined) throw new RangeError(`level ${level} has no channel ${index}`)

@@ -6,7 +6,12 @@ import { KdrError } from '../../errors.ts'
 import { type Known, known } from '../../model/known.ts'
 import type { KafkaApplication } from '../../model/rebuild.ts'
 import { type Millis, seconds } from '../../units.ts'
-import { CLEAN_EXIT_CODES, requireSameAppVersion, type SurveyedApplication, toApplicationRole } from '../system/platforms.ts'
+import {
+  CLEAN_EXIT_CODES,
+  requireSameAppVersion,
+  type SurveyedApplication,
+  toApplicationRole,
+} from '../system/platforms.ts'
 import { replaceFileAtomically } from '../system/state-folder.ts'
 import { readNodeProcess, startNodeProcess, stopNodeProcess } from './control.ts'
 import { isPortListening } from './nodes.ts'
@@ -42,7 +47,11 @@ const countReady = async (node: ProcessNode, running: NodeProcess | null): Promi
   return known(answers.every(Boolean) ? 1 : 0, node.listeners.join(', ') || PROCESS_TABLE_SOURCE)
 }
 
-const readApplication = async (state: ProcessState, node: ProcessNode, role: KafkaApplication['role']): Promise<KafkaApplication> => {
+const readApplication = async (
+  state: ProcessState,
+  node: ProcessNode,
+  role: KafkaApplication['role'],
+): Promise<KafkaApplication> => {
   const running = await readNodeProcess(node)
   const held = readHeldCount(node)
   return {
@@ -58,7 +67,10 @@ const readApplication = async (state: ProcessState, node: ProcessNode, role: Kaf
 }
 
 /** Every Schema Registry, and the named services; with none named, all services. */
-export const listProcessApplications = async (state: ProcessState, named: readonly string[]): Promise<readonly KafkaApplication[]> => {
+export const listProcessApplications = async (
+  state: ProcessState,
+  named: readonly string[],
+): Promise<readonly KafkaApplication[]> => {
   const all = state.nodes.map(async (node) => {
     const role = toApplicationRole(node.roles)
     const isSkipped = role === null || (role === 'application' && named.length > 0 && !named.includes(node.name))
@@ -70,14 +82,19 @@ export const listProcessApplications = async (state: ProcessState, named: readon
 const recheckApplication = async (state: ProcessState, application: SurveyedApplication) => {
   const { name } = application
   const node = state.nodes.find((each) => each.name === name && toApplicationRole(each.roles) !== null)
-  if (node === undefined) throw new KdrError(`${state.cluster} has no application ${name}`, { code: 'no-such-application', exit: 'usage' })
+  if (node === undefined)
+    throw new KdrError(`${state.cluster} has no application ${name}`, { code: 'no-such-application', exit: 'usage' })
   const running = await readNodeProcess(node)
   requireSameAppVersion(application, getVersion(running))
   return { node, running }
 }
 
 /** Writes the file first: if kdr is killed before the stop, the program still runs, and the next run stops it. */
-export const holdProcessApplication = async (state: ProcessState, application: SurveyedApplication, signal: AbortSignal): Promise<void> => {
+export const holdProcessApplication = async (
+  state: ProcessState,
+  application: SurveyedApplication,
+  signal: AbortSignal,
+): Promise<void> => {
   const { node, running } = await recheckApplication(state, application)
   if (running === null && !(await shouldRun(node))) return
   replaceFileAtomically(getHeldFile(node), '1\n')

@@ -11,14 +11,22 @@ import { pollUntilTrue, systemClock } from '../system/clock.ts'
 import { nodeUidChangedError, SIGKILL_TIMEOUT_MS } from '../system/platforms.ts'
 import { startDetachedProgram } from '../system/programs.ts'
 import { findNodeProcess, getStartScriptPath, type NodeProcess, readProcessTable } from './process-table.ts'
-import { GUARDED_START_ARG, getStateFileFormat, NODE_LOG_FILE, readFileTail, type StorageFormat, writeStartScript } from './start-script.ts'
+import {
+  GUARDED_START_ARG,
+  getStateFileFormat,
+  NODE_LOG_FILE,
+  readFileTail,
+  type StorageFormat,
+  writeStartScript,
+} from './start-script.ts'
 import type { ProcessNode } from './state-file.ts'
 
 const POLL_INTERVAL_MS: Millis = 100
 /** For a blank broker, a JVM formats the disk first, perhaps on a busy laptop. */
 const START_TIMEOUT_MS: Millis = 120_000
 
-export const readNodeProcess = async (node: ProcessNode): Promise<NodeProcess | null> => findNodeProcess(await readProcessTable(), node)
+export const readNodeProcess = async (node: ProcessNode): Promise<NodeProcess | null> =>
+  findNodeProcess(await readProcessTable(), node)
 
 /** False when the process is gone already. */
 const sendSignal = (pid: number, signal: NodeJS.Signals): boolean => {
@@ -26,7 +34,10 @@ const sendSignal = (pid: number, signal: NodeJS.Signals): boolean => {
     return process.kill(pid, signal)
   } catch (cause) {
     if (hasCode(cause, 'ESRCH')) return false
-    throw new KdrError(`cannot send ${signal} to process ${pid}: ${errorMessage(cause)}`, { code: 'signal-refused', cause })
+    throw new KdrError(`cannot send ${signal} to process ${pid}: ${errorMessage(cause)}`, {
+      code: 'signal-refused',
+      cause,
+    })
   }
 }
 
@@ -38,20 +49,38 @@ export const recheckNodeProcess = async (node: ProcessNode, ref: NodeRef): Promi
 }
 
 /** True when the process is gone, and its supervising shell with it: by then the shell has written the exit code. */
-const waitForExit = async (node: ProcessNode, uid: string, timeout: Millis, signal: AbortSignal, { unlessPaused = false } = {}): Promise<boolean> => {
+const waitForExit = async (
+  node: ProcessNode,
+  uid: string,
+  timeout: Millis,
+  signal: AbortSignal,
+  { unlessPaused = false } = {},
+): Promise<boolean> => {
   const isGone = (running: NodeProcess | null) => running === null || (!running.shell && running.uid !== uid)
   const until = (running: NodeProcess | null) => isGone(running) || (unlessPaused && running?.paused === true)
-  return isGone(await poll(systemClock, () => readNodeProcess(node), { until, every: POLL_INTERVAL_MS, timeout, signal }))
+  return isGone(
+    await poll(systemClock, () => readNodeProcess(node), { until, every: POLL_INTERVAL_MS, timeout, signal }),
+  )
 }
 
-/** Sends SIGKILL and waits for the end of the process; with `uid`, only if it is still that process. Throws `not-stopped`. */
-export const killNodeProcess = async (node: ProcessNode, signal: AbortSignal, uid: string | null = null): Promise<void> => {
+/**
+ * Sends SIGKILL and waits for the end of the process; with `uid`, only if it is still that process. Throws
+ * `not-stopped`.
+ */
+export const killNodeProcess = async (
+  node: ProcessNode,
+  signal: AbortSignal,
+  uid: string | null = null,
+): Promise<void> => {
   const running = await readNodeProcess(node)
   if (running === null || (uid !== null && running.uid !== uid)) return
   sendSignal(running.pid, 'SIGKILL')
   if (await waitForExit(node, running.uid, SIGKILL_TIMEOUT_MS, signal)) return
   const hint = 'The process hangs in the kernel, most likely on its disk: look at dmesg'
-  throw new KdrError(`${node.name} (process ${running.pid}) still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after SIGKILL`, { code: 'not-stopped', hint })
+  throw new KdrError(
+    `${node.name} (process ${running.pid}) still runs ${formatDuration(SIGKILL_TIMEOUT_MS)} after SIGKILL`,
+    { code: 'not-stopped', hint },
+  )
 }
 
 /**
@@ -59,7 +88,12 @@ export const killNodeProcess = async (node: ProcessNode, signal: AbortSignal, ui
  * SIGTERM. If it were woken first, a broker frozen for longer than its session would act for a moment as
  * a leader that it no longer is. Throws `member-changed`, `signal-refused`, `not-stopped`.
  */
-export const stopNodeProcess = async (node: ProcessNode, ref: NodeRef, grace: Millis, signal: AbortSignal): Promise<void> => {
+export const stopNodeProcess = async (
+  node: ProcessNode,
+  ref: NodeRef,
+  grace: Millis,
+  signal: AbortSignal,
+): Promise<void> => {
   const running = await recheckNodeProcess(node, ref)
   if (running === null) return
   const graceful = !running.paused && !running.shell && sendSignal(running.pid, 'SIGTERM')
@@ -72,8 +106,12 @@ const spawnStartScript = async (node: ProcessNode, format: StorageFormat | null)
   const { PATH, HOME, TMPDIR } = process.env
   // A small, fixed environment: JMX_PORT or KAFKA_OPTS of the operator's shell must not reach a broker.
   const env = { PATH: PATH ?? '/usr/bin:/bin', LC_ALL: 'C', ...(HOME ? { HOME } : {}), ...(TMPDIR ? { TMPDIR } : {}) }
-  const cause = await startDetachedProgram('/bin/sh', [getStartScriptPath(node), GUARDED_START_ARG], { env, cwd: node.home })
-  if (cause !== null) throw new KdrError(`cannot start ${node.name}: ${errorMessage(cause)}`, { code: 'start-failed', cause })
+  const cause = await startDetachedProgram('/bin/sh', [getStartScriptPath(node), GUARDED_START_ARG], {
+    env,
+    cwd: node.home,
+  })
+  if (cause !== null)
+    throw new KdrError(`cannot start ${node.name}: ${errorMessage(cause)}`, { code: 'start-failed', cause })
 }
 
 /** The error for a failed start: it names the node and ends with the last lines of its log. */
@@ -81,24 +119,38 @@ const buildStartError = async (node: ProcessNode, what: string): Promise<KdrErro
   const lines = await readFileTail(join(node.home, NODE_LOG_FILE), 8)
   const exit = await readFile(join(node.home, 'exit'), 'utf8').catch(() => '')
   const message = `${node.name} ${what}${exit === '' ? '' : ` (exit ${exit.trim()})`}`
-  return new KdrError(lines.length === 0 ? message : `${message}; the last lines of its log:\n${lines.join('\n')}`, { code: 'start-failed' })
+  return new KdrError(lines.length === 0 ? message : `${message}; the last lines of its log:\n${lines.join('\n')}`, {
+    code: 'start-failed',
+  })
 }
 
 /** When the last shell of the node has written the exit code; null: it has written none. */
-const readExitFileTime = (node: ProcessNode): number | null => statSync(join(node.home, 'exit'), { throwIfNoEntry: false })?.ctimeMs ?? null
+const readExitFileTime = (node: ProcessNode): number | null =>
+  statSync(join(node.home, 'exit'), { throwIfNoEntry: false })?.ctimeMs ?? null
 
 /**
- * Waits until the node's own process is in the process table; a blank disk is formatted before that. False: its shell has ended. `previousExitTime` identifies
- * the exit file of the previous shell, which stays for a moment while the new shell has no command line yet.
+ * Waits until the node's own process is in the process table; a blank disk is formatted before that. False: its shell
+ * has ended. `previousExitTime` identifies the exit file of the previous shell, which stays for a moment while the new
+ * shell has no command line yet.
  */
-const waitForProcess = async (node: ProcessNode, signal: AbortSignal, previousExitTime: number | null = null): Promise<boolean> => {
+const waitForProcess = async (
+  node: ProcessNode,
+  signal: AbortSignal,
+  previousExitTime: number | null = null,
+): Promise<boolean> => {
   const readOutcome = async () => {
     const running = await readNodeProcess(node)
     if (running !== null) return running.shell ? 'starting' : 'running'
     return [null, previousExitTime].includes(readExitFileTime(node)) ? 'starting' : 'ended'
   }
-  const outcome = await poll(systemClock, readOutcome, { until: (now) => now !== 'starting', every: POLL_INTERVAL_MS, timeout: START_TIMEOUT_MS, signal })
-  if (outcome === 'starting') throw await buildStartError(node, `was not running ${formatDuration(START_TIMEOUT_MS)} after it was started`)
+  const outcome = await poll(systemClock, readOutcome, {
+    until: (now) => now !== 'starting',
+    every: POLL_INTERVAL_MS,
+    timeout: START_TIMEOUT_MS,
+    signal,
+  })
+  if (outcome === 'starting')
+    throw await buildStartError(node, `was not running ${formatDuration(START_TIMEOUT_MS)} after it was started`)
   return outcome === 'running'
 }
 
@@ -106,7 +158,12 @@ const waitForProcess = async (node: ProcessNode, signal: AbortSignal, previousEx
  * Formats the new directories of a KRaft broker and starts it. Never starts a second process beside one
  * that runs or is starting. Throws `member-changed`, `start-failed`.
  */
-export const startNodeProcess = async (node: ProcessNode, ref: NodeRef, signal: AbortSignal, format = getStateFileFormat(node)): Promise<void> => {
+export const startNodeProcess = async (
+  node: ProcessNode,
+  ref: NodeRef,
+  signal: AbortSignal,
+  format = getStateFileFormat(node),
+): Promise<void> => {
   const running = await readNodeProcess(node)
   if (running?.shell) {
     // If the shell ends and no process has appeared, it belonged to the previous start.
@@ -115,7 +172,8 @@ export const startNodeProcess = async (node: ProcessNode, ref: NodeRef, signal: 
   signal.throwIfAborted()
   const previousExitTime = readExitFileTime(node)
   await spawnStartScript(node, format)
-  if (!(await waitForProcess(node, signal, previousExitTime))) throw await buildStartError(node, 'ended as soon as it was started')
+  if (!(await waitForProcess(node, signal, previousExitTime)))
+    throw await buildStartError(node, 'ended as soon as it was started')
 }
 
 // Starts the nodes of a new cluster together: the first failure ends the whole attempt.
@@ -124,7 +182,11 @@ export const startNodeProcess = async (node: ProcessNode, ref: NodeRef, signal: 
 const READY_TIMEOUT_MS = 180_000
 
 /** Runs the task for all nodes at once. The first failure aborts the others, and is thrown after they have ended. */
-export const runAllFailFast = async (nodes: readonly ProcessNode[], signal: AbortSignal, task: (node: ProcessNode, signal: AbortSignal) => Promise<void>) => {
+export const runAllFailFast = async (
+  nodes: readonly ProcessNode[],
+  signal: AbortSignal,
+  task: (node: ProcessNode, signal: AbortSignal) => Promise<void>,
+) => {
   const controller = new AbortController()
   const taskSignal = AbortSignal.any([signal, controller.signal])
   const errors: unknown[] = []
@@ -138,7 +200,11 @@ export const runAllFailFast = async (nodes: readonly ProcessNode[], signal: Abor
 }
 
 /** Polls until `serves` is true. Throws when the node ends before that, or takes too long. */
-export const waitForNodeServing = async (node: ProcessNode, serves: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+export const waitForNodeServing = async (
+  node: ProcessNode,
+  serves: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> => {
   const isServing = async () => {
     if (await serves()) return true
     if ((await readNodeProcess(node)) === null) throw await buildStartError(node, 'ended while it was starting')
@@ -148,11 +214,20 @@ export const waitForNodeServing = async (node: ProcessNode, serves: () => Promis
   throw await buildStartError(node, `does not serve ${formatDuration(READY_TIMEOUT_MS)} after its start`)
 }
 
-/** Waits until all brokers are registered. Throws when a broker exits. It has no timeout of its own: only Kafka knows a running broker's progress. */
-export const waitForProcessBrokers = async (brokers: readonly ProcessNode[], registered: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+/**
+ * Waits until all brokers are registered. Throws when a broker exits. It has no timeout of its own: only Kafka knows a
+ * running broker's progress.
+ */
+export const waitForProcessBrokers = async (
+  brokers: readonly ProcessNode[],
+  registered: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> => {
   const areRegistered = async () => {
     const all = await registered()
-    for (const node of brokers) if ((await readNodeProcess(node)) === null) throw await buildStartError(node, 'ended before every broker was registered')
+    for (const node of brokers)
+      if ((await readNodeProcess(node)) === null)
+        throw await buildStartError(node, 'ended before every broker was registered')
     return all
   }
   await pollUntilTrue(areRegistered, { every: 500, signal })

@@ -8,14 +8,25 @@ import { parseServerProperties } from '../../model/java-properties.ts'
 import { deriveKafkaUuid } from '../system/cluster-id.ts'
 import type { StorageFormat } from './start-script.ts'
 import { hasFolderDisks, type ProcessNode, type ProcessState } from './state-file.ts'
-import { getMyidPath, readKafkaDir, readMetaProperties, readNodeProperties, resolveLogDirs, WILDCARD_LISTENER_HOSTS } from './volumes.ts'
+import {
+  getMyidPath,
+  readKafkaDir,
+  readMetaProperties,
+  readNodeProperties,
+  resolveLogDirs,
+  WILDCARD_LISTENER_HOSTS,
+} from './volumes.ts'
 
 const IGNORE_FORMATTED_FLAG = '--ignore-formatted'
 
 /** The cluster id on the disks of all nodes; null where they have none, or not all the same. */
 const readSharedClusterId = async (state: ProcessState): Promise<string | null> => {
-  const paths = (await Promise.all(state.nodes.map(async (node) => resolveLogDirs(await readNodeProperties(node), node).paths))).flat()
-  const found = await Promise.all(paths.map(async (path) => (await readMetaProperties(path).catch(() => null))?.get('cluster.id')))
+  const paths = (
+    await Promise.all(state.nodes.map(async (node) => resolveLogDirs(await readNodeProperties(node), node).paths))
+  ).flat()
+  const found = await Promise.all(
+    paths.map(async (path) => (await readMetaProperties(path).catch(() => null))?.get('cluster.id')),
+  )
   const [id, ...others] = new Set(found.flatMap((each) => each ?? []))
   return others.length > 0 ? null : (id ?? null)
 }
@@ -23,13 +34,26 @@ const readSharedClusterId = async (state: ProcessState): Promise<string | null> 
 const isDynamicVoter = (node: ProcessNode, properties: ReadonlyMap<string, string>): boolean =>
   node.roles.includes('controller') && !properties.get('controller.quorum.voters')
 
-const ignoringFormatted = (argv: readonly string[]): readonly string[] => (argv.includes(IGNORE_FORMATTED_FLAG) ? argv : [...argv, IGNORE_FORMATTED_FLAG])
+const ignoringFormatted = (argv: readonly string[]): readonly string[] =>
+  argv.includes(IGNORE_FORMATTED_FLAG) ? argv : [...argv, IGNORE_FORMATTED_FLAG]
 
 /** In a dynamic quorum (KIP-853), a voter also needs a flag so that it does not bootstrap a new quorum. */
-const buildJoinFormatArgv = async (state: ProcessState, node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<readonly string[] | null> => {
+const buildJoinFormatArgv = async (
+  state: ProcessState,
+  node: ProcessNode,
+  properties: ReadonlyMap<string, string>,
+): Promise<readonly string[] | null> => {
   const id = await readSharedClusterId(state)
   if (id === null) return null
-  const tool = [join(state.tools, 'kafka-storage'), 'format', IGNORE_FORMATTED_FLAG, '--cluster-id', id, '--config', node.file]
+  const tool = [
+    join(state.tools, 'kafka-storage'),
+    'format',
+    IGNORE_FORMATTED_FLAG,
+    '--cluster-id',
+    id,
+    '--config',
+    node.file,
+  ]
   return isDynamicVoter(node, properties) ? [...tool, '--no-initial-controllers'] : tool
 }
 
@@ -41,7 +65,8 @@ export const planStartFormat = async (state: ProcessState, node: ProcessNode): P
   const { paths } = resolveLogDirs(properties, node)
   const dirs = await Promise.all(paths.map((path) => readKafkaDir(path, folders)))
   if (dirs.some(({ names, own: isDisk }) => !isDisk && names?.includes('meta.properties') !== true)) return null
-  const argv = node.format === null ? await buildJoinFormatArgv(state, node, properties) : ignoringFormatted(node.format)
+  const argv =
+    node.format === null ? await buildJoinFormatArgv(state, node, properties) : ignoringFormatted(node.format)
   // `guarded`, because the start script stays on disk: a person who runs it after a reboot would format
   // a mount point without its disk.
   return argv === null ? null : { argv, dirs: paths, guarded: node.roles.includes('controller') || !folders }
@@ -51,13 +76,22 @@ export const planStartFormat = async (state: ProcessState, node: ProcessNode): P
 
 /** The same format command for another cluster id. */
 export const replaceClusterIdArg = (argv: readonly string[], id: string): string[] =>
-  argv.map((arg, at) => (['--cluster-id', '-t'].includes(argv[at - 1] ?? '') ? id : arg.replace(/^(--cluster-id=).*/, `$1${id}`)))
+  argv.map((arg, at) =>
+    ['--cluster-id', '-t'].includes(argv[at - 1] ?? '') ? id : arg.replace(/^(--cluster-id=).*/, `$1${id}`),
+  )
 
-/** `id@host:port:directory id`, as a dynamic quorum (KIP-853) names its first voters: every voter must get the same list. */
+/**
+ * `id@host:port:directory id`, as a dynamic quorum (KIP-853) names its first voters: every voter must get the same
+ * list.
+ */
 const formatInitialVoter = (properties: ReadonlyMap<string, string>, clusterId: string): string => {
   const name = properties.get('controller.listener.names')?.split(',')[0]?.trim() ?? 'CONTROLLER'
-  const named = ['advertised.listeners', 'listeners'].flatMap((key) => (properties.get(key) ?? '').split(',').map((each) => each.trim()))
-  const [host = '', port = ''] = /^(.*):(\d+)$/.exec(named.find((each) => each.startsWith(`${name}://`))?.slice(name.length + 3) ?? '')?.slice(1) ?? []
+  const named = ['advertised.listeners', 'listeners'].flatMap((key) =>
+    (properties.get(key) ?? '').split(',').map((each) => each.trim()),
+  )
+  const [host = '', port = ''] =
+    /^(.*):(\d+)$/.exec(named.find((each) => each.startsWith(`${name}://`))?.slice(name.length + 3) ?? '')?.slice(1) ??
+    []
   const id = properties.get('node.id') ?? ''
   return `${id}@${WILDCARD_LISTENER_HOSTS.has(host) ? 'localhost' : host}:${port}:${deriveKafkaUuid(`${clusterId} ${id}`)}`
 }
@@ -68,12 +102,18 @@ const formatInitialVoters = async (state: ProcessState, clusterId: string): Prom
 }
 
 /** null: brokers with ZooKeeper are not formatted. */
-export const planNewClusterFormat = async (state: ProcessState, node: ProcessNode, clusterId: string): Promise<StorageFormat | null> => {
+export const planNewClusterFormat = async (
+  state: ProcessState,
+  node: ProcessNode,
+  clusterId: string,
+): Promise<StorageFormat | null> => {
   if (state.mode === 'zookeeper') return null
   const properties = await readNodeProperties(node)
   const tool = [join(state.tools, 'kafka-storage'), 'format', '--cluster-id', clusterId, '--config', node.file]
   const base = node.format === null ? tool : replaceClusterIdArg(node.format, clusterId)
-  const voters = isDynamicVoter(node, properties) ? ['--initial-controllers', await formatInitialVoters(state, clusterId)] : []
+  const voters = isDynamicVoter(node, properties)
+    ? ['--initial-controllers', await formatInitialVoters(state, clusterId)]
+    : []
   return { argv: [...ignoringFormatted(base), ...voters], dirs: resolveLogDirs(properties, node).paths, guarded: true }
 }
 
@@ -82,7 +122,9 @@ const readServerIds = async (node: ProcessNode): Promise<readonly string[]> => {
   const properties = await readNodeProperties(node)
   const more = properties.get('dynamicConfigFile')
   const dynamic =
-    more === undefined || !existsSync(resolve(node.home, more)) ? [] : [...parseServerProperties(readFileSync(resolve(node.home, more), 'utf8')).keys()]
+    more === undefined || !existsSync(resolve(node.home, more))
+      ? []
+      : [...parseServerProperties(readFileSync(resolve(node.home, more), 'utf8')).keys()]
   return unique([...properties.keys(), ...dynamic].flatMap((key) => /^server\.(\d+)$/.exec(key)?.[1] ?? []))
 }
 
@@ -101,7 +143,11 @@ export const assignZooKeeperIds = async (ensemble: readonly ProcessNode[]): Prom
       free.find((each) => node.name.endsWith(each) && !/\d$/.test(node.name.slice(0, -each.length))) ??
       (servers.length === ensemble.length ? free[0] : undefined)
     if (id === undefined)
-      throw usageError(`${node.name} lost its ZooKeeper server id with its disk`, `Write the N of its server.N line to ${getMyidPath(node)}`, 'no-deployment')
+      throw usageError(
+        `${node.name} lost its ZooKeeper server id with its disk`,
+        `Write the N of its server.N line to ${getMyidPath(node)}`,
+        'no-deployment',
+      )
     taken.add(id)
     mkdirSync(join(getMyidPath(node), '..'), { recursive: true })
     writeFileSync(getMyidPath(node), `${id}\n`)

@@ -32,7 +32,9 @@ const CONNECT_TIMEOUT_MS: Millis = 500
 const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, string>): readonly string[] => {
   const named = (properties.get('listeners') ?? '').split(',').flatMap((each) => {
     const [, host, port] = /^\s*[^:]+:\/\/(.*):(\d+)\s*$/.exec(each) ?? []
-    return host === undefined || port === undefined || port === '0' ? [] : [`${WILDCARD_LISTENER_HOSTS.has(host) ? '127.0.0.1' : host}:${port}`]
+    return host === undefined || port === undefined || port === '0'
+      ? []
+      : [`${WILDCARD_LISTENER_HOSTS.has(host) ? '127.0.0.1' : host}:${port}`]
   })
   return unique(named.length > 0 ? named : node.listeners)
 }
@@ -40,14 +42,27 @@ const listBoundAddresses = (node: ProcessNode, properties: ReadonlyMap<string, s
 /** Whether something on this machine accepts connections at `host:port`. */
 export const isPortListening = (address: string): Promise<boolean> => {
   const at = address.lastIndexOf(':')
-  return canConnect({ host: address.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(address.slice(at + 1)) }, CONNECT_TIMEOUT_MS)
+  return canConnect(
+    { host: address.slice(0, at).replace(/^\[|\]$/g, ''), port: Number(address.slice(at + 1)) },
+    CONNECT_TIMEOUT_MS,
+  )
 }
 
-const findBusyPort = async (node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<ProcessStartBlocker | null> => {
-  const all = await Promise.all(listBoundAddresses(node, properties).map(async (address) => ({ address, busy: await isPortListening(address) })))
+const findBusyPort = async (
+  node: ProcessNode,
+  properties: ReadonlyMap<string, string>,
+): Promise<ProcessStartBlocker | null> => {
+  const all = await Promise.all(
+    listBoundAddresses(node, properties).map(async (address) => ({ address, busy: await isPortListening(address) })),
+  )
   const taken = all.find(({ busy }) => busy)?.address
   if (taken === undefined) return null
-  return { reason: 'PortInUse', message: `${taken}, where ${node.name} listens, is in use: ss -ltnp 'sport = :${taken.slice(taken.lastIndexOf(':') + 1)}'` }
+  return {
+    reason: 'PortInUse',
+    message:
+      `${taken}, where ${node.name} listens, is in use: ` +
+      `ss -ltnp 'sport = :${taken.slice(taken.lastIndexOf(':') + 1)}'`,
+  }
 }
 
 /** Major and minor number as /proc/locks has them (glibc's makedev). */
@@ -62,7 +77,9 @@ const findDirectoryLock = async (path: string, locks: string): Promise<ProcessSt
   if (file === null) return null
   const line = locks.split('\n').find((each) => each.includes(` ${formatDevice(file.dev)}:${file.ino} `))
   const pid = /WRITE\s+(\d+)/.exec(line ?? '')?.[1]
-  return line === undefined ? null : { reason: 'DirectoryInUse', message: `process ${pid ?? 'unknown'} holds the lock of ${path}` }
+  return line === undefined
+    ? null
+    : { reason: 'DirectoryInUse', message: `process ${pid ?? 'unknown'} holds the lock of ${path}` }
 }
 
 const findUnusableDirectory = async (paths: readonly string[]): Promise<ProcessStartBlocker | null> => {
@@ -74,20 +91,32 @@ const findUnusableDirectory = async (paths: readonly string[]): Promise<ProcessS
   const reasons = await Promise.all(paths.map(findUnwritableReason))
   // A broker starts with one writable directory, and runs without the others.
   if (paths.length === 0 || reasons.includes(null)) return null
-  if (reasons.includes('forbidden')) return { reason: 'NoPermission', message: `this user may not write ${paths.join(', ')}` }
+  if (reasons.includes('forbidden'))
+    return { reason: 'NoPermission', message: `this user may not write ${paths.join(', ')}` }
   return { reason: 'ReadOnly', message: `${paths.join(', ')} is mounted read-only` }
 }
 
 const PROCESS_TABLE_SOURCE = 'process table'
 
 /** null, too, when the node has started meanwhile: then it holds its ports and directories itself. */
-const getWaitingReason = async (node: ProcessNode, properties: ReadonlyMap<string, string>): Promise<ClusterNode['waiting']> => {
+const getWaitingReason = async (
+  node: ProcessNode,
+  properties: ReadonlyMap<string, string>,
+): Promise<ClusterNode['waiting']> => {
   if (!node.roles.includes('broker')) return known(null, 'this machine')
-  const blocker = (await findUnusableDirectory(resolveLogDirs(properties, node).paths)) ?? (await findBusyPort(node, properties))
-  return known(blocker === null || findNodeProcess(await readProcessTable(), node) !== null ? null : blocker, 'this machine')
+  const blocker =
+    (await findUnusableDirectory(resolveLogDirs(properties, node).paths)) ?? (await findBusyPort(node, properties))
+  return known(
+    blocker === null || findNodeProcess(await readProcessTable(), node) !== null ? null : blocker,
+    'this machine',
+  )
 }
 
-const readProcessNode = async (node: ProcessNode, running: NodeProcess | null, folders: DiskFolders): Promise<ClusterNode> => {
+const readProcessNode = async (
+  node: ProcessNode,
+  running: NodeProcess | null,
+  folders: DiskFolders,
+): Promise<ClusterNode> => {
   const properties = await readNodeProperties(node)
   const zookeeperConnect = node.roles.includes('broker') ? properties.get('zookeeper.connect') : undefined
   const volumes = await readProcessVolumes(node, folders)

@@ -18,7 +18,13 @@ import { planStartFormat } from './formatting.ts'
 import { listProcessNodes } from './nodes.ts'
 import { deployProcessCluster, planProcessDeployment } from './rebuild.ts'
 import { getNodeLogPath, readFileTail } from './start-script.ts'
-import { getDiskFolders, type ProcessNode, type ProcessState, readProcessState, writeProcessState } from './state-file.ts'
+import {
+  getDiskFolders,
+  type ProcessNode,
+  type ProcessState,
+  readProcessState,
+  writeProcessState,
+} from './state-file.ts'
 import { findUnmountedDataDirs, listNodeDataDirs, readKafkaDir } from './volumes.ts'
 
 /** Refuses a cluster that is still being set up: some of its nodes are missing. */
@@ -56,7 +62,8 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     if (node !== undefined) return node
     throw unknownNodeNameError(state.cluster, name, state.nodes)
   }
-  const listDataDirs = (nodeName: string, signal: AbortSignal) => unlessCancelled(signal, () => listNodeDataDirs(getNode(nodeName)))
+  const listDataDirs = (nodeName: string, signal: AbortSignal) =>
+    unlessCancelled(signal, () => listNodeDataDirs(getNode(nodeName)))
   const save = (next: ProcessState) => {
     writeProcessState(stateFile, next)
     state = next
@@ -64,17 +71,32 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
   return {
     kind: 'process',
     commands: buildProcessCommands(state),
-    identity: async () => ({ platform: 'process', cluster: state.cluster, identity: `${realpathSync(stateFile)}#${state.id}` }),
+    identity: async () => ({
+      platform: 'process',
+      cluster: state.cluster,
+      identity: `${realpathSync(stateFile)}#${state.id}`,
+    }),
     members: (signal) => unlessCancelled(signal, () => listProcessNodes(state)),
-    logs: (nodeName, { tail, previous }, signal) => unlessCancelled(signal, () => readFileTail(getNodeLogPath(getNode(nodeName), previous), tail)),
+    logs: (nodeName, { tail, previous }, signal) =>
+      unlessCancelled(signal, () => readFileTail(getNodeLogPath(getNode(nodeName), previous), tail)),
     archiveDataDirs: async (nodeName, signal) => {
       const start = (args: readonly string[]) => startProgram('tar', args, { signal })
-      return archiveFoldersByTar(await listDataDirs(nodeName, signal), { start, where: '', summarizeStderr: (stderr) => stderr.trim() }, signal)
+      return archiveFoldersByTar(
+        await listDataDirs(nodeName, signal),
+        { start, where: '', summarizeStderr: (stderr) => stderr.trim() },
+        signal,
+      )
     },
     replicas: async (nodeName, signal) => {
-      const dirs = await Promise.all((await listDataDirs(nodeName, signal)).map((path) => readKafkaDir(path, getDiskFolders(state))))
+      const dirs = await Promise.all(
+        (await listDataDirs(nodeName, signal)).map((path) => readKafkaDir(path, getDiskFolders(state))),
+      )
       // A lost disk holds no replicas. A disk that may only be unmounted is an error.
-      return (await Promise.all(dirs.filter(({ names, own }) => names !== null || !own).map(({ path }) => readLogDirReplicas(path)))).flat()
+      return (
+        await Promise.all(
+          dirs.filter(({ names, own }) => names !== null || !own).map(({ path }) => readLogDirReplicas(path)),
+        )
+      ).flat()
     },
     // The system keeps no record of events for local processes.
     events: async () => [],
@@ -82,10 +104,16 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     permissions: async () => [],
     close: async () => {},
     stop: async (ref, { grace }, signal) => stopNodeProcess(getNode(ref.name), ref, grace, signal),
-    start: async (ref, signal) => startNodeProcess(getNode(ref.name), ref, signal, await planStartFormat(state, getNode(ref.name))),
-    reconnect: async ({ name }) => rejectUnsupported(`${getNode(name).name} is a process of this machine, without a network of its own`),
-    exec: async ({ name }) => rejectUnsupported(`${getNode(name).name} is a process of this machine: there is no container to run a command in`),
-    inspect: async ({ name }) => rejectUnsupported(`no need to mount the disk of ${getNode(name).name}: it is a folder of this machine`),
+    start: async (ref, signal) =>
+      startNodeProcess(getNode(ref.name), ref, signal, await planStartFormat(state, getNode(ref.name))),
+    reconnect: async ({ name }) =>
+      rejectUnsupported(`${getNode(name).name} is a process of this machine, without a network of its own`),
+    exec: async ({ name }) =>
+      rejectUnsupported(
+        `${getNode(name).name} is a process of this machine: there is no container to run a command in`,
+      ),
+    inspect: async ({ name }) =>
+      rejectUnsupported(`no need to mount the disk of ${getNode(name).name}: it is a folder of this machine`),
     installZooKeeperData: async (ref, files, signal) => {
       const node = getNode(ref.name)
       await recheckNodeProcess(node, ref)
@@ -115,7 +143,8 @@ export const openProcess = (stateFile: string): PlatformReader & PlatformWriter 
     builder: {
       hold: (application, signal) => holdProcessApplication(state, application, signal),
       release: (application, replicas, signal) => releaseProcessApplication(state, application, replicas, signal),
-      deploy: (files, plan, signal) => deployProcessCluster({ stateFile, state: () => state, save }, files, plan, signal),
+      deploy: (files, plan, signal) =>
+        deployProcessCluster({ stateFile, state: () => state, save }, files, plan, signal),
     },
   }
 }

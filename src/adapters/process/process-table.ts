@@ -31,7 +31,10 @@ export interface ProcessTableRow {
 
 /** USER_HZ of Linux's ABI: 100 on every architecture that Java runs on. */
 const TICKS_PER_SECOND = 100
-/** Read once: the kernel derives it from the wall clock. A later reading may differ by 1 s, and an old process would look new. */
+/**
+ * Read once: the kernel derives it from the wall clock. A later reading may differ by 1 s, and an old process would
+ * look new.
+ */
 let cachedBootSeconds: Promise<number> | null = null
 
 const readBootSeconds = (): Promise<number> => {
@@ -48,7 +51,14 @@ const readProcRow = (pid: number, boot: number): ProcessTableRow | null => {
     const fields = readProcStatFields(pid)
     const start = fields[19] ?? '0'
     const args = cmdline.replace(/\0$/, '').split('\0')
-    return { pid, start, startedAt: Math.round((boot + Number(start) / TICKS_PER_SECOND) * 1000), state: fields[0] ?? '?', args, command: args.join(' ') }
+    return {
+      pid,
+      start,
+      startedAt: Math.round((boot + Number(start) / TICKS_PER_SECOND) * 1000),
+      state: fields[0] ?? '?',
+      args,
+      command: args.join(' '),
+    }
   } catch {
     return null
   }
@@ -66,17 +76,30 @@ export const parsePsLine = (line: string): ProcessTableRow | null => {
   const [, pid, started, state, command] = PS_LINE_PATTERN.exec(line) ?? []
   if (pid === undefined || started === undefined || state === undefined || command === undefined) return null
   const startedAt = Date.parse(started)
-  return { pid: Number(pid), start: `${Math.round(startedAt / 1000)}s`, startedAt, state: state.charAt(0), args: null, command }
+  return {
+    pid: Number(pid),
+    start: `${Math.round(startedAt / 1000)}s`,
+    startedAt,
+    state: state.charAt(0),
+    args: null,
+    command,
+  }
 }
 
 const readTableFromPs = async (): Promise<readonly ProcessTableRow[]> => {
   try {
     // LC_ALL keeps the month's name readable to Date.parse.
     const env = { PATH: process.env.PATH ?? '/usr/bin:/bin', LC_ALL: 'C' }
-    const stdout = await runProgramOrThrow('ps', ['-axo', 'pid=,lstart=,state=,command='], { env, maxOutputBytes: 64 * MIB })
+    const stdout = await runProgramOrThrow('ps', ['-axo', 'pid=,lstart=,state=,command='], {
+      env,
+      maxOutputBytes: 64 * MIB,
+    })
     return stdout.split('\n').flatMap((line) => parsePsLine(line) ?? [])
   } catch (cause) {
-    throw new KdrError(`cannot read the process table: ${errorMessage(cause)}`, { code: 'process-table-unreadable', cause })
+    throw new KdrError(`cannot read the process table: ${errorMessage(cause)}`, {
+      code: 'process-table-unreadable',
+      cause,
+    })
   }
 }
 
@@ -105,13 +128,23 @@ export const isNodeProcess = (row: ProcessTableRow, node: ProcessNode): boolean 
 
 export const getStartScriptPath = (node: ProcessNode): string => `${node.home}/start.sh`
 
-const isSupervisingShell = (row: ProcessTableRow, node: ProcessNode): boolean => getProgramName(row).endsWith('sh') && hasArgs(row, [getStartScriptPath(node)])
+const isSupervisingShell = (row: ProcessTableRow, node: ProcessNode): boolean =>
+  getProgramName(row).endsWith('sh') && hasArgs(row, [getStartScriptPath(node)])
 
-/** The node's process; else its supervising shell; else null. Of several, the oldest: the younger ones cannot get its ports. */
+/**
+ * The node's process; else its supervising shell; else null. Of several, the oldest: the younger ones cannot get its
+ * ports.
+ */
 export const findNodeProcess = (table: readonly ProcessTableRow[], node: ProcessNode): NodeProcess | null => {
   const oldest = (rows: readonly ProcessTableRow[]) => [...rows].sort((a, b) => a.startedAt - b.startedAt)[0]
   const java = oldest(table.filter((row) => isNodeProcess(row, node)))
   const found = java ?? oldest(table.filter((row) => isSupervisingShell(row, node)))
   if (found === undefined) return null
-  return { pid: found.pid, uid: `${found.pid}@${found.start}`, startedAt: found.startedAt, paused: found.state === 'T', shell: java === undefined }
+  return {
+    pid: found.pid,
+    uid: `${found.pid}@${found.start}`,
+    startedAt: found.startedAt,
+    paused: found.state === 'T',
+    shell: java === undefined,
+  }
 }

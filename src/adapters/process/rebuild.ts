@@ -23,7 +23,13 @@ import {
   refusedChangeError,
 } from '../system/platforms.ts'
 import { buildProcessCommands } from './commands.ts'
-import { readNodeProcess, runAllFailFast, startNodeProcess, waitForNodeServing, waitForProcessBrokers } from './control.ts'
+import {
+  readNodeProcess,
+  runAllFailFast,
+  startNodeProcess,
+  waitForNodeServing,
+  waitForProcessBrokers,
+} from './control.ts'
 import { assignZooKeeperIds, planNewClusterFormat, replaceClusterIdArg } from './formatting.ts'
 import { getDiskFolders, type ProcessNode, type ProcessState } from './state-file.ts'
 import { readNodeProperties, readProcessVolumes, resolveLogDirs } from './volumes.ts'
@@ -48,7 +54,9 @@ const readDisk = async (node: ProcessNode, volume: NodeVolume): Promise<ProcessD
 
 const readDisks = async (state: ProcessState): Promise<readonly ProcessDisk[]> => {
   const folders = getDiskFolders(state)
-  const all = listDataNodes(state).map(async (node) => Promise.all((await readProcessVolumes(node, folders)).map((volume) => readDisk(node, volume))))
+  const all = listDataNodes(state).map(async (node) =>
+    Promise.all((await readProcessVolumes(node, folders)).map((volume) => readDisk(node, volume))),
+  )
   return (await Promise.all(all)).flat()
 }
 
@@ -57,8 +65,9 @@ const getDiskClusterId = ({ volume }: ProcessDisk): string | null => valueOr(vol
 const isProvenEmpty = ({ volume }: ProcessDisk): boolean => isVolumeProvenEmpty(volume)
 
 /**
- * Written since this rebuild began, when every disk was proven empty. With ZooKeeper, the disks' cluster id proves nothing,
- * because ZooKeeper gives it to the brokers. A broker that ended at its first start has left a lock file and no meta.properties.
+ * Written since this rebuild began, when every disk was proven empty. With ZooKeeper, the disks' cluster id proves
+ * nothing, because ZooKeeper gives it to the brokers. A broker that ended at its first start has left a lock file and
+ * no meta.properties.
  */
 const isFromThisRebuild = (disk: ProcessDisk, { rebuilding, mode }: ProcessState): boolean => {
   if (rebuilding === undefined || disk.hasPartitions) return false
@@ -82,11 +91,22 @@ const refuseOldData = (disks: readonly ProcessDisk[], state: ProcessState): void
     const diskState = disk.volume.state
     if (diskState.known || isFromThisRebuild(disk, state)) continue
     const goneHint = mayBeUnmounted(diskState) ? `. If it is lost for good: --gone ${shellQuote(disk.volume.path)}` : ''
-    throw oldDataError(disk, `may hold data: ${diskState.why}`, `Mount its disk, or an empty one in its place${goneHint}`)
+    throw oldDataError(
+      disk,
+      `may hold data: ${diskState.why}`,
+      `Mount its disk, or an empty one in its place${goneHint}`,
+    )
   }
   // Where no disk is empty, none is formatted: these are the nodes of one cluster, and they only need a start.
-  const old = disks.some(isProvenEmpty) ? disks.find((disk) => !isProvenEmpty(disk) && !isFromThisRebuild(disk, state)) : undefined
-  if (old !== undefined) throw oldDataError(old, 'holds data', 'kdr diagnose shows how to keep the data. If you do not need it, move the directory away')
+  const old = disks.some(isProvenEmpty)
+    ? disks.find((disk) => !isProvenEmpty(disk) && !isFromThisRebuild(disk, state))
+    : undefined
+  if (old !== undefined)
+    throw oldDataError(
+      old,
+      'holds data',
+      'kdr diagnose shows how to keep the data. If you do not need it, move the directory away',
+    )
 }
 
 /** Throws `still-running`, exit refused: a running process would write the old cluster's state to the new disks. */
@@ -99,17 +119,22 @@ const refuseSurvivors = async (disks: readonly ProcessDisk[], state: ProcessStat
   }
 }
 
-/** An interrupted rebuild keeps its id. A new one gets a new id, so that Kafka refuses an old disk that turns up later. */
+/**
+ * An interrupted rebuild keeps its id. A new one gets a new id, so that Kafka refuses an old disk that turns up later.
+ */
 const chooseClusterId = async (disks: readonly ProcessDisk[], { rebuilding, nodes }: ProcessState): Promise<string> => {
   if (rebuilding === undefined) return generateClusterId()
   const running = await Promise.all(nodes.filter(keepsClusterData).map(readNodeProcess))
-  return running.some((each) => each !== null) || disks.some((disk) => getDiskClusterId(disk) === rebuilding) ? rebuilding : generateClusterId()
+  return running.some((each) => each !== null) || disks.some((disk) => getDiskClusterId(disk) === rebuilding)
+    ? rebuilding
+    : generateClusterId()
 }
 
 /** Removes the cluster id of another cluster from a disk that is formatted and otherwise empty. */
 const removeForeignClusterIds = (disks: readonly ProcessDisk[], clusterId: string): void => {
   for (const disk of disks) {
-    if (isProvenEmpty(disk) && ![null, clusterId].includes(getDiskClusterId(disk))) rmSync(join(disk.volume.path, 'meta.properties'), { force: true })
+    if (isProvenEmpty(disk) && ![null, clusterId].includes(getDiskClusterId(disk)))
+      rmSync(join(disk.volume.path, 'meta.properties'), { force: true })
   }
 }
 
@@ -129,26 +154,46 @@ const checkDeploymentFiles = (files: readonly string[], stateFile: string): void
 
 const readPropertiesText = (node: ProcessNode): string => {
   if (existsSync(node.file)) return readFileSync(node.file, 'utf8')
-  throw usageError(`the properties file of ${node.name} is gone: ${node.file}`, 'Restore the file from its backup or repository', 'no-deployment')
+  throw usageError(
+    `the properties file of ${node.name} is gone: ${node.file}`,
+    'Restore the file from its backup or repository',
+    'no-deployment',
+  )
 }
 
 /** The same before, during and after a rebuild: it covers the nodes' definitions, not the progress of the rebuild. */
 const computeDigest = (state: ProcessState): string => {
-  const parts = listDataNodes(state).map((node) => [node.name, node.roles, node.dataDirs, node.argv, readPropertiesText(node)])
+  const parts = listDataNodes(state).map((node) => [
+    node.name,
+    node.roles,
+    node.dataDirs,
+    node.argv,
+    readPropertiesText(node),
+  ])
   return createHash('sha256').update(JSON.stringify(parts)).digest('hex')
 }
 
 /** Throws `bad-deployment`, `no-deployment`, both exit usage. */
-export const planProcessDeployment = async (state: ProcessState, stateFile: string, files: readonly string[]): Promise<DeploymentPlan> => {
+export const planProcessDeployment = async (
+  state: ProcessState,
+  stateFile: string,
+  files: readonly string[],
+): Promise<DeploymentPlan> => {
   checkDeploymentFiles(files, stateFile)
   const digest = computeDigest(state)
   const nodes = listDataNodes(state)
   const running = await Promise.all(nodes.map(readNodeProcess))
   const down = nodes.filter((_, at) => running[at] === null)
-  const change = (what: string, how: DeploymentChange['change'] = 'create'): DeploymentChange => ({ what, change: how, diff: [] })
+  const change = (what: string, how: DeploymentChange['change'] = 'create'): DeploymentChange => ({
+    what,
+    change: how,
+    diff: [],
+  })
   const all = await readDisks(state)
   // Also lists a disk that may only be unmounted: `deploy` then refuses unless the operator has declared it lost.
-  const disks = all.filter((disk) => down.includes(disk.node) && (needsFormatting(disk, state) || mayBeUnmounted(disk.volume.state)))
+  const disks = all.filter(
+    (disk) => down.includes(disk.node) && (needsFormatting(disk, state) || mayBeUnmounted(disk.volume.state)),
+  )
   /** A node that keeps its disk is only started. */
   const isNewNode = (node: ProcessNode) => disks.some((disk) => disk.node === node)
   const formatted = state.mode === 'kraft' ? ', formatted for a new cluster' : ''
@@ -161,7 +206,9 @@ export const planProcessDeployment = async (state: ProcessState, stateFile: stri
       ...down.map((node) => change(`node ${node.name}`, isNewNode(node) ? 'create' : 'change')),
       // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks
       // counts as the new cluster's.
-      ...(state.rebuilding !== undefined && down.length === 0 ? [change(`${stateFile}: note that every broker is registered`, 'change')] : []),
+      ...(state.rebuilding !== undefined && down.length === 0
+        ? [change(`${stateFile}: note that every broker is registered`, 'change')]
+        : []),
     ],
   }
 }
@@ -178,7 +225,11 @@ const hasJoinedEnsemble = async (node: ProcessNode, isStandalone: boolean): Prom
   const epoch = join(node.dataDirs[0] ?? node.home, 'version-2', 'currentEpoch')
   if (isStandalone) return existsSync(join(epoch, '..'))
   const running = await readNodeProcess(node)
-  return existsSync(epoch) && Number(readFileSync(epoch, 'utf8')) > 0 && statSync(epoch).mtimeMs >= (running?.startedAt ?? Number.POSITIVE_INFINITY)
+  return (
+    existsSync(epoch) &&
+    Number(readFileSync(epoch, 'utf8')) > 0 &&
+    statSync(epoch).mtimeMs >= (running?.startedAt ?? Number.POSITIVE_INFINITY)
+  )
 }
 
 const hasLeader = async (node: ProcessNode): Promise<boolean> => {
@@ -189,11 +240,15 @@ const hasLeader = async (node: ProcessNode): Promise<boolean> => {
 
 /** Without a leader, a broker exits after 18 s (ZooKeeper) or 1 min (KRaft). */
 const waitForQuorumLeader = (quorum: readonly ProcessNode[], signal: AbortSignal): Promise<void> => {
-  const elected = (node: ProcessNode) => (node.roles.includes('zookeeper') ? hasJoinedEnsemble(node, quorum.length === 1) : hasLeader(node))
+  const elected = (node: ProcessNode) =>
+    node.roles.includes('zookeeper') ? hasJoinedEnsemble(node, quorum.length === 1) : hasLeader(node)
   return runAllFailFast(quorum, signal, (node, taskSignal) => waitForNodeServing(node, () => elected(node), taskSignal))
 }
 
-/** Throws `old-data`, `still-running`, both exit refused. From here on, data on the disks is known to be the new cluster's. */
+/**
+ * Throws `old-data`, `still-running`, both exit refused. From here on, data on the disks is known to be the new
+ * cluster's.
+ */
 const beginRebuild = async ({ state, save }: ProcessRebuildContext, lost: readonly string[]): Promise<string> => {
   const current = { ...state(), lost: unique([...(state().lost ?? []), ...lost.filter(isAbsolute)]) }
   const disks = await readDisks(current)
@@ -201,7 +256,9 @@ const beginRebuild = async ({ state, save }: ProcessRebuildContext, lost: readon
   await refuseSurvivors(disks, current)
   const clusterId = await chooseClusterId(disks, current)
   if (!disks.some(isProvenEmpty)) return clusterId
-  const nodes = current.nodes.map((node) => (node.format === null ? node : { ...node, format: replaceClusterIdArg(node.format, clusterId) }))
+  const nodes = current.nodes.map((node) =>
+    node.format === null ? node : { ...node, format: replaceClusterIdArg(node.format, clusterId) },
+  )
   save({ ...current, rebuilding: clusterId, nodes })
   removeForeignClusterIds(disks, clusterId)
   if (current.mode === 'zookeeper') for (const { volume } of disks) mkdirSync(volume.path, { recursive: true })
@@ -220,14 +277,22 @@ export const deployProcessCluster = async (
 ): Promise<void> => {
   const { digest, lost = [], registered } = request
   const plan = await planProcessDeployment(context.state(), context.stateFile, files)
-  if (plan.digest !== digest) throw deploymentChangedError(`the properties or start commands of ${context.state().cluster} have changed since kdr showed them`)
+  if (plan.digest !== digest)
+    throw deploymentChangedError(
+      `the properties or start commands of ${context.state().cluster} have changed since kdr showed them`,
+    )
   signal.throwIfAborted()
   const clusterId = await beginRebuild(context, lost)
   const state = context.state()
   const start = async (node: ProcessNode, taskSignal: AbortSignal) => {
     const running = await readNodeProcess(node)
     if (running === null || running.shell)
-      await startNodeProcess(node, { name: node.name, uid: null }, taskSignal, await planNewClusterFormat(state, node, clusterId))
+      await startNodeProcess(
+        node,
+        { name: node.name, uid: null },
+        taskSignal,
+        await planNewClusterFormat(state, node, clusterId),
+      )
   }
   const quorum = state.nodes.filter(({ roles }) => roles.includes('zookeeper') || roles.includes('controller'))
   await assignZooKeeperIds(quorum.filter(({ roles }) => roles.includes('zookeeper')))

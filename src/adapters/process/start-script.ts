@@ -18,13 +18,17 @@ export const NODE_LOG_FILE = 'out.log'
 /** How many logs of earlier starts are kept: `out.1.log` is the one before the current. */
 const ROTATED_LOG_COUNT = 3
 
-export const getNodeLogPath = ({ home }: ProcessNode, previous: boolean): string => join(home, previous ? 'out.1.log' : NODE_LOG_FILE)
+export const getNodeLogPath = ({ home }: ProcessNode, previous: boolean): string =>
+  join(home, previous ? 'out.1.log' : NODE_LOG_FILE)
 
 const CHUNK_BYTES = 64 * KIB
 /** A log that was truncated while a process wrote it begins with a hole: perhaps gigabytes of zeros without a line. */
 const MAX_TAIL_BYTES = 8 * MIB
 
-/** The last `count` lines of a file, oldest first; reads no more than needed, 8 MiB at most. Empty when there is no such file. */
+/**
+ * The last `count` lines of a file, oldest first; reads no more than needed, 8 MiB at most. Empty when there is no such
+ * file.
+ */
 export const readFileTail = async (path: string, count: number): Promise<readonly string[]> => {
   if (count <= 0) return []
   const file = await open(path, 'r').catch((cause) => {
@@ -58,19 +62,26 @@ export const readFileTail = async (path: string, count: number): Promise<readonl
  * How the node's last run ended, as `start.sh` wrote it; for a running node, the run before. Unknown
  * when that shell was killed, too, or the machine went down.
  */
-export const readProcessLastExit = async (node: ProcessNode, running: boolean): Promise<Known<NodeExitStatus | null>> => {
+export const readProcessLastExit = async (
+  node: ProcessNode,
+  running: boolean,
+): Promise<Known<NodeExitStatus | null>> => {
   const path = join(node.home, running ? 'exit.1' : 'exit')
   const text = await readFile(path, 'utf8').catch(() => null)
   const log = await readFileTail(getNodeLogPath(node, running), 20)
   // With -XX:+ExitOnOutOfMemoryError, Java's last line says so, and it exits with 3.
   const oomKilled = log.some((line) => line.includes('Terminating due to java.lang.OutOfMemoryError'))
   if (text !== null && /^\d+\s*$/.test(text)) return known(toNodeExitStatus(Number(text), oomKilled), path)
-  return log.length === 0 ? known(null, `${node.home}: there is no earlier run`) : unknown('its exit was not recorded', path)
+  return log.length === 0
+    ? known(null, `${node.home}: there is no earlier run`)
+    : unknown('its exit was not recorded', path)
 }
 
 const buildLogRotation = (): readonly string[] => {
   const name = (at: number) => (at === 0 ? NODE_LOG_FILE : `out.${at}.log`)
-  return Array.from({ length: ROTATED_LOG_COUNT }, (_, at) => ROTATED_LOG_COUNT - 1 - at).map((at) => `[ -f ${name(at)} ] && mv -f ${name(at)} ${name(at + 1)}`)
+  return Array.from({ length: ROTATED_LOG_COUNT }, (_, at) => ROTATED_LOG_COUNT - 1 - at).map(
+    (at) => `[ -f ${name(at)} ] && mv -f ${name(at)} ${name(at + 1)}`,
+  )
 }
 
 /** How to format those directories of a node that have no meta.properties yet. */
@@ -112,7 +123,8 @@ const buildFormatLines = ({ argv, dirs, guarded }: StorageFormat): readonly stri
 const renderStartScript = (node: ProcessNode, format: StorageFormat | null): string =>
   [
     '#!/bin/sh',
-    `# Runs ${node.name} until it ends. Written by kdr; in the background: nohup sh ${shellQuote(getStartScriptPath(node))} > /dev/null 2>&1 &`,
+    `# Runs ${node.name} until it ends. Written by kdr; in the background: ` +
+      `nohup sh ${shellQuote(getStartScriptPath(node))} > /dev/null 2>&1 &`,
     `cd ${shellQuote(node.home)} || exit 1`,
     'rm -f exit.1',
     '[ -f exit ] && mv -f exit exit.1',

@@ -1,5 +1,6 @@
-// The description of a cluster of local processes: which nodes there are and how each is started. It holds no process id: kdr
-// finds a process by its own properties file, so nothing is lost when kdr dies between starting a process and writing the file.
+// The description of a cluster of local processes: which nodes there are and how each is started. It holds no process
+// id: kdr finds a process by its own properties file, so nothing is lost when kdr dies between starting a process and
+// writing the file.
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import * as v from 'valibot'
@@ -18,7 +19,10 @@ const ProcessNodeSchema = v.pipe(
     /** The node's name: `kafka1`, `zk1`, `ctl1`, `app1`. */
     name: v.pipe(TextSchema, v.regex(/^[A-Za-z0-9._-]+$/)),
     /** `service`: a program that uses this cluster and is not part of it. */
-    roles: v.pipe(v.array(v.picklist(['broker', 'controller', 'zookeeper', 'schema-registry', 'service'])), v.minLength(1)),
+    roles: v.pipe(
+      v.array(v.picklist(['broker', 'controller', 'zookeeper', 'schema-registry', 'service'])),
+      v.minLength(1),
+    ),
     /** The node's own properties file: an argument of its process, and of no other node's. */
     file: AbsolutePathSchema,
     /** Holds its logs (`out.log`, `out.1.log` …), `exit` and `start.sh`. */
@@ -28,14 +32,19 @@ const ProcessNodeSchema = v.pipe(
      * Registry, which keeps its data in Kafka, and for a service.
      */
     dataDirs: v.array(AbsolutePathSchema),
-    /** Client listeners as `host:port`; a controller's own listener, a ZooKeeper server's client port, a registry's HTTP port. */
+    /**
+     * Client listeners as `host:port`; a controller's own listener, a ZooKeeper server's client port, a registry's HTTP
+     * port.
+     */
     listeners: v.array(v.pipe(TextSchema, v.regex(/^[^:]+:\d+$/, 'must be host:port'))),
     /**
      * The program and its arguments, `java … <main class> <file>`; the main class, or another word that
      * only this node has, stands right before the file.
      */
     argv: v.pipe(v.array(TextSchema), v.minLength(3)),
-    /** Formats blank data directories before the start, like container entrypoints do: KRaft brokers, never controllers. */
+    /**
+     * Formats blank data directories before the start, like container entrypoints do: KRaft brokers, never controllers.
+     */
     format: v.nullable(v.pipe(v.array(TextSchema), v.minLength(1))),
   }),
   v.check((node) => node.dataDirs.length > 0 || !keepsClusterData(node), 'dataDirs must not be empty'),
@@ -57,18 +66,33 @@ const ProcessStateSchema = v.pipe(
     ports: v.array(v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65535))),
     /** Folder with Kafka's tools as scripts, `<tools>/kafka-topics`. */
     tools: AbsolutePathSchema,
-    /** Set while kdr sets the cluster up: id and start ticks of that kdr process. A cluster with this field is not complete. */
+    /**
+     * Set while kdr sets the cluster up: id and start ticks of that kdr process. A cluster with this field is not
+     * complete.
+     */
     settingUp: v.nullable(v.object({ pid: v.number(), start: v.string() })),
-    /** Set while kdr rebuilds the cluster after a complete loss: its new cluster id. Data written since then is its own. */
+    /**
+     * Set while kdr rebuilds the cluster after a complete loss: its new cluster id. Data written since then is its own.
+     */
     rebuilding: v.optional(TextSchema),
-    /** Set with `rebuilding`: data directories that the operator has declared lost, though they may only be unmounted. */
+    /**
+     * Set with `rebuilding`: data directories that the operator has declared lost, though they may only be unmounted.
+     */
     lost: v.optional(v.array(AbsolutePathSchema)),
-    /** `folders`: the data directories are the disks, as in labs. Then an empty or missing one is lost, not unmounted. */
+    /**
+     * `folders`: the data directories are the disks, as in labs. Then an empty or missing one is lost, not unmounted.
+     */
     disks: v.optional(v.literal('folders')),
     nodes: v.pipe(v.array(ProcessNodeSchema), v.minLength(1)),
   }),
-  v.check((state) => new Set(state.nodes.map((node) => node.name)).size === state.nodes.length, 'two nodes have the same name'),
-  v.check((state) => new Set(state.nodes.map((node) => node.file)).size === state.nodes.length, 'two nodes have the same properties file'),
+  v.check(
+    (state) => new Set(state.nodes.map((node) => node.name)).size === state.nodes.length,
+    'two nodes have the same name',
+  ),
+  v.check(
+    (state) => new Set(state.nodes.map((node) => node.file)).size === state.nodes.length,
+    'two nodes have the same properties file',
+  ),
 )
 
 export type ProcessNode = v.InferOutput<typeof ProcessNodeSchema>
@@ -83,13 +107,21 @@ export const listRoleAddresses = ({ nodes }: ProcessState, role: ProcessNode['ro
 /** Reads and validates. Throws `state-file-unreadable` or `state-file-invalid`, both exit usage. */
 export const readProcessState = (file: string): ProcessState => {
   const invalid = (why: string, cause?: unknown) =>
-    new KdrError(`${file} does not describe a cluster of processes: ${why}`, { code: 'state-file-invalid', exit: 'usage', cause })
+    new KdrError(`${file} does not describe a cluster of processes: ${why}`, {
+      code: 'state-file-invalid',
+      exit: 'usage',
+      cause,
+    })
   let json: unknown
   try {
     json = JSON.parse(readFileSync(file, 'utf8'))
   } catch (cause) {
     if (cause instanceof SyntaxError) throw invalid(errorMessage(cause), cause)
-    throw new KdrError(`cannot read the cluster's state file ${file}: ${errorMessage(cause)}`, { code: 'state-file-unreadable', exit: 'usage', cause })
+    throw new KdrError(`cannot read the cluster's state file ${file}: ${errorMessage(cause)}`, {
+      code: 'state-file-unreadable',
+      exit: 'usage',
+      cause,
+    })
   }
   const parsed = v.safeParse(ProcessStateSchema, json)
   if (parsed.success) return parsed.output
@@ -99,9 +131,13 @@ export const readProcessState = (file: string): ProcessState => {
 
 /** Labs of older releases lack `disks`; kdr recognises them by data directories inside the lab's own folder. */
 export const hasFolderDisks = ({ disks, tools, nodes }: ProcessState): boolean =>
-  disks === 'folders' || nodes.every(({ name, dataDirs }) => dataDirs.every((path) => path.startsWith(`${join(dirname(tools), name)}/`)))
+  disks === 'folders' ||
+  nodes.every(({ name, dataDirs }) => dataDirs.every((path) => path.startsWith(`${join(dirname(tools), name)}/`)))
 
-/** Which data directories count as disks, so that an empty or missing one is a lost disk: all, none, or the listed ones. */
+/**
+ * Which data directories count as disks, so that an empty or missing one is a lost disk: all, none, or the listed ones.
+ */
 export const getDiskFolders = (state: ProcessState): DiskFolders => hasFolderDisks(state) || (state.lost ?? [])
 
-export const writeProcessState = (file: string, state: ProcessState): void => replaceFileAtomically(file, `${JSON.stringify(state, null, 2)}\n`)
+export const writeProcessState = (file: string, state: ProcessState): void =>
+  replaceFileAtomically(file, `${JSON.stringify(state, null, 2)}\n`)

@@ -39,14 +39,24 @@ interface ProcessLogDirs {
   readonly metadata: string | null
 }
 
-export const resolveLogDirs = (properties: ReadonlyMap<string, string>, node: Pick<ProcessNode, 'dataDirs' | 'home'>): ProcessLogDirs => {
-  const named = (properties.get('log.dirs') ?? properties.get('log.dir') ?? '').split(',').flatMap((path) => path.trim() || [])
+export const resolveLogDirs = (
+  properties: ReadonlyMap<string, string>,
+  node: Pick<ProcessNode, 'dataDirs' | 'home'>,
+): ProcessLogDirs => {
+  const named = (properties.get('log.dirs') ?? properties.get('log.dir') ?? '')
+    .split(',')
+    .flatMap((path) => path.trim() || [])
   const own = named.length > 0 ? named.map((path) => resolve(node.home, path)) : node.dataDirs
-  const metadata = properties.get('metadata.log.dir') ? resolve(node.home, properties.get('metadata.log.dir') ?? '') : null
+  const metadata = properties.get('metadata.log.dir')
+    ? resolve(node.home, properties.get('metadata.log.dir') ?? '')
+    : null
   return { paths: unique(compact([...own, metadata])), metadata }
 }
 
-/** Whether the path is the root of its own file system. Such a directory is an empty disk when empty, not an unmounted one. */
+/**
+ * Whether the path is the root of its own file system. Such a directory is an empty disk when empty, not an unmounted
+ * one.
+ */
 export const isMountRoot = async (path: string): Promise<boolean> => {
   const real = await realpath(path)
   return (await stat(real)).dev !== (await stat(dirname(real))).dev
@@ -57,7 +67,9 @@ export const readKafkaDir = async (path: string, folders: DiskFolders): Promise<
   try {
     return { path, names: await readdir(path), own: isDisk || (await isMountRoot(path)) }
   } catch (error) {
-    return hasCode(error, 'ENOENT') ? { path, names: null, own: isDisk } : { path, names: null, own: false, unread: errorMessage(error) }
+    return hasCode(error, 'ENOENT')
+      ? { path, names: null, own: isDisk }
+      : { path, names: null, own: false, unread: errorMessage(error) }
   }
 }
 
@@ -72,16 +84,20 @@ export const findUnwritableReason = async (path: string): Promise<'read-only' | 
   }
 }
 
-const readPropertiesFile = async (file: string): Promise<ReadonlyMap<string, string>> => parseServerProperties(await readFile(file, 'utf8'))
+const readPropertiesFile = async (file: string): Promise<ReadonlyMap<string, string>> =>
+  parseServerProperties(await readFile(file, 'utf8'))
 
 /** The node's own properties; empty where the file cannot be read. */
-export const readNodeProperties = async (node: ProcessNode): Promise<ReadonlyMap<string, string>> => parseServerProperties(await readOrEmpty(node.file))
+export const readNodeProperties = async (node: ProcessNode): Promise<ReadonlyMap<string, string>> =>
+  parseServerProperties(await readOrEmpty(node.file))
 
 const isZooKeeper = (node: ProcessNode): boolean => node.roles.includes('zookeeper')
 
 /** Every directory that holds the node's data. */
 export const listNodeDataDirs = async (node: ProcessNode): Promise<readonly string[]> =>
-  isZooKeeper(node) || !keepsClusterData(node) ? node.dataDirs : resolveLogDirs(await readNodeProperties(node), node).paths
+  isZooKeeper(node) || !keepsClusterData(node)
+    ? node.dataDirs
+    : resolveLogDirs(await readNodeProperties(node), node).paths
 
 interface ProcessDirState extends DataDirStatus, Pick<NodeVolume, 'zxid'> {
   readonly path: string
@@ -108,11 +124,16 @@ const readZooKeeperDirStates = async (node: ProcessNode, folders: DiskFolders): 
   return all.map(({ path, state, names }, at) => {
     const zxid = findLastZxid(names ?? [])
     const by = `listing of ${join(path, 'version-2')}`
-    return { path, state: state ?? computeZooKeeperDiskState(contents[at] ?? 'nothing', contents, by), ...(zxid === null ? {} : { zxid }) }
+    return {
+      path,
+      state: state ?? computeZooKeeperDiskState(contents[at] ?? 'nothing', contents, by),
+      ...(zxid === null ? {} : { zxid }),
+    }
   })
 }
 
-export const readMetaProperties = (path: string): Promise<ReadonlyMap<string, string>> => readPropertiesFile(join(path, 'meta.properties'))
+export const readMetaProperties = (path: string): Promise<ReadonlyMap<string, string>> =>
+  readPropertiesFile(join(path, 'meta.properties'))
 
 const readClusterId = async (node: ProcessNode, { path, state }: ProcessDirState): Promise<Known<string | null>> => {
   const by = join(path, 'meta.properties')
@@ -123,7 +144,9 @@ const readClusterId = async (node: ProcessNode, { path, state }: ProcessDirState
     return id === undefined ? unknown('it holds no cluster.id', by) : known(id, by)
   } catch (error) {
     if (!state.known) return unknown(state.why, by)
-    return state.value !== 'intact' && hasCode(error, 'ENOENT') ? known(null, state.by) : unknown(errorMessage(error), by)
+    return state.value !== 'intact' && hasCode(error, 'ENOENT')
+      ? known(null, state.by)
+      : unknown(errorMessage(error), by)
   }
 }
 
@@ -133,8 +156,12 @@ const readSpace = async (path: string): Promise<Pick<NodeVolume, 'usableBytes' |
   try {
     const { bavail, blocks, bsize, files, ffree } = await statfs(path)
     const total = { totalBytes: known(blocks * bsize, by) }
-    if ((await findUnwritableReason(path)) === 'read-only') return { usableBytes: known(0, `${by}: it is mounted read-only`), ...total, readOnly: true }
-    return { usableBytes: files > 0 && ffree === 0 ? known(0, `${by}: it has no inode left`) : known(bavail * bsize, by), ...total }
+    if ((await findUnwritableReason(path)) === 'read-only')
+      return { usableBytes: known(0, `${by}: it is mounted read-only`), ...total, readOnly: true }
+    return {
+      usableBytes: files > 0 && ffree === 0 ? known(0, `${by}: it has no inode left`) : known(bavail * bsize, by),
+      ...total,
+    }
   } catch (error) {
     const missing = unknown<number>(errorMessage(error), by)
     return { usableBytes: missing, totalBytes: missing }
@@ -142,9 +169,14 @@ const readSpace = async (path: string): Promise<Pick<NodeVolume, 'usableBytes' |
 }
 
 /** `folders` says which folders count as disks, so that an empty or missing one is a lost disk. */
-export const readProcessVolumes = async (node: ProcessNode, folders: DiskFolders = false): Promise<readonly NodeVolume[]> => {
+export const readProcessVolumes = async (
+  node: ProcessNode,
+  folders: DiskFolders = false,
+): Promise<readonly NodeVolume[]> => {
   if (!keepsClusterData(node)) return []
-  const dirStates = isZooKeeper(node) ? await readZooKeeperDirStates(node, folders) : await readKafkaDirStates(node, folders)
+  const dirStates = isZooKeeper(node)
+    ? await readZooKeeperDirStates(node, folders)
+    : await readKafkaDirStates(node, folders)
   return Promise.all(
     dirStates.map(async (dirState, at) => {
       const [space, clusterId] = await Promise.all([readSpace(dirState.path), readClusterId(node, dirState)])
@@ -156,7 +188,9 @@ export const readProcessVolumes = async (node: ProcessNode, folders: DiskFolders
 const parseNodeId = (text: string | undefined, by: string): Known<number> =>
   text !== undefined && /^\d+$/.test(text.trim()) ? known(Number(text), by) : unknown('it holds no id', by)
 
-/** Without an id (missing or -1), ZooKeeper gives a broker one above reserved.broker.max.id. Only its disk has that id. */
+/**
+ * Without an id (missing or -1), ZooKeeper gives a broker one above reserved.broker.max.id. Only its disk has that id.
+ */
 const readConfiguredId = async (node: ProcessNode): Promise<Known<number>> => {
   const by = `${node.file}, as no meta.properties was found`
   const properties = await readPropertiesFile(node.file)
@@ -175,9 +209,12 @@ export const readProcessSettings = async (node: ProcessNode): Promise<Known<Node
   }
 }
 
-/** The id of `meta.properties`, or a ZooKeeper server's myid; from the properties file only where no directory has one. */
+/**
+ * The id of `meta.properties`, or a ZooKeeper server's myid; from the properties file only where no directory has one.
+ */
 export const readProcessNodeId = async (node: ProcessNode, volumes: readonly NodeVolume[]): Promise<Known<number>> => {
-  if (!keepsClusterData(node)) return unknown(`a ${node.roles.includes('service') ? 'service' : 'Schema Registry'} has no id`, node.file)
+  if (!keepsClusterData(node))
+    return unknown(`a ${node.roles.includes('service') ? 'service' : 'Schema Registry'} has no id`, node.file)
   try {
     if (isZooKeeper(node)) return parseNodeId(await readFile(getMyidPath(node), 'utf8'), getMyidPath(node))
     const ids = await Promise.all(volumes.map(({ path }) => readDiskNodeId(path)))
@@ -185,7 +222,10 @@ export const readProcessNodeId = async (node: ProcessNode, volumes: readonly Nod
     if (first === undefined) return await readConfiguredId(node)
     const other = others.find((id) => id.known && first.known && id.value !== first.value)
     if (!other?.known || !first.known) return first
-    return unknown(`its directories belong to broker ${first.value} and broker ${other.value}`, `${first.by}, ${other.by}`)
+    return unknown(
+      `its directories belong to broker ${first.value} and broker ${other.value}`,
+      `${first.by}, ${other.by}`,
+    )
   } catch (error) {
     return unknown(errorMessage(error), node.home)
   }
@@ -204,10 +244,15 @@ const readDiskNodeId = async (path: string): Promise<Known<number> | null> => {
 export const parseMountPoints = (text: string): readonly string[] =>
   text.split('\n').flatMap((line) => {
     const [device = '#', point] = line.trim().split(/\s+/)
-    return device.startsWith('#') || !point?.startsWith('/') ? [] : [point.replace(/\\(\d{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))]
+    return device.startsWith('#') || !point?.startsWith('/')
+      ? []
+      : [point.replace(/\\(\d{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)))]
   })
 
-/** Mounts the nearest unmounted file system above the path that fstab lists; without one, a person must fill in the disk. */
+/**
+ * Mounts the nearest unmounted file system above the path that fstab lists; without one, a person must fill in the
+ * disk.
+ */
 export const formatMountCommand = (path: string, fstab: string, mounts: string): string => {
   const mounted = parseMountPoints(mounts)
   const [missing] = parseMountPoints(fstab)

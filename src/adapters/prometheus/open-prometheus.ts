@@ -17,13 +17,18 @@ const QueryResponseSchema = v.variant('status', [
 ])
 
 /** In PromQL, a backslash and a quote end a label's value too early. */
-const quoteLabelValue = (value: string): string => `"${value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n')}"`
+const quoteLabelValue = (value: string): string =>
+  `"${value.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('\n', '\\n')}"`
 
 const parseQueryResponse = (url: string, status: number, text: string): v.InferOutput<typeof QueryResponseSchema> => {
   if (status === 401 || status === 403)
-    throw new KdrError(`${url} requires a login (HTTP ${status})`, { code: 'prometheus-forbidden', hint: 'set prometheus.auth of the cluster' })
+    throw new KdrError(`${url} requires a login (HTTP ${status})`, {
+      code: 'prometheus-forbidden',
+      hint: 'set prometheus.auth of the cluster',
+    })
   const parsed = v.safeParse(QueryResponseSchema, parseResponseJson(text))
-  if (!parsed.success) throw new KdrError(`${url} does not answer like Prometheus (HTTP ${status})`, { code: 'prometheus-odd-answer' })
+  if (!parsed.success)
+    throw new KdrError(`${url} does not answer like Prometheus (HTTP ${status})`, { code: 'prometheus-odd-answer' })
   return parsed.output
 }
 
@@ -39,9 +44,18 @@ export const openPrometheus = ({ url, labels, ...connection }: PrometheusSetting
     .join(','),
   value: async (expression, signal) => {
     const path = `/api/v1/query?query=${encodeURIComponent(expression)}`
-    const { status, text } = await sendHttpRequest('prometheus', url, { method: 'GET', path, accept: 'application/json' }, connection, signal)
+    const { status, text } = await sendHttpRequest(
+      'prometheus',
+      url,
+      { method: 'GET', path, accept: 'application/json' },
+      connection,
+      signal,
+    )
     const response = parseQueryResponse(url, status, text)
-    if (response.status === 'error') throw new KdrError(`${url} refuses a query (${response.errorType}): ${response.error}`, { code: 'prometheus-refused' })
+    if (response.status === 'error')
+      throw new KdrError(`${url} refuses a query (${response.errorType}): ${response.error}`, {
+        code: 'prometheus-refused',
+      })
     const sample = response.data.resultType === 'scalar' ? response.data.result : response.data.result[0]?.value
     const value = Number(sample?.[1] ?? 'NaN')
     return Number.isFinite(value) ? value : null

@@ -31,19 +31,30 @@ const DENIED_HINTS: Readonly<Record<string, string>> = {
   SignatureDoesNotMatch: 'the secret key does not match the access key: check AWS_SECRET_ACCESS_KEY or AWS_PROFILE',
   InvalidToken: 'the session token is wrong: check AWS_SESSION_TOKEN or AWS_PROFILE',
   RequestTimeTooSkewed: 'the clock of this machine is wrong',
-  CredentialsProviderError: 'no credentials were found: set AWS_PROFILE or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or run where a role is attached',
+  CredentialsProviderError:
+    'no credentials were found: ' +
+    'set AWS_PROFILE or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or run where a role is attached',
   AccessDenied: 'the policy of this user or of the bucket does not allow it',
   AllAccessDisabled: 'the bucket is closed by its provider',
-  InvalidObjectState: 'a lifecycle rule has archived the object: restore it first (aws s3api restore-object), and exclude backups from that rule',
+  InvalidObjectState:
+    'a lifecycle rule has archived the object: ' +
+    'restore it first (aws s3api restore-object), and exclude backups from that rule',
 }
 
-const STORE_FULL_ERRORS = new Set(['QuotaExceeded', 'EntityTooLarge', 'XMinioStorageFull', 'InsufficientStorage', 'InvalidMaxSizeForQuota'])
+const STORE_FULL_ERRORS = new Set([
+  'QuotaExceeded',
+  'EntityTooLarge',
+  'XMinioStorageFull',
+  'InsufficientStorage',
+  'InvalidMaxSizeForQuota',
+])
 const NETWORK_ERROR_PATTERN =
   /^(ECONN|ENOTFOUND|EAI_|EPIPE|ETIMEDOUT|EHOSTUNREACH|ENETUNREACH|EPROTO|ERR_TLS|ERR_SSL|CERT_|DEPTH_|SELF_SIGNED|UNABLE_TO|HPE_|TimeoutError$|aborted$)/
 
 const getErrorName = (error: unknown): string => (error instanceof Error ? error.name : '')
 
-export const getS3Status = (error: unknown): number => Number((error as Partial<sdk.S3ServiceException> | null)?.$metadata?.httpStatusCode) || 0
+export const getS3Status = (error: unknown): number =>
+  Number((error as Partial<sdk.S3ServiceException> | null)?.$metadata?.httpStatusCode) || 0
 
 /** Another writer was faster: an object exists that should not, or has changed. */
 export const isS3Conflict = (error: unknown): boolean =>
@@ -70,22 +81,31 @@ const noSuchBucketError = ({ where, bucket, server }: S3Location, cause?: unknow
   })
 
 export const noConditionalWritesError = ({ server }: S3Location, cause?: unknown): KdrError =>
-  new KdrError(`${server} does not support conditional writes (If-None-Match), so two kdr could overwrite each other's backups`, {
-    code: 'store-unfit',
-    exit: 'refused',
-    hint: 'use a server that supports them (AWS S3, or a recent MinIO, Ceph or SeaweedFS), or a directory',
-    cause,
-  })
+  new KdrError(
+    `${server} does not support conditional writes (If-None-Match), so two kdr could overwrite each other's backups`,
+    {
+      code: 'store-unfit',
+      exit: 'refused',
+      hint: 'use a server that supports them (AWS S3, or a recent MinIO, Ceph or SeaweedFS), or a directory',
+      cause,
+    },
+  )
 
 const classifyError = (error: unknown): { readonly code: string; readonly hint?: string } => {
   const [name, status] = [getErrorName(error), getS3Status(error)]
-  const credentials = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
+  const credentials =
+    DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
   if (credentials !== undefined) return { code: 'store-denied', hint: credentials }
-  if (STORE_FULL_ERRORS.has(name) || status === 507) return { code: 'store-full', hint: 'free some space (kdr backup prune), or ask for a larger quota' }
+  if (STORE_FULL_ERRORS.has(name) || status === 507)
+    return { code: 'store-full', hint: 'free some space (kdr backup prune), or ask for a larger quota' }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
     return { code: 'store-failed', hint: 'the bucket is in another region: set AWS_REGION or the region of the store' }
-  if (status === 0 && isNetworkError(error)) return { code: 'store-unreachable', hint: 'check endpoint, network and TLS, then run the same command again' }
-  return { code: 'store-failed', ...(status >= 500 ? { hint: 'the server has a problem: run the same command again later' } : {}) }
+  if (status === 0 && isNetworkError(error))
+    return { code: 'store-unreachable', hint: 'check endpoint, network and TLS, then run the same command again' }
+  return {
+    code: 'store-failed',
+    ...(status >= 500 ? { hint: 'the server has a problem: run the same command again later' } : {}),
+  }
 }
 
 /** The server may lack support for any of the request's headers; most servers name it. */
@@ -108,9 +128,14 @@ export const toS3StoreError = (error: unknown, location: S3Location, action: str
   if (getErrorName(error) === 'NoSuchBucket') return noSuchBucketError(location, error)
   if (getS3Status(error) === 501) return notImplementedError(error, location, action)
   const status = getS3Status(error)
-  const message = [getErrorName(error), errorMessage(error)].filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at).join(': ')
+  const message = [getErrorName(error), errorMessage(error)]
+    .filter((each, at, all) => each !== 'Error' && all.indexOf(each) === at)
+    .join(': ')
   const outcome = status === 0 ? 'did not answer' : `answered ${status}`
-  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${outcome} (${message})`, { ...classifyError(error), cause: error })
+  return new KdrError(`cannot ${action} in ${location.where}: ${location.server} ${outcome} (${message})`, {
+    ...classifyError(error),
+    cause: error,
+  })
 }
 
 export interface S3StoreOptions {
@@ -127,7 +152,9 @@ export interface S3StoreOptions {
   readonly sse?: { readonly kind: 'AES256' | 'aws:kms'; readonly keyId?: string }
   /** Protects every object from deletion for this long. */
   readonly objectLock?: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number }
-  /** The socket timeout, after which a request is retried. Default: 10 s, so that five attempts end after about 1 min. */
+  /**
+   * The socket timeout, after which a request is retried. Default: 10 s, so that five attempts end after about 1 min.
+   */
   readonly silence?: Millis
 }
 
@@ -143,7 +170,8 @@ const CONNECT_TIMEOUT_MS: Millis = seconds(8)
 const SOCKET_TIMEOUT_MS: Millis = seconds(10)
 const SLOW_SOCKET_TIMEOUT_MS: Millis = seconds(120)
 
-const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined => endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
+const findEndpoint = ({ endpoint }: S3StoreOptions): string | undefined =>
+  endpoint ?? process.env['AWS_ENDPOINT_URL_S3'] ?? process.env['AWS_ENDPOINT_URL']
 
 const createClient = (options: S3StoreOptions, region: string | undefined, socketTimeout: Millis): S3Client =>
   new sdk.S3Client({
@@ -162,7 +190,13 @@ const disablePayloadSigning = (client: S3Client): void =>
   client.middlewareStack.add(
     (next) => (args) => {
       const { request } = args
-      if (typeof request === 'object' && request !== null && 'protocol' in request && request.protocol === 'https:' && 'headers' in request)
+      if (
+        typeof request === 'object' &&
+        request !== null &&
+        'protocol' in request &&
+        request.protocol === 'https:' &&
+        'headers' in request
+      )
         Object.assign(request.headers as object, { 'x-amz-content-sha256': 'UNSIGNED-PAYLOAD' })
       return next(args)
     },
@@ -182,7 +216,10 @@ const openClients = async (options: S3StoreOptions, onServerTime: (time: Instant
   // Most other servers need no region, and AWS itself tells a bucket's region.
   const region = await first.config.region().catch(() => 'us-east-1')
   first.destroy()
-  const clients = { normal: createClient(options, region, options.silence ?? SOCKET_TIMEOUT_MS), slow: createClient(options, region, SLOW_SOCKET_TIMEOUT_MS) }
+  const clients = {
+    normal: createClient(options, region, options.silence ?? SOCKET_TIMEOUT_MS),
+    slow: createClient(options, region, SLOW_SOCKET_TIMEOUT_MS),
+  }
   for (const client of Object.values(clients)) {
     disablePayloadSigning(client)
     client.middlewareStack.add(
@@ -272,9 +309,13 @@ export class S3Bucket {
 
   /** null: no such object. Throws `no-such-store` for a missing bucket, which the first answer alone does not show. */
   async head(object: S3ObjectAddress, action: string, signal: AbortSignal): Promise<HeadObjectCommandOutput | null> {
-    const head = await this.send(new sdk.HeadObjectCommand(object), signal).catch(onS3KeyMissing).catch(this.onError(action, signal))
+    const head = await this.send(new sdk.HeadObjectCommand(object), signal)
+      .catch(onS3KeyMissing)
+      .catch(this.onError(action, signal))
     if (head !== null || this.#knownToExist) return head
-    const bucket = await this.send(new sdk.HeadBucketCommand({ Bucket: object.Bucket }), signal).catch((error: unknown) => error)
+    const bucket = await this.send(new sdk.HeadBucketCommand({ Bucket: object.Bucket }), signal).catch(
+      (error: unknown) => error,
+    )
     if (getS3Status(bucket) === 404) throw noSuchBucketError(this.location, bucket)
     this.#knownToExist = true
     return null

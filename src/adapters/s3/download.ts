@@ -1,5 +1,5 @@
-// Reads an object by ranges, directly into given or reused memory. When a response breaks off, kdr requests the rest, and makes sure that it is still the same
-// object.
+// Reads an object by ranges, directly into given or reused memory. When a response breaks off, kdr requests the rest,
+// and makes sure that it is still the same object.
 import * as sdk from '@aws-sdk/client-s3'
 import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
@@ -27,8 +27,18 @@ const parseContentRangeSize = (contentRange: string | undefined): number | null 
   return size === undefined ? null : Number(size)
 }
 
-const requestRange = async (bucket: S3Bucket, name: string, { start, end }: ByteRange, etag: string | undefined, signal: AbortSignal) => {
-  const command = new sdk.GetObjectCommand({ ...bucket.object(name), Range: `bytes=${start}-${end - 1}`, ...omitUndefined({ IfMatch: etag }) })
+const requestRange = async (
+  bucket: S3Bucket,
+  name: string,
+  { start, end }: ByteRange,
+  etag: string | undefined,
+  signal: AbortSignal,
+) => {
+  const command = new sdk.GetObjectCommand({
+    ...bucket.object(name),
+    Range: `bytes=${start}-${end - 1}`,
+    ...omitUndefined({ IfMatch: etag }),
+  })
   const response = await bucket.send(command, signal).catch((error: unknown) => {
     if (isS3KeyMissing(error)) throw noSuchObjectError(bucket.where, name)
     if (getS3Status(error) === 416) throw truncatedObjectError(bucket, name, end)
@@ -39,11 +49,20 @@ const requestRange = async (bucket: S3Bucket, name: string, { start, end }: Byte
   const size = parseContentRangeSize(response.ContentRange)
   if (size !== null && size >= end) return { body, etag: response.ETag }
   body.destroy()
-  throw size === null ? downloadError(bucket, name, 'cannot be read by ranges: the server does not support them') : truncatedObjectError(bucket, name, end)
+  throw size === null
+    ? downloadError(bucket, name, 'cannot be read by ranges: the server does not support them')
+    : truncatedObjectError(bucket, name, end)
 }
 
 /** Fills `into` completely, from byte `start` on. Keeps what has arrived: the next request continues from there. */
-const downloadInto = async (bucket: S3Bucket, name: string, start: number, into: Buffer, etag: string | undefined, signal: AbortSignal): Promise<Buffer> => {
+const downloadInto = async (
+  bucket: S3Bucket,
+  name: string,
+  start: number,
+  into: Buffer,
+  etag: string | undefined,
+  signal: AbortSignal,
+): Promise<Buffer> => {
   let filled = 0
   const download = async (attempt: number): Promise<'ended' | 'failed'> => {
     const response = await requestRange(bucket, name, { start: start + filled, end: start + into.length }, etag, signal)
@@ -77,18 +96,34 @@ const requireObject = async (bucket: S3Bucket, name: string, end: number, signal
   return { size, etag: head.ETag }
 }
 
-export const readS3Range = async (bucket: S3Bucket, name: string, range: ByteRange, into: Buffer | undefined, signal: AbortSignal): Promise<Buffer> => {
-  if (range.end > range.start) return downloadInto(bucket, name, range.start, allocateRange(range, into), undefined, signal)
+export const readS3Range = async (
+  bucket: S3Bucket,
+  name: string,
+  range: ByteRange,
+  into: Buffer | undefined,
+  signal: AbortSignal,
+): Promise<Buffer> => {
+  if (range.end > range.start)
+    return downloadInto(bucket, name, range.start, allocateRange(range, into), undefined, signal)
   await requireObject(bucket, name, range.end, signal)
   return Buffer.alloc(0)
 }
 
-/** Pieces of the range, a few of them fetched in advance. A piece is valid only until the caller asks for the next one. */
-export async function* streamS3Range(bucket: S3Bucket, name: string, range: ByteRange | null, signal: AbortSignal): AsyncGenerator<Buffer> {
+/**
+ * Pieces of the range, a few of them fetched in advance. A piece is valid only until the caller asks for the next one.
+ */
+export async function* streamS3Range(
+  bucket: S3Bucket,
+  name: string,
+  range: ByteRange | null,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
   const { size, etag } = await requireObject(bucket, name, range?.end ?? 0, signal)
   const { start, end } = range ?? { start: 0, end: size }
   const count = Math.ceil((end - start) / RANGE_BYTES)
-  const memory = Array.from({ length: Math.min(PREFETCH_RANGES, count) }, () => Buffer.allocUnsafe(Math.min(RANGE_BYTES, end - start)))
+  const memory = Array.from({ length: Math.min(PREFETCH_RANGES, count) }, () =>
+    Buffer.allocUnsafe(Math.min(RANGE_BYTES, end - start)),
+  )
   const stopping = new AbortController()
   const either = AbortSignal.any([signal, stopping.signal])
   const fetch = (piece: number): Promise<Buffer> => {

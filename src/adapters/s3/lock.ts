@@ -1,5 +1,6 @@
-// Allows one holder at a time, with an object that only one kdr can create and only its holder renews. A holder that has
-// not renewed it for 2 min of the server's clock has lost it, and finds out before it writes or removes anything else.
+// Allows one holder at a time, with an object that only one kdr can create and only its holder renews. A holder that
+// has not renewed it for 2 min of the server's clock has lost it, and finds out before it writes or removes anything
+// else.
 import { randomBytes } from 'node:crypto'
 import * as sdk from '@aws-sdk/client-s3'
 import * as v from 'valibot'
@@ -8,7 +9,14 @@ import { type Millis, minutes, seconds } from '../../units.ts'
 import { storeLockedError, toLockObjectName } from '../stores/objects.ts'
 import { getLocalActor } from '../system/actor.ts'
 import { parseLockOwner } from '../system/lock-file.ts'
-import { isS3Conflict, isS3KeyMissing, noConditionalWritesError, onS3KeyMissing, type S3Bucket, type S3ObjectAddress } from './bucket.ts'
+import {
+  isS3Conflict,
+  isS3KeyMissing,
+  noConditionalWritesError,
+  onS3KeyMissing,
+  type S3Bucket,
+  type S3ObjectAddress,
+} from './bucket.ts'
 import { buildSseParams } from './upload.ts'
 
 const LOCK_EXPIRY_MS: Millis = minutes(2)
@@ -48,19 +56,30 @@ class S3Lock {
   }
 
   #lockedError(snapshot: S3LockSnapshot | null): KdrError {
-    return storeLockedError(this.#bucket.where, snapshot?.holder ?? null, 'wait for it; if it no longer runs, it loses the lock after 2 min')
+    return storeLockedError(
+      this.#bucket.where,
+      snapshot?.holder ?? null,
+      'wait for it; if it no longer runs, it loses the lock after 2 min',
+    )
   }
 
   /** null: the store is not locked. */
   #read(signal: AbortSignal): Promise<S3LockSnapshot | null> {
     const bucket = this.#bucket
-    const toSnapshot = async ({ Body, ETag = '', LastModified }: sdk.GetObjectCommandOutput): Promise<S3LockSnapshot> => ({
+    const toSnapshot = async ({
+      Body,
+      ETag = '',
+      LastModified,
+    }: sdk.GetObjectCommandOutput): Promise<S3LockSnapshot> => ({
       holder: parseLockOwner(ownerSchema, (await Body?.transformToString()) ?? ''),
       etag: ETag,
       // Without a time of the last renewal, the lock counts as fresh.
       sinceRenewal: LastModified === undefined ? 0 : Date.now() + bucket.clockSkew - LastModified.getTime(),
     })
-    return bucket.send(new sdk.GetObjectCommand(this.#object), signal).then(toSnapshot, onS3KeyMissing).catch(bucket.onError('see the lock', signal))
+    return bucket
+      .send(new sdk.GetObjectCommand(this.#object), signal)
+      .then(toSnapshot, onS3KeyMissing)
+      .catch(bucket.onError('see the lock', signal))
   }
 
   #confirm(etag: string): true {
@@ -72,10 +91,17 @@ class S3Lock {
   /** Writes the object if it has this ETag, or with null if it does not exist. False: the condition failed. */
   #write(etag: string | null, signal: AbortSignal): Promise<boolean> {
     const condition = etag === null ? { IfNoneMatch: '*' } : { IfMatch: etag }
-    const input = { ...this.#object, Body: JSON.stringify(this.#owner), ContentType: 'application/json', ...condition, ...buildSseParams(this.#bucket) }
+    const input = {
+      ...this.#object,
+      Body: JSON.stringify(this.#owner),
+      ContentType: 'application/json',
+      ...condition,
+      ...buildSseParams(this.#bucket),
+    }
     return this.#bucket.send(new sdk.PutObjectCommand(input), signal).then(
       ({ ETag = '' }) => this.#confirm(ETag),
-      (error: unknown) => (isS3Conflict(error) || isS3KeyMissing(error) ? false : this.#bucket.onError('write the lock', signal)(error)),
+      (error: unknown) =>
+        isS3Conflict(error) || isS3KeyMissing(error) ? false : this.#bucket.onError('write the lock', signal)(error),
     )
   }
 
@@ -124,11 +150,14 @@ class S3Lock {
   /** Throws `store-locked` if another kdr has the lock, or could have it. */
   check(): void {
     if (this.#lost === null && performance.now() - this.#confirmedAt < LOCK_EXPIRY_MS - RENEW_INTERVAL_MS / 2) return
-    throw new KdrError(this.#lost === null ? `cannot renew the lock on ${this.#bucket.where}` : `lost the lock: ${this.#lost.message}`, {
-      code: 'store-locked',
-      exit: 'locked',
-      hint: 'kdr has stopped writing to this store: run the same command again',
-    })
+    throw new KdrError(
+      this.#lost === null ? `cannot renew the lock on ${this.#bucket.where}` : `lost the lock: ${this.#lost.message}`,
+      {
+        code: 'store-locked',
+        exit: 'locked',
+        hint: 'kdr has stopped writing to this store: run the same command again',
+      },
+    )
   }
 
   async release(): Promise<void> {
@@ -136,7 +165,9 @@ class S3Lock {
     await this.#renewing
     const signal = AbortSignal.timeout(RENEW_INTERVAL_MS)
     if (!(await this.#isOwn(signal))) return
-    await this.#bucket.send(new sdk.DeleteObjectCommand(this.#object), signal).catch(this.#bucket.onError('release the lock', signal))
+    await this.#bucket
+      .send(new sdk.DeleteObjectCommand(this.#object), signal)
+      .catch(this.#bucket.onError('release the lock', signal))
   }
 }
 

@@ -15,10 +15,15 @@ import { isS3Conflict, type S3Bucket, type S3ObjectAddress, toS3StoreError } fro
 /** S3's limit for one object. */
 export const MAX_UPLOAD_PARTS = 10_000
 
-/** For every part but the last: some servers (Cloudflare R2) refuse parts of different sizes. 10,000 of them are 156 GiB. */
+/**
+ * For every part but the last: some servers (Cloudflare R2) refuse parts of different sizes. 10,000 of them are 156
+ * GiB.
+ */
 export const UPLOAD_PART_BYTES = 16 * MIB
 
-/** After this many bytes, an archive continues in another object. The parts have room for the data still in progress. */
+/**
+ * After this many bytes, an archive continues in another object. The parts have room for the data still in progress.
+ */
 export const MAX_S3_OBJECT_BYTES = 128 * GIB
 
 /** Parts in transfer while the next one is filled: all of them within 64 MiB. */
@@ -74,20 +79,30 @@ const buildObjectParams = ({ bucket, mark }: UploadTarget) => {
     ContentType: 'application/octet-stream',
     ...buildSseParams(bucket),
     ...(storageClass === undefined ? {} : { StorageClass: storageClass as 'STANDARD' }),
-    ...(objectLock && { ObjectLockMode: objectLock.mode, ObjectLockRetainUntilDate: new Date(Date.now() + Math.round(days(objectLock.days))) }),
+    ...(objectLock && {
+      ObjectLockMode: objectLock.mode,
+      ObjectLockRetainUntilDate: new Date(Date.now() + Math.round(days(objectLock.days))),
+    }),
   }
 }
 
-const alreadyStoredError = ({ bucket, name }: UploadTarget): KdrError => objectExistsError(`${name} already exists in ${bucket.where}`)
+const alreadyStoredError = ({ bucket, name }: UploadTarget): KdrError =>
+  objectExistsError(`${name} already exists in ${bucket.where}`)
 
-/** After an error of the request that stores the object: returns if the object exists all the same, from this upload and complete. */
+/**
+ * After an error of the request that stores the object: returns if the object exists all the same, from this upload and
+ * complete.
+ */
 const requireStored = async (target: UploadTarget, bytes: number, error: unknown): Promise<void> => {
   const { bucket, object, name, signal } = target
-  const readHead = () => bucket.head(object, `look for ${name}`, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch(() => null)
+  const readHead = () =>
+    bucket.head(object, `look for ${name}`, AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch(() => null)
   const head = await readHead()
   if (head?.Metadata?.[UPLOAD_MARK_KEY] === target.mark && head.ContentLength === bytes) return
   signal.throwIfAborted()
-  throw isS3Conflict(error) && (await readHead()) !== null ? alreadyStoredError(target) : toS3StoreError(error, bucket.location, `write ${name}`)
+  throw isS3Conflict(error) && (await readHead()) !== null
+    ? alreadyStoredError(target)
+    : toS3StoreError(error, bucket.location, `write ${name}`)
 }
 
 const putObject = async (target: UploadTarget, Body: Buffer): Promise<void> => {
@@ -96,13 +111,21 @@ const putObject = async (target: UploadTarget, Body: Buffer): Promise<void> => {
   await target.bucket.send(command, target.signal).catch((error: unknown) => requireStored(target, Body.length, error))
 }
 
-/** An upload in parts, which are sent in parallel. The object exists only after the upload is completed. `signal` stops the parts. */
+/**
+ * An upload in parts, which are sent in parallel. The object exists only after the upload is completed. `signal` stops
+ * the parts.
+ */
 const beginMultipartUpload = async (target: UploadTarget, signal: AbortSignal) => {
   const { bucket, object, name } = target
   const onError = bucket.onError(`write ${name}`, signal)
-  const begin = new sdk.CreateMultipartUploadCommand({ ...object, ChecksumAlgorithm: 'CRC32', ...buildObjectParams(target) })
+  const begin = new sdk.CreateMultipartUploadCommand({
+    ...object,
+    ChecksumAlgorithm: 'CRC32',
+    ...buildObjectParams(target),
+  })
   const { UploadId } = await bucket.send(begin, signal).catch(onError)
-  if (UploadId === undefined) throw new KdrError(`${bucket.location.server} did not start the upload of ${name}`, { code: 'store-failed' })
+  if (UploadId === undefined)
+    throw new KdrError(`${bucket.location.server} did not start the upload of ${name}`, { code: 'store-failed' })
   const upload = { ...object, UploadId }
   const Parts: sdk.CompletedPart[] = []
   return {
@@ -113,11 +136,20 @@ const beginMultipartUpload = async (target: UploadTarget, signal: AbortSignal) =
     },
     complete: async (bytes: number): Promise<void> => {
       target.check()
-      const command = new sdk.CompleteMultipartUploadCommand({ ...upload, IfNoneMatch: '*', MultipartUpload: { Parts }, MpuObjectSize: bytes })
+      const command = new sdk.CompleteMultipartUploadCommand({
+        ...upload,
+        IfNoneMatch: '*',
+        MultipartUpload: { Parts },
+        MpuObjectSize: bytes,
+      })
       await bucket.send(command, target.signal, 'slow').catch((error: unknown) => requireStored(target, bytes, error))
     },
-    /** Call it when no part is in transfer: a part that arrives later would stay and cost money. If the server is gone, `removeUnfinished` does it later. */
-    abandon: () => bucket.send(new sdk.AbortMultipartUploadCommand(upload), AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch(() => {}),
+    /**
+     * Call it when no part is in transfer: a part that arrives later would stay and cost money. If the server is gone,
+     * `removeUnfinished` does it later.
+     */
+    abandon: () =>
+      bucket.send(new sdk.AbortMultipartUploadCommand(upload), AbortSignal.timeout(CLEANUP_TIMEOUT_MS)).catch(() => {}),
   }
 }
 
@@ -131,7 +163,8 @@ const uploadParts = async (target: UploadTarget, source: ChunkSource): Promise<n
   let upload: S3MultipartUpload | null = null
   let [number, filled, bytes] = [1, 0, 0]
   let buffer = await memory.take(UPLOAD_PART_BYTES)
-  const sendBuffer = ({ sendPart }: S3MultipartUpload) => memory.lend(buffer, () => sendPart(number, buffer.subarray(0, filled)), stop)
+  const sendBuffer = ({ sendPart }: S3MultipartUpload) =>
+    memory.lend(buffer, () => sendPart(number, buffer.subarray(0, filled)), stop)
   try {
     for await (const chunk of iterateUntilAborted(source, signal)) {
       bytes += chunk.byteLength
@@ -142,7 +175,9 @@ const uploadParts = async (target: UploadTarget, source: ChunkSource): Promise<n
         filled += taken
         if (filled < buffer.length) continue
         if (number === MAX_UPLOAD_PARTS)
-          throw new KdrError(`${target.name} is too large for an S3 upload of ${MAX_UPLOAD_PARTS} parts`, { code: 'store-failed' })
+          throw new KdrError(`${target.name} is too large for an S3 upload of ${MAX_UPLOAD_PARTS} parts`, {
+            code: 'store-failed',
+          })
         upload ??= await beginMultipartUpload(target, signal)
         sendBuffer(upload)
         number += 1
@@ -164,11 +199,28 @@ const uploadParts = async (target: UploadTarget, source: ChunkSource): Promise<n
   }
 }
 
-/** Throws `object-exists`, `store-denied`, `store-full`, `store-unreachable`, `store-failed`, and what `source` throws. */
-export const uploadS3Object = async (bucket: S3Bucket, name: string, source: ChunkSource, check: () => void, signal: AbortSignal) => {
+/**
+ * Throws `object-exists`, `store-denied`, `store-full`, `store-unreachable`, `store-failed`, and what `source` throws.
+ */
+export const uploadS3Object = async (
+  bucket: S3Bucket,
+  name: string,
+  source: ChunkSource,
+  check: () => void,
+  signal: AbortSignal,
+) => {
   signal.throwIfAborted()
-  const target: UploadTarget = { bucket, name, object: bucket.object(name), mark: randomBytes(12).toString('hex'), signal, check }
-  // Checks early, so that the server does not refuse an upload of an hour at its end. Without permission for HEAD, the upload itself finds out.
-  if ((await bucket.head(target.object, `look for ${name}`, signal).catch(onCode(null, 'store-denied'))) !== null) throw alreadyStoredError(target)
+  const target: UploadTarget = {
+    bucket,
+    name,
+    object: bucket.object(name),
+    mark: randomBytes(12).toString('hex'),
+    signal,
+    check,
+  }
+  // Checks early, so that the server does not refuse an upload of an hour at its end. Without permission for HEAD, the
+  // upload itself finds out.
+  if ((await bucket.head(target.object, `look for ${name}`, signal).catch(onCode(null, 'store-denied'))) !== null)
+    throw alreadyStoredError(target)
   return { bytes: await uploadParts(target, source) }
 }

@@ -4,7 +4,12 @@ import * as v from 'valibot'
 import { KdrError, onCode } from '../../errors.ts'
 import { pickSchemaExtras } from '../../model/schema-records.ts'
 import { CANARY_SUBJECT_PREFIX, type SchemaVersion } from '../../model/schema-registry.ts'
-import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/services.ts'
+import type {
+  SchemaRegistryProbe,
+  SchemaRegistryReader,
+  SchemaRegistryWriter,
+  SchemaText,
+} from '../../ports/services.ts'
 import { type HttpConnection, type HttpRequest, parseResponseJson, sendHttpRequest } from '../http/client.ts'
 
 type RegistryRequest = Pick<HttpRequest, 'method' | 'path'> & { readonly body?: unknown }
@@ -14,26 +19,48 @@ const WRITE_TIMEOUT_MS = 15_000
 
 const MEDIA_TYPE = 'application/vnd.schemaregistry.v1+json'
 
-const toRegistryError = (baseUrl: string, { method, path }: RegistryRequest, status: number, value: unknown): KdrError => {
+const toRegistryError = (
+  baseUrl: string,
+  { method, path }: RegistryRequest,
+  status: number,
+  value: unknown,
+): KdrError => {
   const body = typeof value === 'object' && value !== null ? (value as { error_code?: unknown; message?: unknown }) : {}
   const code = typeof body.error_code === 'number' ? body.error_code : status
-  const message = `${baseUrl} answers ${method} ${path} with ${code}${typeof body.message === 'string' ? `: ${body.message}` : ''}`
+  const message =
+    `${baseUrl} answers ${method} ${path} with ` +
+    `${code}${typeof body.message === 'string' ? `: ${body.message}` : ''}`
   const hint = 'check schemaRegistry.auth of the cluster in the configuration'
   if (status === 401 || status === 403) return new KdrError(message, { code: 'registry-unauthorized', hint })
   return new KdrError(message, { code: `registry-${code}` })
 }
 
 /** For errors, see the port; throws the signal's reason once it is aborted. */
-const sendRegistryRequest = async (baseUrl: string, request: RegistryRequest, connection: HttpConnection, signal: AbortSignal): Promise<unknown> => {
+const sendRegistryRequest = async (
+  baseUrl: string,
+  request: RegistryRequest,
+  connection: HttpConnection,
+  signal: AbortSignal,
+): Promise<unknown> => {
   const { method, path, body } = request
-  const httpRequest = { method, path, accept: `${MEDIA_TYPE}, application/json`, ...(body === undefined ? {} : { body: { type: MEDIA_TYPE, json: body } }) }
-  const withTimeout = { ...connection, timeout: method === 'GET' ? connection.timeout : Math.max(connection.timeout, WRITE_TIMEOUT_MS) }
+  const httpRequest = {
+    method,
+    path,
+    accept: `${MEDIA_TYPE}, application/json`,
+    ...(body === undefined ? {} : { body: { type: MEDIA_TYPE, json: body } }),
+  }
+  const withTimeout = {
+    ...connection,
+    timeout: method === 'GET' ? connection.timeout : Math.max(connection.timeout, WRITE_TIMEOUT_MS),
+  }
   const { status, text } = await sendHttpRequest('registry', baseUrl, httpRequest, withTimeout, signal)
   // A redirect is an error like any other: kdr does not follow it.
   const value = text === '' ? null : parseResponseJson(text)
   if (status < 200 || status >= 300) throw toRegistryError(baseUrl, request, status, value)
   if (value !== undefined) return value
-  throw new KdrError(`${baseUrl} answers ${status} without JSON: it may not be a schema registry`, { code: `registry-${status}` })
+  throw new KdrError(`${baseUrl} answers ${status} without JSON: it may not be a schema registry`, {
+    code: `registry-${status}`,
+  })
 }
 
 const AVRO = 'AVRO'
@@ -45,7 +72,12 @@ const SCHEMA_TEXT_FIELDS = {
   metadata: v.optional(v.unknown()),
   ruleSet: v.optional(v.unknown()),
 }
-const RegisteredVersionSchema = v.object({ subject: v.string(), version: v.number(), id: v.number(), ...SCHEMA_TEXT_FIELDS })
+const RegisteredVersionSchema = v.object({
+  subject: v.string(),
+  version: v.number(),
+  id: v.number(),
+  ...SCHEMA_TEXT_FIELDS,
+})
 const SchemaTextSchema = v.object(SCHEMA_TEXT_FIELDS)
 const IdSchema = v.object({ id: v.number() })
 
@@ -53,14 +85,21 @@ const validateResponse = <T extends v.GenericSchema>(what: string, schema: T, va
   const parsed = v.safeParse(schema, value)
   if (parsed.success) return parsed.output
   const [issue] = parsed.issues
-  throw new KdrError(`the answer to ${what} has an unknown format: ${v.getDotPath(issue) ?? ''} ${issue.message}`, { code: 'registry-failed' })
+  throw new KdrError(`the answer to ${what} has an unknown format: ${v.getDotPath(issue) ?? ''} ${issue.message}`, {
+    code: 'registry-failed',
+  })
 }
 
 const getSubjectPath = (subject: string): string => `/subjects/${encodeURIComponent(subject)}`
-const getSettingPath = (kind: 'config' | 'mode', subject: string | null): string => (subject === null ? `/${kind}` : `/${kind}/${encodeURIComponent(subject)}`)
+const getSettingPath = (kind: 'config' | 'mode', subject: string | null): string =>
+  subject === null ? `/${kind}` : `/${kind}/${encodeURIComponent(subject)}`
 
-/** Codes for "not found": 40401 subject, 40402 version, 40403 schema, 40408 and 40409 no level or mode of the subject's own. */
-const onNotFound = <T>(fallback: T, ...codes: readonly number[]) => onCode(fallback, ...codes.map((code) => `registry-${code}`))
+/**
+ * Codes for "not found": 40401 subject, 40402 version, 40403 schema, 40408 and 40409 no level or mode of the subject's
+ * own.
+ */
+const onNotFound = <T>(fallback: T, ...codes: readonly number[]) =>
+  onCode(fallback, ...codes.map((code) => `registry-${code}`))
 
 const toRequestBody = ({ type, schema, references }: SchemaText): Record<string, unknown> => ({
   schema,
@@ -107,7 +146,12 @@ const toListedVersion = (found: v.InferOutput<typeof RegisteredVersionSchema>): 
 const PAGE_SIZE = 500
 
 /** Reads pages until one has nothing new: a registry without paging returns everything each time. */
-const listAllVersions = async (send: SendRequest, baseUrl: string, deleted: boolean, signal: AbortSignal): Promise<readonly ListedSchemaVersion[] | null> => {
+const listAllVersions = async (
+  send: SendRequest,
+  baseUrl: string,
+  deleted: boolean,
+  signal: AbortSignal,
+): Promise<readonly ListedSchemaVersion[] | null> => {
   const all = new Map<string, ListedSchemaVersion>()
   for (;;) {
     const path = `/schemas?deleted=${deleted}&latestOnly=false&offset=${all.size}&limit=${PAGE_SIZE}`
@@ -122,7 +166,11 @@ const listAllVersions = async (send: SendRequest, baseUrl: string, deleted: bool
 
 const createReader = (send: SendRequest): SchemaRegistryReader => ({
   subjects: async (baseUrl, { deleted }, signal) =>
-    validateResponse('/subjects', v.array(v.string()), await send(baseUrl, { method: 'GET', path: `/subjects${deleted ? '?deleted=true' : ''}` }, signal)),
+    validateResponse(
+      '/subjects',
+      v.array(v.string()),
+      await send(baseUrl, { method: 'GET', path: `/subjects${deleted ? '?deleted=true' : ''}` }, signal),
+    ),
   list: (baseUrl, { deleted }, signal) => listAllVersions(send, baseUrl, deleted, signal),
   versions: async (baseUrl, subject, { deleted }, signal) => {
     const path = `${getSubjectPath(subject)}/versions${deleted ? '?deleted=true' : ''}`
@@ -131,7 +179,9 @@ const createReader = (send: SendRequest): SchemaRegistryReader => ({
   },
   schema: async (baseUrl, subject, version, signal) => {
     const path = `${getSubjectPath(subject)}/versions/${version}?deleted=true`
-    return toListedVersion(validateResponse(path, RegisteredVersionSchema, await send(baseUrl, { method: 'GET', path }, signal)))
+    return toListedVersion(
+      validateResponse(path, RegisteredVersionSchema, await send(baseUrl, { method: 'GET', path }, signal)),
+    )
   },
   byId: async (baseUrl, id, signal) => {
     const path = `/schemas/ids/${id}`
@@ -152,11 +202,19 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
     await send(baseUrl, { method: 'PUT', path: getSettingPath('mode', subject), body: { mode } }, signal)
   },
   setConfig: async (baseUrl, subject, level, signal) => {
-    await send(baseUrl, { method: 'PUT', path: getSettingPath('config', subject), body: { compatibility: level } }, signal)
+    await send(
+      baseUrl,
+      { method: 'PUT', path: getSettingPath('config', subject), body: { compatibility: level } },
+      signal,
+    )
   },
   importVersion: async (baseUrl, { subject, version, id, ...schema }, signal) => {
     const path = `${getSubjectPath(subject)}/versions`
-    const response = await send(baseUrl, { method: 'POST', path, body: { ...toRequestBody(schema), ...pickSchemaExtras({ ...schema }), version, id } }, signal)
+    const response = await send(
+      baseUrl,
+      { method: 'POST', path, body: { ...toRequestBody(schema), ...pickSchemaExtras({ ...schema }), version, id } },
+      signal,
+    )
     const given = validateResponse(path, IdSchema, response).id
     if (given !== id)
       throw new KdrError(`${baseUrl} gave ${subject} ${version} the id ${given} instead of ${id}`, {
@@ -171,14 +229,21 @@ const createWriter = (send: SendRequest): SchemaRegistryWriter => ({
 
 const requireCanarySubject = (subject: string): void => {
   if (subject.startsWith(CANARY_SUBJECT_PREFIX)) return
-  throw new KdrError(`subject ${subject} is not kdr's own: a probe may only change subjects that start with ${CANARY_SUBJECT_PREFIX}`, { code: 'not-a-canary' })
+  throw new KdrError(
+    `subject ${subject} is not kdr's own: a probe may only change subjects that start with ${CANARY_SUBJECT_PREFIX}`,
+    { code: 'not-a-canary' },
+  )
 }
 
 const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   register: async (baseUrl, subject, schema, signal) => {
     requireCanarySubject(subject)
     const path = `${getSubjectPath(subject)}/versions`
-    return validateResponse(path, IdSchema, await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal)).id
+    return validateResponse(
+      path,
+      IdSchema,
+      await send(baseUrl, { method: 'POST', path, body: toRequestBody(schema) }, signal),
+    ).id
   },
   configure: async (baseUrl, subject, level, signal) => {
     requireCanarySubject(subject)
@@ -186,13 +251,19 @@ const createProbe = (send: SendRequest): SchemaRegistryProbe => ({
   },
   remove: async (baseUrl, subject, signal) => {
     requireCanarySubject(subject)
-    for (const path of [getSettingPath('config', subject), getSubjectPath(subject), `${getSubjectPath(subject)}?permanent=true`])
+    for (const path of [
+      getSettingPath('config', subject),
+      getSubjectPath(subject),
+      `${getSubjectPath(subject)}?permanent=true`,
+    ])
       await send(baseUrl, { method: 'DELETE', path }, signal).catch(onNotFound(null, 40401, 40402, 40404, 40408))
   },
 })
 
 /** Connects only when called, and keeps no connection. */
-export const openSchemaRegistry = (connection: HttpConnection): SchemaRegistryReader & SchemaRegistryWriter & SchemaRegistryProbe => {
+export const openSchemaRegistry = (
+  connection: HttpConnection,
+): SchemaRegistryReader & SchemaRegistryWriter & SchemaRegistryProbe => {
   const send: SendRequest = (baseUrl, request, signal) => sendRegistryRequest(baseUrl, request, connection, signal)
   return { ...createReader(send), ...createWriter(send), ...createProbe(send) }
 }

@@ -5,11 +5,33 @@ import { computeCoordinatorPartition, OFFSETS_TOPIC } from '../../model/contents
 import { type Known, known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
-import type { GroupOffset, GroupOffsets, KafkaRestoreReader, KafkaRestoreWriter, NewTopic, TopicListing, TopicMetadata } from '../../ports/kafka-backup.ts'
+import type {
+  GroupOffset,
+  GroupOffsets,
+  KafkaRestoreReader,
+  KafkaRestoreWriter,
+  NewTopic,
+  TopicListing,
+  TopicMetadata,
+} from '../../ports/kafka-backup.ts'
 import { addSimAcls, addSimQuotas, addSimScramUser, listSimPermissions, type SimCluster } from './cluster.ts'
-import { assignRoundRobin, createSimTopic, deleteSimTopic, getSimHighWatermark, reconcileCluster, replicateToIsr, simKafkaError } from './controller.ts'
+import {
+  assignRoundRobin,
+  createSimTopic,
+  deleteSimTopic,
+  getSimHighWatermark,
+  reconcileCluster,
+  replicateToIsr,
+  simKafkaError,
+} from './controller.ts'
 import { applyConfigChanges } from './kafka.ts'
-import { connectToBroker, findConnectError, SIM_REQUEST_TIMEOUT_MS, waitForSimController, waitForSimState } from './kafka-client.ts'
+import {
+  connectToBroker,
+  findConnectError,
+  SIM_REQUEST_TIMEOUT_MS,
+  waitForSimController,
+  waitForSimState,
+} from './kafka-client.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { fetchSimBatches, produceSimBatches } from './record-batches.ts'
 import type { SimTopic } from './state.ts'
@@ -23,16 +45,29 @@ const validateNewTopic = (cluster: SimCluster, { name, partitions, replicationFa
   if (partitions < 1) return 'INVALID_PARTITIONS: Number of partitions must be larger than 0.'
   const live = cluster.brokers.filter(({ id }) => cluster.isLive(id)).length
   if (replicationFactor < 1 || replicationFactor > live)
-    return `INVALID_REPLICATION_FACTOR: Unable to replicate the partition ${replicationFactor} time(s): only ${live} broker(s) are registered.`
+    return (
+      `INVALID_REPLICATION_FACTOR: Unable to replicate the partition ${replicationFactor} time(s): ` +
+      `only ${live} broker(s) are registered.`
+    )
   return null
 }
 
-const assignAndCreateTopic = (cluster: SimCluster, { name, partitions, replicationFactor, configs }: NewTopic): void => {
+const assignAndCreateTopic = (
+  cluster: SimCluster,
+  { name, partitions, replicationFactor, configs }: NewTopic,
+): void => {
   const live = cluster.brokers.map(({ id }) => id).filter((id) => cluster.isLive(id))
-  createSimTopic(cluster, { name, assignments: assignRoundRobin(live, partitions, replicationFactor, cluster.topics.size), configs })
+  createSimTopic(cluster, {
+    name,
+    assignments: assignRoundRobin(live, partitions, replicationFactor, cluster.topics.size),
+    configs,
+  })
 }
 
-const createTopics = ({ cluster, record }: SimPortContext, topics: readonly NewTopic[]): ReadonlyMap<string, string> => {
+const createTopics = (
+  { cluster, record }: SimPortContext,
+  topics: readonly NewTopic[],
+): ReadonlyMap<string, string> => {
   const refused = new Map<string, string>()
   for (const topic of topics) {
     const why = validateNewTopic(cluster, topic)
@@ -45,7 +80,12 @@ const createTopics = ({ cluster, record }: SimPortContext, topics: readonly NewT
 }
 
 /** Waits for a leader that answers. Throws like a client that has given up. */
-const waitForLeader = async (cluster: SimCluster, { topic, partition: index }: TopicPartition, what: string, signal: AbortSignal) => {
+const waitForLeader = async (
+  cluster: SimCluster,
+  { topic, partition: index }: TopicPartition,
+  what: string,
+  signal: AbortSignal,
+) => {
   const partition = cluster.partition(topic, index)
   if (partition === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
   if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => partition.leader >= 0)))
@@ -54,10 +94,15 @@ const waitForLeader = async (cluster: SimCluster, { topic, partition: index }: T
   return partition
 }
 
-const deleteRecords = async ({ cluster, record }: SimPortContext, row: TopicPartition & { readonly before: bigint }, signal: AbortSignal): Promise<void> => {
+const deleteRecords = async (
+  { cluster, record }: SimPortContext,
+  row: TopicPartition & { readonly before: bigint },
+  signal: AbortSignal,
+): Promise<void> => {
   const what = `cannot delete records of ${formatPartition(row)}`
   const partition = await waitForLeader(cluster, row, what, signal)
-  if (!(partition.topic.configs.get('cleanup.policy') ?? 'delete').includes('delete')) throw simKafkaError('POLICY_VIOLATION', what)
+  if (!(partition.topic.configs.get('cleanup.policy') ?? 'delete').includes('delete'))
+    throw simKafkaError('POLICY_VIOLATION', what)
   const end = getSimHighWatermark(cluster, partition)
   const before = row.before === -1n ? end : Number(row.before)
   if (before < 0 || before > end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
@@ -68,22 +113,51 @@ const deleteRecords = async ({ cluster, record }: SimPortContext, row: TopicPart
   cluster.notifyWatchers()
 }
 
-const commitOffsets = async ({ cluster, record }: SimPortContext, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
+const commitOffsets = async (
+  { cluster, record }: SimPortContext,
+  group: string,
+  offsets: readonly GroupOffset[],
+  signal: AbortSignal,
+): Promise<void> => {
   const what = `cannot commit offsets for group ${group}`
   if (!cluster.topics.has(OFFSETS_TOPIC)) {
     await waitForSimController(cluster, what, signal)
     const replicationFactor = Math.min(3, cluster.announced.length)
-    assignAndCreateTopic(cluster, { name: OFFSETS_TOPIC, partitions: 5, replicationFactor, configs: { 'cleanup.policy': 'compact' } })
+    assignAndCreateTopic(cluster, {
+      name: OFFSETS_TOPIC,
+      partitions: 5,
+      replicationFactor,
+      configs: { 'cleanup.policy': 'compact' },
+    })
   }
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions.length ?? 1
-  await waitForLeader(cluster, { topic: OFFSETS_TOPIC, partition: computeCoordinatorPartition(group, partitions) }, what, signal)
-  const found = cluster.groups.get(group) ?? { state: 'Empty', protocolType: '', offsets: new Map<string, GroupOffset>() }
+  await waitForLeader(
+    cluster,
+    { topic: OFFSETS_TOPIC, partition: computeCoordinatorPartition(group, partitions) },
+    what,
+    signal,
+  )
+  const found = cluster.groups.get(group) ?? {
+    state: 'Empty',
+    protocolType: '',
+    offsets: new Map<string, GroupOffset>(),
+  }
   if (found.state !== 'Empty' && found.state !== 'Dead') throw simKafkaError('UNKNOWN_MEMBER_ID', what)
   const missing = offsets.find((row) => cluster.partition(row.topic, row.partition) === undefined)
-  if (missing !== undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot commit the offset of ${formatPartition(missing)} for group ${group}`)
+  if (missing !== undefined)
+    throw simKafkaError(
+      'UNKNOWN_TOPIC_OR_PARTITION',
+      `cannot commit the offset of ${formatPartition(missing)} for group ${group}`,
+    )
   found.state = 'Empty'
   for (const { topic, partition, offset, metadata } of offsets)
-    found.offsets.set(formatPartition({ topic, partition }), { topic, partition, offset, leaderEpoch: -1, metadata: metadata ?? '' })
+    found.offsets.set(formatPartition({ topic, partition }), {
+      topic,
+      partition,
+      offset,
+      leaderEpoch: -1,
+      metadata: metadata ?? '',
+    })
   cluster.groups.set(group, found)
   record('commit-offsets', group)
 }
@@ -92,7 +166,8 @@ const commitOffsets = async ({ cluster, record }: SimPortContext, group: string,
 export const createSimRestoreWriter = (context: SimPortContext): KafkaRestoreWriter => {
   const { cluster, call, callBroker, callController, record } = context
   return {
-    createTopics: (topics, signal) => callController('restore.createTopics', 'cannot create topics', signal, () => createTopics(context, topics)),
+    createTopics: (topics, signal) =>
+      callController('restore.createTopics', 'cannot create topics', signal, () => createTopics(context, topics)),
     alterTopics: (changes, signal) =>
       callController('restore.alterTopics', 'cannot change topics', signal, () => {
         const refused = new Map<string, string>()
@@ -132,7 +207,8 @@ export const createSimRestoreWriter = (context: SimPortContext): KafkaRestoreWri
         addSimScramUser(cluster.security, login)
         record('set-scram-user', login.user)
       }),
-    commitOffsets: (group, offsets, signal) => callBroker('restore.commitOffsets', signal, () => commitOffsets(context, group, offsets, signal)),
+    commitOffsets: (group, offsets, signal) =>
+      callBroker('restore.commitOffsets', signal, () => commitOffsets(context, group, offsets, signal)),
     producer: (signal) =>
       callBroker('restore.producer', signal, () => {
         cluster.lastProducer += 1n
@@ -151,7 +227,12 @@ const toBackupTopic = ({ name, id, internal, partitions }: SimTopic): TopicMetad
   name,
   id,
   internal,
-  partitions: partitions.map(({ index, replicas, leader, epoch }) => ({ partition: index, replicas, leader, leaderEpoch: epoch })),
+  partitions: partitions.map(({ index, replicas, leader, epoch }) => ({
+    partition: index,
+    replicas,
+    leader,
+    leaderEpoch: epoch,
+  })),
 })
 
 const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by: string): TopicListing => ({
@@ -161,23 +242,39 @@ const describeTopics = (cluster: SimCluster, names: readonly string[] | null, by
     return node === undefined ? [] : [{ id, endpoint: node.address, rack: node.rack }]
   }),
   topics: [...cluster.topics.values()].filter(({ name }) => names === null || names.includes(name)).map(toBackupTopic),
-  missing: (names ?? []).filter((topic) => !cluster.topics.has(topic)).map((topic) => ({ topic, error: 'UNKNOWN_TOPIC_OR_PARTITION' })),
+  missing: (names ?? [])
+    .filter((topic) => !cluster.topics.has(topic))
+    .map((topic) => ({ topic, error: 'UNKNOWN_TOPIC_OR_PARTITION' })),
   complete: known(true, `Metadata from ${by}`),
 })
 
 const toGroupOffsets = (cluster: SimCluster, group: string): GroupOffsets => {
-  const { state, protocolType, offsets } = cluster.groups.get(group) ?? { state: 'Dead', protocolType: '', offsets: new Map() }
+  const { state, protocolType, offsets } = cluster.groups.get(group) ?? {
+    state: 'Dead',
+    protocolType: '',
+    offsets: new Map(),
+  }
   return { group, state, protocolType, offsets: [...offsets.values()] }
 }
 
 /** Every coordinator of these groups must answer. */
-const readGroupOffsets = async (cluster: SimCluster, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
+const readGroupOffsets = async (
+  cluster: SimCluster,
+  groups: readonly string[] | null,
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
   const asked =
-    groups === null || partitions.length === 0 ? partitions : groups.flatMap((group) => partitions[computeCoordinatorPartition(group, partitions.length)] ?? [])
+    groups === null || partitions.length === 0
+      ? partitions
+      : groups.flatMap((group) => partitions[computeCoordinatorPartition(group, partitions.length)] ?? [])
   for (const partition of new Set(asked)) {
-    const why = partition.leader < 0 ? 'the partition has no leader' : await findConnectError(cluster, partition.leader, signal)
-    if (why !== null) throw new KdrError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`, { code: 'groups-incomplete' })
+    const why =
+      partition.leader < 0 ? 'the partition has no leader' : await findConnectError(cluster, partition.leader, signal)
+    if (why !== null)
+      throw new KdrError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition.index}: ${why}`, {
+        code: 'groups-incomplete',
+      })
   }
   return [...(groups ?? cluster.groups.keys())].sort().map((group) => toGroupOffsets(cluster, group))
 }
@@ -188,7 +285,8 @@ const listGroupNames = async (cluster: SimCluster, signal: AbortSignal): Promise
   const names: string[] = []
   for (const name of [...cluster.groups.keys()].sort()) {
     const leader = partitions[computeCoordinatorPartition(name, partitions.length)]?.leader ?? -1
-    if (partitions.length === 0 || (leader >= 0 && (await findConnectError(cluster, leader, signal)) === null)) names.push(name)
+    if (partitions.length === 0 || (leader >= 0 && (await findConnectError(cluster, leader, signal)) === null))
+      names.push(name)
   }
   return names
 }
@@ -204,28 +302,43 @@ const listBrokerSettings = (cluster: SimCluster) =>
     .filter(({ configs }) => Object.keys(configs).length > 0)
 
 export const createSimBackupReader = ({ cluster, call, callBroker }: SimPortContext): KafkaRestoreReader => ({
-  topics: (names, signal) => callBroker('backup.topics', signal, ({ address }) => describeTopics(cluster, names, address)),
+  topics: (names, signal) =>
+    callBroker('backup.topics', signal, ({ address }) => describeTopics(cluster, names, address)),
   topicOverrides: (names, signal) =>
     callBroker(
       'backup.topicOverrides',
       signal,
-      ({ address }) => new Map(names.map((name) => [name, describeOverrides(cluster, name, `DescribeConfigs from ${address}`)])),
+      ({ address }) =>
+        new Map(names.map((name) => [name, describeOverrides(cluster, name, `DescribeConfigs from ${address}`)])),
     ),
-  acls: (signal) => callBroker('backup.acls', signal, ({ address }) => known([...(cluster.security.acls?.values() ?? [])], `DescribeAcls from ${address}`)),
+  acls: (signal) =>
+    callBroker('backup.acls', signal, ({ address }) =>
+      known([...(cluster.security.acls?.values() ?? [])], `DescribeAcls from ${address}`),
+    ),
   quotas: (signal) =>
-    callBroker('backup.quotas', signal, ({ address }) => known([...cluster.security.quotas.values()], `DescribeClientQuotas from ${address}`)),
+    callBroker('backup.quotas', signal, ({ address }) =>
+      known([...cluster.security.quotas.values()], `DescribeClientQuotas from ${address}`),
+    ),
   scramUsers: (signal) =>
-    callBroker('backup.scramUsers', signal, ({ address }) => known(cluster.security.users, `DescribeUserScramCredentials from ${address}`)),
-  brokerSettings: (signal) => callBroker('backup.brokerSettings', signal, () => known(listBrokerSettings(cluster), 'DescribeConfigs')),
-  groupOffsets: (groups, signal) => callBroker('backup.groupOffsets', signal, () => readGroupOffsets(cluster, groups, signal)),
+    callBroker('backup.scramUsers', signal, ({ address }) =>
+      known(cluster.security.users, `DescribeUserScramCredentials from ${address}`),
+    ),
+  brokerSettings: (signal) =>
+    callBroker('backup.brokerSettings', signal, () => known(listBrokerSettings(cluster), 'DescribeConfigs')),
+  groupOffsets: (groups, signal) =>
+    callBroker('backup.groupOffsets', signal, () => readGroupOffsets(cluster, groups, signal)),
   groupNames: (signal) => callBroker('backup.groupNames', signal, () => listGroupNames(cluster, signal)),
   authorizedOperations: (names, groups, signal) =>
-    callBroker('backup.permits', signal, ({ address }) => listSimPermissions(cluster.security, names, groups, `Metadata from ${address}`)),
+    callBroker('backup.permits', signal, ({ address }) =>
+      listSimPermissions(cluster.security, names, groups, `Metadata from ${address}`),
+    ),
   validateTopics: (topics, signal) =>
     callBroker(
       'backup.judgeTopics',
       signal,
-      () => new Map(topics.flatMap((topic) => compact([validateNewTopic(cluster, topic)]).map((why) => [topic.name, why]))),
+      () =>
+        new Map(topics.flatMap((topic) => compact([validateNewTopic(cluster, topic)]).map((why) => [topic.name, why]))),
     ),
-  fetchRaw: (at, offset, options, signal) => call('backup.fetchRaw', signal, () => fetchSimBatches(cluster, at, offset, options.maxBytes, signal)),
+  fetchRaw: (at, offset, options, signal) =>
+    call('backup.fetchRaw', signal, () => fetchSimBatches(cluster, at, offset, options.maxBytes, signal)),
 })

@@ -39,7 +39,13 @@ const applyDefaults = (overrides: SimClusterOverrides): SimClusterOptions => ({
   ...overrides,
 })
 
-const createNode = (name: string, role: SimNode['role'], id: number, port: number, more: Partial<SimNode> = {}): SimNode => ({
+const createNode = (
+  name: string,
+  role: SimNode['role'],
+  id: number,
+  port: number,
+  more: Partial<SimNode> = {},
+): SimNode => ({
   name,
   role,
   id,
@@ -76,7 +82,9 @@ const countFromOne = (count: number): readonly number[] => Array.from({ length: 
 const createQuorumNodes = ({ mode, ids, combined, observers, set }: SimClusterOptions): readonly SimNode[] => {
   if (mode === 'zookeeper') {
     const name = (at: number) => (set ? `zookeeper-${at - 1}` : `zk${at}`)
-    return countFromOne(3 + observers).map((at) => createNode(name(at), 'zookeeper', at, 19010 + at, { observer: at > 3 }))
+    return countFromOne(3 + observers).map((at) =>
+      createNode(name(at), 'zookeeper', at, 19010 + at, { observer: at > 3 }),
+    )
   }
   const first = ids.includes(101) ? 0 : 100
   return combined > 0 ? [] : countFromOne(3).map((at) => createNode(`ctl${at}`, 'controller', first + at, 19040 + at))
@@ -112,13 +120,21 @@ export const buildSimCluster = (overrides: SimClusterOverrides, time: VirtualTim
     node.state = 'running'
     node.voting = true
   }
-  const cluster = new SimCluster(options, formatSimUuid(random.hex(16)), time, random, nodes, new SimQuorum(quorumNodes, time, random))
+  const cluster = new SimCluster(
+    options,
+    formatSimUuid(random.hex(16)),
+    time,
+    random,
+    nodes,
+    new SimQuorum(quorumNodes, time, random),
+  )
   cluster.statefulSets = options.set ? createStatefulSets(options) : []
   cluster.applications = createSimApplications(options.applications, options.registries)
   for (const [at, node] of nodes.entries()) initRunningNode(cluster, node, time.begins - hours(1) + at * 900)
   reconcileCluster(cluster)
   for (const topic of options.topics) {
-    const assignments = topic.assignments ?? assignRoundRobin(options.ids, topic.partitions, topic.replicationFactor ?? 3)
+    const assignments =
+      topic.assignments ?? assignRoundRobin(options.ids, topic.partitions, topic.replicationFactor ?? 3)
     createSimTopic(cluster, { name: topic.name, assignments, configs: topic.configs ?? {} })
   }
   if (options.registries > 0 && !cluster.topics.has(REGISTRY_DEFAULTS.topic)) createSimSchemasTopic(cluster)

@@ -32,11 +32,13 @@ export const createSeededRandom = (seed: number, name: string): SeededRandom => 
     return ((value ^ (value >>> 14)) >>> 0) / 4294967296
   }
   const between = (low: number, high: number): number => low + Math.floor(next() * (high - low + 1))
-  const hex = (bytes: number): string => Array.from({ length: bytes }, () => between(0, 255).toString(16).padStart(2, '0')).join('')
+  const hex = (bytes: number): string =>
+    Array.from({ length: bytes }, () => between(0, 255).toString(16).padStart(2, '0')).join('')
   return { next, between, hex }
 }
 
-// One life of the kdr process, from its start to its kill. After a kill, no call of this life reaches the cluster. The cluster keeps running for the next life.
+// One life of the kdr process, from its start to its kill. After a kill, no call of this life reaches the cluster. The
+// cluster keeps running for the next life.
 
 /** Every call of a killed life throws this. */
 export class ProcessKilledError extends Error {
@@ -65,8 +67,9 @@ export class ProcessLife {
   }
 }
 
-// Virtual time. It stands still while any code can run, and jumps to the next event when all code waits. It runs one event at
-// a time, in the order of their times and then of their requests, so that parallel sleepers always alternate in the same way.
+// Virtual time. It stands still while any code can run, and jumps to the next event when all code waits. It runs one
+// event at a time, in the order of their times and then of their requests, so that parallel sleepers always alternate
+// in the same way.
 
 interface TimerEvent {
   readonly at: Millis
@@ -83,7 +86,10 @@ const alwaysTrue = () => true
 /** When virtual time begins, unless a drill keeps a journal with real times: 03:00 UTC. */
 const DEFAULT_START_TIME: Instant = Date.UTC(2026, 0, 15, 3, 0, 0)
 
-/** File reads, such as a lazy import, are real work. Time must wait for them, or a run would depend on the speed of the disk. */
+/**
+ * File reads, such as a lazy import, are real work. Time must wait for them, or a run would depend on the speed of the
+ * disk.
+ */
 const hasPendingFileIo = (): boolean => process.getActiveResourcesInfo().some((name) => name.startsWith('FSReq'))
 
 export class VirtualTime {
@@ -113,7 +119,10 @@ export class VirtualTime {
     return () => this.#remove(event)
   }
 
-  /** Marks the beginning of a port call: time may move for it even if no code sleeps. Returns a function that marks its end. */
+  /**
+   * Marks the beginning of a port call: time may move for it even if no code sleeps. Returns a function that marks its
+   * end.
+   */
   begin(): () => void {
     this.#calls += 1
     this.#pump()
@@ -145,7 +154,10 @@ export class VirtualTime {
     return this.#queue.length > 0 && this.#awaited + this.#calls > 0
   }
 
-  /** Two turns of the event loop: after them, everything that the last event caused has run, one more setImmediate included. */
+  /**
+   * Two turns of the event loop: after them, everything that the last event caused has run, one more setImmediate
+   * included.
+   */
   #pump(): void {
     if (this.#pumping || !this.#mayAdvance()) return
     this.#pumping = true
@@ -209,7 +221,12 @@ const createVirtualDeadline = (time: VirtualTime, durationMs: Millis, parent?: A
     parent?.removeEventListener('abort', onParentAbort)
     controller.abort(getTimeoutError(durationMs))
   }
-  const cancel = time.after(durationMs, onTimeout, false, () => getEventListeners(controller.signal, 'abort').length > 0)
+  const cancel = time.after(
+    durationMs,
+    onTimeout,
+    false,
+    () => getEventListeners(controller.signal, 'abort').length > 0,
+  )
   parent?.addEventListener('abort', onParentAbort, { once: true })
   return controller.signal
 }

@@ -48,7 +48,9 @@ interface SimGroup {
 }
 
 const toAclKey = (acl: AclBinding): string =>
-  [acl.resourceType, acl.resourceName, acl.patternType, acl.principal, acl.host, acl.operation, acl.permission].join('\n')
+  [acl.resourceType, acl.resourceName, acl.patternType, acl.principal, acl.host, acl.operation, acl.permission].join(
+    '\n',
+  )
 
 const toQuotaKey = ({ entity }: ClientQuota): string =>
   entity
@@ -71,15 +73,35 @@ export const addSimQuotas = (quotas: Map<string, ClientQuota>, added: readonly C
 
 /** Adds a mechanism to a user, or changes its password. */
 export const addSimScramUser = (security: SimSecurity, { user, mechanism, iterations, password }: ScramLogin): void => {
-  const others = security.users.find((each) => each.user === user)?.mechanisms.filter((each) => each.mechanism !== mechanism) ?? []
-  security.users = [...security.users.filter((each) => each.user !== user), { user, mechanisms: [...others, { mechanism, iterations }] }]
+  const others =
+    security.users.find((each) => each.user === user)?.mechanisms.filter((each) => each.mechanism !== mechanism) ?? []
+  security.users = [
+    ...security.users.filter((each) => each.user !== user),
+    { user, mechanisms: [...others, { mechanism, iterations }] },
+  ]
   security.passwords.set(`${user} ${mechanism}`, password)
 }
 
-const ACL_OPERATIONS = ['READ', 'WRITE', 'CREATE', 'DELETE', 'ALTER', 'DESCRIBE', 'DESCRIBE_CONFIGS', 'ALTER_CONFIGS', 'CLUSTER_ACTION']
+const ACL_OPERATIONS = [
+  'READ',
+  'WRITE',
+  'CREATE',
+  'DELETE',
+  'ALTER',
+  'DESCRIBE',
+  'DESCRIBE_CONFIGS',
+  'ALTER_CONFIGS',
+  'CLUSTER_ACTION',
+]
 
-export const listSimPermissions = ({ may }: SimSecurity, topics: readonly string[], groups: readonly string[], by: string): AuthorizedOperations => {
-  const of = (resource: string, name: string) => known(new Set(ACL_OPERATIONS.filter((operation) => may(resource, name, operation))), by)
+export const listSimPermissions = (
+  { may }: SimSecurity,
+  topics: readonly string[],
+  groups: readonly string[],
+  by: string,
+): AuthorizedOperations => {
+  const of = (resource: string, name: string) =>
+    known(new Set(ACL_OPERATIONS.filter((operation) => may(resource, name, operation))), by)
   return {
     principal: 'User:ANONYMOUS',
     cluster: of('CLUSTER', 'kafka-cluster'),
@@ -145,7 +167,14 @@ export class SimCluster {
   readonly #watchers = new Set<() => void>()
   #zxid = 0x100000000n
 
-  constructor(options: SimClusterOptions, clusterId: string, time: VirtualTime, random: SeededRandom, nodes: readonly SimNode[], ensemble: SimQuorum) {
+  constructor(
+    options: SimClusterOptions,
+    clusterId: string,
+    time: VirtualTime,
+    random: SeededRandom,
+    nodes: readonly SimNode[],
+    ensemble: SimQuorum,
+  ) {
     this.options = options
     this.name = options.cluster
     this.origin = clusterId
@@ -203,7 +232,11 @@ export class SimCluster {
 
   /** Whether the cluster can now elect leaders, and change ISRs and topics. */
   get hasActiveController(): boolean {
-    return this.ensemble.serving && !this.ensemble.emptied && (this.mode === 'kraft' || (this.controller !== null && this.isUp(this.controller)))
+    return (
+      this.ensemble.serving &&
+      !this.ensemble.emptied &&
+      (this.mode === 'kraft' || (this.controller !== null && this.isUp(this.controller)))
+    )
   }
 
   nextZxid(): bigint {
@@ -227,13 +260,22 @@ export class SimCluster {
     return log
   }
 
-  /** The high watermark in the broker's checkpoint: the end of the acknowledged records that its log had when the broker last ran. */
+  /**
+   * The high watermark in the broker's checkpoint: the end of the acknowledged records that its log had when the broker
+   * last ran.
+   */
   getCheckpoint(broker: number, partition: SimPartition): number {
     const log = this.getLog(broker, partition)
-    return log.damage?.highWatermark ?? (this.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
+    return (
+      log.damage?.highWatermark ??
+      (this.acknowledged.get(partition)?.findLast((record) => log.has(record))?.offset ?? -1) + 1
+    )
   }
 
-  /** A broker that joins the cluster creates missing folders. With KRaft it sets those of other topics aside, with ZooKeeper it leaves them and never serves them. */
+  /**
+   * A broker that joins the cluster creates missing folders. With KRaft it sets those of other topics aside, with
+   * ZooKeeper it leaves them and never serves them.
+   */
   loadLogs(broker: number): void {
     for (const [partition, log] of this.disks.get(broker) ?? []) {
       if (log.damage?.kind !== 'foreign') log.damage = null
@@ -241,7 +283,9 @@ export class SimCluster {
     }
   }
 
-  /** Dynamic settings of one broker; an empty name means the default for all. undefined when there is no such broker. */
+  /**
+   * Dynamic settings of one broker; an empty name means the default for all. undefined when there is no such broker.
+   */
   getBrokerConfigs(broker: string): Map<string, string> | undefined {
     if (broker !== '' && this.broker(Number(broker)) === undefined) return undefined
     const configs = this.#brokerConfigs.get(broker) ?? new Map<string, string>()
@@ -267,7 +311,16 @@ export class SimCluster {
   /** Removes everything that the quorum knew: the next start founds another cluster. */
   forgetEverything(clusterId: string): void {
     this.clusterId = clusterId
-    for (const each of [this.topics, this.groups, this.registrations, this.leaving, this.catchingUp, this.hanging, this.#brokerConfigs]) each.clear()
+    for (const each of [
+      this.topics,
+      this.groups,
+      this.registrations,
+      this.leaving,
+      this.catchingUp,
+      this.hanging,
+      this.#brokerConfigs,
+    ])
+      each.clear()
     this.announced = []
     this.controller = null
     this.security.acls?.clear()
@@ -294,6 +347,7 @@ export class SimCluster {
 
 export const getSimNode = (cluster: SimCluster, name: string): SimNode => {
   const node = cluster.nodes.find((candidate) => candidate.name === name)
-  if (node === undefined) throw new KdrError(`${cluster.name} has no node ${name}`, { code: 'no-such-member', exit: 'usage' })
+  if (node === undefined)
+    throw new KdrError(`${cluster.name} has no node ${name}`, { code: 'no-such-member', exit: 'usage' })
   return node
 }

@@ -5,7 +5,10 @@ import { OFFSETS_TOPIC } from '../../model/contents.ts'
 import type { SimCluster } from './cluster.ts'
 import type { SimPartition, SimRecord, SimTopic } from './state.ts'
 
-/** Kafka's default for `min.insync.replicas`; with ELR, 4.x uses it as the cluster's default, whatever the broker's file says. */
+/**
+ * Kafka's default for `min.insync.replicas`; with ELR, 4.x uses it as the cluster's default, whatever the broker's file
+ * says.
+ */
 export const getSimMinIsr = ({ topic, replicas }: SimPartition): number => {
   const minIsr = Number(topic.configs.get('min.insync.replicas') ?? '1')
   return topic.capped ? Math.min(minIsr, replicas.length) : minIsr
@@ -15,7 +18,9 @@ const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
 /** The topic's own setting, else the brokers' dynamic default, else that of their files. */
 export const isUncleanAllowed = (cluster: SimCluster, { configs }: SimTopic): boolean =>
-  (configs.get(UNCLEAN_ELECTION_KEY) ?? cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY) ?? cluster.hooks.files[UNCLEAN_ELECTION_KEY]) === 'true'
+  (configs.get(UNCLEAN_ELECTION_KEY) ??
+    cluster.getBrokerConfigs('')?.get(UNCLEAN_ELECTION_KEY) ??
+    cluster.hooks.files[UNCLEAN_ELECTION_KEY]) === 'true'
 
 interface LeaderChange {
   readonly leader: number
@@ -55,7 +60,8 @@ const updateElr = (partition: SimPartition, change: LeaderChange): void => {
 export const replicateToIsr = (cluster: SimCluster, partition: SimPartition): void => {
   if (partition.leader < 0 || !cluster.isUp(partition.leader)) return
   const leader = cluster.getLog(partition.leader, partition)
-  for (const id of partition.isr) if (id !== partition.leader && cluster.isUp(id)) cluster.getLog(id, partition).follow(leader, cluster.now)
+  for (const id of partition.isr)
+    if (id !== partition.leader && cluster.isUp(id)) cluster.getLog(id, partition).follow(leader, cluster.now)
 }
 
 /** Updates every partition to the registered brokers, if the cluster has a quorum; then wakes all waiting calls. */
@@ -84,16 +90,21 @@ const electController = (cluster: SimCluster): void => {
 /** The leader and ISR for the brokers that are registered now. */
 const chooseLeaderAndIsr = (cluster: SimCluster, partition: SimPartition): LeaderChange => {
   // In controlled shutdown, ZooKeeper's controller keeps a leader that no other replica can follow until it is gone.
-  const counts = (id: number) => cluster.hosts(id, partition) || (cluster.mode === 'zookeeper' && cluster.leaving.has(id) && cluster.registrations.has(id))
+  const counts = (id: number) =>
+    cluster.hosts(id, partition) ||
+    (cluster.mode === 'zookeeper' && cluster.leaving.has(id) && cluster.registrations.has(id))
   const liveIsr = partition.isr.filter(counts)
   if (liveIsr.includes(partition.leader)) return { leader: partition.leader, isr: liveIsr }
   const inSync = partition.replicas.find((id) => liveIsr.includes(id) && cluster.hosts(id, partition))
   if (inSync !== undefined) return { leader: inSync, isr: liveIsr }
   const eligible = cluster.mode === 'kraft' ? chooseFromElr(cluster, partition) : undefined
   if (eligible !== undefined) return { leader: eligible, isr: [eligible] }
-  const stale = isUncleanAllowed(cluster, partition.topic) ? partition.replicas.find((id) => cluster.hosts(id, partition)) : undefined
+  const stale = isUncleanAllowed(cluster, partition.topic)
+    ? partition.replicas.find((id) => cluster.hosts(id, partition))
+    : undefined
   if (stale !== undefined) return { leader: stale, isr: [stale], unclean: true }
-  // ZooKeeper's ReplicaStateMachine removes dead replicas one by one and keeps the last. With ELR, the ISR becomes empty.
+  // ZooKeeper's ReplicaStateMachine removes dead replicas one by one and keeps the last. With ELR, the ISR becomes
+  // empty.
   return { leader: -1, isr: cluster.mode === 'kraft' ? [] : partition.isr.slice(-1) }
 }
 
@@ -119,9 +130,15 @@ const scheduleCatchUp = (cluster: SimCluster, partition: SimPartition): void => 
 }
 
 const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): void => {
-  const exists = cluster.partition(partition.topic.name, partition.index) === partition && partition.replicas.includes(id)
+  const exists =
+    cluster.partition(partition.topic.name, partition.index) === partition && partition.replicas.includes(id)
   if (!exists || partition.leader < 0 || partition.isr.includes(id)) return
-  if (!cluster.hasActiveController || !cluster.isUp(id) || !cluster.hosts(id, partition) || !cluster.isUp(partition.leader)) {
+  if (
+    !cluster.hasActiveController ||
+    !cluster.isUp(id) ||
+    !cluster.hosts(id, partition) ||
+    !cluster.isUp(partition.leader)
+  ) {
     reconcileCluster(cluster)
     return
   }
@@ -131,11 +148,13 @@ const rejoinIsr = (cluster: SimCluster, partition: SimPartition, id: number): vo
   cluster.notifyWatchers()
 }
 
-export const excludeIds = (ids: readonly number[], gone: readonly number[]): readonly number[] => ids.filter((id) => !gone.includes(id))
+export const excludeIds = (ids: readonly number[], gone: readonly number[]): readonly number[] =>
+  ids.filter((id) => !gone.includes(id))
 
 /** Removes the old replicas once all new ones are in sync. */
 const completeReassignment = (cluster: SimCluster, partition: SimPartition): void => {
-  if (partition.moving?.to.every((id) => partition.isr.includes(id)) === true && partition.leader >= 0) shrinkReplicas(cluster, partition, partition.moving.to)
+  if (partition.moving?.to.every((id) => partition.isr.includes(id)) === true && partition.leader >= 0)
+    shrinkReplicas(cluster, partition, partition.moving.to)
 }
 
 /** Deletes replicas that are no longer assigned, and removes them from the ISR. */
@@ -144,7 +163,9 @@ const shrinkReplicas = (cluster: SimCluster, partition: SimPartition, replicas: 
   partition.moving = null
   partition.replicas = replicas
   const isr = excludeIds(partition.isr, removed)
-  const leader = removed.includes(partition.leader) ? (replicas.find((id) => isr.includes(id) && cluster.isLive(id)) ?? -1) : partition.leader
+  const leader = removed.includes(partition.leader)
+    ? (replicas.find((id) => isr.includes(id) && cluster.isLive(id)) ?? -1)
+    : partition.leader
   partition.elr = excludeIds(partition.elr, removed)
   applyLeaderChange(cluster, partition, { leader, isr })
   for (const id of removed) cluster.drop(id, partition)
@@ -158,13 +179,19 @@ export const removeFromElr = (cluster: SimCluster, id: number): void => {
   for (const partition of cluster.partitions()) partition.elr = excludeIds(partition.elr, [id])
 }
 
-/** Controlled shutdown: moves leadership first and shrinks the ISR at once. True when no partition still needs this broker. */
+/**
+ * Controlled shutdown: moves leadership first and shrinks the ISR at once. True when no partition still needs this
+ * broker.
+ */
 export const moveLeadershipAway = (cluster: SimCluster, id: number): boolean => {
   let moved = true
   for (const partition of cluster.partitions()) {
     if (!partition.isr.includes(id)) continue
     const rest = partition.isr.filter((other) => other !== id)
-    const next = partition.leader === id ? partition.replicas.find((other) => rest.includes(other) && cluster.isLive(other)) : partition.leader
+    const next =
+      partition.leader === id
+        ? partition.replicas.find((other) => rest.includes(other) && cluster.isLive(other))
+        : partition.leader
     if (next !== undefined && rest.length > 0) applyLeaderChange(cluster, partition, { leader: next, isr: rest })
     else if (partition.replicas.length > 1) moved = false
   }
@@ -175,13 +202,18 @@ export const moveLeadershipAway = (cluster: SimCluster, id: number): boolean => 
 // after all new ones are in sync.
 
 /** Kafka's error name, or null when it was accepted. New replicas must be live; null cancels. */
-export const reassignSimPartition = (cluster: SimCluster, partition: SimPartition | undefined, replicas: readonly number[] | null): string | null => {
+export const reassignSimPartition = (
+  cluster: SimCluster,
+  partition: SimPartition | undefined,
+  replicas: readonly number[] | null,
+): string | null => {
   if (partition === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION'
   if (replicas === null) return cancelReassignment(cluster, partition)
   const from = partition.moving?.from ?? partition.replicas
   const valid = replicas.length > 0 && new Set(replicas).size === replicas.length
   if (!valid || excludeIds(replicas, from).some((id) => !cluster.isLive(id))) return 'INVALID_REPLICA_ASSIGNMENT'
-  // The replicas stay the same and only their order changes, with or without a leader (KafkaController.isReassignmentComplete).
+  // The replicas stay the same and only their order changes, with or without a leader
+  // (KafkaController.isReassignmentComplete).
   if (partition.moving === null && from.length === replicas.length && excludeIds(replicas, from).length === 0) {
     partition.replicas = replicas
     return null
@@ -206,9 +238,18 @@ interface SimTopicSpec {
   readonly configs: Readonly<Record<string, string>>
 }
 
-/** The brokers lead in turn, from the one at `first` on; each partition's followers are the brokers after its leader. */
-export const assignRoundRobin = (ids: readonly number[], partitions: number, factor: number, first = 0): SimTopicSpec['assignments'] =>
-  Array.from({ length: partitions }, (_, index) => ids.slice(0, factor).map((__, at) => ids[(first + index + at) % ids.length] as number))
+/**
+ * The brokers lead in turn, from the one at `first` on; each partition's followers are the brokers after its leader.
+ */
+export const assignRoundRobin = (
+  ids: readonly number[],
+  partitions: number,
+  factor: number,
+  first = 0,
+): SimTopicSpec['assignments'] =>
+  Array.from({ length: partitions }, (_, index) =>
+    ids.slice(0, factor).map((__, at) => ids[(first + index + at) % ids.length] as number),
+  )
 
 /** A refusal with Kafka's error name, in the form of the real adapter. */
 export const simKafkaError = (name: string, what: string): KdrError =>
@@ -231,8 +272,20 @@ export const createSimTopic = (cluster: SimCluster, plan: SimTopicSpec): SimTopi
   for (const [index, replicas] of plan.assignments.entries()) {
     const isr = replicas.filter((id) => cluster.isLive(id))
     const leader = isr[0]
-    if (leader === undefined) throw simKafkaError('INVALID_REPLICA_ASSIGNMENT', `no live replica for ${plan.name}-${index}`)
-    topic.partitions.push({ topic, index, replicas, moving: null, leader, epoch: 0, isr, elr: [], lastKnownElr: [], version: 0 })
+    if (leader === undefined)
+      throw simKafkaError('INVALID_REPLICA_ASSIGNMENT', `no live replica for ${plan.name}-${index}`)
+    topic.partitions.push({
+      topic,
+      index,
+      replicas,
+      moving: null,
+      leader,
+      epoch: 0,
+      isr,
+      elr: [],
+      lastKnownElr: [],
+      version: 0,
+    })
   }
   cluster.topics.set(plan.name, topic)
   reconcileCluster(cluster)
@@ -252,18 +305,24 @@ export const deleteSimTopic = (cluster: SimCluster, name: string): boolean => {
   cluster.topics.delete(name)
   for (const partition of topic.partitions) cluster.forget(partition)
   // The coordinators forget the offsets of this topic; without `__consumer_offsets`, they forget everything.
-  for (const { offsets } of cluster.groups.values()) for (const [key, row] of offsets) if (row.topic === name) offsets.delete(key)
+  for (const { offsets } of cluster.groups.values())
+    for (const [key, row] of offsets) if (row.topic === name) offsets.delete(key)
   if (name === OFFSETS_TOPIC) cluster.groups.clear()
   reconcileCluster(cluster)
   return true
 }
 
 /** One-shot ElectLeaders (KIP-460) for one partition: Kafka's error name, or null when it was elected. */
-export const electSimLeader = (cluster: SimCluster, kind: 'preferred' | 'unclean', partition: SimPartition | undefined): string | null => {
+export const electSimLeader = (
+  cluster: SimCluster,
+  kind: 'preferred' | 'unclean',
+  partition: SimPartition | undefined,
+): string | null => {
   if (partition === undefined) return 'UNKNOWN_TOPIC_OR_PARTITION'
   if (kind === 'unclean') return electUnclean(cluster, partition)
   const preferred = partition.replicas[0]
-  if (preferred === undefined || !cluster.isLive(preferred) || !partition.isr.includes(preferred)) return 'PREFERRED_LEADER_NOT_AVAILABLE'
+  if (preferred === undefined || !cluster.isLive(preferred) || !partition.isr.includes(preferred))
+    return 'PREFERRED_LEADER_NOT_AVAILABLE'
   if (partition.leader === preferred) return 'ELECTION_NOT_NEEDED'
   applyLeaderChange(cluster, partition, { leader: preferred, isr: partition.isr })
   return null
@@ -285,27 +344,44 @@ export interface PendingAppend {
 }
 
 /** The leader appends the records, and its running followers fetch them. Refuses below min ISR, as for acks=all. */
-export const appendToLeader = (cluster: SimCluster, partition: SimPartition, inputs: readonly Pick<SimRecord, 'key' | 'value'>[]): PendingAppend => {
-  if (partition.isr.length < getSimMinIsr(partition)) throw simKafkaError('NOT_ENOUGH_REPLICAS', `cannot produce to ${partition.topic.name}-${partition.index}`)
+export const appendToLeader = (
+  cluster: SimCluster,
+  partition: SimPartition,
+  inputs: readonly Pick<SimRecord, 'key' | 'value'>[],
+): PendingAppend => {
+  if (partition.isr.length < getSimMinIsr(partition))
+    throw simKafkaError('NOT_ENOUGH_REPLICAS', `cannot produce to ${partition.topic.name}-${partition.index}`)
   const log = cluster.getLog(partition.leader, partition)
-  const records = inputs.map((input, at) => ({ offset: log.end + at, epoch: partition.epoch, timestamp: cluster.now, key: input.key, value: input.value }))
+  const records = inputs.map((input, at) => ({
+    offset: log.end + at,
+    epoch: partition.epoch,
+    timestamp: cluster.now,
+    key: input.key,
+    value: input.value,
+  }))
   log.records.push(...records)
   replicateToIsr(cluster, partition)
   cluster.notifyWatchers()
   return { partition, leader: partition.leader, records }
 }
 
-/** The present result: acknowledged once all replicas of the ISR have the records, whatever the size of the ISR is then. */
+/**
+ * The present result: acknowledged once all replicas of the ISR have the records, whatever the size of the ISR is then.
+ */
 export const getAppendStatus = (cluster: SimCluster, pending: PendingAppend): 'waiting' | 'acknowledged' | KdrError => {
   const { partition, leader, records } = pending
   const what = `cannot produce to ${partition.topic.name}-${partition.index}`
   const last = records.at(-1)
   if (last === undefined) return 'acknowledged'
-  if (cluster.partition(partition.topic.name, partition.index) !== partition) return simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
-  if (cluster.broker(leader)?.state === 'stopped') return new KdrError(`${what}: broker ${leader} closed the connection`, { code: 'broker-refused' })
+  if (cluster.partition(partition.topic.name, partition.index) !== partition)
+    return simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', what)
+  if (cluster.broker(leader)?.state === 'stopped')
+    return new KdrError(`${what}: broker ${leader} closed the connection`, { code: 'broker-refused' })
   if (partition.leader !== leader) return simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
   if (!cluster.isUp(leader) || !partition.isr.every((id) => cluster.getLog(id, partition).has(last))) return 'waiting'
-  return partition.isr.length < getSimMinIsr(partition) ? simKafkaError('NOT_ENOUGH_REPLICAS_AFTER_APPEND', what) : 'acknowledged'
+  return partition.isr.length < getSimMinIsr(partition)
+    ? simKafkaError('NOT_ENOUGH_REPLICAS_AFTER_APPEND', what)
+    : 'acknowledged'
 }
 
 /** The offset up to which consumers may read: the smallest end offset in the ISR. */

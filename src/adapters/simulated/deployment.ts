@@ -21,10 +21,19 @@ const APP_STARTUP_MS = 1500
 /** How long a client needs to find its brokers again. */
 const RECONNECT_DELAY_MS = 400
 
-export const createSimApplications = (options: readonly SimApplicationOptions[], registries: number): readonly SimApplication[] => {
+export const createSimApplications = (
+  options: readonly SimApplicationOptions[],
+  registries: number,
+): readonly SimApplication[] => {
   const defaults = { held: null, version: 1, ready: true, wrote: true, neverReady: false, replicas: 1 }
   return compact<SimApplication>([
-    registries !== 0 && { ...defaults, name: 'schema-registry', role: 'schema-registry', topic: null, replicas: registries },
+    registries !== 0 && {
+      ...defaults,
+      name: 'schema-registry',
+      role: 'schema-registry',
+      topic: null,
+      replicas: registries,
+    },
     ...options.map((own) => ({ ...defaults, ...own, role: 'application' as const })),
   ])
 }
@@ -32,7 +41,8 @@ export const createSimApplications = (options: readonly SimApplicationOptions[],
 const writeRecord = (cluster: SimCluster, app: SimApplication, value: Buffer): void => {
   const { topic } = app
   if (topic === null) return
-  if (!cluster.topics.has(topic)) autoCreateTopic(cluster, { name: topic, assignments: [cluster.registeredIds.slice(0, 1)], configs: {} })
+  if (!cluster.topics.has(topic))
+    autoCreateTopic(cluster, { name: topic, assignments: [cluster.registeredIds.slice(0, 1)], configs: {} })
   const partition = cluster.partition(topic, 0)
   if (partition !== undefined && partition.leader >= 0) appendToLeader(cluster, partition, [{ key: null, value }])
 }
@@ -58,7 +68,8 @@ export const watchSimApplications = (cluster: SimCluster): void => {
   })
 }
 
-const listApplicationNodes = (cluster: SimCluster, { role }: SimApplication) => (role === 'schema-registry' ? listSimRegistries(cluster) : [])
+const listApplicationNodes = (cluster: SimCluster, { role }: SimApplication) =>
+  role === 'schema-registry' ? listSimRegistries(cluster) : []
 
 const stopApplication = (cluster: SimCluster, app: SimApplication): void => {
   app.held = app.held ?? app.replicas
@@ -92,7 +103,8 @@ const toApplication = (cluster: SimCluster, app: SimApplication): KafkaApplicati
     replicas: app.replicas,
     ready: known(ready, PLATFORM_SOURCE),
     held: app.held,
-    because: app.role === 'application' ? `its settings name ${cluster.brokers[0]?.address}` : 'it keeps its data in Kafka',
+    because:
+      app.role === 'application' ? `its settings name ${cluster.brokers[0]?.address}` : 'it keeps its data in Kafka',
     owner: known(null, PLATFORM_SOURCE),
   }
 }
@@ -101,12 +113,14 @@ const toApplication = (cluster: SimCluster, app: SimApplication): KafkaApplicati
 const findApplicationByUrl = (cluster: SimCluster, url: string): SimApplication => {
   const { hostname } = new URL(url)
   const app = cluster.applications.find(({ name }) => name === hostname)
-  if (app === undefined || app.replicas === 0) throw new KdrError(`${url} cannot be reached: connect ECONNREFUSED`, { code: 'service-unreachable' })
+  if (app === undefined || app.replicas === 0)
+    throw new KdrError(`${url} cannot be reached: connect ECONNREFUSED`, { code: 'service-unreachable' })
   return app
 }
 
 export const createSimServiceProbe = ({ cluster, call }: SimPortContext): ServiceProbe => ({
-  health: (url, signal) => call('services.health', signal, () => (findApplicationByUrl(cluster, url).ready ? 200 : 503)),
+  health: (url, signal) =>
+    call('services.health', signal, () => (findApplicationByUrl(cluster, url).ready ? 200 : 503)),
   send: (url, event, signal) =>
     call('services.send', signal, () => {
       const app = findApplicationByUrl(cluster, url)
@@ -117,7 +131,8 @@ export const createSimServiceProbe = ({ cluster, call }: SimPortContext): Servic
 })
 
 /** The nodes of the cluster itself, without applications. */
-export const listSimKafkaNodes = (cluster: SimCluster): readonly SimNode[] => cluster.nodes.filter(({ role }) => role !== 'schema-registry')
+export const listSimKafkaNodes = (cluster: SimCluster): readonly SimNode[] =>
+  cluster.nodes.filter(({ role }) => role !== 'schema-registry')
 
 const isMissing = (cluster: SimCluster, node: SimNode): boolean => {
   const set = cluster.findStatefulSet(node)
@@ -127,8 +142,18 @@ const isMissing = (cluster: SimCluster, node: SimNode): boolean => {
 const planDeployment = (cluster: SimCluster): DeploymentPlan => {
   const changes = listSimKafkaNodes(cluster)
     .filter((node) => isMissing(cluster, node))
-    .map(({ name, disk }): DeploymentChange => ({ what: `node ${name}`, change: disk === 'blank' ? 'create' : 'change', diff: [] }))
-  return { source: `the start scripts of ${cluster.name}`, digest: createHash('sha256').update(JSON.stringify(changes)).digest('hex'), changes }
+    .map(
+      ({ name, disk }): DeploymentChange => ({
+        what: `node ${name}`,
+        change: disk === 'blank' ? 'create' : 'change',
+        diff: [],
+      }),
+    )
+  return {
+    source: `the start scripts of ${cluster.name}`,
+    digest: createHash('sha256').update(JSON.stringify(changes)).digest('hex'),
+    changes,
+  }
 }
 
 const listReleasedVolumes = (cluster: SimCluster): readonly UnusedVolume[] =>
@@ -152,10 +177,17 @@ export const createSimRebuildReader = ({ cluster, call }: SimPortContext): Rebui
   plan: (_files, signal) => call('rebuild.plan', signal, () => planDeployment(cluster)),
 })
 
-const getUnchangedApplication = (cluster: SimCluster, { name, version }: { readonly name: string; readonly version: string }): SimApplication => {
+const getUnchangedApplication = (
+  cluster: SimCluster,
+  { name, version }: { readonly name: string; readonly version: string },
+): SimApplication => {
   const app = cluster.applications.find((each) => each.name === name)
   if (app !== undefined && String(app.version) === version) return app
-  throw new KdrError(`${name} has changed since kdr checked it`, { code: 'application-changed', exit: 'refused', hint: 'look again' })
+  throw new KdrError(`${name} has changed since kdr checked it`, {
+    code: 'application-changed',
+    exit: 'refused',
+    hint: 'look again',
+  })
 }
 
 /** Gives the node a new disk if it has none. An old disk that is elsewhere will never fit the new cluster. */
@@ -164,7 +196,8 @@ const deployNode = (cluster: SimCluster, node: SimNode): void => {
   node.formatted = true
   const set = cluster.findStatefulSet(node)
   if (set === null) startSimNode(cluster, node)
-  else if (!isInOrdinalRange(set, node)) updateStatefulSet(cluster, set, { first: 0, replicas: cluster.nodesWithRole(set.role).length })
+  else if (!isInOrdinalRange(set, node))
+    updateStatefulSet(cluster, set, { first: 0, replicas: cluster.nodesWithRole(set.role).length })
 }
 
 export const createSimRebuildWriter = ({ cluster, call, record }: SimPortContext): RebuildWriter => ({
@@ -181,7 +214,11 @@ export const createSimRebuildWriter = ({ cluster, call, record }: SimPortContext
   deploy: (_files, { digest }, signal) =>
     call('rebuild.deploy', signal, () => {
       if (planDeployment(cluster).digest !== digest)
-        throw new KdrError('the deployment has changed since kdr showed it', { code: 'deployment-changed', exit: 'refused', hint: 'look again' })
+        throw new KdrError('the deployment has changed since kdr showed it', {
+          code: 'deployment-changed',
+          exit: 'refused',
+          hint: 'look again',
+        })
       for (const node of listSimKafkaNodes(cluster)) if (isMissing(cluster, node)) deployNode(cluster, node)
       record('deploy', cluster.name)
     }),

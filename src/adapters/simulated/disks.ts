@@ -14,8 +14,8 @@ import type { SimPortContext } from './port-calls.ts'
 import { hasNoPod, isInSecondLogDir, type SimNode, type SimPartition } from './state.ts'
 import { SIM_LAST_ZXID } from './zookeeper.ts'
 
-// Disks that a fault has filled: what is on them, what Kafka would delete itself, and volume claims that can grow, as on
-// Kubernetes.
+// Disks that a fault has filled: what is on them, what Kafka would delete itself, and volume claims that can grow, as
+// on Kubernetes.
 
 export const SIM_DISK_BYTES = { total: 64 * GIB, usable: 48 * GIB }
 const PARTITION_BYTES = GIB
@@ -44,10 +44,12 @@ const filledDisks = new WeakMap<SimNode, FilledDisk>()
 const isOnFilledDisk = (cluster: SimCluster, { second }: DiskFillOptions, partition: SimPartition): boolean =>
   cluster.options.logDirs === 1 || isInSecondLogDir(partition) === (second === true)
 
-const listHostedPartitions = (cluster: SimCluster, { id }: SimNode) => [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id))
+const listHostedPartitions = (cluster: SimCluster, { id }: SimNode) =>
+  [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id))
 
 const computeUsedBytes = (cluster: SimCluster, node: SimNode, fill: DiskFillOptions): number =>
-  listHostedPartitions(cluster, node).filter((partition) => isOnFilledDisk(cluster, fill, partition)).length * PARTITION_BYTES
+  listHostedPartitions(cluster, node).filter((partition) => isOnFilledDisk(cluster, fill, partition)).length *
+  PARTITION_BYTES
 
 const computeFreeBytes = (cluster: SimCluster, node: SimNode, disk: FilledDisk): number =>
   Math.max(0, disk.total - disk.leftovers - disk.rest - computeUsedBytes(cluster, node, disk))
@@ -56,7 +58,12 @@ const computeFreeBytes = (cluster: SimCluster, node: SimNode, disk: FilledDisk):
 export const fillSimDisk = (cluster: SimCluster, node: SimNode, fill: DiskFillOptions = {}): void => {
   const { leftovers = 8 * GIB, left = 0, second } = fill
   const { total } = SIM_DISK_BYTES
-  filledDisks.set(node, { ...fill, total, leftovers, rest: Math.max(0, total - leftovers - left - computeUsedBytes(cluster, node, fill)) })
+  filledDisks.set(node, {
+    ...fill,
+    total,
+    leftovers,
+    rest: Math.max(0, total - leftovers - left - computeUsedBytes(cluster, node, fill)),
+  })
   if (second === true) {
     Object.assign(node.secondLogDir, { broken: true, offline: true })
     reconcileCluster(cluster)
@@ -74,16 +81,23 @@ const clearDiskFullFault = (cluster: SimCluster, node: SimNode, disk: FilledDisk
 }
 
 /** Puts the free space of a filled disk into the node's volume. */
-export const applyFreeSpace = (cluster: SimCluster, node: SimNode, volumes: readonly NodeVolume[]): readonly NodeVolume[] => {
+export const applyFreeSpace = (
+  cluster: SimCluster,
+  node: SimNode,
+  volumes: readonly NodeVolume[],
+): readonly NodeVolume[] => {
   const disk = filledDisks.get(node)
   const [first] = volumes
   if (disk === undefined || first === undefined) return volumes
   // Only a command in its pod can tell.
   const hidden = cluster.options.revives === 'always' && node.state !== 'running'
-  const toKnown = (bytes: number, { by }: Known<number>): Known<number> => (hidden ? unknown('its pod does not run', by) : known(bytes, by))
+  const toKnown = (bytes: number, { by }: Known<number>): Known<number> =>
+    hidden ? unknown('its pod does not run', by) : known(bytes, by)
   const usableBytes = toKnown(computeFreeBytes(cluster, node, disk), first.usableBytes)
   const totalBytes = toKnown(disk.total, first.totalBytes)
-  return volumes.map((volume, at) => (at === (disk.second === true ? 1 : 0) ? { ...volume, state: first.state, usableBytes, totalBytes } : volume))
+  return volumes.map((volume, at) =>
+    at === (disk.second === true ? 1 : 0) ? { ...volume, state: first.state, usableBytes, totalBytes } : volume,
+  )
 }
 
 const findClaimOwner = (cluster: SimCluster, claim: string): SimNode => getSimNode(cluster, claim.replace(/^data-/, ''))
@@ -92,7 +106,14 @@ const getClaimSize = (cluster: SimCluster, claim: string): VolumeClaimSize => {
   const owner = findClaimOwner(cluster, claim)
   const disk = filledDisks.get(owner)
   const bytes = disk?.total ?? SIM_DISK_BYTES.total
-  return { claim, bytes, wanted: bytes, fixed: disk?.fixed ?? null, pending: false, set: cluster.findStatefulSet(owner)?.name ?? null }
+  return {
+    claim,
+    bytes,
+    wanted: bytes,
+    fixed: disk?.fixed ?? null,
+    pending: false,
+    set: cluster.findStatefulSet(owner)?.name ?? null,
+  }
 }
 
 export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsageReader => ({
@@ -100,9 +121,11 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
     call('platform.disks.use', signal, () => {
       const node = getSimNode(cluster, name)
       // kdr cannot run a command in a crashed pod, and the pod still uses its volume claim.
-      if (cluster.options.revives === 'always' && node.state !== 'running') throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
+      if (cluster.options.revives === 'always' && node.state !== 'running')
+        throw new KdrError(`${name} does not run`, { code: 'data-unreachable' })
       const disk = filledDisks.get(node)
-      const getLogDir = (second: boolean) => (cluster.options.logDirs > 1 && second ? getSecondLogDir(node) : getSimDataDir(node))
+      const getLogDir = (second: boolean) =>
+        cluster.options.logDirs > 1 && second ? getSecondLogDir(node) : getSimDataDir(node)
       const partitions = listHostedPartitions(cluster, node).map((partition) => ({
         path: getLogDir(isInSecondLogDir(partition)),
         topic: partition.topic.name,
@@ -110,10 +133,18 @@ export const createSimDiskReader = ({ cluster, call }: SimPortContext): DiskUsag
         bytes: PARTITION_BYTES,
       }))
       const bytes = disk?.leftovers ?? 0
-      return { partitions, leftovers: bytes === 0 ? [] : [{ path: getLogDir(disk?.second === true), count: 8, bytes }], others: [], reserved: [] }
+      return {
+        partitions,
+        leftovers: bytes === 0 ? [] : [{ path: getLogDir(disk?.second === true), count: 8, bytes }],
+        others: [],
+        reserved: [],
+      }
     }),
   canClearUninspected: cluster.options.revives === 'always',
-  claim: cluster.options.revives === 'always' ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name)) : null,
+  claim:
+    cluster.options.revives === 'always'
+      ? (name, signal) => call('platform.disks.claim', signal, () => getClaimSize(cluster, name))
+      : null,
 })
 
 export const createSimDiskWriter = ({ cluster, call, record }: SimPortContext): DiskSpaceWriter => ({
@@ -144,12 +175,16 @@ export const SIM_PLATFORM_SOURCE = 'simulated process table'
 
 /** No pod mounts its disk, and this life has not read it. */
 export const isDiskUninspected = (cluster: SimCluster, life: ProcessLife, node: SimNode): boolean =>
-  cluster.findStatefulSet(node) !== null && hasNoPod(node) && node.claimed && life.inspectedDisks.get(node.name)?.boot !== node.boot
+  cluster.findStatefulSet(node) !== null &&
+  hasNoPod(node) &&
+  node.claimed &&
+  life.inspectedDisks.get(node.name)?.boot !== node.boot
 
 export const SIM_NO_POD_REASON = 'its pod does not run, so kdr cannot read its disk from inside'
 const UNMOUNTED_REASON = 'an empty folder on the disk of its parent: perhaps nothing is mounted there'
 
-const hasClusterId = ({ role, disk, formatted }: SimNode): boolean => role !== 'zookeeper' && (disk === 'intact' || (role === 'controller' && formatted))
+const hasClusterId = ({ role, disk, formatted }: SimNode): boolean =>
+  role !== 'zookeeper' && (disk === 'intact' || (role === 'controller' && formatted))
 
 const toBacking = ({ name, claimed }: SimNode): VolumeBacking =>
   claimed
@@ -168,7 +203,8 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
   if (node.role === 'schema-registry') return []
   const path = getSimDataDir(node)
   const hidden = isDiskUninspected(cluster, life, node) ? SIM_NO_POD_REASON : node.unmounted ? UNMOUNTED_REASON : null
-  const toKnown = <T>(value: T, by = SIM_PLATFORM_SOURCE) => (hidden === null ? known(value, by) : unknown<T>(hidden, SIM_PLATFORM_SOURCE))
+  const toKnown = <T>(value: T, by = SIM_PLATFORM_SOURCE) =>
+    hidden === null ? known(value, by) : unknown<T>(hidden, SIM_PLATFORM_SOURCE)
   const first: NodeVolume = {
     name: 'data',
     path,
@@ -182,5 +218,13 @@ export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: Sim
   }
   if (node.role !== 'broker' || cluster.options.logDirs === 1) return [first]
   const error = 'ls: reading directory: Input/output error'
-  return [first, { ...first, name: 'data2', path: getSecondLogDir(node), state: node.secondLogDir.broken ? unknown(error, SIM_PLATFORM_SOURCE) : first.state }]
+  return [
+    first,
+    {
+      ...first,
+      name: 'data2',
+      path: getSecondLogDir(node),
+      state: node.secondLogDir.broken ? unknown(error, SIM_PLATFORM_SOURCE) : first.state,
+    },
+  ]
 }

@@ -36,7 +36,8 @@ const injectStop = async (cluster: SimCluster, node: SimNode, signal: AbortSigna
   cluster.recordEffect('fault', 0, 'stop', node.name)
   const boot = node.boot
   terminateSimNode(cluster, node)
-  if (!(await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => node.boot !== boot || node.state === 'stopped'))) killSimNode(cluster, node)
+  if (!(await waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => node.boot !== boot || node.state === 'stopped')))
+    killSimNode(cluster, node)
 }
 
 const injectWipe = (cluster: SimCluster, node: SimNode): void => {
@@ -53,7 +54,10 @@ const injectPause = (cluster: SimCluster, node: SimNode): void => {
   pauseSimNode(cluster, node)
 }
 
-const injectQuorumFault = (cluster: SimCluster, recipe: Extract<FaultRecipe, { hits: 'one' | 'quorum' }>): readonly SimNode[] => {
+const injectQuorumFault = (
+  cluster: SimCluster,
+  recipe: Extract<FaultRecipe, { hits: 'one' | 'quorum' }>,
+): readonly SimNode[] => {
   const { role } = recipe
   const all = cluster.nodes.filter((node) => node.role === role)
   if (all.length === 0) throw impossibleFaultError(`${cluster.name} has no separate ${role}`, 'no-such-role')
@@ -75,7 +79,9 @@ const injectQuorumFault = (cluster: SimCluster, recipe: Extract<FaultRecipe, { h
   return hit
 }
 
-const BROKER_ACTIONS: Partial<Record<NodeFaultAction, (cluster: SimCluster, node: SimNode, signal: AbortSignal) => void | Promise<void>>> = {
+const BROKER_ACTIONS: Partial<
+  Record<NodeFaultAction, (cluster: SimCluster, node: SimNode, signal: AbortSignal) => void | Promise<void>>
+> = {
   kill: injectSimKill,
   freeze: injectPause,
   wipe: injectWipe,
@@ -84,28 +90,50 @@ const BROKER_ACTIONS: Partial<Record<NodeFaultAction, (cluster: SimCluster, node
 }
 
 /** The named broker first, then running ones, the highest id first. */
-const chooseBrokers = (cluster: SimCluster, brokerId: number | undefined, count: number, from: readonly NodeState[] = ['running']): readonly SimNode[] => {
+const chooseBrokers = (
+  cluster: SimCluster,
+  brokerId: number | undefined,
+  count: number,
+  from: readonly NodeState[] = ['running'],
+): readonly SimNode[] => {
   const named = brokerId === undefined ? undefined : cluster.broker(brokerId)
-  if (brokerId !== undefined && named === undefined) throw impossibleFaultError(`${cluster.name} has no broker ${brokerId}`, 'no-such-broker')
+  if (brokerId !== undefined && named === undefined)
+    throw impossibleFaultError(`${cluster.name} has no broker ${brokerId}`, 'no-such-broker')
   if (named !== undefined && !from.includes(named.state))
     throw impossibleFaultError(`broker ${named.id} of ${cluster.name} is ${named.state}`, 'nothing-to-break')
-  const others = cluster.brokers.filter((broker) => broker.state === 'running' && broker !== named).sort((a, b) => b.id - a.id)
+  const others = cluster.brokers
+    .filter((broker) => broker.state === 'running' && broker !== named)
+    .sort((a, b) => b.id - a.id)
   const chosen = compact([named, ...others]).slice(0, count)
-  if (chosen.length < count) throw impossibleFaultError(`only ${chosen.length} brokers of ${cluster.name} run; ${count} are needed`, 'nothing-to-break')
+  if (chosen.length < count)
+    throw impossibleFaultError(
+      `only ${chosen.length} brokers of ${cluster.name} run; ${count} are needed`,
+      'nothing-to-break',
+    )
   return chosen
 }
 
 /** Waits until exactly these brokers are registered. */
 const waitForRegistered = (cluster: SimCluster, nodes: readonly SimNode[], signal: AbortSignal): Promise<boolean> => {
-  const isExact = () => cluster.registrations.size === nodes.length && nodes.every(({ id }) => cluster.registrations.has(id))
+  const isExact = () =>
+    cluster.registrations.size === nodes.length && nodes.every(({ id }) => cluster.registrations.has(id))
   return waitForSimState(cluster, FAULT_TIMEOUT_MS, signal, () => isExact() && cluster.hasActiveController)
 }
 
-/** As in a lab: the broker that falls behind first is the one that comes back, and the others' disks decide what can be elected. */
-const injectIsrFault = async (cluster: SimCluster, fault: Fault, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+/**
+ * As in a lab: the broker that falls behind first is the one that comes back, and the others' disks decide what can be
+ * elected.
+ */
+const injectIsrFault = async (
+  cluster: SimCluster,
+  fault: Fault,
+  brokerId: number | undefined,
+  signal: AbortSignal,
+): Promise<readonly SimNode[]> => {
   const [last, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
   const survivor = others.at(-1)
-  if (last === undefined || survivor === undefined) throw impossibleFaultError(`${cluster.name} has too few brokers`, 'nothing-to-break')
+  if (last === undefined || survivor === undefined)
+    throw impossibleFaultError(`${cluster.name} has too few brokers`, 'nothing-to-break')
   const rest = [last, ...others.filter((node) => node !== survivor)]
   if (fault === 'lose-isr') {
     for (const node of others) injectSimKill(cluster, node)
@@ -123,10 +151,18 @@ const injectIsrFault = async (cluster: SimCluster, fault: Fault, brokerId: numbe
   return rest
 }
 
-/** All brokers but one die and are not recreated; then the StatefulSet is scaled to 0. Only the last broker has all records. */
-const injectScaleToZero = async (cluster: SimCluster, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+/**
+ * All brokers but one die and are not recreated; then the StatefulSet is scaled to 0. Only the last broker has all
+ * records.
+ */
+const injectScaleToZero = async (
+  cluster: SimCluster,
+  brokerId: number | undefined,
+  signal: AbortSignal,
+): Promise<readonly SimNode[]> => {
   const set = cluster.statefulSets.find(({ role }) => role === 'broker')
-  if (set === undefined) throw impossibleFaultError(`the brokers of ${cluster.name} have no StatefulSet`, 'not-on-this-platform')
+  if (set === undefined)
+    throw impossibleFaultError(`the brokers of ${cluster.name} have no StatefulSet`, 'not-on-this-platform')
   const [last, ...others] = chooseBrokers(cluster, brokerId, cluster.brokers.length)
   if (last === undefined) return []
   set.held = true
@@ -148,7 +184,12 @@ export const injectSimTotalLoss = (cluster: SimCluster): readonly SimNode[] => {
     if (node.unmounted || node.released) continue
     cluster.recordEffect('fault', 0, 'wipe', node.name)
     if (node.role === 'broker') cluster.disks.delete(node.id)
-    Object.assign(node, { disk: 'blank', formatted: false, cleanShutdown: false, claimed: cluster.findStatefulSet(node) === null })
+    Object.assign(node, {
+      disk: 'blank',
+      formatted: false,
+      cleanShutdown: false,
+      claimed: cluster.findStatefulSet(node) === null,
+    })
   }
   cluster.forgetEverything(formatSimUuid(cluster.random.hex(16)))
   for (const app of cluster.applications) app.wrote = false
@@ -182,8 +223,11 @@ const injectSchemaLoss = async (cluster: SimCluster, signal: AbortSignal): Promi
 /** As in a real lab: only one broker has the topic, and that broker dies. */
 const killSchemasHost = (cluster: SimCluster, brokerId: number | undefined): readonly SimNode[] => {
   const partition = cluster.partition(REGISTRY_DEFAULTS.topic, 0)
-  const host = cluster.brokers.find(({ id, state }) => id === (brokerId ?? partition?.replicas.at(-1)) && state === 'running')
-  if (partition === undefined || host === undefined) throw impossibleFaultError(`no running broker has ${REGISTRY_DEFAULTS.topic}`, 'nothing-to-break')
+  const host = cluster.brokers.find(
+    ({ id, state }) => id === (brokerId ?? partition?.replicas.at(-1)) && state === 'running',
+  )
+  if (partition === undefined || host === undefined)
+    throw impossibleFaultError(`no running broker has ${REGISTRY_DEFAULTS.topic}`, 'nothing-to-break')
   partition.topic.configs.set('min.insync.replicas', '1')
   reassignSimPartition(cluster, partition, [host.id])
   injectSimKill(cluster, host)
@@ -196,7 +240,12 @@ const killRegistryLeader = (cluster: SimCluster): readonly SimNode[] => {
   return nodes
 }
 
-const injectFault = async (cluster: SimCluster, fault: Fault, brokerId: number | undefined, signal: AbortSignal): Promise<readonly SimNode[]> => {
+const injectFault = async (
+  cluster: SimCluster,
+  fault: Fault,
+  brokerId: number | undefined,
+  signal: AbortSignal,
+): Promise<readonly SimNode[]> => {
   if (fault === 'lose-schemas') return injectSchemaLoss(cluster, signal)
   if (fault === 'schemas-leaderless') return killSchemasHost(cluster, brokerId)
   if (fault === 'stop-registry') return stopRegistries(cluster, signal)
@@ -207,7 +256,8 @@ const injectFault = async (cluster: SimCluster, fault: Fault, brokerId: number |
   const recipe = getFaultRecipe(fault)
   if (recipe.hits === 'one' || recipe.hits === 'quorum') return injectQuorumFault(cluster, recipe)
   const act = recipe.hits === 'brokers' ? BROKER_ACTIONS[recipe.action] : undefined
-  if (recipe.hits !== 'brokers' || act === undefined) throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
+  if (recipe.hits !== 'brokers' || act === undefined)
+    throw impossibleFaultError(`only a lab in Docker supports the fault ${fault}`, 'not-on-this-platform')
   const nodes = chooseBrokers(cluster, brokerId, recipe.count, recipe.from)
   for (const node of nodes) await act(cluster, node, signal)
   return nodes
@@ -221,5 +271,8 @@ export const createSimFaults = ({ cluster, call }: SimPortContext): FaultInjecto
     ...(listSimRegistries(cluster).length === 0 ? [] : REGISTRY_FAULTS),
     ...(cluster.statefulSets.length === 0 ? [] : STATEFULSET_FAULTS),
   ],
-  inject: (fault, { broker }, signal) => call('faults.inject', signal, async () => (await injectFault(cluster, fault, broker, signal)).map(({ name }) => name)),
+  inject: (fault, { broker }, signal) =>
+    call('faults.inject', signal, async () =>
+      (await injectFault(cluster, fault, broker, signal)).map(({ name }) => name),
+    ),
 })

@@ -3,7 +3,14 @@ import { omitUndefined } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { EpochEndResult, KafkaReader, KafkaRecord, OffsetQuery, OffsetResult, TopicPartition } from '../../ports/kafka.ts'
+import type {
+  EpochEndResult,
+  KafkaReader,
+  KafkaRecord,
+  OffsetQuery,
+  OffsetResult,
+  TopicPartition,
+} from '../../ports/kafka.ts'
 import type { Instant, Millis } from '../../units.ts'
 import { sleepVirtual } from './clock.ts'
 import type { SimCluster } from './cluster.ts'
@@ -14,7 +21,8 @@ import { isNodeUp, type SimNode, type SimPartition, type SimRecord } from './sta
 export const SIM_CLIENT_TIMEOUT_MS: Millis = 2000
 
 /** Waits as a client does for a peer that accepts connections but never answers. */
-export const waitForClientTimeout = async (cluster: SimCluster, signal: AbortSignal): Promise<void> => sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
+export const waitForClientTimeout = async (cluster: SimCluster, signal: AbortSignal): Promise<void> =>
+  sleepVirtual(cluster.time, SIM_CLIENT_TIMEOUT_MS, signal)
 
 /** A broker that answers. Throws `no-broker-answered`, like a client that has tried all of them. */
 export const connectToAnyBroker = async (cluster: SimCluster, signal: AbortSignal): Promise<SimNode> => {
@@ -25,7 +33,11 @@ export const connectToAnyBroker = async (cluster: SimCluster, signal: AbortSigna
 }
 
 /** Why broker `id` does not answer; null: it does. With a silent broker, this takes a while. */
-export const findConnectError = async (cluster: SimCluster, id: number, signal: AbortSignal): Promise<string | null> => {
+export const findConnectError = async (
+  cluster: SimCluster,
+  id: number,
+  signal: AbortSignal,
+): Promise<string | null> => {
   const node = cluster.broker(id)
   if (node === undefined || node.state === 'stopped' || node.misadvertised) return `broker ${id} refused the connection`
   if (node.state === 'paused') {
@@ -36,9 +48,15 @@ export const findConnectError = async (cluster: SimCluster, id: number, signal: 
 }
 
 /** Throws like a client if the broker does not answer. `what` begins the message. */
-export const connectToBroker = async (cluster: SimCluster, id: number, what: string, signal: AbortSignal): Promise<void> => {
+export const connectToBroker = async (
+  cluster: SimCluster,
+  id: number,
+  what: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const why = await findConnectError(cluster, id, signal)
-  if (why !== null) throw new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
+  if (why !== null)
+    throw new KdrError(`${what}: ${why}`, { code: why.includes('in time') ? 'broker-silent' : 'broker-refused' })
 }
 
 /** One answer for each partition from its leader, or why there is none. */
@@ -55,7 +73,13 @@ export const readFromSimLeader = async <T>(
   return problem === null ? read(partition) : unknown(problem, `broker ${partition.leader}`)
 }
 
-const readLocalOffset = async (cluster: SimCluster, at: TopicPartition, broker: number, end: boolean, signal: AbortSignal): Promise<Known<bigint>> => {
+const readLocalOffset = async (
+  cluster: SimCluster,
+  at: TopicPartition,
+  broker: number,
+  end: boolean,
+  signal: AbortSignal,
+): Promise<Known<bigint>> => {
   const by = `ListOffsets from broker ${broker}`
   const problem = await findConnectError(cluster, broker, signal)
   if (problem !== null) return unknown(problem, by)
@@ -67,7 +91,12 @@ const readLocalOffset = async (cluster: SimCluster, at: TopicPartition, broker: 
 }
 
 /** The last record in the broker's own log; an empty log answers -1. */
-const readLocalEpoch = async (cluster: SimCluster, at: TopicPartition, broker: number, signal: AbortSignal): Promise<OffsetResult> => {
+const readLocalEpoch = async (
+  cluster: SimCluster,
+  at: TopicPartition,
+  broker: number,
+  signal: AbortSignal,
+): Promise<OffsetResult> => {
   const end = await readLocalOffset(cluster, at, broker, true, signal)
   const partition = cluster.partition(at.topic, at.partition)
   if (!end.known || partition === undefined) return { ...at, offset: end, leaderEpoch: null }
@@ -94,12 +123,22 @@ const getLeaderOffset = (cluster: SimCluster, ask: LeaderOffsetKind, partition: 
 /** The first record from `since` on, or with null the latest one; null where there is none. */
 const findRecordByTime = (cluster: SimCluster, since: Instant | null, partition: SimPartition): SimRecord | null => {
   const log = cluster.getLog(partition.leader, partition)
-  const visible = log.records.filter(({ offset }) => offset >= log.start && offset < getSimHighWatermark(cluster, partition))
+  const visible = log.records.filter(
+    ({ offset }) => offset >= log.start && offset < getSimHighWatermark(cluster, partition),
+  )
   if (since !== null) return visible.find(({ timestamp }) => timestamp >= since) ?? null
-  return visible.reduce<SimRecord | null>((latest, record) => (latest === null || record.timestamp > latest.timestamp ? record : latest), null)
+  return visible.reduce<SimRecord | null>(
+    (latest, record) => (latest === null || record.timestamp > latest.timestamp ? record : latest),
+    null,
+  )
 }
 
-const readOffsetByTime = async (cluster: SimCluster, since: Instant | null, at: TopicPartition, signal: AbortSignal): Promise<OffsetResult> => {
+const readOffsetByTime = async (
+  cluster: SimCluster,
+  since: Instant | null,
+  at: TopicPartition,
+  signal: AbortSignal,
+): Promise<OffsetResult> => {
   const found = await readFromSimLeader(cluster, at, signal, (partition) =>
     known(findRecordByTime(cluster, since, partition), `ListOffsets from broker ${partition.leader}`),
   )
@@ -108,7 +147,12 @@ const readOffsetByTime = async (cluster: SimCluster, since: Instant | null, at: 
   return { ...at, offset, leaderEpoch: record?.epoch ?? null, ...omitUndefined({ timestamp: record?.timestamp }) }
 }
 
-export const handleListOffsets = async (cluster: SimCluster, request: OffsetQuery, at: TopicPartition, signal: AbortSignal): Promise<OffsetResult> => {
+export const handleListOffsets = async (
+  cluster: SimCluster,
+  request: OffsetQuery,
+  at: TopicPartition,
+  signal: AbortSignal,
+): Promise<OffsetResult> => {
   const leaderEpoch = cluster.partition(at.topic, at.partition)?.epoch ?? null
   if (request.ask === 'local-epoch') return readLocalEpoch(cluster, at, request.broker, signal)
   if (request.ask === 'latest-time') return readOffsetByTime(cluster, null, at, signal)
@@ -121,19 +165,38 @@ export const handleListOffsets = async (cluster: SimCluster, request: OffsetQuer
   return { ...at, offset, leaderEpoch: offset.known ? leaderEpoch : null }
 }
 
-export const handleOffsetForEpoch = async (cluster: SimCluster, at: TopicPartition & { epoch: number }, signal: AbortSignal): Promise<EpochEndResult> => {
+export const handleOffsetForEpoch = async (
+  cluster: SimCluster,
+  at: TopicPartition & { epoch: number },
+  signal: AbortSignal,
+): Promise<EpochEndResult> => {
   const found = await readFromSimLeader(cluster, at, signal, (partition) => {
     const { leader, epoch } = partition
     const log = cluster.getLog(leader, partition)
-    return known(at.epoch >= epoch ? { epoch, end: log.end } : log.endOfEpoch(at.epoch), `OffsetForLeaderEpoch from broker ${leader}`)
+    return known(
+      at.epoch >= epoch ? { epoch, end: log.end } : log.endOfEpoch(at.epoch),
+      `OffsetForLeaderEpoch from broker ${leader}`,
+    )
   })
-  return { topic: at.topic, partition: at.partition, endOffset: mapKnown(found, ({ end }) => BigInt(end)), epoch: valueOr(found, null)?.epoch ?? null }
+  return {
+    topic: at.topic,
+    partition: at.partition,
+    endOffset: mapKnown(found, ({ end }) => BigInt(end)),
+    epoch: valueOr(found, null)?.epoch ?? null,
+  }
 }
 
-const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from: number, maxBytes: number): readonly KafkaRecord[] => {
+const readCommittedRecords = (
+  cluster: SimCluster,
+  partition: SimPartition,
+  from: number,
+  maxBytes: number,
+): readonly KafkaRecord[] => {
   const records: KafkaRecord[] = []
   let bytes = 0
-  for (const record of cluster.getLog(partition.leader, partition).records.slice(from, getSimHighWatermark(cluster, partition))) {
+  for (const record of cluster
+    .getLog(partition.leader, partition)
+    .records.slice(from, getSimHighWatermark(cluster, partition))) {
     bytes += 70 + (record.key?.length ?? 0) + (record.value?.length ?? 0)
     if (bytes > maxBytes && records.length > 0) break
     records.push({ offset: BigInt(record.offset), timestamp: record.timestamp, key: record.key, value: record.value })
@@ -142,7 +205,12 @@ const readCommittedRecords = (cluster: SimCluster, partition: SimPartition, from
 }
 
 /** Waits until `ready` is true, which it checks after every change; false after `length`. */
-export const waitForSimState = async (cluster: SimCluster, length: Millis, signal: AbortSignal, ready: () => boolean): Promise<boolean> => {
+export const waitForSimState = async (
+  cluster: SimCluster,
+  length: Millis,
+  signal: AbortSignal,
+  ready: () => boolean,
+): Promise<boolean> => {
   if (ready()) return true
   const woken = new AbortController()
   const unwatch = cluster.watch(() => {
@@ -176,7 +244,12 @@ export const handleFetch = async (
   const log = cluster.getLog(leader, partition)
   if (from < log.start || from > log.end) throw simKafkaError('OFFSET_OUT_OF_RANGE', what)
   const isLeaderGone = () => partition.leader !== leader || !cluster.isUp(leader)
-  await waitForSimState(cluster, options.maxWait, signal, () => isLeaderGone() || getSimHighWatermark(cluster, partition) > from)
+  await waitForSimState(
+    cluster,
+    options.maxWait,
+    signal,
+    () => isLeaderGone() || getSimHighWatermark(cluster, partition) > from,
+  )
   if (isLeaderGone()) throw simKafkaError('NOT_LEADER_OR_FOLLOWER', what)
   const records = readCommittedRecords(cluster, partition, from, options.maxBytes)
   return { records, next: (records.at(-1)?.offset ?? offset - 1n) + 1n }
@@ -186,7 +259,11 @@ export const handleFetch = async (
 export const SIM_REQUEST_TIMEOUT_MS = 5000
 
 /** The status of an append as soon as it is decided; still `waiting` after the timeout. */
-export const waitForAppend = async (cluster: SimCluster, pending: PendingAppend, signal: AbortSignal): Promise<ReturnType<typeof getAppendStatus>> => {
+export const waitForAppend = async (
+  cluster: SimCluster,
+  pending: PendingAppend,
+  signal: AbortSignal,
+): Promise<ReturnType<typeof getAppendStatus>> => {
   let status = getAppendStatus(cluster, pending)
   await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => {
     status = getAppendStatus(cluster, pending)
@@ -199,9 +276,12 @@ export const waitForAppend = async (cluster: SimCluster, pending: PendingAppend,
 export const waitForSimController = async (cluster: SimCluster, what: string, signal: AbortSignal): Promise<void> => {
   // Without a broker, the leader of the KRaft controllers accepts the requests that brokers would forward.
   if (cluster.mode === 'zookeeper' || cluster.ensemble.leader === null) await connectToAnyBroker(cluster, signal)
-  if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => cluster.hasActiveController))) throw simKafkaError('REQUEST_TIMED_OUT', what)
+  if (!(await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => cluster.hasActiveController)))
+    throw simKafkaError('REQUEST_TIMED_OUT', what)
 }
 
 /** Asks all at once. */
-export const answerEach = async <Key, T>(keys: readonly Key[], ask: (key: Key) => Promise<T>): Promise<ReadonlyMap<Key, T>> =>
-  new Map(await Promise.all(keys.map(async (key) => [key, await ask(key)] as const)))
+export const answerEach = async <Key, T>(
+  keys: readonly Key[],
+  ask: (key: Key) => Promise<T>,
+): Promise<ReadonlyMap<Key, T>> => new Map(await Promise.all(keys.map(async (key) => [key, await ask(key)] as const)))

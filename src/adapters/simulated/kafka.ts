@@ -3,7 +3,13 @@
 import { compact, pick } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { type Known, known, unknown } from '../../model/known.ts'
-import { isProbeTopic, type OngoingReassignment, type PartitionRow, PartitionTable, type TopicInfo } from '../../model/partitions.ts'
+import {
+  isProbeTopic,
+  type OngoingReassignment,
+  type PartitionRow,
+  PartitionTable,
+  type TopicInfo,
+} from '../../model/partitions.ts'
 import type { LogDir } from '../../model/survey.ts'
 import type {
   BrokerPing,
@@ -62,7 +68,16 @@ const toTopicInfo = (cluster: SimCluster, topic: SimTopic, by: string): TopicInf
   cleanupPolicy: known(topic.configs.get('cleanup.policy') ?? 'delete', by),
 })
 
-const toPartitionRow = ({ topic, index, leader, epoch, replicas, isr, elr, lastKnownElr }: SimPartition): PartitionRow => ({
+const toPartitionRow = ({
+  topic,
+  index,
+  leader,
+  epoch,
+  replicas,
+  isr,
+  elr,
+  lastKnownElr,
+}: SimPartition): PartitionRow => ({
   topic: topic.name,
   partition: index,
   leader,
@@ -75,7 +90,9 @@ const toPartitionRow = ({ topic, index, leader, epoch, replicas, isr, elr, lastK
 
 const buildPartitionTable = (cluster: SimCluster, by: string, hidden: readonly string[] = []): PartitionTable =>
   PartitionTable.of(
-    [...cluster.topics.values()].filter(({ name }) => !hidden.includes(name)).map((topic) => toTopicInfo(cluster, topic, by)),
+    [...cluster.topics.values()]
+      .filter(({ name }) => !hidden.includes(name))
+      .map((topic) => toTopicInfo(cluster, topic, by)),
     [...cluster.partitions()].filter(({ topic }) => !hidden.includes(topic.name)).map(toPartitionRow),
   )
 
@@ -90,7 +107,8 @@ const buildMetadata = (cluster: SimCluster, answering: SimNode): MetadataView =>
     controllerId: cluster.mode === 'zookeeper' ? (cluster.controller ?? -1) : (cluster.announced[0] ?? -1),
     brokers,
     partitions: buildPartitionTable(cluster, by, cluster.hooks.hiddenTopics),
-    complete: cluster.hooks.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
+    complete:
+      cluster.hooks.hiddenTopics.length === 0 ? known(true, by) : unknown('kdr may not describe every topic', by),
     by: answering.address,
   }
 }
@@ -107,15 +125,25 @@ const countIdleRecords = (length: number): bigint => BigInt(Math.floor(length / 
 const describeQuorum = (cluster: SimCluster): QuorumState | null => {
   if (cluster.mode === 'zookeeper') return null
   const { leader, epoch, voters: nodes, emptied, emptiedAt, electedAt } = cluster.ensemble
-  if (leader === null) throw new KdrError('no controller of the quorum leads', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
-  const end = emptied ? countIdleRecords(cluster.time.now() - emptiedAt) : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
+  if (leader === null)
+    throw new KdrError('no controller of the quorum leads', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
+  const end = emptied
+    ? countIdleRecords(cluster.time.now() - emptiedAt)
+    : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
   const voters = nodes.map((node) => {
     const behind = cluster.ensemble.lastFetchAgo(node)
-    return { id: node.id, logEndOffset: behind === null ? -1n : behind === 0 ? end : end - 60n, lastFetchAgo: behind, lastCaughtUpAgo: behind }
+    return {
+      id: node.id,
+      logEndOffset: behind === null ? -1n : behind === 0 ? end : end - 60n,
+      lastFetchAgo: behind,
+      lastCaughtUpAgo: behind,
+    }
   })
   // Brokers find a new leader a moment after its election. One that has lost its log refuses their fetches.
   const fetching =
-    emptied || cluster.time.now() < electedAt + FIRST_FETCH_DELAY_MS ? [] : cluster.brokers.filter(({ state, combined }) => state === 'running' && !combined)
+    emptied || cluster.time.now() < electedAt + FIRST_FETCH_DELAY_MS
+      ? []
+      : cluster.brokers.filter(({ state, combined }) => state === 'running' && !combined)
   const observers = fetching.map(({ id }) => ({ id, logEndOffset: end, lastFetchAgo: 0, lastCaughtUpAgo: 0 }))
   return { leaderId: leader, leaderEpoch: epoch, highWatermark: end - 1n, voters, observers }
 }
@@ -128,7 +156,8 @@ const getMetadataOffset = ({ ensemble, time }: SimCluster): bigint =>
 const connectToController = (cluster: SimCluster, controllers: readonly string[]): SimNode => {
   const { leader, nodes } = cluster.ensemble
   const found = nodes.find((node) => controllers.includes(node.address) && isActiveInQuorum(node))
-  if (found === undefined || leader === null) throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
+  if (found === undefined || leader === null)
+    throw new KdrError('no controller answered', { code: 'no-quorum-leader', hint: 'see kdr diagnose' })
   return found
 }
 
@@ -155,32 +184,61 @@ const toLogDir = (path: string, failed: boolean): LogDir =>
     ? { path, error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }
     : { path, error: null, usableBytes: SIM_DISK_BYTES.usable, totalBytes: SIM_DISK_BYTES.total }
 
-const describeLogDirs = async (cluster: SimCluster, id: number, signal: AbortSignal): Promise<Known<readonly LogDir[]>> => {
+const describeLogDirs = async (
+  cluster: SimCluster,
+  id: number,
+  signal: AbortSignal,
+): Promise<Known<readonly LogDir[]>> => {
   const by = `DescribeLogDirs from broker ${id}`
   const problem = await findConnectError(cluster, id, signal)
   const node = cluster.broker(id)
   if (problem !== null || node === undefined) return unknown(problem ?? 'no such broker', by)
-  const dirs = [toLogDir(getSimDataDir(node), cluster.hooks.hasFailedDir(id)), toLogDir(getSecondLogDir(node), node.secondLogDir.offline)]
+  const dirs = [
+    toLogDir(getSimDataDir(node), cluster.hooks.hasFailedDir(id)),
+    toLogDir(getSecondLogDir(node), node.secondLogDir.offline),
+  ]
   return known(dirs.slice(0, cluster.options.logDirs), by)
 }
 
 const listReassignments = (cluster: SimCluster): readonly OngoingReassignment[] =>
   [...cluster.partitions()].flatMap(({ topic, index, replicas, moving }) => {
     if (moving === null) return []
-    return [{ topic: topic.name, partition: index, replicas, adding: excludeIds(moving.to, moving.from), removing: excludeIds(moving.from, moving.to) }]
+    return [
+      {
+        topic: topic.name,
+        partition: index,
+        replicas,
+        adding: excludeIds(moving.to, moving.from),
+        removing: excludeIds(moving.from, moving.to),
+      },
+    ]
   })
 
 /** The overrides, and defaults for the settings that kdr reads. */
-const describeConfigs = async (cluster: SimCluster, type: 'topic' | 'broker', name: string, keys: readonly string[], signal: AbortSignal) => {
+const describeConfigs = async (
+  cluster: SimCluster,
+  type: 'topic' | 'broker',
+  name: string,
+  keys: readonly string[],
+  signal: AbortSignal,
+) => {
   const by = `DescribeConfigs of ${name}`
   const problem = type === 'broker' ? await findConnectError(cluster, Number(name), signal) : null
   const own = findConfigs(cluster, type, name)
   if (problem !== null || own === undefined) return unknown<ConfigValues>(problem ?? 'UNKNOWN_TOPIC_OR_PARTITION', by)
-  const files: Readonly<Record<string, string>> = { ...DEFAULT_CONFIGS, ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS), ...cluster.hooks.files }
-  return known(new Map(keys.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])), by)
+  const files: Readonly<Record<string, string>> = {
+    ...DEFAULT_CONFIGS,
+    ...(cluster.security.acls === null ? {} : AUTHORIZER_CONFIGS),
+    ...cluster.hooks.files,
+  }
+  return known(
+    new Map(keys.map((key) => [key, own.get(key) ?? cluster.getBrokerConfigs('')?.get(key) ?? files[key] ?? null])),
+    by,
+  )
 }
 
-const findConfigs = (cluster: SimCluster, type: string, name: string) => (type === 'topic' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name))
+const findConfigs = (cluster: SimCluster, type: string, name: string) =>
+  type === 'topic' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name)
 
 const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
   'unclean.leader.election.enable': 'false',
@@ -191,22 +249,35 @@ const DEFAULT_CONFIGS: Readonly<Record<string, string>> = {
 }
 const AUTHORIZER_CONFIGS = { 'authorizer.class.name': 'org.apache.kafka.metadata.authorizer.StandardAuthorizer' }
 
-const describeProducers = async (cluster: SimCluster, at: TopicPartition, signal: AbortSignal): Promise<ProducersResult> => {
-  const read = (partition: SimPartition) => known(compact([cluster.hanging.get(partition)]), `DescribeProducers from broker ${partition.leader}`)
+const describeProducers = async (
+  cluster: SimCluster,
+  at: TopicPartition,
+  signal: AbortSignal,
+): Promise<ProducersResult> => {
+  const read = (partition: SimPartition) =>
+    known(compact([cluster.hanging.get(partition)]), `DescribeProducers from broker ${partition.leader}`)
   return { topic: at.topic, partition: at.partition, producers: await readFromSimLeader(cluster, at, signal, read) }
 }
 
 /** Throws unless every announced broker answers. */
-const connectToAllBrokers = async (cluster: SimCluster, what: string, code: string, signal: AbortSignal): Promise<void> => {
+const connectToAllBrokers = async (
+  cluster: SimCluster,
+  what: string,
+  code: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const [problem] = compact(await Promise.all(cluster.announced.map((id) => findConnectError(cluster, id, signal))))
   if (problem !== undefined) throw new KdrError(`${what}: ${problem}`, { code })
 }
 
 export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortContext): KafkaReader => ({
-  ping: (endpoints, signal) => call('kafka.ping', signal, () => Promise.all(endpoints.map((endpoint) => pingBroker(cluster, endpoint, signal)))),
+  ping: (endpoints, signal) =>
+    call('kafka.ping', signal, () => Promise.all(endpoints.map((endpoint) => pingBroker(cluster, endpoint, signal)))),
   metadata: (signal) => callBroker('kafka.metadata', signal, (broker) => buildMetadata(cluster, broker)),
-  partialMetadata: (topics, signal) => callBroker('kafka.glance', signal, (broker) => filterMetadata(buildMetadata(cluster, broker), topics)),
-  logDirs: (brokers, signal) => call('kafka.logDirs', signal, () => answerEach(brokers, (id) => describeLogDirs(cluster, id, signal))),
+  partialMetadata: (topics, signal) =>
+    callBroker('kafka.glance', signal, (broker) => filterMetadata(buildMetadata(cluster, broker), topics)),
+  logDirs: (brokers, signal) =>
+    call('kafka.logDirs', signal, () => answerEach(brokers, (id) => describeLogDirs(cluster, id, signal))),
   quorum: (controllers, signal) =>
     call('kafka.quorum', signal, async () => {
       if (controllers === null) await connectToAnyBroker(cluster, signal)
@@ -216,13 +287,20 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
   metadataOffset: (endpoint, signal) =>
     call('kafka.metadataOffset', signal, async () => {
       const { answer, detail } = await pingBroker(cluster, endpoint, signal)
-      if (answer !== 'ready') throw new KdrError(detail, { code: answer === 'silent' ? 'broker-silent' : 'broker-refused' })
+      if (answer !== 'ready')
+        throw new KdrError(detail, { code: answer === 'silent' ? 'broker-silent' : 'broker-refused' })
       return cluster.mode === 'kraft' ? getMetadataOffset(cluster) : null
     }),
-  controllerMetadata: (controllers, signal) => call('kafka.onRecord', signal, async () => readControllerMetadata(cluster, controllers)),
+  controllerMetadata: (controllers, signal) =>
+    call('kafka.onRecord', signal, async () => readControllerMetadata(cluster, controllers)),
   offsets: (question, partitions, signal) =>
-    call('kafka.offsets', signal, () => Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal)))),
-  endOfEpoch: (partitions, signal) => call('kafka.endOfEpoch', signal, () => Promise.all(partitions.map((at) => handleOffsetForEpoch(cluster, at, signal)))),
+    call('kafka.offsets', signal, () =>
+      Promise.all(partitions.map((at) => handleListOffsets(cluster, question, at, signal))),
+    ),
+  endOfEpoch: (partitions, signal) =>
+    call('kafka.endOfEpoch', signal, () =>
+      Promise.all(partitions.map((at) => handleOffsetForEpoch(cluster, at, signal))),
+    ),
   reassigning: (signal) =>
     callBroker('kafka.reassigning', signal, async () => {
       if (!(await waitForSimState(cluster, SIM_CLIENT_TIMEOUT_MS, signal, () => cluster.hasActiveController)))
@@ -230,11 +308,19 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
       return listReassignments(cluster)
     }),
   configs: (type, names, keys, signal) =>
-    callBroker('kafka.configs', signal, () => answerEach(names, (name) => describeConfigs(cluster, type, name, keys, signal))),
-  producers: (partitions, signal) => call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),
+    callBroker('kafka.configs', signal, () =>
+      answerEach(names, (name) => describeConfigs(cluster, type, name, keys, signal)),
+    ),
+  producers: (partitions, signal) =>
+    call('kafka.producers', signal, () => Promise.all(partitions.map((at) => describeProducers(cluster, at, signal)))),
   transactions: (signal) =>
     callBroker('kafka.transactions', signal, async () => {
-      await connectToAllBrokers(cluster, 'not every coordinator listed its transactions', 'transactions-incomplete', signal)
+      await connectToAllBrokers(
+        cluster,
+        'not every coordinator listed its transactions',
+        'transactions-incomplete',
+        signal,
+      )
       return []
     }),
   groups: (signal) =>
@@ -243,7 +329,8 @@ export const createSimKafkaReader = ({ cluster, call, callBroker }: SimPortConte
       return [...cluster.groups].map(([id, { state }]) => ({ id, state }))
     }),
   describeGroup: (group, signal) => callBroker('kafka.describeGroup', signal, () => describeSimGroup(cluster, group)),
-  fetch: (at, offset, options, signal) => call('kafka.fetch', signal, () => handleFetch(cluster, at, offset, options, signal)),
+  fetch: (at, offset, options, signal) =>
+    call('kafka.fetch', signal, () => handleFetch(cluster, at, offset, options, signal)),
   close: async () => undefined,
 })
 
@@ -251,10 +338,16 @@ const assertProbeTopic = (topic: string): void => {
   if (!isProbeTopic(topic)) throw new KdrError(`${topic} is not a topic of kdr`, { code: 'not-a-canary' })
 }
 
-const produce = async (cluster: SimCluster, at: TopicPartition, inputs: readonly RecordInput[], signal: AbortSignal): Promise<bigint> => {
+const produce = async (
+  cluster: SimCluster,
+  at: TopicPartition,
+  inputs: readonly RecordInput[],
+  signal: AbortSignal,
+): Promise<bigint> => {
   const what = `cannot produce to ${at.topic}-${at.partition}`
   const partition = cluster.partition(at.topic, at.partition)
-  if (partition === undefined || partition.leader < 0) throw new KdrError(`${what}: the partition has no leader`, { code: 'no-leader' })
+  if (partition === undefined || partition.leader < 0)
+    throw new KdrError(`${what}: the partition has no leader`, { code: 'no-leader' })
   const leader = cluster.broker(partition.leader)
   if (leader?.state === 'paused') {
     await waitForSimState(cluster, SIM_REQUEST_TIMEOUT_MS, signal, () => leader.state !== 'paused')
@@ -271,7 +364,10 @@ const produce = async (cluster: SimCluster, at: TopicPartition, inputs: readonly
 }
 
 /** null deletes a setting. */
-export const applyConfigChanges = (configs: Map<string, string>, changes: Readonly<Record<string, string | null>>): void => {
+export const applyConfigChanges = (
+  configs: Map<string, string>,
+  changes: Readonly<Record<string, string | null>>,
+): void => {
   for (const [key, value] of Object.entries(changes)) {
     if (value === null) configs.delete(key)
     else configs.set(key, value)
@@ -323,7 +419,8 @@ export const createSimKafkaWriter = ({ cluster, call, callController, record }: 
   alterConfigs: (resource, changes, signal) =>
     callController('kafka.alterConfigs', `cannot change ${resource.type} ${resource.name}`, signal, () => {
       const configs = findConfigs(cluster, resource.type, resource.name)
-      if (configs === undefined) throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
+      if (configs === undefined)
+        throw simKafkaError('UNKNOWN_TOPIC_OR_PARTITION', `cannot change ${resource.type} ${resource.name}`)
       applyConfigChanges(configs, changes)
       record('alter-configs', resource.name)
       reconcileCluster(cluster)

@@ -68,7 +68,9 @@ export const startSimNode = (cluster: SimCluster, node: SimNode): void => {
   if (fault !== null) scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, fault.lines))
   else if (node.role === 'broker') bootBroker(cluster, node)
   else if (node.role === 'controller' && !node.formatted)
-    scheduleWhileRunning(cluster, node, 400, () => exitProcess(cluster, node, 1, formatUnformattedLog(getSimDataDir(node))))
+    scheduleWhileRunning(cluster, node, 400, () =>
+      exitProcess(cluster, node, 1, formatUnformattedLog(getSimDataDir(node))),
+    )
   else bootNonBroker(cluster, node)
 }
 
@@ -103,23 +105,32 @@ const bootBroker = (cluster: SimCluster, node: SimNode): void => {
   // A blank KRaft broker is formatted before it starts, as container entrypoints and the process platform do.
   const format = node.disk === 'blank' && cluster.mode === 'kraft' ? cluster.random.between(1200, 1800) : 0
   // A combined node gets the quorum's data from the other controllers, or from none.
-  if (node.combined) scheduleWhileRunning(cluster, node, format + cluster.random.between(900, 1800), () => joinQuorum(cluster, node))
+  if (node.combined)
+    scheduleWhileRunning(cluster, node, format + cluster.random.between(900, 1800), () => joinQuorum(cluster, node))
   else node.disk = 'intact'
   appendLog(cluster, node, getLogLines(cluster, node).recovering?.(getSimDataDir(node), node.cleanShutdown))
   const recovery = node.cleanShutdown ? 0 : cluster.random.between(300, 900)
   const boot = format + cluster.random.between(2200, 3800) + recovery + cluster.hooks.startDelay()
   scheduleWhileRunning(cluster, node, boot, () => registerBroker(cluster, node, 0))
   const exitDelay = cluster.hooks.exitAfter(node.id)
-  if (exitDelay !== null) scheduleWhileRunning(cluster, node, exitDelay, () => exitProcess(cluster, node, 1, formatScriptedExitLog(node.id)))
+  if (exitDelay !== null)
+    scheduleWhileRunning(cluster, node, exitDelay, () => exitProcess(cluster, node, 1, formatScriptedExitLog(node.id)))
 }
 
 const registerBroker = (cluster: SimCluster, node: SimNode, waited: number): void => {
   const { serving } = cluster.ensemble
   const zookeeper = cluster.mode === 'zookeeper'
-  // In ZooKeeper mode, NODEEXISTS is fatal. In KRaft, a broker repeats its registration until the old session is fenced.
+  // In ZooKeeper mode, NODEEXISTS is fatal. In KRaft, a broker repeats its registration until the old session is
+  // fenced.
   if (serving && cluster.ensemble.emptied)
-    exitProcess(cluster, node, 1, cluster.ensemble.keepsId ? formatNoQuorumLog(node.id) : formatWrongClusterIdLog(cluster.clusterId))
-  else if (serving && zookeeper && cluster.registrations.has(node.id)) exitProcess(cluster, node, 1, formatNodeExistsLog(node.id))
+    exitProcess(
+      cluster,
+      node,
+      1,
+      cluster.ensemble.keepsId ? formatNoQuorumLog(node.id) : formatWrongClusterIdLog(cluster.clusterId),
+    )
+  else if (serving && zookeeper && cluster.registrations.has(node.id))
+    exitProcess(cluster, node, 1, formatNodeExistsLog(node.id))
   else if (serving && !cluster.registrations.has(node.id)) joinCluster(cluster, node)
   else if (serving || waited < REGISTRATION_TIMEOUT_MS[cluster.mode])
     scheduleWhileRunning(cluster, node, 500, () => registerBroker(cluster, node, waited + 500))
@@ -160,11 +171,16 @@ const runControlledShutdown = (cluster: SimCluster, node: SimNode): void => {
   const moved = governed && moveLeadershipAway(cluster, node.id)
   reconcileCluster(cluster)
   const stuck = cluster.mode === 'zookeeper' && !moved ? STUCK_SHUTDOWN_MS : 0
-  scheduleWhileRunning(cluster, node, cluster.random.between(800, 1500) + (governed ? stuck : NO_CONTROLLER_SHUTDOWN_MS), () => {
-    node.cleanShutdown = true
-    appendLog(cluster, node, lines.stopped?.(node.id))
-    exitProcess(cluster, node, 143, [])
-  })
+  scheduleWhileRunning(
+    cluster,
+    node,
+    cluster.random.between(800, 1500) + (governed ? stuck : NO_CONTROLLER_SHUTDOWN_MS),
+    () => {
+      node.cleanShutdown = true
+      appendLog(cluster, node, lines.stopped?.(node.id))
+      exitProcess(cluster, node, 143, [])
+    },
+  )
 }
 
 export const killSimNode = (cluster: SimCluster, node: SimNode): void => {
@@ -206,7 +222,8 @@ const onProcessEnd = (cluster: SimCluster, node: SimNode, lastExit: SimNode['las
   else if (node.role === 'broker') {
     cluster.leaving.delete(node.id)
     if (!node.cleanShutdown)
-      for (const partition of cluster.partitions()) if (partition.replicas.includes(node.id)) cluster.getLog(node.id, partition).revertToCheckpoint(cluster.now)
+      for (const partition of cluster.partitions())
+        if (partition.replicas.includes(node.id)) cluster.getLog(node.id, partition).revertToCheckpoint(cluster.now)
   }
   if (node.role === 'broker' && node.cleanShutdown && cluster.ensemble.serving) cluster.registrations.delete(node.id)
   else stopHeartbeats(cluster, node)
@@ -250,7 +267,8 @@ export const onQuorumChange = (cluster: SimCluster): void => {
     cluster.controller = null
   }
   if (cluster.ensemble.serving)
-    for (const registration of cluster.registrations.values()) if (registration.silent) scheduleSessionExpiry(cluster, registration, SIM_SESSION_TIMEOUT_MS)
+    for (const registration of cluster.registrations.values())
+      if (registration.silent) scheduleSessionExpiry(cluster, registration, SIM_SESSION_TIMEOUT_MS)
   reconcileCluster(cluster)
 }
 
@@ -264,19 +282,30 @@ export const initRunningNode = (cluster: SimCluster, node: SimNode, startedAt: n
   node.voting = isNotOnlyBroker(node)
   node.cleanShutdown = false
   const lines = getLogLines(cluster, node)
-  const all = [...lines.starting(node.id, getSimDataDir(node)), ...(lines.recovering?.(getSimDataDir(node), true) ?? []), ...lines.started(node.id)]
+  const all = [
+    ...lines.starting(node.id, getSimDataDir(node)),
+    ...(lines.recovering?.(getSimDataDir(node), true) ?? []),
+    ...lines.started(node.id),
+  ]
   for (const line of all) node.log.push(`${formatLog4jTime(startedAt)} ${line}`)
   if (node.role === 'broker') addRegistration(cluster, node, startedAt)
 }
 
-// StatefulSets of brokers and ZooKeeper servers. They create pods in order or all at once, and remove pods outside their ordinal range. The writes and their
-// preconditions are those of Kubernetes.
+// StatefulSets of brokers and ZooKeeper servers. They create pods in order or all at once, and remove pods outside
+// their ordinal range. The writes and their preconditions are those of Kubernetes.
 
 /** Takes as long as Kubernetes needs to start a pod. */
 const schedulePodCreation = (cluster: SimCluster, set: SimStatefulSet, node: SimNode): void => {
   const { boot } = node
   cluster.time.after(cluster.random.between(1500, 2500), () => {
-    if (!set.held && isInOrdinalRange(set, node) && hasNoPod(node) && node.boot === boot && canCreatePod(cluster, set, node)) startSimNode(cluster, node)
+    if (
+      !set.held &&
+      isInOrdinalRange(set, node) &&
+      hasNoPod(node) &&
+      node.boot === boot &&
+      canCreatePod(cluster, set, node)
+    )
+      startSimNode(cluster, node)
   })
 }
 
@@ -284,7 +313,10 @@ const canCreatePod = (cluster: SimCluster, set: SimStatefulSet, node: SimNode): 
   !set.ordered ||
   cluster
     .nodesWithRole(set.role)
-    .every((other) => !isInOrdinalRange(set, other) || parsePodOrdinal(other.name) >= parsePodOrdinal(node.name) || isNodeUp(other))
+    .every(
+      (other) =>
+        !isInOrdinalRange(set, other) || parsePodOrdinal(other.name) >= parsePodOrdinal(node.name) || isNodeUp(other),
+    )
 
 /** The controller's loop: the lowest ordinal first. */
 const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void => {
@@ -297,12 +329,19 @@ const reconcileStatefulSet = (cluster: SimCluster, set: SimStatefulSet): void =>
   }
 }
 
-export const updateStatefulSet = (cluster: SimCluster, set: SimStatefulSet, spec: Partial<Pick<SimStatefulSet, 'first' | 'replicas' | 'ordered'>>): void => {
+export const updateStatefulSet = (
+  cluster: SimCluster,
+  set: SimStatefulSet,
+  spec: Partial<Pick<SimStatefulSet, 'first' | 'replicas' | 'ordered'>>,
+): void => {
   Object.assign(set, spec, { version: set.version + 1 })
   reconcileStatefulSet(cluster, set)
 }
 
-const findUnchangedStatefulSet = ({ statefulSets }: SimCluster, { name, version }: { readonly name: string; readonly version: string }): SimStatefulSet => {
+const findUnchangedStatefulSet = (
+  { statefulSets }: SimCluster,
+  { name, version }: { readonly name: string; readonly version: string },
+): SimStatefulSet => {
   const set = statefulSets.find((each) => each.name === name)
   if (set !== undefined && version === String(set.version)) return set
   const message = `StatefulSet ${name} has changed since kdr checked it (generation ${version}, now ${set?.version ?? 'gone'})`
@@ -323,7 +362,9 @@ export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContex
   recreate: (of, { podManagementPolicy, replicas }, keep, signal) =>
     call('workloads.recreate', signal, () => {
       const set = findUnchangedStatefulSet(cluster, of)
-      keep(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: set.ordered ? 'OrderedReady' : 'Parallel' })}\n`)
+      keep(
+        `${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: set.ordered ? 'OrderedReady' : 'Parallel' })}\n`,
+      )
       record('recreate', set.name)
       updateStatefulSet(cluster, set, { ordered: podManagementPolicy === 'OrderedReady', replicas })
     }),

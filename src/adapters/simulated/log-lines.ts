@@ -2,7 +2,8 @@
 import { formatInstant, type Instant } from '../../units.ts'
 
 /** `[2026-01-15 03:00:00,000]`, log4j's pattern in Kafka's own configuration. */
-export const formatLog4jTime = (at: Instant): string => `[${formatInstant(at).replace('T', ' ').replace('.', ',').replace('Z', '')}]`
+export const formatLog4jTime = (at: Instant): string =>
+  `[${formatInstant(at).replace('T', ' ').replace('.', ',').replace('Z', '')}]`
 
 /** A process that logs nothing at some stage has no function for it. */
 export interface LifecycleLogLines {
@@ -17,7 +18,8 @@ const formatRecoveryLines = (data: string, clean: boolean): readonly string[] =>
   clean
     ? [`INFO Skipping recovery of 11 logs from ${data} since clean shutdown file was found (kafka.log.LogManager)`]
     : [
-        `INFO Attempting recovery for all logs in ${data} since no clean shutdown file was found (kafka.log.LogManager)`,
+        `INFO Attempting recovery for all logs in ${data} since no clean shutdown file was found ` +
+          '(kafka.log.LogManager)',
         `INFO Recovering 1 unflushed segments for orders-0; 0/1 remaining. (kafka.log.LogLoader)`,
       ]
 
@@ -35,7 +37,8 @@ export const ZOOKEEPER_BROKER_LOG: LifecycleLogLines = {
     `INFO [KafkaServer id=${id}] Starting controlled shutdown (kafka.server.KafkaServer)`,
   ],
   stopped: (id) => [
-    `INFO [KafkaServer id=${id}] Controlled shutdown request returned successfully after 38ms (kafka.server.KafkaServer)`,
+    `INFO [KafkaServer id=${id}] Controlled shutdown request returned successfully after 38ms ` +
+      '(kafka.server.KafkaServer)',
     `INFO [KafkaServer id=${id}] shut down completed (kafka.server.KafkaServer)`,
   ],
 }
@@ -57,7 +60,8 @@ export const KRAFT_BROKER_LOG: LifecycleLogLines = {
     `INFO [BrokerLifecycleManager id=${id}] Beginning controlled shutdown. (kafka.server.BrokerLifecycleManager)`,
   ],
   stopped: (id) => [
-    `INFO [BrokerLifecycleManager id=${id}] The controller has asked us to exit controlled shutdown. (kafka.server.BrokerLifecycleManager)`,
+    `INFO [BrokerLifecycleManager id=${id}] The controller has asked us to exit controlled shutdown. ` +
+      '(kafka.server.BrokerLifecycleManager)',
     `INFO [BrokerServer id=${id}] Transition from SHUTTING_DOWN to SHUTDOWN (kafka.server.BrokerServer)`,
   ],
 }
@@ -69,13 +73,19 @@ export const KRAFT_CONTROLLER_LOG: LifecycleLogLines = {
 }
 
 export const ZOOKEEPER_SERVER_LOG: LifecycleLogLines = {
-  starting: (id, data) => [`INFO Starting quorum peer, myid=${id}, dataDir=${data} (org.apache.zookeeper.server.quorum.QuorumPeerMain)`],
-  started: (id) => [`INFO [QuorumPeer[myid=${id}]] Peer state changed: following - broadcast (org.apache.zookeeper.server.quorum.QuorumPeer)`],
+  starting: (id, data) => [
+    `INFO Starting quorum peer, myid=${id}, dataDir=${data} (org.apache.zookeeper.server.quorum.QuorumPeerMain)`,
+  ],
+  started: (id) => [
+    `INFO [QuorumPeer[myid=${id}]] Peer state changed: ` +
+      'following - broadcast (org.apache.zookeeper.server.quorum.QuorumPeer)',
+  ],
 }
 
 /** The znode of an earlier incarnation still exists: `KafkaZkClient.checkedEphemeralCreate`. */
 export const formatNodeExistsLog = (id: number): readonly string[] => [
-  `ERROR Error while creating ephemeral at /brokers/ids/${id}, node already exists and owner '72057594037927937' does not match current session '72057594037927941' (kafka.zk.KafkaZkClient$CheckedEphemeral)`,
+  `ERROR Error while creating ephemeral at /brokers/ids/${id}, node already exists and owner '72057594037927937' ` +
+    `does not match current session '72057594037927941' (kafka.zk.KafkaZkClient$CheckedEphemeral)`,
   `ERROR [KafkaServer id=${id}] Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)`,
   'org.apache.zookeeper.KeeperException$NodeExistsException: KeeperErrorCode = NodeExists',
 ]
@@ -86,14 +96,16 @@ export const formatNoZooKeeperLog = (id: number): readonly string[] => [
 ]
 
 export const formatNoQuorumLog = (id: number): readonly string[] => [
-  `ERROR [BrokerLifecycleManager id=${id}] Shutting down because we were unable to register with the controller quorum. (kafka.server.BrokerLifecycleManager)`,
+  `ERROR [BrokerLifecycleManager id=${id}] Shutting down because we were unable to register with the controller ` +
+    'quorum. (kafka.server.BrokerLifecycleManager)',
   `ERROR [BrokerServer id=${id}] Fatal error during broker startup. Prepare to shutdown (kafka.server.BrokerServer)`,
 ]
 
 /** A recreated tree has another cluster id than the broker's disk: `KafkaServer.startup`. */
 export const formatWrongClusterIdLog = (own: string): readonly string[] => [
   'ERROR Fatal error during KafkaServer startup. Prepare to shutdown (kafka.server.KafkaServer)',
-  `kafka.common.InconsistentClusterIdException: The Cluster ID of the quorum doesn't match stored clusterId Some(${own}) in meta.properties.`,
+  'kafka.common.InconsistentClusterIdException: ' +
+    `The Cluster ID of the quorum doesn't match stored clusterId Some(${own}) in meta.properties.`,
 ]
 
 /** A controller's disk without meta.properties: `KafkaRaftServer.initializeLogDirs`. */
@@ -103,22 +115,28 @@ export const formatUnformattedLog = (data: string): readonly string[] => [
 ]
 
 export const formatDiskFullLog = (data: string): readonly string[] => [
-  `ERROR Error while writing to checkpoint file ${data}/replication-offset-checkpoint (org.apache.kafka.storage.internals.log.LogDirFailureChannel)`,
+  `ERROR Error while writing to checkpoint file ${data}/replication-offset-checkpoint ` +
+    '(org.apache.kafka.storage.internals.log.LogDirFailureChannel)',
   'java.io.IOException: No space left on device',
   `ERROR Shutdown broker because all log dirs in ${data} have failed (kafka.log.LogManager)`,
 ]
 
 /** For the scripted exit, which a restart cures. */
-export const formatScriptedExitLog = (id: number): readonly string[] => [`ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`]
+export const formatScriptedExitLog = (id: number): readonly string[] => [
+  `ERROR [KafkaServer id=${id}] Exiting Kafka due to a simulated fault (kafka.Kafka$)`,
+]
 
 /** Confluent's Schema Registry (7.5). */
 export const SCHEMA_REGISTRY_LOG: LifecycleLogLines = {
   starting: () => ['INFO SchemaRegistryConfig values: (io.confluent.kafka.schemaregistry.rest.SchemaRegistryConfig)'],
-  started: () => ['INFO Server started, listening for requests... (io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain)'],
+  started: () => [
+    'INFO Server started, listening for requests... (io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain)',
+  ],
   stopped: () => ['INFO Shutting down schema registry (io.confluent.kafka.schemaregistry.storage.KafkaSchemaRegistry)'],
 }
 
 export const formatRegistryTimeoutLog = (): readonly string[] => [
   'ERROR Error starting the schema registry (io.confluent.kafka.schemaregistry.rest.SchemaRegistryRestApplication)',
-  'io.confluent.kafka.schemaregistry.exceptions.SchemaRegistryTimeoutException: Timed out waiting for join group to complete',
+  'io.confluent.kafka.schemaregistry.exceptions.SchemaRegistryTimeoutException: ' +
+    'Timed out waiting for join group to complete',
 ]

@@ -45,7 +45,8 @@ export const startProcessLife = (world: SimWorld) => {
   const life = new ProcessLife(world.lives)
   const context = createPortContext(cluster, world.random, life)
   const clock = createSimClock(cluster.time, createSeededRandom(life.number, `identifiers of ${world.origin}`), life)
-  const listAddresses = (role: SimNode['role']): readonly string[] => cluster.nodesWithRole(role).map((node) => node.address)
+  const listAddresses = (role: SimNode['role']): readonly string[] =>
+    cluster.nodesWithRole(role).map((node) => node.address)
   const ports: ReadPorts = {
     clock,
     platform: createSimPlatformReader(context),

@@ -11,11 +11,35 @@ import { formatDuration } from '../../units.ts'
 import type { ProcessLife } from './clock.ts'
 import { getSimNode, type SimCluster } from './cluster.ts'
 import { createSimRebuildReader, createSimRebuildWriter } from './deployment.ts'
-import { applyFreeSpace, createSimDiskReader, createSimDiskWriter, isDiskUninspected, listSimVolumes, SIM_NO_POD_REASON, SIM_PLATFORM_SOURCE } from './disks.ts'
+import {
+  applyFreeSpace,
+  createSimDiskReader,
+  createSimDiskWriter,
+  isDiskUninspected,
+  listSimVolumes,
+  SIM_NO_POD_REASON,
+  SIM_PLATFORM_SOURCE,
+} from './disks.ts'
 import { waitForSimState } from './kafka-client.ts'
-import { createSimWorkloadWriter, getSimDataDir, killSimNode, startSimNode, terminateSimNode, throwSimUnsupported, updateStatefulSet } from './lifecycle.ts'
+import {
+  createSimWorkloadWriter,
+  getSimDataDir,
+  killSimNode,
+  startSimNode,
+  terminateSimNode,
+  throwSimUnsupported,
+  updateStatefulSet,
+} from './lifecycle.ts'
 import type { SimPortContext } from './port-calls.ts'
-import { getProcessUid, hasNoPod, isInOrdinalRange, listSimRoles, type SimNode, type SimPartition, type SimStatefulSet } from './state.ts'
+import {
+  getProcessUid,
+  hasNoPod,
+  isInOrdinalRange,
+  listSimRoles,
+  type SimNode,
+  type SimPartition,
+  type SimStatefulSet,
+} from './state.ts'
 import { buildSimSnapshot, restoreSimSnapshot } from './zookeeper.ts'
 
 const getWaitingReason = (cluster: SimCluster, node: SimNode) => {
@@ -23,9 +47,19 @@ const getWaitingReason = (cluster: SimCluster, node: SimNode) => {
   const set = cluster.findStatefulSet(node)
   if (set !== null && hasNoPod(node))
     return isInOrdinalRange(set, node)
-      ? { reason: 'NotCreated', message: `StatefulSet ${set.name} has ${set.replicas} replicas, but pod ${name} does not exist` }
-      : { reason: 'ScaledDown', message: `StatefulSet ${set.name} has ${set.replicas} replicas, too few for ${name}; its volume claims still exist` }
-  return cluster.options.revives === 'always' && state === 'stopped' && exits > 0 ? { reason: 'CrashLoopBackOff', message: `it exited ${exits} times` } : null
+      ? {
+          reason: 'NotCreated',
+          message: `StatefulSet ${set.name} has ${set.replicas} replicas, but pod ${name} does not exist`,
+        }
+      : {
+          reason: 'ScaledDown',
+          message:
+            `StatefulSet ${set.name} has ${set.replicas} replicas, too few for ${name}; ` +
+            'its volume claims still exist',
+        }
+  return cluster.options.revives === 'always' && state === 'stopped' && exits > 0
+    ? { reason: 'CrashLoopBackOff', message: `it exited ${exits} times` }
+    : null
 }
 
 const toWorkload = (set: SimStatefulSet | null): NodeWorkload | null =>
@@ -41,15 +75,18 @@ const toWorkload = (set: SimStatefulSet | null): NodeWorkload | null =>
         deletesClaims: { whenScaled: false, whenDeleted: false },
       }
 
-const isZooKeeperBroker = ({ mode, hooks }: SimCluster, { role }: SimNode): boolean => role === 'broker' && mode === 'zookeeper' && hooks.showsFiles
+const isZooKeeperBroker = ({ mode, hooks }: SimCluster, { role }: SimNode): boolean =>
+  role === 'broker' && mode === 'zookeeper' && hooks.showsFiles
 
-const formatZooKeeperConnect = ({ ensemble, options }: SimCluster): string => `${ensemble.nodes.map(({ address }) => address).join()}${options.chroot}`
+const formatZooKeeperConnect = ({ ensemble, options }: SimCluster): string =>
+  `${ensemble.nodes.map(({ address }) => address).join()}${options.chroot}`
 
 const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): ClusterNode => ({
   name: node.name,
   roles: listSimRoles(node),
   id:
-    isDiskUninspected(cluster, life, node) || (cluster.findStatefulSet(node) !== null && hasNoPod(node) && node.disk === 'blank')
+    isDiskUninspected(cluster, life, node) ||
+    (cluster.findStatefulSet(node) !== null && hasNoPod(node) && node.disk === 'blank')
       ? unknown(SIM_NO_POD_REASON, SIM_PLATFORM_SOURCE)
       : known(node.id, `${getSimDataDir(node)}/../node.properties`),
   uid: known(getProcessUid(node), SIM_PLATFORM_SOURCE),
@@ -65,7 +102,9 @@ const toClusterNode = (cluster: SimCluster, life: ProcessLife, node: SimNode): C
   workload: known(toWorkload(cluster.findStatefulSet(node)), SIM_PLATFORM_SOURCE),
   addresses: [node.address],
   volumes: applyFreeSpace(cluster, node, listSimVolumes(cluster, life, node)),
-  configured: cluster.hooks.showsFiles ? known(cluster.hooks.files, SIM_PLATFORM_SOURCE) : unknown('its image keeps it', SIM_PLATFORM_SOURCE),
+  configured: cluster.hooks.showsFiles
+    ? known(cluster.hooks.files, SIM_PLATFORM_SOURCE)
+    : unknown('its image keeps it', SIM_PLATFORM_SOURCE),
   ...(isZooKeeperBroker(cluster, node) ? { zookeeperConnect: formatZooKeeperConnect(cluster) } : {}),
   owner: known(null, SIM_PLATFORM_SOURCE),
   signals: unknown('logs were not read', SIM_PLATFORM_SOURCE),
@@ -125,12 +164,18 @@ const toReplicaOnDisk = (cluster: SimCluster, broker: number, partition: SimPart
 }
 
 const listReplicasOnDisk = (cluster: SimCluster, { id, disk }: SimNode): readonly ReplicaOnDisk[] =>
-  disk === 'blank' ? [] : [...cluster.partitions()].filter(({ replicas }) => replicas.includes(id)).map((partition) => toReplicaOnDisk(cluster, id, partition))
+  disk === 'blank'
+    ? []
+    : [...cluster.partitions()]
+        .filter(({ replicas }) => replicas.includes(id))
+        .map((partition) => toReplicaOnDisk(cluster, id, partition))
 
 /** There is nothing to connect to, because the simulation's ports work without sockets. */
 const dial = (host: string, port: number): Duplex => {
   const stream = new Duplex({ read: () => undefined, write: (_chunk, _encoding, done) => done() })
-  stream.destroy(new KdrError(`the simulation has no sockets: nothing listens on ${host}:${port}`, { code: 'simulated-socket' }))
+  stream.destroy(
+    new KdrError(`the simulation has no sockets: nothing listens on ${host}:${port}`, { code: 'simulated-socket' }),
+  )
   return stream
 }
 
@@ -140,7 +185,8 @@ export const createSimPlatformReader = (context: SimPortContext): PlatformReader
     kind: 'simulated',
     commands: buildCommands(cluster),
     identity: (signal) => call('platform.identity', signal, () => getSimIdentity(cluster)),
-    members: (signal) => call('platform.members', signal, () => cluster.nodes.map((node) => toClusterNode(cluster, life, node))),
+    members: (signal) =>
+      call('platform.members', signal, () => cluster.nodes.map((node) => toClusterNode(cluster, life, node))),
     logs: (name, options, signal) =>
       call('platform.logs', signal, () => {
         const node = getSimNode(cluster, name)
@@ -155,9 +201,14 @@ export const createSimPlatformReader = (context: SimPortContext): PlatformReader
       call('platform.replicas', signal, () => {
         const node = getSimNode(cluster, name)
         const inspected = life.inspectedDisks.get(name)
-        if (cluster.hooks.hidesDisk(node.id)) throw new KdrError(`cannot read the disk of ${name}: permission denied`, { code: 'data-unreachable' })
+        if (cluster.hooks.hidesDisk(node.id))
+          throw new KdrError(`cannot read the disk of ${name}: permission denied`, { code: 'data-unreachable' })
         if (node.unmounted) throw new KdrError(`the disk of ${name} is not mounted`, { code: 'data-unreachable' })
-        if (cluster.findStatefulSet(node) === null || !hasNoPod(node) || (inspected?.boot === node.boot && inspected.replicas))
+        if (
+          cluster.findStatefulSet(node) === null ||
+          !hasNoPod(node) ||
+          (inspected?.boot === node.boot && inspected.replicas)
+        )
           return listReplicasOnDisk(cluster, node)
         throw new KdrError(`cannot read the disk of ${name}: no pod mounts it`, { code: 'data-unreachable' })
       }),
@@ -179,19 +230,26 @@ const moveDataAside = (node: SimNode): string => {
 
 const startNode = ({ cluster, record }: SimPortContext, ref: NodeRef): void => {
   const node = getUnchangedNode(cluster, ref)
-  if (node.state !== 'stopped') throw new KdrError(`${ref.name} already runs`, { code: 'member-changed', exit: 'refused' })
+  if (node.state !== 'stopped')
+    throw new KdrError(`${ref.name} already runs`, { code: 'member-changed', exit: 'refused' })
   record('start', node.name)
   cluster.hooks.beforeNodeAction('start', node)
   node.exits = 0
   const set = cluster.findStatefulSet(node)
   if (set === null) startSimNode(cluster, node)
-  else updateStatefulSet(cluster, set, pick(extendOrdinalRange(set, { name: node.name, roles: [node.role] }), ['first', 'replicas']))
+  else
+    updateStatefulSet(
+      cluster,
+      set,
+      pick(extendOrdinalRange(set, { name: node.name, roles: [node.role] }), ['first', 'replicas']),
+    )
 }
 
 const inspectDisk = ({ cluster, life, record }: SimPortContext, ref: NodeRef, replicas: boolean): void => {
   const node = getSimNode(cluster, ref.name)
   if (cluster.findStatefulSet(node) === null) throwSimUnsupported(`no need to mount the disk of ${ref.name}`)
-  if (!hasNoPod(getUnchangedNode(cluster, ref))) throw new KdrError(`${ref.name} has a pod`, { code: 'member-changed', exit: 'refused' })
+  if (!hasNoPod(getUnchangedNode(cluster, ref)))
+    throw new KdrError(`${ref.name} has a pod`, { code: 'member-changed', exit: 'refused' })
   if (!node.claimed) throw new KdrError(`the volume claim of ${ref.name} does not exist`, { code: 'disk-unreachable' })
   record('look', node.name)
   life.inspectedDisks.set(node.name, { boot: node.boot, replicas })
@@ -213,10 +271,13 @@ export const createSimPlatformWriter = (context: SimPortContext): PlatformWriter
         await waitForSimState(cluster, grace, signal, () => node.boot !== boot || node.state === 'paused')
         if (node.boot === boot) killSimNode(cluster, node)
       }),
-    start: (ref, signal) => call('platform.start', signal, () => startNode(context, ref), cluster.random.between(30, 90)),
+    start: (ref, signal) =>
+      call('platform.start', signal, () => startNode(context, ref), cluster.random.between(30, 90)),
     reconnect: async ({ name }) => throwSimUnsupported(`${getSimNode(cluster, name).name} has no network of its own`),
-    exec: async ({ name }) => throwSimUnsupported(`${getSimNode(cluster, name).name} has no container to run a command in`),
-    inspect: (ref, { replicas }, signal) => call('platform.inspect', signal, () => inspectDisk(context, ref, replicas), cluster.random.between(2000, 6000)),
+    exec: async ({ name }) =>
+      throwSimUnsupported(`${getSimNode(cluster, name).name} has no container to run a command in`),
+    inspect: (ref, { replicas }, signal) =>
+      call('platform.inspect', signal, () => inspectDisk(context, ref, replicas), cluster.random.between(2000, 6000)),
     installZooKeeperData: (ref, files, signal) =>
       call('platform.place', signal, () => {
         const node = getUnchangedNode(cluster, ref)

@@ -16,7 +16,12 @@ export type SimPortContext = ReturnType<typeof createPortContext>
 
 export const createPortContext = (cluster: SimCluster, random: SeededRandom, life: ProcessLife) => {
   /** Runs one call by its name; `signal` ends it early. `duration` is in virtual time. */
-  const call = async <T>(name: string, signal: AbortSignal, body: () => T | Promise<T>, duration?: Millis): Promise<T> => {
+  const call = async <T>(
+    name: string,
+    signal: AbortSignal,
+    body: () => T | Promise<T>,
+    duration?: Millis,
+  ): Promise<T> => {
     life.throwIfKilled()
     signal.throwIfAborted()
     const ended = cluster.time.begin()
@@ -39,8 +44,13 @@ export const createPortContext = (cluster: SimCluster, random: SeededRandom, lif
     callBroker: <T>(name: string, signal: AbortSignal, body: (broker: SimNode) => T | Promise<T>): Promise<T> =>
       call(name, signal, async () => body(await connectToAnyBroker(cluster, signal))),
     /** A call that needs the controller. `what` begins the message of its error. */
-    callController: <T>(name: string, what: string, signal: AbortSignal, body: () => T, duration?: Millis): Promise<T> =>
-      call(name, signal, () => waitForSimController(cluster, what, signal).then(body), duration),
+    callController: <T>(
+      name: string,
+      what: string,
+      signal: AbortSignal,
+      body: () => T,
+      duration?: Millis,
+    ): Promise<T> => call(name, signal, () => waitForSimController(cluster, what, signal).then(body), duration),
     /** Records a change that this process has made. */
     record: (what: SimEffect['what'], target: string): void => cluster.recordEffect('kdr', life.number, what, target),
   }

@@ -20,7 +20,9 @@ export class SimQuorum {
   readonly voters: readonly SimNode[]
   leader: number | null
   epoch = 1
-  /** A node with an empty disk leads, and its followers lost their data (ZooKeeper's db.autocreate, apache/kafka#12597). */
+  /**
+   * A node with an empty disk leads, and its followers lost their data (ZooKeeper's db.autocreate, apache/kafka#12597).
+   */
   emptied = false
   /** Its nodes were given the old cluster id on their empty disks: only its content shows that it is new. */
   keepsId = false

@@ -1,7 +1,13 @@
 // Raw record batches in the simulated logs: accepted by the rules of a real leader, and returned unchanged. Records
 // that were appended one by one are returned in new batches.
 import { KdrError } from '../../errors.ts'
-import { BATCH_FIELD_OFFSET, type BatchView, hasOffsetGaps, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import {
+  BATCH_FIELD_OFFSET,
+  type BatchView,
+  hasOffsetGaps,
+  hasValidBatchCrc,
+  walkBatches,
+} from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -21,7 +27,8 @@ const MAX_TIMESTAMP_AHEAD_MS = 3_600_000
 const PRODUCER_BATCHES_KEPT = 5
 const SEQUENCE_MODULUS = 2 ** 31
 
-const getNumericConfig = (partition: SimPartition, key: string, fallback: number): number => Number(partition.topic.configs.get(key) ?? fallback)
+const getNumericConfig = (partition: SimPartition, key: string, fallback: number): number =>
+  Number(partition.topic.configs.get(key) ?? fallback)
 
 /** The only batch; null if there is none, or more than one. */
 const parseSingleBatch = (bytes: Buffer): BatchView | null => {
@@ -35,11 +42,19 @@ const parseSingleBatch = (bytes: Buffer): BatchView | null => {
 
 const hasValidTimestamps = (cluster: SimCluster, partition: SimPartition, batch: BatchView): boolean => {
   if (cluster.mode === 'zookeeper') return !batch.logAppendTime
-  return batch.maxTimestamp <= cluster.now + getNumericConfig(partition, 'message.timestamp.after.max.ms', MAX_TIMESTAMP_AHEAD_MS)
+  return (
+    batch.maxTimestamp <=
+    cluster.now + getNumericConfig(partition, 'message.timestamp.after.max.ms', MAX_TIMESTAMP_AHEAD_MS)
+  )
 }
 
 /** Kafka's error name, or null. */
-const validateBatch = (cluster: SimCluster, partition: SimPartition, bytes: Buffer, batch: BatchView): string | null => {
+const validateBatch = (
+  cluster: SimCluster,
+  partition: SimPartition,
+  bytes: Buffer,
+  batch: BatchView,
+): string | null => {
   if (!hasValidBatchCrc(bytes)) return 'CORRUPT_MESSAGE'
   if (batch.transactional) return 'TRANSACTIONAL_ID_AUTHORIZATION_FAILED'
   if (batch.control || batch.baseOffset !== 0n || batch.count < 1 || hasOffsetGaps(batch)) return 'INVALID_RECORD'
@@ -80,7 +95,9 @@ const updateProducerState = (log: ReplicaLog, batch: SimBatch): void => {
   log.producers.set(batch.producerId, [...before, batch].slice(-PRODUCER_BATCHES_KEPT))
 }
 
-type SimAppendResult = { readonly error: string } | { readonly base: number; readonly records: readonly SimRecord[]; readonly fresh: boolean }
+type SimAppendResult =
+  | { readonly error: string }
+  | { readonly base: number; readonly records: readonly SimRecord[]; readonly fresh: boolean }
 
 /** Appends the batch to the leader's log. For a repeated batch, returns where it was stored first. */
 const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer): SimAppendResult => {
@@ -101,11 +118,19 @@ const appendBatch = (cluster: SimCluster, partition: SimPartition, sent: Buffer)
   }
   const verdict = validateSequence(log, batch)
   if (typeof verdict === 'string') return { error: verdict }
-  if (verdict !== null) return { base: verdict.base, records: log.records.slice(verdict.base, verdict.base + verdict.count), fresh: false }
+  if (verdict !== null)
+    return { base: verdict.base, records: log.records.slice(verdict.base, verdict.base + verdict.count), fresh: false }
   const records = decodeValidRecords(partition, view)
   if (records === null) return { error: 'INVALID_RECORD' }
   const { epoch } = partition
-  const appended = records.map(({ timestamp, key, value }, at) => ({ offset: batch.base + at, epoch, timestamp: Number(timestamp), key, value, batch }))
+  const appended = records.map(({ timestamp, key, value }, at) => ({
+    offset: batch.base + at,
+    epoch,
+    timestamp: Number(timestamp),
+    key,
+    value,
+    batch,
+  }))
   for (const record of appended) log.records.push(record)
   updateProducerState(log, batch)
   return { base: batch.base, records: appended, fresh: true }
@@ -136,8 +161,16 @@ const listBatchRecords = (records: readonly SimRecord[], from: number, end: numb
 const toBatches = (run: readonly SimRecord[]): readonly Buffer[] => {
   const first = run[0] as SimRecord
   if (first.batch !== undefined) return [toStoredBatch(first.batch.bytes, first.batch.base, first.epoch)]
-  const records = run.map(({ offset, timestamp, key, value }) => ({ offset: BigInt(offset), timestamp, key, value, headers: [] }))
-  return encodeBatches(records, UNCOMPRESSED_BATCH).map(({ batch, baseOffset }) => toStoredBatch(batch, Number(baseOffset), first.epoch))
+  const records = run.map(({ offset, timestamp, key, value }) => ({
+    offset: BigInt(offset),
+    timestamp,
+    key,
+    value,
+    headers: [],
+  }))
+  return encodeBatches(records, UNCOMPRESSED_BATCH).map(({ batch, baseOffset }) =>
+    toStoredBatch(batch, Number(baseOffset), first.epoch),
+  )
 }
 
 /** Complete batches up to `maxBytes`; the first one in any case. */
@@ -160,9 +193,18 @@ const readBatches = (cluster: SimCluster, partition: SimPartition, from: number,
 
 /** How long a client looks for a leader that answers. */
 const LEADER_WAIT_MS = 8000
-const EMPTY_FETCH = { logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], batches: Buffer.alloc(0), release: () => {} }
+const EMPTY_FETCH = {
+  logStart: -1n,
+  lastStable: -1n,
+  highWatermark: -1n,
+  aborted: [],
+  batches: Buffer.alloc(0),
+  release: () => {},
+}
 
-/** From a leader that answers; throws `no-leader` if there is none in time. A missing topic is an answer, not an error. */
+/**
+ * From a leader that answers; throws `no-leader` if there is none in time. A missing topic is an answer, not an error.
+ */
 export const fetchSimBatches = async (
   cluster: SimCluster,
   at: TopicPartition,
@@ -201,7 +243,11 @@ const toKafkaErrorName = (verdict: KdrError): string => {
   return verdict.code.slice('kafka-'.length).toUpperCase().replaceAll('-', '_')
 }
 
-const produceBatch = async (cluster: SimCluster, row: RawProduceBatch, signal: AbortSignal): Promise<RawProduceResult> => {
+const produceBatch = async (
+  cluster: SimCluster,
+  row: RawProduceBatch,
+  signal: AbortSignal,
+): Promise<RawProduceResult> => {
   const at = { topic: row.topic, partition: row.partition }
   const toFailure = (error: string): RawProduceResult => ({ ...at, error, message: null, baseOffset: -1n })
   const partition = cluster.partition(at.topic, at.partition)
@@ -212,15 +258,25 @@ const produceBatch = async (cluster: SimCluster, row: RawProduceBatch, signal: A
   if ('error' in appended) return toFailure(appended.error)
   replicateToIsr(cluster, partition)
   cluster.notifyWatchers()
-  const verdict = await waitForAppend(cluster, { partition, leader: partition.leader, records: appended.records }, signal)
+  const verdict = await waitForAppend(
+    cluster,
+    { partition, leader: partition.leader, records: appended.records },
+    signal,
+  )
   if (verdict === 'waiting') return toFailure('REQUEST_TIMED_OUT')
   if (verdict !== 'acknowledged') return toFailure(toKafkaErrorName(verdict))
   cluster.acknowledge(partition, appended.fresh ? appended.records : [])
   return { ...at, error: null, message: null, baseOffset: BigInt(appended.base) }
 }
 
-/** Rejects if a leader is silent or gone, after all requests have ended. Its batches may or may not have been stored. */
-export const produceSimBatches = async (cluster: SimCluster, rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]> => {
+/**
+ * Rejects if a leader is silent or gone, after all requests have ended. Its batches may or may not have been stored.
+ */
+export const produceSimBatches = async (
+  cluster: SimCluster,
+  rows: readonly RawProduceBatch[],
+  signal: AbortSignal,
+): Promise<readonly RawProduceResult[]> => {
   const settled = await Promise.allSettled(rows.map((row) => produceBatch(cluster, row, signal)))
   return settled.map((one) => {
     if (one.status === 'rejected') throw one.reason

@@ -1,17 +1,38 @@
 // The Schema Registry ports over the simulated instances, by Confluent's rules: versions and ids, soft deletion,
 // references and modes. Compatibility is checked only as far as drills and tests need it.
 import { KdrError } from '../../errors.ts'
-import { CANARY_SUBJECT_PREFIX, GLOBAL_SUBJECT, type SchemaReference, type SchemaSet, type SchemaVersion } from '../../model/schema-registry.ts'
-import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter, SchemaText } from '../../ports/services.ts'
+import {
+  CANARY_SUBJECT_PREFIX,
+  GLOBAL_SUBJECT,
+  type SchemaReference,
+  type SchemaSet,
+  type SchemaVersion,
+} from '../../model/schema-registry.ts'
+import type {
+  SchemaRegistryProbe,
+  SchemaRegistryReader,
+  SchemaRegistryWriter,
+  SchemaText,
+} from '../../ports/services.ts'
 import type { SimCluster } from './cluster.ts'
 import { waitForClientTimeout } from './kafka-client.ts'
 import type { SimPortContext } from './port-calls.ts'
-import { electRegistryLeader, getSimRegistryUrl, listSimRegistries, refreshRegistryCache, simRegistryError, writeSchemasRecord } from './registry.ts'
+import {
+  electRegistryLeader,
+  getSimRegistryUrl,
+  listSimRegistries,
+  refreshRegistryCache,
+  simRegistryError,
+  writeSchemasRecord,
+} from './registry.ts'
 import { isNodeUp, type SimNode } from './state.ts'
 
-const listSubjectVersions = ({ versions }: SchemaSet, subject: string): readonly SchemaVersion[] => versions.filter((version) => version.subject === subject)
-const excludeDeleted = (versions: readonly SchemaVersion[]): readonly SchemaVersion[] => versions.filter(({ deleted }) => !deleted)
-const listVisible = ({ versions }: SchemaSet, deleted: boolean): readonly SchemaVersion[] => (deleted ? versions : excludeDeleted(versions))
+const listSubjectVersions = ({ versions }: SchemaSet, subject: string): readonly SchemaVersion[] =>
+  versions.filter((version) => version.subject === subject)
+const excludeDeleted = (versions: readonly SchemaVersion[]): readonly SchemaVersion[] =>
+  versions.filter(({ deleted }) => !deleted)
+const listVisible = ({ versions }: SchemaSet, deleted: boolean): readonly SchemaVersion[] =>
+  deleted ? versions : excludeDeleted(versions)
 const omitDeletedFlag = ({ deleted: _, ...rest }: SchemaVersion): Omit<SchemaVersion, 'deleted'> => rest
 
 const findVersion = ({ versions }: SchemaSet, subject: string, version: number): SchemaVersion | undefined =>
@@ -19,7 +40,8 @@ const findVersion = ({ versions }: SchemaSet, subject: string, version: number):
 
 const getVersion = (schemas: SchemaSet, subject: string, version: number): Omit<SchemaVersion, 'deleted'> => {
   const found = findVersion(schemas, subject, version)
-  if (listSubjectVersions(schemas, subject).length === 0) throw simRegistryError(40401, `Subject '${subject}' not found.`)
+  if (listSubjectVersions(schemas, subject).length === 0)
+    throw simRegistryError(40401, `Subject '${subject}' not found.`)
   if (found === undefined) throw simRegistryError(40402, `Version ${version} not found.`)
   return omitDeletedFlag(found)
 }
@@ -32,14 +54,16 @@ interface SimAvroField {
 
 const parseAvroFields = (schema: string): readonly SimAvroField[] | null => {
   const parsed: unknown = JSON.parse(schema)
-  if (typeof parsed !== 'object' || parsed === null || !('fields' in parsed) || !Array.isArray(parsed.fields)) return null
+  if (typeof parsed !== 'object' || parsed === null || !('fields' in parsed) || !Array.isArray(parsed.fields))
+    return null
   return parsed.fields as SimAvroField[]
 }
 
 /** BACKWARD between two records: a field keeps its type, and a new field has a default. */
 const isBackwardCompatible = (reader: string, written: string): boolean => {
   const [readerFields, writerFields] = [parseAvroFields(reader), parseAvroFields(written)]
-  if (readerFields === null || writerFields === null) return JSON.stringify(JSON.parse(reader)) === JSON.stringify(JSON.parse(written))
+  if (readerFields === null || writerFields === null)
+    return JSON.stringify(JSON.parse(reader)) === JSON.stringify(JSON.parse(written))
   return readerFields.every((field) => {
     const same = writerFields.find(({ name }) => name === field.name)
     return same === undefined ? field.default !== undefined : JSON.stringify(same.type) === JSON.stringify(field.type)
@@ -93,22 +117,28 @@ class SimRegistryWrite {
 
   #assertReferencesExist(references: readonly SchemaReference[]): void {
     const missing = references.find(({ subject, version }) => findVersion(this.schemas, subject, version) === undefined)
-    if (missing !== undefined) throw simRegistryError(42201, `No schema reference found for ${missing.subject} ${missing.version}`)
+    if (missing !== undefined)
+      throw simRegistryError(42201, `No schema reference found for ${missing.subject} ${missing.version}`)
   }
 
   #put({ subject, version, id, type, schema, references, deleted }: SchemaVersion): void {
-    const more = { ...(type === 'AVRO' ? {} : { schemaType: type }), ...(references.length === 0 ? {} : { references }) }
+    const more = {
+      ...(type === 'AVRO' ? {} : { schemaType: type }),
+      ...(references.length === 0 ? {} : { references }),
+    }
     this.#write({ keytype: 'SCHEMA', subject, version, magic: 1 }, { subject, version, id, ...more, schema, deleted })
   }
 
   importVersion(version: SchemaVersion): void {
-    if (this.#getMode(version.subject) !== 'IMPORT') throw simRegistryError(42205, `Subject ${version.subject} is not in import mode`)
+    if (this.#getMode(version.subject) !== 'IMPORT')
+      throw simRegistryError(42205, `Subject ${version.subject} is not in import mode`)
     this.#assertReferencesExist(version.references)
     this.#put({ ...version, deleted: false })
   }
 
   register(subject: string, text: SchemaText): number {
-    if (this.#getMode(subject) !== 'READWRITE') throw simRegistryError(42205, `Subject ${subject} is in ${this.#getMode(subject)} mode`)
+    if (this.#getMode(subject) !== 'READWRITE')
+      throw simRegistryError(42205, `Subject ${subject} is in ${this.#getMode(subject)} mode`)
     this.#assertReferencesExist(text.references)
     const all = listSubjectVersions(this.schemas, subject)
     const same = excludeDeleted(all).find(({ schema }) => schema === text.schema)
@@ -126,7 +156,8 @@ class SimRegistryWrite {
     const refers = excludeDeleted(this.schemas.versions).find(({ references }) =>
       references.some((each) => each.subject === subject && each.version === version),
     )
-    if (refers !== undefined) throw simRegistryError(42206, `One or more references exist to the schema ${subject} ${version}`)
+    if (refers !== undefined)
+      throw simRegistryError(42206, `One or more references exist to the schema ${subject} ${version}`)
   }
 
   deleteVersion(subject: string, version: number): void {
@@ -161,33 +192,64 @@ const connectToRegistry = async (cluster: SimCluster, url: string, signal: Abort
 
 export const createSimRegistryReader = ({ cluster, call }: SimPortContext): SchemaRegistryReader => {
   const read = <T>(name: string, url: string, signal: AbortSignal, answer: (schemas: SchemaSet) => T): Promise<T> =>
-    call(`registry.${name}`, signal, async () => answer(refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal)).toSchemaSet()))
+    call(`registry.${name}`, signal, async () =>
+      answer(refreshRegistryCache(cluster, await connectToRegistry(cluster, url, signal)).toSchemaSet()),
+    )
   return {
     subjects: (url, { deleted }, signal) =>
-      read('subjects', url, signal, (schemas) => [...new Set(listVisible(schemas, deleted).map(({ subject }) => subject))]),
-    list: (url, { deleted }, signal) => read('list', url, signal, (schemas) => listVisible(schemas, deleted).map(omitDeletedFlag)),
+      read('subjects', url, signal, (schemas) => [
+        ...new Set(listVisible(schemas, deleted).map(({ subject }) => subject)),
+      ]),
+    list: (url, { deleted }, signal) =>
+      read('list', url, signal, (schemas) => listVisible(schemas, deleted).map(omitDeletedFlag)),
     versions: (url, subject, { deleted }, signal) =>
-      read('versions', url, signal, (schemas) => listVisible(schemas, deleted).flatMap((each) => (each.subject === subject ? [each.version] : []))),
-    schema: (url, subject, version, signal) => read('schema', url, signal, (schemas) => getVersion(schemas, subject, version)),
+      read('versions', url, signal, (schemas) =>
+        listVisible(schemas, deleted).flatMap((each) => (each.subject === subject ? [each.version] : [])),
+      ),
+    schema: (url, subject, version, signal) =>
+      read('schema', url, signal, (schemas) => getVersion(schemas, subject, version)),
     byId: (url, id, signal) =>
       read('byId', url, signal, ({ versions }) => {
         const found = versions.find((version) => version.id === id)
         return found === undefined ? null : { type: found.type, schema: found.schema, references: found.references }
       }),
     config: (url, subject, signal) =>
-      read('config', url, signal, ({ configs }) => configs[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'BACKWARD' : null)),
-    mode: (url, subject, signal) => read('mode', url, signal, ({ modes }) => modes[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'READWRITE' : null)),
-    compatible: (url, subject, schema, signal) => read('compatible', url, signal, (schemas) => isCompatible(schemas, subject, schema)),
+      read(
+        'config',
+        url,
+        signal,
+        ({ configs }) => configs[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'BACKWARD' : null),
+      ),
+    mode: (url, subject, signal) =>
+      read(
+        'mode',
+        url,
+        signal,
+        ({ modes }) => modes[subject ?? GLOBAL_SUBJECT] ?? (subject === null ? 'READWRITE' : null),
+      ),
+    compatible: (url, subject, schema, signal) =>
+      read('compatible', url, signal, (schemas) => isCompatible(schemas, subject, schema)),
   }
 }
 
 const requireCanarySubject = (subject: string): string => {
-  if (!subject.startsWith(CANARY_SUBJECT_PREFIX)) throw new KdrError(`subject ${subject} is not kdr's own`, { code: 'not-a-canary' })
+  if (!subject.startsWith(CANARY_SUBJECT_PREFIX))
+    throw new KdrError(`subject ${subject} is not kdr's own`, { code: 'not-a-canary' })
   return subject
 }
 
-export const createSimRegistryWriter = ({ cluster, call, record }: SimPortContext): SchemaRegistryWriter & SchemaRegistryProbe => {
-  const write = <T>(name: string, url: string, signal: AbortSignal, what: string, change: (leader: SimRegistryWrite) => T): Promise<T> =>
+export const createSimRegistryWriter = ({
+  cluster,
+  call,
+  record,
+}: SimPortContext): SchemaRegistryWriter & SchemaRegistryProbe => {
+  const write = <T>(
+    name: string,
+    url: string,
+    signal: AbortSignal,
+    what: string,
+    change: (leader: SimRegistryWrite) => T,
+  ): Promise<T> =>
     call(`registry.${name}`, signal, async () => {
       await connectToRegistry(cluster, url, signal)
       const result = change(new SimRegistryWrite(cluster))
@@ -195,16 +257,27 @@ export const createSimRegistryWriter = ({ cluster, call, record }: SimPortContex
       return result
     })
   return {
-    setMode: (url, subject, mode, signal) => write('setMode', url, signal, `mode ${mode}`, (leader) => leader.setMode(subject, mode)),
-    setConfig: (url, subject, level, signal) => write('setConfig', url, signal, `config ${subject ?? ''}`, (leader) => leader.setConfig(subject, level)),
+    setMode: (url, subject, mode, signal) =>
+      write('setMode', url, signal, `mode ${mode}`, (leader) => leader.setMode(subject, mode)),
+    setConfig: (url, subject, level, signal) =>
+      write('setConfig', url, signal, `config ${subject ?? ''}`, (leader) => leader.setConfig(subject, level)),
     importVersion: (url, version, signal) =>
-      write('importVersion', url, signal, `import ${version.subject} ${version.version}`, (leader) => leader.importVersion(version)),
+      write('importVersion', url, signal, `import ${version.subject} ${version.version}`, (leader) =>
+        leader.importVersion(version),
+      ),
     deleteVersion: (url, subject, version, signal) =>
-      write('deleteVersion', url, signal, `delete ${subject} ${version}`, (leader) => leader.deleteVersion(subject, version)),
+      write('deleteVersion', url, signal, `delete ${subject} ${version}`, (leader) =>
+        leader.deleteVersion(subject, version),
+      ),
     register: async (url, subject, schema, signal) =>
-      write('register', url, signal, `register ${requireCanarySubject(subject)}`, (leader) => leader.register(subject, schema)),
+      write('register', url, signal, `register ${requireCanarySubject(subject)}`, (leader) =>
+        leader.register(subject, schema),
+      ),
     configure: async (url, subject, level, signal) =>
-      write('configure', url, signal, `config ${requireCanarySubject(subject)}`, (leader) => leader.setConfig(subject, level)),
-    remove: async (url, subject, signal) => write('remove', url, signal, `remove ${requireCanarySubject(subject)}`, (leader) => leader.remove(subject)),
+      write('configure', url, signal, `config ${requireCanarySubject(subject)}`, (leader) =>
+        leader.setConfig(subject, level),
+      ),
+    remove: async (url, subject, signal) =>
+      write('remove', url, signal, `remove ${requireCanarySubject(subject)}`, (leader) => leader.remove(subject)),
   }
 }

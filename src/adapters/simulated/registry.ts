@@ -20,7 +20,8 @@ const POLL_INTERVAL_MS: Millis = 500
 
 export const listSimRegistries = (cluster: SimCluster): readonly SimNode[] => cluster.nodesWithRole('schema-registry')
 
-const listJoined = (cluster: SimCluster): readonly SimNode[] => listSimRegistries(cluster).filter(({ name }) => cluster.registries.joined.has(name))
+const listJoined = (cluster: SimCluster): readonly SimNode[] =>
+  listSimRegistries(cluster).filter(({ name }) => cluster.registries.joined.has(name))
 
 const encodeJson = (value: object): Buffer => Buffer.from(JSON.stringify(value))
 
@@ -29,22 +30,27 @@ export const getSimRegistryUrl = (node: SimNode): string => `http://${node.addre
 const hasServingLeader = (cluster: SimCluster, partition: SimPartition | undefined): partition is SimPartition =>
   partition !== undefined && partition.leader >= 0 && cluster.isUp(partition.leader)
 
-const findSchemasPartition = (cluster: SimCluster): SimPartition | undefined => cluster.partition(REGISTRY_DEFAULTS.topic, 0)
+const findSchemasPartition = (cluster: SimCluster): SimPartition | undefined =>
+  cluster.partition(REGISTRY_DEFAULTS.topic, 0)
 
 /** A group's partition of `__consumer_offsets`, where its leader answers. */
 const findGroupPartition = (cluster: SimCluster, group: string = REGISTRY_DEFAULTS.group): SimPartition | null => {
   const partitions = cluster.topics.get(OFFSETS_TOPIC)?.partitions ?? []
-  const partition = partitions.length === 0 ? undefined : partitions[computeCoordinatorPartition(group, partitions.length)]
+  const partition =
+    partitions.length === 0 ? undefined : partitions[computeCoordinatorPartition(group, partitions.length)]
   return hasServingLeader(cluster, partition) ? partition : null
 }
 
-/** The group elects it while its coordinator answers. With duplicate URLs, it elects none (SchemaRegistryCoordinator). */
+/**
+ * The group elects it while its coordinator answers. With duplicate URLs, it elects none (SchemaRegistryCoordinator).
+ */
 export const electRegistryLeader = (cluster: SimCluster): SimNode | null => {
   const { registries } = cluster
   const joined = listJoined(cluster)
   const current = joined.find(({ name }) => name === registries.leader)
   if (current !== undefined) return current
-  const elected = findGroupPartition(cluster) === null || (cluster.options.sameUrl && joined.length > 1) ? undefined : joined[0]
+  const elected =
+    findGroupPartition(cluster) === null || (cluster.options.sameUrl && joined.length > 1) ? undefined : joined[0]
   registries.leader = elected?.name ?? null
   return elected ?? null
 }
@@ -70,8 +76,10 @@ interface RegistryProcessHooks {
 
 /** Needs the topic's leader and the group's coordinator. Silently creates an empty topic if it is missing. */
 export const bootRegistry = (cluster: SimCluster, node: SimNode, process: RegistryProcessHooks, waited = 0): void => {
-  if (findSchemasPartition(cluster) === undefined && cluster.hasActiveController && cluster.registrations.size > 0) createSimSchemasTopic(cluster)
-  if (!cluster.topics.has(OFFSETS_TOPIC) && cluster.hasActiveController && cluster.registrations.size > 0) createSimOffsetsTopic(cluster)
+  if (findSchemasPartition(cluster) === undefined && cluster.hasActiveController && cluster.registrations.size > 0)
+    createSimSchemasTopic(cluster)
+  if (!cluster.topics.has(OFFSETS_TOPIC) && cluster.hasActiveController && cluster.registrations.size > 0)
+    createSimOffsetsTopic(cluster)
   const partition = findSchemasPartition(cluster)
   if (hasServingLeader(cluster, partition) && findGroupPartition(cluster) !== null) {
     cluster.registries.caches.set(node.name, { state: new SchemasTopicState(), topic: partition.topic.id, next: 0 })
@@ -84,12 +92,20 @@ export const bootRegistry = (cluster: SimCluster, node: SimNode, process: Regist
 
 /** Brokers create the topic when the first client asks for a coordinator (AutoTopicCreationManager). */
 const createSimOffsetsTopic = (cluster: SimCluster): void =>
-  autoCreateTopic(cluster, { name: OFFSETS_TOPIC, assignments: Array(5).fill(cluster.registeredIds.slice(0, 3)), configs: { 'cleanup.policy': 'compact' } })
+  autoCreateTopic(cluster, {
+    name: OFFSETS_TOPIC,
+    assignments: Array(5).fill(cluster.registeredIds.slice(0, 3)),
+    configs: { 'cleanup.policy': 'compact' },
+  })
 
 export const createSimSchemasTopic = (cluster: SimCluster): void => {
   const replicas = cluster.registeredIds.slice(0, 3)
   const minIsr = String(Math.min(2, replicas.length))
-  autoCreateTopic(cluster, { name: REGISTRY_DEFAULTS.topic, assignments: [replicas], configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr } })
+  autoCreateTopic(cluster, {
+    name: REGISTRY_DEFAULTS.topic,
+    assignments: [replicas],
+    configs: { 'cleanup.policy': 'compact', 'min.insync.replicas': minIsr },
+  })
 }
 
 /** Its memory is lost. The group notices at once when the registry left in order, else after the session's timeout. */
@@ -107,14 +123,18 @@ export const onRegistryExit = (cluster: SimCluster, node: SimNode, graceful: boo
     })
 }
 
-export const simRegistryError = (code: number, text: string): KdrError => new KdrError(text, { code: `registry-${code}` })
+export const simRegistryError = (code: number, text: string): KdrError =>
+  new KdrError(text, { code: `registry-${code}` })
 
 /** Writes as the leader does: the whole ISR acknowledges the record, then the leader reads it. */
 export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, key: object, value: object | null): void => {
   const partition = findSchemasPartition(cluster)
-  if (!hasServingLeader(cluster, partition)) throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
+  if (!hasServingLeader(cluster, partition))
+    throw simRegistryError(50001, 'Error in the backend data store: the topic has no leader')
   try {
-    const made = appendToLeader(cluster, partition, [{ key: encodeJson(key), value: value === null ? null : encodeJson(value) }])
+    const made = appendToLeader(cluster, partition, [
+      { key: encodeJson(key), value: value === null ? null : encodeJson(value) },
+    ])
     const verdict = getAppendStatus(cluster, made)
     if (verdict !== 'acknowledged') throw verdict
     cluster.acknowledge(partition, made.records)
@@ -126,7 +146,8 @@ export const writeSchemasRecord = (cluster: SimCluster, leader: SimNode, key: ob
 
 /** Only the registries' group (SchemaRegistryProtocol) has members. Throws `no-coordinator`. */
 export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescription => {
-  if (findGroupPartition(cluster, group) === null) throw new KdrError(`group ${group} has no coordinator`, { code: 'no-coordinator' })
+  if (findGroupPartition(cluster, group) === null)
+    throw new KdrError(`group ${group} has no coordinator`, { code: 'no-coordinator' })
   return group === REGISTRY_DEFAULTS.group && listSimRegistries(cluster).length > 0
     ? describeRegistryGroup(cluster)
     : { state: 'Dead', protocolType: '', members: [] }
@@ -135,7 +156,9 @@ export const describeSimGroup = (cluster: SimCluster, group: string): GroupDescr
 const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
   const joined = listJoined(cluster)
   const identity = (node: SimNode) => {
-    const { hostname, port } = new URL(getSimRegistryUrl(cluster.options.sameUrl ? (listSimRegistries(cluster)[0] ?? node) : node))
+    const { hostname, port } = new URL(
+      getSimRegistryUrl(cluster.options.sameUrl ? (listSimRegistries(cluster)[0] ?? node) : node),
+    )
     return { version: 1, host: hostname, port: Number(port), master_eligibility: true, scheme: 'http' }
   }
   const leader = electRegistryLeader(cluster)
@@ -148,6 +171,10 @@ const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
   return {
     state: joined.length === 0 ? 'Empty' : cluster.registries.rebalancing ? 'PreparingRebalance' : 'Stable',
     protocolType: 'sr',
-    members: joined.map((node) => ({ id: `${node.name}-1`, metadata: encodeJson(identity(node)), assignment: encodeJson(assignment) })),
+    members: joined.map((node) => ({
+      id: `${node.name}-1`,
+      metadata: encodeJson(identity(node)),
+      assignment: encodeJson(assignment),
+    })),
   }
 }

@@ -93,7 +93,10 @@ export const createSimFileReader = (files: ReadonlyMap<string, string>, life: Pr
     digest: async (text) => createHash('sha256').update(text).digest('hex'),
     readZooKeeperFiles: async ([path = '']) => {
       const content = Buffer.from(await read(path), 'latin1')
-      return { files: [{ name: SIM_SNAPSHOT_FILE, content }], sha256: createHash('sha256').update(content).digest('hex') }
+      return {
+        files: [{ name: SIM_SNAPSHOT_FILE, content }],
+        sha256: createHash('sha256').update(content).digest('hex'),
+      }
     },
   }
 }
@@ -106,13 +109,17 @@ export class SimLockTable {
 }
 
 const lockedError = (holder: LockHolder, alive: boolean): KdrError =>
-  new KdrError(`run ${holder.run} of ${holder.user}@${holder.host} (process ${holder.pid}${alive ? '' : ', gone'}) holds the lock`, {
-    code: 'locked',
-    exit: 'locked',
-    hint: alive
-      ? `wait for it, or take over its lock: --take-over ${shellQuote(holder.run)}`
-      : `resume it: kdr runs resume ${shellQuote(holder.run)}, or take it over: --take-over ${shellQuote(holder.run)}`,
-  })
+  new KdrError(
+    `run ${holder.run} of ${holder.user}@${holder.host} (process ${holder.pid}${alive ? '' : ', gone'}) holds the lock`,
+    {
+      code: 'locked',
+      exit: 'locked',
+      hint: alive
+        ? `wait for it, or take over its lock: --take-over ${shellQuote(holder.run)}`
+        : `resume it: kdr runs resume ${shellQuote(holder.run)}, or take it over: ` +
+          `--take-over ${shellQuote(holder.run)}`,
+    },
+  )
 
 export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () => Instant): RunLock => ({
   covers: 'this simulation',
@@ -138,7 +145,8 @@ export const createSimLock = (table: SimLockTable, life: ProcessLife, now: () =>
       check: () => {
         life.throwIfKilled()
         const owner = table.held.get(target.identity)?.holder.run ?? 'unknown'
-        if (!holds()) throw new KdrError(`the lock was taken over by run ${owner}`, { code: 'lock-lost', exit: 'locked' })
+        if (!holds())
+          throw new KdrError(`the lock was taken over by run ${owner}`, { code: 'lock-lost', exit: 'locked' })
       },
       release: async () => {
         life.throwIfKilled()

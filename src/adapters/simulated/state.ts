@@ -160,15 +160,18 @@ export const isInOrdinalRange = ({ first, replicas }: SimStatefulSet, { name }: 
 }
 
 /** Identifies an incarnation like the process platform: by process id and start time. */
-export const getProcessUid = (node: SimNode): string | null => (node.state === 'stopped' ? null : `${node.pid}@${node.startedAt}`)
+export const getProcessUid = (node: SimNode): string | null =>
+  node.state === 'stopped' ? null : `${node.pid}@${node.startedAt}`
 
 /** Whether a broker with two log directories keeps this partition in the second one. */
 export const isInSecondLogDir = ({ index }: SimPartition): boolean => index % 2 === 1
 
-export const getAdvertisedAddress = ({ address, misadvertised }: SimNode): string => (misadvertised ? address.replace(/\d+$/, '9') : address)
+export const getAdvertisedAddress = ({ address, misadvertised }: SimNode): string =>
+  misadvertised ? address.replace(/\d+$/, '9') : address
 
 /** Its roles, with Kafka's names. */
-export const listSimRoles = ({ role, combined }: SimNode): readonly SimNode['role'][] => (combined ? [role, 'controller'] : [role])
+export const listSimRoles = ({ role, combined }: SimNode): readonly SimNode['role'][] =>
+  combined ? [role, 'controller'] : [role]
 
 /** Whether the node runs and reaches the others of its quorum. */
 export const isActiveInQuorum = (node: SimNode): boolean => node.state === 'running' && !node.cutOff && node.voting
@@ -176,7 +179,9 @@ export const isActiveInQuorum = (node: SimNode): boolean => node.state === 'runn
 /** Whether the node runs and answers now. */
 export const isNodeUp = (node: SimNode): boolean => node.state === 'running' && node.serving
 
-export type SimApplicationOptions = Pick<SimApplication, 'name'> & { readonly topic: string } & Partial<Pick<SimApplication, 'replicas' | 'neverReady'>>
+export type SimApplicationOptions = Pick<SimApplication, 'name'> & { readonly topic: string } & Partial<
+    Pick<SimApplication, 'replicas' | 'neverReady'>
+  >
 
 export interface SimApplication {
   readonly name: string
@@ -216,7 +221,9 @@ const CHECKPOINT_INTERVAL_MS = 60_000
 /** `foreign`: the folder has the id of another topic. */
 export type FolderDamage = 'missing' | 'shortened' | 'foreign'
 
-/** A replica's log on one broker's disk. Replicas share record objects, so that the same object means the same history. */
+/**
+ * A replica's log on one broker's disk. Replicas share record objects, so that the same object means the same history.
+ */
 export class ReplicaLog {
   readonly records: SimRecord[] = []
   /** Earlier records were deleted. They are kept for the invariants, but no client can read them. */
@@ -226,7 +233,10 @@ export class ReplicaLog {
   /** The last batches of each idempotent producer, oldest first, as a leader keeps them (ProducerStateEntry). */
   readonly producers = new Map<bigint, readonly SimBatch[]>()
 
-  /** What was done to its folder while its broker was stopped. The high watermark is in a checkpoint outside that folder. */
+  /**
+   * What was done to its folder while its broker was stopped. The high watermark is in a checkpoint outside that
+   * folder.
+   */
   damage: { readonly kind: FolderDamage; readonly highWatermark: number } | null = null
 
   get start(): number {
@@ -242,7 +252,10 @@ export class ReplicaLog {
     if (start === this.#start) return
     if (now >= this.#checkpoint.until) this.#checkpoint = { start: this.#start, until: Number.POSITIVE_INFINITY }
     this.#start = start
-    this.#checkpoint = { start: this.#checkpoint.start, until: Math.min(this.#checkpoint.until, now + CHECKPOINT_INTERVAL_MS) }
+    this.#checkpoint = {
+      start: this.#checkpoint.start,
+      until: Math.min(this.#checkpoint.until, now + CHECKPOINT_INTERVAL_MS),
+    }
   }
 
   /** Its broker was killed: the log start offset is the stored one again. */
@@ -266,7 +279,10 @@ export class ReplicaLog {
     for (const [id, batches] of leader.producers) this.producers.set(id, batches)
   }
 
-  /** The requested epoch or the next lower one, and its end (OffsetForLeaderEpoch). An epoch before the first one ends where that begins. */
+  /**
+   * The requested epoch or the next lower one, and its end (OffsetForLeaderEpoch). An epoch before the first one ends
+   * where that begins.
+   */
   endOfEpoch(epoch: number): { readonly epoch: number; readonly end: number } {
     let end = this.end
     while (end > 0 && (this.records[end - 1] as SimRecord).epoch > epoch) end -= 1
@@ -310,7 +326,10 @@ export interface SimEffect {
   readonly target: string
 }
 
-/** Tests replace these to disturb and to watch the cluster. With the defaults, nothing goes wrong but the injected fault. */
+/**
+ * Tests replace these to disturb and to watch the cluster. With the defaults, nothing goes wrong but the injected
+ * fault.
+ */
 export const createSimHooks = () => ({
   hangs: (_call: string): boolean => false,
   startDelay: (): Millis => 0,

@@ -12,7 +12,9 @@ import { answerEach, waitForClientTimeout } from './kafka-client.ts'
 import type { SimPortContext } from './port-calls.ts'
 import { getAdvertisedAddress, isNodeUp, type SimNode } from './state.ts'
 
-type SimZnode = { readonly data: string; readonly czxid: bigint; readonly version?: number } | { readonly children: readonly string[] }
+type SimZnode =
+  | { readonly data: string; readonly czxid: bigint; readonly version?: number }
+  | { readonly children: readonly string[] }
 
 const STATIC_ZNODES: Readonly<Record<string, readonly string[]>> = {
   '/': [
@@ -60,7 +62,12 @@ const buildControllerZnode = (cluster: SimCluster): SimZnode | null =>
   cluster.controller === null
     ? null
     : {
-        data: JSON.stringify({ version: 2, brokerid: cluster.controller, timestamp: String(cluster.now), kraftControllerEpoch: -1 }),
+        data: JSON.stringify({
+          version: 2,
+          brokerid: cluster.controller,
+          timestamp: String(cluster.now),
+          kraftControllerEpoch: -1,
+        }),
         czxid: BigInt(cluster.controllerEpoch),
       }
 
@@ -70,7 +77,10 @@ const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode
   if (topic === undefined) return null
   if (folder === undefined) {
     const partitions = Object.fromEntries(topic.partitions.map((partition) => [partition.index, partition.replicas]))
-    return { data: JSON.stringify({ removing_replicas: {}, partitions, topic_id: topic.id, adding_replicas: {}, version: 3 }), czxid: topic.czxid }
+    return {
+      data: JSON.stringify({ removing_replicas: {}, partitions, topic_id: topic.id, adding_replicas: {}, version: 3 }),
+      czxid: topic.czxid,
+    }
   }
   if (folder !== 'partitions') return null
   if (index === undefined) return { children: topic.partitions.map((partition) => String(partition.index)) }
@@ -80,7 +90,13 @@ const buildTopicZnode = (cluster: SimCluster, rest: readonly string[]): SimZnode
   if (leaf !== 'state') return null
   const old = cluster.ensemble.epoch > 1 ? cluster.hooks.getStaleEpochs(topic.name, partition.index) : 0
   const leaderEpoch = Math.max(0, partition.epoch - old)
-  const state = { controller_epoch: cluster.controllerEpoch, leader: partition.leader, version: 1, leader_epoch: leaderEpoch, isr: partition.isr }
+  const state = {
+    controller_epoch: cluster.controllerEpoch,
+    leader: partition.leader,
+    version: 1,
+    leader_epoch: leaderEpoch,
+    isr: partition.isr,
+  }
   return { data: JSON.stringify(state), czxid: topic.czxid, version: partition.version }
 }
 
@@ -88,8 +104,13 @@ const listConfigZnode = (cluster: SimCluster, name: string): readonly string[] =
   (cluster.getBrokerConfigs(name)?.size ?? 0) === 0 ? [] : [name === '' ? '<default>' : name]
 
 /** kafka.zk.ConfigEntityZNode: only overrides; `<default>` is the brokers' dynamic default. */
-const buildConfigZnode = (cluster: SimCluster, kind: string | undefined, [name = '']: readonly string[]): SimZnode | null => {
-  const configs = kind === 'topics' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name === '<default>' ? '' : name)
+const buildConfigZnode = (
+  cluster: SimCluster,
+  kind: string | undefined,
+  [name = '']: readonly string[],
+): SimZnode | null => {
+  const configs =
+    kind === 'topics' ? cluster.topics.get(name)?.configs : cluster.getBrokerConfigs(name === '<default>' ? '' : name)
   if (configs === undefined || (kind === 'brokers' && configs.size === 0)) return null
   return { data: JSON.stringify({ version: 1, config: Object.fromEntries(configs) }), czxid: 0x100000020n }
 }
@@ -98,17 +119,26 @@ const findKafkaZnode = (cluster: SimCluster, path: string): SimZnode | null => {
   const [first, second, ...rest] = path.split('/').filter((part) => part !== '')
   const folder = STATIC_ZNODES[path]
   const { emptied, keepsId } = cluster.ensemble
-  if (emptied && !(keepsId && path.startsWith('/cluster'))) return path === '/' ? { children: compact([keepsId && 'cluster', 'zookeeper']) } : null
+  if (emptied && !(keepsId && path.startsWith('/cluster')))
+    return path === '/' ? { children: compact([keepsId && 'cluster', 'zookeeper']) } : null
   if (folder !== undefined) return { children: folder }
-  if (path === '/cluster/id') return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
+  if (path === '/cluster/id')
+    return { data: JSON.stringify({ version: '1', id: cluster.clusterId }), czxid: 0x100000018n }
   if (path === '/controller') return buildControllerZnode(cluster)
-  if (path === '/controller_epoch') return { data: String(cluster.controllerEpoch), czxid: 0x100000019n, version: cluster.controllerEpoch }
-  if (path === '/config/brokers') return { children: ['', ...cluster.brokers.map(({ id }) => `${id}`)].flatMap((name) => listConfigZnode(cluster, name)) }
+  if (path === '/controller_epoch')
+    return { data: String(cluster.controllerEpoch), czxid: 0x100000019n, version: cluster.controllerEpoch }
+  if (path === '/config/brokers')
+    return {
+      children: ['', ...cluster.brokers.map(({ id }) => `${id}`)].flatMap((name) => listConfigZnode(cluster, name)),
+    }
   if (first === 'config') return buildConfigZnode(cluster, second, rest)
   if (first !== 'brokers') return null
   if (second === 'ids')
-    return rest.length === 0 ? { children: [...cluster.registrations.keys()].sort().map(String) } : buildBrokerZnode(cluster, Number(rest[0]))
-  if (second === 'topics') return rest.length === 0 ? { children: [...cluster.topics.keys()] } : buildTopicZnode(cluster, rest)
+    return rest.length === 0
+      ? { children: [...cluster.registrations.keys()].sort().map(String) }
+      : buildBrokerZnode(cluster, Number(rest[0]))
+  if (second === 'topics')
+    return rest.length === 0 ? { children: [...cluster.topics.keys()] } : buildTopicZnode(cluster, rest)
   return null
 }
 
@@ -139,12 +169,22 @@ const formatSrvr = (cluster: SimCluster, node: SimNode): string =>
 const formatMntr = (cluster: SimCluster, node: SimNode): string => {
   const mode = getServerMode(cluster, node)
   const followers = cluster.ensemble.voters.filter((other) => other !== node && cluster.ensemble.serves(other)).length
-  const lines = [`zk_version\t${ZOOKEEPER_VERSION}`, `zk_server_state\t${mode}`, 'zk_znode_count\t152', 'zk_ephemerals_count\t4']
+  const lines = [
+    `zk_version\t${ZOOKEEPER_VERSION}`,
+    `zk_server_state\t${mode}`,
+    'zk_znode_count\t152',
+    'zk_ephemerals_count\t4',
+  ]
   if (mode === 'leader') lines.push(`zk_synced_followers\t${followers}.0`, `zk_followers\t${followers}`)
   return `${lines.join('\n')}\n`
 }
 
-const answerFourLetterWord = async (cluster: SimCluster, word: string, server: string, signal: AbortSignal): Promise<Known<string>> => {
+const answerFourLetterWord = async (
+  cluster: SimCluster,
+  word: string,
+  server: string,
+  signal: AbortSignal,
+): Promise<Known<string>> => {
   const by = `${word} from ${server}`
   const node = cluster.ensemble.nodes.find((candidate) => candidate.address === server)
   if (node?.state === 'paused') {
@@ -152,7 +192,8 @@ const answerFourLetterWord = async (cluster: SimCluster, word: string, server: s
     return unknown('no answer in time', by)
   }
   if (node === undefined || !isNodeUp(node)) return unknown(`connect ECONNREFUSED ${server}`, by)
-  if (!cluster.options.fourLetterWords.includes(word)) return known(`${word} is not executed because it is not in the whitelist.\n`, by)
+  if (!cluster.options.fourLetterWords.includes(word))
+    return known(`${word} is not executed because it is not in the whitelist.\n`, by)
   if (word === 'ruok') return known('imok', by)
   if (!cluster.ensemble.serves(node)) return known(NOT_SERVING_RESPONSE, by)
   return known(word === 'srvr' ? formatSrvr(cluster, node) : formatMntr(cluster, node), by)
@@ -162,7 +203,8 @@ const answerFourLetterWord = async (cluster: SimCluster, word: string, server: s
 const waitForSession = async (cluster: SimCluster, signal: AbortSignal): Promise<void> => {
   if (cluster.ensemble.serving) return
   await waitForClientTimeout(cluster, signal)
-  if (!cluster.ensemble.serving) throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: 'see kdr diagnose' })
+  if (!cluster.ensemble.serving)
+    throw new KdrError('no ZooKeeper server serves', { code: 'zookeeper-unreachable', hint: 'see kdr diagnose' })
 }
 
 const toZNode = (node: SimZnode): ZNode =>
@@ -172,7 +214,10 @@ const toZNode = (node: SimZnode): ZNode =>
 
 /** In the format of all servers from 3.5 on (QuorumMaj.toString). */
 const buildEnsembleConfig = ({ ensemble }: SimCluster): SimZnode => {
-  const servers = ensemble.nodes.map(({ id, address, observer }) => `server.${id}=127.0.0.1:2888:3888:${observer ? 'observer' : 'participant'};${address}`)
+  const servers = ensemble.nodes.map(
+    ({ id, address, observer }) =>
+      `server.${id}=127.0.0.1:2888:3888:${observer ? 'observer' : 'participant'};${address}`,
+  )
   return { data: [...servers, 'version=0'].join('\n'), czxid: 0n }
 }
 
@@ -182,19 +227,29 @@ const findZnode = (cluster: SimCluster, path: string): SimZnode | null => {
   if (path === '/zookeeper') return { children: ['config', 'quota'] }
   if (path === '/zookeeper/config') return buildEnsembleConfig(cluster)
   if (path === chroot || path.startsWith(`${chroot}/`)) return findKafkaZnode(cluster, path.slice(chroot.length) || '/')
-  if (path === '/') return { children: [...(cluster.ensemble.emptied && !cluster.ensemble.keepsId ? [] : [chroot.slice(1)]), 'zookeeper'] }
+  if (path === '/')
+    return {
+      children: [...(cluster.ensemble.emptied && !cluster.ensemble.keepsId ? [] : [chroot.slice(1)]), 'zookeeper'],
+    }
   return null
 }
 
 export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): ZooKeeperReader => {
-  const read = <T>(name: string, path: string, signal: AbortSignal, convert: (node: SimZnode) => T): Promise<T | null> =>
+  const read = <T>(
+    name: string,
+    path: string,
+    signal: AbortSignal,
+    convert: (node: SimZnode) => T,
+  ): Promise<T | null> =>
     call(`coordination.${name}`, signal, async () => {
       await waitForSession(cluster, signal)
       const node = findZnode(cluster, path)
       return node === null ? null : convert(node)
     })
   const listChildren = (path: string, node: SimZnode): readonly string[] =>
-    'children' in node ? node.children : compact([path.startsWith(`${cluster.options.chroot}/brokers/topics/`) && 'partitions'])
+    'children' in node
+      ? node.children
+      : compact([path.startsWith(`${cluster.options.chroot}/brokers/topics/`) && 'partitions'])
   const all: ZNodeReader = {
     get: (path, signal) => read('get', path, signal, toZNode),
     children: (path, signal) => read('children', path, signal, (node) => listChildren(path, node)),
@@ -202,7 +257,9 @@ export const createSimZooKeeperReader = ({ cluster, call }: SimPortContext): Zoo
   return {
     ...applyChroot(all, null),
     fourLetterWord: (word, servers, signal) =>
-      call(`coordination.${word}`, signal, () => answerEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal))),
+      call(`coordination.${word}`, signal, () =>
+        answerEach(servers, (server) => answerFourLetterWord(cluster, word, server, signal)),
+      ),
     close: async () => undefined,
   }
 }
@@ -256,7 +313,11 @@ export const restoreSimSnapshot = (cluster: SimCluster, files: readonly ZooKeepe
     for (const partition of topic.partitions) {
       const state = data.get(`/brokers/topics/${name}/partitions/${partition.index}/state`)
       if (state === undefined) continue
-      const { leader, leader_epoch: epoch, isr } = JSON.parse(state.toString()) as { leader: number; leader_epoch: number; isr: number[] }
+      const {
+        leader,
+        leader_epoch: epoch,
+        isr,
+      } = JSON.parse(state.toString()) as { leader: number; leader_epoch: number; isr: number[] }
       Object.assign(partition, { leader, epoch, isr })
     }
   }

@@ -14,7 +14,8 @@ const MAX_NAME_LENGTH = 220
 // biome-ignore lint/suspicious/noControlCharactersInRegex: the expression must find them
 const FORBIDDEN_CHAR_PATTERN = /[\u0000-\u001f\u007f\\]/
 
-const isValidNamePart = (part: string): boolean => part !== '' && !part.startsWith('.') && part.length <= MAX_NAME_LENGTH && !FORBIDDEN_CHAR_PATTERN.test(part)
+const isValidNamePart = (part: string): boolean =>
+  part !== '' && !part.startsWith('.') && part.length <= MAX_NAME_LENGTH && !FORBIDDEN_CHAR_PATTERN.test(part)
 
 /** Whether the store lists an object with this name. */
 export const isValidObjectName = (name: string): boolean => name.split('/').every(isValidNamePart)
@@ -29,7 +30,10 @@ export const requireObjectName = (name: string): string => {
   })
 }
 
-/** Throws `bad-object-name` (exit 2) if the prefix begins with an invalid folder. Returns that folder with its slash, or ''. */
+/**
+ * Throws `bad-object-name` (exit 2) if the prefix begins with an invalid folder. Returns that folder with its slash, or
+ * ''.
+ */
 export const requirePrefixFolder = (prefix: string): string => {
   const folder = prefix.slice(0, prefix.lastIndexOf('/') + 1)
   if (folder !== '') requireObjectName(folder.slice(0, -1))
@@ -40,15 +44,26 @@ export const toLockObjectName = (key: string): string =>
   `.kdr-${/^\w[\w.-]{0,99}$/.test(key) ? key : createHash('sha256').update(key).digest('hex').slice(0, 32)}.lock`
 
 export const noSuchObjectError = (where: string, name: string): KdrError =>
-  new KdrError(`there is no ${name} in ${where}`, { code: 'no-such-object', exit: 'noSuchStore', hint: `kdr backup list --store ${shellQuote(where)}` })
+  new KdrError(`there is no ${name} in ${where}`, {
+    code: 'no-such-object',
+    exit: 'noSuchStore',
+    hint: `kdr backup list --store ${shellQuote(where)}`,
+  })
 
 export const objectExistsError = (what: string): KdrError =>
-  new KdrError(`${what}, and kdr never overwrites a backup`, { code: 'object-exists', exit: 'refused', hint: 'choose another name' })
+  new KdrError(`${what}, and kdr never overwrites a backup`, {
+    code: 'object-exists',
+    exit: 'refused',
+    hint: 'choose another name',
+  })
 
 type StoreLockOwner = Readonly<{ holder: string; user: string; host: string; pid: number; since: Instant }>
 
 export const storeLockedError = (where: string, owner: StoreLockOwner | null, hint: string): KdrError => {
-  const who = owner === null ? 'another kdr' : `${owner.holder} (${owner.user}@${owner.host}, pid ${owner.pid}, since ${formatInstant(owner.since)})`
+  const who =
+    owner === null
+      ? 'another kdr'
+      : `${owner.holder} (${owner.user}@${owner.host}, pid ${owner.pid}, since ${formatInstant(owner.since)})`
   return new KdrError(`${where} is locked by ${who}`, { code: 'store-locked', exit: 'locked', hint })
 }
 
@@ -59,8 +74,8 @@ export const allocateRange = ({ start, end }: ByteRange, into: Buffer | undefine
 }
 
 /**
- * The chunks of `source`. Throws the signal's reason once it is aborted, without waiting for the source: a source that hangs must not keep a half-written
- * object open.
+ * The chunks of `source`. Throws the signal's reason once it is aborted, without waiting for the source: a source that
+ * hangs must not keep a half-written object open.
  */
 export async function* iterateUntilAborted<T>(source: AsyncIterable<T>, signal: AbortSignal): AsyncGenerator<T> {
   signal.throwIfAborted()

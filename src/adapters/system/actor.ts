@@ -7,7 +7,8 @@ const getUserName = (): string => {
   try {
     return os.userInfo().username
   } catch {
-    return process.env['USER'] ?? `uid ${process.getuid?.() ?? 'unknown'}` // no entry in the password file, as in many containers
+    // no entry in the password file, as in many containers
+    return process.env['USER'] ?? `uid ${process.getuid?.() ?? 'unknown'}`
   }
 }
 
@@ -17,7 +18,10 @@ export const getLocalActor = (): { readonly user: string; readonly host: string;
   pid: process.pid,
 })
 
-/** Fields of /proc/PID/stat after the process name, which may itself hold spaces and brackets. The first is the state, the 20th the start. */
+/**
+ * Fields of /proc/PID/stat after the process name, which may itself hold spaces and brackets. The first is the state,
+ * the 20th the start.
+ */
 export const readProcStatFields = (pid: number): readonly string[] => {
   const stat = fs.readFileSync(`/proc/${pid}/stat`, 'utf8')
   return stat.slice(stat.lastIndexOf(')') + 2).split(' ')

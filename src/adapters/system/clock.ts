@@ -24,7 +24,9 @@ const sleep = (duration: Millis, signal?: AbortSignal): Promise<void> =>
     signal?.addEventListener('abort', onAbort, { once: true })
   })
 
-/** Built by hand: AbortSignal.any over AbortSignal.timeout may be garbage-collected before it fires (nodejs/node#54614). */
+/**
+ * Built by hand: AbortSignal.any over AbortSignal.timeout may be garbage-collected before it fires (nodejs/node#54614).
+ */
 const createDeadlineSignal = (duration: Millis, parent?: AbortSignal): AbortSignal => {
   const controller = new AbortController()
   // A survey uses one deadline for dozens of requests: many listeners are no leak here.
@@ -55,5 +57,7 @@ export const systemClock: Clock = {
 }
 
 /** `poll` on the machine's clock for a plain condition. False: a limit was reached first. */
-export const pollUntilTrue = (condition: () => Promise<boolean>, options: Omit<PollOptions<boolean>, 'until'>): Promise<boolean> =>
-  poll(systemClock, condition, { ...options, until: Boolean })
+export const pollUntilTrue = (
+  condition: () => Promise<boolean>,
+  options: Omit<PollOptions<boolean>, 'until'>,
+): Promise<boolean> => poll(systemClock, condition, { ...options, until: Boolean })

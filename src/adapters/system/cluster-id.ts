@@ -10,4 +10,5 @@ const encodeKafkaUuid = (bytes: Buffer): string => {
 export const generateClusterId = (): string => encodeKafkaUuid(randomBytes(16))
 
 /** The same id for the same seed: several nodes need it, and kdr need not store it. */
-export const deriveKafkaUuid = (seed: string): string => encodeKafkaUuid(createHash('sha256').update(seed).digest().subarray(0, 16))
+export const deriveKafkaUuid = (seed: string): string =>
+  encodeKafkaUuid(createHash('sha256').update(seed).digest().subarray(0, 16))

@@ -14,8 +14,16 @@ import { getLocalActor, readProcessStart } from './actor.ts'
 import { openLockFile, unlinkQuietly, writeWholeFile } from './lock-file.ts'
 import { stateFolderError } from './state-folder.ts'
 
-/** The refusal of a second run on the same target; every kind of lock throws it. `state`: what is known of the holder's process, as text. */
-export const targetLockedError = ({ cluster }: TargetIdentity, holder: LockHolder, alive: boolean | 'unknown', state: string): KdrError => {
+/**
+ * The refusal of a second run on the same target; every kind of lock throws it. `state`: what is known of the holder's
+ * process, as text.
+ */
+export const targetLockedError = (
+  { cluster }: TargetIdentity,
+  holder: LockHolder,
+  alive: boolean | 'unknown',
+  state: string,
+): KdrError => {
   const who = `${holder.user}@${holder.host}, pid ${holder.pid}, since ${formatInstant(holder.since)}; ${state}`
   return new KdrError(`${cluster} is locked by run ${holder.run} (${who})`, {
     code: 'locked',
@@ -23,7 +31,8 @@ export const targetLockedError = ({ cluster }: TargetIdentity, holder: LockHolde
     hint:
       alive === true
         ? `wait for it, or ask ${holder.user}`
-        : `continue that run: kdr runs resume ${shellQuote(holder.run)}; or start a new one with --take-over ${shellQuote(holder.run)}`,
+        : `continue that run: kdr runs resume ${shellQuote(holder.run)}; ` +
+          `or start a new one with --take-over ${shellQuote(holder.run)}`,
   })
 }
 
@@ -42,7 +51,12 @@ const checkHolderAlive = (holder: LockHolder): boolean | 'unknown' =>
 
 const fileLockedError = (target: TargetIdentity, holder: LockHolder): KdrError => {
   const alive = checkHolderAlive(holder)
-  const state = alive === 'unknown' ? 'kdr cannot see from here whether it still runs' : alive ? 'it is running' : 'its process is gone'
+  const state =
+    alive === 'unknown'
+      ? 'kdr cannot see from here whether it still runs'
+      : alive
+        ? 'it is running'
+        : 'its process is gone'
   return targetLockedError(target, holder, alive, state)
 }
 
@@ -58,17 +72,32 @@ const openRunLockFile = (folder: string, target: TargetIdentity) =>
     lockedError: (holder) => fileLockedError(target, holder),
   })
 
-const acquireRunLock = async (folder: string, target: TargetIdentity, run: string, takeOver: string | null): Promise<HeldLock> => {
+const acquireRunLock = async (
+  folder: string,
+  target: TargetIdentity,
+  run: string,
+  takeOver: string | null,
+): Promise<HeldLock> => {
   await mkdir(folder, { recursive: true, mode: 0o700 })
   const file = openRunLockFile(folder, target)
   const fencePath = `${toLockPath(folder, target)}.fence`
-  const canTakeOver = (before: LockHolder): boolean => before.run === takeOver || (before.run === run && checkHolderAlive(before) === false)
+  const canTakeOver = (before: LockHolder): boolean =>
+    before.run === takeOver || (before.run === run && checkHolderAlive(before) === false)
   const holder = await file.acquire(canTakeOver, async (before) => {
     const { user, host, pid } = getLocalActor()
     const lastFence = Number(await readFile(fencePath, 'utf8').catch(onCode(0, 'ENOENT'))) || 0
-    return { run, user, host, pid, processStart: readProcessStart(pid) ?? 'unknown', since: Date.now(), fence: Math.max(lastFence, before?.fence ?? 0) + 1 }
+    return {
+      run,
+      user,
+      host,
+      pid,
+      processStart: readProcessStart(pid) ?? 'unknown',
+      since: Date.now(),
+      fence: Math.max(lastFence, before?.fence ?? 0) + 1,
+    }
   })
-  // On a disk that became read-only, the lock file stays. The run's own result matters more, and this process ends soon.
+  // On a disk that became read-only, the lock file stays. The run's own result matters more, and this process ends
+  // soon.
   const release = (): Promise<void> => file.release(holder, unlinkQuietly)
   await writeWholeFile(fencePath, String(holder.fence), rename).catch(async (error: unknown) => {
     await release()
@@ -90,7 +119,9 @@ const acquireRunLock = async (folder: string, target: TargetIdentity, run: strin
 export const createFileLock = (root: string): RunLock => {
   const folder = join(root, 'locks')
   return {
-    covers: `${getLocalActor().user} on this host (${getLocalActor().host}): it does not stop a kdr of another user or on another host`,
+    covers:
+      `${getLocalActor().user} on this host (${getLocalActor().host}): ` +
+      'it does not stop a kdr of another user or on another host',
     acquire: (target, run, takeOver) =>
       acquireRunLock(folder, target, run, takeOver).catch((error: unknown) => {
         throw error instanceof KdrError ? error : stateFolderError(root, 'a lock', 'lock-unwritable', error)

@@ -10,7 +10,8 @@ import type { InputFileReader } from '../../ports/world.ts'
 import { formatBytes, MIB } from '../../units.ts'
 import { type ChunkCollector, readTarEntries } from './tar.ts'
 
-// Collects the content of a ZooKeeper file in no more memory than it needs: a server preallocates each log with 64 MiB of zeros.
+// Collects the content of a ZooKeeper file in no more memory than it needs: a server preallocates each log with 64 MiB
+// of zeros.
 
 /** How many bytes may still be kept, for all files together. */
 interface CopyMemoryBudget {
@@ -21,7 +22,11 @@ const chargeBudget = (budget: CopyMemoryBudget, bytes: number): void => {
   budget.left -= bytes
   if (budget.left >= 0) return
   const hint = 'copy the newest snapshot and all later logs into a folder, and name that folder'
-  throw usageError(`the copy is larger than ${formatBytes(MAX_ZK_COPY_BYTES)}, too much to keep in memory`, hint, 'copy-too-large')
+  throw usageError(
+    `the copy is larger than ${formatBytes(MAX_ZK_COPY_BYTES)}, too much to keep in memory`,
+    hint,
+    'copy-too-large',
+  )
 }
 
 const ZEROS = Buffer.alloc(MIB)
@@ -66,7 +71,8 @@ const unreadableFileError = (path: string, cause: unknown): KdrError =>
   new KdrError(`cannot read ${path}: ${errorMessage(cause)}`, { code: 'file-unreadable', exit: 'usage', cause })
 
 /** Files that ZooKeeper writes into `version-2` (FileTxnSnapLog, QuorumPeer). */
-const ZOOKEEPER_FILE_PATTERN = /^(?:(?:snapshot\.([0-9a-f]+)(?:\.(?:gz|snappy))?)|(?:log\.([0-9a-f]+))|acceptedEpoch|currentEpoch)$/
+const ZOOKEEPER_FILE_PATTERN =
+  /^(?:(?:snapshot\.([0-9a-f]+)(?:\.(?:gz|snappy))?)|(?:log\.([0-9a-f]+))|acceptedEpoch|currentEpoch)$/
 
 /** null: skip the content. */
 type ChooseCollector = (name: string, size: number) => ChunkCollector | null
@@ -101,16 +107,24 @@ async function* readTarFiles(path: string, chooseCollector: ChooseCollector): As
   const file = createReadStream(path)
   const gunzip = createGunzip()
   file.on('error', (error) => gunzip.destroy(error)).pipe(gunzip)
-  const own: ChooseCollector = (name, size) => (ZOOKEEPER_FILE_PATTERN.test(getBaseName(name)) ? chooseCollector(getBaseName(name), size) : null)
+  const own: ChooseCollector = (name, size) =>
+    ZOOKEEPER_FILE_PATTERN.test(getBaseName(name)) ? chooseCollector(getBaseName(name), size) : null
   for await (const { name, folder, content } of readTarEntries(gunzip, { gather: own, whole: true }))
     if (!folder && ZOOKEEPER_FILE_PATTERN.test(getBaseName(name))) yield { name: getBaseName(name), content }
 }
 
-const readAllFiles = async (paths: readonly string[], chooseCollector: ChooseCollector): Promise<readonly ZooKeeperFile[]> => {
+const readAllFiles = async (
+  paths: readonly string[],
+  chooseCollector: ChooseCollector,
+): Promise<readonly ZooKeeperFile[]> => {
   const files: ZooKeeperFile[] = []
   for (const path of paths) {
     try {
-      for await (const file of ((await stat(path)).isDirectory() ? readFolderFiles : readTarFiles)(path, chooseCollector)) files.push(file)
+      for await (const file of ((await stat(path)).isDirectory() ? readFolderFiles : readTarFiles)(
+        path,
+        chooseCollector,
+      ))
+        files.push(file)
     } catch (cause) {
       throw cause instanceof KdrError ? cause : unreadableFileError(path, cause)
     }
@@ -118,10 +132,16 @@ const readAllFiles = async (paths: readonly string[], chooseCollector: ChooseCol
   return files
 }
 
-/** A server tries older snapshots if it cannot read the newest. A purge keeps at least this many (autopurge.snapRetainCount). */
+/**
+ * A server tries older snapshots if it cannot read the newest. A purge keeps at least this many
+ * (autopurge.snapRetainCount).
+ */
 const SNAPSHOTS_TO_KEEP = 3
 
-/** From these names, the files that a server reads at its start: the newest snapshots and the logs since the oldest of them. */
+/**
+ * From these names, the files that a server reads at its start: the newest snapshots and the logs since the oldest of
+ * them.
+ */
 const selectNeededFiles = (names: readonly string[]): ReadonlySet<string> => {
   const numbered = (group: 1 | 2) =>
     names
@@ -138,7 +158,10 @@ const selectNeededFiles = (names: readonly string[]): ReadonlySet<string> => {
 }
 
 /** Throws `file-unreadable`, `copy-too-large`. */
-const readWantedFiles = async (paths: readonly string[], isWanted: (name: string) => boolean): Promise<readonly ZooKeeperFile[]> => {
+const readWantedFiles = async (
+  paths: readonly string[],
+  isWanted: (name: string) => boolean,
+): Promise<readonly ZooKeeperFile[]> => {
   const budget = { left: MAX_ZK_COPY_BYTES }
   const files = await readAllFiles(paths, (name, size) => {
     if (!isWanted(name)) return null
@@ -160,7 +183,11 @@ export const readZooKeeperCopy: InputFileReader['readZooKeeperFiles'] = async (p
   const seen = new Set<string>()
   const duplicate = files.find(({ name }) => seen.size === seen.add(name).size)?.name
   if (duplicate !== undefined)
-    throw usageError(`${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`, "name only one node's copy, the newest", 'bad-snapshot')
+    throw usageError(
+      `${duplicate} is in ${paths.join(', ')} twice: these are copies of several nodes`,
+      "name only one node's copy, the newest",
+      'bad-snapshot',
+    )
   const sorted = [...files].sort((a, b) => (a.name < b.name ? -1 : 1))
   const hash = createHash('sha256')
   for (const { name, content } of sorted) hash.update(`${name} ${content.length}\n`).update(content)
@@ -183,7 +210,10 @@ const readFileBytes = async (path: string): Promise<Buffer> => {
   }
 }
 
-/** Without a byte-order mark. A text in another encoding would become another text: it is refused. Throws `file-unreadable`. */
+/**
+ * Without a byte-order mark. A text in another encoding would become another text: it is refused. Throws
+ * `file-unreadable`.
+ */
 const readFileText = async (path: string): Promise<string> => {
   const bytes = await readFileBytes(path)
   try {

@@ -34,7 +34,11 @@ const writeNewFile = async (path: string, text: string): Promise<void> => {
 }
 
 /** `publish` gives a temporary file its final name, which so appears with the whole text or not at all. */
-export const writeWholeFile = async (path: string, text: string, publish: (temporary: string, path: string) => Promise<void>): Promise<void> => {
+export const writeWholeFile = async (
+  path: string,
+  text: string,
+  publish: (temporary: string, path: string) => Promise<void>,
+): Promise<void> => {
   const temporary = buildTemporaryPath(path)
   try {
     await writeNewFile(temporary, text)
@@ -48,7 +52,10 @@ interface LockFileKind<Owner> {
   readonly schema: v.GenericSchema<unknown, Owner>
   /** The field that differs each time the lock is taken. */
   readonly identity: keyof Owner
-  /** Whether it also works without hard links. Then it may be seen half-written, but a half lock also makes others refuse. */
+  /**
+   * Whether it also works without hard links. Then it may be seen half-written, but a half lock also makes others
+   * refuse.
+   */
   readonly worksWithoutLinks: boolean
   /** An unreadable lock is still a lock. */
   readonly unreadable: { readonly code: string; readonly hint: string }
@@ -56,7 +63,10 @@ interface LockFileKind<Owner> {
 }
 
 /** Its methods throw the errors of the file system unchanged. */
-export const openLockFile = <Owner>(path: string, { schema, identity, worksWithoutLinks, unreadable, lockedError }: LockFileKind<Owner>) => {
+export const openLockFile = <Owner>(
+  path: string,
+  { schema, identity, worksWithoutLinks, unreadable, lockedError }: LockFileKind<Owner>,
+) => {
   const parse = (text: string): Owner => {
     const owner = parseLockOwner(schema, text)
     if (owner === null) throw new KdrError(`the lock file ${path} cannot be read`, { ...unreadable, exit: 'locked' })
@@ -73,7 +83,10 @@ export const openLockFile = <Owner>(path: string, { schema, identity, worksWitho
       }),
     ).then(() => true, onCode(false, 'EEXIST'))
 
-  /** Renames the lock, which only one of several kdr processes can do. False: the renamed file was another lock, and kdr has put it back. */
+  /**
+   * Renames the lock, which only one of several kdr processes can do. False: the renamed file was another lock, and kdr
+   * has put it back.
+   */
   const tryRemove = async (expected: Owner): Promise<boolean> => {
     const aside = buildTemporaryPath(path)
     if ((await rename(path, aside).catch(onCode('gone', 'ENOENT'))) === 'gone') return true
@@ -99,8 +112,14 @@ export const openLockFile = <Owner>(path: string, { schema, identity, worksWitho
         return onCode(null, 'ENOENT')(error)
       }
     },
-    /** Takes the lock for the owner that `createOwner` returns. Throws `lockedError` if it has an owner that `canTakeOver` does not accept. */
-    acquire: async (canTakeOver: (before: Owner) => boolean, createOwner: (before: Owner | null) => Owner | Promise<Owner>): Promise<Owner> => {
+    /**
+     * Takes the lock for the owner that `createOwner` returns. Throws `lockedError` if it has an owner that
+     * `canTakeOver` does not accept.
+     */
+    acquire: async (
+      canTakeOver: (before: Owner) => boolean,
+      createOwner: (before: Owner | null) => Owner | Promise<Owner>,
+    ): Promise<Owner> => {
       const before = await read()
       if (before !== null && !canTakeOver(before)) throw lockedError(before)
       const owner = await createOwner(before)

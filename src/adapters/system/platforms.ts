@@ -14,14 +14,25 @@ import type { RunningProgram } from './programs.ts'
 
 export type NodeLogRange = Parameters<PlatformReader['logs']>[1]
 
-export const rejectUnsupported = (message: string): Promise<never> => Promise.reject(new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' }))
+export const rejectUnsupported = (message: string): Promise<never> =>
+  Promise.reject(new KdrError(message, { code: 'not-on-this-platform', exit: 'usage' }))
 
-export const refusedChangeError = (message: string, hint: string, code: string): KdrError => new KdrError(message, { code, exit: 'refused', hint })
+export const refusedChangeError = (message: string, hint: string, code: string): KdrError =>
+  new KdrError(message, { code, exit: 'refused', hint })
 
-export const deploymentChangedError = (message: string): KdrError => refusedChangeError(message, 'Run the same command again', 'deployment-changed')
+export const deploymentChangedError = (message: string): KdrError =>
+  refusedChangeError(message, 'Run the same command again', 'deployment-changed')
 
-export const unknownNodeNameError = (cluster: string, name: string, nodes: readonly { readonly name: string }[]): KdrError =>
-  usageError(`${cluster} has no node ${name}`, `Its nodes: ${nodes.map((each) => each.name).join(', ')}`, 'no-such-member')
+export const unknownNodeNameError = (
+  cluster: string,
+  name: string,
+  nodes: readonly { readonly name: string }[],
+): KdrError =>
+  usageError(
+    `${cluster} has no node ${name}`,
+    `Its nodes: ${nodes.map((each) => each.name).join(', ')}`,
+    'no-such-member',
+  )
 
 const formatChange = (name: string, was: string | null, now: string | null): string =>
   `${name} has changed since kdr checked it: it was ${was ?? 'not running'} and is ${now ?? 'not running'}`
@@ -33,7 +44,12 @@ export type SurveyedApplication = Pick<KafkaApplication, 'name' | 'version'>
 
 /** Throws `application-changed`, exit refused. */
 export const requireSameAppVersion = ({ name, version }: SurveyedApplication, now: string): void => {
-  if (now !== version) throw refusedChangeError(formatChange(name, version, now), 'Look again: run the same command', 'application-changed')
+  if (now !== version)
+    throw refusedChangeError(
+      formatChange(name, version, now),
+      'Look again: run the same command',
+      'application-changed',
+    )
 }
 
 /** null: the node is part of the cluster. */
@@ -46,7 +62,8 @@ export const toApplicationRole = ([role]: readonly NodeRole[]): KafkaApplication
 export const keepsClusterData = ({ roles }: { readonly roles: readonly NodeRole[] }): boolean =>
   roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
-export const compareNodeNames = (a: { readonly name: string }, b: { readonly name: string }): number => a.name.localeCompare(b.name, 'en', { numeric: true })
+export const compareNodeNames = (a: { readonly name: string }, b: { readonly name: string }): number =>
+  a.name.localeCompare(b.name, 'en', { numeric: true })
 
 /** Exit codes of a program that was stopped on purpose: a normal exit, or SIGTERM. */
 export const CLEAN_EXIT_CODES: readonly (number | null)[] = [0, 143]
@@ -67,12 +84,18 @@ export const SIGKILL_TIMEOUT_MS = seconds(30)
 export const toGraceSeconds = (grace: Millis): number => Math.max(1, Math.ceil(grace / 1000))
 
 /** Adds the addresses of the brokers or of ZooKeeper, unless the arguments have some. */
-export const addServerArgs = (tool: string, args: readonly string[], brokers: string, zookeeper: string): readonly string[] => {
+export const addServerArgs = (
+  tool: string,
+  args: readonly string[],
+  brokers: string,
+  zookeeper: string,
+): readonly string[] => {
   if (tool !== 'zookeeper-shell') return addBootstrapArgs(tool, args, brokers)
   return /:\d+/.test(args[0] ?? '') ? args : [zookeeper, ...args]
 }
 
-export const isInsideFolder = (path: string, folder: string): boolean => path === folder || path.startsWith(folder.endsWith('/') ? folder : `${folder}/`)
+export const isInsideFolder = (path: string, folder: string): boolean =>
+  path === folder || path.startsWith(folder.endsWith('/') ? folder : `${folder}/`)
 
 /** A partition's folder. The quorum's own log does not count: it exists from the first start on. */
 export const isTopicPartitionFolder = (name: string): boolean => /-\d+$/.test(name) && name !== METADATA_LOG_DIR
@@ -83,7 +106,10 @@ export const isVolumeProvenEmpty = ({ state }: NodeVolume): boolean => state.kno
 /** Every voter stores the leader it follows in its `quorum-state` (QuorumStateStore); -1: none yet. */
 export const namesQuorumLeader = (quorumState: string): boolean => /"leaderId":\d/.test(quorumState)
 
-export const unknownFolderSpace = (why: string, by: string): DataFolderSpace => ({ usable: unknown(why, by), total: unknown(why, by) })
+export const unknownFolderSpace = (why: string, by: string): DataFolderSpace => ({
+  usable: unknown(why, by),
+  total: unknown(why, by),
+})
 
 /** Reads the output of `df -Pk`; null: it has no such line. */
 export const parseDfSpace = (output: string, by: string): DataFolderSpace | null => {
@@ -99,7 +125,11 @@ interface TarRunner {
   readonly summarizeStderr: (stderr: string) => string
 }
 
-async function* streamFolderArchive(path: string, { start, where, summarizeStderr }: TarRunner, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+async function* streamFolderArchive(
+  path: string,
+  { start, where, summarizeStderr }: TarRunner,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
   const { child, exit } = await start(['-czf', '-', '-C', dirname(path), basename(path)])
   for await (const chunk of child.stdout) yield chunk as Uint8Array
   const { code, error, stderr } = await exit
@@ -109,6 +139,12 @@ async function* streamFolderArchive(path: string, { start, where, summarizeStder
   throw new KdrError(`${path}${where} cannot be copied: ${why}`, { code: 'data-unreachable' })
 }
 
-/** An archive throws `data-unreachable` unless tar has read everything. A file that grew meanwhile is not complete, either. */
-export const archiveFoldersByTar = (paths: readonly string[], tar: TarRunner, signal: AbortSignal): readonly DataDirArchive[] =>
-  paths.map((path) => ({ path, tar: streamFolderArchive(path, tar, signal) }))
+/**
+ * An archive throws `data-unreachable` unless tar has read everything. A file that grew meanwhile is not complete,
+ * either.
+ */
+export const archiveFoldersByTar = (
+  paths: readonly string[],
+  tar: TarRunner,
+  signal: AbortSignal,
+): readonly DataDirArchive[] => paths.map((path) => ({ path, tar: streamFolderArchive(path, tar, signal) }))

@@ -57,7 +57,10 @@ const canExecute = (path: string): boolean => {
 export const findProgram = (name: string, folders: readonly string[]): string | null =>
   folders.map((folder) => join(folder, name)).find((file) => canExecute(file) && statSync(file).isFile()) ?? null
 
-/** execa always enters the working folder again, which fails after `sudo -u` in another user's home, or in a deleted folder. */
+/**
+ * execa always enters the working folder again, which fails after `sudo -u` in another user's home, or in a deleted
+ * folder.
+ */
 const getWorkingFolder = (): string => {
   try {
     return canExecute(process.cwd()) ? process.cwd() : '/'
@@ -68,7 +71,13 @@ const getWorkingFolder = (): string => {
 
 const spawnProgram = async (program: string, args: readonly string[], options: Options) => {
   const { execa } = await import('execa')
-  const subprocess = execa(program, args, { cwd: getWorkingFolder(), extendEnv: false, buffer: false, reject: false, ...options })
+  const subprocess = execa(program, args, {
+    cwd: getWorkingFolder(),
+    extendEnv: false,
+    buffer: false,
+    reject: false,
+    ...options,
+  })
   const result = subprocess.then((ended) => ({
     code: ended.exitCode ?? null,
     signal: ended.signal ?? null,
@@ -78,7 +87,11 @@ const spawnProgram = async (program: string, args: readonly string[], options: O
   return { child: subprocess as unknown as ChildProcessWithoutNullStreams, result }
 }
 
-export const startProgram = async (program: string, args: readonly string[], options: ProgramOptions = {}): Promise<RunningProgram> => {
+export const startProgram = async (
+  program: string,
+  args: readonly string[],
+  options: ProgramOptions = {},
+): Promise<RunningProgram> => {
   const { env = process.env, input, stdin = 'ignore', signal, forceKillAfter } = options
   const { child, result } = await spawnProgram(program, args, {
     ...pick(options, ['cwd', 'stderr', 'timeout', 'killSignal']),
@@ -112,7 +125,11 @@ interface ProgramResult extends ProgramExit {
 }
 
 /** A failure is part of the result. So is an abort, with the output so far: the caller checks its signal. */
-export const runProgram = async (program: string, args: readonly string[], options: ProgramOptions = {}): Promise<ProgramResult> => {
+export const runProgram = async (
+  program: string,
+  args: readonly string[],
+  options: ProgramOptions = {},
+): Promise<ProgramResult> => {
   const { maxOutputBytes = Number.POSITIVE_INFINITY } = options
   const { child, exit } = await startProgram(program, args, options)
   const chunks: Buffer[] = []
@@ -130,27 +147,45 @@ export const runProgram = async (program: string, args: readonly string[], optio
 }
 
 /** Returns standard output. Throws the signal's reason, or an error with Node's own message and `stderr`. */
-export const runProgramOrThrow = async (program: string, args: readonly string[], options: ProgramOptions = {}): Promise<string> => {
+export const runProgramOrThrow = async (
+  program: string,
+  args: readonly string[],
+  options: ProgramOptions = {},
+): Promise<string> => {
   const { code, error, stdout, stderr, overflowed } = await runProgram(program, args, options)
   options.signal?.throwIfAborted()
   if (code === 0 && !overflowed) return stdout.toString('utf8')
-  const message = overflowed ? 'stdout maxBuffer length exceeded' : `Command failed: ${[program, ...args].join(' ')}\n${stderr}`
+  const message = overflowed
+    ? 'stdout maxBuffer length exceeded'
+    : `Command failed: ${[program, ...args].join(' ')}\n${stderr}`
   throw Object.assign(error ?? new Error(message), { stderr })
 }
 
 /** Without execa: a synchronous call cannot wait for `import()`, and a static import would slow down every command. */
-export const runProgramSync = (program: string, args: readonly string[], env: ProgramEnv): string => execFileSync(program, args, { encoding: 'utf8', env })
+export const runProgramSync = (program: string, args: readonly string[], env: ProgramEnv): string =>
+  execFileSync(program, args, { encoding: 'utf8', env })
 
 /** Starts a program that outlives kdr, without input and output. Returns why it did not start, or null. */
-export const startDetachedProgram = async (program: string, args: readonly string[], options: { env: ProgramEnv; cwd: string }): Promise<Error | null> => {
+export const startDetachedProgram = async (
+  program: string,
+  args: readonly string[],
+  options: { env: ProgramEnv; cwd: string },
+): Promise<Error | null> => {
   const { child, result } = await spawnProgram(program, args, { ...options, detached: true, stdio: 'ignore' })
   if (child.pid === undefined) return (await result).error
   child.unref()
   return null
 }
 
-/** Writes go to the program's input, reads come from its output. `watch` destroys the stream with a reason of its own when the program fails. */
-export const openProgramStream = (program: string, args: readonly string[], watch: (running: RunningProgram, stream: Duplex) => unknown): Duplex => {
+/**
+ * Writes go to the program's input, reads come from its output. `watch` destroys the stream with a reason of its own
+ * when the program fails.
+ */
+export const openProgramStream = (
+  program: string,
+  args: readonly string[],
+  watch: (running: RunningProgram, stream: Duplex) => unknown,
+): Duplex => {
   let child: ChildProcessWithoutNullStreams | undefined
   const attach = (running: RunningProgram): void => {
     child = running.child

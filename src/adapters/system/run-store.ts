@@ -35,7 +35,8 @@ const writeAll = (handle: number, bytes: Buffer): void => {
 /** Relative to the run's folder: `name`, or `name-2` and so on if it is taken. kdr never overwrites evidence. */
 const chooseEvidencePath = (folder: string, name: string): string => {
   const plain = normalize(name)
-  if (plain.startsWith('..') || plain.startsWith(sep)) throw new KdrError(`evidence ${name} would leave the run's folder`, { code: 'bad-evidence-name' })
+  if (plain.startsWith('..') || plain.startsWith(sep))
+    throw new KdrError(`evidence ${name} would leave the run's folder`, { code: 'bad-evidence-name' })
   let candidate = join('evidence', plain)
   const [, stem = candidate, extension = ''] = /^(.*?)(\.[^./]+)?$/.exec(candidate) ?? []
   for (let count = 2; fs.existsSync(join(folder, candidate)); count += 1) candidate = `${stem}-${count}${extension}`
@@ -122,7 +123,9 @@ const openJournalFile = (path: string): JournalFile => {
   }
 }
 
-/** Removes half a line, so that a later attempt does not continue it. If that fails, too, the next opening removes it. */
+/**
+ * Removes half a line, so that a later attempt does not continue it. If that fails, too, the next opening removes it.
+ */
 const truncatePartialLine = (handle: number, size: number): void => {
   try {
     fs.ftruncateSync(handle, size)
@@ -157,7 +160,8 @@ const openRunFolder = (root: string, id: string, path: string): RunFolder => ({
 })
 
 const createRunFolder = (root: string, runs: string, id: string): RunFolder => {
-  if (!RUN_ID_PATTERN.test(id)) throw new KdrError(`${id} is not a name for a run`, { code: 'bad-run-name', exit: 'usage' })
+  if (!RUN_ID_PATTERN.test(id))
+    throw new KdrError(`${id} is not a name for a run`, { code: 'bad-run-name', exit: 'usage' })
   const path = join(runs, id)
   let made = false
   try {

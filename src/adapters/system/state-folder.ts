@@ -17,7 +17,8 @@ const UNWRITABLE_REASONS: Readonly<Record<string, string>> = {
 /** For example `is full`; null for errors that are not about space or permission. */
 export const describeUnwritable = (error: unknown): string | null => UNWRITABLE_REASONS[errorCode(error) ?? ''] ?? null
 
-const findExistingAncestor = (path: string): string => (fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path)))
+const findExistingAncestor = (path: string): string =>
+  fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path))
 
 /** Magic numbers of statfs(2): tmpfs and ramfs. */
 const IN_MEMORY_FS_TYPES: ReadonlySet<number> = new Set([0x01021994, 0x858458f6])
@@ -45,7 +46,11 @@ const findOtherDisk = (root: string): string | null => {
       return false
     }
   }
-  return [join(homedir(), '.local', 'state'), homedir(), '/var/tmp', '/var/lib', '/srv', '/opt', '/tmp', process.cwd()].find(fits) ?? null
+  return (
+    [join(homedir(), '.local', 'state'), homedir(), '/var/tmp', '/var/lib', '/srv', '/opt', '/tmp', process.cwd()].find(
+      fits,
+    ) ?? null
+  )
 }
 
 /** How to run the same command with another folder. Labs stay where they are. */
@@ -54,13 +59,19 @@ const formatOtherFolderHint = (root: string): string => {
   if (found === null) return 'free some space there, or use a folder on another disk: XDG_STATE_HOME=<folder> kdr …'
   const labs = join(root, 'labs')
   const keepLabs = fs.existsSync(labs) && fs.readdirSync(labs).length > 0 ? ` KDR_LABS=${labs}` : ''
-  return `free some space there, or continue with a folder on another disk: XDG_STATE_HOME=${join(found, 'kdr-state')}${keepLabs} kdr …`
+  return (
+    'free some space there, or continue with a folder on another disk: ' +
+    `XDG_STATE_HOME=${join(found, 'kdr-state')}${keepLabs} kdr …`
+  )
 }
 
 /** `what`: what the folder was meant to hold, for example "a journal". */
 export const stateFolderError = (root: string, what: string, code: string, error: unknown): KdrError => {
   const why = describeUnwritable(error)
-  const message = why === null ? `cannot keep ${what} in ${root}: ${errorMessage(error)}` : `the state folder ${root} ${why}: it cannot keep ${what}`
+  const message =
+    why === null
+      ? `cannot keep ${what} in ${root}: ${errorMessage(error)}`
+      : `the state folder ${root} ${why}: it cannot keep ${what}`
   return new KdrError(message, { code, hint: formatOtherFolderHint(root), cause: error })
 }
 
@@ -86,7 +97,8 @@ export const probeJournalSpace = (path: string): void => {
 export const requireJournalReserve = (path: string, bytes: number): void => {
   const { bavail, bsize } = fs.statfsSync(path)
   const free = bavail * bsize
-  if (free < bytes + 2 * JOURNAL_RESERVE_BYTES) throw Object.assign(new Error(`${formatBytes(free)} free, which the journal needs`), { code: 'ENOSPC' })
+  if (free < bytes + 2 * JOURNAL_RESERVE_BYTES)
+    throw Object.assign(new Error(`${formatBytes(free)} free, which the journal needs`), { code: 'ENOSPC' })
 }
 
 /** Tests a folder, or the parent in which it would be created, by writing to it; null: there is space for a journal. */

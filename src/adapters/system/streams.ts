@@ -34,7 +34,10 @@ class DeferredSocket extends Duplex {
 
   readonly #intake: ReceiveBuffer | undefined
 
-  constructor(resolveTarget: (signal: AbortSignal) => Promise<SocketAddress | Duplex>, intake: ReceiveBuffer | undefined) {
+  constructor(
+    resolveTarget: (signal: AbortSignal) => Promise<SocketAddress | Duplex>,
+    intake: ReceiveBuffer | undefined,
+  ) {
     super({ allowHalfOpen: true })
     this.#intake = intake
     resolveTarget(AbortSignal.any([this.#lookup.signal, AbortSignal.timeout(CONNECT_TIMEOUT_MS)])).then(
@@ -108,11 +111,13 @@ class DeferredSocket extends Duplex {
 }
 
 /**
- * Returns a stream at once and calls `resolveTarget`, which gives the address to connect to, or an open stream. All errors, those of the lookup included,
- * arrive on the stream.
+ * Returns a stream at once and calls `resolveTarget`, which gives the address to connect to, or an open stream. All
+ * errors, those of the lookup included, arrive on the stream.
  */
-export const createDeferredSocket = (resolveTarget: (signal: AbortSignal) => Promise<SocketAddress | Duplex>, intake?: ReceiveBuffer): Duplex =>
-  new DeferredSocket(resolveTarget, intake)
+export const createDeferredSocket = (
+  resolveTarget: (signal: AbortSignal) => Promise<SocketAddress | Duplex>,
+  intake?: ReceiveBuffer,
+): Duplex => new DeferredSocket(resolveTarget, intake)
 
 export const socketError = (code: string, message: string): Error => Object.assign(new Error(message), { code })
 

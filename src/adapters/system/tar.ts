@@ -35,7 +35,8 @@ export interface TarReadOptions {
   readonly whole?: boolean
 }
 
-const collectIfSmall: NonNullable<TarReadOptions['gather']> = (_, size) => (size <= SMALL_FILE_BYTES ? createChunkCollector() : null)
+const collectIfSmall: NonNullable<TarReadOptions['gather']> = (_, size) =>
+  size <= SMALL_FILE_BYTES ? createChunkCollector() : null
 const EMPTY_BUFFER = Buffer.alloc(0)
 
 const readStringField = (block: Buffer, from: number, length: number): string => {
@@ -52,11 +53,12 @@ const readSizeField = (block: Buffer): number => {
 }
 
 /** `length path=name\n` records of a PAX header. */
-const parsePaxPath = (content: Buffer): string | null => /(?:^|\n)\d+ path=([^\n]*)\n/.exec(content.toString('utf8'))?.[1] ?? null
+const parsePaxPath = (content: Buffer): string | null =>
+  /(?:^|\n)\d+ path=([^\n]*)\n/.exec(content.toString('utf8'))?.[1] ?? null
 
 /**
- * Yields entries as they arrive, with the content of small files or of those that `gather` chooses. Destroys the stream when the caller stops reading. Throws
- * on anything that is not tar.
+ * Yields entries as they arrive, with the content of small files or of those that `gather` chooses. Destroys the stream
+ * when the caller stops reading. Throws on anything that is not tar.
  */
 export async function* readTarEntries(
   stream: AsyncIterable<Uint8Array>,
@@ -85,7 +87,8 @@ export async function* readTarEntries(
       const block = await take(BLOCK_BYTES, createChunkCollector())
       if (block.length < BLOCK_BYTES || block[0] === 0) return
       const size = readSizeField(block)
-      if (readStringField(block, 257, 5) !== 'ustar' || !Number.isSafeInteger(size) || size < 0) throw new Error('the archive is not tar')
+      if (readStringField(block, 257, 5) !== 'ustar' || !Number.isSafeInteger(size) || size < 0)
+        throw new Error('the archive is not tar')
       const padding = (BLOCK_BYTES - (size % BLOCK_BYTES)) % BLOCK_BYTES
       const type = String.fromCharCode(block[156] ?? 0)
       if (type === 'x' || type === 'L') {
@@ -99,7 +102,13 @@ export async function* readTarEntries(
       longName = null
       const content = await take(size, gather(name, size))
       await take(padding, null)
-      yield { name, folder: type === '5', size, modifiedAt: Number.parseInt(readStringField(block, 136, 12).trim() || '0', 8) * 1000, content }
+      yield {
+        name,
+        folder: type === '5',
+        size,
+        modifiedAt: Number.parseInt(readStringField(block, 136, 12).trim() || '0', 8) * 1000,
+        content,
+      }
     }
   } finally {
     await source.return?.()

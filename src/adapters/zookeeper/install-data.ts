@@ -42,8 +42,9 @@ export interface ZkFileOwner {
 }
 
 /**
- * The owner of the server's newest files. A server in a container runs as its image's user, perhaps on a volume that belongs to
- * root and is open to all users. The server itself writes version-2, and its image `myid`. Without those, the folder's owner.
+ * The owner of the server's newest files. A server in a container runs as its image's user, perhaps on a volume that
+ * belongs to root and is open to all users. The server itself writes version-2, and its image `myid`. Without those,
+ * the folder's owner.
  */
 const findDataOwner = async ({ data, log }: ZkDataDirs): Promise<ZkFileOwner> => {
   for (const path of [join(data, 'version-2'), join(log, 'version-2'), join(data, 'myid')]) {
@@ -53,7 +54,11 @@ const findDataOwner = async ({ data, log }: ZkDataDirs): Promise<ZkFileOwner> =>
   return stat(data)
 }
 
-const installInFolder = async (folder: string, files: readonly ZooKeeperFile[], { uid, gid }: ZkFileOwner): Promise<string | null> => {
+const installInFolder = async (
+  folder: string,
+  files: readonly ZooKeeperFile[],
+  { uid, gid }: ZkFileOwner,
+): Promise<string | null> => {
   const [target, fresh] = [join(folder, 'version-2'), join(folder, STAGING_DIR)]
   await rm(fresh, { recursive: true, force: true })
   await mkdir(fresh, { mode: 0o750 })
@@ -74,7 +79,11 @@ const installInFolder = async (folder: string, files: readonly ZooKeeperFile[], 
  * `runsAs`: the server's user, if known. Returns the path of the older files; null: there were none.
  * Places snapshots last: without them there is no data.
  */
-export const installZkData = async (dirs: ZkDataDirs, files: readonly ZooKeeperFile[], runsAs: ZkFileOwner | null = null): Promise<string | null> => {
+export const installZkData = async (
+  dirs: ZkDataDirs,
+  files: readonly ZooKeeperFile[],
+  runsAs: ZkFileOwner | null = null,
+): Promise<string | null> => {
   const { data, log } = dirs
   for (const folder of [data, log]) await mkdir(folder, { recursive: true })
   const owner = runsAs ?? (await findDataOwner(dirs))
@@ -93,7 +102,9 @@ const writeFailedError = (text: string): KdrError =>
     hint: 'put the copy there yourself (folder version-2, beside myid), then run the same command again',
   })
 
-const PREPARE_SCRIPT = `umask 027; for d in "$@"; do mkdir -p "$d" && rm -rf "$d/${STAGING_DIR}" && mkdir "$d/${STAGING_DIR}" || exit 1; done`
+const PREPARE_SCRIPT =
+  'umask 027; for d in "$@"; ' +
+  `do mkdir -p "$d" && rm -rf "$d/${STAGING_DIR}" && mkdir "$d/${STAGING_DIR}" || exit 1; done`
 /** `head` stops after this many bytes: closing the input would end the connection before the answer. */
 const WRITE_SCRIPT = 'umask 027; head -c "$2" | dd of="$1" bs=65536 conv=fsync 2> /dev/null && sha256sum < "$1"'
 /** Small images lack `sync`: there, unmounting the volume writes the renamed files to disk. */
@@ -106,7 +117,12 @@ done
 if command -v sync > /dev/null; then sync; fi
 `
 
-const runScriptOrThrow = async (run: DiskShell, script: string, args: readonly string[], input?: Buffer): Promise<string> => {
+const runScriptOrThrow = async (
+  run: DiskShell,
+  script: string,
+  args: readonly string[],
+  input?: Buffer,
+): Promise<string> => {
   const { code, stdout, stderr } = await run(['sh', '-c', script, 'kdr', ...args], input)
   if (code !== 0) throw writeFailedError(`cannot write the copy: ${stderr.trim() || `exit ${code}`}`)
   return stdout.toString('utf8').trim()
@@ -115,17 +131,33 @@ const runScriptOrThrow = async (run: DiskShell, script: string, args: readonly s
 const writeVerified = async (run: DiskShell, path: string, content: Buffer): Promise<void> => {
   const checksum = await runScriptOrThrow(run, WRITE_SCRIPT, [path, String(content.length)], content)
   const expected = createHash('sha256').update(content).digest('hex')
-  if (!checksum.startsWith(expected)) throw writeFailedError(`${path} differs from the copy that kdr sent: ${checksum || 'no checksum'}`)
+  if (!checksum.startsWith(expected))
+    throw writeFailedError(`${path} differs from the copy that kdr sent: ${checksum || 'no checksum'}`)
 }
 
-/** A root shell must hand the files to the server's user: the owner of its older files, else of its myid, else of the folder. */
-const CHOWN_SCRIPT = `for d in "$@"; do o=; for f in "$d/version-2" "$d/myid" "$d"; do [ -n "$o" ] || o=$(stat -Lc %u:%g "$f" 2> /dev/null); done; chown -R "$o" "$d/${STAGING_DIR}" || exit 1; done`
+/**
+ * A root shell must hand the files to the server's user: the owner of its older files, else of its myid, else of the
+ * folder.
+ */
+const CHOWN_SCRIPT =
+  'for d in "$@"; do o=; for f in "$d/version-2" "$d/myid" "$d"; ' +
+  `do [ -n "$o" ] || o=$(stat -Lc %u:%g "$f" 2> /dev/null); done; chown -R "$o" "$d/${STAGING_DIR}" || exit 1; done`
 
 /** Returns the paths of the older files; null: there were none. Throws `data-unreachable`. */
-export const installZkDataByShell = async (run: DiskShell, dirs: ZkDataDirs, files: readonly ZooKeeperFile[], asRoot = false): Promise<string | null> => {
+export const installZkDataByShell = async (
+  run: DiskShell,
+  dirs: ZkDataDirs,
+  files: readonly ZooKeeperFile[],
+  asRoot = false,
+): Promise<string | null> => {
   const folders = [...new Set([dirs.log, dirs.data])]
   await runScriptOrThrow(run, PREPARE_SCRIPT, folders)
-  for (const file of files) await writeVerified(run, `${isTransactionLog(file) ? dirs.log : dirs.data}/${STAGING_DIR}/${file.name}`, file.content)
+  for (const file of files)
+    await writeVerified(
+      run,
+      `${isTransactionLog(file) ? dirs.log : dirs.data}/${STAGING_DIR}/${file.name}`,
+      file.content,
+    )
   if (asRoot) await runScriptOrThrow(run, CHOWN_SCRIPT, folders)
   const kept = await runScriptOrThrow(run, COMMIT_SCRIPT, folders)
   return kept === '' ? null : kept.split('\n').join(', ')

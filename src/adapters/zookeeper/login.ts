@@ -2,7 +2,14 @@
 // Servers require DIGEST-MD5 where their JAAS section `Server` lists users.
 import { createHash, randomBytes } from 'node:crypto'
 import { errorMessage, KdrError } from '../../errors.ts'
-import { encodeAddAuthRequest, encodeZkSaslRequest, type JuteReader, ZK_AUTH_FAILED, ZK_ERROR_NAMES, type ZkPipeline } from './protocol.ts'
+import {
+  encodeAddAuthRequest,
+  encodeZkSaslRequest,
+  type JuteReader,
+  ZK_AUTH_FAILED,
+  ZK_ERROR_NAMES,
+  type ZkPipeline,
+} from './protocol.ts'
 
 interface ZooKeeperCredentials {
   readonly username: string
@@ -14,7 +21,8 @@ const DIGEST_URI = 'zookeeper/zk-sasl-md5'
 const NONCE_COUNT = '00000001'
 
 /** A name that fits Latin-1 is hashed as Latin-1, whatever charset was agreed on (RFC 2831, 2.1.2.1). */
-const encodeCredential = (text: string): Buffer => Buffer.from(text, [...text].every((char) => char.charCodeAt(0) < 256) ? 'latin1' : 'utf8')
+const encodeCredential = (text: string): Buffer =>
+  Buffer.from(text, [...text].every((char) => char.charCodeAt(0) < 256) ? 'latin1' : 'utf8')
 
 const md5 = (...parts: readonly (string | Buffer)[]): Buffer => {
   const hash = createHash('md5')
@@ -26,10 +34,12 @@ const quote = (text: string): string => `"${text.replace(/["\\]/g, '\\$&')}"`
 
 const parseDigestFields = (challenge: string): ReadonlyMap<string, string> =>
   new Map(
-    [...challenge.matchAll(/([\w-]+)=(?:"((?:[^"\\]|\\.)*)"|([^,]*))/g)].map(([, key = '', text, bare = '']): [string, string] => [
-      key,
-      text === undefined ? bare : text.replace(/\\(.)/g, '$1'),
-    ]),
+    [...challenge.matchAll(/([\w-]+)=(?:"((?:[^"\\]|\\.)*)"|([^,]*))/g)].map(
+      ([, key = '', text, bare = '']): [string, string] => [
+        key,
+        text === undefined ? bare : text.replace(/\\(.)/g, '$1'),
+      ],
+    ),
   )
 
 interface DigestResponse {
@@ -45,8 +55,14 @@ const answerDigestChallenge = (challenge: string, { username, password }: ZooKee
   const nonce = fields.get('nonce')
   if (nonce === undefined) throw new Error('its challenge is not that of DIGEST-MD5')
   const realm = fields.get('realm') ?? ''
-  const secret = md5(md5(encodeCredential(username), ':', encodeCredential(realm), ':', encodeCredential(password)), `:${nonce}:${cnonce}`).toString('hex')
-  const proof = (verb: string) => md5(`${secret}:${nonce}:${NONCE_COUNT}:${cnonce}:auth:${md5(`${verb}:${DIGEST_URI}`).toString('hex')}`).toString('hex')
+  const secret = md5(
+    md5(encodeCredential(username), ':', encodeCredential(realm), ':', encodeCredential(password)),
+    `:${nonce}:${cnonce}`,
+  ).toString('hex')
+  const proof = (verb: string) =>
+    md5(`${secret}:${nonce}:${NONCE_COUNT}:${cnonce}:auth:${md5(`${verb}:${DIGEST_URI}`).toString('hex')}`).toString(
+      'hex',
+    )
   const response = [
     'charset=utf-8',
     `username=${quote(username)}`,
@@ -77,14 +93,27 @@ const loginRefusedError = (server: string, why: string): KdrError =>
   new KdrError(`ZooKeeper ${server} refused the login: ${why}`, {
     code: ZK_LOGIN_ERROR_CODE,
     exit: 'usage',
-    hint: 'check zookeeper.sasl and zookeeper.digest of the configuration: user, password and mechanism (DIGEST-MD5; Kerberos is not supported)',
+    hint:
+      'check zookeeper.sasl and zookeeper.digest of the configuration: user, password and mechanism (DIGEST-MD5; ' +
+      'Kerberos is not supported)',
   })
 
-const sendLoginRequest = (server: string, pipeline: ZkPipeline, build: (xid: number) => Buffer, parse = (_: JuteReader) => ''): Promise<string> =>
+const sendLoginRequest = (
+  server: string,
+  pipeline: ZkPipeline,
+  build: (xid: number) => Buffer,
+  parse = (_: JuteReader) => '',
+): Promise<string> =>
   new Promise((resolve, reject) => {
     const settle = (error: number, reader: JuteReader) => {
       if (error === 0) resolve(parse(reader))
-      else reject(loginRefusedError(server, error === ZK_AUTH_FAILED ? 'wrong user or password' : (ZK_ERROR_NAMES[error] ?? `error ${error}`)))
+      else
+        reject(
+          loginRefusedError(
+            server,
+            error === ZK_AUTH_FAILED ? 'wrong user or password' : (ZK_ERROR_NAMES[error] ?? `error ${error}`),
+          ),
+        )
     }
     pipeline.send(build, settle, reject)
   })
@@ -92,16 +121,25 @@ const sendLoginRequest = (server: string, pipeline: ZkPipeline, build: (xid: num
 const readToken = (reader: JuteReader): string => reader.buffer().toString('utf8')
 
 const logInBySasl = async (server: string, pipeline: ZkPipeline, credentials: ZooKeeperCredentials): Promise<void> => {
-  const exchange = (token: string) => sendLoginRequest(server, pipeline, (xid) => encodeZkSaslRequest(xid, token), readToken)
+  const exchange = (token: string) =>
+    sendLoginRequest(server, pipeline, (xid) => encodeZkSaslRequest(xid, token), readToken)
   const challenge = await exchange('')
   const { response, verifyServer } = await Promise.resolve()
     .then(() => answerDigestChallenge(challenge, credentials))
     .catch((error: unknown) => Promise.reject(loginRefusedError(server, errorMessage(error))))
-  if (!verifyServer(await exchange(response))) throw loginRefusedError(server, 'it has not proved that it knows the password, too')
+  if (!verifyServer(await exchange(response)))
+    throw loginRefusedError(server, 'it has not proved that it knows the password, too')
 }
 
 /** Call it before any read. Throws `zookeeper-login`, or the error that ended the connection. */
-export const logInToZooKeeper = async (server: string, pipeline: ZkPipeline, { sasl, digest }: ZooKeeperLogin): Promise<void> => {
+export const logInToZooKeeper = async (
+  server: string,
+  pipeline: ZkPipeline,
+  { sasl, digest }: ZooKeeperLogin,
+): Promise<void> => {
   if (sasl !== null) await logInBySasl(server, pipeline, sasl)
-  if (digest !== null) await sendLoginRequest(server, pipeline, (xid) => encodeAddAuthRequest(xid, 'digest', `${digest.username}:${digest.password}`))
+  if (digest !== null)
+    await sendLoginRequest(server, pipeline, (xid) =>
+      encodeAddAuthRequest(xid, 'digest', `${digest.username}:${digest.password}`),
+    )
 }

@@ -25,12 +25,21 @@ export const parseZkServer = (server: string): { readonly host: string; readonly
 const interpretWordAnswer = (word: string, answer: string, by: string): Known<string> => {
   if (answer === '') return unknown('it closed the connection without an answer', by)
   // Since 3.5.3, 4lw.commands.whitelist contains only srvr by default.
-  if (/is not executed because it is not in the whitelist/.test(answer)) return unknown(`${word} is not in its 4lw.commands.whitelist`, by)
+  if (/is not executed because it is not in the whitelist/.test(answer))
+    return unknown(`${word} is not in its 4lw.commands.whitelist`, by)
   return known(answer, by)
 }
 
-/** Asks one server. After any error or abort, the answer is unknown, so that the answers of other servers still count. */
-const sendFourLetterWord = (word: string, server: string, dial: ZkDial, timeout: Millis, signal: AbortSignal): Promise<Known<string>> =>
+/**
+ * Asks one server. After any error or abort, the answer is unknown, so that the answers of other servers still count.
+ */
+const sendFourLetterWord = (
+  word: string,
+  server: string,
+  dial: ZkDial,
+  timeout: Millis,
+  signal: AbortSignal,
+): Promise<Known<string>> =>
   new Promise((resolve) => {
     const by = `${word} from ${server}`
     const { host, port } = parseZkServer(server)
@@ -68,7 +77,8 @@ interface ZkTlsSettings {
 /** OpenSSL's message names its own source files. Only the server's alert is useful. */
 const simplifyTlsError = (error: Error): void => {
   const alert = / alert ([a-z ]+):/.exec(error.message)?.[1]
-  if (alert !== undefined) error.message = `it refused the TLS connection (${alert}): it may require a client certificate, zookeeper.tls.cert and key`
+  if (alert !== undefined)
+    error.message = `it refused the TLS connection (${alert}): it may require a client certificate, zookeeper.tls.cert and key`
 }
 
 const wrapDialInTls =
@@ -113,8 +123,14 @@ interface ZkServerSession {
   readonly session: ZkSession
 }
 
-/** The first server that opens a session. After a failure, the next server is tried at once; after silence, a moment later. */
-const openFirstSession = (servers: readonly string[], { dial, timeout, login = ANONYMOUS_ZK_LOGIN }: ZooKeeperSettings): Promise<ZkServerSession> =>
+/**
+ * The first server that opens a session. After a failure, the next server is tried at once; after silence, a moment
+ * later.
+ */
+const openFirstSession = (
+  servers: readonly string[],
+  { dial, timeout, login = ANONYMOUS_ZK_LOGIN }: ZooKeeperSettings,
+): Promise<ZkServerSession> =>
   new Promise((resolve, reject) => {
     const cancel = new AbortController()
     const problems: string[] = []
@@ -145,7 +161,9 @@ const openFirstSession = (servers: readonly string[], { dial, timeout, login = A
           problems.push(errorMessage(error))
           if (problems.length < servers.length) return attempt()
           const hint = 'Check the ZooKeeper quorum first: kdr diagnose'
-          reject(new KdrError(`no ZooKeeper server serves: ${problems.join('; ')}`, { code: 'zookeeper-unreachable', hint }))
+          reject(
+            new KdrError(`no ZooKeeper server serves: ${problems.join('; ')}`, { code: 'zookeeper-unreachable', hint }),
+          )
         },
       )
     }
@@ -199,9 +217,13 @@ const createSharedSession = (settings: ZooKeeperSettings) => {
 }
 
 /** Kafka's own paths, below the chroot once kdr knows it. */
-export const applyChroot = (all: ZNodeReader, configuredChroot: string | null): Pick<ZooKeeperReader, 'get' | 'children' | 'ensemble'> => {
+export const applyChroot = (
+  all: ZNodeReader,
+  configuredChroot: string | null,
+): Pick<ZooKeeperReader, 'get' | 'children' | 'ensemble'> => {
   let chroot = configuredChroot
-  const full = (path: string): string => (path === '/' && chroot !== null && chroot !== '' ? chroot : `${chroot ?? ''}${path}`)
+  const full = (path: string): string =>
+    path === '/' && chroot !== null && chroot !== '' ? chroot : `${chroot ?? ''}${path}`
   return {
     get: (path, signal) => all.get(full(path), signal),
     children: (path, signal) => all.children(full(path), signal),
@@ -242,7 +264,10 @@ export const openZooKeeper = (given: ZooKeeperSettings): ZooKeeperReader => {
   return {
     ...applyChroot(all, chroot),
     fourLetterWord: async (word, servers, signal) => {
-      const answers = servers.map(async (server) => [server, await sendFourLetterWord(word, server, settings.dial, settings.timeout, signal)] as const)
+      const answers = servers.map(
+        async (server) =>
+          [server, await sendFourLetterWord(word, server, settings.dial, settings.timeout, signal)] as const,
+      )
       return new Map(await Promise.all(answers))
     },
     close: () => shared.close(),

@@ -39,29 +39,43 @@ export const encodeJuteInt = (value: number): Buffer => {
 }
 
 /** A string, a buffer or a whole frame. */
-export const encodeJuteBytes = (value: string | Buffer): Buffer => Buffer.concat([encodeJuteInt(Buffer.byteLength(value)), Buffer.from(value)])
+export const encodeJuteBytes = (value: string | Buffer): Buffer =>
+  Buffer.concat([encodeJuteInt(Buffer.byteLength(value)), Buffer.from(value)])
 
 const encodeFrame = (...parts: readonly Buffer[]): Buffer => encodeJuteBytes(Buffer.concat(parts))
 
 const FALSE = Buffer.from([0])
 
-/** ConnectRequest: protocol 0, a new session without a password, not read-only, so that a server without a quorum refuses. */
+/**
+ * ConnectRequest: protocol 0, a new session without a password, not read-only, so that a server without a quorum
+ * refuses.
+ */
 export const encodeConnectRequest = (timeout: number): Buffer =>
-  encodeFrame(encodeJuteInt(0), Buffer.alloc(8), encodeJuteInt(timeout), Buffer.alloc(8), encodeJuteBytes(Buffer.alloc(16)), FALSE)
+  encodeFrame(
+    encodeJuteInt(0),
+    Buffer.alloc(8),
+    encodeJuteInt(timeout),
+    Buffer.alloc(8),
+    encodeJuteBytes(Buffer.alloc(16)),
+    FALSE,
+  )
 
 const encodeRequest = (xid: number, operation: keyof typeof OP_CODES, ...body: readonly Buffer[]): Buffer =>
   encodeFrame(encodeJuteInt(xid), encodeJuteInt(OP_CODES[operation]), ...body)
 
 /** Without a watch. */
-export const encodeGetDataRequest = (xid: number, path: string): Buffer => encodeRequest(xid, 'getData', encodeJuteBytes(path), FALSE)
-export const encodeGetChildrenRequest = (xid: number, path: string): Buffer => encodeRequest(xid, 'getChildren2', encodeJuteBytes(path), FALSE)
+export const encodeGetDataRequest = (xid: number, path: string): Buffer =>
+  encodeRequest(xid, 'getData', encodeJuteBytes(path), FALSE)
+export const encodeGetChildrenRequest = (xid: number, path: string): Buffer =>
+  encodeRequest(xid, 'getChildren2', encodeJuteBytes(path), FALSE)
 export const encodeSyncRequest = (xid: number): Buffer => encodeRequest(xid, 'sync', encodeJuteBytes('/'))
 export const encodeCloseRequest = (xid: number): Buffer => encodeRequest(xid, 'closeSession')
 /** AuthPacket of type 0. */
 export const encodeAddAuthRequest = (xid: number, scheme: string, auth: string): Buffer =>
   encodeRequest(xid, 'auth', encodeJuteInt(0), encodeJuteBytes(scheme), encodeJuteBytes(auth))
 /** GetSASLRequest. The server knows the mechanism. */
-export const encodeZkSaslRequest = (xid: number, token: string): Buffer => encodeRequest(xid, 'sasl', encodeJuteBytes(token))
+export const encodeZkSaslRequest = (xid: number, token: string): Buffer =>
+  encodeRequest(xid, 'sasl', encodeJuteBytes(token))
 
 /** Reads one frame's body from its beginning. Throws RangeError past its end. */
 export class JuteReader {
@@ -86,7 +100,8 @@ export class JuteReader {
   buffer(): Buffer {
     const length = this.int32()
     if (length < 0) return Buffer.alloc(0)
-    if (this.#at + length > this.#body.length) throw new RangeError(`a field of ${length} bytes goes past the end of its frame`)
+    if (this.#at + length > this.#body.length)
+      throw new RangeError(`a field of ${length} bytes goes past the end of its frame`)
     this.#at += length
     return Buffer.from(this.#body.subarray(this.#at - length, this.#at))
   }
@@ -94,7 +109,8 @@ export class JuteReader {
   strings(): readonly string[] {
     const count = Math.max(0, this.int32())
     // Each string has at least its length field. A larger count is no real list, and would only use up memory.
-    if (count * 4 > this.#body.length - this.#at) throw new RangeError(`a list of ${count} goes past the end of its frame`)
+    if (count * 4 > this.#body.length - this.#at)
+      throw new RangeError(`a list of ${count} goes past the end of its frame`)
     return Array.from({ length: count }, () => this.buffer().toString('utf8'))
   }
 }
@@ -106,7 +122,9 @@ export const readConnectResponse = (body: Buffer): { readonly timeout: number; r
   return { timeout: reader.int32(), session: reader.int64() }
 }
 
-export const readReplyHeader = (reader: JuteReader): { readonly xid: number; readonly zxid: bigint; readonly error: number } => ({
+export const readReplyHeader = (
+  reader: JuteReader,
+): { readonly xid: number; readonly zxid: bigint; readonly error: number } => ({
   xid: reader.int32(),
   zxid: reader.int64(),
   error: reader.int32(),
@@ -129,7 +147,8 @@ export const createJuteFrameSplitter = (): ((chunk: Buffer) => readonly Buffer[]
     let at = 0
     while (rest.length - at >= 4) {
       const length = rest.readInt32BE(at)
-      if (length < 0 || length > MAX_FRAME_BYTES) throw new RangeError(`a frame of ${length} bytes: this is not a ZooKeeper server`)
+      if (length < 0 || length > MAX_FRAME_BYTES)
+        throw new RangeError(`a frame of ${length} bytes: this is not a ZooKeeper server`)
       if (rest.length - at - 4 < length) break
       bodies.push(rest.subarray(at + 4, at + 4 + length))
       at += 4 + length
@@ -172,7 +191,9 @@ const createRequestQueue = () => {
   }
 }
 
-/** Requests in the order of writing. All of them fail after a lost connection, or after `timeout` without any answer. */
+/**
+ * Requests in the order of writing. All of them fail after a lost connection, or after `timeout` without any answer.
+ */
 export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis) => {
   const pending = createRequestQueue()
   let xid = 0
@@ -188,7 +209,8 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
   // One timer for all requests: it fires when no answer at all has arrived for that long.
   const rearm = () => {
     clearTimeout(timer)
-    if (pending.size > 0) timer = setTimeout(() => end(zkUnreachableError(server, `no answer within ${formatDuration(timeout)}`)), timeout)
+    if (pending.size > 0)
+      timer = setTimeout(() => end(zkUnreachableError(server, `no answer within ${formatDuration(timeout)}`)), timeout)
   }
   /** Sends all requests of one turn of the event loop together. */
   const write = (bytes: Buffer) => {
@@ -202,7 +224,11 @@ export const createZkPipeline = (socket: Duplex, server: string, timeout: Millis
     }
     socket.write(bytes)
   }
-  const send = (build: (xid: number) => Buffer, settle: PendingZkRequest['settle'], fail: PendingZkRequest['fail'] = () => {}) => {
+  const send = (
+    build: (xid: number) => Buffer,
+    settle: PendingZkRequest['settle'],
+    fail: PendingZkRequest['fail'] = () => {},
+  ) => {
     xid += 1
     pending.push({ xid, settle, fail })
     if (pending.size === 1) rearm()

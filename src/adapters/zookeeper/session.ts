@@ -24,11 +24,15 @@ import {
 } from './protocol.ts'
 
 /**
- * Lets many requests share one abort listener: a survey sends thousands of reads with the same signal, and removing a listener takes longer the more listeners
- * the signal has. The returned function subscribes `reject` to `signal`, and returns a function that unsubscribes it.
+ * Lets many requests share one abort listener: a survey sends thousands of reads with the same signal, and removing a
+ * listener takes longer the more listeners the signal has. The returned function subscribes `reject` to `signal`, and
+ * returns a function that unsubscribes it.
  */
 export const createAbortDispatcher = () => {
-  const groups = new Map<AbortSignal, { readonly waiting: Set<(reason: unknown) => void>; readonly listener: () => void }>()
+  const groups = new Map<
+    AbortSignal,
+    { readonly waiting: Set<(reason: unknown) => void>; readonly listener: () => void }
+  >()
   return (signal: AbortSignal, reject: (reason: unknown) => void): (() => void) => {
     let group = groups.get(signal)
     if (group === undefined) {
@@ -69,7 +73,9 @@ const readRefusedError = (path: string, error: number): KdrError =>
   error === ZK_NO_AUTH
     ? new KdrError(`ZooKeeper does not let kdr read ${path}`, {
         code: 'zookeeper-no-auth',
-        hint: 'This znode has an ACL (zookeeper.set.acl): log in as a user that may read it, with zookeeper.sasl or zookeeper.digest of the configuration',
+        hint:
+          'This znode has an ACL (zookeeper.set.acl): ' +
+          'log in as a user that may read it, with zookeeper.sasl or zookeeper.digest of the configuration',
       })
     : new KdrError(`ZooKeeper answered ${describeErrorCode(error)} for ${path}`, { code: 'zookeeper-error' })
 
@@ -78,7 +84,10 @@ const describeErrorCode = (error: number): string =>
     ? `${ZK_ERROR_NAMES[error]}: the server requires a login; set zookeeper.sasl in the configuration`
     : (ZK_ERROR_NAMES[error] ?? `error ${error}`)
 
-/** A follower may be behind its leader. After a sync, it is at least as new as the leader was at the time of the request. */
+/**
+ * A follower may be behind its leader. After a sync, it is at least as new as the leader was at the time of the
+ * request.
+ */
 const createSyncer = (server: string, { send, end }: ZkPipeline) => {
   let lastSyncAt = Number.NEGATIVE_INFINITY
   return () => {
@@ -94,7 +103,12 @@ const createSyncer = (server: string, { send, end }: ZkPipeline) => {
 const createZnodeReader = (server: string, pipeline: ZkPipeline) => {
   const onAbort = createAbortDispatcher()
   const sync = createSyncer(server, pipeline)
-  return <T>(path: string, encode: (xid: number, path: string) => Buffer, parse: (reader: JuteReader) => T, signal: AbortSignal): Promise<T | null> =>
+  return <T>(
+    path: string,
+    encode: (xid: number, path: string) => Buffer,
+    parse: (reader: JuteReader) => T,
+    signal: AbortSignal,
+  ): Promise<T | null> =>
     new Promise((resolve, reject) => {
       const ended = pipeline.ended()
       if (signal.aborted) return reject(signal.reason)
@@ -151,7 +165,13 @@ const createSession = (socket: Duplex, server: string, pipeline: ZkPipeline): Zk
  * Opens a session and logs in. A server without a quorum closes the connection instead. Throws `zookeeper-unreachable`,
  * `zookeeper-login`, or the signal's reason.
  */
-export const openZkSession = (socket: Duplex, server: string, timeout: Millis, login: ZooKeeperLogin, signal: AbortSignal): Promise<ZkSession> =>
+export const openZkSession = (
+  socket: Duplex,
+  server: string,
+  timeout: Millis,
+  login: ZooKeeperLogin,
+  signal: AbortSignal,
+): Promise<ZkSession> =>
   new Promise((resolve, reject) => {
     const pipeline = createZkPipeline(socket, server, timeout)
     const splitFrames = createJuteFrameSplitter()
@@ -164,10 +184,14 @@ export const openZkSession = (socket: Duplex, server: string, timeout: Millis, l
       pipeline.end(error instanceof KdrError ? error : zkUnreachableError(server, errorMessage(error), error))
     }
     const aborted = () => fail(signal.reason)
-    const timer = setTimeout(() => fail(zkUnreachableError(server, `no session within ${formatDuration(timeout)}`)), timeout)
+    const timer = setTimeout(
+      () => fail(zkUnreachableError(server, `no session within ${formatDuration(timeout)}`)),
+      timeout,
+    )
     const accept = (body: Buffer) => {
       const answer = readConnectResponse(body)
-      if (answer.session === 0n || answer.timeout <= 0) return fail(zkUnreachableError(server, 'it refused the session'))
+      if (answer.session === 0n || answer.timeout <= 0)
+        return fail(zkUnreachableError(server, 'it refused the session'))
       open = true
       logInToZooKeeper(server, pipeline, login).then(() => {
         clearTimeout(timer)
@@ -184,7 +208,12 @@ export const openZkSession = (socket: Duplex, server: string, timeout: Millis, l
     })
     socket.on('error', (error) => fail(zkUnreachableError(server, errorMessage(error), error)))
     socket.once('close', () =>
-      fail(zkUnreachableError(server, open ? 'the connection was lost' : 'it closed the connection: it may have no quorum, or require TLS')),
+      fail(
+        zkUnreachableError(
+          server,
+          open ? 'the connection was lost' : 'it closed the connection: it may have no quorum, or require TLS',
+        ),
+      ),
     )
     if (signal.aborted) return aborted()
     signal.addEventListener('abort', aborted, { once: true })

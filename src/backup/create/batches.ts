@@ -1,7 +1,13 @@
 // Validates and trims the record batches that a broker sends. A wrong checksum or impossible offsets would otherwise
 // show only at a restore, when it is too late. kdr keeps the valid batches before the damage and reports the damage.
 import { errorMessage, KdrError } from '../../errors.ts'
-import { BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
+import {
+  BATCH_FIELD_OFFSET,
+  BATCH_MAGIC,
+  type BatchView,
+  hasValidBatchCrc,
+  walkBatches,
+} from '../../model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../model/batches/records.ts'
 
 interface BatchDamage {
@@ -19,7 +25,8 @@ interface ValidatedBatches {
 const OLD_FORMAT_REASON = 'undecodable: stored in the message format of Kafka 0.10 or older'
 
 /**
- * The offset after the messages of the old format that begin at byte `at`. They have their length in the same place as batches.
+ * The offset after the messages of the old format that begin at byte `at`. They have their length in the same place as
+ * batches.
  */
 const findOffsetAfterOldFormat = (bytes: Buffer, at: number): bigint | null => {
   let next: bigint | null = null
@@ -35,7 +42,8 @@ const findOffsetAfterOldFormat = (bytes: Buffer, at: number): bigint | null => {
 const findBatchProblem = (batch: BatchView, minOffset: bigint, highWatermark: bigint): string | null => {
   if (!hasValidBatchCrc(batch.bytes)) return 'undecodable: the checksum of the batch does not hold'
   // The checksum does not cover the base offset and the length.
-  if (batch.lastOffset < minOffset || batch.lastOffset >= highWatermark) return `undecodable: the batch says that it ends at offset ${batch.lastOffset}`
+  if (batch.lastOffset < minOffset || batch.lastOffset >= highWatermark)
+    return `undecodable: the batch says that it ends at offset ${batch.lastOffset}`
   return null
 }
 
@@ -45,10 +53,14 @@ export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWate
   let length = 0
   let minOffset = position
   let damage: { readonly from: bigint; readonly end: bigint; readonly why: string } | null = null
-  const damaged = (next: bigint | null): ValidatedBatches => ({ valid, damage: damage === null ? null : { from: damage.from, next, why: damage.why } })
+  const damaged = (next: bigint | null): ValidatedBatches => ({
+    valid,
+    damage: damage === null ? null : { from: damage.from, next, why: damage.why },
+  })
   try {
     for (const batch of walkBatches(bytes)) {
-      if (damage !== null) return damaged(batch.baseOffset > damage.from && hasValidBatchCrc(batch.bytes) ? batch.baseOffset : null)
+      if (damage !== null)
+        return damaged(batch.baseOffset > damage.from && hasValidBatchCrc(batch.bytes) ? batch.baseOffset : null)
       const why = findBatchProblem(batch, minOffset, highWatermark)
       if (why === null) {
         valid.push(batch)
@@ -60,15 +72,18 @@ export const validateFetchedBatches = (bytes: Buffer, position: bigint, highWate
     if (!(error instanceof KdrError)) throw error
     if (damage !== null) return damaged(null)
     if (error.code === 'old-message-format')
-      return { valid, damage: { from: minOffset, next: findOffsetAfterOldFormat(bytes, length), why: OLD_FORMAT_REASON } }
+      return {
+        valid,
+        damage: { from: minOffset, next: findOffsetAfterOldFormat(bytes, length), why: OLD_FORMAT_REASON },
+      }
     return { valid, damage: { from: minOffset, next: null, why: `undecodable: ${errorMessage(error)}` } }
   }
   // The damaged batch is the last one in this answer, so only its own header says where it ends.
   return damaged(damage !== null && damage.end >= damage.from && damage.end < highWatermark ? damage.end + 1n : null)
 }
 
-// kdr rewrites a batch of which only some offsets belong to the backup, for example because DeleteRecords ended within it. The whole batch would bring back
-// deleted records, or would be in a chain twice.
+// kdr rewrites a batch of which only some offsets belong to the backup, for example because DeleteRecords ended within
+// it. The whole batch would bring back deleted records, or would be in a chain twice.
 
 /** Below Kafka's default max.message.bytes. */
 const MAX_BATCH_BYTES = 1_000_000
@@ -87,7 +102,9 @@ export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: 
   return batches.map(({ batch }) => batch)
 }
 
-/** The records of `batch` from offset `from` up to, not including, `to`, at their own offsets. Throws `corrupt-batch`. */
+/**
+ * The records of `batch` from offset `from` up to, not including, `to`, at their own offsets. Throws `corrupt-batch`.
+ */
 export const trimBatch = (batch: BatchView, from: bigint, to: bigint): readonly BatchView[] => {
   const records = decodeRecords(batch).filter(({ offset }) => offset >= from && offset < to)
   return encodeAtOwnOffsets(records, MAX_BATCH_BYTES).flatMap((bytes) => {

@@ -12,7 +12,10 @@ const CLEANUP_POLICY_KEY = 'cleanup.policy'
 const DELETE_RETENTION_KEY = 'delete.retention.ms'
 export const COMPACTION_CONFIG_KEYS: readonly string[] = [CLEANUP_POLICY_KEY, DELETE_RETENTION_KEY]
 
-/** Kafka deletes a tombstone at the second cleaning at the earliest, and cleaners pause in between (log.cleaner.backoff.ms). */
+/**
+ * Kafka deletes a tombstone at the second cleaning at the earliest, and cleaners pause in between
+ * (log.cleaner.backoff.ms).
+ */
 const MIN_TOMBSTONE_LIFE_MS = seconds(15)
 
 export interface CompactionConfig {
@@ -21,7 +24,9 @@ export interface CompactionConfig {
   readonly deleteRetention: Millis
 }
 
-export const parseCompactionConfig = (configs: Known<ReadonlyMap<string, string | null>> | undefined): Known<CompactionConfig> => {
+export const parseCompactionConfig = (
+  configs: Known<ReadonlyMap<string, string | null>> | undefined,
+): Known<CompactionConfig> => {
   if (configs === undefined) return unknown('no answer', 'DescribeConfigs')
   if (!configs.known) return configs
   const policy = configs.value.get(CLEANUP_POLICY_KEY)
@@ -34,13 +39,20 @@ export const parseCompactionConfig = (configs: Known<ReadonlyMap<string, string 
 /** Why deletes may be missing in a cleaned log that was read from `since` to `until`; null if none is missing. */
 const explainMissedDeletes = (cleaning: Known<CompactionConfig>, since: Instant, until: Instant): string | null => {
   const took = until - since
-  if (!cleaning.known) return took <= MIN_TOMBSTONE_LIFE_MS ? null : `kdr cannot tell whether the topic is compacted and deletes are missing: ${cleaning.why}`
+  if (!cleaning.known)
+    return took <= MIN_TOMBSTONE_LIFE_MS
+      ? null
+      : `kdr cannot tell whether the topic is compacted and deletes are missing: ${cleaning.why}`
   const { compacted, deleteRetention } = cleaning.value
   if (!compacted || took <= Math.max(deleteRetention, MIN_TOMBSTONE_LIFE_MS)) return null
-  return `deletes may be missing: the topic is compacted, reading it took ${formatDuration(took)}, and Kafka keeps tombstones only ${formatDuration(deleteRetention)} (${DELETE_RETENTION_KEY})`
+  return (
+    `deletes may be missing: the topic is compacted, reading it took ${formatDuration(took)}, ` +
+    `and Kafka keeps tombstones only ${formatDuration(deleteRetention)} (${DELETE_RETENTION_KEY})`
+  )
 }
 
-// Queries the leader of a partition while kdr reads it: the log start offset, the last stable offset, and whether the log is compacted.
+// Queries the leader of a partition while kdr reads it: the log start offset, the last stable offset, and whether the
+// log is compacted.
 
 export const ELECTION_WAIT_ATTEMPTS = 30
 export const ELECTION_RETRY_DELAY_MS = 1000
@@ -51,10 +63,18 @@ export interface LogQueryPorts {
 }
 
 /** Its methods reject only with the signal's reason. Without an answer from Kafka, a value is unknown. */
-export const createLogQueries = ({ kafka, clock }: LogQueryPorts, { topic, partition }: TopicPartition, signal: AbortSignal) => {
-  const readOffset = async (ask: 'log-start' | 'last-stable'): Promise<Pick<OffsetResult, 'offset' | 'leaderEpoch'>> => {
+export const createLogQueries = (
+  { kafka, clock }: LogQueryPorts,
+  { topic, partition }: TopicPartition,
+  signal: AbortSignal,
+) => {
+  const readOffset = async (
+    ask: 'log-start' | 'last-stable',
+  ): Promise<Pick<OffsetResult, 'offset' | 'leaderEpoch'>> => {
     const noAnswer = (why: string) => ({ offset: unknown(why, 'ListOffsets'), leaderEpoch: null })
-    const [answer] = await kafka.offsets({ ask }, [{ topic, partition }], signal).catch(onKdrError(signal, (error) => [noAnswer(errorMessage(error))]))
+    const [answer] = await kafka
+      .offsets({ ask }, [{ topic, partition }], signal)
+      .catch(onKdrError(signal, (error) => [noAnswer(errorMessage(error))]))
     return answer ?? noAnswer('no answer')
   }
   let config: Promise<Known<CompactionConfig>> | undefined
@@ -83,8 +103,8 @@ export const createLogQueries = ({ kafka, clock }: LogQueryPorts, { topic, parti
 
 export type PartitionLogQueries = ReturnType<typeof createLogQueries>
 
-// Compaction may delete records of a log while kdr reads it. Each deleted record has a newer one, perhaps after the planned end.
-// So kdr reads on to the current end, until it has read a part in which no record was missing.
+// Compaction may delete records of a log while kdr reads it. Each deleted record has a newer one, perhaps after the
+// planned end. So kdr reads on to the current end, until it has read a part in which no record was missing.
 
 /** Each pass takes a fraction of the time of the one before. */
 const MAX_PASSES = 8
@@ -120,7 +140,9 @@ export class CompactionWatcher {
     return { end: offset.value, leaderEpoch }
   }
 
-  /** Why deletions may be missing, after everything was read. If compaction removed no record, it removed no tombstone. */
+  /**
+   * Why deletions may be missing, after everything was read. If compaction removed no record, it removed no tombstone.
+   */
   async describeMissedDeletes(since: Instant, now: Instant): Promise<string | null> {
     return this.#missedEver ? explainMissedDeletes(await this.#log.config(), since, now) : null
   }

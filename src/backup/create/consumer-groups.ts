@@ -11,13 +11,21 @@ import { mapConcurrently } from '../../ports/async.ts'
 import type { GroupOffset, GroupOffsets } from '../../ports/kafka-backup.ts'
 import type { GroupBackup } from '../format/manifest.ts'
 import { buildPartitionIndex } from '../format/manifest-index.ts'
-import { bigintColumn, createLazyArray, createNullableTextColumn, createTextColumn, numberColumn, PackedRows, packOffsets } from '../format/packed-rows.ts'
+import {
+  bigintColumn,
+  createLazyArray,
+  createNullableTextColumn,
+  createTextColumn,
+  numberColumn,
+  PackedRows,
+  packOffsets,
+} from '../format/packed-rows.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import type { CreateBackupPorts } from './options.ts'
 
 /**
- * The records of a batch before `offset`. If kdr cannot decode the batch, 0: the group then reads some records twice but skips
- * none.
+ * The records of a batch before `offset`. If kdr cannot decode the batch, 0: the group then reads some records twice
+ * but skips none.
  */
 const countRecordsBefore = (batch: BatchView, offset: bigint): number => {
   if (!hasOffsetGaps(batch)) return Number(offset - batch.baseOffset)
@@ -49,7 +57,10 @@ export class GroupPositionCounter {
   readonly #found: PositionCounts
   #next = 0
 
-  /** `offsets` has the committed offsets of this partition, in any order. Counters with the same `counts` share their state. */
+  /**
+   * `offsets` has the committed offsets of this partition, in any order. Counters with the same `counts` share their
+   * state.
+   */
   constructor(offsets: readonly bigint[], start: bigint, counts: PositionCounts = createCounts(offsets)) {
     this.#start = start
     this.#found = counts
@@ -73,7 +84,9 @@ export class GroupPositionCounter {
     this.#found.records.fill(0)
   }
 
-  /** The number of kept records before `offset`; null if the offset lies before the start. Call it after the last batch. */
+  /**
+   * The number of kept records before `offset`; null if the offset lies before the start. Call it after the last batch.
+   */
   indexOf(offset: bigint): number | null {
     if (offset < this.#start) return null
     const { committed, before, records } = this.#found
@@ -90,7 +103,10 @@ export interface GroupPositionCounters<C = GroupPositionCounter> {
 const NO_OFFSETS: readonly bigint[] = []
 
 /** The counters of all partitions with committed offsets. */
-export const createPositionCounters = (groups: readonly GroupOffsets[], plans: readonly PartitionReadPlan[]): GroupPositionCounters => {
+export const createPositionCounters = (
+  groups: readonly GroupOffsets[],
+  plans: readonly PartitionReadPlan[],
+): GroupPositionCounters => {
   const partitionIndex = buildPartitionIndex(plans)
   /** Where the offsets of each partition begin, and those of the next one. */
   const firsts = new Uint32Array(plans.length + 1)
@@ -101,7 +117,11 @@ export const createPositionCounters = (groups: readonly GroupOffsets[], plans: r
     }
   for (let at = 0; at < plans.length; at += 1) firsts[at + 1] = (firsts[at + 1] as number) + (firsts[at] as number)
   const count = firsts[plans.length] as number
-  const [wanted, before, records] = [new BigInt64Array(count), new Float64Array(count).fill(-1), new Float64Array(plans.length)]
+  const [wanted, before, records] = [
+    new BigInt64Array(count),
+    new Float64Array(count).fill(-1),
+    new Float64Array(plans.length),
+  ]
   const next = firsts.slice()
   for (const { offsets } of groups)
     for (const row of offsets) {
@@ -117,14 +137,21 @@ export const createPositionCounters = (groups: readonly GroupOffsets[], plans: r
       const at = partitionIndex.indexOf({ topic: key.slice(0, dash), partition: Number(key.slice(dash + 1)) })
       const [from, to] = [firsts[at], firsts[at + 1]]
       if (from === undefined || from === to) return undefined
-      const counts = { committed: wanted.subarray(from, to), before: before.subarray(from, to), records: records.subarray(at, at + 1) }
+      const counts = {
+        committed: wanted.subarray(from, to),
+        before: before.subarray(from, to),
+        records: records.subarray(at, at + 1),
+      }
       return new GroupPositionCounter(NO_OFFSETS, (plans[at] as PartitionReadPlan).start, counts)
     },
   }
 }
 
 /** The same for a shard, which has only some partitions of a topic: `createPositionCounters` packs whole topics. */
-export const createShardPositionCounters = (committed: CommittedOffsets, plans: readonly PartitionReadPlan[]): GroupPositionCounters => {
+export const createShardPositionCounters = (
+  committed: CommittedOffsets,
+  plans: readonly PartitionReadPlan[],
+): GroupPositionCounters => {
   const counters = new Map<string, GroupPositionCounter>()
   if (committed.size > 0)
     for (const plan of plans) {
@@ -136,7 +163,11 @@ export const createShardPositionCounters = (committed: CommittedOffsets, plans: 
 
 const GROUP_READ_CONCURRENCY = 8
 
-const readGroupsOneByOne = async ({ backup }: CreateBackupPorts, incomplete: string[], signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
+const readGroupsOneByOne = async (
+  { backup }: CreateBackupPorts,
+  incomplete: string[],
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => {
   const found = await mapConcurrently(await backup.groupNames(signal), GROUP_READ_CONCURRENCY, (id) =>
     backup.groupOffsets([id], signal).catch((error: unknown) => {
       signal.throwIfAborted()
@@ -148,11 +179,15 @@ const readGroupsOneByOne = async ({ backup }: CreateBackupPorts, incomplete: str
 }
 
 /**
- * Reads the consumer groups. Must run before `planPartitionReads`, so that every committed offset lies within the backup. One group that
- * does not answer does not stop the others. If a broker did not list its groups, kdr does not know which are missing. Throws only
- * the signal's reason.
+ * Reads the consumer groups. Must run before `planPartitionReads`, so that every committed offset lies within the
+ * backup. One group that does not answer does not stop the others. If a broker did not list its groups, kdr does not
+ * know which are missing. Throws only the signal's reason.
  */
-export const readGroupsForBackup = async (ports: CreateBackupPorts, incomplete: string[], signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
+export const readGroupsForBackup = async (
+  ports: CreateBackupPorts,
+  incomplete: string[],
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => {
   const readAll = () => ports.backup.groupOffsets(null, signal)
   const readSome = (error: KdrError) => {
     incomplete.push(`consumer groups or their offsets may be missing: ${errorMessage(error)}`)
@@ -160,7 +195,13 @@ export const readGroupsForBackup = async (ports: CreateBackupPorts, incomplete: 
   }
   // Tries twice, because a broken connection may work the second time.
   const groups = await readAll().catch(onKdrError(signal, readAll)).catch(onKdrError(signal, readSome))
-  const columns = { topic: createTextColumn(), partition: numberColumn, offset: bigintColumn, leaderEpoch: numberColumn, metadata: createNullableTextColumn() }
+  const columns = {
+    topic: createTextColumn(),
+    partition: numberColumn,
+    offset: bigintColumn,
+    leaderEpoch: numberColumn,
+    metadata: createNullableTextColumn(),
+  }
   return packOffsets(groups, new PackedRows<GroupOffset>(columns))
 }
 
@@ -169,13 +210,14 @@ type CommittedOffsets = ReadonlyMap<string, readonly bigint[]>
 
 export const indexCommittedOffsets = (groups: readonly GroupOffsets[]): CommittedOffsets => {
   const byPartition = new Map<string, bigint[]>()
-  for (const { offsets } of groups) for (const row of offsets) pushToGroup(byPartition, formatPartition(row), row.offset)
+  for (const { offsets } of groups)
+    for (const row of offsets) pushToGroup(byPartition, formatPartition(row), row.offset)
   return byPartition
 }
 
 /**
- * The groups with the position of each committed offset among the kept records. Leaves out groups without offsets in the kept
- * partitions, except share groups, which a restore must name.
+ * The groups with the position of each committed offset among the kept records. Leaves out groups without offsets in
+ * the kept partitions, except share groups, which a restore must name.
  */
 export function* buildGroupBackups(
   groups: readonly GroupOffsets[],
@@ -186,9 +228,14 @@ export function* buildGroupBackups(
     for (const [index, row] of offsets.entries()) if (counters.get(formatPartition(row)) !== undefined) kept.push(index)
     const rowAt = (at: number) => {
       const row = offsets[kept[at] as number] as GroupOffset
-      return { ...row, offset: String(row.offset), archivedIndex: counters.get(formatPartition(row))?.indexOf(row.offset) ?? null }
+      return {
+        ...row,
+        offset: String(row.offset),
+        archivedIndex: counters.get(formatPartition(row))?.indexOf(row.offset) ?? null,
+      }
     }
-    if (kept.length > 0 || protocolType === SHARE_GROUP_PROTOCOL) yield { group, state, protocolType, offsets: createLazyArray(kept.length, rowAt) }
+    if (kept.length > 0 || protocolType === SHARE_GROUP_PROTOCOL)
+      yield { group, state, protocolType, offsets: createLazyArray(kept.length, rowAt) }
   }
 }
 

@@ -19,28 +19,48 @@ import {
 } from '../format/manifest.ts'
 import { filterUnlistedParts } from '../read/catalog.ts'
 import { classifyUnlistedArchives, rebuildManifestFile, writeRebuiltManifest } from '../read/unlisted-archives.ts'
-import { isShardedBackupAbandoned, isShardFile, listPendingShardedBackups, type PendingShardedBackup } from '../shards/shard-files.ts'
+import {
+  isShardedBackupAbandoned,
+  isShardFile,
+  listPendingShardedBackups,
+  type PendingShardedBackup,
+} from '../shards/shard-files.ts'
 import { listStoredNames, listStoredObjects } from '../small-objects.ts'
 import { checkNewMetadata } from '../verify/check-manifest.ts'
 import { withStoreLock } from '../write/store-lock.ts'
 import { type ArchiveWriter, openArchiveWriter } from '../write/write-archive.ts'
 import { type BackupPlan, buildProvisionalManifest, chooseBackupName, planBackup } from './backup-plan.ts'
 import { buildGroupBackups, createPositionCounters, serializeGroupBackups } from './consumer-groups.ts'
-import type { BackupContext, BackupEventListener, CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from './options.ts'
+import type {
+  BackupContext,
+  BackupEventListener,
+  CreateBackupOptions,
+  CreateBackupPorts,
+  CreateBackupResult,
+} from './options.ts'
 import { readRecordsIntoArchive } from './read-records.ts'
 
-// Cleanup after earlier backups that were killed. A backup that had only its manifest file left to write becomes a backup after all. The temporary files of an
-// unfinished one are deleted. The caller must hold the lock of the store, so no other backup is running.
+// Cleanup after earlier backups that were killed. A backup that had only its manifest file left to write becomes a
+// backup after all. The temporary files of an unfinished one are deleted. The caller must hold the lock of the store,
+// so no other backup is running.
 
 /** The names of a backup's files (`chooseBackupName`). */
-const BACKUP_FILE_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
+const BACKUP_FILE_PATTERN =
+  /^(?:full|incremental)_backup_\d{8}_\d{6}(?:_\d+)?(?:\.part-\d+)?(?:\.tar\.gz|\.manifest\.json)$/
 
 /** The same names without those of sharded backups that are in progress. */
 const buildCleanupPattern = (open: readonly string[]): RegExp =>
-  open.length === 0 ? BACKUP_FILE_PATTERN : new RegExp(`^(?!(?:${open.join('|')})\\.)${BACKUP_FILE_PATTERN.source.slice(1)}`)
+  open.length === 0
+    ? BACKUP_FILE_PATTERN
+    : new RegExp(`^(?!(?:${open.join('|')})\\.)${BACKUP_FILE_PATTERN.source.slice(1)}`)
 
 /** Writes missing manifest files. Returns what it found of unfinished backups. */
-const relistCompleteArchives = async (store: BackupStore, ours: RegExp, tidyUp: TidyUp, signal: AbortSignal): Promise<string | null> => {
+const relistCompleteArchives = async (
+  store: BackupStore,
+  ours: RegExp,
+  tidyUp: TidyUp,
+  signal: AbortSignal,
+): Promise<string | null> => {
   const parts = filterUnlistedParts(await listStoredObjects(store, '', signal)).filter(({ name }) => ours.test(name))
   const unlisted = await classifyUnlistedArchives(store, parts, signal)
   for (const { name } of unlisted.filter(({ kind }) => kind === 'whole'))
@@ -52,16 +72,23 @@ const relistCompleteArchives = async (store: BackupStore, ours: RegExp, tidyUp: 
     })
   // Unfinished backups stay: if the cluster is lost meanwhile, they may have the only copy of some records.
   const { length } = unlisted.filter(({ kind }) => kind === 'unfinished')
-  return length === 0 ? null : `${plural(length, 'unfinished backup')} of a killed kdr in ${store.location}: kdr backup prune deletes those that are a day old`
+  return length === 0
+    ? null
+    : `${plural(length, 'unfinished backup')} of a killed kdr in ${store.location}: ` +
+        'kdr backup prune deletes those that are a day old'
 }
 
-/** Reports the text that `work` returns, or its error: leftovers that kdr cannot clean up do not harm the new backup. */
+/**
+ * Reports the text that `work` returns, or its error: leftovers that kdr cannot clean up do not harm the new backup.
+ */
 type TidyUp = (work: () => Promise<string | null>) => Promise<void>
 
 /** Throws the errors of a store that cannot be used. */
 const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }: BackupContext): Promise<void> => {
   const tidyUp: TidyUp = async (work) => {
-    const text = await work().catch(onKdrError(signal, (error) => `kdr could not tidy up after an earlier backup: ${errorMessage(error)}`))
+    const text = await work().catch(
+      onKdrError(signal, (error) => `kdr could not tidy up after an earlier backup: ${errorMessage(error)}`),
+    )
     if (text !== null) report({ type: 'note', text })
   }
   const plans = await listPendingShardedBackups(store, signal)
@@ -76,11 +103,16 @@ const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }:
     return null
   })
   const cleared = await store.removeUnfinished({ olderThan: clock.now(), ours }, signal)
-  if (cleared > 0) report({ type: 'note', text: `deleted ${plural(cleared, 'unfinished file')} of an earlier backup from ${store.location}` })
+  if (cleared > 0)
+    report({
+      type: 'note',
+      text: `deleted ${plural(cleared, 'unfinished file')} of an earlier backup from ${store.location}`,
+    })
   await tidyUp(() => relistCompleteArchives(store, ours, tidyUp, signal))
 }
 
-const formatGap = ({ from, to, why }: OffsetGap): string => (from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`)
+const formatGap = ({ from, to, why }: OffsetGap): string =>
+  from === to ? why : `offsets ${from} to ${BigInt(to) - 1n} are missing: ${why}`
 
 /** `reasons`: why the backup is incomplete, apart from its gaps. */
 export const buildFinalManifest = (
@@ -104,13 +136,19 @@ export const buildFinalManifest = (
     incomplete,
     finished_at: formatInstant(now),
     // A transaction that ended meanwhile may be in the backup: kdr reads on in a compacted log.
-    open_transactions: provisional.open_transactions.filter((one) => BigInt(one.from) >= (ends.get(formatPartition(one)) ?? 0n)),
+    open_transactions: provisional.open_transactions.filter(
+      (one) => BigInt(one.from) >= (ends.get(formatPartition(one)) ?? 0n),
+    ),
     backup_size_bytes: bytes,
     partitions,
   }
 }
 
-export const buildBackupResult = (manifest: ArchiveManifest, backupManifest: BackupManifest, forcedFull: string | null): CreateBackupResult => ({
+export const buildBackupResult = (
+  manifest: ArchiveManifest,
+  backupManifest: BackupManifest,
+  forcedFull: string | null,
+): CreateBackupResult => ({
   name: manifest.name,
   type: manifest.backup_type,
   status: getBackupStatus(backupManifest),
@@ -130,7 +168,10 @@ export const buildBackupResult = (manifest: ArchiveManifest, backupManifest: Bac
 })
 
 /** The groups come last, and by themselves. */
-export const writeMetadataEntries = async (writer: ArchiveWriter, metadata: Omit<BackupMetadata, 'groups'>): Promise<void> => {
+export const writeMetadataEntries = async (
+  writer: ArchiveWriter,
+  metadata: Omit<BackupMetadata, 'groups'>,
+): Promise<void> => {
   for (const { path, content } of buildMetadataEntries(metadata)) await writer.add(path, content)
 }
 
@@ -144,34 +185,49 @@ export interface PreparedBackup {
 export const prepareBackup = async (context: BackupContext): Promise<PreparedBackup> => {
   const { options, ports, report, signal } = context
   requireCompressionSupport(options.compression)
-  if (options.parallel < 1) throw new KdrError('kdr must read at least one partition at a time', { code: 'bad-parallel', exit: 'usage' })
+  if (options.parallel < 1)
+    throw new KdrError('kdr must read at least one partition at a time', { code: 'bad-parallel', exit: 'usage' })
   await cleanUpKilledBackups(context)
   const startedAt = formatInstant(ports.clock.now())
   const plan = await planBackup(options, ports, signal)
   const { type, forcedFull, passedOver, chain } = plan.chosen
   if (forcedFull !== null) report({ type: 'note', text: `kdr makes a full backup: ${forcedFull}` })
-  if (passedOver !== null) report({ type: 'note', text: `this backup continues ${chain.parent?.name}, not a newer backup: ${passedOver}` })
+  if (passedOver !== null)
+    report({ type: 'note', text: `this backup continues ${chain.parent?.name}, not a newer backup: ${passedOver}` })
   const name = await chooseBackupName(type, ports, signal)
   return { name, plan, provisional: buildProvisionalManifest(name, options, startedAt, plan) }
 }
 
-const writeBackup = async (context: BackupContext, { name, plan, provisional }: PreparedBackup, writer: ArchiveWriter): Promise<CreateBackupResult> => {
+const writeBackup = async (
+  context: BackupContext,
+  { name, plan, provisional }: PreparedBackup,
+  writer: ArchiveWriter,
+): Promise<CreateBackupResult> => {
   const { topics, groups, metadata, incomplete, chosen } = plan
   const counters = createPositionCounters(groups, chosen.plans)
   checkNewMetadata(name, metadata, buildGroupBackups(groups, counters))
   await writeMetadataEntries(writer, metadata)
-  const partitions = await readRecordsIntoArchive(context, { topics, plans: chosen.plans, counters, incomplete }, writer)
+  const partitions = await readRecordsIntoArchive(
+    context,
+    { topics, plans: chosen.plans, counters, incomplete },
+    writer,
+  )
   await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
   const manifest = buildFinalManifest(provisional, incomplete, partitions, context.ports.clock.now())
   return buildBackupResult(manifest, await writer.finish(manifest), chosen.forcedFull)
 }
 
 /**
- * Throws `no-such-topic`, `store-locked`, the errors of the store and of Kafka, and the signal's reason. After an error, nothing
- * remains in the store that could pass for a backup. Data that kdr could not read from Kafka is no error: the result is
- * incomplete and says why.
+ * Throws `no-such-topic`, `store-locked`, the errors of the store and of Kafka, and the signal's reason. After an
+ * error, nothing remains in the store that could pass for a backup. Data that kdr could not read from Kafka is no
+ * error: the result is incomplete and says why.
  */
-export const createBackup = (options: CreateBackupOptions, ports: CreateBackupPorts, report: BackupEventListener, signal: AbortSignal) => {
+export const createBackup = (
+  options: CreateBackupOptions,
+  ports: CreateBackupPorts,
+  report: BackupEventListener,
+  signal: AbortSignal,
+) => {
   const { store } = ports
   const context = { options, ports, report, signal: createSharedSignal(signal) }
   return withStoreLock(store, { holder: options.holder }, context.signal, async () => {
@@ -183,7 +239,8 @@ export const createBackup = (options: CreateBackupOptions, ports: CreateBackupPo
     } catch (error) {
       const outcome = await writer.abandon(error).then(
         () => `and deleted its files from ${store.location}`,
-        (failed: unknown) => `but could not delete its files from ${store.location}: ${errorMessage(failed)}; delete them by hand`,
+        (failed: unknown) =>
+          `but could not delete its files from ${store.location}: ${errorMessage(failed)}; delete them by hand`,
       )
       report({ type: 'note', text: `kdr stopped ${name} ${outcome}` })
       throw error

@@ -5,10 +5,20 @@ import { inChunks } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
 import { type Known, unknown } from '../../model/known.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import type { OffsetResult, ProducerState, ProducersResult, TopicPartition, TransactionState } from '../../ports/kafka.ts'
+import type {
+  OffsetResult,
+  ProducerState,
+  ProducersResult,
+  TopicPartition,
+  TransactionState,
+} from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { poll } from '../../ports/retry.ts'
-import { createLeaderOffsetReader, LIST_OFFSETS_CHUNK_SIZE, type PartitionWithLeader } from '../../survey/replica-details.ts'
+import {
+  createLeaderOffsetReader,
+  LIST_OFFSETS_CHUNK_SIZE,
+  type PartitionWithLeader,
+} from '../../survey/replica-details.ts'
 import { formatInstant, type Instant, minutes, seconds } from '../../units.ts'
 import type { BlockingTransaction } from '../format/manifest.ts'
 import {
@@ -30,7 +40,9 @@ export interface PartitionReadPlan extends TopicPartition {
   readonly start: bigint
   readonly end: bigint
   readonly highWatermark: bigint
-  /** When the parent backup began: this backup needs all tombstones since then. null if kdr reads from the log start. */
+  /**
+   * When the parent backup began: this backup needs all tombstones since then. null if kdr reads from the log start.
+   */
   readonly since: Instant | null
   /** Why kdr can read nothing of the partition; start and end are then the same. */
   readonly problem: string | null
@@ -54,11 +66,17 @@ type EndOffsetPorts = Pick<CreateBackupPorts, 'kafka' | 'clock'>
 type PartitionToPlan = PartitionWithLeader & Pick<PartitionReadPlan, 'topicId' | 'leaderEpoch'>
 type OffsetRequester = ReturnType<typeof createLeaderOffsetReader>
 
-/** kdr retries, because busy brokers and newly elected leaders answer late. A partition without an answer would make the backup incomplete. */
+/**
+ * kdr retries, because busy brokers and newly elected leaders answer late. A partition without an answer would make the
+ * backup incomplete.
+ */
 const MAX_ATTEMPTS = 3
 const RETRY_DELAY_MS = seconds(1)
 
-/** Retries each request for the partitions without an answer. An attempt waits only once for an unresponsive broker, and counts only if it brings no answer. */
+/**
+ * Retries each request for the partitions without an answer. An attempt waits only once for an unresponsive broker, and
+ * counts only if it brings no answer.
+ */
 const createRetryingRequester =
   ({ kafka, clock }: EndOffsetPorts, signal: AbortSignal): OffsetRequester =>
   async (query, rows) => {
@@ -75,7 +93,11 @@ const createRetryingRequester =
       if (left.length === open.length) fruitless += 1
       open = left
     }
-    await poll(clock, requestOpen, { until: () => open.length === 0 || fruitless >= MAX_ATTEMPTS, every: RETRY_DELAY_MS, signal })
+    await poll(clock, requestOpen, {
+      until: () => open.length === 0 || fruitless >= MAX_ATTEMPTS,
+      every: RETRY_DELAY_MS,
+      signal,
+    })
     return answers
   }
 
@@ -84,7 +106,8 @@ const NO_ANSWER: Known<bigint> = unknown('no answer', 'ListOffsets')
 function* chunkPartitions(topics: readonly TopicMetadata[]): Generator<readonly PartitionToPlan[]> {
   let rows: PartitionToPlan[] = []
   for (const { name: topic, id: topicId, partitions } of topics) {
-    for (const { partition, leader, leaderEpoch } of partitions) rows.push({ topic, partition, leader, topicId, leaderEpoch })
+    for (const { partition, leader, leaderEpoch } of partitions)
+      rows.push({ topic, partition, leader, topicId, leaderEpoch })
     if (rows.length < LIST_OFFSETS_CHUNK_SIZE) continue
     yield rows
     rows = []
@@ -102,23 +125,53 @@ const buildReadPlan = (
   const plan = { ...row, leaderEpoch: stable?.leaderEpoch ?? row.leaderEpoch, since: null }
   if (!end.known || !watermark.known || !start.known) {
     const why = [end, watermark, start].find((one) => !one.known)
-    return { ...plan, logStart: 0n, start: 0n, end: 0n, highWatermark: 0n, problem: why?.known === false ? why.why : 'no answer' }
+    return {
+      ...plan,
+      logStart: 0n,
+      start: 0n,
+      end: 0n,
+      highWatermark: 0n,
+      problem: why?.known === false ? why.why : 'no answer',
+    }
   }
   // DeleteRecords may have moved the start past the last stable offset.
   const reached = maxOffset(end.value, start.value)
-  return { ...plan, logStart: start.value, start: start.value, end: reached, highWatermark: maxOffset(watermark.value, reached), problem: null }
+  return {
+    ...plan,
+    logStart: start.value,
+    start: start.value,
+    end: reached,
+    highWatermark: maxOffset(watermark.value, reached),
+    problem: null,
+  }
 }
 
-/** Requests the log start offset last, so that retention between the requests causes no gap. A partition without an end offset needs no start. */
-const planChunk = async (request: OffsetRequester, rows: readonly PartitionToPlan[]): Promise<readonly PartitionReadPlan[]> => {
+/**
+ * Requests the log start offset last, so that retention between the requests causes no gap. A partition without an end
+ * offset needs no start.
+ */
+const planChunk = async (
+  request: OffsetRequester,
+  rows: readonly PartitionToPlan[],
+): Promise<readonly PartitionReadPlan[]> => {
   const [stable, watermarks] = await Promise.all([request('last-stable', rows), request('high-watermark', rows)])
-  const ended = (_: PartitionToPlan, at: number): boolean => stable[at]?.offset.known === true && watermarks[at]?.offset.known === true
+  const ended = (_: PartitionToPlan, at: number): boolean =>
+    stable[at]?.offset.known === true && watermarks[at]?.offset.known === true
   const starts = (await request('log-start', rows.filter(ended))).values()
-  return rows.map((row, at) => buildReadPlan(row, stable[at], watermarks[at]?.offset, ended(row, at) ? starts.next().value?.offset : undefined))
+  return rows.map((row, at) =>
+    buildReadPlan(row, stable[at], watermarks[at]?.offset, ended(row, at) ? starts.next().value?.offset : undefined),
+  )
 }
 
-/** The plans of a full backup, from the log start on. Partitions without an answer are asked again at the end, all together. */
-export const planPartitionReads = async (ports: EndOffsetPorts, topics: readonly TopicMetadata[], signal: AbortSignal) => {
+/**
+ * The plans of a full backup, from the log start on. Partitions without an answer are asked again at the end, all
+ * together.
+ */
+export const planPartitionReads = async (
+  ports: EndOffsetPorts,
+  topics: readonly TopicMetadata[],
+  signal: AbortSignal,
+) => {
   const plans = createReadPlanRows()
   const once = createLeaderOffsetReader(ports.kafka, signal)
   const open = new Map<number, PartitionToPlan>()
@@ -133,15 +186,15 @@ export const planPartitionReads = async (ports: EndOffsetPorts, topics: readonly
   return plans.list()
 }
 
-// An open transaction keeps all later records of its partition out of a backup. For a running transaction, the next backup has
-// them. A hanging transaction would keep them out forever, so kdr reports it and the backup is incomplete.
+// An open transaction keeps all later records of its partition out of a backup. For a running transaction, the next
+// backup has them. A hanging transaction would keep them out forever, so kdr reports it and the backup is incomplete.
 
 /** The default of transaction.max.timeout.ms: the coordinator should have ended an older transaction. */
 const MAX_TRANSACTION_AGE_MS = minutes(15)
 
 /**
- * The time of the producer's last write. Brokers report the timestamp of the last record, which the producer sets itself: a
- * missing or future timestamp does not count.
+ * The time of the producer's last write. Brokers report the timestamp of the last record, which the producer sets
+ * itself: a missing or future timestamp does not count.
  */
 const getLastWriteTime = (producer: ProducerState | null, now: Instant): Instant | null => {
   const at = producer?.lastTimestamp ?? -1
@@ -149,8 +202,8 @@ const getLastWriteTime = (producer: ProducerState | null, now: Instant): Instant
 }
 
 /**
- * The coordinator still has this partition in an open transaction and will end it. An old transaction may be right: a stream job
- * may commit once an hour.
+ * The coordinator still has this partition in an open transaction and will end it. An old transaction may be right: a
+ * stream job may commit once an hour.
  */
 const isTrackedByCoordinator = (transaction: TransactionState | undefined, plan: PartitionReadPlan): boolean =>
   transaction?.partitions?.includes(formatPartition(plan)) === true
@@ -172,36 +225,66 @@ const toOpenTransaction = (
     transactionalId: transaction?.transactionalId ?? null,
     lastWrite: lastWrite === null ? null : formatInstant(lastWrite),
     // Without a write time, kdr does not know the age of the transaction and treats it as hanging.
-    hanging: !isTrackedByCoordinator(transaction, plan) && (lastWrite === null || now - lastWrite > MAX_TRANSACTION_AGE_MS),
+    hanging:
+      !isTrackedByCoordinator(transaction, plan) && (lastWrite === null || now - lastWrite > MAX_TRANSACTION_AGE_MS),
   }
 }
 
-const listOpenProducers = ({ producers }: ProducersResult, plan: PartitionReadPlan): readonly (ProducerState | null)[] => {
+const listOpenProducers = (
+  { producers }: ProducersResult,
+  plan: PartitionReadPlan,
+): readonly (ProducerState | null)[] => {
   if (!producers.known) return [null]
   return producers.value.filter(({ openSince }) => openSince !== null && openSince < plan.highWatermark)
 }
 
 /**
- * The open transactions that keep records out. Empty if they have all ended meanwhile; the records after them were still not
- * stable when the backup began.
+ * The open transactions that keep records out. Empty if they have all ended meanwhile; the records after them were
+ * still not stable when the backup began.
  */
-export const findBlockingTransactions = async ({ kafka, clock }: EndOffsetPorts, plans: readonly PartitionReadPlan[], signal: AbortSignal) => {
+export const findBlockingTransactions = async (
+  { kafka, clock }: EndOffsetPorts,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+) => {
   const pinned = plans.filter(({ end, highWatermark }) => end < highWatermark)
   if (pinned.length === 0) return []
   const toUnknown = (error: unknown) =>
-    pinned.map(({ topic, partition }) => ({ topic, partition, producers: unknown(errorMessage(error), 'DescribeProducers') }))
-  const answers: readonly ProducersResult[] = await kafka.producers(pinned, signal).catch(unlessAborted(signal, toUnknown))
+    pinned.map(({ topic, partition }) => ({
+      topic,
+      partition,
+      producers: unknown(errorMessage(error), 'DescribeProducers'),
+    }))
+  const answers: readonly ProducersResult[] = await kafka
+    .producers(pinned, signal)
+    .catch(unlessAborted(signal, toUnknown))
   const transactions = await kafka.transactions(signal).catch(unlessAborted(signal, () => []))
   const byPartition = new Map(pinned.map((plan) => [formatPartition(plan), plan]))
   return answers.flatMap((answer) => {
     const plan = byPartition.get(formatPartition(answer))
-    return plan === undefined ? [] : listOpenProducers(answer, plan).map((producer) => toOpenTransaction(plan, producer, transactions, clock.now()))
+    return plan === undefined
+      ? []
+      : listOpenProducers(answer, plan).map((producer) => toOpenTransaction(plan, producer, transactions, clock.now()))
   })
 }
 
 /** Why a hanging transaction makes the backup incomplete. */
-export const formatHangingReason = ({ topic, partition, from, to, producerId, transactionalId, lastWrite }: BlockingTransaction): string => {
-  const who = producerId === null ? 'an unknown producer' : `producer ${producerId}${transactionalId === null ? '' : ` (${transactionalId})`}`
+export const formatHangingReason = ({
+  topic,
+  partition,
+  from,
+  to,
+  producerId,
+  transactionalId,
+  lastWrite,
+}: BlockingTransaction): string => {
+  const who =
+    producerId === null
+      ? 'an unknown producer'
+      : `producer ${producerId}${transactionalId === null ? '' : ` (${transactionalId})`}`
   const since = lastWrite === null ? '' : `, which last wrote at ${lastWrite}`
-  return `${topic}-${partition}: a transaction of ${who}${since} hangs and keeps offsets ${from} to ${to} out of the backup`
+  return (
+    `${topic}-${partition}: a transaction of ${who}${since} hangs and keeps offsets ${from} to ` +
+    `${to} out of the backup`
+  )
 }

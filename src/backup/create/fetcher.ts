@@ -13,7 +13,8 @@ import type { PartitionReadPlan } from './end-offsets.ts'
 import { type CreateBackupPorts, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
 import type { FetchMemoryHold } from './segments.ts'
 
-// A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may exceed it.
+// A memory limit for fetched batches, shared by all partitions. Only a single batch that is larger than the limit may
+// exceed it.
 
 interface MemoryWaiter {
   readonly bytes: number
@@ -36,7 +37,10 @@ export class FetchMemoryLimiter {
     return true
   }
 
-  /** Waits for memory. The caller must hold none, else all callers could wait for each other. Rejects with the signal's reason. */
+  /**
+   * Waits for memory. The caller must hold none, else all callers could wait for each other. Rejects with the signal's
+   * reason.
+   */
   async acquire(bytes: number, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     if (this.tryAcquire(bytes)) return
@@ -81,8 +85,8 @@ export class FetchMemoryLimiter {
   }
 }
 
-// Estimates the memory of a fetch. A broker always sends the first batch completely, so eight fetches of 100 MB batches must not
-// run at once. Until kdr has seen batches of a topic, the estimate is the topic's max.message.bytes.
+// Estimates the memory of a fetch. A broker always sends the first batch completely, so eight fetches of 100 MB batches
+// must not run at once. Until kdr has seen batches of a topic, the estimate is the topic's max.message.bytes.
 
 const MAX_MESSAGE_BYTES_KEY = 'max.message.bytes'
 
@@ -106,22 +110,28 @@ export class FetchSizeEstimator {
 }
 
 /**
- * Reads max.message.bytes of the topics with records to read. For topics without an answer, kdr learns the size from their
- * batches. Throws only the signal's reason.
+ * Reads max.message.bytes of the topics with records to read. For topics without an answer, kdr learns the size from
+ * their batches. Throws only the signal's reason.
  */
-export const createFetchSizeEstimator = async ({ kafka }: CreateBackupPorts, plans: readonly PartitionReadPlan[], signal: AbortSignal) => {
+export const createFetchSizeEstimator = async (
+  { kafka }: CreateBackupPorts,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+) => {
   const topics = new Set(plans.flatMap(({ topic, start, end }) => (end > start ? [topic] : [])))
   const allowed = new Map<string, number>()
   for (const names of inChunks(topics, TOPICS_PER_CONFIG_REQUEST))
-    for (const [topic, configs] of await kafka.configs('topic', names, [MAX_MESSAGE_BYTES_KEY], signal).catch(onKdrError(signal, () => []))) {
+    for (const [topic, configs] of await kafka
+      .configs('topic', names, [MAX_MESSAGE_BYTES_KEY], signal)
+      .catch(onKdrError(signal, () => []))) {
       const bytes = Number(valueOr(configs, null)?.get(MAX_MESSAGE_BYTES_KEY))
       if (bytes > 0) allowed.set(topic, bytes)
     }
   return new FetchSizeEstimator(allowed)
 }
 
-// Limits the bytes per second. The size of a fetch is known only afterwards. So kdr counts it then, and starts no new fetch until
-// the average is below the limit. Fetches are small, so that the rate exceeds the limit only briefly.
+// Limits the bytes per second. The size of a fetch is known only afterwards. So kdr counts it then, and starts no new
+// fetch until the average is below the limit. Fetches are small, so that the rate exceeds the limit only briefly.
 
 /** After a pause, kdr may exceed the limit for this long to catch up. */
 const MAX_BURST_MS: Millis = 100
@@ -136,7 +146,11 @@ interface FetchRateLimiter {
 }
 
 /** With `parallel` fetches at once, each gets its share of 1/8 s, but at least 64 KiB. */
-export const createRateLimiter = (bytesPerSecond: number | null, limits: { fetchBytes: number; parallel: number }, clock: Clock): FetchRateLimiter => {
+export const createRateLimiter = (
+  bytesPerSecond: number | null,
+  limits: { fetchBytes: number; parallel: number },
+  clock: Clock,
+): FetchRateLimiter => {
   const { fetchBytes, parallel } = limits
   if (bytesPerSecond === null) return { maxBytes: fetchBytes, wait: async () => undefined, record: () => undefined }
   /** The time at which the average falls to the limit. */
@@ -144,7 +158,11 @@ export const createRateLimiter = (bytesPerSecond: number | null, limits: { fetch
   return {
     maxBytes: Math.min(fetchBytes, Math.max(MIN_FETCH_BYTES, Math.floor(bytesPerSecond / 8 / parallel))),
     wait: async (signal) => {
-      await poll(clock, () => paid - clock.monotonic(), { until: (owed) => owed <= 0, every: (_, owed) => Math.ceil(owed), signal })
+      await poll(clock, () => paid - clock.monotonic(), {
+        until: (owed) => owed <= 0,
+        every: (_, owed) => Math.ceil(owed),
+        signal,
+      })
     },
     record: (bytes) => {
       paid = Math.max(paid, clock.monotonic() - MAX_BURST_MS) + (bytes / bytesPerSecond) * 1000
@@ -175,13 +193,20 @@ export interface FetchContext {
   readonly throttle: FetchRateLimiter
   readonly memory: FetchMemoryLimiter
   readonly sizeEstimator: FetchSizeEstimator
-  /** Shared by all partitions, so that a broker that stays down does not delay thousands of them one after the other. */
+  /**
+   * Shared by all partitions, so that a broker that stays down does not delay thousands of them one after the other.
+   */
   readonly retryBudget: { left: Millis }
   readonly rack: string | null
 }
 
 /** The caller has already reserved `reserved` bytes of memory. An error releases them. */
-const fetchOnce = async (context: FetchContext, from: FetchPosition, reserved: number, signal: AbortSignal): Promise<FetchedBatches> => {
+const fetchOnce = async (
+  context: FetchContext,
+  from: FetchPosition,
+  reserved: number,
+  signal: AbortSignal,
+): Promise<FetchedBatches> => {
   const { backup, throttle, memory, sizeEstimator, rack } = context
   const { maxBytes } = throttle
   const { at, offset, ...overrides } = from
@@ -206,9 +231,13 @@ const fetchOnce = async (context: FetchContext, from: FetchPosition, reserved: n
   }
 }
 
-const estimateFetchBytes = ({ sizeEstimator, throttle }: FetchContext, { at }: FetchPosition): number => sizeEstimator.estimate(at.topic, throttle.maxBytes)
+const estimateFetchBytes = ({ sizeEstimator, throttle }: FetchContext, { at }: FetchPosition): number =>
+  sizeEstimator.estimate(at.topic, throttle.maxBytes)
 
-/** Fetches, and retries until the retry budget is used up; then throws the last KdrError. The caller must hold no memory. */
+/**
+ * Fetches, and retries until the retry budget is used up; then throws the last KdrError. The caller must hold no
+ * memory.
+ */
 const fetchWithRetry = (context: FetchContext, from: FetchPosition, signal: AbortSignal): Promise<FetchedBatches> => {
   const { clock, memory, retryBudget } = context
   const fetch = async (): Promise<FetchedBatches> => {
@@ -232,7 +261,9 @@ export const createPrefetcher = (context: FetchContext, signal: AbortSignal) => 
     ahead = context.memory.tryAcquire(bytes) ? awaitedLater(fetchOnce(context, from, bytes, signal)) : null
   }
   /** null: no fetch has begun, or it has failed. */
-  const take = async (onError: (error: unknown) => null = onKdrError(signal, () => null)): Promise<FetchedBatches | null> => {
+  const take = async (
+    onError: (error: unknown) => null = onKdrError(signal, () => null),
+  ): Promise<FetchedBatches | null> => {
     const fetching = ahead
     ahead = null
     return fetching?.catch(onError) ?? null
@@ -240,8 +271,8 @@ export const createPrefetcher = (context: FetchContext, signal: AbortSignal) => 
   return {
     begin,
     /**
-     * The result of the fetch that `begin` started, else of a new one at `from`. `flush` must write everything that the caller
-     * holds: only then may this method wait for memory. Throws the errors of `fetchWithRetry`.
+     * The result of the fetch that `begin` started, else of a new one at `from`. `flush` must write everything that the
+     * caller holds: only then may this method wait for memory. Throws the errors of `fetchWithRetry`.
      */
     next: async (from: FetchPosition, flush: () => Promise<void>): Promise<FetchedBatches> => {
       const begun = await take()

@@ -8,13 +8,24 @@ import { formatPartition } from '../../model/partitions.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { TopicMetadata } from '../../ports/kafka-backup.ts'
 import { formatDuration, type Instant, parseInstant } from '../../units.ts'
-import { type ArchiveManifest, type BackupChainLink, GAP_REASON_UNDECODABLE, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import {
+  type ArchiveManifest,
+  type BackupChainLink,
+  GAP_REASON_UNDECODABLE,
+  type OffsetGap,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import { createPartitionFinder } from '../format/manifest-index.ts'
 import { listParentCandidates, type ParentBackup } from '../read/catalog.ts'
 import { openArchive } from '../read/read-archive.ts'
 import { COMPACTION_CONFIG_KEYS, type CompactionConfig, parseCompactionConfig } from './compaction.ts'
 import { createReadPlanRows, type PartitionReadPlan } from './end-offsets.ts'
-import { type CreateBackupOptions, type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST, TOPICS_PER_CONFIG_REQUEST } from './options.ts'
+import {
+  type CreateBackupOptions,
+  type CreateBackupPorts,
+  PARTITIONS_PER_EPOCH_REQUEST,
+  TOPICS_PER_CONFIG_REQUEST,
+} from './options.ts'
 
 export interface IncrementalFacts {
   /** Every topic of the cluster, also those that the backup leaves out. */
@@ -30,33 +41,56 @@ export interface IncrementalFacts {
 }
 
 /** A full backup can still read these records. */
-const isRecoverableGap = ({ to, why }: OffsetGap, logStart: bigint): boolean => BigInt(to) > logStart && !why.startsWith(GAP_REASON_UNDECODABLE)
+const isRecoverableGap = ({ to, why }: OffsetGap, logStart: bigint): boolean =>
+  BigInt(to) > logStart && !why.startsWith(GAP_REASON_UNDECODABLE)
 
 /** Why an incremental backup cannot continue this partition; null if it can. */
-const findPartitionBreak = (before: PartitionBackup, plan: PartitionReadPlan, epochEnd: Known<bigint> | undefined): string | null => {
+const findPartitionBreak = (
+  before: PartitionBackup,
+  plan: PartitionReadPlan,
+  epochEnd: Known<bigint> | undefined,
+): string | null => {
   const label = formatPartition(plan)
   const end = BigInt(before.end)
-  if (before.topicId !== null && plan.topicId !== null && before.topicId !== plan.topicId) return `${plan.topic} was deleted and recreated since then`
+  if (before.topicId !== null && plan.topicId !== null && before.topicId !== plan.topicId)
+    return `${plan.topic} was deleted and recreated since then`
   if (end > 0n && (before.topicId === null || plan.topicId === null))
-    return `kdr cannot tell whether ${plan.topic} was deleted and recreated since then: ${plan.topicId === null ? 'the cluster gives topics no ids (inter.broker.protocol.version before 2.8)' : 'the last backup does not have the topic id'}`
+    return (
+      `kdr cannot tell whether ${plan.topic} was deleted and recreated since then: ` +
+      `${plan.topicId === null ? 'the cluster gives topics no ids (inter.broker.protocol.version before 2.8)' : 'the last backup does not have the topic id'}`
+    )
   if (plan.problem !== null) return null
-  if (plan.end < end) return `${label} was truncated since then: the last backup ends at offset ${end}, the log now ends at ${plan.end}`
+  if (plan.end < end)
+    return `${label} was truncated since then: the last backup ends at offset ${end}, the log now ends at ${plan.end}`
   const gap = before.gaps.find((one) => isRecoverableGap(one, plan.logStart))
-  if (gap !== undefined) return `the last backup lacks offsets ${gap.from} to ${gap.to} of ${label}, which the cluster still has`
+  if (gap !== undefined)
+    return `the last backup lacks offsets ${gap.from} to ${gap.to} of ${label}, which the cluster still has`
   // Expired records are gone from the topic as well, so they are no reason for a full backup.
   if (end === 0n || plan.logStart > end) return null
-  if (epochEnd === undefined || !epochEnd.known) return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
+  if (epochEnd === undefined || !epochEnd.known)
+    return `kdr cannot tell whether ${label} was truncated since then: ${epochEnd?.why ?? 'no answer'}`
   if (epochEnd.value < end)
-    return `${label} was truncated since then: leader epoch ${before.leaderEpoch} ends at offset ${epochEnd.value}, the last backup at ${end}`
+    return (
+      `${label} was truncated since then: ` +
+      `leader epoch ${before.leaderEpoch} ends at offset ${epochEnd.value}, the last backup at ${end}`
+    )
   return null
 }
 
-const findTombstoneRisk = (parent: ArchiveManifest, topic: string, cleaning: Known<CompactionConfig> | undefined, now: Instant): string | null => {
+const findTombstoneRisk = (
+  parent: ArchiveManifest,
+  topic: string,
+  cleaning: Known<CompactionConfig> | undefined,
+  now: Instant,
+): string | null => {
   if (cleaning === undefined) return null
   if (!cleaning.known) return `kdr cannot tell whether ${topic} is compacted: ${cleaning.why}`
   const age = now - parseInstant(parent.backup_date)
   if (!cleaning.value.compacted || age < cleaning.value.deleteRetention) return null
-  return `${topic} is compacted and the last backup is ${formatDuration(age)} old: Kafka keeps tombstones only ${formatDuration(cleaning.value.deleteRetention)}, so deletes may be missing`
+  return (
+    `${topic} is compacted and the last backup is ${formatDuration(age)} old: ` +
+    `Kafka keeps tombstones only ${formatDuration(cleaning.value.deleteRetention)}, so deletes may be missing`
+  )
 }
 
 const countPartitionsByTopic = (rows: readonly { readonly topic: string }[]): ReadonlyMap<string, number> => {
@@ -65,12 +99,20 @@ const countPartitionsByTopic = (rows: readonly { readonly topic: string }[]): Re
   return topics
 }
 
-/** Why the backup after `parent` has to be full; null if an incremental one is right. Deleted and new topics are no reason. */
-export const findFullBackupReason = (parent: ArchiveManifest, { present, plans, epochEnds, cleaning, former, now }: IncrementalFacts): string | null => {
+/**
+ * Why the backup after `parent` has to be full; null if an incremental one is right. Deleted and new topics are no
+ * reason.
+ */
+export const findFullBackupReason = (
+  parent: ArchiveManifest,
+  { present, plans, epochEnds, cleaning, former, now }: IncrementalFacts,
+): string | null => {
   if (!former.known) return `kdr cannot tell whether the chain had a new topic before: ${former.why}`
-  for (const [topic, name] of former.value) return `${topic} is in ${name}, was then deleted, and exists again: a chain can have only one topic of each name`
+  for (const [topic, name] of former.value)
+    return `${topic} is in ${name}, was then deleted, and exists again: a chain can have only one topic of each name`
   const [before, current] = [countPartitionsByTopic(parent.partitions), countPartitionsByTopic(plans)]
-  for (const topic of before.keys()) if (!current.has(topic) && present.has(topic)) return `${topic} is in the last backup, but this one leaves it out`
+  for (const topic of before.keys())
+    if (!current.has(topic) && present.has(topic)) return `${topic} is in the last backup, but this one leaves it out`
   const findInParent = createPartitionFinder(parent.partitions)
   for (const plan of plans) {
     const previous = findInParent(plan)
@@ -88,7 +130,10 @@ export const findFullBackupReason = (parent: ArchiveManifest, { present, plans, 
 }
 
 /** The plans of an incremental backup: each partition begins where the parent ended. */
-export const planIncrementalReads = (parent: ArchiveManifest, plans: readonly PartitionReadPlan[]): readonly PartitionReadPlan[] => {
+export const planIncrementalReads = (
+  parent: ArchiveManifest,
+  plans: readonly PartitionReadPlan[],
+): readonly PartitionReadPlan[] => {
   const findInParent = createPartitionFinder(parent.partitions)
   const since = parseInstant(parent.backup_date)
   const next = createReadPlanRows()
@@ -97,7 +142,11 @@ export const planIncrementalReads = (parent: ArchiveManifest, plans: readonly Pa
     if (before === undefined) next.push(plan)
     else {
       const start = BigInt(before.end)
-      next.push(plan.problem === null ? { ...plan, start, since } : { ...plan, logStart: start, start, end: start, highWatermark: start })
+      next.push(
+        plan.problem === null
+          ? { ...plan, start, since }
+          : { ...plan, logStart: start, start, end: start, highWatermark: start },
+      )
     }
   }
   return next.list()
@@ -125,7 +174,10 @@ interface ParentComparison {
   readonly plans: readonly PartitionReadPlan[]
 }
 
-function* listParentEpochs({ parent, plans }: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
+function* listParentEpochs({
+  parent,
+  plans,
+}: ParentComparison): Generator<TopicPartition & { readonly epoch: number }> {
   const findInParent = createPartitionFinder(parent.partitions)
   for (const { topic, partition, problem } of plans) {
     const epoch = findInParent({ topic, partition })?.leaderEpoch
@@ -141,9 +193,15 @@ const readParentEpochEnds = async ({ kafka }: CreateBackupPorts, comparison: Par
 }
 
 /** The compaction settings of topics with records after the parent. In the others, no delete can be missing. */
-const readCompactionConfigs = async ({ kafka }: CreateBackupPorts, { parent, plans }: ParentComparison, signal: AbortSignal) => {
+const readCompactionConfigs = async (
+  { kafka }: CreateBackupPorts,
+  { parent, plans }: ParentComparison,
+  signal: AbortSignal,
+) => {
   const findInParent = createPartitionFinder(parent.partitions)
-  const grown = new Set(plans.flatMap((plan) => (plan.end > BigInt(findInParent(plan)?.end ?? plan.end) ? [plan.topic] : [])))
+  const grown = new Set(
+    plans.flatMap((plan) => (plan.end > BigInt(findInParent(plan)?.end ?? plan.end) ? [plan.topic] : [])),
+  )
   const found = new Map<string, Known<CompactionConfig>>()
   for (const names of inChunks(grown, TOPICS_PER_CONFIG_REQUEST)) {
     const answers = await kafka.configs('topic', names, COMPACTION_CONFIG_KEYS, signal)
@@ -153,16 +211,21 @@ const readCompactionConfigs = async ({ kafka }: CreateBackupPorts, { parent, pla
 }
 
 /**
- * For each planned topic that the parent lacks, the last earlier backup of the chain with a topic of that name. Reads only as
- * many manifests as needed.
+ * For each planned topic that the parent lacks, the last earlier backup of the chain with a topic of that name. Reads
+ * only as many manifests as needed.
  */
-const findFormerTopics = async ({ store }: CreateBackupPorts, { parent, plans }: ParentComparison, signal: AbortSignal) => {
+const findFormerTopics = async (
+  { store }: CreateBackupPorts,
+  { parent, plans }: ParentComparison,
+  signal: AbortSignal,
+) => {
   const before = new Set(parent.partitions.map(({ topic }) => topic))
   const fresh = new Set(plans.map(({ topic }) => topic).filter((topic) => !before.has(topic)))
   const found = new Map<string, string>()
   for (let link = parent.chain.parent; link !== null && fresh.size > found.size; ) {
     const { manifest } = await openArchive(store, link.name, null, signal)
-    for (const { topic } of manifest.partitions) if (fresh.has(topic) && !found.has(topic)) found.set(topic, manifest.name)
+    for (const { topic } of manifest.partitions)
+      if (fresh.has(topic) && !found.has(topic)) found.set(topic, manifest.name)
     link = manifest.chain.parent
   }
   return known(found, store.location)
@@ -175,21 +238,33 @@ const buildNextLink = ({ backupManifest }: ParentBackup): BackupChainLink => ({
 })
 
 /** Why an incremental backup cannot continue `parent`; null if it can. */
-const checkParent = async (ports: CreateBackupPorts, { manifest: parent }: ParentBackup, { topics, plans }: BackupSourceState, signal: AbortSignal) =>
+const checkParent = async (
+  ports: CreateBackupPorts,
+  { manifest: parent }: ParentBackup,
+  { topics, plans }: BackupSourceState,
+  signal: AbortSignal,
+) =>
   findFullBackupReason(parent, {
     present: new Set(topics.map(({ name }) => name)),
     plans,
     epochEnds: await readParentEpochEnds(ports, { parent, plans }, signal),
     cleaning: await readCompactionConfigs(ports, { parent, plans }, signal),
-    former: await findFormerTopics(ports, { parent, plans }, signal).catch(onKdrError(signal, (error) => unknown(errorMessage(error), ports.store.location))),
+    former: await findFormerTopics(ports, { parent, plans }, signal).catch(
+      onKdrError(signal, (error) => unknown(errorMessage(error), ports.store.location)),
+    ),
     now: ports.clock.now(),
   })
 
 /**
- * Finds the backup to continue: the one with most of the requested topics, and the newest of several. `why` says why the search
- * skipped the newest backup or found none; null if it took the newest or the store has none.
+ * Finds the backup to continue: the one with most of the requested topics, and the newest of several. `why` says why
+ * the search skipped the newest backup or found none; null if it took the newest or the store has none.
  */
-const findParent = async (ports: CreateBackupPorts, clusterId: string, source: BackupSourceState, signal: AbortSignal) => {
+const findParent = async (
+  ports: CreateBackupPorts,
+  clusterId: string,
+  source: BackupSourceState,
+  signal: AbortSignal,
+) => {
   const requested = new Set(source.plans.map(({ topic }) => topic))
   let best: { readonly parent: ParentBackup; readonly covered: number } | null = null
   let why: string | null = null
@@ -209,8 +284,8 @@ const findParent = async (ports: CreateBackupPorts, clusterId: string, source: B
 }
 
 /**
- * Chooses the type and the chain. With `auto` and no chain of these topics, `forcedFull` is null: the operator expects a full
- * backup then.
+ * Chooses the type and the chain. With `auto` and no chain of these topics, `forcedFull` is null: the operator expects
+ * a full backup then.
  */
 export const chooseBackupType = async (
   options: Pick<CreateBackupOptions, 'type'>,
@@ -226,7 +301,17 @@ export const chooseBackupType = async (
   if (options.type === 'full') return full(null)
   if (clusterId === null) return full('the cluster has no id, so kdr cannot recognise its earlier backups')
   const { parent, why } = await findParent(ports, clusterId, source, signal)
-  if (parent === null) return full(why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'))
+  if (parent === null)
+    return full(
+      why ?? (options.type === 'auto' ? null : 'the store has no backup of this cluster with any of these topics'),
+    )
   const incremental = planIncrementalReads(parent.manifest, plans)
-  return { type: 'incremental', plans: incremental, chain: buildNextLink(parent), since: parent.manifest.backup_date, forcedFull: null, passedOver: why }
+  return {
+    type: 'incremental',
+    plans: incremental,
+    chain: buildNextLink(parent),
+    since: parent.manifest.backup_date,
+    forcedFull: null,
+    passedOver: why,
+  }
 }

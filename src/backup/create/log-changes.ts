@@ -11,8 +11,9 @@ import type { GroupPositionCounters } from './consumer-groups.ts'
 import type { PartitionReadPlan } from './end-offsets.ts'
 import { type CreateBackupPorts, PARTITIONS_PER_EPOCH_REQUEST } from './options.ts'
 
-// An unclean election can truncate a log while kdr reads it. If the log then grows again, it looks complete, but the backup mixes
-// records from before and after the election. So kdr asks the leader at the end where the old leader epoch ended.
+// An unclean election can truncate a log while kdr reads it. If the log then grows again, it looks complete, but the
+// backup mixes records from before and after the election. So kdr asks the leader at the end where the old leader epoch
+// ended.
 
 /** The answer for a deleted topic. The records that kdr read before are right. */
 const UNKNOWN_TOPIC_ERROR = 'UNKNOWN_TOPIC_OR_PARTITION'
@@ -22,18 +23,31 @@ const EPOCH_API_NAME = 'OffsetForLeaderEpoch'
 const ELECTION_TIMEOUT_MS = seconds(30)
 const RETRY_DELAY_MS = seconds(1)
 
-const isFinalAnswer = (end: Known<bigint> | undefined): boolean => end !== undefined && (end.known || end.why === UNKNOWN_TOPIC_ERROR)
+const isFinalAnswer = (end: Known<bigint> | undefined): boolean =>
+  end !== undefined && (end.known || end.why === UNKNOWN_TOPIC_ERROR)
 
 /** Retries partitions without an answer until the deadline. */
-const readEpochEnds = async ({ kafka, clock }: CreateBackupPorts, partitions: readonly PartitionBackup[], deadline: Millis, signal: AbortSignal) => {
+const readEpochEnds = async (
+  { kafka, clock }: CreateBackupPorts,
+  partitions: readonly PartitionBackup[],
+  deadline: Millis,
+  signal: AbortSignal,
+) => {
   const ends = new Map<string, Known<bigint>>()
   let left = partitions.map(({ topic, partition, leaderEpoch }) => ({ topic, partition, epoch: leaderEpoch }))
-  const toUnknown = (error: unknown) => left.map((row) => ({ ...row, endOffset: unknown(errorMessage(error), EPOCH_API_NAME) }))
+  const toUnknown = (error: unknown) =>
+    left.map((row) => ({ ...row, endOffset: unknown(errorMessage(error), EPOCH_API_NAME) }))
   const requestLeft = async (): Promise<void> => {
-    for (const answer of await kafka.endOfEpoch(left, signal).catch(unlessAborted(signal, toUnknown))) ends.set(formatPartition(answer), answer.endOffset)
+    for (const answer of await kafka.endOfEpoch(left, signal).catch(unlessAborted(signal, toUnknown)))
+      ends.set(formatPartition(answer), answer.endOffset)
     left = left.filter((row) => !isFinalAnswer(ends.get(formatPartition(row))))
   }
-  await poll(clock, requestLeft, { until: () => left.length === 0, every: RETRY_DELAY_MS, timeout: deadline - clock.monotonic(), signal })
+  await poll(clock, requestLeft, {
+    until: () => left.length === 0,
+    every: RETRY_DELAY_MS,
+    timeout: deadline - clock.monotonic(),
+    signal,
+  })
   return ends
 }
 
@@ -44,13 +58,18 @@ function* filterWithRecords(partitions: PartitionBackupRows): Generator<Partitio
 /** null if the log was not truncated. */
 const findTruncationGap = ({ end, leaderEpoch }: PartitionBackup, epochEnd: Known<bigint>): OffsetGap | null => {
   if (epochEnd.known ? epochEnd.value >= BigInt(end) : epochEnd.why === UNKNOWN_TOPIC_ERROR) return null
-  if (!epochEnd.known) return { from: end, to: end, why: `kdr cannot tell whether the log was truncated meanwhile: ${epochEnd.why}` }
+  if (!epochEnd.known)
+    return { from: end, to: end, why: `kdr cannot tell whether the log was truncated meanwhile: ${epochEnd.why}` }
   const why = `leader epoch ${leaderEpoch} ends at offset ${epochEnd.value} now: the log was truncated while kdr read it`
   return { from: String(epochEnd.value), to: end, why }
 }
 
 /** Adds a gap to each partition whose log was truncated, or may have been. */
-export const markTruncatedPartitions = async (ports: CreateBackupPorts, partitions: PartitionBackupRows, signal: AbortSignal): Promise<void> => {
+export const markTruncatedPartitions = async (
+  ports: CreateBackupPorts,
+  partitions: PartitionBackupRows,
+  signal: AbortSignal,
+): Promise<void> => {
   const deadline = ports.clock.monotonic() + ELECTION_TIMEOUT_MS
   const gaps = new Map<string, OffsetGap>()
   for (const chunk of inChunks(filterWithRecords(partitions), PARTITIONS_PER_EPOCH_REQUEST)) {
@@ -67,8 +86,8 @@ export const markTruncatedPartitions = async (ports: CreateBackupPorts, partitio
   })
 }
 
-// Handles topics that were deleted and recreated while kdr read them. Fetches use the name, so the records may come from both
-// topics, and kdr keeps none of them. If a topic only seemed to be deleted, its unread records become a gap.
+// Handles topics that were deleted and recreated while kdr read them. Fetches use the name, so the records may come
+// from both topics, and kdr keeps none of them. If a topic only seemed to be deleted, its unread records become a gap.
 
 const discardRecords = (one: PartitionBackup): PartitionBackup => ({
   ...one,
@@ -87,7 +106,11 @@ const hasDeletedGap = ({ gaps }: PartitionBackup): boolean => gaps.some(({ why }
 /** The topic still exists: a leader that has just started may not know every topic yet. */
 const relabelDeletedGaps = (one: PartitionBackup): PartitionBackup => ({
   ...one,
-  gaps: one.gaps.map((gap) => (gap.why.startsWith(GAP_REASON_DELETED) ? { ...gap, why: 'the topic exists, but its leader did not know it yet' } : gap)),
+  gaps: one.gaps.map((gap) =>
+    gap.why.startsWith(GAP_REASON_DELETED)
+      ? { ...gap, why: 'the topic exists, but its leader did not know it yet' }
+      : gap,
+  ),
 })
 
 /** Several brokers answer with all partitions of these topics. */
@@ -103,7 +126,11 @@ export interface RecordReadJob {
 }
 
 /** The current ids of topics that exist or may exist; null for an unknown id. */
-const readTopicIds = async ({ backup }: CreateBackupPorts, { topics: all, incomplete }: RecordReadJob, signal: AbortSignal) => {
+const readTopicIds = async (
+  { backup }: CreateBackupPorts,
+  { topics: all, incomplete }: RecordReadJob,
+  signal: AbortSignal,
+) => {
   const ids = new Map<string, string | null>()
   try {
     for (const names of inChunks(all, TOPICS_PER_REQUEST)) {
@@ -120,11 +147,17 @@ const readTopicIds = async ({ backup }: CreateBackupPorts, { topics: all, incomp
 }
 
 /** Changes the partitions of recreated topics. For a deleted topic that was not recreated, the records are right. */
-export const discardRecreatedTopics = async (ports: CreateBackupPorts, job: RecordReadJob, partitions: PartitionBackupRows, signal: AbortSignal) => {
+export const discardRecreatedTopics = async (
+  ports: CreateBackupPorts,
+  job: RecordReadJob,
+  partitions: PartitionBackupRows,
+  signal: AbortSignal,
+) => {
   const currentIds = await readTopicIds(ports, job, signal)
   partitions.change((one) => {
     const id = currentIds.get(one.topic) ?? null
-    if (id === null || one.topicId === null || id === one.topicId) return currentIds.has(one.topic) && hasDeletedGap(one) ? relabelDeletedGaps(one) : one
+    if (id === null || one.topicId === null || id === one.topicId)
+      return currentIds.has(one.topic) && hasDeletedGap(one) ? relabelDeletedGaps(one) : one
     job.counters.get(formatPartition(one))?.reset()
     return discardRecords(one)
   })

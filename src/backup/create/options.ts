@@ -5,7 +5,14 @@ import type { KafkaReader, TopicPartition } from '../../ports/kafka.ts'
 import type { KafkaBackupReader } from '../../ports/kafka-backup.ts'
 import type { Millis } from '../../units.ts'
 import type { ArchiveEncrypter } from '../format/encryption.ts'
-import type { ArchiveCompression, ArchiveManifest, BackupChainLink, BackupStatus, BlockingTransaction, OffsetGap } from '../format/manifest.ts'
+import type {
+  ArchiveCompression,
+  ArchiveManifest,
+  BackupChainLink,
+  BackupStatus,
+  BlockingTransaction,
+  OffsetGap,
+} from '../format/manifest.ts'
 
 export interface CreateBackupOptions {
   /** `auto`: incremental if kdr can continue a chain of this cluster, else full. */
@@ -32,10 +39,12 @@ export interface CreateBackupPorts {
   readonly backup: KafkaBackupReader
   readonly kafka: Pick<KafkaReader, 'offsets' | 'endOfEpoch' | 'producers' | 'transactions' | 'configs'>
   /**
-   * The content of `kdr schemas export` and its missing parts; null without a Schema Registry. An error makes the backup
-   * incomplete.
+   * The content of `kdr schemas export` and its missing parts; null without a Schema Registry. An error makes the
+   * backup incomplete.
    */
-  readonly schemas: (signal: AbortSignal) => Promise<{ readonly content: unknown; readonly missing: readonly string[] } | null>
+  readonly schemas: (
+    signal: AbortSignal,
+  ) => Promise<{ readonly content: unknown; readonly missing: readonly string[] } | null>
   readonly store: BackupStore
   readonly clock: Clock
 }
@@ -52,7 +61,9 @@ export interface BackupProgress {
   readonly remaining: Millis | null
 }
 
-export type BackupEvent = { readonly type: 'note'; readonly text: string } | { readonly type: 'progress'; readonly progress: BackupProgress }
+export type BackupEvent =
+  | { readonly type: 'note'; readonly text: string }
+  | { readonly type: 'progress'; readonly progress: BackupProgress }
 
 export type BackupEventListener = (event: BackupEvent) => void
 

@@ -1,9 +1,14 @@
-// What the archive has of one partition so far: its segments, totals and gaps, up to a position. The position follows the offset
-// range in the batch headers, not the records: compacted and aborted batches may have none.
+// What the archive has of one partition so far: its segments, totals and gaps, up to a position. The position follows
+// the offset range in the batch headers, not the records: compacted and aborted batches may have none.
 import { sumBy } from '../../collections.ts'
 import { errorMessage, KdrError } from '../../errors.ts'
 import type { BatchView } from '../../model/batches/batch.ts'
-import { type ArchiveSegment, GAP_REASON_UNDECODABLE, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import {
+  type ArchiveSegment,
+  GAP_REASON_UNDECODABLE,
+  type OffsetGap,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import type { PackedRows } from '../format/packed-rows.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { trimBatch } from './batches.ts'
@@ -34,7 +39,12 @@ export class PartitionBackupState {
   logStart: bigint
 
   /** `segments` has the segments of the result. */
-  constructor(context: PartitionStateContext, plan: PartitionReadPlan, counter: GroupPositionCounter, segments?: PackedRows<ArchiveSegment>) {
+  constructor(
+    context: PartitionStateContext,
+    plan: PartitionReadPlan,
+    counter: GroupPositionCounter,
+    segments?: PackedRows<ArchiveSegment>,
+  ) {
     this.#context = context
     this.#plan = plan
     this.#counter = counter
@@ -66,7 +76,10 @@ export class PartitionBackupState {
     this.position = offset
   }
 
-  /** Keeps what these batches have between the position and the end, and moves on to `next`. Returns whether a segment now uses the memory. */
+  /**
+   * Keeps what these batches have between the position and the end, and moves on to `next`. Returns whether a segment
+   * now uses the memory.
+   */
   async keep(batches: readonly BatchView[], next: bigint, memory: FetchMemoryHold): Promise<boolean> {
     const kept = batches.flatMap((batch) => this.#trimToRange(batch))
     this.#countBatches(kept, next)
@@ -104,7 +117,10 @@ export class PartitionBackupState {
     this.position = reached
   }
 
-  /** Adds the batches to a segment. If kdr keeps less than half of the fetched bytes, it copies them and releases the rest. */
+  /**
+   * Adds the batches to a segment. If kdr keeps less than half of the fetched bytes, it copies them and releases the
+   * rest.
+   */
   async #addToSegment(kept: readonly BatchView[], fetched: FetchMemoryHold): Promise<void> {
     const bytes = sumBy(kept, (batch) => batch.bytes.length)
     if (bytes * 2 > fetched.bytes) return this.#segments.add(kept, fetched)

@@ -1,5 +1,5 @@
-// Reports the progress of a backup. The rate comes from bytes. The rest comes from offsets, because the size of unread records is
-// unknown.
+// Reports the progress of a backup. The rate comes from bytes. The rest comes from offsets, because the size of unread
+// records is unknown.
 import { sumBy } from '../../collections.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { type Millis, seconds } from '../../units.ts'
@@ -14,7 +14,11 @@ interface ThroughputSample {
   readonly bytes: number
 }
 
-export const createProgressTracker = (plans: readonly PartitionReadPlan[], clock: Clock, report: BackupEventListener) => {
+export const createProgressTracker = (
+  plans: readonly PartitionReadPlan[],
+  clock: Clock,
+  report: BackupEventListener,
+) => {
   const done = { partitions: 0, offsets: 0, bytes: 0, records: 0 }
   let ofOffsets = sumBy(plans, ({ start, end }) => Number(end - start))
   let latest: ThroughputSample = { at: clock.monotonic(), bytes: 0 }
@@ -26,8 +30,12 @@ export const createProgressTracker = (plans: readonly PartitionReadPlan[], clock
     const [first = latest] = samples
     const rate = latest.at > first.at ? ((bytes - first.bytes) / (latest.at - first.at)) * 1000 : 0
     const estimatedBytes = offsets === 0 ? null : Math.round((bytes / offsets) * ofOffsets)
-    const remaining = estimatedBytes === null || rate === 0 ? null : Math.round(((estimatedBytes - bytes) / rate) * 1000)
-    report({ type: 'progress', progress: { partitions, ofPartitions: plans.length, bytes, records, rate, estimatedBytes, remaining } })
+    const remaining =
+      estimatedBytes === null || rate === 0 ? null : Math.round(((estimatedBytes - bytes) / rate) * 1000)
+    report({
+      type: 'progress',
+      progress: { partitions, ofPartitions: plans.length, bytes, records, rate, estimatedBytes, remaining },
+    })
   }
   const reportIfDue = (): void => {
     if (clock.monotonic() - latest.at >= REPORT_INTERVAL_MS) reportNow()

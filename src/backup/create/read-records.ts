@@ -10,7 +10,13 @@ import { createSharedSignal, forEachConcurrently } from '../../ports/async.ts'
 import { MAX_FETCHED_BYTES } from '../../ports/kafka-backup.ts'
 import { MIB, type Millis, seconds } from '../../units.ts'
 import { createCompressionPolicy } from '../format/compression.ts'
-import { type ArchiveSegment, GAP_REASON_DELETED, GAP_REASON_EXPIRED, GAP_REASON_UNDECODABLE, type PartitionBackup } from '../format/manifest.ts'
+import {
+  type ArchiveSegment,
+  GAP_REASON_DELETED,
+  GAP_REASON_EXPIRED,
+  GAP_REASON_UNDECODABLE,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import { createSegmentRows, type PackedRows, PartitionBackupRows } from '../format/packed-rows.ts'
 import { minOffset } from '../offsets.ts'
 import type { ArchiveWriter } from '../write/write-archive.ts'
@@ -46,8 +52,8 @@ interface PartitionReadContext extends FetchContext, LogQueryPorts, PartitionSta
 const MAX_EMPTY_FETCHES = 5
 const EMPTY_RETRY_DELAY_MS: Millis = 200
 /**
- * The same for an offset that must have a batch. The broker may have to read it from slow storage, and returns nothing if that takes too long (KIP-405,
- * KIP-1018).
+ * The same for an offset that must have a batch. The broker may have to read it from slow storage, and returns nothing
+ * if that takes too long (KIP-405, KIP-1018).
  */
 const MAX_SLOW_FETCHES = 10
 const SLOW_RETRY_DELAY_MS: Millis = 1000
@@ -69,7 +75,13 @@ export class PartitionBackupReader {
   #wait: { readonly wait?: Millis } = {}
 
   /** `segments` has the segments of the result. */
-  constructor(context: PartitionReadContext, plan: PartitionReadPlan, counter: GroupPositionCounter, signal: AbortSignal, segments = createSegmentRows()) {
+  constructor(
+    context: PartitionReadContext,
+    plan: PartitionReadPlan,
+    counter: GroupPositionCounter,
+    signal: AbortSignal,
+    segments = createSegmentRows(),
+  ) {
     this.#context = context
     this.#plan = plan
     this.#signal = signal
@@ -105,7 +117,11 @@ export class PartitionBackupReader {
     const further = gaveUp ? null : await this.#compaction.findNewEnd(end)
     if (further === null) return false
     if ('why' in further) {
-      this.#state.addGap(end, end, `compaction may have deleted records meanwhile, and kdr could not read their newer ones: ${further.why}`)
+      this.#state.addGap(
+        end,
+        end,
+        `compaction may have deleted records meanwhile, and kdr could not read their newer ones: ${further.why}`,
+      )
       return false
     }
     this.#state.extendEnd(further.end, further.leaderEpoch)
@@ -130,7 +146,12 @@ export class PartitionBackupReader {
 
   #fetchNext(): Promise<FetchedBatches> {
     // Asks the leader after damage: perhaps only a follower has the damaged batch.
-    const from = { at: this.#plan, offset: this.#state.position, ...this.#wait, ...(this.#damageSeenAt === this.#state.position ? { rack: null } : {}) }
+    const from = {
+      at: this.#plan,
+      offset: this.#state.position,
+      ...this.#wait,
+      ...(this.#damageSeenAt === this.#state.position ? { rack: null } : {}),
+    }
     return this.#fetches.next(from, () => this.#state.flush())
   }
 
@@ -139,9 +160,13 @@ export class PartitionBackupReader {
     const { fetch } = fetched
     const { valid, damage } = validateFetchedBatches(fetch.batches, this.#state.position, fetch.highWatermark)
     const { batches, next, holed, unreadable } = selectCommittedBatches(valid, fetch.aborted, this.#state.position)
-    const trouble = unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASON_UNDECODABLE}: ${unreadable.why}` }
+    const trouble =
+      unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASON_UNDECODABLE}: ${unreadable.why}` }
     if (next <= this.#state.position) {
-      await this.#handleDamage(trouble?.next ?? null, trouble?.why ?? `${GAP_REASON_UNDECODABLE}: the broker sent no complete batch`)
+      await this.#handleDamage(
+        trouble?.next ?? null,
+        trouble?.why ?? `${GAP_REASON_UNDECODABLE}: the broker sent no complete batch`,
+      )
       return false
     }
     this.#emptyFetches = 0
@@ -160,7 +185,8 @@ export class PartitionBackupReader {
   /** Retention has deleted this offset, or the log was truncated. */
   async #handleOutOfRange(): Promise<void> {
     const start = valueOr(await this.#log.logStart(), null)
-    if (start === null || start <= this.#state.position) return this.#retryOrGiveUp('offset out of range: the log was truncated while kdr read it')
+    if (start === null || start <= this.#state.position)
+      return this.#retryOrGiveUp('offset out of range: the log was truncated while kdr read it')
     this.#state.logStart = start
     this.#giveUp(GAP_REASON_EXPIRED, minOffset(start, this.#state.end))
   }
@@ -177,8 +203,8 @@ export class PartitionBackupReader {
     }
     const compacted = await this.#log.compacted()
     if (isKnownTrue(compacted)) {
-      // Compaction may leave no record before an open transaction. Compacted topics are always on the brokers' own disks, so no
-      // slow storage is involved.
+      // Compaction may leave no record before an open transaction. Compacted topics are always on the brokers' own
+      // disks, so no slow storage is involved.
       if (this.#emptyFetches + 1 < MAX_EMPTY_FETCHES) return this.#retryOrGiveUp('')
       this.#compaction.noteMissingOffsets()
       return this.#skipTo(this.#state.end)
@@ -199,15 +225,18 @@ export class PartitionBackupReader {
   }
 
   /**
-   * Damage that kdr sees twice is on the broker's disk: it becomes a gap. If the next batch cannot be found, the gap reaches to
-   * the end.
+   * Damage that kdr sees twice is on the broker's disk: it becomes a gap. If the next batch cannot be found, the gap
+   * reaches to the end.
    */
   async #handleDamage(next: bigint | null, why: string): Promise<void> {
     if (this.#damageSeenAt !== this.#state.position) {
       this.#damageSeenAt = this.#state.position
       return this.#context.clock.sleep(EMPTY_RETRY_DELAY_MS, this.#signal)
     }
-    this.#giveUp(why, next === null || next <= this.#state.position ? this.#state.end : minOffset(next, this.#state.end))
+    this.#giveUp(
+      why,
+      next === null || next <= this.#state.position ? this.#state.end : minOffset(next, this.#state.end),
+    )
   }
 
   /** Makes a gap of the offsets up to `to`. */
@@ -226,35 +255,48 @@ export class PartitionBackupReader {
 /** The indexes of topic `first`, then of the other partitions, the largest first, because they take longest. */
 const orderPartitions = (plans: readonly PartitionReadPlan[], first: string): Uint32Array => {
   const sizes = new Float64Array(plans.length)
-  for (const [index, { topic, start, end }] of plans.entries()) sizes[index] = topic === first ? Number.POSITIVE_INFINITY : Number(end - start)
+  for (const [index, { topic, start, end }] of plans.entries())
+    sizes[index] = topic === first ? Number.POSITIVE_INFINITY : Number(end - start)
   return Uint32Array.from(sizes.keys()).sort((a, b) => {
     const [one, other] = [sizes[a] as number, sizes[b] as number]
     return one === other ? a - b : other - one
   })
 }
 
-type RecordReadOptions = Pick<CreateBackupOptions, 'bytesPerSecond' | 'parallel' | 'rack' | 'compression' | 'schemasTopic'>
+type RecordReadOptions = Pick<
+  CreateBackupOptions,
+  'bytesPerSecond' | 'parallel' | 'rack' | 'compression' | 'schemasTopic'
+>
 
 /** The results are in the order of `plans`. The first error stops all partitions. */
-const readPartitions = async (context: PartitionReadContext, { plans, counters }: RecordReadJob, options: RecordReadOptions, signal: AbortSignal) => {
+const readPartitions = async (
+  context: PartitionReadContext,
+  { plans, counters }: RecordReadJob,
+  options: RecordReadOptions,
+  signal: AbortSignal,
+) => {
   const failing = new AbortController()
   const either = createSharedSignal(signal, failing.signal)
   const done = new PartitionBackupRows()
   /** Reused: each takes a page of memory. */
   const spareRows: PackedRows<ArchiveSegment>[] = []
-  await forEachConcurrently(orderPartitions(plans, options.schemasTopic), Math.min(options.parallel, plans.length), async (index) => {
-    if (failing.signal.aborted) return
-    try {
-      const plan = plans[index] as PartitionReadPlan
-      const counter = counters.get(formatPartition(plan)) ?? new GroupPositionCounter([], plan.start)
-      const segments = spareRows.pop() ?? createSegmentRows()
-      done.set(index, await new PartitionBackupReader(context, plan, counter, either, segments).read())
-      segments.clear()
-      spareRows.push(segments)
-    } catch (error) {
-      failing.abort(error)
-    }
-  })
+  await forEachConcurrently(
+    orderPartitions(plans, options.schemasTopic),
+    Math.min(options.parallel, plans.length),
+    async (index) => {
+      if (failing.signal.aborted) return
+      try {
+        const plan = plans[index] as PartitionReadPlan
+        const counter = counters.get(formatPartition(plan)) ?? new GroupPositionCounter([], plan.start)
+        const segments = spareRows.pop() ?? createSegmentRows()
+        done.set(index, await new PartitionBackupReader(context, plan, counter, either, segments).read())
+        segments.clear()
+        spareRows.push(segments)
+      } catch (error) {
+        failing.abort(error)
+      }
+    },
+  )
   signal.throwIfAborted()
   failing.signal.throwIfAborted()
   return done
@@ -285,7 +327,11 @@ export const readRecordsIntoArchive = async (
     memory: new FetchMemoryLimiter(MAX_FETCHED_BYTES),
     sizeEstimator: await createFetchSizeEstimator(ports, job.plans, signal),
     retryBudget: { left: LEADER_WAIT_BUDGET_MS },
-    sink: { compression: createCompressionPolicy(compression), size: new SegmentSizePolicy(), write: writer.addSegment },
+    sink: {
+      compression: createCompressionPolicy(compression),
+      size: new SegmentSizePolicy(),
+      write: writer.addSegment,
+    },
   }
   const partitions = await readPartitions(context, job, options, signal)
   progress.reportNow()

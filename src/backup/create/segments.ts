@@ -42,8 +42,8 @@ const MAX_SEGMENT_BYTES = 11 * MIB
 const SEGMENTS_PER_DOUBLING = 25_000
 
 /**
- * The size of segments in a backup. Each segment takes two rows of the manifest, so a backup with many segments makes larger
- * ones.
+ * The size of segments in a backup. Each segment takes two rows of the manifest, so a backup with many segments makes
+ * larger ones.
  */
 export class SegmentSizePolicy {
   #begun = 0
@@ -102,7 +102,12 @@ export class SegmentWriter {
   #writing: Promise<void> | null = null
 
   /** `written` gets a row for each segment. */
-  constructor(topic: string, partition: number, sink: SegmentSink, written: PackedRows<ArchiveSegment> = createSegmentRows()) {
+  constructor(
+    topic: string,
+    partition: number,
+    sink: SegmentSink,
+    written: PackedRows<ArchiveSegment> = createSegmentRows(),
+  ) {
     this.written = written
     this.#topic = topic
     this.#partition = partition
@@ -153,7 +158,9 @@ export class SegmentWriter {
     const chosen = compression.choose(bytesByCodec)
     let written: number | null = null
     try {
-      const entry = await this.#sink.write(buildSegmentPath(this.#topic, this.#partition, base), pieces, { compression: chosen })
+      const entry = await this.#sink.write(buildSegmentPath(this.#topic, this.#partition, base), pieces, {
+        compression: chosen,
+      })
       written = entry.length
       this.written.push({ path: entry.path, baseOffset: String(base), lastOffset: String(last), ...totals })
     } finally {

@@ -15,12 +15,24 @@ export const MAX_MANIFEST_FILE_BYTES = MIB
 export const toManifestFileName = (backup: string): string => `${backup}${MANIFEST_SUFFIX}`
 /** The name of the backup, from the name of its manifest file; null for any other file. */
 export const parseManifestFileName = (object: string): string | null =>
-  object.endsWith(MANIFEST_SUFFIX) && object.length > MANIFEST_SUFFIX.length ? object.slice(0, -MANIFEST_SUFFIX.length) : null
+  object.endsWith(MANIFEST_SUFFIX) && object.length > MANIFEST_SUFFIX.length
+    ? object.slice(0, -MANIFEST_SUFFIX.length)
+    : null
 
-const countSchema = v.pipe(v.number('expected a whole number'), v.safeInteger('expected a whole number'), v.minValue(0, 'expected no negative number'))
-const sha256Schema = v.pipe(v.string('expected a SHA-256'), v.regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 in lower-case hexadecimal'))
+const countSchema = v.pipe(
+  v.number('expected a whole number'),
+  v.safeInteger('expected a whole number'),
+  v.minValue(0, 'expected no negative number'),
+)
+const sha256Schema = v.pipe(
+  v.string('expected a SHA-256'),
+  v.regex(/^[0-9a-f]{64}$/, 'expected a SHA-256 in lower-case hexadecimal'),
+)
 /** The name of a file in the store. Never a path, so that a manifest cannot refer to files outside the store. */
-const fileNameSchema = v.pipe(v.string('expected a file name'), v.regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/, 'expected a plain file name'))
+const fileNameSchema = v.pipe(
+  v.string('expected a file name'),
+  v.regex(/^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/, 'expected a plain file name'),
+)
 
 const backupManifestSchema = v.object({
   format: v.literal(ARCHIVE_FORMAT, `expected ${ARCHIVE_FORMAT}: a later kdr may have written it`),
@@ -37,7 +49,10 @@ const backupManifestSchema = v.object({
   topics: countSchema,
   records: countSchema,
   bytes: countSchema,
-  parts: v.pipe(v.array(v.object({ name: fileNameSchema, bytes: countSchema })), v.minLength(1, 'expected at least one part')),
+  parts: v.pipe(
+    v.array(v.object({ name: fileNameSchema, bytes: countSchema })),
+    v.minLength(1, 'expected at least one part'),
+  ),
   manifest: v.object({ offset: countSchema, length: countSchema, bytes: countSchema, sha256: sha256Schema }),
   max_timestamp: v.pipe(v.number('expected a timestamp'), v.safeInteger('expected a timestamp')),
   encrypted: v.boolean('expected true or false'),
@@ -59,20 +74,29 @@ const invalidManifestError = (where: string, why: string): KdrError =>
   new KdrError(`${where} is not a valid backup manifest: ${why}`, {
     code: 'archive-corrupt',
     exit: 'corrupt',
-    hint: 'move the file away, then kdr backup verify NAME --relist writes it again from the archive; or use an earlier backup',
+    hint:
+      'move the file away, then kdr backup verify NAME --relist writes it again from the archive; ' +
+      'or use an earlier backup',
   })
 
 /** `where` names the store and the file in errors. Throws `archive-corrupt` (exit 21). */
 export const parseBackupManifest = (text: string, where: string): BackupManifest => {
-  const backupManifest: BackupManifest = parseChecksummedJson(backupManifestSchema, text, (why) => invalidManifestError(where, why))
+  const backupManifest: BackupManifest = parseChecksummedJson(backupManifestSchema, text, (why) =>
+    invalidManifestError(where, why),
+  )
   const why = findContradiction(backupManifest)
   if (why !== null) throw invalidManifestError(where, why)
   return backupManifest
 }
 
-export const serializeBackupManifest = (backupManifest: BackupManifest): string => `${JSON.stringify(withChecksum(backupManifest), null, 1)}\n`
+export const serializeBackupManifest = (backupManifest: BackupManifest): string =>
+  `${JSON.stringify(withChecksum(backupManifest), null, 1)}\n`
 
-export const buildBackupManifest = (manifest: ArchiveManifest, parts: readonly ArchivePartFile[], location: BackupManifest['manifest']): BackupManifest => {
+export const buildBackupManifest = (
+  manifest: ArchiveManifest,
+  parts: readonly ArchivePartFile[],
+  location: BackupManifest['manifest'],
+): BackupManifest => {
   let [records, latest] = [0, -1]
   for (const partition of manifest.partitions) {
     records += partition.records

@@ -1,5 +1,6 @@
 // Chooses the compression of segments, compresses them, and decompresses them with a size limit. Batches that the
-// producer compressed stay as they are: compressing them again would take most of the time of a backup and save nothing.
+// producer compressed stay as they are: compressing them again would take most of the time of a backup and save
+// nothing.
 import { promisify } from 'node:util'
 import zlib from 'node:zlib'
 import { sumBy } from '../../collections.ts'
@@ -26,10 +27,13 @@ export const requireCompressionSupport = (compression: ArchiveCompression | 'aut
 }
 
 /** The choice of `auto` for a segment with these bytes by codec: `none` if most of them are already compressed. */
-export const chooseAutoCompression = ([plain = 0, ...compressed]: readonly (number | undefined)[]): ArchiveCompression =>
-  plain > sumBy(compressed, (bytes = 0) => bytes) ? 'gzip' : 'none'
+export const chooseAutoCompression = ([plain = 0, ...compressed]: readonly (
+  | number
+  | undefined
+)[]): ArchiveCompression => (plain > sumBy(compressed, (bytes = 0) => bytes) ? 'gzip' : 'none')
 
-export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> => promisify<Buffer, object, Buffer>(transform)(data, options)
+export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> =>
+  promisify<Buffer, object, Buffer>(transform)(data, options)
 
 export const compressZstd = (content: Buffer): Promise<Buffer> => {
   requireCompressionSupport('zstd')
@@ -39,20 +43,28 @@ export const compressZstd = (content: Buffer): Promise<Buffer> => {
 export const compressGzip = (content: Buffer): Promise<Buffer> => runZlib(zlib.gzip, content, { level: 1, memLevel: 9 })
 
 /** Decompresses the content of an entry to exactly `bytes`, and never allocates more. Throws ArchiveDamageError. */
-export const decompressSegment = async (codec: ParsedSegmentPath['codec'], content: Buffer, bytes: number): Promise<Buffer> => {
+export const decompressSegment = async (
+  codec: ParsedSegmentPath['codec'],
+  content: Buffer,
+  bytes: number,
+): Promise<Buffer> => {
   if (codec === null) return content
   const limits = { maxOutputLength: Math.max(1, bytes), chunkSize: MIB }
   const transform = codec === 'gz' ? zlib.gunzip : zstd.zstdDecompress
   try {
     return transform === undefined ? decompressZstdInJs(content, bytes) : await runZlib(transform, content, limits)
   } catch (error) {
-    throw new ArchiveDamageError(error instanceof RangeError ? `its content is larger than the ${bytes} bytes in the manifest` : 'it cannot be decompressed')
+    throw new ArchiveDamageError(
+      error instanceof RangeError
+        ? `its content is larger than the ${bytes} bytes in the manifest`
+        : 'it cannot be decompressed',
+    )
   }
 }
 
-// `--compression auto`: keeps batches that producers compressed as they are, and compresses others while a core is free.
-// Compressing is slower than reading, so a backup that compressed everything would take several times as long. For the smallest
-// backup, the operator can choose gzip or zstd.
+// `--compression auto`: keeps batches that producers compressed as they are, and compresses others while a core is
+// free. Compressing is slower than reading, so a backup that compressed everything would take several times as long.
+// For the smallest backup, the operator can choose gzip or zstd.
 
 /** If the compressed size is above this share of the original, compressing is not worth the time. */
 const MAX_USEFUL_RATIO = 0.9
@@ -78,7 +90,12 @@ export const createCompressionPolicy = (requested: ArchiveCompression | 'auto'):
   return {
     choose: (bytesByCodec) => {
       // Unused codecs are holes in the array.
-      if (chooseAutoCompression(bytesByCodec) === 'none' || busy || sumBy(bytesByCodec, (bytes = 0) => bytes) > MAX_COMPRESS_BYTES) return 'none'
+      if (
+        chooseAutoCompression(bytesByCodec) === 'none' ||
+        busy ||
+        sumBy(bytesByCodec, (bytes = 0) => bytes) > MAX_COMPRESS_BYTES
+      )
+        return 'none'
       if (skip > 0) {
         skip -= 1
         return 'none'

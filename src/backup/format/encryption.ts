@@ -1,6 +1,6 @@
-// Encrypts entries with age, for X25519 recipients or for a passphrase. Deriving a key from a passphrase takes 1 s, and an
-// archive has thousands of entries. So the passphrase encrypts only one identity, which kdr creates for the archive and stores in
-// it, and this identity decrypts the entries. Errors never contain secrets.
+// Encrypts entries with age, for X25519 recipients or for a passphrase. Deriving a key from a passphrase takes 1 s, and
+// an archive has thousands of entries. So the passphrase encrypts only one identity, which kdr creates for the archive
+// and stores in it, and this identity decrypts the entries. Errors never contain secrets.
 import { compact } from '../../collections.ts'
 import { KdrError, usageError } from '../../errors.ts'
 import { KIB } from '../../units.ts'
@@ -15,7 +15,10 @@ export interface ArchiveEncrypter {
   encrypt(content: Uint8Array): Promise<Buffer>
 }
 
-/** Decrypts the entries of one archive. Returns null if the key fits but the entry is damaged. Throws `wrong-key` (exit 22). */
+/**
+ * Decrypts the entries of one archive. Returns null if the key fits but the entry is damaged. Throws `wrong-key` (exit
+ * 22).
+ */
 export interface EntryDecrypter {
   decrypt(content: Uint8Array): Promise<Buffer | null>
 }
@@ -23,8 +26,8 @@ export interface EntryDecrypter {
 /** Opens archives with the configured keys. */
 export interface ArchiveKeyring {
   /**
-   * `identity` is the archive's own identity, encrypted with a passphrase; null if the archive has none. Throws `wrong-key`, and ArchiveDamageError if kdr did
-   * not write this identity.
+   * `identity` is the archive's own identity, encrypted with a passphrase; null if the archive has none. Throws
+   * `wrong-key`, and ArchiveDamageError if kdr did not write this identity.
    */
   unlock(identity: Uint8Array | null): Promise<EntryDecrypter>
 }
@@ -35,8 +38,14 @@ const isRecipient = (text: string): boolean => /^age1[a-z0-9]+$/.test(text)
 
 export const badKeyError = (what: string, hint: string): KdrError => usageError(what, hint, 'bad-key')
 
-/** Creates the encrypter for one archive. For a passphrase, it creates the archive's own identity. Throws `bad-key` (exit 2). */
-export const createArchiveEncrypter = async (to: { readonly recipients: readonly string[]; readonly passphrase: string | null }): Promise<ArchiveEncrypter> => {
+/**
+ * Creates the encrypter for one archive. For a passphrase, it creates the archive's own identity. Throws `bad-key`
+ * (exit 2).
+ */
+export const createArchiveEncrypter = async (to: {
+  readonly recipients: readonly string[]
+  readonly passphrase: string | null
+}): Promise<ArchiveEncrypter> => {
   const age = await import('age-encryption')
   const encrypter = new age.Encrypter()
   for (const [at, recipient] of to.recipients.entries()) {
@@ -44,7 +53,10 @@ export const createArchiveEncrypter = async (to: { readonly recipients: readonly
       if (!isRecipient(recipient)) throw new Error('no recipient')
       encrypter.addRecipient(recipient)
     } catch {
-      throw badKeyError(`encryption recipient ${at + 1} is not an age recipient`, 'use the public key that age-keygen prints; it begins with age1')
+      throw badKeyError(
+        `encryption recipient ${at + 1} is not an age recipient`,
+        'use the public key that age-keygen prints; it begins with age1',
+      )
     }
   }
   const keys: { readonly path: string; readonly content: Buffer }[] = []
@@ -68,7 +80,8 @@ const wrongKeyError = (
 
 export const missingArchiveKeyError = (name: string, recipients: readonly string[]): KdrError =>
   wrongKeyError(
-    `${name} is encrypted for ${recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}, and kdr has no key`,
+    `${name} is encrypted for ` +
+      `${recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}, and kdr has no key`,
     'set backup: { encryption: { identity: { file: … } } }, or passphrase, in the configuration',
   )
 
@@ -81,7 +94,9 @@ export const parseAgeIdentities = (text: string): readonly string[] =>
 
 /** The header of an age file has one or two lines for each recipient. */
 const MAX_AGE_HEADER_BYTES = 64 * KIB
-/** log2 of the work for a passphrase (scrypt's N), as age writes it: 1 s and 256 MiB. Each further step doubles both. */
+/**
+ * log2 of the work for a passphrase (scrypt's N), as age writes it: 1 s and 256 MiB. Each further step doubles both.
+ */
 const MAX_SCRYPT_LOG_N = 18
 
 /** Throws ArchiveDamageError. */
@@ -90,11 +105,15 @@ const checkAgeHeader = (content: Uint8Array): void => {
   if (!header.includes('\n--- ')) throw new ArchiveDamageError('it does not begin like an age file')
   const [, work = '0'] = /^-> scrypt \S+ (\d+)$/m.exec(header.slice(0, header.indexOf('\n--- '))) ?? []
   if (Number(work) > MAX_SCRYPT_LOG_N)
-    throw new ArchiveDamageError(`its passphrase would need 2^${work} steps; backups of kdr need at most 2^${MAX_SCRYPT_LOG_N}`)
+    throw new ArchiveDamageError(
+      `its passphrase would need 2^${work} steps; backups of kdr need at most 2^${MAX_SCRYPT_LOG_N}`,
+    )
 }
 
 /** Throws `bad-key` (exit 2). */
-export const createArchiveKeyring = async (keys: Readonly<Record<'identities' | 'passphrases', readonly string[]>>): Promise<ArchiveKeyring> => {
+export const createArchiveKeyring = async (
+  keys: Readonly<Record<'identities' | 'passphrases', readonly string[]>>,
+): Promise<ArchiveKeyring> => {
   const age = await import('age-encryption')
   const createDecrypter = (identities: readonly string[]): InstanceType<typeof age.Decrypter> => {
     const decrypter = new age.Decrypter()
@@ -102,7 +121,10 @@ export const createArchiveKeyring = async (keys: Readonly<Record<'identities' | 
       try {
         decrypter.addIdentity(identity)
       } catch {
-        throw badKeyError(`identity ${at + 1} is not an age identity`, 'use the line of the identity file that begins with AGE-SECRET-KEY-1')
+        throw badKeyError(
+          `identity ${at + 1} is not an age identity`,
+          'use the line of the identity file that begins with AGE-SECRET-KEY-1',
+        )
       }
     }
     return decrypter

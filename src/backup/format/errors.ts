@@ -10,7 +10,8 @@ export interface ArchiveProblem {
 
 export const formatArchiveProblem = ({ where, what }: ArchiveProblem): string => `${where}: ${what}`
 
-export const toProblems = (where: string, faults: readonly string[]): ArchiveProblem[] => faults.map((what) => ({ what, where }))
+export const toProblems = (where: string, faults: readonly string[]): ArchiveProblem[] =>
+  faults.map((what) => ({ what, where }))
 
 /** Thrown by code that knows the fault but not the name of the archive. */
 export class ArchiveDamageError extends Error {}
@@ -21,19 +22,26 @@ export class CorruptArchiveError extends KdrError {
 
   constructor(problem: ArchiveProblem, cause?: unknown) {
     const hint = 'kdr backup verify lists all damage; use another backup'
-    super(formatArchiveProblem(problem), { code: 'archive-corrupt', exit: 'corrupt', hint, ...omitUndefined({ cause }) })
+    super(formatArchiveProblem(problem), {
+      code: 'archive-corrupt',
+      exit: 'corrupt',
+      hint,
+      ...omitUndefined({ cause }),
+    })
     this.problem = problem
   }
 }
 
-export const corruptArchiveError = (problem: ArchiveProblem, cause?: unknown): CorruptArchiveError => new CorruptArchiveError(problem, cause)
+export const corruptArchiveError = (problem: ArchiveProblem, cause?: unknown): CorruptArchiveError =>
+  new CorruptArchiveError(problem, cause)
 
 /** Turns ArchiveDamageError into `archive-corrupt` with its location. Returns any other error unchanged. */
 export const addDamageLocation = (error: unknown, where: string): unknown =>
   error instanceof ArchiveDamageError ? corruptArchiveError({ where, what: error.message }) : error
 
 /** Whether the error says that kdr cannot read an archive: it is damaged, or a later kdr wrote it. */
-export const isUnreadableArchive = (error: unknown): boolean => error instanceof KdrError && (error.exit === 'corrupt' || error.code === 'format-unknown')
+export const isUnreadableArchive = (error: unknown): boolean =>
+  error instanceof KdrError && (error.exit === 'corrupt' || error.code === 'format-unknown')
 
 /** Keeps the first problems and counts the others: a damaged archive may have millions. */
 export const createProblemList = <Problem = string>(limit: number) => {
@@ -46,6 +54,7 @@ export const createProblemList = <Problem = string>(limit: number) => {
       else others += 1
     },
     /** The first problems, and a last one with the number of the others. */
-    summarize: (toProblem: (text: string) => Problem): readonly Problem[] => (others === 0 ? first : [...first, toProblem(`${others} more problems`)]),
+    summarize: (toProblem: (text: string) => Problem): readonly Problem[] =>
+      others === 0 ? first : [...first, toProblem(`${others} more problems`)],
   }
 }

@@ -18,8 +18,8 @@ const DEFLATE_OPTIONS = { level: 1, memLevel: 9, chunkSize: ZLIB_CHUNK_BYTES }
 /** Deflate, no time, unknown system. */
 const STORED_HEADER = Buffer.from([0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])
 /**
- * The same with an extra field of 8 bytes: subfield `KD` with 4 bytes, the CRC-32 of the deflate stream and of the end of the
- * member.
+ * The same with an extra field of 8 bytes: subfield `KD` with 4 bytes, the CRC-32 of the deflate stream and of the end
+ * of the member.
  */
 const DEFLATED_HEADER_PREFIX = Buffer.from([0x1f, 0x8b, 8, 4, 0, 0, 0, 0, 0, 0xff, 8, 0, 0x4b, 0x44, 4, 0])
 export const DEFLATED_HEADER_BYTES = DEFLATED_HEADER_PREFIX.length + 4
@@ -30,7 +30,8 @@ export const countBytes = (pieces: readonly Uint8Array[]): number => sumBy(piece
 const computeCrc = (pieces: readonly Buffer[]): number => pieces.reduce((before, piece) => crc32(piece, before), 0)
 
 const memberError = (fault: string): ArchiveDamageError => new ArchiveDamageError(`its gzip member ${fault}`)
-const misplacedMemberError = (): ArchiveDamageError => memberError('does not begin at the offset in the manifest, or its header is damaged')
+const misplacedMemberError = (): ArchiveDamageError =>
+  memberError('does not begin at the offset in the manifest, or its header is damaged')
 
 /** The trailer of a member whose content has this CRC-32 and this size. */
 const buildGzipTrailer = (sum: number, bytes: number): Buffer => {
@@ -42,7 +43,8 @@ const buildGzipTrailer = (sum: number, bytes: number): Buffer => {
 
 const countStoredBlocks = (bytes: number): number => Math.max(1, Math.ceil(bytes / MAX_STORED_BLOCK_BYTES))
 
-export const computeStoredMemberBytes = (bytes: number): number => STORED_HEADER.length + bytes + 5 * countStoredBlocks(bytes) + GZIP_TRAILER_BYTES
+export const computeStoredMemberBytes = (bytes: number): number =>
+  STORED_HEADER.length + bytes + 5 * countStoredBlocks(bytes) + GZIP_TRAILER_BYTES
 
 const buildBlockHeader = (length: number, last: boolean): Buffer => {
   const head = Buffer.allocUnsafe(5)
@@ -87,7 +89,9 @@ const buildDeflatedHeader = (sum: number): Buffer => {
 
 /** The checksum in the header of a deflated member; null if the bytes are no such header. */
 export const readDeflatedHeaderCrc = (head: Buffer): number | null =>
-  isDeflatedMemberStart(head) && head.length >= DEFLATED_HEADER_BYTES ? head.readUInt32LE(DEFLATED_HEADER_PREFIX.length) : null
+  isDeflatedMemberStart(head) && head.length >= DEFLATED_HEADER_BYTES
+    ? head.readUInt32LE(DEFLATED_HEADER_PREFIX.length)
+    : null
 
 /** A member with `pieces`, deflated at level 1 by zlib's threads. */
 export const buildDeflatedMember = async (pieces: readonly Buffer[]): Promise<Buffer[]> => {
@@ -96,7 +100,8 @@ export const buildDeflatedMember = async (pieces: readonly Buffer[]): Promise<Bu
   return [buildDeflatedHeader(crc32(end, crc32(stream))), stream, end]
 }
 
-export const isStoredMemberStart = (bytes: Buffer): boolean => bytes.subarray(0, STORED_HEADER.length).equals(STORED_HEADER)
+export const isStoredMemberStart = (bytes: Buffer): boolean =>
+  bytes.subarray(0, STORED_HEADER.length).equals(STORED_HEADER)
 
 /** Whether `bytes` can be the beginning of a deflated member, even if its header is not complete. */
 export const isDeflatedMemberStart = (bytes: Buffer): boolean =>
@@ -104,11 +109,16 @@ export const isDeflatedMemberStart = (bytes: Buffer): boolean =>
 
 /** Where the header of a deflated member may begin in `bytes`, the last place first. */
 export function* findDeflatedHeaders(bytes: Buffer): Generator<number> {
-  for (let at = bytes.lastIndexOf(DEFLATED_HEADER_PREFIX); at >= 0; at = at === 0 ? -1 : bytes.lastIndexOf(DEFLATED_HEADER_PREFIX, at - 1)) yield at
+  for (
+    let at = bytes.lastIndexOf(DEFLATED_HEADER_PREFIX);
+    at >= 0;
+    at = at === 0 ? -1 : bytes.lastIndexOf(DEFLATED_HEADER_PREFIX, at - 1)
+  )
+    yield at
 }
 
-// Reading checks all of a member. kdr finds damage without inflating: a deflated member has a checksum of its own, and stored blocks are read strictly. A
-// damaged member never takes more memory than the manifest says.
+// Reading checks all of a member. kdr finds damage without inflating: a deflated member has a checksum of its own, and
+// stored blocks are read strictly. A damaged member never takes more memory than the manifest says.
 
 const MAX_ONE_SHOT_INFLATE_BYTES = 8 * MIB
 /** Deflate can produce at most this many bytes from one byte. */
@@ -122,7 +132,11 @@ const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] =>
     if (at + 5 > body.length) throw memberError('is cut off')
     const length = body.readUInt16LE(at + 1)
     last = body[at] === 1
-    if ((body[at] !== 0 && !last) || body.readUInt16LE(at + 3) !== (length ^ 0xffff) || length !== Math.min(MAX_STORED_BLOCK_BYTES, expected - held))
+    if (
+      (body[at] !== 0 && !last) ||
+      body.readUInt16LE(at + 3) !== (length ^ 0xffff) ||
+      length !== Math.min(MAX_STORED_BLOCK_BYTES, expected - held)
+    )
       throw new ArchiveDamageError('a block of its gzip member is damaged')
     if (at + 5 + length > body.length) throw memberError('is cut off')
     blocks.push(body.subarray(at + 5, at + 5 + length))
@@ -134,16 +148,23 @@ const parseStoredBlocks = (body: Buffer, expected: number): readonly Buffer[] =>
   return blocks
 }
 
-const oversizedMemberError = (expected: number): ArchiveDamageError => memberError(`has more than the ${expected} bytes in the manifest`)
+const oversizedMemberError = (expected: number): ArchiveDamageError =>
+  memberError(`has more than the ${expected} bytes in the manifest`)
 
 /** Uses one buffer, a little larger than expected, so that too much data is noticed. */
 const inflateAtOnce = (stream: Buffer, expected: number): Promise<Buffer> =>
-  runZlib(inflateRaw, stream, { maxOutputLength: Math.max(1, expected), chunkSize: expected + 64 }).catch((error: unknown) => {
-    throw error instanceof RangeError ? oversizedMemberError(expected) : memberError('cannot be inflated')
-  })
+  runZlib(inflateRaw, stream, { maxOutputLength: Math.max(1, expected), chunkSize: expected + 64 }).catch(
+    (error: unknown) => {
+      throw error instanceof RangeError ? oversizedMemberError(expected) : memberError('cannot be inflated')
+    },
+  )
 
 /** Inflates large content piece by piece into its place. Collecting the pieces first would take twice the memory. */
-const inflateInto = async (stream: Buffer, expected: number, into: NonNullable<GzipReadOptions['into']>): Promise<Buffer> => {
+const inflateInto = async (
+  stream: Buffer,
+  expected: number,
+  into: NonNullable<GzipReadOptions['into']>,
+): Promise<Buffer> => {
   const bytes = into(expected).subarray(0, expected)
   const inflate = createInflateRaw({ chunkSize: ZLIB_CHUNK_BYTES })
   inflate.end(stream)
@@ -161,8 +182,14 @@ const inflateInto = async (stream: Buffer, expected: number, into: NonNullable<G
   return bytes
 }
 
-/** Checks everything in `member` except the content. `body`: the stored blocks or the deflate stream. `sum`: the CRC-32 of the content. */
-const parseFrame = (member: Buffer, expected: number): { readonly stored: boolean; readonly body: Buffer; readonly sum: number } => {
+/**
+ * Checks everything in `member` except the content. `body`: the stored blocks or the deflate stream. `sum`: the CRC-32
+ * of the content.
+ */
+const parseFrame = (
+  member: Buffer,
+  expected: number,
+): { readonly stored: boolean; readonly body: Buffer; readonly sum: number } => {
   const stored = isStoredMemberStart(member)
   const head = stored ? STORED_HEADER.length : DEFLATED_HEADER_BYTES
   if (member.length < head + GZIP_TRAILER_BYTES) throw memberError('is cut off')
@@ -211,7 +238,11 @@ const moveContent = (content: Buffer, expected: number, into: GzipReadOptions['i
 }
 
 /** The content of `member`, with `expected` bytes and a checked CRC-32. Throws ArchiveDamageError. */
-export const readGzipMember = async (member: Buffer, expected: number, { into, verifyCrc = true }: GzipReadOptions = {}): Promise<Buffer> => {
+export const readGzipMember = async (
+  member: Buffer,
+  expected: number,
+  { into, verifyCrc = true }: GzipReadOptions = {},
+): Promise<Buffer> => {
   const { stored, body, sum } = parseFrame(member, expected)
   const bytes = stored
     ? copyStoredBlocks(body, expected, into)
@@ -223,8 +254,8 @@ export const readGzipMember = async (member: Buffer, expected: number, { into, v
 }
 
 /**
- * Checks every byte of `member` by a CRC-32, without inflating everything, and returns the beginning of the content: at least `minBytes` bytes, if there are so
- * many. Throws ArchiveDamageError.
+ * Checks every byte of `member` by a CRC-32, without inflating everything, and returns the beginning of the content: at
+ * least `minBytes` bytes, if there are so many. Throws ArchiveDamageError.
  */
 export const peekGzipMember = async (member: Buffer, expected: number, minBytes: number): Promise<Buffer> => {
   const { stored, body, sum } = parseFrame(member, expected)
@@ -242,9 +273,12 @@ export const peekGzipMember = async (member: Buffer, expected: number, minBytes:
   }
 }
 
-// Deflated gzip members of any size, written and read piece by piece. The manifest of a large backup has gigabytes of text.
+// Deflated gzip members of any size, written and read piece by piece. The manifest of a large backup has gigabytes of
+// text.
 
-/** Resolves when the stream no longer needs the memory of `bytes`. At the end of its data, a stream does not call back. */
+/**
+ * Resolves when the stream no longer needs the memory of `bytes`. At the end of its data, a stream does not call back.
+ */
 const writeToStream = (stream: NodeJS.WritableStream, bytes: Buffer): Promise<void> =>
   new Promise((resolve, reject) => {
     stream.once('close', resolve)
@@ -310,8 +344,8 @@ class GzipMemberSplitter {
 const isZlibError = (error: unknown): boolean => (errorCode(error) ?? '') in constants
 
 /**
- * The content of the member, piece by piece. The member is undamaged only if the last piece came without an error. Throws ArchiveDamageError, and the errors of
- * `member`, whose pieces are valid until the next one.
+ * The content of the member, piece by piece. The member is undamaged only if the last piece came without an error.
+ * Throws ArchiveDamageError, and the errors of `member`, whose pieces are valid until the next one.
  */
 export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length: number): AsyncGenerator<Buffer> {
   if (length < DEFLATED_HEADER_BYTES + GZIP_TRAILER_BYTES) throw memberError('is cut off')
@@ -343,5 +377,6 @@ export async function* inflateMemberStream(member: AsyncIterable<Buffer>, length
   const expectedCrc = readDeflatedHeaderCrc(splitter.head)
   if (expectedCrc === null) throw misplacedMemberError()
   if (!whole || splitter.sum !== expectedCrc) throw new ArchiveDamageError('the CRC-32 of its deflate stream is wrong')
-  if (!splitter.tail.equals(buildGzipTrailer(sum, total))) throw new ArchiveDamageError('the CRC-32 of its gzip member is wrong')
+  if (!splitter.tail.equals(buildGzipTrailer(sum, total)))
+    throw new ArchiveDamageError('the CRC-32 of its gzip member is wrong')
 }

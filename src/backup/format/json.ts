@@ -11,7 +11,9 @@ type InvalidFileErrorFactory = (why: string) => KdrError
 
 /** The hint for a file that people may edit. */
 export const chooseInvalidFileHint = (why: string, hint: string): string =>
-  why === CHECKSUM_MISMATCH_TEXT ? 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"' : hint
+  why === CHECKSUM_MISMATCH_TEXT
+    ? 'use an undamaged copy; if you edited the file on purpose, delete its field "checksum"'
+    : hint
 
 /** Throws `toError` with the reason. */
 export const parseStrictJson = (text: string, toError: (why: string) => Error): unknown => {
@@ -23,10 +25,15 @@ export const parseStrictJson = (text: string, toError: (why: string) => Error): 
 }
 
 /** The same, but accepts a byte-order mark. */
-export const parseJsonOrThrow = (text: string, toError: InvalidFileErrorFactory): unknown => parseStrictJson(text.replace(/^\uFEFF/, ''), toError)
+export const parseJsonOrThrow = (text: string, toError: InvalidFileErrorFactory): unknown =>
+  parseStrictJson(text.replace(/^\uFEFF/, ''), toError)
 
 /** Throws `toError` with the first invalid field. */
-export const validateStoredJson = <Shape extends v.GenericSchema>(schema: Shape, json: unknown, toError: InvalidFileErrorFactory): v.InferOutput<Shape> => {
+export const validateStoredJson = <Shape extends v.GenericSchema>(
+  schema: Shape,
+  json: unknown,
+  toError: InvalidFileErrorFactory,
+): v.InferOutput<Shape> => {
   const parsed = v.safeParse(schema, json, { abortEarly: true })
   if (parsed.success) return parsed.output
   const [issue] = parsed.issues
@@ -35,7 +42,11 @@ export const validateStoredJson = <Shape extends v.GenericSchema>(schema: Shape,
 }
 
 /** Throws `toError` with the reason. */
-export const parseChecksummedJson = <Shape extends v.GenericSchema>(schema: Shape, text: string, toError: InvalidFileErrorFactory): v.InferOutput<Shape> => {
+export const parseChecksummedJson = <Shape extends v.GenericSchema>(
+  schema: Shape,
+  text: string,
+  toError: InvalidFileErrorFactory,
+): v.InferOutput<Shape> => {
   const stored = splitChecksum(parseJsonOrThrow(text, toError))
   const value = validateStoredJson(schema, stored.content, toError)
   if (!matchesChecksum(stored)) throw toError(CHECKSUM_MISMATCH_TEXT)
@@ -63,7 +74,8 @@ const SPACE = 0x20
 /** The longest string in V8. */
 const MAX_STRING_BYTES = 512 * MIB - 24
 /**
- * Enough for 500,000 empty partitions, or for text that shrinks less than a hundredfold. Larger text was made to fill the memory.
+ * Enough for 500,000 empty partitions, or for text that shrinks less than a hundredfold. Larger text was made to fill
+ * the memory.
  */
 const BASE_LIMIT_BYTES = 192 * MIB
 const MAX_COMPRESSION_RATIO = 100
@@ -72,7 +84,8 @@ const MAX_COMPRESSION_RATIO = 100
 export const computeMaxManifestBytes = (length: number): number => BASE_LIMIT_BYTES + length * MAX_COMPRESSION_RATIO
 
 /** The same for other JSON, which has to fit in a string. */
-export const computeMaxJsonBytes = (length: number): number => Math.min(MAX_STRING_BYTES, computeMaxManifestBytes(length))
+export const computeMaxJsonBytes = (length: number): number =>
+  Math.min(MAX_STRING_BYTES, computeMaxManifestBytes(length))
 
 /** The least text for each object or array, in bytes. kdr itself writes at least 25. */
 const MIN_BYTES_PER_BRACKET = 16
@@ -91,7 +104,9 @@ const isJsonBomb = (content: Buffer): boolean => {
     if (byte !== QUOTE) continue
     for (at += 1; at < length && content[at] !== QUOTE; at += 1) if (content[at] === BACKSLASH) at += 1
   }
-  return brackets > FREE_ALLOWANCE_CHARS + length / MIN_BYTES_PER_BRACKET || blanks > FREE_ALLOWANCE_CHARS + (length * 7) / 8
+  return (
+    brackets > FREE_ALLOWANCE_CHARS + length / MIN_BYTES_PER_BRACKET || blanks > FREE_ALLOWANCE_CHARS + (length * 7) / 8
+  )
 }
 
 /** Throws ArchiveDamageError. */
@@ -100,8 +115,8 @@ export const decodeJsonText = (content: Buffer): string => {
   return content.toString('utf8')
 }
 
-// Reads JSON with long lists piece by piece. The text of a manifest can have gigabytes, which is more than a string can hold. So
-// kdr passes on the rows of its lists while it reads, and keeps only the rest.
+// Reads JSON with long lists piece by piece. The text of a manifest can have gigabytes, which is more than a string can
+// hold. So kdr passes on the rows of its lists while it reads, and keeps only the rest.
 
 const COMMA = 0x2c
 const CLOSE_BRACKET = 0x5d
@@ -150,7 +165,10 @@ export class StreamingJsonParser {
     this.#passesRows = false
   }
 
-  /** Reads the next bytes. The caller may reuse their memory afterwards. Throws ArchiveDamageError, and what the lists throw. */
+  /**
+   * Reads the next bytes. The caller may reuse their memory afterwards. Throws ArchiveDamageError, and what the lists
+   * throw.
+   */
   push(chunk: Buffer): void {
     const { length } = chunk
     let from = 0
@@ -160,7 +178,11 @@ export class StreamingJsonParser {
         this.#fieldName = ''
         at = this.#readString(chunk, at + 1) - 1
       } else if (byte === COMMA) {
-        if (this.#depth !== this.#current.depth || (!this.#current.outer && this.#current.bytes + at - from < PARSE_BATCH_BYTES)) continue
+        if (
+          this.#depth !== this.#current.depth ||
+          (!this.#current.outer && this.#current.bytes + at - from < PARSE_BATCH_BYTES)
+        )
+          continue
         if (this.#passesRows) this.#keep(chunk.subarray(from, at))
         from = at + 1
         if (this.#passesRows) this.#pass()

@@ -4,7 +4,8 @@ import { parseInstant } from '../../units.ts'
 import type { BackupMetadata } from './manifest.ts'
 
 /** Parts count from 1: `<name>.tar.gz`, `<name>.part-2.tar.gz`. */
-export const toPartFileName = (name: string, part = 1): string => (part === 1 ? `${name}.tar.gz` : `${name}.part-${part}.tar.gz`)
+export const toPartFileName = (name: string, part = 1): string =>
+  part === 1 ? `${name}.tar.gz` : `${name}.part-${part}.tar.gz`
 export const PART_SUFFIX_PATTERN = /(?:\.part-(\d+))?\.tar\.gz$/
 
 /** The allowed names before `.tar.gz`. */
@@ -13,8 +14,8 @@ export const BACKUP_NAME_PATTERN = /^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$/
 export const ARCHIVE_TOPIC_PATTERN = /^(?!\.{1,2}$)[A-Za-z0-9._-]{1,249}$/
 
 /**
- * `data/orders/0/00000000000000000042.seg`. The writer appends the codec of compressed content, so the path of the entry may be
- * longer.
+ * `data/orders/0/00000000000000000042.seg`. The writer appends the codec of compressed content, so the path of the
+ * entry may be longer.
  */
 export const buildSegmentPath = (topic: string, partition: number, baseOffset: bigint): string =>
   `data/${topic}/${partition}/${String(baseOffset).padStart(20, '0')}.seg`
@@ -34,10 +35,15 @@ export const METADATA_ENTRY_PATHS: Readonly<Record<keyof BackupMetadata, string>
 export const IDENTITY_ENTRY_PATH = 'metadata/identity.age'
 
 /** The entries of `metadata/` for these parts of the metadata. */
-export const buildMetadataEntries = (metadata: Partial<BackupMetadata>): readonly { readonly path: string; readonly content: Buffer }[] =>
+export const buildMetadataEntries = (
+  metadata: Partial<BackupMetadata>,
+): readonly { readonly path: string; readonly content: Buffer }[] =>
   (Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[])
     .filter((key) => metadata[key] !== undefined)
-    .map((key) => ({ path: METADATA_ENTRY_PATHS[key], content: Buffer.from(`${JSON.stringify(metadata[key], null, 1)}\n`) }))
+    .map((key) => ({
+      path: METADATA_ENTRY_PATHS[key],
+      content: Buffer.from(`${JSON.stringify(metadata[key], null, 1)}\n`),
+    }))
 
 const SEGMENT_PATH_PATTERN = /^data\/([^/]+)\/(0|[1-9]\d{0,9})\/(\d{20})\.seg(?:\.(zst|gz))?$/
 
@@ -51,7 +57,12 @@ export interface ParsedSegmentPath {
 const matchSegmentPath = (path: string): ParsedSegmentPath | null => {
   const [, topic = '', partition, offset = '', codec] = SEGMENT_PATH_PATTERN.exec(path) ?? []
   if (partition === undefined || !ARCHIVE_TOPIC_PATTERN.test(topic)) return null
-  return { topic, partition: Number(partition), baseOffset: BigInt(offset), codec: codec === 'zst' || codec === 'gz' ? codec : null }
+  return {
+    topic,
+    partition: Number(partition),
+    baseOffset: BigInt(offset),
+    codec: codec === 'zst' || codec === 'gz' ? codec : null,
+  }
 }
 
 /** Several checks in a row ask for the same path, and a manifest can have millions. */
@@ -64,10 +75,11 @@ export const parseSegmentPath = (path: string): ParsedSegmentPath | null => {
 }
 
 /** Whether an entry may have this path. Manifests have their own. */
-export const isArchiveEntryPath = (path: string): boolean => /^metadata\/[a-z0-9-]{1,60}\.(?:json|age)$/.test(path) || parseSegmentPath(path) !== null
+export const isArchiveEntryPath = (path: string): boolean =>
+  /^metadata\/[a-z0-9-]{1,60}\.(?:json|age)$/.test(path) || parseSegmentPath(path) !== null
 
-// The tar header of an entry: one ustar header, with a pax header before it if the path is too long. kdr writes it in only one
-// way, so that a reader can compare bytes and does not have to trust parsed values.
+// The tar header of an entry: one ustar header, with a pax header before it if the path is too long. kdr writes it in
+// only one way, so that a reader can compare bytes and does not have to trust parsed values.
 
 export const TAR_BLOCK_BYTES = 512
 const NAME_FIELD_BYTES = 100
@@ -76,7 +88,8 @@ const PREFIX_FIELD_BYTES = 155
 /** The time in the headers of a backup with this date, in seconds. */
 export const toTarMtime = (date: string): number => Math.floor(parseInstant(date) / 1000)
 
-export const computeTarPadding = (bytes: number): number => (TAR_BLOCK_BYTES - (bytes % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
+export const computeTarPadding = (bytes: number): number =>
+  (TAR_BLOCK_BYTES - (bytes % TAR_BLOCK_BYTES)) % TAR_BLOCK_BYTES
 
 /** The end of a tar: two blocks of zeros. */
 export const buildTarEndBlocks = (): Buffer => Buffer.alloc(2 * TAR_BLOCK_BYTES)
@@ -87,14 +100,19 @@ const CHECKSUM_OFFSET = 148
 
 const computeHeaderChecksum = (block: Buffer): number => {
   let sum = 0
-  for (let at = 0; at < TAR_BLOCK_BYTES; at += 1) sum += at >= CHECKSUM_OFFSET && at < CHECKSUM_OFFSET + 8 ? 0x20 : (block[at] ?? 0)
+  for (let at = 0; at < TAR_BLOCK_BYTES; at += 1)
+    sum += at >= CHECKSUM_OFFSET && at < CHECKSUM_OFFSET + 8 ? 0x20 : (block[at] ?? 0)
   return sum
 }
 
 const buildUstarHeader = (name: string, prefix: string, bytes: number, mtime: number, type: '0' | 'x'): Buffer => {
   const block = Buffer.alloc(TAR_BLOCK_BYTES)
   block.write(name, 0, NAME_FIELD_BYTES, 'latin1')
-  block.write(`${formatOctal(0o644, 8)}${formatOctal(0, 8)}${formatOctal(0, 8)}${formatOctal(bytes, 12)}${formatOctal(mtime, 12)}`, 100, 'latin1')
+  block.write(
+    `${formatOctal(0o644, 8)}${formatOctal(0, 8)}${formatOctal(0, 8)}${formatOctal(bytes, 12)}${formatOctal(mtime, 12)}`,
+    100,
+    'latin1',
+  )
   block.write(type, 156, 'latin1')
   block.write('ustar\x0000', 257, 'latin1')
   block.write(`${formatOctal(0, 8)}${formatOctal(0, 8)}`, 329, 'latin1')
@@ -133,10 +151,12 @@ export const buildTarHeader = (path: string, bytes: number, mtime: number): Buff
   ])
 }
 
-export const computeTarHeaderBytes = (path: string): number => (splitUstarPath(path) === null ? buildTarHeader(path, 0, 0).length : TAR_BLOCK_BYTES)
+export const computeTarHeaderBytes = (path: string): number =>
+  splitUstarPath(path) === null ? buildTarHeader(path, 0, 0).length : TAR_BLOCK_BYTES
 
 /** The length of header, content and padding. */
-export const computeTarEntryBytes = (path: string, bytes: number): number => computeTarHeaderBytes(path) + bytes + computeTarPadding(bytes)
+export const computeTarEntryBytes = (path: string, bytes: number): number =>
+  computeTarHeaderBytes(path) + bytes + computeTarPadding(bytes)
 
 const readTextField = (block: Buffer, from: number, length: number): string => {
   const field = block.subarray(from, from + length)
@@ -145,8 +165,8 @@ const readTextField = (block: Buffer, from: number, length: number): string => {
 }
 
 /**
- * The size in a tar header; null if the header has another name. Only for the provisional manifest, whose size no other manifest
- * has.
+ * The size in a tar header; null if the header has another name. Only for the provisional manifest, whose size no other
+ * manifest has.
  */
 export const readTarEntrySize = (block: Buffer, path: string): number | null => {
   const bytes = Number.parseInt(readTextField(block, 124, 12), 8)
@@ -168,7 +188,8 @@ export const findTarHeaderProblem = (found: Buffer, path: string, bytes: number,
   if (found.subarray(0, expected.length).equals(expected)) return null
   const block = found.subarray(expected.length - TAR_BLOCK_BYTES, expected.length)
   if (block.length < TAR_BLOCK_BYTES || readTextField(block, 257, 5) !== 'ustar') return 'its tar header is invalid'
-  if (Number.parseInt(readTextField(block, CHECKSUM_OFFSET, 8), 8) !== computeHeaderChecksum(block)) return 'the checksum of its tar header is wrong'
+  if (Number.parseInt(readTextField(block, CHECKSUM_OFFSET, 8), 8) !== computeHeaderChecksum(block))
+    return 'the checksum of its tar header is wrong'
   const type = ENTRY_TYPE_LABELS[readTextField(block, 156, 1)]
   if (type !== undefined) return `it is ${type} in the tar`
   const prefix = readTextField(block, 345, PREFIX_FIELD_BYTES)

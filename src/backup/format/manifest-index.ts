@@ -5,9 +5,9 @@ import { type ParsedSegmentPath, parseSegmentPath } from './layout.ts'
 import type { ArchiveManifest, ArchiveSegment, ManifestEntry, PartitionBackup } from './manifest.ts'
 import { numberColumn, PackedRows } from './packed-rows.ts'
 
-// Connects the two lists of a manifest: the segments of the partitions, and the entries of the archive. Each segment must have its
-// entry, and each entry its segment. Both lists have the segments of a partition in the order of their offsets, so one pass is
-// enough, and kdr needs no map of millions of paths.
+// Connects the two lists of a manifest: the segments of the partitions, and the entries of the archive. Each segment
+// must have its entry, and each entry its segment. Both lists have the segments of a partition in the order of their
+// offsets, so one pass is enough, and kdr needs no map of millions of paths.
 
 export interface IndexedEntry {
   readonly entry: ManifestEntry
@@ -34,7 +34,9 @@ const MAX_REPORTED_PROBLEMS = 100
 /** The partitions whose segments were used last: kdr reads a few partitions at a time. */
 const MAX_CACHED_PARTITIONS = 64
 
-/** Segments of a topic that was recreated while kdr read it: they are in the archive, but the backup does not use them. */
+/**
+ * Segments of a topic that was recreated while kdr read it: they are in the archive, but the backup does not use them.
+ */
 const isDropped = ({ segments, gaps, start, end }: PartitionBackup): boolean =>
   segments.length === 0 && gaps.some(({ from, to }) => from === start && to === end)
 
@@ -59,7 +61,8 @@ interface SegmentCursor {
   next: ArchiveSegment | undefined
 }
 
-// Finds a partition in a list of 200,000. A map with a text for each of them would take more memory than their packed rows.
+// Finds a partition in a list of 200,000. A map with a text for each of them would take more memory than their packed
+// rows.
 
 export const buildPartitionIndex = (partitions: Iterable<TopicPartition>): PartitionIndex => {
   const topics = new Map<string, number>()
@@ -87,17 +90,26 @@ export const buildPartitionIndex = (partitions: Iterable<TopicPartition>): Parti
     const slot = findSlot(row)
     if (slots[slot] === 0) slots[slot] = index
     else if (slot >= 0) problems.add(`it lists partition ${row.partition} of ${row.topic} twice`)
-    else problems.add(`it lists partition ${row.partition} of ${row.topic}, but only ${counts[topics.get(row.topic) as number]} partitions of this topic`)
+    else
+      problems.add(
+        `it lists partition ${row.partition} of ${row.topic}, ` +
+          `but only ${counts[topics.get(row.topic) as number]} partitions of this topic`,
+      )
   }
   return { indexOf: (row) => (slots[findSlot(row)] ?? 0) - 1, problems: problems.first }
 }
 
-export const createPartitionFinder = (partitions: readonly PartitionBackup[]): ((at: TopicPartition) => PartitionBackup | undefined) => {
+export const createPartitionFinder = (
+  partitions: readonly PartitionBackup[],
+): ((at: TopicPartition) => PartitionBackup | undefined) => {
   const index = buildPartitionIndex(partitions)
   return (at) => partitions[index.indexOf(at)]
 }
 
-export const buildManifestIndex = ({ partitions, entries }: ArchiveManifest, visitor: ManifestRowVisitor): ManifestIndex => {
+export const buildManifestIndex = (
+  { partitions, entries }: ArchiveManifest,
+  visitor: ManifestRowVisitor,
+): ManifestIndex => {
   const partitionIndex = buildPartitionIndex(partitions)
   const problems = createProblemList(MAX_REPORTED_PROBLEMS)
   /** The number of segments before each partition. */
@@ -153,12 +165,14 @@ export const buildManifestIndex = ({ partitions, entries }: ArchiveManifest, vis
     if (name === null) otherEntries.set(entry.path, index)
     else connect(entry, name, index)
   }
-  for (const [at, count] of connected.entries()) if (count < (before[at + 1] as number) - (before[at] as number)) reportMissing(getCursor(at))
+  for (const [at, count] of connected.entries())
+    if (count < (before[at + 1] as number) - (before[at] as number)) reportMissing(getCursor(at))
 
   const find = (path: string): IndexedEntry | undefined => {
     const name = parseSegmentPath(path)
     const other = otherEntries.get(path)
-    if (name === null) return other === undefined ? undefined : { entry: entries[other] as ManifestEntry, segment: null }
+    if (name === null)
+      return other === undefined ? undefined : { entry: entries[other] as ManifestEntry, segment: null }
     const at = partitionIndex.indexOf(name)
     const segments = at < 0 ? [] : getCursor(at).segments
     const index = findSegmentIndex(segments, name.baseOffset)

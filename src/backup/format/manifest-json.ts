@@ -134,7 +134,12 @@ const groupPositionSchema = v.strictObject({
   archivedIndex: v.nullable(countSchema),
 })
 /** A group without its offsets, which are checked one by one. */
-const groupSchema = v.strictObject({ group: v.string(), state: v.string(), protocolType: v.string(), offsets: v.array(v.unknown()) })
+const groupSchema = v.strictObject({
+  group: v.string(),
+  state: v.string(),
+  protocolType: v.string(),
+  offsets: v.array(v.unknown()),
+})
 /** The metadata without the groups, which are checked one by one. */
 const metadataSchema = v.strictObject({
   topics: v.array(
@@ -149,10 +154,20 @@ const metadataSchema = v.strictObject({
   ),
   acls: v.array(aclSchema),
   quotas: v.array(
-    v.strictObject({ entity: v.array(v.strictObject({ type: v.string(), name: v.nullable(v.string()) })), values: v.record(v.string(), v.number()) }),
+    v.strictObject({
+      entity: v.array(v.strictObject({ type: v.string(), name: v.nullable(v.string()) })),
+      values: v.record(v.string(), v.number()),
+    }),
   ),
-  scramUsers: v.array(v.strictObject({ user: v.string(), mechanisms: v.array(v.strictObject({ mechanism: v.string(), iterations: countSchema })) })),
-  brokerSettings: v.nullable(v.array(v.strictObject({ broker: v.nullable(countSchema), configs: v.record(v.string(), v.nullable(v.string())) }))),
+  scramUsers: v.array(
+    v.strictObject({
+      user: v.string(),
+      mechanisms: v.array(v.strictObject({ mechanism: v.string(), iterations: countSchema })),
+    }),
+  ),
+  brokerSettings: v.nullable(
+    v.array(v.strictObject({ broker: v.nullable(countSchema), configs: v.record(v.string(), v.nullable(v.string())) })),
+  ),
   groups: v.array(v.unknown()),
   schemas: v.unknown(),
 })
@@ -163,7 +178,8 @@ const corruptManifestError = (where: string, what: string): KdrError => corruptA
 const requireKnownFormat = (json: unknown, where: string): void => {
   const format = typeof json === 'object' && json !== null && 'format' in json ? json.format : undefined
   if (format === ARCHIVE_FORMAT) return
-  if (typeof format !== 'string' || !/^kdr-archive\/\d+$/.test(format)) throw corruptManifestError(where, `its format is not ${ARCHIVE_FORMAT}`)
+  if (typeof format !== 'string' || !/^kdr-archive\/\d+$/.test(format))
+    throw corruptManifestError(where, `its format is not ${ARCHIVE_FORMAT}`)
   throw new KdrError(`${where}: its format is ${format}, but this kdr knows only ${ARCHIVE_FORMAT}`, {
     code: 'format-unknown',
     hint: 'use the kdr version that wrote the backup, or a newer one',
@@ -178,7 +194,13 @@ const parseWithSchema = <T>(schema: v.GenericSchema<unknown, T>, json: unknown, 
 }
 
 /** Checks the rows one by one. `from` is the index of the first one in its list. */
-const validateRows = <T>(schema: v.GenericSchema<unknown, T>, rows: readonly unknown[], where: string, at: string, from = 0): readonly T[] => {
+const validateRows = <T>(
+  schema: v.GenericSchema<unknown, T>,
+  rows: readonly unknown[],
+  where: string,
+  at: string,
+  from = 0,
+): readonly T[] => {
   for (const [index, row] of rows.entries()) parseWithSchema(schema, row, where, `${at}.${from + index}.`)
   // A copy of all rows would double the memory.
   return rows as readonly T[]
@@ -191,13 +213,20 @@ export const validateGroupBackup = ({ offsets, ...group }: GroupBackup, where: s
 }
 
 /** Parses the JSON texts of the metadata entries. Throws `archive-corrupt` (exit 21). */
-export const parseBackupMetadata = (texts: Readonly<Record<keyof BackupMetadata, string>>, where: string): BackupMetadata => {
-  const parse = (key: string, text: string) => parseStrictJson(text, (why) => corruptManifestError(`${where} metadata ${key}`, why))
+export const parseBackupMetadata = (
+  texts: Readonly<Record<keyof BackupMetadata, string>>,
+  where: string,
+): BackupMetadata => {
+  const parse = (key: string, text: string) =>
+    parseStrictJson(text, (why) => corruptManifestError(`${where} metadata ${key}`, why))
   const json = Object.fromEntries(Object.entries(texts).map(([key, text]) => [key, parse(key, text)]))
   const { groups, ...rest } = parseWithSchema(metadataSchema, json, `${where} metadata`)
   const checked = groups.map((group, at) => {
     const head = parseWithSchema(groupSchema, group, `${where} metadata`, `groups.${at}.`)
-    return { ...head, offsets: validateRows(groupPositionSchema, head.offsets, `${where} metadata`, `groups.${at}.offsets`) }
+    return {
+      ...head,
+      offsets: validateRows(groupPositionSchema, head.offsets, `${where} metadata`, `groups.${at}.offsets`),
+    }
   })
   return { ...rest, groups: packOffsets(checked, createArchivedOffsetRows()) }
 }
@@ -249,18 +278,21 @@ export class ArchiveManifestParser {
 
   #addSegments(rows: readonly unknown[]): void {
     const at = `partitions.${this.#partitions.length}.segments`
-    for (const row of validateRows(segmentSchema, rows, this.#where, at, this.#segments)) this.#partitions.addSegment(row)
+    for (const row of validateRows(segmentSchema, rows, this.#where, at, this.#segments))
+      this.#partitions.addSegment(row)
     this.#segments += rows.length
   }
 
   #addPartitions(rows: readonly unknown[]): void {
-    for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions.length)) this.#partitions.push({ ...row, segments: [] })
+    for (const row of validateRows(partitionSchema, rows, this.#where, 'partitions', this.#partitions.length))
+      this.#partitions.push({ ...row, segments: [] })
     this.#segments = 0
     if (this.#partitions.length > HOLD_HEAP_PARTITIONS) limitHeapGrowth()
   }
 
   #addEntries(rows: readonly unknown[]): void {
-    for (const row of validateRows(entrySchema, rows, this.#where, 'entries', this.#entries.length)) this.#entries.push(row)
+    for (const row of validateRows(entrySchema, rows, this.#where, 'entries', this.#entries.length))
+      this.#entries.push(row)
   }
 }
 
@@ -281,7 +313,8 @@ const CHUNK_BYTES = MIB
 function* stringifyArray(items: readonly unknown[]): Generator<string> {
   const { length } = items
   yield '['
-  for (let at = 0; at < length; at += ROWS_PER_CHUNK) yield `${at === 0 ? '' : ','}${JSON.stringify(items.slice(at, at + ROWS_PER_CHUNK)).slice(1, -1)}`
+  for (let at = 0; at < length; at += ROWS_PER_CHUNK)
+    yield `${at === 0 ? '' : ','}${JSON.stringify(items.slice(at, at + ROWS_PER_CHUNK)).slice(1, -1)}`
   yield ']'
 }
 
@@ -310,7 +343,10 @@ function* stringifyPartitions(partitions: ArchiveManifest['partitions']): Genera
   yield partitions.length === 0 ? '[]' : ']'
 }
 
-/** The bytes of all these texts, in pieces of up to 1 MiB. Joined strings would stay in memory until the next major garbage collection. */
+/**
+ * The bytes of all these texts, in pieces of up to 1 MiB. Joined strings would stay in memory until the next major
+ * garbage collection.
+ */
 function* encodeInChunks(texts: Iterable<string>): Generator<Buffer> {
   let [piece, used] = [Buffer.allocUnsafe(CHUNK_BYTES), 0]
   for (const text of texts) {
@@ -325,9 +361,16 @@ function* encodeInChunks(texts: Iterable<string>): Generator<Buffer> {
 }
 
 function* stringifyManifest(manifest: ArchiveManifest): Generator<string> {
-  yield* stringifyObject(manifest, { partitions: () => stringifyPartitions(manifest.partitions), entries: () => stringifyArray(manifest.entries) })
+  yield* stringifyObject(manifest, {
+    partitions: () => stringifyPartitions(manifest.partitions),
+    entries: () => stringifyArray(manifest.entries),
+  })
   yield '\n'
 }
 
-/** The text of the manifest, the same as from JSON.stringify, but in pieces: a large manifest is too long for one string. */
-export const serializeArchiveManifest = (manifest: ArchiveManifest): Generator<Buffer> => encodeInChunks(stringifyManifest(manifest))
+/**
+ * The text of the manifest, the same as from JSON.stringify, but in pieces: a large manifest is too long for one
+ * string.
+ */
+export const serializeArchiveManifest = (manifest: ArchiveManifest): Generator<Buffer> =>
+  encodeInChunks(stringifyManifest(manifest))

@@ -1,5 +1,5 @@
-// The types of an archive's manifest. The runbook's shell commands read the first fields (`jq .topics`, `jq -r .backup_date`);
-// the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
+// The types of an archive's manifest. The runbook's shell commands read the first fields (`jq .topics`,
+// `jq -r .backup_date`); the other fields are kdr's. Offsets and ids are strings, because they can exceed 2^53.
 import type { AclBinding, ClientQuota } from '../../model/contents.ts'
 import { claimGoodNews, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
@@ -27,8 +27,8 @@ export interface ManifestEntry {
 }
 
 /**
- * Reasons for gaps that are no fault of the backup: the cluster has lost these records as well. Manifests contain these texts, so
- * they must not change.
+ * Reasons for gaps that are no fault of the backup: the cluster has lost these records as well. Manifests contain these
+ * texts, so they must not change.
  */
 export const GAP_REASON_EXPIRED = 'deleted by retention or by DeleteRecords before it was read'
 
@@ -38,7 +38,8 @@ export const GAP_REASON_DELETED = 'the topic was deleted while it was read'
 export const isExpiredGap = ({ why }: Pick<OffsetGap, 'why'>): boolean => why.includes(GAP_REASON_EXPIRED)
 
 /** Whether the gap makes the backup incomplete: the cluster still had these records. */
-export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean => !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
+export const isGapBackupFault = (gap: Pick<OffsetGap, 'why'>): boolean =>
+  !isExpiredGap(gap) && !gap.why.startsWith(GAP_REASON_DELETED)
 
 /** Offsets that the backup should have but lacks: `from` up to, not including, `to`. */
 export interface OffsetGap {
@@ -57,16 +58,21 @@ export interface ArchiveSegment {
   readonly records: number
   readonly batches: number
   /**
-   * The earliest first timestamp of the batches. Later records of a batch may be older, so this value cannot exclude a segment.
-   * Timestamps after the latest possible date (`LATEST`) count as that date.
+   * The earliest first timestamp of the batches. Later records of a batch may be older, so this value cannot exclude a
+   * segment. Timestamps after the latest possible date (`LATEST`) count as that date.
    */
   readonly minTimestamp: number
   readonly maxTimestamp: number
-  /** The size of the batches, before compression and encryption. The end of the path names the compression (`.seg.zst`). */
+  /**
+   * The size of the batches, before compression and encryption. The end of the path names the compression (`.seg.zst`).
+   */
   readonly bytes: number
 }
 
-/** A transaction that was open when the backup began. The backup lacks the offsets `from` up to `to`, the high watermark. */
+/**
+ * A transaction that was open when the backup began. The backup lacks the offsets `from` up to `to`, the high
+ * watermark.
+ */
 export interface BlockingTransaction extends TopicPartition {
   /** The last stable offset: the transaction holds it there. */
   readonly from: string
@@ -77,8 +83,8 @@ export interface BlockingTransaction extends TopicPartition {
   /** When its producer last wrote to this partition (RFC 3339); null if the leader returned no time or a future one. */
   readonly lastWrite: string | null
   /**
-   * The backup is incomplete because of this transaction: no coordinator is known to continue it, and its last write is older
-   * than 15 min (the default of transaction.max.timeout.ms).
+   * The backup is incomplete because of this transaction: no coordinator is known to continue it, and its last write is
+   * older than 15 min (the default of transaction.max.timeout.ms).
    */
   readonly hanging: boolean
 }
@@ -90,7 +96,10 @@ export interface PartitionBackup extends TopicPartition {
   readonly logStart: string
   /** The first offset of this archive: the log start for a full backup, the parent's end for an incremental one. */
   readonly start: string
-  /** The offset after the last one: the last stable offset when the backup began, or a later one if compaction ran meanwhile. */
+  /**
+   * The offset after the last one: the last stable offset when the backup began, or a later one if compaction ran
+   * meanwhile.
+   */
   readonly end: string
   readonly highWatermark: string
   readonly records: number
@@ -100,8 +109,8 @@ export interface PartitionBackup extends TopicPartition {
   readonly maxTimestamp: number
   readonly largestBatch: number
   /**
-   * The number of offsets between the first and the last kept record that have no record (markers, aborted data, compaction).
-   * With 0, a restore can preserve the offsets.
+   * The number of offsets between the first and the last kept record that have no record (markers, aborted data,
+   * compaction). With 0, a restore can preserve the offsets.
    */
   readonly holes: number
   readonly gaps: readonly OffsetGap[]
@@ -111,8 +120,8 @@ export interface PartitionBackup extends TopicPartition {
 export interface ArchivedGroupOffset extends Omit<GroupOffset, 'offset'> {
   readonly offset: string
   /**
-   * The number of records in this archive before the committed offset. The records of the chain's earlier archives come on top.
-   * null if the offset lies before this archive.
+   * The number of records in this archive before the committed offset. The records of the chain's earlier archives come
+   * on top. null if the offset lies before this archive.
    */
   readonly archivedIndex: number | null
 }
@@ -172,7 +181,10 @@ export interface ArchiveManifest {
   readonly format: typeof ARCHIVE_FORMAT
   /** `full_backup_20261123_031500` */
   readonly name: string
-  /** `in-progress`: the provisional manifest at the beginning of an archive. In an unfinished archive, it is the only one. */
+  /**
+   * `in-progress`: the provisional manifest at the beginning of an archive. In an unfinished archive, it is the only
+   * one.
+   */
   readonly status: 'in-progress' | 'complete' | 'incomplete'
   /** The reasons why the backup is incomplete, one line each. */
   readonly incomplete: readonly string[]
@@ -208,7 +220,10 @@ export const getBackupStatus = ({ status, topics }: Pick<BackupManifest, 'status
   return evidence === null ? 'empty' : claimGoodNews('complete', evidence)
 }
 
-/** The backup manifest beside the archive, `<name>.manifest.json`. kdr writes it last: an archive without it is not a backup. */
+/**
+ * The backup manifest beside the archive, `<name>.manifest.json`. kdr writes it last: an archive without it is not a
+ * backup.
+ */
 export interface BackupManifest {
   readonly format: typeof ARCHIVE_FORMAT
   readonly name: string
@@ -224,8 +239,15 @@ export interface BackupManifest {
   readonly bytes: number
   readonly parts: readonly ArchivePartFile[]
   /** The place of the final manifest in the last part, and the SHA-256 of its JSON. */
-  readonly manifest: { readonly offset: number; readonly length: number; readonly bytes: number; readonly sha256: string }
-  /** The latest record timestamp of all partitions, to find expired backups without reading more; -1 if there is none. */
+  readonly manifest: {
+    readonly offset: number
+    readonly length: number
+    readonly bytes: number
+    readonly sha256: string
+  }
+  /**
+   * The latest record timestamp of all partitions, to find expired backups without reading more; -1 if there is none.
+   */
   readonly max_timestamp: number
   readonly encrypted: boolean
 }

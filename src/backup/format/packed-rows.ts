@@ -4,8 +4,8 @@ import { buildSegmentPath, parseSegmentPath } from './layout.ts'
 import type { ArchivedGroupOffset, ArchiveSegment, ManifestEntry, OffsetGap, PartitionBackup } from './manifest.ts'
 import { SCRATCH_PAGE_BYTES, type ScratchMemory, type ScratchPage, sharedScratchMemory } from './scratch.ts'
 
-// A lazy array creates its items only while the caller uses them. A backup can have millions of rows: an array with all of them would take gigabytes, and kdr
-// needs only one at a time.
+// A lazy array creates its items only while the caller uses them. A backup can have millions of rows: an array with all
+// of them would take gigabytes, and kdr needs only one at a time.
 
 const DIGIT_ZERO = 0x30
 const DIGIT_NINE = 0x39
@@ -18,8 +18,8 @@ const parseArrayIndex = (key: string | symbol): number => {
 }
 
 /**
- * Works like a read-only array. `at` creates an item each time, so two reads return equal items, not the same one. Methods that return an array make one with
- * all their items.
+ * Works like a read-only array. `at` creates an item each time, so two reads return equal items, not the same one.
+ * Methods that return an array make one with all their items.
  */
 export const createLazyArray = <T>(length: number, at: (index: number) => T): readonly T[] => {
   const has = (index: number): boolean => index >= 0 && index < length
@@ -40,8 +40,8 @@ export const createLazyArray = <T>(length: number, at: (index: number) => T): re
   })
 }
 
-// The columns of packed rows. Each field takes one or more cells of 8 bytes. Texts that repeat, such as topic names, are stored
-// once, and a cell has their number.
+// The columns of packed rows. Each field takes one or more cells of 8 bytes. Texts that repeat, such as topic names,
+// are stored once, and a cell has their number.
 
 interface PackedColumn<V> {
   readonly cells: number
@@ -127,7 +127,10 @@ export const createNullableTextColumn = (): PackedColumn<string | null> => {
 export const createTextColumn = (): PackedColumn<string> => createNullableTextColumn() as PackedColumn<string>
 
 /** A value that most rows do not have. */
-export const createSparseColumn = <V>(usual: V, isUsual: (value: V) => boolean = (value) => value === usual): PackedColumn<V> => {
+export const createSparseColumn = <V>(
+  usual: V,
+  isUsual: (value: V) => boolean = (value) => value === usual,
+): PackedColumn<V> => {
   const others = new Map<number, V>()
   return {
     cells: 0,
@@ -151,7 +154,8 @@ export const createPathColumn = (): PackedColumn<string> => {
       const named = parseSegmentPath(value)
       const segment = named !== null && named.baseOffset < OFFSET_LIMIT ? named : null
       floats[at] = pool.numberOf(segment?.topic ?? value)
-      floats[at + 1] = segment === null ? -1 : segment.partition * SEGMENT_CODECS.length + SEGMENT_CODECS.indexOf(segment.codec)
+      floats[at + 1] =
+        segment === null ? -1 : segment.partition * SEGMENT_CODECS.length + SEGMENT_CODECS.indexOf(segment.codec)
       longs[at + 2] = segment?.baseOffset ?? 0n
     },
     read: ({ floats, longs }, at) => {
@@ -167,8 +171,8 @@ export const createPathColumn = (): PackedColumn<string> => {
 type PackedColumns<T> = { readonly [K in keyof T]-?: PackedColumn<T[K]> }
 
 /** Frees the pages of rows that kdr no longer uses. */
-const pageFinalizer = new FinalizationRegistry<{ readonly scratch: ScratchMemory; readonly pages: readonly number[] }>(({ scratch, pages }) =>
-  scratch.drop(pages),
+const pageFinalizer = new FinalizationRegistry<{ readonly scratch: ScratchMemory; readonly pages: readonly number[] }>(
+  ({ scratch, pages }) => scratch.drop(pages),
 )
 
 export class PackedRows<T extends object> {
@@ -338,7 +342,10 @@ export const createArchivedOffsetRows = (): PackedRows<ArchivedGroupOffset> =>
   })
 
 /** The same consumer groups, with all their offsets in `rows`: one group may have 200,000. */
-export const packOffsets = <Row extends object, Group extends { readonly offsets: readonly Row[] }>(groups: readonly Group[], rows: PackedRows<Row>) =>
+export const packOffsets = <Row extends object, Group extends { readonly offsets: readonly Row[] }>(
+  groups: readonly Group[],
+  rows: PackedRows<Row>,
+) =>
   groups.map(({ offsets, ...group }) => {
     const first = rows.length
     for (const row of offsets) rows.push(row)

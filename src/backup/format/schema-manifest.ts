@@ -1,4 +1,5 @@
-// Reads and writes the schema manifest. Reads it strictly: after a restore, these schemas decode every record of the cluster.
+// Reads and writes the schema manifest. Reads it strictly: after a restore, these schemas decode every record of the
+// cluster.
 import * as v from 'valibot'
 import { KdrError } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
@@ -19,7 +20,10 @@ const versionSchema = v.strictObject({
   ruleSet: v.exactOptional(v.unknown()),
 })
 const base64Schema = v.nullable(v.pipe(v.string(), v.regex(/^[A-Za-z0-9+/]*={0,2}$/, 'must be base64')))
-const rawRecordsSchema = v.strictObject({ topic: v.string(), records: v.array(v.strictObject({ offset: v.string(), key: base64Schema, value: base64Schema })) })
+const rawRecordsSchema = v.strictObject({
+  topic: v.string(),
+  records: v.array(v.strictObject({ offset: v.string(), key: base64Schema, value: base64Schema })),
+})
 const bySubjectSchema = v.record(v.string(), v.string())
 
 const manifestSchema = v.strictObject({
@@ -44,17 +48,20 @@ const invalidManifestError = (path: string, why: string): KdrError =>
 /** Throws `bad-manifest` (exit 21). */
 export const parseSchemaManifest = (text: string, path: string): SchemaManifest => {
   const manifest = parseChecksummedJson(manifestSchema, text, (why) => invalidManifestError(path, why))
-  if (new Set(manifest.versions.map(toVersionKey)).size < manifest.versions.length) throw invalidManifestError(path, 'it has a version twice')
+  if (new Set(manifest.versions.map(toVersionKey)).size < manifest.versions.length)
+    throw invalidManifestError(path, 'it has a version twice')
   return manifest
 }
 
-export const serializeSchemaManifest = (manifest: SchemaManifest): string => `${JSON.stringify(withChecksum(manifest), null, 1)}\n`
+export const serializeSchemaManifest = (manifest: SchemaManifest): string =>
+  `${JSON.stringify(withChecksum(manifest), null, 1)}\n`
 
-const toVersionKey = ({ subject, version }: { readonly subject: string; readonly version: number }): string => JSON.stringify([subject, version])
+const toVersionKey = ({ subject, version }: { readonly subject: string; readonly version: number }): string =>
+  JSON.stringify([subject, version])
 
 /**
- * Sorts versions so that each follows those that it refers to, then by subject and version. Throws `bad-manifest` for circular or
- * missing references.
+ * Sorts versions so that each follows those that it refers to, then by subject and version. Throws `bad-manifest` for
+ * circular or missing references.
  */
 export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: string): readonly SchemaVersion[] => {
   const byName = new Map(versions.map((version) => [toVersionKey(version), version]))
@@ -63,19 +70,26 @@ export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: s
   const visit = (version: SchemaVersion): void => {
     const name = toVersionKey(version)
     if (state.get(name) === 'done') return
-    if (state.get(name) === 'open') throw invalidManifestError(path, `${version.subject} ${version.version} refers to itself`)
+    if (state.get(name) === 'open')
+      throw invalidManifestError(path, `${version.subject} ${version.version} refers to itself`)
     state.set(name, 'open')
     for (const reference of version.references) {
       const found =
-        byName.get(toVersionKey({ ...reference, subject: qualifyReference(reference.subject, version.subject) })) ?? byName.get(toVersionKey(reference))
+        byName.get(toVersionKey({ ...reference, subject: qualifyReference(reference.subject, version.subject) })) ??
+        byName.get(toVersionKey(reference))
       if (found === undefined)
-        throw invalidManifestError(path, `${version.subject} ${version.version} refers to ${reference.subject} ${reference.version}, which is missing`)
+        throw invalidManifestError(
+          path,
+          `${version.subject} ${version.version} refers to ${reference.subject} ${reference.version}, which is missing`,
+        )
       visit(found)
     }
     state.set(name, 'done')
     order.push(version)
   }
-  const sorted = [...versions].sort((a, b) => (a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1))
+  const sorted = [...versions].sort((a, b) =>
+    a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1,
+  )
   for (const version of sorted) visit(version)
   return order
 }

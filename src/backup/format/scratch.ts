@@ -22,11 +22,18 @@ export interface ScratchPage {
 
 const allocatePage = (id: number): ScratchPage => {
   const memory = new ArrayBuffer(SCRATCH_PAGE_BYTES)
-  return { id, changed: true, bytes: Buffer.from(memory), floats: new Float64Array(memory), longs: new BigInt64Array(memory) }
+  return {
+    id,
+    changed: true,
+    bytes: Buffer.from(memory),
+    floats: new Float64Array(memory),
+    longs: new BigInt64Array(memory),
+  }
 }
 
 /** A folder on a disk comes first: `/tmp` is often in memory. */
-const listTempFolders = (): readonly string[] => compact([process.env['TMPDIR'] === undefined && '/var/tmp', os.tmpdir()])
+const listTempFolders = (): readonly string[] =>
+  compact([process.env['TMPDIR'] === undefined && '/var/tmp', os.tmpdir()])
 
 const openUnlinkedFile = (): number | null => {
   for (const folder of listTempFolders()) {
@@ -71,7 +78,8 @@ export class ScratchMemory {
       return this.#keep(here)
     }
     const page = this.#allocate(id)
-    if (typeof this.#file === 'number') fs.readSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, id * SCRATCH_PAGE_BYTES)
+    if (typeof this.#file === 'number')
+      fs.readSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, id * SCRATCH_PAGE_BYTES)
     page.changed = false
     return this.#keep(page)
   }
@@ -102,7 +110,9 @@ export class ScratchMemory {
     if (this.#file === undefined) this.#file = this.#open()
     if (this.#file === null) return false
     try {
-      return fs.writeSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, page.id * SCRATCH_PAGE_BYTES) === SCRATCH_PAGE_BYTES
+      return (
+        fs.writeSync(this.#file, page.bytes, 0, SCRATCH_PAGE_BYTES, page.id * SCRATCH_PAGE_BYTES) === SCRATCH_PAGE_BYTES
+      )
     } catch {
       // The disk is full, so this page stays in memory.
       return false

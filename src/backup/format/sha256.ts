@@ -1,6 +1,6 @@
-// Computes SHA-256 in worker threads, because it takes as long as all other work on a segment. Shared memory (SharedArrayBuffer)
-// goes to the thread by reference. Other data is copied into shared memory first, because copies that are sent to a thread would
-// pile up there. Small data is hashed in the main thread.
+// Computes SHA-256 in worker threads, because it takes as long as all other work on a segment. Shared memory
+// (SharedArrayBuffer) goes to the thread by reference. Other data is copied into shared memory first, because copies
+// that are sent to a thread would pile up there. Small data is hashed in the main thread.
 import { createHash } from 'node:crypto'
 import { Worker } from 'node:worker_threads'
 import { copyIntoShared, type Slab, SlabPool } from '../../model/memory.ts'
@@ -54,14 +54,20 @@ const retireThread = (thread: HashThread): void => {
 
 const startThread = (): HashThread | null => {
   try {
-    const worker = new Worker(WORKER_SOURCE, { eval: true, resourceLimits: { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 4 } })
+    const worker = new Worker(WORKER_SOURCE, {
+      eval: true,
+      resourceLimits: { maxOldGenerationSizeMb: 32, maxYoungGenerationSizeMb: 4 },
+    })
     const jobs = new Map<number, HashJob>()
     const thread: HashThread = {
       jobs,
       post: (id, job) => {
         jobs.set(id, job)
         worker.ref()
-        worker.postMessage({ id, pieces: job.pieces.map(({ buffer, byteOffset, length }) => new Uint8Array(buffer, byteOffset, length)) })
+        worker.postMessage({
+          id,
+          pieces: job.pieces.map(({ buffer, byteOffset, length }) => new Uint8Array(buffer, byteOffset, length)),
+        })
       },
     }
     worker.unref()
@@ -86,10 +92,14 @@ const chooseThread = (): HashThread | null => {
   if (!canUseThreads) return null
   const idle = threads.find(({ jobs }) => jobs.size === 0)
   if (idle !== undefined) return idle
-  return threads.length < MAX_THREADS ? startThread() : threads.reduce((least, thread) => (thread.jobs.size < least.jobs.size ? thread : least))
+  return threads.length < MAX_THREADS
+    ? startThread()
+    : threads.reduce((least, thread) => (thread.jobs.size < least.jobs.size ? thread : least))
 }
 
-/** The SHA-256 of all pieces together, in hexadecimal. The caller must not change the pieces until the promise resolves. */
+/**
+ * The SHA-256 of all pieces together, in hexadecimal. The caller must not change the pieces until the promise resolves.
+ */
 export const computeSha256InWorker = (pieces: readonly Uint8Array[]): Promise<string> => {
   const thread = countBytes(pieces) <= MAX_INLINE_BYTES ? null : chooseThread()
   if (thread === null) return Promise.resolve(hashInline(pieces))

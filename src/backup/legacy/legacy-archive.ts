@@ -21,7 +21,13 @@ import {
 import { serializeArchiveManifest } from '../format/manifest-json.ts'
 import { computeSha256InWorker } from '../format/sha256.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
-import { LEGACY_LOSS_WARNING, type LegacyBackup, readLegacyBackup, streamLegacyRecords, streamLegacyTopics } from './read-legacy.ts'
+import {
+  LEGACY_LOSS_WARNING,
+  type LegacyBackup,
+  readLegacyBackup,
+  streamLegacyRecords,
+  streamLegacyTopics,
+} from './read-legacy.ts'
 import { type LegacyRecord, MAX_LEGACY_PARTITIONS } from './tool-output.ts'
 
 const SEGMENT_BYTES = MIB
@@ -54,7 +60,11 @@ const buildSegment = (topic: string, partition: number, records: readonly Decode
 }
 
 /** The segments of a topic, in the order of its text. Calls `onUnreadable` for each record out of order. */
-async function* buildSegments(topic: string, records: AsyncIterable<LegacyRecord>, onUnreadable: () => void): AsyncGenerator<LegacySegment> {
+async function* buildSegments(
+  topic: string,
+  records: AsyncIterable<LegacyRecord>,
+  onUnreadable: () => void,
+): AsyncGenerator<LegacySegment> {
   const open = new Map<number, { records: DecodedRecord[]; bytes: number; last: bigint }>()
   for await (const { partition, ...record } of records) {
     const held = open.get(partition) ?? { records: [], bytes: 0, last: -1n }
@@ -101,7 +111,11 @@ const createSegmentCache = (read: (topic: string, signal: AbortSignal) => AsyncI
   }
 }
 
-const buildPartitionBackup = (topic: TopicBackup, partition: number, segments: readonly ArchiveSegment[]): PartitionBackup => {
+const buildPartitionBackup = (
+  topic: TopicBackup,
+  partition: number,
+  segments: readonly ArchiveSegment[],
+): PartitionBackup => {
   const last = segments.at(-1)
   const start = segments[0]?.baseOffset ?? '0'
   const end = last === undefined ? start : String(BigInt(last.lastOffset) + 1n)
@@ -117,16 +131,27 @@ const buildPartitionBackup = (topic: TopicBackup, partition: number, segments: r
     highWatermark: end,
     records,
     bytes: sumBy(segments, (segment) => segment.bytes),
-    minTimestamp: segments.reduce((least, { minTimestamp }) => (least < 0 ? minTimestamp : Math.min(least, minTimestamp)), -1),
+    minTimestamp: segments.reduce(
+      (least, { minTimestamp }) => (least < 0 ? minTimestamp : Math.min(least, minTimestamp)),
+      -1,
+    ),
     maxTimestamp: segments.reduce((most, { maxTimestamp }) => Math.max(most, maxTimestamp), -1),
-    largestBatch: segments.reduce((largest, segment) => Math.max(largest, Math.ceil(segment.bytes / Math.max(1, segment.batches))), 0),
+    largestBatch: segments.reduce(
+      (largest, segment) => Math.max(largest, Math.ceil(segment.bytes / Math.max(1, segment.batches))),
+      0,
+    ),
     holes: Number(BigInt(end) - BigInt(start)) - records,
     gaps: [],
     segments,
   }
 }
 
-const buildManifest = (legacy: LegacyBackup, topics: readonly TopicBackup[], partitions: readonly PartitionBackup[], incomplete: string[]): ArchiveManifest => {
+const buildManifest = (
+  legacy: LegacyBackup,
+  topics: readonly TopicBackup[],
+  partitions: readonly PartitionBackup[],
+  incomplete: string[],
+): ArchiveManifest => {
   const at = parseInstant(legacy.manifest.backup_date)
   return {
     backup_date: Number.isNaN(at) ? legacy.manifest.backup_date : formatInstant(at),
@@ -179,7 +204,11 @@ interface LegacyTopicIndex {
 const EMPTY_TOPIC_INDEX: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
 
 /** Reads the archive once and returns the segments of each topic, by partition. */
-const indexTopics = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<ReadonlyMap<string, LegacyTopicIndex>> => {
+const indexTopics = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, LegacyTopicIndex>> => {
   const topics = new Map<string, LegacyTopicIndex>()
   for await (const { topic, records } of streamLegacyTopics(store, name, signal)) {
     const read: LegacyTopicIndex = { segments: new Map(), unreadable: 0 }
@@ -188,7 +217,8 @@ const indexTopics = async (store: BackupStoreReader, name: string, signal: Abort
       read.unreadable += 1
     }
     try {
-      for await (const { partition, segment } of buildSegments(topic, records(unreadable), unreadable)) pushToGroup(read.segments, partition, segment)
+      for await (const { partition, segment } of buildSegments(topic, records(unreadable), unreadable))
+        pushToGroup(read.segments, partition, segment)
     } catch (error) {
       throw addDamageLocation(error, `${toPartFileName(name)}: ${topic}`)
     }
@@ -196,9 +226,13 @@ const indexTopics = async (store: BackupStoreReader, name: string, signal: Abort
   return topics
 }
 
-/** Opens the archive and reads all of it once. `lossy` says what a restore cannot bring back. Throws the errors of `readLegacyBackup`. */
+/**
+ * Opens the archive and reads all of it once. `lossy` says what a restore cannot bring back. Throws the errors of
+ * `readLegacyBackup`.
+ */
 export const openLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
-  const damageIn = (place: string, what: string) => corruptArchiveError({ where: `${toPartFileName(name)}: ${place}`, what })
+  const damageIn = (place: string, what: string) =>
+    corruptArchiveError({ where: `${toPartFileName(name)}: ${place}`, what })
   const legacy = await readLegacyBackup(store, name, signal)
   const known = new Map(legacy.topics.map((topic) => [topic.name, topic]))
   const read = await indexTopics(store, name, signal)
@@ -207,19 +241,34 @@ export const openLegacyArchive = async (store: BackupStoreReader, name: string, 
   const partitions: PartitionBackup[] = []
   for (const topicName of new Set([...known.keys(), ...legacy.withRecords])) {
     const { segments, unreadable } = read.get(topicName) ?? EMPTY_TOPIC_INDEX
-    if (unreadable > 0) incomplete.push(`topic ${topicName}: kdr cannot read ${unreadable} lines of its text as records`)
+    if (unreadable > 0)
+      incomplete.push(`topic ${topicName}: kdr cannot read ${unreadable} lines of its text as records`)
     const topic = known.get(topicName) ?? guessTopic(topicName, segments)
     topics.push(topic)
     if (partitions.length + topic.partitions > MAX_LEGACY_PARTITIONS)
-      throw corruptArchiveError({ where: toPartFileName(name), what: `its topics claim more than ${MAX_LEGACY_PARTITIONS} partitions` })
-    for (let at = 0; at < topic.partitions; at += 1) partitions.push(buildPartitionBackup(topic, at, segments.get(at) ?? []))
+      throw corruptArchiveError({
+        where: toPartFileName(name),
+        what: `its topics claim more than ${MAX_LEGACY_PARTITIONS} partitions`,
+      })
+    for (let at = 0; at < topic.partitions; at += 1)
+      partitions.push(buildPartitionBackup(topic, at, segments.get(at) ?? []))
     if ([...segments.keys()].some((partition) => partition >= topic.partitions))
       throw damageIn(topicName, `it has records of a partition that does not exist: the topic has ${topic.partitions}`)
   }
   const manifest = buildManifest(legacy, topics, partitions, incomplete)
   const ignore = (): void => {}
-  const readSegment = createSegmentCache((topic, readSignal) => buildSegments(topic, streamLegacyRecords(store, name, topic, ignore, readSignal), ignore))
-  const metadata: BackupMetadata = { topics, acls: [], quotas: [], scramUsers: [], brokerSettings: null, groups: legacy.groups, schemas: null }
+  const readSegment = createSegmentCache((topic, readSignal) =>
+    buildSegments(topic, streamLegacyRecords(store, name, topic, ignore, readSignal), ignore),
+  )
+  const metadata: BackupMetadata = {
+    topics,
+    acls: [],
+    quotas: [],
+    scramUsers: [],
+    brokerSettings: null,
+    groups: legacy.groups,
+    schemas: null,
+  }
   const segment: BackupArchive['segment'] = async ({ topic }, { path, bytes }, readSignal) => {
     const found = await readSegment(topic, path, readSignal)
     if (found?.length !== bytes) throw damageIn(topic, 'the archive has changed since kdr opened it')

@@ -1,7 +1,7 @@
 // Reads archives of the old script that kdr replaces. They have only text, so a restore loses data. The operator must
 // accept this first.
-// One gzip stream covers the whole tar, so kdr cannot jump to an entry and reads it as a stream. It accepts only folders
-// and regular files below the folder with the archive's name.
+// One gzip stream covers the whole tar, so kdr cannot jump to an entry and reads it as a stream. It accepts only
+// folders and regular files below the folder with the archive's name.
 import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import * as v from 'valibot'
@@ -27,7 +27,9 @@ interface LegacyTarEntry {
 
 const MAX_NAME_BYTES = 4096
 
-/** Decompresses a stream. Callers may keep the chunks: zlib allocates a new one each time. Throws ArchiveDamageError. */
+/**
+ * Decompresses a stream. Callers may keep the chunks: zlib allocates a new one each time. Throws ArchiveDamageError.
+ */
 async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const gunzip = createGunzip()
   // zlib keeps its input for a while, but the store reuses that memory, so this copies it.
@@ -38,7 +40,9 @@ async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buff
   try {
     for await (const chunk of gunzip) yield chunk as Buffer
   } catch (error) {
-    throw errorCode(error)?.startsWith('Z_') === true ? new ArchiveDamageError('it is cut off or damaged: its gzip stream ends in an error') : error
+    throw errorCode(error)?.startsWith('Z_') === true
+      ? new ArchiveDamageError('it is cut off or damaged: its gzip stream ends in an error')
+      : error
   }
 }
 
@@ -72,7 +76,12 @@ const createByteReader = (source: AsyncIterable<Buffer>) => {
       yield part
     }
   }
-  return { some, pieces, exactly: (bytes: number) => concatStream(pieces({ bytes })), end: async () => void (await chunks.return?.()) }
+  return {
+    some,
+    pieces,
+    exactly: (bytes: number) => concatStream(pieces({ bytes })),
+    end: async () => void (await chunks.return?.()),
+  }
 }
 
 /** The name of the next entry, if it is too long for a tar header (GNU, pax). */
@@ -84,18 +93,32 @@ const parseLongName = (type: string, content: Buffer): string | null => {
 /** The path of a file below `folder`; null for a folder. Throws ArchiveDamageError for anything else. */
 const resolveEntryPath = (path: string, type: string, folder: string): string | null => {
   const plain = path.replace(/^\.\//, '').replace(/\/$/, '')
-  if (plain !== '.' && (plain.startsWith('/') || plain.includes('\\') || plain.split('/').some((part) => part === '..' || part === '')))
+  if (
+    plain !== '.' &&
+    (plain.startsWith('/') || plain.includes('\\') || plain.split('/').some((part) => part === '..' || part === ''))
+  )
     throw new ArchiveDamageError(`it has an entry with the path ${JSON.stringify(path)}`)
   if (type === 'Directory') return null
-  if (type !== 'File' && type !== 'OldFile') throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is a ${type}`)
-  if (!plain.startsWith(`${folder}/`)) throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is outside of ${folder}`)
+  if (type !== 'File' && type !== 'OldFile')
+    throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is a ${type}`)
+  if (!plain.startsWith(`${folder}/`))
+    throw new ArchiveDamageError(`its entry ${JSON.stringify(path)} is outside of ${folder}`)
   return plain.slice(folder.length + 1)
 }
 
-const META_ENTRY_TYPES = new Set(['NextFileHasLongPath', 'OldGnuLongPath', 'ExtendedHeader', 'OldExtendedHeader', 'GlobalExtendedHeader'])
+const META_ENTRY_TYPES = new Set([
+  'NextFileHasLongPath',
+  'OldGnuLongPath',
+  'ExtendedHeader',
+  'OldExtendedHeader',
+  'GlobalExtendedHeader',
+])
 
 /** Throws ArchiveDamageError for an invalid header. */
-const parseTarHeader = (block: Buffer, Header: typeof import('tar').Header): { readonly path: string; readonly size: number; readonly type: string } => {
+const parseTarHeader = (
+  block: Buffer,
+  Header: typeof import('tar').Header,
+): { readonly path: string; readonly size: number; readonly type: string } => {
   try {
     const { size = 0, path = '', type, cksumValid } = new Header(block)
     if (cksumValid && Number.isSafeInteger(size) && size >= 0) return { path, size, type }
@@ -105,8 +128,15 @@ const parseTarHeader = (block: Buffer, Header: typeof import('tar').Header): { r
   throw new ArchiveDamageError('it is not a tar, or one of its headers is damaged')
 }
 
-/** The files, in the order of the tar. The caller must read each one before it asks for the next. Throws ArchiveDamageError. */
-async function* readTarEntries(store: BackupStoreReader, name: string, signal: AbortSignal): AsyncGenerator<LegacyTarEntry> {
+/**
+ * The files, in the order of the tar. The caller must read each one before it asks for the next. Throws
+ * ArchiveDamageError.
+ */
+async function* readTarEntries(
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): AsyncGenerator<LegacyTarEntry> {
   const { Header } = await import('tar')
   const reader = createByteReader(gunzipStream(store.stream(toPartFileName(name), null, signal)))
   let pendingName: string | null = null
@@ -141,14 +171,15 @@ async function* readTarEntries(store: BackupStoreReader, name: string, signal: A
 }
 
 export const LEGACY_LOSS_WARNING =
-  'it has only the text of the console consumer: no headers, no binary values, no difference between null and the text "null", values cut at line ends, and at most 100,000 records of each topic'
+  'it has only the text of the console consumer: no headers, no binary values, no difference between null and the ' +
+  'text "null", values cut at line ends, and at most 100,000 records of each topic'
 
 const LEGACY_NAME_PATTERN = /^(?:full|incremental)_backup_\d{8}_\d{6}$/
 /** The longest text about a topic or a group. */
 const MAX_TEXT_BYTES = 16 * MIB
 /**
- * Whether the size of a records file is plausible. The records are already compressed, so the archive cannot shrink them much
- * more. A larger size is a trick to fill the memory.
+ * Whether the size of a records file is plausible. The records are already compressed, so the archive cannot shrink
+ * them much more. A larger size is a trick to fill the memory.
  */
 const isPlausibleSize = (size: number, archive: number): boolean => size <= MIB + archive * 16
 
@@ -181,10 +212,14 @@ const readArchiveSize = async (store: BackupStoreReader, name: string, signal: A
 }
 
 /**
- * Whether the old script wrote this archive. An archive of kdr begins with a manifest instead of a folder, or has a manifest file
- * beside it.
+ * Whether the old script wrote this archive. An archive of kdr begins with a manifest instead of a folder, or has a
+ * manifest file beside it.
  */
-export const isLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<boolean> => {
+export const isLegacyArchive = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<boolean> => {
   if ((await readArchiveSize(store, name, signal)) === null) return false
   try {
     for await (const _ of readTarEntries(store, name, signal)) return true
@@ -211,7 +246,9 @@ const parseLegacyManifest = (text: string): LegacyManifest => {
 /** `orders/orders-data.jsonl.gz` → orders, data.jsonl.gz */
 const parseTopicFilePath = (path: string): { readonly topic: string; readonly part: string } | null => {
   const [topic = '', file = '', ...more] = path.split('/')
-  return more.length === 0 && ARCHIVE_TOPIC_PATTERN.test(topic) && file.startsWith(`${topic}-`) ? { topic, part: file.slice(topic.length + 1) } : null
+  return more.length === 0 && ARCHIVE_TOPIC_PATTERN.test(topic) && file.startsWith(`${topic}-`)
+    ? { topic, part: file.slice(topic.length + 1) }
+    : null
 }
 
 interface LegacyContents {
@@ -221,13 +258,19 @@ interface LegacyContents {
   readonly withRecords: string[]
 }
 
-const collectEntry = async (texts: LegacyContents, { path, size, content }: LegacyTarEntry, archive: number): Promise<void> => {
-  if (path === 'backup-manifest.json' || path === 'incremental-manifest.json') texts.manifest = parseLegacyManifest(await readText(content(), size))
+const collectEntry = async (
+  texts: LegacyContents,
+  { path, size, content }: LegacyTarEntry,
+  archive: number,
+): Promise<void> => {
+  if (path === 'backup-manifest.json' || path === 'incremental-manifest.json')
+    texts.manifest = parseLegacyManifest(await readText(content(), size))
   const group = /^([^/]+)-offsets\.txt$/.exec(path)?.[1]
   if (group !== undefined) texts.groups.push(parseLegacyGroup(group, await readText(content(), size)))
   const { topic = '', part } = parseTopicFilePath(path) ?? {}
   if (part === 'data.jsonl.gz') {
-    if (!isPlausibleSize(size, archive)) throw new ArchiveDamageError(`${path} has ${size} bytes, in an archive of ${archive}`)
+    if (!isPlausibleSize(size, archive))
+      throw new ArchiveDamageError(`${path} has ${size} bytes, in an archive of ${archive}`)
     texts.withRecords.push(topic)
   }
   if (part !== 'metadata.txt' && part !== 'config.txt') return
@@ -236,10 +279,20 @@ const collectEntry = async (texts: LegacyContents, { path, size, content }: Lega
   texts.topics.set(topic, part === 'config.txt' ? { ...held, configs: text } : { ...held, description: text })
 }
 
-/** Reads everything except the records. Throws `no-such-backup`, `archive-corrupt` (exit 21), and the store's errors. */
-export const readLegacyBackup = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<LegacyBackup> => {
+/**
+ * Reads everything except the records. Throws `no-such-backup`, `archive-corrupt` (exit 21), and the store's errors.
+ */
+export const readLegacyBackup = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<LegacyBackup> => {
   const bytes = await readArchiveSize(store, name, signal)
-  if (bytes === null) throw new KdrError(`${store.location}: there is no archive ${name} of the old script`, { code: 'no-such-backup', exit: 'noSuchStore' })
+  if (bytes === null)
+    throw new KdrError(`${store.location}: there is no archive ${name} of the old script`, {
+      code: 'no-such-backup',
+      exit: 'noSuchStore',
+    })
   const texts: LegacyContents = { manifest: null, topics: new Map(), groups: [], withRecords: [] }
   try {
     for await (const entry of readTarEntries(store, name, signal)) await collectEntry(texts, entry, bytes)
@@ -248,7 +301,11 @@ export const readLegacyBackup = async (store: BackupStoreReader, name: string, s
     throw addDamageLocation(error, toPartFileName(name))
   }
   const { manifest, groups, withRecords } = texts
-  const topics = compact([...texts.topics].map(([topic, { description, configs }]) => description !== null && parseLegacyTopic(topic, description, configs)))
+  const topics = compact(
+    [...texts.topics].map(
+      ([topic, { description, configs }]) => description !== null && parseLegacyTopic(topic, description, configs),
+    ),
+  )
   const found = new Set(topics.map((topic) => topic.name))
   const undescribed = unique([...manifest.topics, ...withRecords]).filter((topic) => !found.has(topic))
   const unreadable = undescribed.map((topic) => `topic ${topic}: its description is missing or unreadable`)
@@ -258,8 +315,8 @@ export const readLegacyBackup = async (store: BackupStoreReader, name: string, s
 interface LegacyTopicRecords {
   readonly topic: string
   /**
-   * The caller must read the records before it asks for the next topic. Calls `unreadable` with the number of each line that is
-   * not a record.
+   * The caller must read the records before it asks for the next topic. Calls `unreadable` with the number of each line
+   * that is not a record.
    */
   records(unreadable: (line: number) => void): AsyncGenerator<LegacyRecord>
 }
@@ -268,7 +325,11 @@ interface LegacyTopicRecords {
  * The topics with records, each once, in the order of the archive. Reads the archive only once. Throws the errors of
  * `readLegacyBackup`.
  */
-export async function* streamLegacyTopics(store: BackupStoreReader, name: string, signal: AbortSignal): AsyncGenerator<LegacyTopicRecords> {
+export async function* streamLegacyTopics(
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): AsyncGenerator<LegacyTopicRecords> {
   const seen = new Set<string>()
   let where = toPartFileName(name)
   try {
@@ -285,7 +346,13 @@ export async function* streamLegacyTopics(store: BackupStoreReader, name: string
 }
 
 /** The records of one topic, in the order of the text. Throws the errors of `readLegacyBackup`. */
-export async function* streamLegacyRecords(store: BackupStoreReader, name: string, topic: string, unreadable: (line: number) => void, signal: AbortSignal) {
+export async function* streamLegacyRecords(
+  store: BackupStoreReader,
+  name: string,
+  topic: string,
+  unreadable: (line: number) => void,
+  signal: AbortSignal,
+) {
   for await (const found of streamLegacyTopics(store, name, signal)) {
     if (found.topic !== topic) continue
     try {

@@ -1,5 +1,5 @@
-// Reads the text that Kafka's tools printed for the old script: descriptions of topics, tables of groups, and records of the
-// console consumer. kdr reports lines that it cannot read, and never guesses.
+// Reads the text that Kafka's tools printed for the old script: descriptions of topics, tables of groups, and records
+// of the console consumer. kdr reports lines that it cannot read, and never guesses.
 import { MIB } from '../../units.ts'
 import type { GroupBackup, TopicBackup } from '../format/manifest.ts'
 
@@ -27,7 +27,8 @@ const MIN_RECORD_BYTES = 'CreateTime:0\tPartition:0\tOffset:0\t\t'.length
 const canStartRecord = (byte: number | undefined): boolean => byte === 0x43 || byte === 0x4c
 
 /** The console consumer prints `null` both for null and for the text `null`. */
-const parseNullableField = (bytes: Buffer): Buffer | null => (bytes.toString('latin1') === 'null' ? null : Buffer.from(bytes))
+const parseNullableField = (bytes: Buffer): Buffer | null =>
+  bytes.toString('latin1') === 'null' ? null : Buffer.from(bytes)
 
 /** The record in a line; null for other lines: the rest of a value with a line end, or damage. */
 const parseRecordLine = (line: Buffer): LegacyRecord | null => {
@@ -46,8 +47,8 @@ const parseRecordLine = (line: Buffer): LegacyRecord | null => {
 }
 
 /**
- * The end of the line, or -1 if it is not in this chunk. Most lines that are not records are short, and for those a loop is
- * faster than `indexOf`.
+ * The end of the line, or -1 if it is not in this chunk. Most lines that are not records are short, and for those a
+ * loop is faster than `indexOf`.
  */
 const findLineEnd = (chunk: Buffer, from: number): number => {
   const near = Math.min(chunk.length, from + MAX_PREFIX_BYTES)
@@ -56,7 +57,10 @@ const findLineEnd = (chunk: Buffer, from: number): number => {
 }
 
 /** The records, in the order of the text. Calls `unreadable` with the number of each line that is not a record. */
-export async function* parseConsoleRecords(source: AsyncIterable<Buffer>, unreadable: (line: number) => void): AsyncGenerator<LegacyRecord> {
+export async function* parseConsoleRecords(
+  source: AsyncIterable<Buffer>,
+  unreadable: (line: number) => void,
+): AsyncGenerator<LegacyRecord> {
   /** The current line so far. */
   let parts: Buffer[] = []
   let length = 0
@@ -100,20 +104,35 @@ const parseConfigLine = (line: string): readonly (readonly [string, string])[] =
   const text = line.trim()
   const [head, name = ''] = CONFIG_LINE_PATTERN.exec(text) ?? []
   const end = text.indexOf(' sensitive=')
-  return head === undefined || end < head.length || !/^\s/.test(line) ? [] : [[name, text.slice(head.length, end).trimEnd()]]
+  return head === undefined || end < head.length || !/^\s/.test(line)
+    ? []
+    : [[name, text.slice(head.length, end).trimEnd()]]
 }
 
 /**
- * Reads the output of `kafka-topics --describe` and, if there is one, of `kafka-configs --describe`. null if the first is
- * unreadable.
+ * Reads the output of `kafka-topics --describe` and, if there is one, of `kafka-configs --describe`. null if the first
+ * is unreadable.
  */
 export const parseLegacyTopic = (name: string, description: string, configs: string | null): TopicBackup | null => {
   const field = (label: string): string | undefined => new RegExp(`(?:^|\\s)${label}:\\s*(\\S+)`).exec(description)?.[1]
   const partitions = Number(field('PartitionCount'))
   const replicationFactor = Number(field('ReplicationFactor'))
-  if (!Number.isInteger(partitions) || partitions < 0 || partitions > MAX_LEGACY_PARTITIONS || !Number.isInteger(replicationFactor)) return null
+  if (
+    !Number.isInteger(partitions) ||
+    partitions < 0 ||
+    partitions > MAX_LEGACY_PARTITIONS ||
+    !Number.isInteger(replicationFactor)
+  )
+    return null
   const overrides = configs === null ? null : Object.fromEntries(configs.split('\n').flatMap(parseConfigLine))
-  return { name, id: field('TopicId') ?? null, internal: name.startsWith('__'), partitions, replicationFactor, configs: overrides }
+  return {
+    name,
+    id: field('TopicId') ?? null,
+    internal: name.startsWith('__'),
+    partitions,
+    replicationFactor,
+    configs: overrides,
+  }
 }
 
 /** Reads the table of `kafka-consumer-groups --describe`. */
@@ -123,7 +142,17 @@ export const parseLegacyGroup = (group: string, table: string): GroupBackup => (
   protocolType: 'consumer',
   offsets: table.split('\n').flatMap((line) => {
     const [name, topic, partition, offset] = line.trim().split(/\s+/)
-    if (name !== group || topic === undefined || !/^\d+$/.test(partition ?? '') || !/^\d+$/.test(offset ?? '')) return []
-    return [{ topic, partition: Number(partition), offset: offset ?? '0', leaderEpoch: -1, metadata: null, archivedIndex: null }]
+    if (name !== group || topic === undefined || !/^\d+$/.test(partition ?? '') || !/^\d+$/.test(offset ?? ''))
+      return []
+    return [
+      {
+        topic,
+        partition: Number(partition),
+        offset: offset ?? '0',
+        leaderEpoch: -1,
+        metadata: null,
+        archivedIndex: null,
+      },
+    ]
   }),
 })

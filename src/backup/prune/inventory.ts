@@ -8,7 +8,14 @@ import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader } from '../../ports/backup-store.ts'
 import { type Instant, MIB, parseInstant } from '../../units.ts'
 import { formatArchiveProblem, isUnreadableArchive } from '../format/errors.ts'
-import { type ArchiveManifest, type BackupManifest, getBackupStatus, isExpiredGap, type OffsetGap, type PartitionBackup } from '../format/manifest.ts'
+import {
+  type ArchiveManifest,
+  type BackupManifest,
+  getBackupStatus,
+  isExpiredGap,
+  type OffsetGap,
+  type PartitionBackup,
+} from '../format/manifest.ts'
 import { maxOffset, minOffset } from '../offsets.ts'
 import { isParentOf, scanBackupStore } from '../read/catalog.ts'
 import { loadBackupManifests } from '../read/read-archive.ts'
@@ -37,7 +44,8 @@ export interface TopicCoverage {
 export type CoverageByTopic = ReadonlyMap<string, TopicCoverage>
 
 /** The name and the id, with a blank between them: topic names have no blanks. */
-export const toCoverageKey = ({ topic, id }: { readonly topic: string; readonly id: string | null }): string => `${topic} ${id ?? ''}`
+export const toCoverageKey = ({ topic, id }: { readonly topic: string; readonly id: string | null }): string =>
+  `${topic} ${id ?? ''}`
 
 /** For all topics without a gap. */
 const NOTHING_MISSING: Map<number, MissingOffsets> = new Map()
@@ -45,17 +53,22 @@ const NOTHING_MISSING: Map<number, MissingOffsets> = new Map()
 const toRange = ({ from, to }: OffsetGap): MissingOffsetRange => [BigInt(from), BigInt(to)]
 
 /**
- * The missing offsets of a partition. Records that had expired before kdr read them do not count: they are no reason to keep an
- * older copy.
+ * The missing offsets of a partition. Records that had expired before kdr read them do not count: they are no reason to
+ * keep an older copy.
  */
 const findMissingOffsets = ({ start, end, gaps }: PartitionBackup): MissingOffsets | null => {
   const lost = gaps.filter((gap) => !isExpiredGap(gap))
-  return lost.length === 0 ? null : { ranges: lost.map(toRange), all: lost.some(({ from, to }) => from === start && to === end) }
+  return lost.length === 0
+    ? null
+    : { ranges: lost.map(toRange), all: lost.some(({ from, to }) => from === start && to === end) }
 }
 
 /** The topics of one archive alone. kdr reads only archives that have all partitions of their topics. */
 export const computeCoverage = ({ partitions }: ArchiveManifest): CoverageByTopic => {
-  const topics = new Map<string, { topic: string; id: string | null; partitions: number; missing: Map<number, MissingOffsets> }>()
+  const topics = new Map<
+    string,
+    { topic: string; id: string | null; partitions: number; missing: Map<number, MissingOffsets> }
+  >()
   for (const row of partitions) {
     const key = toCoverageKey({ topic: row.topic, id: row.topicId })
     const coverage = topics.get(key) ?? { topic: row.topic, id: row.topicId, partitions: 0, missing: NOTHING_MISSING }
@@ -92,14 +105,23 @@ const extendCoverage = (before: CoverageByTopic, own: CoverageByTopic): Coverage
     }),
   )
 
-const subtractRange = ([from, to]: MissingOffsetRange, [start, end]: MissingOffsetRange): readonly MissingOffsetRange[] => [
+const subtractRange = (
+  [from, to]: MissingOffsetRange,
+  [start, end]: MissingOffsetRange,
+): readonly MissingOffsetRange[] => [
   [from, minOffset(to, start)],
   [maxOffset(from, end), to],
 ]
 
 /** The parts of `ranges` that are in none of `others`. */
-export const subtractOffsetRanges = (ranges: readonly MissingOffsetRange[], others: readonly MissingOffsetRange[]): readonly MissingOffsetRange[] =>
-  others.reduce((left, other) => left.flatMap((range) => subtractRange(range, other)).filter(([from, to]) => from < to), ranges)
+export const subtractOffsetRanges = (
+  ranges: readonly MissingOffsetRange[],
+  others: readonly MissingOffsetRange[],
+): readonly MissingOffsetRange[] =>
+  others.reduce(
+    (left, other) => left.flatMap((range) => subtractRange(range, other)).filter(([from, to]) => from < to),
+    ranges,
+  )
 
 export interface InventoriedBackup {
   readonly backupManifest: BackupManifest
@@ -129,13 +151,27 @@ export interface StoreInventory {
 }
 
 /** Reads a backup as a restore would: the manifest file must match the archive. */
-const inspectBackup = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<InventoriedBackup> => {
-  const broken = (why: string): InventoriedBackup => ({ backupManifest, topics: new Map(), recipients: '', broken: why })
+const inspectBackup = async (
+  store: BackupStoreReader,
+  backupManifest: BackupManifest,
+  signal: AbortSignal,
+): Promise<InventoriedBackup> => {
+  const broken = (why: string): InventoriedBackup => ({
+    backupManifest,
+    topics: new Map(),
+    recipients: '',
+    broken: why,
+  })
   try {
     const { manifest, problems } = await loadBackupManifests(store, backupManifest.name, signal)
     const [problem] = problems
     if (problem !== undefined) return broken(formatArchiveProblem(problem))
-    return { backupManifest, topics: computeCoverage(manifest), recipients: [...(manifest.encryption?.recipients ?? [])].sort().join(', '), broken: null }
+    return {
+      backupManifest,
+      topics: computeCoverage(manifest),
+      recipients: [...(manifest.encryption?.recipients ?? [])].sort().join(', '),
+      broken: null,
+    }
   } catch (error) {
     if (!hasCode(error, 'no-such-object', 'no-such-backup') && !isUnreadableArchive(error)) throw error
     return broken(errorMessage(error))
@@ -163,15 +199,21 @@ export const readStoreInventory = async (store: BackupStoreReader, signal: Abort
   const named = new Set(backups.map(({ name }) => name))
   const invalid = damaged.filter(({ name }) => !named.has(name))
   return {
-    backups: await mapConcurrently(backups, concurrency, (backupManifest) => inspectBackup(store, backupManifest, signal)),
-    unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => ({ name, why, chain: await readChainId(store, name, signal) })),
+    backups: await mapConcurrently(backups, concurrency, (backupManifest) =>
+      inspectBackup(store, backupManifest, signal),
+    ),
+    unreadable: await mapConcurrently(invalid, 1, async ({ name, why }) => ({
+      name,
+      why,
+      chain: await readChainId(store, name, signal),
+    })),
     loose: await classifyUnlistedArchives(store, loose, signal),
     sharded: await listPendingShardedBackups(store, signal),
   }
 }
 
-// Finds the chains of a store, and the points in time to which each chain can restore each topic. A backup belongs to a chain
-// only if a restore would follow it.
+// Finds the chains of a store, and the points in time to which each chain can restore each topic. A backup belongs to a
+// chain only if a restore would follow it.
 
 /** The key for the parts that are not topics: ACLs, users, groups, settings. Every backup has them. */
 export const CLUSTER_METADATA_KEY = ''
@@ -208,18 +250,35 @@ interface ResolvedChainLink {
 }
 
 /** The parent of this backup; null if a restore would not accept it. */
-const findParentLink = ({ chain, cluster_id: cluster }: BackupManifest, links: ReadonlyMap<string, ResolvedChainLink>): ResolvedChainLink | null => {
+const findParentLink = (
+  { chain, cluster_id: cluster }: BackupManifest,
+  links: ReadonlyMap<string, ResolvedChainLink>,
+): ResolvedChainLink | null => {
   const parent = links.get(chain.parent?.name ?? '')
   if (parent === undefined) return null
   const { backupManifest } = parent
-  return isParentOf(backupManifest, chain) && backupManifest.chain.id === chain.id && backupManifest.cluster_id === cluster ? parent : null
+  return isParentOf(backupManifest, chain) &&
+    backupManifest.chain.id === chain.id &&
+    backupManifest.cluster_id === cluster
+    ? parent
+    : null
 }
 
-const createChain = (full: BackupManifest): StoredChain => ({ full, backups: [], newest: 0, broken: null, recipients: new Set(), copies: new Map() })
+const createChain = (full: BackupManifest): StoredChain => ({
+  full,
+  backups: [],
+  newest: 0,
+  broken: null,
+  recipients: new Set(),
+  copies: new Map(),
+})
 
 const NO_COVERAGE: CoverageByTopic = new Map()
 
-const addToChain = ({ backupManifest, topics, recipients, broken }: InventoriedBackup, parent: ResolvedChainLink | null): ResolvedChainLink => {
+const addToChain = (
+  { backupManifest, topics, recipients, broken }: InventoriedBackup,
+  parent: ResolvedChainLink | null,
+): ResolvedChainLink => {
   const chain = parent?.chain ?? createChain(backupManifest)
   const at = parseInstant(backupManifest.date)
   chain.backups.push(backupManifest)
@@ -236,13 +295,15 @@ const addToChain = ({ backupManifest, topics, recipients, broken }: InventoriedB
 }
 
 /**
- * The chains, sorted by the date of their newest backup, the oldest first. `orphans` are backups whose chain does not reach back
- * to a full one.
+ * The chains, sorted by the date of their newest backup, the oldest first. `orphans` are backups whose chain does not
+ * reach back to a full one.
  */
 export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   const links = new Map<string, ResolvedChainLink>()
   const orphans: BackupManifest[] = []
-  for (const backup of [...backups].sort((one, other) => one.backupManifest.chain.sequence - other.backupManifest.chain.sequence)) {
+  for (const backup of [...backups].sort(
+    (one, other) => one.backupManifest.chain.sequence - other.backupManifest.chain.sequence,
+  )) {
     const { backupManifest } = backup
     const parent = findParentLink(backupManifest, links)
     if (parent === null && backupManifest.chain.parent !== null) orphans.push(backupManifest)
@@ -250,5 +311,8 @@ export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   }
   const chains = unique([...links.values()].map(({ chain }) => chain))
   for (const { copies } of chains) for (const points of copies.values()) points.sort((one, other) => other.at - one.at)
-  return { chains: chains.sort((one, other) => one.newest - other.newest || (one.full.name < other.full.name ? -1 : 1)), orphans }
+  return {
+    chains: chains.sort((one, other) => one.newest - other.newest || (one.full.name < other.full.name ? -1 : 1)),
+    orphans,
+  }
 }

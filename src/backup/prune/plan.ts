@@ -9,7 +9,14 @@ import type { BackupManifest } from '../format/manifest.ts'
 import type { UnlistedArchive } from '../read/unlisted-archives.ts'
 import { isShardedBackupAbandoned } from '../shards/shard-files.ts'
 import { groupIntoChains, type StoredChain, type StoreInventory } from './inventory.ts'
-import { applyRetentionRules, type BackupInUse, indexTopicCopies, type KeepReasons, type PrunePolicy, type TopicCopies } from './retention-rules.ts'
+import {
+  applyRetentionRules,
+  type BackupInUse,
+  indexTopicCopies,
+  type KeepReasons,
+  type PrunePolicy,
+  type TopicCopies,
+} from './retention-rules.ts'
 
 interface PruneDecision {
   /** The name of a chain's full backup, or of an archive's first file. */
@@ -34,22 +41,39 @@ const planUnlistedArchive = (
   { sharded }: StoreInventory,
   now: Instant,
 ): UnlistedArchivePlan => {
-  const plan = { name: parts[0]?.name ?? name, objects: parts.map((part) => part.name), bytes: sumBy(parts, ({ bytes }) => bytes) }
-  const keep = (why: string): UnlistedArchivePlan => ({ ...plan, action: 'keep', why: child === undefined ? why : `${child} continues it; ${why}` })
+  const plan = {
+    name: parts[0]?.name ?? name,
+    objects: parts.map((part) => part.name),
+    bytes: sumBy(parts, ({ bytes }) => bytes),
+  }
+  const keep = (why: string): UnlistedArchivePlan => ({
+    ...plan,
+    action: 'keep',
+    why: child === undefined ? why : `${child} continues it; ${why}`,
+  })
   if (kind === 'foreign') return keep('kdr did not write it')
   if (kind === 'whole')
-    return keep(`complete, but its backup manifest is missing; kdr backup verify ${shellQuote(name)} --relist writes it again, then the rules apply`)
+    return keep(
+      'complete, but its backup manifest is missing; ' +
+        `kdr backup verify ${shellQuote(name)} --relist writes it again, then the rules apply`,
+    )
   if (kind === 'unclear') return keep('it has no backup manifest and is cut off or damaged')
   if (child !== undefined) return keep('it has no backup manifest and is not complete')
   if (sharded.some((plan) => plan.name === name && !isShardedBackupAbandoned(plan, now)))
-    return keep(`several kdr have begun it within a week; kdr backup seal ${shellQuote(name)} makes it a backup when all shards are stored`)
+    return keep(
+      'several kdr have begun it within a week; ' +
+        `kdr backup seal ${shellQuote(name)} makes it a backup when all shards are stored`,
+    )
   if (parts.some(({ modified }) => modified >= now - ABANDONED_AFTER_MS))
     return keep('it is unfinished but younger than a day: its backup may still be running')
   return { ...plan, action: 'delete', why: 'it is unfinished' }
 }
 
 /** For each chain id, a backup that kdr cannot restore now because a manifest file or an earlier backup is missing. */
-const findUnrestorableByChain = ({ unreadable, loose }: StoreInventory, orphans: readonly BackupManifest[]): ReadonlyMap<string, string> =>
+const findUnrestorableByChain = (
+  { unreadable, loose }: StoreInventory,
+  orphans: readonly BackupManifest[],
+): ReadonlyMap<string, string> =>
   new Map([
     ...unreadable.flatMap(({ name, chain }) => (chain === null ? [] : [[chain, name] as const])),
     ...loose.flatMap(({ name, chain }) => (chain === null ? [] : [[chain.id, name] as const])),
@@ -88,7 +112,9 @@ const MAX_FUTURE_SKEW_MS = days(1)
 /** Why the rules must not count or delete the chain; null if they may. */
 const findUntrustedReason = ({ full, newest }: StoredChain, now: Instant): string | null => {
   if (full.cluster_id === null) return 'the backup does not name its cluster, so no rule applies'
-  return newest > now + MAX_FUTURE_SKEW_MS ? `its date, ${formatInstant(newest)}, is in the future: a clock is wrong` : null
+  return newest > now + MAX_FUTURE_SKEW_MS
+    ? `its date, ${formatInstant(newest)}, is in the future: a clock is wrong`
+    : null
 }
 
 const findInUseReason = ({ backups }: StoredChain, inUse: readonly BackupInUse[]): string | null => {
@@ -97,8 +123,8 @@ const findInUseReason = ({ backups }: StoredChain, inUse: readonly BackupInUse[]
 }
 
 /**
- * Why kdr cannot tell what the deletion of the chain would lose; null if it can. `needed` has an unusable backup for each chain
- * id.
+ * Why kdr cannot tell what the deletion of the chain would lose; null if it can. `needed` has an unusable backup for
+ * each chain id.
  */
 const findUnreadableReason = ({ full, broken }: StoredChain, needed: ReadonlyMap<string, string>): string | null => {
   if (broken !== null) return `kdr does not delete unreadable backups: ${broken}`
@@ -106,58 +132,88 @@ const findUnreadableReason = ({ full, broken }: StoredChain, needed: ReadonlyMap
   return child === undefined ? null : `${child} belongs to this chain and cannot be restored as it is`
 }
 
-const listForgottenTopics = (cluster: string | null, { copies, matches, nameOf }: TopicCopies, globs: readonly string[], kept: KeepReasons): ForgottenTopic[] =>
+const listForgottenTopics = (
+  cluster: string | null,
+  { copies, matches, nameOf }: TopicCopies,
+  globs: readonly string[],
+  kept: KeepReasons,
+): ForgottenTopic[] =>
   [...copies]
     .filter(([key]) => matches(key, globs))
-    .map(([key, of]) => ({ topic: nameOf(key), cluster, copies: of.length, going: of.filter((chain) => !kept.has(chain)).length }))
+    .map(([key, of]) => ({
+      topic: nameOf(key),
+      cluster,
+      copies: of.length,
+      going: of.filter((chain) => !kept.has(chain)).length,
+    }))
     .sort((one, other) => (one.topic < other.topic ? -1 : 1))
 
 /** A note about deleted topics: kdr keeps their last copy forever, unless the operator names them in --forget-topic. */
-const buildFormerTopicNotes = ({ copies, matches, nameOf }: TopicCopies, globs: readonly string[]): readonly string[] => {
+const buildFormerTopicNotes = (
+  { copies, matches, nameOf }: TopicCopies,
+  globs: readonly string[],
+): readonly string[] => {
   const former = [...copies.keys()].filter((key) => matches(key, ['*@former']) && !matches(key, globs))
   const [first] = former
   if (first === undefined) return []
   const others = former.length === 1 ? '' : ` (and ${former.length - 1} more)`
-  return [`${nameOf(first)}${others} was deleted and recreated: kdr keeps the last copy of the old topic until you add --forget-topic '*@former'`]
+  return [
+    `${nameOf(first)}${others} was deleted and recreated: ` +
+      `kdr keeps the last copy of the old topic until you add --forget-topic '*@former'`,
+  ]
 }
 
-const describeKeys = (recipients: string): string => (recipients === '' ? 'without a key' : `with the key of ${recipients}`)
+const describeKeys = (recipients: string): string =>
+  recipients === '' ? 'without a key' : `with the key of ${recipients}`
 
 /**
- * A note if the plan deletes the last backups with an old key or without one: an operator who has lost the new key would then
- * lose everything.
+ * A note if the plan deletes the last backups with an old key or without one: an operator who has lost the new key
+ * would then lose everything.
  */
 const buildKeyNotes = (chains: readonly StoredChain[], kept: KeepReasons): readonly string[] => {
-  const keysOf = (stays: boolean) => chains.filter((chain) => kept.has(chain) === stays).flatMap(({ recipients }) => [...recipients])
+  const keysOf = (stays: boolean) =>
+    chains.filter((chain) => kept.has(chain) === stays).flatMap(({ recipients }) => [...recipients])
   const left = new Set(keysOf(true))
   const gone = keysOf(false).find((one) => !left.has(one))
   const [other] = left
   if (gone === undefined || other === undefined || left.has('')) return []
   return [
-    `after this, no backup can be opened ${describeKeys(gone)}: first check that you can open the others ${describeKeys(other)} (kdr backup verify latest --level record)`,
+    `after this, no backup can be opened ${describeKeys(gone)}: ` +
+      `first check that you can open the others ${describeKeys(other)} (kdr backup verify latest --level record)`,
   ]
 }
 
 const validatePolicy = ({ keepDays, keepFull }: PrunePolicy): void => {
   const wrong = [keepDays, keepFull].some((count) => count !== undefined && !(count >= 0 && Number.isFinite(count)))
-  if (wrong || (keepDays === undefined && keepFull === undefined)) throw usageError('no retention rule given', 'add --keep-days 30, --keep-full 4, or both')
+  if (wrong || (keepDays === undefined && keepFull === undefined))
+    throw usageError('no retention rule given', 'add --keep-days 30, --keep-full 4, or both')
 }
 
 /**
- * Throws `usage` (exit 2) without a rule, because kdr would then delete everything except the last copies, and `no-such-topic`
- * (exit 2).
+ * Throws `usage` (exit 2) without a rule, because kdr would then delete everything except the last copies, and
+ * `no-such-topic` (exit 2).
  */
 export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: Instant): PrunePlan => {
   validatePolicy(policy)
   const { forget = [], inUse = [] } = policy
   const { chains, orphans } = groupIntoChains(inventory.backups)
   const trusted = chains.filter((chain) => findUntrustedReason(chain, now) === null)
-  const clusters = [...groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({ id, own, topics: indexTopicCopies(own) }))
+  const clusters = [...groupBy(trusted, ({ full }) => full.cluster_id)].map(([id, own]) => ({
+    id,
+    own,
+    topics: indexTopicCopies(own),
+  }))
   // Otherwise a typing error would stay unnoticed.
-  const unmatched = forget.filter((glob) => !clusters.some(({ topics }) => [...topics.copies.keys()].some((key) => topics.matches(key, [glob]))))
+  const unmatched = forget.filter(
+    (glob) => !clusters.some(({ topics }) => [...topics.copies.keys()].some((key) => topics.matches(key, [glob]))),
+  )
   if (unmatched.length > 0) {
     const hint = 'remove the flag if the last copy of the topic is already deleted'
-    throw usageError(`--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`, hint, 'no-such-topic')
+    throw usageError(
+      `--forget-topic ${unmatched.join(', ')}: no backup in the store has a matching topic`,
+      hint,
+      'no-such-topic',
+    )
   }
   const kept = new Map(clusters.flatMap(({ own, topics }) => [...applyRetentionRules(own, topics, policy, now)]))
   const needed = findUnrestorableByChain(inventory, orphans)
@@ -170,18 +226,34 @@ export const planPrune = (inventory: StoreInventory, policy: PrunePolicy, now: I
     chains: chains.map((chain): ChainPrunePlan => {
       const why = kept.get(chain)
       const bytes = sumBy(chain.backups, (one) => one.bytes)
-      return { name: chain.full.name, backups: chain.backups, bytes, action: why === undefined ? 'delete' : 'keep', why: why ?? 'no rule keeps it' }
+      return {
+        name: chain.full.name,
+        backups: chain.backups,
+        bytes,
+        action: why === undefined ? 'delete' : 'keep',
+        why: why ?? 'no rule keeps it',
+      }
     }),
     loose: inventory.loose.map((archive) => planUnlistedArchive(archive, children.get(archive.name), inventory, now)),
     broken: [
-      ...orphans.map(({ name, bytes, chain }) => ({ name, bytes, why: `it continues ${chain.parent?.name}, which is not in the store` })),
+      ...orphans.map(({ name, bytes, chain }) => ({
+        name,
+        bytes,
+        why: `it continues ${chain.parent?.name}, which is not in the store`,
+      })),
       ...inventory.unreadable.map(({ name, why, chain }) => ({
         name,
         bytes: null,
-        why: chain === null ? why : `${why}; move that file away, then kdr backup verify ${shellQuote(name)} --relist writes it again`,
+        why:
+          chain === null
+            ? why
+            : `${why}; move that file away, then kdr backup verify ${shellQuote(name)} --relist writes it again`,
       })),
     ],
     forgotten: clusters.flatMap(({ id, topics }) => listForgottenTopics(id, topics, forget, kept)),
-    notes: clusters.flatMap(({ own, topics }) => [...buildFormerTopicNotes(topics, forget), ...buildKeyNotes(own, kept)]),
+    notes: clusters.flatMap(({ own, topics }) => [
+      ...buildFormerTopicNotes(topics, forget),
+      ...buildKeyNotes(own, kept),
+    ]),
   }
 }

@@ -1,5 +1,6 @@
-// Deletes the backups of a plan: the last backup of a chain first, and for each backup the manifest file first. So every backup
-// that the list still shows can be restored, even after an interruption. The journal gets every deletion before it happens.
+// Deletes the backups of a plan: the last backup of a chain first, and for each backup the manifest file first. So
+// every backup that the list still shows can be restored, even after an interruption. The journal gets every deletion
+// before it happens.
 import { errorMessage, hasCode } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
@@ -18,7 +19,10 @@ interface BackupRemoval {
   readonly parent: string | null
 }
 
-/** Records each deletion before and after. `announce` returns when the record is durable. If it throws, kdr deletes nothing. */
+/**
+ * Records each deletion before and after. `announce` returns when the record is durable. If it throws, kdr deletes
+ * nothing.
+ */
 export interface RemovalJournal {
   announce(removal: BackupRemoval): void
   gone(removal: BackupRemoval): void
@@ -45,7 +49,9 @@ export const listBackupRemovals = ({ chains, loose }: PrunePlan): readonly Backu
       parts: parts.length,
       parent: chain.parent?.name ?? null,
     })),
-  ...loose.filter(({ action }) => action === 'delete').map(({ name, bytes, objects }) => ({ name, bytes, objects, parts: objects.length, parent: null })),
+  ...loose
+    .filter(({ action }) => action === 'delete')
+    .map(({ name, bytes, objects }) => ({ name, bytes, objects, parts: objects.length, parent: null })),
 ]
 
 /** Writes the manifest file again if all parts of the archive still exist: a locked archive must stay a backup. */
@@ -59,7 +65,10 @@ const restoreManifestFile = async (
   if (content !== null && !listed && partsExist.every(Boolean)) await putSmallObject(store, file, content, signal)
 }
 
-/** Deletes one backup. Returns the reason if it is locked, else null. An interruption does not stop a deletion that has begun. */
+/**
+ * Deletes one backup. Returns the reason if it is locked, else null. An interruption does not stop a deletion that has
+ * begun.
+ */
 const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemoval): Promise<string | null> => {
   const { signal } = new AbortController()
   const content = objects.length > parts ? await readSmallObject(store, objects[0] ?? '', signal) : null
@@ -76,7 +85,9 @@ const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemova
   }
 }
 
-/** The caller must have taken the store's lock before it made the plan. Throws the errors of the store and of `record`. */
+/**
+ * The caller must have taken the store's lock before it made the plan. Throws the errors of the store and of `record`.
+ */
 export const removeBackups = async (
   store: BackupStore,
   removals: readonly BackupRemoval[],

@@ -3,18 +3,25 @@
 import { compact, pushToGroup } from '../../collections.ts'
 import { days, type Instant, plural } from '../../units.ts'
 import { topicGlobToRegExp } from '../topic-selection.ts'
-import { CLUSTER_METADATA_KEY, type MissingOffsetRange, type RestorePoint, type StoredChain, subtractOffsetRanges, type TopicCoverage } from './inventory.ts'
+import {
+  CLUSTER_METADATA_KEY,
+  type MissingOffsetRange,
+  type RestorePoint,
+  type StoredChain,
+  subtractOffsetRanges,
+  type TopicCoverage,
+} from './inventory.ts'
 
-// The topics of one cluster by the names that people use. A recreated topic is another topic: the old one gets its id in the
-// name, `orders@4XDbSfC2TmqXgYqv0o2hDw`.
+// The topics of one cluster by the names that people use. A recreated topic is another topic: the old one gets its id
+// in the name, `orders@4XDbSfC2TmqXgYqv0o2hDw`.
 
 export interface TopicCopies {
   /** The copies by topic, the newest first. */
   readonly copies: ReadonlyMap<string, readonly StoredChain[]>
   nameOf(key: string): string
   /**
-   * Whether one of the globs matches the topic: its name, `name@id`, or `name@former` for a deleted topic with a newer one of the
-   * same name.
+   * Whether one of the globs matches the topic: its name, `name@id`, or `name@former` for a deleted topic with a newer
+   * one of the same name.
    */
   matches(key: string, globs: readonly string[]): boolean
 }
@@ -44,7 +51,10 @@ export const indexTopicCopies = (chains: readonly StoredChain[]): TopicCopies =>
     matches: (key, globs) => {
       const { topic = '' } = known.get(key) ?? {}
       const names = compact([topic, withId(key), isFormer(key) && `${topic}@former`])
-      return key !== CLUSTER_METADATA_KEY && globs.map(topicGlobToRegExp).some((pattern) => names.some((name) => pattern.test(name)))
+      return (
+        key !== CLUSTER_METADATA_KEY &&
+        globs.map(topicGlobToRegExp).some((pattern) => names.some((name) => pattern.test(name)))
+      )
     },
   }
 }
@@ -70,10 +80,15 @@ export interface BackupInUse {
 export type KeepReasons = Map<StoredChain, string>
 
 const getRestorePoints = (chain: StoredChain, key: string): readonly RestorePoint[] => chain.copies.get(key) ?? []
-const isPartitionIncomplete = ({ coverage }: RestorePoint, partition: number): boolean => partition >= coverage.partitions || coverage.missing.has(partition)
+const isPartitionIncomplete = ({ coverage }: RestorePoint, partition: number): boolean =>
+  partition >= coverage.partitions || coverage.missing.has(partition)
 
 /** The chain with the newest point for which `holds` is true. */
-const findNewestChain = (chains: readonly StoredChain[], key: string, holds: (point: RestorePoint) => boolean): StoredChain | undefined => {
+const findNewestChain = (
+  chains: readonly StoredChain[],
+  key: string,
+  holds: (point: RestorePoint) => boolean,
+): StoredChain | undefined => {
   let found: { readonly chain: StoredChain; readonly at: Instant } | undefined
   for (const chain of chains) {
     const point = getRestorePoints(chain, key).find(holds)
@@ -83,7 +98,11 @@ const findNewestChain = (chains: readonly StoredChain[], key: string, holds: (po
 }
 
 /** Chains with offsets of this partition that no newer chain has, the newest first. */
-const findChainsWithUniqueOffsets = (copies: readonly StoredChain[], key: string, partition: number): readonly StoredChain[] => {
+const findChainsWithUniqueOffsets = (
+  copies: readonly StoredChain[],
+  key: string,
+  partition: number,
+): readonly StoredChain[] => {
   const found: StoredChain[] = []
   let missing: readonly MissingOffsetRange[] | null = null
   for (const chain of copies) {
@@ -103,9 +122,14 @@ const findChainsWithUniqueOffsets = (copies: readonly StoredChain[], key: string
 /** Partitions that are incomplete in the newest copy. */
 const listIncompletePartitions = (copies: readonly StoredChain[], key: string): readonly number[] => {
   const newest = copies[0] && getRestorePoints(copies[0], key)[0]
-  const most = copies.reduce((count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.coverage.partitions ?? 0), 0)
+  const most = copies.reduce(
+    (count, chain) => Math.max(count, getRestorePoints(chain, key)[0]?.coverage.partitions ?? 0),
+    0,
+  )
   if (newest === undefined || (newest.coverage.missing.size === 0 && newest.coverage.partitions >= most)) return []
-  return Array.from({ length: most }, (_, partition) => partition).filter((partition) => isPartitionIncomplete(newest, partition))
+  return Array.from({ length: most }, (_, partition) => partition).filter((partition) =>
+    isPartitionIncomplete(newest, partition),
+  )
 }
 
 /** ` of orders, payments and 3 more`; empty if the rule keeps the whole chain. */
@@ -123,16 +147,23 @@ const keep = ({ topics }: ReturnType<typeof createRule>, chain: StoredChain | un
 }
 
 /**
- * The days count from the newest backup, or from now if its date is in the future. So backups do not expire when new ones stop or
- * a clock is wrong.
+ * The days count from the newest backup, or from now if its date is in the future. So backups do not expire when new
+ * ones stop or a clock is wrong.
  */
 const filterRecentChains = (chains: readonly StoredChain[], keepDays: number, now: Instant): readonly StoredChain[] => {
   const newest = chains.reduce((latest, chain) => (chain.copies.size > 0 ? Math.max(latest, chain.newest) : latest), 0)
   return chains.filter((chain) => chain.newest >= Math.min(now, newest) - days(keepDays))
 }
 
-/** For chains of one cluster with plausible dates: why kdr keeps each. It may delete chains that are not in the result. */
-export const applyRetentionRules = (chains: readonly StoredChain[], topics: TopicCopies, policy: PrunePolicy, now: Instant): KeepReasons => {
+/**
+ * For chains of one cluster with plausible dates: why kdr keeps each. It may delete chains that are not in the result.
+ */
+export const applyRetentionRules = (
+  chains: readonly StoredChain[],
+  topics: TopicCopies,
+  policy: PrunePolicy,
+  now: Instant,
+): KeepReasons => {
   const { keepDays, keepFull = 0, forget = [] } = policy
   const offsets = createRule('the last copy of some offsets')
   const whole = createRule('the last complete copy')
@@ -141,18 +172,23 @@ export const applyRetentionRules = (chains: readonly StoredChain[], topics: Topi
   for (const [key, copies] of topics.copies) {
     if (topics.matches(key, forget)) continue
     const name = topics.nameOf(key)
-    const keepComplete = (what: string, isComplete: (point: RestorePoint) => boolean) => keep(whole, findNewestChain(copies, key, isComplete), what)
+    const keepComplete = (what: string, isComplete: (point: RestorePoint) => boolean) =>
+      keep(whole, findNewestChain(copies, key, isComplete), what)
     keepComplete(name, ({ complete }) => complete)
     keepComplete(name, ({ coverage }) => coverage.missing.size === 0)
     keep(last, copies[0], name)
     for (const partition of listIncompletePartitions(copies, key)) {
       keepComplete(`${name}-${partition}`, (point) => !isPartitionIncomplete(point, partition))
-      for (const chain of findChainsWithUniqueOffsets(copies, key, partition)) keep(offsets, chain, `${name}-${partition}`)
+      for (const chain of findChainsWithUniqueOffsets(copies, key, partition))
+        keep(offsets, chain, `${name}-${partition}`)
     }
     for (const chain of copies.slice(0, keepFull)) keep(newest, chain, name)
   }
   const kept: KeepReasons = new Map()
-  for (const rule of [offsets, whole, last, newest]) for (const [chain, names] of rule.topics) kept.set(chain, `${rule.label}${formatTopicSuffix(names)}`)
-  if (keepDays !== undefined) for (const chain of filterRecentChains(chains, keepDays, now)) kept.set(chain, `within ${plural(keepDays, 'day')} of the newest`)
+  for (const rule of [offsets, whole, last, newest])
+    for (const [chain, names] of rule.topics) kept.set(chain, `${rule.label}${formatTopicSuffix(names)}`)
+  if (keepDays !== undefined)
+    for (const chain of filterRecentChains(chains, keepDays, now))
+      kept.set(chain, `within ${plural(keepDays, 'day')} of the newest`)
   return kept
 }

@@ -1,20 +1,25 @@
-// Lists the backups of a store, and finds one: by its name or that of one of its files, the latest that can be restored,
-// or the parent for an incremental backup. Only archives with a manifest file count. Fast for thousands of backups: kdr
-// lists the store once and reads the manifest files in parallel.
+// Lists the backups of a store, and finds one: by its name or that of one of its files, the latest that can be
+// restored, or the parent for an incremental backup. Only archives with a manifest file count. Fast for thousands of
+// backups: kdr lists the store once and reads the manifest files in parallel.
 import { groupBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError, onKdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { BackupStoreReader, StoredObject } from '../../ports/backup-store.ts'
 import { parseInstant } from '../../units.ts'
-import { MAX_MANIFEST_FILE_BYTES, parseBackupManifest, parseManifestFileName, toManifestFileName } from '../format/backup-manifest.ts'
+import {
+  MAX_MANIFEST_FILE_BYTES,
+  parseBackupManifest,
+  parseManifestFileName,
+  toManifestFileName,
+} from '../format/backup-manifest.ts'
 import { BACKUP_NAME_PATTERN, PART_SUFFIX_PATTERN } from '../format/layout.ts'
 import { type ArchiveManifest, type BackupChainLink, type BackupManifest, getBackupStatus } from '../format/manifest.ts'
 import { listStoredObjects, readWholeObject } from '../small-objects.ts'
 import { headManifestFile, openArchive } from './read-archive.ts'
 
-// Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with a missing
-// or damaged backup, which would fail only at a restore.
+// Finds the backups that an incremental one could continue: the last of each chain, the newest first. Skips chains with
+// a missing or damaged backup, which would fail only at a restore.
 
 export interface ParentBackup {
   readonly backupManifest: BackupManifest
@@ -22,8 +27,8 @@ export interface ParentBackup {
 }
 
 /**
- * The most chains that kdr checks. In older ones, retention has usually deleted the records after their end, and kdr may have to
- * read each chain completely.
+ * The most chains that kdr checks. In older ones, retention has usually deleted the records after their end, and kdr
+ * may have to read each chain completely.
  */
 const MAX_CHAINS_CHECKED = 8
 
@@ -31,7 +36,10 @@ const MAX_CHAINS_CHECKED = 8
 export const isParentOf = ({ manifest, chain }: BackupManifest, { parent, sequence }: BackupChainLink): boolean =>
   manifest.sha256 === parent?.sha256 && chain.sequence === sequence - 1
 
-/** Names the first missing backup of a chain; null if the chain reaches back to its full backup. Uses only the backup manifests. */
+/**
+ * Names the first missing backup of a chain; null if the chain reaches back to its full backup. Uses only the backup
+ * manifests.
+ */
 export const findBrokenChainLink = (backupManifest: BackupManifest, all: readonly BackupManifest[]): string | null => {
   const byName = new Map(all.map((one) => [one.name, one]))
   for (let link = backupManifest; link.chain.parent !== null; ) {
@@ -48,11 +56,17 @@ export const findBrokenChainLink = (backupManifest: BackupManifest, all: readonl
 export const STORE_READ_CONCURRENCY = 32
 
 /** Reads a manifest file. null if it was deleted meanwhile; a text with the reason if it is invalid. */
-const readManifestFile = async (store: BackupStoreReader, object: StoredObject, signal: AbortSignal): Promise<BackupManifest | string | null> => {
+const readManifestFile = async (
+  store: BackupStoreReader,
+  object: StoredObject,
+  signal: AbortSignal,
+): Promise<BackupManifest | string | null> => {
   if (object.bytes > MAX_MANIFEST_FILE_BYTES) return `it is too large for a backup manifest: ${object.bytes} bytes`
   try {
     const backupManifest = parseBackupManifest(String(await readWholeObject(store, object, signal)), object.name)
-    return toManifestFileName(backupManifest.name) === object.name ? backupManifest : `it is the backup manifest of ${backupManifest.name}`
+    return toManifestFileName(backupManifest.name) === object.name
+      ? backupManifest
+      : `it is the backup manifest of ${backupManifest.name}`
   } catch (error) {
     if (hasCode(error, 'no-such-object')) return null
     if (error instanceof KdrError && error.exit === 'corrupt') return errorMessage(error)
@@ -71,12 +85,16 @@ const findPartMismatch = ({ parts }: BackupManifest, sizes: ReadonlyMap<string, 
 }
 
 const compareByDate = (one: BackupManifest, other: BackupManifest): number =>
-  parseInstant(one.date) - parseInstant(other.date) || one.chain.sequence - other.chain.sequence || (one.name < other.name ? -1 : 1)
+  parseInstant(one.date) - parseInstant(other.date) ||
+  one.chain.sequence - other.chain.sequence ||
+  (one.name < other.name ? -1 : 1)
 
 /** The archives without a manifest file. An archive with an invalid one is not among them. */
 export const filterUnlistedParts = (objects: readonly StoredObject[]): readonly StoredObject[] => {
   const names = new Set(objects.map(({ name }) => name))
-  return objects.filter(({ name }) => name.endsWith('.tar.gz') && !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))))
+  return objects.filter(
+    ({ name }) => name.endsWith('.tar.gz') && !names.has(toManifestFileName(name.replace(PART_SUFFIX_PATTERN, ''))),
+  )
 }
 
 /** Throws the store's errors. */
@@ -84,7 +102,9 @@ export const scanBackupStore = async (store: BackupStoreReader, signal: AbortSig
   const objects = await listStoredObjects(store, '', signal)
   const sizes = new Map(objects.map(({ name, bytes }) => [name, bytes]))
   const manifestObjects = objects.filter(({ name }) => BACKUP_NAME_PATTERN.test(parseManifestFileName(name) ?? ''))
-  const read = await mapConcurrently(manifestObjects, STORE_READ_CONCURRENCY, (object) => readManifestFile(store, object, signal))
+  const read = await mapConcurrently(manifestObjects, STORE_READ_CONCURRENCY, (object) =>
+    readManifestFile(store, object, signal),
+  )
   const backups: BackupManifest[] = []
   const damaged: { name: string; why: string }[] = []
   for (const [at, found] of read.entries()) {
@@ -98,8 +118,15 @@ export const scanBackupStore = async (store: BackupStoreReader, signal: AbortSig
   return { backups: backups.sort(compareByDate), damaged, loose: filterUnlistedParts(objects) }
 }
 
-/** The last backup of each chain of this cluster, or a text that says why an incremental backup cannot continue the chain. */
-export async function* listParentCandidates(store: BackupStoreReader, clusterId: string, signal: AbortSignal): AsyncGenerator<ParentBackup | string> {
+/**
+ * The last backup of each chain of this cluster, or a text that says why an incremental backup cannot continue the
+ * chain.
+ */
+export async function* listParentCandidates(
+  store: BackupStoreReader,
+  clusterId: string,
+  signal: AbortSignal,
+): AsyncGenerator<ParentBackup | string> {
   const { backups, damaged } = await scanBackupStore(store, signal)
   const own = backups.filter((backupManifest) => backupManifest.cluster_id === clusterId)
   for (const chain of [...groupBy(own.toReversed(), (one) => one.chain.id).values()].slice(0, MAX_CHAINS_CHECKED)) {
@@ -109,7 +136,10 @@ export async function* listParentCandidates(store: BackupStoreReader, clusterId:
     yield broken ??
       (await openArchive(store, backupManifest.name, null, signal).then(
         ({ manifest }) => ({ backupManifest, manifest }),
-        onKdrError(signal, (error) => `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`),
+        onKdrError(
+          signal,
+          (error) => `an incremental backup cannot continue ${backupManifest.name}: ${errorMessage(error)}`,
+        ),
       ))
   }
 }
@@ -117,12 +147,15 @@ export async function* listParentCandidates(store: BackupStoreReader, clusterId:
 /** `full_backup_1.tar.gz` and `full_backup_1.manifest.json` → `full_backup_1`. */
 const stripFileSuffix = (text: string): string => text.replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
 
-const noSuchBackupError = (message: string, where: string, hint = `kdr backup list --store ${shellQuote(where)}`): KdrError =>
-  new KdrError(message, { code: 'no-such-backup', exit: 'noSuchStore', hint })
+const noSuchBackupError = (
+  message: string,
+  where: string,
+  hint = `kdr backup list --store ${shellQuote(where)}`,
+): KdrError => new KdrError(message, { code: 'no-such-backup', exit: 'noSuchStore', hint })
 
 /**
- * The newest backup with a complete chain and all its parts. It may be incomplete: then it has gaps, but an older backup would
- * lack all later records.
+ * The newest backup with a complete chain and all its parts. It may be incomplete: then it has gaps, but an older
+ * backup would lack all later records.
  */
 const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): Promise<BackupManifest> => {
   const { backups, damaged } = await scanBackupStore(store, signal)
@@ -131,29 +164,47 @@ const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): 
   const found = usable.findLast((backupManifest) => findBrokenChainLink(backupManifest, usable) === null)
   if (found !== undefined) return found
   const [first] = damaged
-  const why = first === undefined ? (backups.length === 0 ? 'the store is empty' : 'every chain has a missing backup') : `${first.name}: ${first.why}`
+  const why =
+    first === undefined
+      ? backups.length === 0
+        ? 'the store is empty'
+        : 'every chain has a missing backup'
+      : `${first.name}: ${first.why}`
   throw noSuchBackupError(`${store.location} has no usable backup: ${why}`, store.location)
 }
 
 /**
- * `which` is a name, the name of an archive or of its manifest file, or `latest`, never a path: the command must first separate
- * the folder, which is the store. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), and the store's errors.
+ * `which` is a name, the name of an archive or of its manifest file, or `latest`, never a path: the command must first
+ * separate the folder, which is the store. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), and the
+ * store's errors.
  */
-export const findBackup = async (store: BackupStoreReader, which: string, signal: AbortSignal): Promise<BackupManifest> => {
+export const findBackup = async (
+  store: BackupStoreReader,
+  which: string,
+  signal: AbortSignal,
+): Promise<BackupManifest> => {
   if (which === 'latest') return findLatestBackup(store, signal)
   const name = stripFileSuffix(which)
   const object = await headManifestFile(store, name, signal)
   if (object === 'nothing') throw noSuchBackupError(`there is no backup ${name} in ${store.location}`, store.location)
   if (object === 'archive only') {
     const hint = 'the backup is unfinished or lost this file: kdr backup list says which'
-    throw noSuchBackupError(`${name} in ${store.location} is not a backup: ${toManifestFileName(name)} is missing`, store.location, hint)
+    throw noSuchBackupError(
+      `${name} in ${store.location} is not a backup: ${toManifestFileName(name)} is missing`,
+      store.location,
+      hint,
+    )
   }
   const where = `${store.location} ${object.name}`
   const corrupt = { code: 'archive-corrupt', exit: 'corrupt' } as const
-  if (object.bytes > MAX_MANIFEST_FILE_BYTES) throw new KdrError(`${where} is not a valid backup manifest: it is too large`, corrupt)
+  if (object.bytes > MAX_MANIFEST_FILE_BYTES)
+    throw new KdrError(`${where} is not a valid backup manifest: it is too large`, corrupt)
   const backupManifest = parseBackupManifest(String(await readWholeObject(store, object, signal)), where)
   if (backupManifest.name === name) return backupManifest
-  throw new KdrError(`${where} is the backup manifest of ${backupManifest.name}`, { ...corrupt, hint: 'rename the files to their original names' })
+  throw new KdrError(`${where} is the backup manifest of ${backupManifest.name}`, {
+    ...corrupt,
+    hint: 'rename the files to their original names',
+  })
 }
 
 interface StoreListing {
@@ -166,7 +217,10 @@ interface StoreListing {
 }
 
 /** Why a restore could not follow the chain of a backup, by the name of each such backup. */
-export const findBrokenChains = ({ backups, damaged }: Pick<StoreListing, 'backups' | 'damaged'>): ReadonlyMap<string, string> => {
+export const findBrokenChains = ({
+  backups,
+  damaged,
+}: Pick<StoreListing, 'backups' | 'damaged'>): ReadonlyMap<string, string> => {
   const byName = new Map(backups.map((backupManifest) => [backupManifest.name, backupManifest]))
   const unusable = new Set(damaged.map(({ name }) => name))
   const broken = new Map<string, string>()
@@ -186,8 +240,16 @@ export const findBrokenChains = ({ backups, damaged }: Pick<StoreListing, 'backu
   return broken
 }
 
-/** The complete backups of one cluster whose chain is intact, oldest first. Backups that do not name their cluster count for none. */
-export const listRestorableBackups = (listing: Pick<StoreListing, 'backups' | 'damaged'>, clusterId: string): readonly BackupManifest[] => {
+/**
+ * The complete backups of one cluster whose chain is intact, oldest first. Backups that do not name their cluster count
+ * for none.
+ */
+export const listRestorableBackups = (
+  listing: Pick<StoreListing, 'backups' | 'damaged'>,
+  clusterId: string,
+): readonly BackupManifest[] => {
   const unusable = new Set([...listing.damaged.map(({ name }) => name), ...findBrokenChains(listing).keys()])
-  return listing.backups.filter((one) => one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && !unusable.has(one.name))
+  return listing.backups.filter(
+    (one) => one.cluster_id === clusterId && getBackupStatus(one) === 'complete' && !unusable.has(one.name),
+  )
 }

@@ -41,7 +41,12 @@ type ManifestDigest = Pick<HashedManifest, 'bytes' | 'sha256'>
 /** Up to this size, one request for the whole member is faster than a stream. */
 const MAX_SINGLE_READ_BYTES = 8 * MIB
 
-async function* readRangeChunks(store: BackupStoreReader, part: string, range: ByteRange, signal: AbortSignal): AsyncGenerator<Buffer> {
+async function* readRangeChunks(
+  store: BackupStoreReader,
+  part: string,
+  range: ByteRange,
+  signal: AbortSignal,
+): AsyncGenerator<Buffer> {
   if (range.end - range.start <= MAX_SINGLE_READ_BYTES) yield await store.read(part, range, signal)
   else yield* store.stream(part, range, signal)
 }
@@ -97,7 +102,8 @@ class ManifestEntryParser {
     const sha256 = this.#digest.digest('hex')
     if (expected !== null && bytes !== expected.bytes)
       throw new ArchiveDamageError(`its tar header says ${bytes} bytes; the manifest file says ${expected.bytes}`)
-    if (expected !== null && sha256 !== expected.sha256) throw new ArchiveDamageError(`its SHA-256 is ${sha256}; the manifest file says ${expected.sha256}`)
+    if (expected !== null && sha256 !== expected.sha256)
+      throw new ArchiveDamageError(`its SHA-256 is ${sha256}; the manifest file says ${expected.sha256}`)
     if (this.#firstError !== null) throw this.#firstError.error
     const manifest = this.#reader.end()
     const problem = findTarHeaderProblem(this.#head, MANIFEST_ENTRY_PATH, bytes, toTarMtime(manifest.backup_date))
@@ -107,17 +113,26 @@ class ManifestEntryParser {
 }
 
 /**
- * The manifest in the deflated member at this range of a part; null if it is another entry. `expected` is what the manifest file says about its text, if there
- * is one. Throws ArchiveDamageError, `archive-corrupt`, `format-unknown`, and the store's errors.
+ * The manifest in the deflated member at this range of a part; null if it is another entry. `expected` is what the
+ * manifest file says about its text, if there is one. Throws ArchiveDamageError, `archive-corrupt`, `format-unknown`,
+ * and the store's errors.
  */
-export const readManifestAt = async (store: BackupStoreReader, part: string, range: ByteRange, expected: ManifestDigest | null, signal: AbortSignal) => {
+export const readManifestAt = async (
+  store: BackupStoreReader,
+  part: string,
+  range: ByteRange,
+  expected: ManifestDigest | null,
+  signal: AbortSignal,
+) => {
   const length = range.end - range.start
   const entry = new ManifestEntryParser(`${part}: ${MANIFEST_ENTRY_PATH}`)
   for await (const piece of inflateMemberStream(readRangeChunks(store, part, range, signal), length)) {
     entry.push(piece)
     if (entry.bytes === null) return null
     if ((entry.bytes ?? 0) > computeMaxManifestBytes(length))
-      throw new ArchiveDamageError(`it claims ${entry.bytes} bytes in ${length} compressed ones, which is not plausible`)
+      throw new ArchiveDamageError(
+        `it claims ${entry.bytes} bytes in ${length} compressed ones, which is not plausible`,
+      )
   }
   return entry.end(expected)
 }
@@ -125,9 +140,15 @@ export const readManifestAt = async (store: BackupStoreReader, part: string, ran
 export interface BackupArchive {
   readonly backupManifest: BackupManifest
   readonly manifest: ArchiveManifest
-  /** The decrypted and decompressed content. Throws `archive-corrupt` (exit 21), `wrong-key` (exit 22), and the store's errors. */
+  /**
+   * The decrypted and decompressed content. Throws `archive-corrupt` (exit 21), `wrong-key` (exit 22), and the store's
+   * errors.
+   */
   entry(path: string, signal: AbortSignal): Promise<Buffer>
-  /** The record batches, in order. The caller must call `release` once, to free the memory. Throws the errors of `entry`. */
+  /**
+   * The record batches, in order. The caller must call `release` once, to free the memory. Throws the errors of
+   * `entry`.
+   */
   segment(partition: PartitionBackup, segment: ArchiveSegment, signal: AbortSignal): Promise<BorrowedBuffer>
   metadata(signal: AbortSignal): Promise<BackupMetadata>
 }
@@ -141,45 +162,84 @@ export interface IndexedArchive extends BackupArchive {
 const OPTIONAL_METADATA_KEYS: ReadonlySet<keyof BackupMetadata> = new Set(['brokerSettings'])
 
 /** The manifest file of a backup, or what the store has instead. */
-export const headManifestFile = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<StoredObject | 'archive only' | 'nothing'> => {
+export const headManifestFile = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<StoredObject | 'archive only' | 'nothing'> => {
   if (!BACKUP_NAME_PATTERN.test(name)) return 'nothing'
-  return (await store.head(toManifestFileName(name), signal)) ?? ((await hasObject(store, toPartFileName(name), signal)) ? 'archive only' : 'nothing')
+  return (
+    (await store.head(toManifestFileName(name), signal)) ??
+    ((await hasObject(store, toPartFileName(name), signal)) ? 'archive only' : 'nothing')
+  )
 }
 
 const noSuchBackupError = (store: BackupStoreReader, what: string): KdrError =>
-  new KdrError(`${store.location}: ${what}`, { code: 'no-such-backup', exit: 'noSuchStore', hint: 'kdr backup list shows the backups' })
+  new KdrError(`${store.location}: ${what}`, {
+    code: 'no-such-backup',
+    exit: 'noSuchStore',
+    hint: 'kdr backup list shows the backups',
+  })
 
-/** The text of the manifest file. Throws `no-such-backup` (exit 23), which says whether there is an archive without this file. */
+/**
+ * The text of the manifest file. Throws `no-such-backup` (exit 23), which says whether there is an archive without this
+ * file.
+ */
 const readManifestFileText = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<string> => {
   const object = await headManifestFile(store, name, signal)
   if (object === 'nothing') throw noSuchBackupError(store, `there is no backup ${name}`)
   if (object === 'archive only')
-    throw noSuchBackupError(store, `${name} has no ${toManifestFileName(name)}, so it is not a backup: it is still running, was interrupted, or lost this file`)
-  if (object.bytes > MAX_MANIFEST_FILE_BYTES) throw corruptArchiveError({ where: toManifestFileName(name), what: `it has ${object.bytes} bytes` })
+    throw noSuchBackupError(
+      store,
+      `${name} has no ${toManifestFileName(name)}, so it is not a backup: ` +
+        'it is still running, was interrupted, or lost this file',
+    )
+  if (object.bytes > MAX_MANIFEST_FILE_BYTES)
+    throw corruptArchiveError({ where: toManifestFileName(name), what: `it has ${object.bytes} bytes` })
   return String(await readWholeObject(store, object, signal))
 }
 
 /** Checks that every part exists and has its original size. */
-const checkPartSizes = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<readonly ArchiveProblem[]> => {
+const checkPartSizes = async (
+  store: BackupStoreReader,
+  backupManifest: BackupManifest,
+  signal: AbortSignal,
+): Promise<readonly ArchiveProblem[]> => {
   const problems: ArchiveProblem[] = []
   for (const { name, bytes } of backupManifest.parts) {
     const object = await store.head(name, signal)
     if (object === null) problems.push({ where: name, what: 'it is missing' })
     else if (object.bytes !== bytes)
-      problems.push({ where: name, what: `it has ${object.bytes} bytes; ${toManifestFileName(backupManifest.name)} says ${bytes}` })
+      problems.push({
+        where: name,
+        what: `it has ${object.bytes} bytes; ${toManifestFileName(backupManifest.name)} says ${bytes}`,
+      })
   }
   return problems
 }
 
 /** The final manifest, checked against the manifest file. Throws `archive-corrupt`. */
-const readFinalManifest = async (store: BackupStoreReader, backupManifest: BackupManifest, signal: AbortSignal): Promise<ArchiveManifest> => {
+const readFinalManifest = async (
+  store: BackupStoreReader,
+  backupManifest: BackupManifest,
+  signal: AbortSignal,
+): Promise<ArchiveManifest> => {
   const part = backupManifest.parts.at(-1)
   const { offset, length } = backupManifest.manifest
   const where = `${part?.name}: ${MANIFEST_ENTRY_PATH}`
   if (part === undefined || offset + length > part.bytes)
-    throw corruptArchiveError({ where, what: `it is not at the place that ${toManifestFileName(backupManifest.name)} names` })
+    throw corruptArchiveError({
+      where,
+      what: `it is not at the place that ${toManifestFileName(backupManifest.name)} names`,
+    })
   try {
-    const found = await readManifestAt(store, part.name, { start: offset, end: offset + length }, backupManifest.manifest, signal)
+    const found = await readManifestAt(
+      store,
+      part.name,
+      { start: offset, end: offset + length },
+      backupManifest.manifest,
+      signal,
+    )
     if (found === null) throw new ArchiveDamageError('another entry is in its place')
     return found.manifest
   } catch (error) {
@@ -193,7 +253,11 @@ export interface LoadedManifests extends IndexedManifests {
 }
 
 /** Throws `no-such-backup`, `archive-corrupt`, `format-unknown` if it cannot read a manifest at all. */
-export const loadBackupManifests = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<LoadedManifests> => {
+export const loadBackupManifests = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<LoadedManifests> => {
   const where = toManifestFileName(name)
   const text = await readManifestFileText(store, name, signal)
   const backupManifest = parseBackupManifest(text, where)
@@ -207,15 +271,24 @@ export const loadBackupManifests = async (store: BackupStoreReader, name: string
   return { backupManifest, manifest, index, problems: [...sizes, ...problems] }
 }
 
-/** Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), `format-unknown`. Uses the key only when an entry needs it. */
-export const openArchive = async (store: BackupStoreReader, name: string, keyring: ArchiveKeyring | null, signal: AbortSignal): Promise<IndexedArchive> => {
+/**
+ * Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21), `format-unknown`. Uses the key only when an entry
+ * needs it.
+ */
+export const openArchive = async (
+  store: BackupStoreReader,
+  name: string,
+  keyring: ArchiveKeyring | null,
+  signal: AbortSignal,
+): Promise<IndexedArchive> => {
   const manifests = await loadBackupManifests(store, name, signal)
   for (const problem of manifests.problems) throw corruptArchiveError(problem)
   const { backupManifest, manifest, index } = manifests
   const entries = openEntryReader(store, manifests, keyring, false)
   const borrowEntry = async (path: string, signal: AbortSignal): Promise<BorrowedBuffer> => {
     const found = index.find(path)
-    if (found === undefined) throw corruptArchiveError({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
+    if (found === undefined)
+      throw corruptArchiveError({ where: `${manifest.name}: ${path}`, what: 'this entry does not exist' })
     return entries.readDecoded(found, signal).catch((error: unknown) => {
       throw addDamageLocation(error, entries.formatLocation(found.entry))
     })
@@ -227,7 +300,9 @@ export const openArchive = async (store: BackupStoreReader, name: string, keyrin
   const readMetadata = async (signal: AbortSignal): Promise<BackupMetadata> => {
     const keys = Object.keys(METADATA_ENTRY_PATHS) as (keyof BackupMetadata)[]
     const textOf = async (key: keyof BackupMetadata): Promise<string> =>
-      OPTIONAL_METADATA_KEYS.has(key) && index.find(METADATA_ENTRY_PATHS[key]) === undefined ? 'null' : text(METADATA_ENTRY_PATHS[key], signal)
+      OPTIONAL_METADATA_KEYS.has(key) && index.find(METADATA_ENTRY_PATHS[key]) === undefined
+        ? 'null'
+        : text(METADATA_ENTRY_PATHS[key], signal)
     const texts = await Promise.all(keys.map(async (key) => [key, await textOf(key)] as const))
     return parseBackupMetadata(Object.fromEntries(texts) as Record<keyof BackupMetadata, string>, manifest.name)
   }

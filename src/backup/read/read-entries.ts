@@ -28,12 +28,18 @@ const checkTarHeader = (tar: Buffer, { path, bytes }: ManifestEntry, mtime: numb
 }
 
 /** The content, in new memory or in the memory from `how`. Throws ArchiveDamageError. */
-const extractEntry = async (member: Buffer, entry: ManifestEntry, mtime: number, how: GzipReadOptions): Promise<Buffer> => {
+const extractEntry = async (
+  member: Buffer,
+  entry: ManifestEntry,
+  mtime: number,
+  how: GzipReadOptions,
+): Promise<Buffer> => {
   const { path, bytes, sha256 } = entry
   const tar = await readGzipMember(member, computeTarEntryBytes(path, bytes), how)
   checkTarHeader(tar, entry, mtime)
   const head = computeTarHeaderBytes(path)
-  if (tar.subarray(head + bytes).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
+  if (tar.subarray(head + bytes).some((byte) => byte !== 0))
+    throw new ArchiveDamageError('there is data after its content')
   const content = tar.subarray(head, head + bytes)
   const found = await computeSha256InWorker([content])
   if (found !== sha256) throw new ArchiveDamageError(`its SHA-256 is ${found}; the manifest says ${sha256}`)
@@ -41,14 +47,19 @@ const extractEntry = async (member: Buffer, entry: ManifestEntry, mtime: number,
 }
 
 /**
- * Checks by the tar header and the CRC-32 that the member belongs to this entry. That is fast, without the digest and without inflating, and finds accidental
- * damage but not manipulation. Throws ArchiveDamageError.
+ * Checks by the tar header and the CRC-32 that the member belongs to this entry. That is fast, without the digest and
+ * without inflating, and finds accidental damage but not manipulation. Throws ArchiveDamageError.
  */
 const checkEntryCrc = async (member: Buffer, entry: ManifestEntry, mtime: number): Promise<void> =>
-  checkTarHeader(await peekGzipMember(member, computeTarEntryBytes(entry.path, entry.bytes), computeTarHeaderBytes(entry.path)), entry, mtime)
+  checkTarHeader(
+    await peekGzipMember(member, computeTarEntryBytes(entry.path, entry.bytes), computeTarHeaderBytes(entry.path)),
+    entry,
+    mtime,
+  )
 
-// Read-ahead: reads many small entries of an archive with few requests. Each partition has at least one entry, and a request to a store takes as long for 1 KB
-// as for 100 KB. So kdr also reads what follows a small entry, because the next entries are probably needed too.
+// Read-ahead: reads many small entries of an archive with few requests. Each partition has at least one entry, and a
+// request to a store takes as long for 1 KB as for 100 KB. So kdr also reads what follows a small entry, because the
+// next entries are probably needed too.
 
 /** Larger entries are read alone. */
 const MAX_SMALL_ENTRY_BYTES = 32 * KIB
@@ -62,7 +73,10 @@ interface ReadAheadRange extends ByteRange {
 }
 
 /** `files`: those that may be read, with their sizes. */
-export const createReadAhead = (store: Pick<BackupStoreReader, 'read'>, files: readonly ArchivePartFile[]): BackupStoreReader['read'] => {
+export const createReadAhead = (
+  store: Pick<BackupStoreReader, 'read'>,
+  files: readonly ArchivePartFile[],
+): BackupStoreReader['read'] => {
   const sizes = new Map(files.map(({ name, bytes }) => [name, bytes]))
   let cache: readonly ReadAheadRange[] = []
   const getCachedRange = (name: string, { start, end }: ByteRange, signal: AbortSignal): ReadAheadRange => {
@@ -82,7 +96,9 @@ export const createReadAhead = (store: Pick<BackupStoreReader, 'read'>, files: r
     // The request may have been that of another caller, with another signal.
     const bytes = await cached.bytes.catch(() => null)
     signal.throwIfAborted()
-    return bytes === null ? store.read(name, range, signal, into) : bytes.subarray(range.start - cached.start, range.end - cached.start)
+    return bytes === null
+      ? store.read(name, range, signal, into)
+      : bytes.subarray(range.start - cached.start, range.end - cached.start)
   }
 }
 
@@ -93,7 +109,10 @@ export interface BorrowedBuffer {
 }
 
 /** Frees the memory after `use`. */
-export const withBorrowed = async <T>(borrowing: Promise<BorrowedBuffer>, use: (bytes: Buffer) => T | Promise<T>): Promise<T> => {
+export const withBorrowed = async <T>(
+  borrowing: Promise<BorrowedBuffer>,
+  use: (bytes: Buffer) => T | Promise<T>,
+): Promise<T> => {
   const borrowed = await borrowing
   try {
     return await use(borrowed.bytes)
@@ -115,11 +134,18 @@ export interface ArchiveEntryReader {
 
 /** Reusable memory for contents, shared by all archives, because kdr reads one archive of a chain at a time. */
 const contentBuffers = new SlabPool(96 * MIB)
-/** Memory for the members that kdr reads, if possible without the page cache. Free again when the content is extracted. */
+/**
+ * Memory for the members that kdr reads, if possible without the page cache. Free again when the content is extracted.
+ */
 const readBuffers = new AlignedBufferPool(3, 5 * MIB)
 
-/** Replaces the bytes by the result of `work`. Frees their memory at once if it fails, or if its result does not use it. */
-const transformBorrowed = async (borrowed: BorrowedBuffer, work: (bytes: Buffer) => Promise<Buffer>): Promise<BorrowedBuffer> => {
+/**
+ * Replaces the bytes by the result of `work`. Frees their memory at once if it fails, or if its result does not use it.
+ */
+const transformBorrowed = async (
+  borrowed: BorrowedBuffer,
+  work: (bytes: Buffer) => Promise<Buffer>,
+): Promise<BorrowedBuffer> => {
   try {
     const content = await work(borrowed.bytes)
     if (content.buffer === borrowed.bytes.buffer) return { bytes: content, release: borrowed.release }
@@ -137,7 +163,10 @@ export interface IndexedManifests {
   readonly index: ManifestIndex
 }
 
-/** With `verifyCrc`, also checks the CRC-32s of the members. kdr backup verify does this, to find damage in every byte, also outside of the contents. */
+/**
+ * With `verifyCrc`, also checks the CRC-32s of the members. kdr backup verify does this, to find damage in every byte,
+ * also outside of the contents.
+ */
 export const openEntryReader = (
   store: BackupStoreReader,
   manifests: IndexedManifests,
@@ -149,7 +178,11 @@ export const openEntryReader = (
   const read = createReadAhead(store, backupManifest.parts)
   const formatLocation = ({ part, path }: ManifestEntry): string => `${toPartFileName(manifest.name, part)}: ${path}`
   /** Runs `work` on the member. Its memory is reused afterwards. */
-  const withMember = <T>({ part, offset, length }: ManifestEntry, signal: AbortSignal, work: (member: Buffer) => Promise<T>): Promise<T> =>
+  const withMember = <T>(
+    { part, offset, length }: ManifestEntry,
+    signal: AbortSignal,
+    work: (member: Buffer) => Promise<T>,
+  ): Promise<T> =>
     readBuffers.withBuffer(length + PAGE_PADDING_BYTES, async (memory) =>
       work(await read(toPartFileName(manifest.name, part), { start: offset, end: offset + length }, signal, memory)),
     )
@@ -171,7 +204,8 @@ export const openEntryReader = (
         throw error
       }
     })
-  const checkCrc = (entry: ManifestEntry, signal: AbortSignal): Promise<void> => withMember(entry, signal, (member) => checkEntryCrc(member, entry, mtime))
+  const checkCrc = (entry: ManifestEntry, signal: AbortSignal): Promise<void> =>
+    withMember(entry, signal, (member) => checkEntryCrc(member, entry, mtime))
   let unlocking: Promise<EntryDecrypter> | null = null
   const unlock = async (signal: AbortSignal): Promise<EntryDecrypter> => {
     if (keyring === null) throw missingArchiveKeyError(manifest.name, manifest.encryption?.recipients ?? [])
@@ -186,8 +220,8 @@ export const openEntryReader = (
   const decrypted = async (content: Buffer, signal: AbortSignal): Promise<Buffer> => {
     unlocking ??= unlock(signal)
     const keys = await unlocking.catch((error: unknown) => {
-      // After an interruption, the next call tries again. After damage it does not: the result would be the same, and each try
-      // takes 1 s.
+      // After an interruption, the next call tries again. After damage it does not: the result would be the same, and
+      // each try takes 1 s.
       if (!(error instanceof CorruptArchiveError)) unlocking = null
       throw error
     })
@@ -201,7 +235,8 @@ export const openEntryReader = (
       if (segment === null) return plain
       const { bytes } = segment
       const batches = await decompressSegment(parseSegmentPath(entry.path)?.codec ?? null, plain, bytes)
-      if (batches.length !== bytes) throw new ArchiveDamageError(`it has ${batches.length} bytes of batches; the manifest says ${bytes}`)
+      if (batches.length !== bytes)
+        throw new ArchiveDamageError(`it has ${batches.length} bytes of batches; the manifest says ${bytes}`)
       return batches
     })
   return { formatLocation, checkCrc, readRaw, readDecoded }

@@ -19,7 +19,12 @@ import {
   readDeflatedHeaderCrc,
 } from '../format/gzip-member.ts'
 import { PART_SUFFIX_PATTERN, readTarEntrySize, TAR_BLOCK_BYTES, toPartFileName } from '../format/layout.ts'
-import { type ArchiveManifest, type BackupChainLink, type BackupManifest, MANIFEST_ENTRY_PATH } from '../format/manifest.ts'
+import {
+  type ArchiveManifest,
+  type BackupChainLink,
+  type BackupManifest,
+  MANIFEST_ENTRY_PATH,
+} from '../format/manifest.ts'
 import { hasObject, putSmallObject } from '../small-objects.ts'
 import { checkManifestConsistency, findBackupNameProblems, PART_END_MEMBER } from '../verify/check-manifest.ts'
 import { withStoreLock } from '../write/store-lock.ts'
@@ -32,7 +37,8 @@ interface FinalManifest {
 }
 
 /**
- * `none`: a complete part, but not the last one. `unclear`: the file does not end like a part of kdr, so kdr draws no conclusion.
+ * `none`: a complete part, but not the last one. `unclear`: the file does not end like a part of kdr, so kdr draws no
+ * conclusion.
  */
 type PartEnding = FinalManifest | 'none' | 'unclear'
 
@@ -40,8 +46,16 @@ const FIRST_SCAN_BYTES = 64 * KIB
 const MAX_SCAN_BYTES = 4 * MIB
 
 /** Whether a deflated member reaches from `start` to `end`: its header has the CRC-32 of everything behind it. */
-const isMemberSpan = async (store: BackupStoreReader, name: string, start: number, end: number, signal: AbortSignal): Promise<boolean> => {
-  const expectedCrc = readDeflatedHeaderCrc(await store.read(name, { start, end: start + DEFLATED_HEADER_BYTES }, signal))
+const isMemberSpan = async (
+  store: BackupStoreReader,
+  name: string,
+  start: number,
+  end: number,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const expectedCrc = readDeflatedHeaderCrc(
+    await store.read(name, { start, end: start + DEFLATED_HEADER_BYTES }, signal),
+  )
   let sum = 0
   for (let at = start + DEFLATED_HEADER_BYTES; at < end; at += MAX_SCAN_BYTES)
     sum = crc32(await store.read(name, { start: at, end: Math.min(end, at + MAX_SCAN_BYTES) }, signal), sum)
@@ -49,34 +63,57 @@ const isMemberSpan = async (store: BackupStoreReader, name: string, start: numbe
 }
 
 /** Where the deflated member begins that ends at `end` and has `size` bytes of content; null if there is none. */
-const findDeflatedMemberStart = async (store: BackupStoreReader, name: string, end: number, size: number, signal: AbortSignal): Promise<number | null> => {
+const findDeflatedMemberStart = async (
+  store: BackupStoreReader,
+  name: string,
+  end: number,
+  size: number,
+  signal: AbortSignal,
+): Promise<number | null> => {
   // Incompressible data has at most this size after deflate.
   const first = Math.max(0, end - size - (size >> 8) - FIRST_SCAN_BYTES)
-  for (let [to, scanBytes] = [end, FIRST_SCAN_BYTES]; to > first; to -= scanBytes, scanBytes = Math.min(MAX_SCAN_BYTES, scanBytes * 4)) {
+  for (
+    let [to, scanBytes] = [end, FIRST_SCAN_BYTES];
+    to > first;
+    to -= scanBytes, scanBytes = Math.min(MAX_SCAN_BYTES, scanBytes * 4)
+  ) {
     const from = Math.max(first, to - scanBytes)
     // A header may begin in this piece and end in the one after it.
     const piece = await store.read(name, { start: from, end: Math.min(end, to + DEFLATED_HEADER_BYTES) }, signal)
     for (const at of findDeflatedHeaders(piece))
-      if (from + at + DEFLATED_HEADER_BYTES < end && (await isMemberSpan(store, name, from + at, end, signal))) return from + at
+      if (from + at + DEFLATED_HEADER_BYTES < end && (await isMemberSpan(store, name, from + at, end, signal)))
+        return from + at
   }
   return null
 }
 
 /** The end of a part. Throws the store's errors. */
-export const readPartEnding = async (store: BackupStoreReader, { name, bytes }: StoredObject, signal: AbortSignal): Promise<PartEnding> => {
+export const readPartEnding = async (
+  store: BackupStoreReader,
+  { name, bytes }: StoredObject,
+  signal: AbortSignal,
+): Promise<PartEnding> => {
   const end = bytes - PART_END_MEMBER.length
-  if (end < TAR_BLOCK_BYTES || !(await store.read(name, { start: end, end: bytes }, signal)).equals(PART_END_MEMBER)) return 'unclear'
+  if (end < TAR_BLOCK_BYTES || !(await store.read(name, { start: end, end: bytes }, signal)).equals(PART_END_MEMBER))
+    return 'unclear'
   const size = (await store.read(name, { start: end - 4, end }, signal)).readUInt32LE()
   const stored = end - computeStoredMemberBytes(size)
   // The manifest is always deflated, so a stored member is not one.
-  if (stored >= 0 && isStoredMemberStart(await store.read(name, { start: stored, end: Math.min(end, stored + TAR_BLOCK_BYTES) }, signal))) return 'none'
+  if (
+    stored >= 0 &&
+    isStoredMemberStart(await store.read(name, { start: stored, end: Math.min(end, stored + TAR_BLOCK_BYTES) }, signal))
+  )
+    return 'none'
   const start = await findDeflatedMemberStart(store, name, end, size, signal)
   if (start === null) return 'unclear'
   try {
     const found = await readManifestAt(store, name, { start, end }, null, signal)
     // Any other deflated member at the end is a segment, or the provisional manifest of a part without entries.
     if (found === null || found.manifest.status === 'in-progress') return 'none'
-    return { manifest: found.manifest, location: { offset: start, length: end - start, bytes: found.bytes, sha256: found.sha256 } }
+    return {
+      manifest: found.manifest,
+      location: { offset: start, length: end - start, bytes: found.bytes, sha256: found.sha256 },
+    }
   } catch (error) {
     if (error instanceof ArchiveDamageError || isUnreadableArchive(error)) return 'unclear'
     throw error
@@ -89,8 +126,8 @@ export interface UnlistedArchive {
   /** Its parts, in order. */
   readonly parts: readonly StoredObject[]
   /**
-   * `whole`: the archive ends with its final manifest. `unfinished`: kdr has not finished it. `unclear`: kdr wrote it, but its
-   * end is unreadable.
+   * `whole`: the archive ends with its final manifest. `unfinished`: kdr has not finished it. `unclear`: kdr wrote it,
+   * but its end is unreadable.
    */
   readonly kind: 'whole' | 'unfinished' | 'unclear' | 'foreign'
   /** Its position in its chain; null unless the archive is `whole`. */
@@ -105,10 +142,14 @@ const HEAD_READ_BYTES = 4096
 const TAIL_READ_CONCURRENCY = 4
 
 /**
- * Whether the archive begins like every part that kdr writes. Archives of the old script begin with a folder. `nothing`: the file
- * ends within its first manifest.
+ * Whether the archive begins like every part that kdr writes. Archives of the old script begin with a folder.
+ * `nothing`: the file ends within its first manifest.
  */
-const classifyPartStart = async (store: BackupStoreReader, { name, bytes }: StoredObject, signal: AbortSignal): Promise<'ours' | 'nothing' | 'foreign'> => {
+const classifyPartStart = async (
+  store: BackupStoreReader,
+  { name, bytes }: StoredObject,
+  signal: AbortSignal,
+): Promise<'ours' | 'nothing' | 'foreign'> => {
   if (!ARCHIVE_FILE_PATTERN.test(name)) return 'foreign'
   if (bytes === 0) return 'nothing'
   const beginning = await store.read(name, { start: 0, end: Math.min(bytes, HEAD_READ_BYTES) }, signal)
@@ -135,39 +176,67 @@ const classifyByStart = async (store: BackupStoreReader, { name, parts }: Archiv
   return starts.has('nothing') ? 'nothing' : 'ours'
 }
 
-const classifyByEnd = async (store: BackupStoreReader, { name, parts }: ArchivePartGroup, signal: AbortSignal): Promise<UnlistedArchive> => {
+const classifyByEnd = async (
+  store: BackupStoreReader,
+  { name, parts }: ArchivePartGroup,
+  signal: AbortSignal,
+): Promise<UnlistedArchive> => {
   const ending = await readPartEnding(store, parts.at(-1) as StoredObject, signal)
   if (ending === 'none') return { name, parts, kind: 'unfinished', chain: null }
-  return ending === 'unclear' ? { name, parts, kind: 'unclear', chain: null } : { name, parts, kind: 'whole', chain: ending.manifest.chain }
+  return ending === 'unclear'
+    ? { name, parts, kind: 'unclear', chain: null }
+    : { name, parts, kind: 'whole', chain: ending.manifest.chain }
 }
 
 const parsePartNumber = ({ name }: StoredObject): number => Number(PART_SUFFIX_PATTERN.exec(name)?.[1] ?? 1)
 
 /** `loose` has the archives that a listing shows without a manifest file. Throws the store's errors. */
-export const classifyUnlistedArchives = async (store: BackupStoreReader, loose: readonly StoredObject[], signal: AbortSignal) => {
+export const classifyUnlistedArchives = async (
+  store: BackupStoreReader,
+  loose: readonly StoredObject[],
+  signal: AbortSignal,
+) => {
   const byName = groupBy(loose, ({ name }) => name.replace(PART_SUFFIX_PATTERN, ''))
-  const groups = [...byName].map(([name, parts]) => ({ name, parts: parts.sort((one, other) => parsePartNumber(one) - parsePartNumber(other)) }))
+  const groups = [...byName].map(([name, parts]) => ({
+    name,
+    parts: parts.sort((one, other) => parsePartNumber(one) - parsePartNumber(other)),
+  }))
   const kinds = await mapConcurrently(groups, STORE_READ_CONCURRENCY, (group) => classifyByStart(store, group, signal))
   const filterByKind = (kind: string): readonly ArchivePartGroup[] => groups.filter((_, at) => kinds[at] === kind)
-  const withKind = (group: ArchivePartGroup, kind: UnlistedArchive['kind']): UnlistedArchive => ({ ...group, kind, chain: null })
+  const withKind = (group: ArchivePartGroup, kind: UnlistedArchive['kind']): UnlistedArchive => ({
+    ...group,
+    kind,
+    chain: null,
+  })
   return [
     ...filterByKind('foreign').map((group) => withKind(group, 'foreign')),
     // After other parts, an almost empty part may have been cut off.
     ...filterByKind('nothing').map((group) => withKind(group, group.parts.length === 1 ? 'unfinished' : 'unclear')),
-    ...(await mapConcurrently(filterByKind('ours'), TAIL_READ_CONCURRENCY, (group) => classifyByEnd(store, group, signal))),
+    ...(await mapConcurrently(filterByKind('ours'), TAIL_READ_CONCURRENCY, (group) =>
+      classifyByEnd(store, group, signal),
+    )),
   ]
 }
 
-// The text of a lost backup manifest follows from the archive byte by byte. kdr reads the whole archive first, and never overwrites an existing file.
+// The text of a lost backup manifest follows from the archive byte by byte. kdr reads the whole archive first, and
+// never overwrites an existing file.
 
 interface RebuiltManifestFile {
   readonly name: string
   readonly text: Buffer
 }
 
-const listParts = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly StoredObject[]> => {
+const listParts = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<readonly StoredObject[]> => {
   const parts: StoredObject[] = []
-  for (let part = await store.head(toPartFileName(name), signal); part !== null; part = await store.head(toPartFileName(name, parts.length + 1), signal))
+  for (
+    let part = await store.head(toPartFileName(name), signal);
+    part !== null;
+    part = await store.head(toPartFileName(name, parts.length + 1), signal)
+  )
     parts.push(part)
   return parts
 }
@@ -180,16 +249,28 @@ const cannotRebuildError = (name: string, why: string): KdrError =>
   })
 
 /**
- * The text of a missing manifest file; null if the file exists. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21),
- * and the store's errors.
+ * The text of a missing manifest file; null if the file exists. Throws `no-such-backup` (exit 23), `archive-corrupt`
+ * (exit 21), and the store's errors.
  */
-export const rebuildManifestFile = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<RebuiltManifestFile | null> => {
+export const rebuildManifestFile = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<RebuiltManifestFile | null> => {
   if (await hasObject(store, toManifestFileName(name), signal)) return null
   const parts = await listParts(store, name, signal)
   const last = parts.at(-1)
-  if (last === undefined) throw new KdrError(`there is no ${toPartFileName(name)} in ${store.location}`, { code: 'no-such-backup', exit: 'noSuchStore' })
+  if (last === undefined)
+    throw new KdrError(`there is no ${toPartFileName(name)} in ${store.location}`, {
+      code: 'no-such-backup',
+      exit: 'noSuchStore',
+    })
   const ending = await readPartEnding(store, last, signal)
-  if (ending === 'none') throw cannotRebuildError(name, `${last.name} has no final manifest: the backup was never finished, or a later part is missing`)
+  if (ending === 'none')
+    throw cannotRebuildError(
+      name,
+      `${last.name} has no final manifest: the backup was never finished, or a later part is missing`,
+    )
   if (ending === 'unclear') throw cannotRebuildError(name, `${last.name} does not end like an archive of kdr`)
   const backupManifest = buildBackupManifest(ending.manifest, parts, ending.location)
   const text = serializeBackupManifest(backupManifest)
@@ -201,21 +282,41 @@ export const rebuildManifestFile = async (store: BackupStoreReader, name: string
 }
 
 /** The store as it would be with this manifest file. */
-export const overlayManifestFile = (store: BackupStoreReader, { name, text }: RebuiltManifestFile): BackupStoreReader => ({
+export const overlayManifestFile = (
+  store: BackupStoreReader,
+  { name, text }: RebuiltManifestFile,
+): BackupStoreReader => ({
   ...store,
-  head: async (object, signal) => (object === toManifestFileName(name) ? { name: object, bytes: text.length, modified: 0 } : store.head(object, signal)),
+  head: async (object, signal) =>
+    object === toManifestFileName(name)
+      ? { name: object, bytes: text.length, modified: 0 }
+      : store.head(object, signal),
   read: async (object, range, signal, into) =>
-    object === toManifestFileName(name) ? text.subarray(range.start, range.end) : store.read(object, range, signal, into),
+    object === toManifestFileName(name)
+      ? text.subarray(range.start, range.end)
+      : store.read(object, range, signal, into),
 })
 
-/** Writes the file. The caller must have the lock of the store. Throws `archive-changed` if the archive has changed meanwhile. */
-export const writeRebuiltManifest = async (store: BackupStore, { name, text }: RebuiltManifestFile, signal: AbortSignal): Promise<void> => {
+/**
+ * Writes the file. The caller must have the lock of the store. Throws `archive-changed` if the archive has changed
+ * meanwhile.
+ */
+export const writeRebuiltManifest = async (
+  store: BackupStore,
+  { name, text }: RebuiltManifestFile,
+  signal: AbortSignal,
+): Promise<void> => {
   const again = await rebuildManifestFile(store, name, signal)
   if (again === null || !again.text.equals(text))
-    throw new KdrError(`${name} changed while kdr read it`, { code: 'archive-changed', hint: 'kdr backup list shows the current state' })
+    throw new KdrError(`${name} changed while kdr read it`, {
+      code: 'archive-changed',
+      hint: 'kdr backup list shows the current state',
+    })
   await putSmallObject(store, toManifestFileName(name), text, signal)
 }
 
 /** The same under the lock of the store. Throws `store-locked` (exit 8), too. */
 export const relistBackup = (store: BackupStore, rebuilt: RebuiltManifestFile, signal: AbortSignal): Promise<void> =>
-  withStoreLock(store, { holder: `kdr backup verify ${rebuilt.name} --relist` }, signal, () => writeRebuiltManifest(store, rebuilt, signal))
+  withStoreLock(store, { holder: `kdr backup verify ${rebuilt.name} --relist` }, signal, () =>
+    writeRebuiltManifest(store, rebuilt, signal),
+  )

@@ -11,7 +11,12 @@ import { type Slab, SlabPool } from '../../model/memory.ts'
 import { awaitedLater } from '../../ports/async.ts'
 import { type Instant, KIB, MIB, plural } from '../../units.ts'
 import type { BorrowedBuffer } from '../read/read-entries.ts'
-import { locateRecordInSegments, readStoredSegment, type StoredPartition, type StoredSegment } from './stored-partitions.ts'
+import {
+  locateRecordInSegments,
+  readStoredSegment,
+  type StoredPartition,
+  type StoredSegment,
+} from './stored-partitions.ts'
 
 export interface OutgoingBatch {
   readonly batch: Buffer
@@ -27,7 +32,10 @@ export interface RecordFilter {
   readonly toTime: Instant | null
 }
 
-/** kdr merges batches with a smaller average size, even if it must decode them: a request has only one batch for each partition. */
+/**
+ * kdr merges batches with a smaller average size, even if it must decode them: a request has only one batch for each
+ * partition.
+ */
 const TINY_BATCH_BYTES = 4 * KIB
 /** The same limit for batches that are not compressed, or only in name. Their records only have to be copied. */
 const SMALL_BATCH_BYTES = 64 * KIB
@@ -37,14 +45,19 @@ const MERGED_BATCH_BYTES = 512 * KIB
 const mergeBuffers = new SlabPool(64 * MIB)
 
 const estimateRecordBytes = ({ key, value, headers }: DecodedRecord): number =>
-  (key?.length ?? 0) + (value?.length ?? 0) + headers.reduce((sum, header) => sum + header.key.length + (header.value?.length ?? 0) + 4, 24)
+  (key?.length ?? 0) +
+  (value?.length ?? 0) +
+  headers.reduce((sum, header) => sum + header.key.length + (header.value?.length ?? 0) + 4, 24)
 
-export const hasRecordsAfter = ({ maxTimestamp }: BatchView, toTime: Instant | null): boolean => toTime !== null && maxTimestamp > toTime
+export const hasRecordsAfter = ({ maxTimestamp }: BatchView, toTime: Instant | null): boolean =>
+  toTime !== null && maxTimestamp > toTime
 
 /** The kept records of a batch. */
 export const decodeRecordsUpTo = (batch: BatchView, toTime: Instant | null): readonly DecodedRecord[] => {
   const records = decodeRecords(batch)
-  return toTime !== null && hasRecordsAfter(batch, toTime) ? records.filter(({ timestamp }) => timestamp <= toTime) : records
+  return toTime !== null && hasRecordsAfter(batch, toTime)
+    ? records.filter(({ timestamp }) => timestamp <= toTime)
+    : records
 }
 
 /** Collects decoded records of one codec, and encodes them again when they fill a batch. */
@@ -63,18 +76,26 @@ class RecordReencoder {
 
   *flush(): Generator<OutgoingBatch> {
     if (this.#records.length === 0) return
-    const batches = encodeBatches(this.#records, { codec: canCompressWith(this.#codec) ? this.#codec : CODEC_GZIP, maxBytes: MERGED_BATCH_BYTES })
+    const batches = encodeBatches(this.#records, {
+      codec: canCompressWith(this.#codec) ? this.#codec : CODEC_GZIP,
+      maxBytes: MERGED_BATCH_BYTES,
+    })
     this.#records = []
     this.#bytes = 0
     for (const { batch, count } of batches) yield { batch, count }
   }
 }
 
-/** Memory for one merged batch of a segment with `bytes` bytes. Thousands of small partitions may be open at once, so it is no larger than needed. */
+/**
+ * Memory for one merged batch of a segment with `bytes` bytes. Thousands of small partitions may be open at once, so it
+ * is no larger than needed.
+ */
 const allocateMergeBuffer = (bytes: number): Slab => {
   // In a merged batch, a record takes less than four times as much as before.
   const enough = 4 * bytes
-  return enough < MERGED_BATCH_BYTES ? { bytes: Buffer.allocUnsafeSlow(enough), release: () => {} } : mergeBuffers.take(MERGED_BATCH_BYTES)
+  return enough < MERGED_BATCH_BYTES
+    ? { bytes: Buffer.allocUnsafeSlow(enough), release: () => {} }
+    : mergeBuffers.take(MERGED_BATCH_BYTES)
 }
 
 /** Collects plain batches in one, until no more fit. */
@@ -100,7 +121,11 @@ const createPlainBatchMerger = (segmentBytes: number) => {
 }
 
 /** The pieces to send from this segment, in order. Unchanged batches are views of `bytes`. */
-export const prepareSegmentBatches = function* (bytes: Buffer, batches: number, { skip, toTime }: RecordFilter): Generator<OutgoingBatch> {
+export const prepareSegmentBatches = function* (
+  bytes: Buffer,
+  batches: number,
+  { skip, toTime }: RecordFilter,
+): Generator<OutgoingBatch> {
   const average = bytes.length / Math.max(1, batches)
   const tiny = batches > 1 && average < TINY_BATCH_BYTES
   const small = batches > 1 && average < SMALL_BATCH_BYTES
@@ -115,7 +140,12 @@ export const prepareSegmentBatches = function* (bytes: Buffer, batches: number, 
     }
     const whole = left === 0 && !partial
     // Tiny batches of a codec are compressed together: alone, they were perhaps too short for it.
-    const mergeable = whole && small && batch.bytes.length < SMALL_BATCH_BYTES && (batch.codec === 0 || !tiny) && isMergeableBatch(batch)
+    const mergeable =
+      whole &&
+      small &&
+      batch.bytes.length < SMALL_BATCH_BYTES &&
+      (batch.codec === 0 || !tiny) &&
+      isMergeableBatch(batch)
     if (mergeable) {
       yield* reencoder.flush()
       if (merger.add(batch)) continue
@@ -139,7 +169,9 @@ export const prepareSegmentBatches = function* (bytes: Buffer, batches: number, 
 
 /** The number of kept records in this segment. */
 export const countRecordsUpTo = (bytes: Buffer, toTime: Instant): number =>
-  sumBy(walkBatches(bytes), (batch) => (hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime).length : batch.count))
+  sumBy(walkBatches(bytes), (batch) =>
+    hasRecordsAfter(batch, toTime) ? decodeRecordsUpTo(batch, toTime).length : batch.count,
+  )
 
 export interface BatchFeed {
   /** The next piece, without taking it; null if the caller must call `load` first, or if there is none. */
@@ -153,13 +185,17 @@ export interface BatchFeed {
 }
 
 /**
- * kdr copies smaller segments into memory of their own size. An archive lends memory in units of 1 MiB, and thousands of small partitions may be open at once.
+ * kdr copies smaller segments into memory of their own size. An archive lends memory in units of 1 MiB, and thousands
+ * of small partitions may be open at once.
  */
 const MAX_COPIED_SEGMENT_BYTES = MIB / 4
 /** The least memory of an open partition, with its requests. It limits how many are open at once. */
 const MIN_FEED_BYTES = 64 * KIB
 
-/** The most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is already read. */
+/**
+ * The most memory that the feed of this partition takes, in bytes: while one segment is sent, the next one is already
+ * read.
+ */
 export const estimateFeedMemory = ({ largestSegment: largest }: Pick<StoredPartition, 'largestSegment'>): number =>
   Math.max(MIN_FEED_BYTES, 2 * (largest > MAX_COPIED_SEGMENT_BYTES ? Math.max(largest, MIB) : largest))
 
@@ -192,8 +228,12 @@ class SegmentFeed implements BatchFeed {
   constructor({ segments }: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null) {
     this.#segments = segments
     this.#toTime = toTime
-    // The record counts of the manifest show in which segment to begin. With --to-time they do not, because records are left out.
-    const { at, within } = toTime === null ? (locateRecordInSegments(segments, from) ?? { at: segments.length, within: 0 }) : { at: 0, within: from }
+    // The record counts of the manifest show in which segment to begin. With --to-time they do not, because records are
+    // left out.
+    const { at, within } =
+      toTime === null
+        ? (locateRecordInSegments(segments, from) ?? { at: segments.length, within: 0 })
+        : { at: 0, within: from }
     this.#next = at
     this.#skip = within
   }
@@ -282,8 +322,11 @@ class SegmentFeed implements BatchFeed {
 }
 
 /** The records of the partition, from record number `from` on. */
-export const openPartitionFeed = (stored: Pick<StoredPartition, 'segments'>, from: number, toTime: Instant | null): BatchFeed =>
-  new SegmentFeed(stored, from, toTime)
+export const openPartitionFeed = (
+  stored: Pick<StoredPartition, 'segments'>,
+  from: number,
+  toTime: Instant | null,
+): BatchFeed => new SegmentFeed(stored, from, toTime)
 
 /** The number of records in one filler batch. Compressed, it is much smaller than 1 MiB. */
 const FILLER_BATCH_RECORDS = 100_000
@@ -291,7 +334,8 @@ const FILLER_BATCH_RECORDS = 100_000
 let cachedFillerBatch: Buffer | null = null
 
 /** The most memory that a filler feed of this length takes, in bytes: 60 KB for each whole batch under way. */
-export const estimateFillerMemory = (count: bigint): number => (count < BigInt(FILLER_BATCH_RECORDS) ? MIN_FEED_BYTES : MIB / 2)
+export const estimateFillerMemory = (count: bigint): number =>
+  count < BigInt(FILLER_BATCH_RECORDS) ? MIN_FEED_BYTES : MIB / 2
 
 /** Empty records that take up `count` offsets. */
 export const openFillerFeed = (count: bigint): BatchFeed => {
@@ -325,11 +369,17 @@ const needsReencoding = ({ segments, dense }: StoredPartition): boolean =>
   !dense || segments.some(({ segment: { bytes, batches } }) => batches > 1 && bytes < batches * TINY_BATCH_BYTES)
 
 /**
- * A note for the operator if this Node can read zstd but not write it, and kdr must re-encode batches; else null. Only the batches themselves have the codec,
- * so the note may concern fewer batches.
+ * A note for the operator if this Node can read zstd but not write it, and kdr must re-encode batches; else null. Only
+ * the batches themselves have the codec, so the note may concern fewer batches.
  */
-export const describeZstdFallback = (stored: readonly StoredPartition[], canWriteZstd: boolean = canCompressWith(CODEC_ZSTD)): string | null => {
+export const describeZstdFallback = (
+  stored: readonly StoredPartition[],
+  canWriteZstd: boolean = canCompressWith(CODEC_ZSTD),
+): string | null => {
   const partitions = canWriteZstd ? 0 : stored.filter(needsReencoding).length
   if (partitions === 0) return null
-  return `kdr must re-encode batches of ${plural(partitions, 'partition')} (missing offsets, very small batches): those with zstd become gzip, because only Node 22.15 or later can write zstd`
+  return (
+    `kdr must re-encode batches of ${plural(partitions, 'partition')} (missing offsets, very small batches): ` +
+    'those with zstd become gzip, because only Node 22.15 or later can write zstd'
+  )
 }

@@ -1,5 +1,5 @@
-// Finds out how far an earlier restore of a partition came. The target itself is the checkpoint: kdr compares its last record
-// with the record that the backup has for this place. If they differ, another program wrote to the partition.
+// Finds out how far an earlier restore of a partition came. The target itself is the checkpoint: kdr compares its last
+// record with the record that the backup has for this place. If they differ, another program wrote to the partition.
 import { compact } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
@@ -29,7 +29,12 @@ export const isSameRecordContent = (a: DecodedRecord, b: DecodedRecord): boolean
   })
 
 /** The kept record with this number; null if there are fewer. */
-export const readBackupRecord = async (stored: StoredPartition, index: number, toTime: Instant | null, signal: AbortSignal): Promise<DecodedRecord | null> => {
+export const readBackupRecord = async (
+  stored: StoredPartition,
+  index: number,
+  toTime: Instant | null,
+  signal: AbortSignal,
+): Promise<DecodedRecord | null> => {
   const { segments } = stored
   const whole = toTime === null ? locateRecordInSegments(segments, index) : { at: 0, within: index }
   if (whole === null) return null
@@ -67,13 +72,22 @@ const recordNotReadError = (at: TopicPartition, offset: bigint, why: string): Kd
   })
 
 /** The record at this offset of the target; null only if there is none. Throws `record-not-read`. */
-export const readTargetRecord = async (backup: KafkaBackupReader, at: TopicPartition, offset: bigint, signal: AbortSignal): Promise<DecodedRecord | null> => {
+export const readTargetRecord = async (
+  backup: KafkaBackupReader,
+  at: TopicPartition,
+  offset: bigint,
+  signal: AbortSignal,
+): Promise<DecodedRecord | null> => {
   const fetched = await backup.fetchRaw(at, offset, { maxBytes: FETCH_BYTES, rack: null }, signal)
   try {
     if (fetched.error === OUT_OF_RANGE_ERROR) return null
     if (fetched.error !== null) throw recordNotReadError(at, offset, fetched.error)
     if (fetched.batches.length === 0 && offset < fetched.lastStable)
-      throw recordNotReadError(at, offset, `the broker returned no records, although the log ends at ${fetched.lastStable}`)
+      throw recordNotReadError(
+        at,
+        offset,
+        `the broker returned no records, although the log ends at ${fetched.lastStable}`,
+      )
     for (const batch of walkBatches(fetched.batches)) {
       if (batch.control || batch.lastOffset < offset) continue
       const found = decodeRecords(batch).find((record) => record.offset >= offset)
@@ -95,20 +109,32 @@ interface ExpectedRestore {
 }
 
 /**
- * `empty`: the partition has no records. `filling`: an earlier restore was filling it up to the offset of the first record.
- * `partial`: it has the first records of the backup. `whole`: it ends at the right offset, and Kafka has deleted `gone` of its
- * records since (retention, DeleteRecords). `purged`: it ends at the right offset but has no records, so kdr cannot tell whether
- * it ever had those of the backup.
+ * `empty`: the partition has no records. `filling`: an earlier restore was filling it up to the offset of the first
+ * record. `partial`: it has the first records of the backup. `whole`: it ends at the right offset, and Kafka has
+ * deleted `gone` of its records since (retention, DeleteRecords). `purged`: it ends at the right offset but has no
+ * records, so kdr cannot tell whether it ever had those of the backup.
  * `foreign`: it has other records.
  */
 export type RestoreCheckpoint =
   | { readonly state: 'empty' | 'filling' | 'purged' }
-  | { readonly state: 'partial'; readonly how: 'preserved' | 'mapped'; readonly base: bigint; readonly restored: number }
-  | { readonly state: 'whole'; readonly how: 'preserved' | 'mapped'; readonly base: bigint; readonly restored: number; readonly gone: number }
+  | {
+      readonly state: 'partial'
+      readonly how: 'preserved' | 'mapped'
+      readonly base: bigint
+      readonly restored: number
+    }
+  | {
+      readonly state: 'whole'
+      readonly how: 'preserved' | 'mapped'
+      readonly base: bigint
+      readonly restored: number
+      readonly gone: number
+    }
   | { readonly state: 'foreign'; readonly because: string }
 
 /** Whether this record only fills an offset (src/model/batches/rewrite.ts). */
-export const isFillerRecord = ({ timestamp, key, value }: DecodedRecord): boolean => timestamp === -1 && key === null && value === null
+export const isFillerRecord = ({ timestamp, key, value }: DecodedRecord): boolean =>
+  timestamp === -1 && key === null && value === null
 
 /** `loading`: the topic is in load mode, as after an interrupted restore. */
 export const readRestoreCheckpoint = async (
@@ -147,6 +173,7 @@ export const readRestoreCheckpoint = async (
       ? { state: 'whole', how, base, restored, gone: start > base ? Number(start - base) : 0 }
       : { state: 'partial', how, base, restored }
   }
-  if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve)) return { state: 'filling' }
+  if (preserve !== null && isFillerRecord(last) && (loading ? end <= preserve : records === 0 && end === preserve))
+    return { state: 'filling' }
   return { state: 'foreign', because: `its last record, at offset ${end - 1n}, does not come from this backup` }
 }

@@ -1,5 +1,5 @@
-// Checks for each broker whether its disks have space for the rest of a restore: one full disk stops a partition, even if the
-// others have space. Unknown disks cause a note, not a refusal. Pure.
+// Checks for each broker whether its disks have space for the rest of a restore: one full disk stops a partition, even
+// if the others have space. Unknown disks cause a note, not a refusal. Pure.
 import { compact, sumBy } from '../../collections.ts'
 import type { LogDir } from '../../model/survey.ts'
 import { formatBytes, MIB, plural } from '../../units.ts'
@@ -14,17 +14,22 @@ export interface BrokerFreeSpace {
 const FREE_SPACE_JITTER_BYTES = 16 * MIB
 
 const isSameDisk = (a: LogDir, b: LogDir): boolean =>
-  a.totalBytes !== null && a.totalBytes === b.totalBytes && Math.abs((a.usableBytes ?? 0) - (b.usableBytes ?? 0)) <= FREE_SPACE_JITTER_BYTES
+  a.totalBytes !== null &&
+  a.totalBytes === b.totalBytes &&
+  Math.abs((a.usableBytes ?? 0) - (b.usableBytes ?? 0)) <= FREE_SPACE_JITTER_BYTES
 
 /**
- * The free space in all log directories of a broker; null if one does not report it. Several directories on one disk each report
- * the space of the whole disk (KIP-827), without saying that it is the same disk. So kdr counts equal ones once. Failed
- * directories do not count.
+ * The free space in all log directories of a broker; null if one does not report it. Several directories on one disk
+ * each report the space of the whole disk (KIP-827), without saying that it is the same disk. So kdr counts equal ones
+ * once. Failed directories do not count.
  */
 export const computeLogDirFreeBytes = (dirs: readonly LogDir[]): number | null => {
   const online = dirs.filter(({ error }) => error === null)
   const disks = online.filter((dir, at) => !online.slice(0, at).some((other) => isSameDisk(dir, other)))
-  return disks.reduce<number | null>((sum, { usableBytes }) => (sum === null || usableBytes === null ? null : sum + usableBytes), 0)
+  return disks.reduce<number | null>(
+    (sum, { usableBytes }) => (sum === null || usableBytes === null ? null : sum + usableBytes),
+    0,
+  )
 }
 
 export interface PartitionSpaceNeed {
@@ -51,35 +56,56 @@ interface RestoreSpaceVerdict {
   readonly refused: string | null
 }
 
-const sumNeeds = (needs: readonly PartitionSpaceNeed[], of: (need: PartitionSpaceNeed) => number): number => Math.round(sumBy(needs, of))
+const sumNeeds = (needs: readonly PartitionSpaceNeed[], of: (need: PartitionSpaceNeed) => number): number =>
+  Math.round(sumBy(needs, of))
 
 /** The bytes that this broker certainly gets, and those with evenly spread replicas. */
 const computeBrokerShare = (needs: readonly PartitionSpaceNeed[], broker: number, brokers: number) => {
   const placed = (need: PartitionSpaceNeed): boolean => need.replicas?.includes(broker) === true
-  const certain = sumNeeds(needs, (need) => (placed(need) || (need.replicas === null && need.replicationFactor >= brokers) ? need.bytes : 0))
+  const certain = sumNeeds(needs, (need) =>
+    placed(need) || (need.replicas === null && need.replicationFactor >= brokers) ? need.bytes : 0,
+  )
   const even = sumNeeds(needs, (need) =>
-    placed(need) ? need.bytes : need.replicas === null ? (need.bytes * Math.min(need.replicationFactor, brokers)) / brokers : 0,
+    placed(need)
+      ? need.bytes
+      : need.replicas === null
+        ? (need.bytes * Math.min(need.replicationFactor, brokers)) / brokers
+        : 0,
   )
   return { certain, even }
 }
 
-const computeReplicatedBytes = ({ bytes, replicationFactor, replicas }: PartitionSpaceNeed): number => bytes * (replicas?.length ?? replicationFactor)
+const computeReplicatedBytes = ({ bytes, replicationFactor, replicas }: PartitionSpaceNeed): number =>
+  bytes * (replicas?.length ?? replicationFactor)
 
 /** The brokers with too little space, one line each. */
-const describeShortages = (needs: readonly PartitionSpaceNeed[], disks: readonly BrokerFreeSpace[]): readonly string[] => {
+const describeShortages = (
+  needs: readonly PartitionSpaceNeed[],
+  disks: readonly BrokerFreeSpace[],
+): readonly string[] => {
   const short = disks.flatMap(({ broker, freeBytes }) => {
     const { certain } = computeBrokerShare(needs, broker, disks.length)
-    return freeBytes !== null && certain > freeBytes ? [`broker ${broker} has ${formatBytes(freeBytes)} free but needs ${formatBytes(certain)}`] : []
+    return freeBytes !== null && certain > freeBytes
+      ? [`broker ${broker} has ${formatBytes(freeBytes)} free but needs ${formatBytes(certain)}`]
+      : []
   })
   const free = sumBy(disks, ({ freeBytes }) => freeBytes ?? Number.POSITIVE_INFINITY)
-  return short.length === 0 && sumNeeds(needs, computeReplicatedBytes) > free ? [`all brokers together have ${formatBytes(free)} free`] : short
+  return short.length === 0 && sumNeeds(needs, computeReplicatedBytes) > free
+    ? [`all brokers together have ${formatBytes(free)} free`]
+    : short
 }
 
-const describeLikelyShortages = (needs: readonly PartitionSpaceNeed[], disks: readonly BrokerFreeSpace[]): readonly string[] =>
+const describeLikelyShortages = (
+  needs: readonly PartitionSpaceNeed[],
+  disks: readonly BrokerFreeSpace[],
+): readonly string[] =>
   disks.flatMap(({ broker, freeBytes }) => {
     const { certain, even } = computeBrokerShare(needs, broker, disks.length)
     return freeBytes !== null && certain <= freeBytes && even > freeBytes
-      ? [`broker ${broker} has ${formatBytes(freeBytes)} free, but would need ${formatBytes(even)} with evenly spread replicas`]
+      ? [
+          `broker ${broker} has ${formatBytes(freeBytes)} free, ` +
+            `but would need ${formatBytes(even)} with evenly spread replicas`,
+        ]
       : []
   })
 
@@ -99,7 +125,9 @@ export const checkRestoreDiskSpace = ({ needs, disks, deleted }: RestoreSpaceInp
   const free = sumBy(disks, ({ freeBytes }) => freeBytes ?? 0)
   return {
     notes: compact([
-      unknownBrokers.length === 0 ? `${needed}, of ${formatBytes(free)} free` : `${needed}; the free space of broker ${unknownBrokers.join(', ')} is unknown`,
+      unknownBrokers.length === 0
+        ? `${needed}, of ${formatBytes(free)} free`
+        : `${needed}; the free space of broker ${unknownBrokers.join(', ')} is unknown`,
       deleted !== 0 && `kdr deletes ${plural(deleted, 'topic')} first; this may free more space`,
       ...describeLikelyShortages(needs, disks),
       ...describeShortages(needs, disks),

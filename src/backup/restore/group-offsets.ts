@@ -1,5 +1,5 @@
-// Finds the offset to commit for a consumer group: that of the record which the group would have read next. With preserved
-// offsets, kdr computes it from the old offset. Otherwise it counts the records before it.
+// Finds the offset to commit for a consumer group: that of the record which the group would have read next. With
+// preserved offsets, kdr computes it from the old offset. Otherwise it counts the records before it.
 import { sumBy } from '../../collections.ts'
 import { walkBatches } from '../../model/batches/batch.ts'
 import type { Instant } from '../../units.ts'
@@ -23,27 +23,40 @@ const countInBatchesBefore = (bytes: Buffer, offset: bigint, toTime: Instant | n
 }
 
 /**
- * The number of kept records in the whole chain before this offset of the source. Reads at most one segment, except with
- * --to-time.
+ * The number of kept records in the whole chain before this offset of the source. Reads at most one segment, except
+ * with --to-time.
  */
-const countInChainBefore = async (stored: StoredPartition, offset: bigint, toTime: Instant | null, signal: AbortSignal): Promise<number> => {
+const countInChainBefore = async (
+  stored: StoredPartition,
+  offset: bigint,
+  toTime: Instant | null,
+  signal: AbortSignal,
+): Promise<number> => {
   let count = 0
   for (const at of stored.segments) {
     const { segment } = at
     if (BigInt(segment.baseOffset) >= offset) break
     const whole = BigInt(segment.lastOffset) < offset && (toTime === null || segment.maxTimestamp <= toTime)
-    count += whole ? segment.records : await withBorrowed(readStoredSegment(at, signal), (bytes) => countInBatchesBefore(bytes, offset, toTime))
+    count += whole
+      ? segment.records
+      : await withBorrowed(readStoredSegment(at, signal), (bytes) => countInBatchesBefore(bytes, offset, toTime))
   }
   return count
 }
 
 interface TranslatedGroupOffset {
   readonly offset: bigint
-  /** The offset that the group would have if the records there had not been deleted after the restore; null if they still exist. */
+  /**
+   * The offset that the group would have if the records there had not been deleted after the restore; null if they
+   * still exist.
+   */
   readonly behind: bigint | null
 }
 
-/** The offset to commit in the target, always within the existing records. `positionArchive` is the archive that has the position. */
+/**
+ * The offset to commit in the target, always within the existing records. `positionArchive` is the archive that has the
+ * position.
+ */
 export const translateGroupOffset = async (
   { how, base, records, gone }: PartitionRestorePlan,
   stored: StoredPartition,
@@ -56,7 +69,10 @@ export const translateGroupOffset = async (
     if (how === 'preserved') return countDenseRecordsBefore(stored, BigInt(offset))
     if (archivedIndex === null || toTime !== null) return countInChainBefore(stored, BigInt(offset), toTime, signal)
     // The backup has counted the records of its own archive. Those of the earlier archives come on top.
-    return archivedIndex + sumBy(stored.segments, ({ archive, segment }) => (archive === positionArchive ? 0 : segment.records))
+    return (
+      archivedIndex +
+      sumBy(stored.segments, ({ archive, segment }) => (archive === positionArchive ? 0 : segment.records))
+    )
   }
   const translated = base + minOffset(maxOffset(BigInt(await countRecordsBefore()), 0n), BigInt(records))
   const first = base + BigInt(gone)

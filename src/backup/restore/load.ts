@@ -1,11 +1,17 @@
-// Writes records to the brokers, many partitions at once. There is one lane for each broker. A request has one batch of each
-// partition, and up to five requests of a lane run at once. The memory of the open partitions is limited, not their number.
+// Writes records to the brokers, many partitions at once. There is one lane for each broker. A request has one batch of
+// each partition, and up to five requests of a lane run at once. The memory of the open partitions is limited, not
+// their number.
 import { groupBy } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { createSharedSignal } from '../../ports/async.ts'
 import type { Clock } from '../../ports/clock.ts'
-import type { KafkaRestoreWriter, ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../ports/kafka-backup.ts'
+import type {
+  KafkaRestoreWriter,
+  ProducerIdentity,
+  RawProduceBatch,
+  RawProduceResult,
+} from '../../ports/kafka-backup.ts'
 import { MIB, type Millis } from '../../units.ts'
 import {
   BrokerLane,
@@ -48,8 +54,8 @@ const STALL_CHECK_INTERVAL_MS: Millis = 2000
 const NO_RESPONSE_CODES = ['broker-silent', 'broker-refused', 'broker-unreachable', 'no-leader', 'no-broker-answered']
 
 /**
- * How long requests may stay in flight after the write lease was lost or has expired. A request has no timeout of its own: as long as the broker answers the
- * ones before it, it may wait for minutes.
+ * How long requests may stay in flight after the write lease was lost or has expired. A request has no timeout of its
+ * own: as long as the broker answers the ones before it, it may wait for minutes.
  */
 const ABORT_GRACE_MS: Millis = 28_000
 
@@ -76,7 +82,13 @@ class RecordLoader {
   #inFlightAbort = new AbortController()
   #sending: AbortSignal
 
-  constructor(partitions: readonly PartitionToLoad[], identity: ProducerIdentity, ports: RecordLoadPorts, options: RecordLoadOptions, signal: AbortSignal) {
+  constructor(
+    partitions: readonly PartitionToLoad[],
+    identity: ProducerIdentity,
+    ports: RecordLoadPorts,
+    options: RecordLoadOptions,
+    signal: AbortSignal,
+  ) {
     this.#ports = ports
     this.#options = options
     this.#signal = signal
@@ -120,7 +132,9 @@ class RecordLoader {
       const now = clock.monotonic()
       this.#abortIfFenced(now)
       const blockedFor = this.#fencedSince === null ? 0 : now - this.#fencedSince
-      this.#options.waiting(blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now))
+      this.#options.waiting(
+        blockedFor >= LOAD_STALL_NOTICE_MS ? LEASE_WAIT_MESSAGE : describeStalledBrokers(this.#lanes, now),
+      )
       const error = blockedFor > LOAD_STALL_TIMEOUT_MS ? leaseTimeoutError() : findLoadStallError(this.#lanes, now)
       if (error !== null) this.#fail(error)
     }
@@ -129,22 +143,28 @@ class RecordLoader {
   #check(): void {
     if (this.#failed !== null) throw this.#failed.error
     this.#signal.throwIfAborted()
-    if (this.#options.stopping.aborted) throw new KdrError('stopped while kdr was loading records', { code: 'load-stopped', exit: 'stopped' })
+    if (this.#options.stopping.aborted)
+      throw new KdrError('stopped while kdr was loading records', { code: 'load-stopped', exit: 'stopped' })
   }
 
   /** Opens more partitions while there is memory for them, always in the lane with the fewest open ones. */
   #admit(): void {
     for (;;) {
       let lane: BrokerLane | null = null
-      for (const each of this.#lanes) if (each.waiting !== undefined && (lane === null || each.open.size < lane.open.size)) lane = each
+      for (const each of this.#lanes)
+        if (each.waiting !== undefined && (lane === null || each.open.size < lane.open.size)) lane = each
       const next = lane?.waiting
-      if (lane === null || next === undefined || (this.#memory > 0 && this.#memory + next.memory > MAX_OPEN_BYTES)) return
+      if (lane === null || next === undefined || (this.#memory > 0 && this.#memory + next.memory > MAX_OPEN_BYTES))
+        return
       this.#memory += next.memory
       this.#load(lane, lane.admit(next, this.#identity))
     }
   }
 
-  /** Sends all batches that should leave now. Returns the time until the next check; null if only an event can change something. */
+  /**
+   * Sends all batches that should leave now. Returns the time until the next check; null if only an event can change
+   * something.
+   */
   #send(): Millis | null {
     const { bytesPerSecond } = this.#options
     const now = this.#ports.clock.monotonic()
@@ -175,7 +195,10 @@ class RecordLoader {
     }
   }
 
-  /** Aborts pending writes before a takeover: the next owner of the shard relies on no write arriving late. See shard-lease.ts. */
+  /**
+   * Aborts pending writes before a takeover: the next owner of the shard relies on no write arriving late. See
+   * shard-lease.ts.
+   */
   #abortIfFenced(now: Millis): void {
     try {
       if (this.#mayWrite(now)) return
@@ -189,7 +212,9 @@ class RecordLoader {
   }
 
   #createSendSignal(): AbortSignal {
-    return this.#options.mayWrite === undefined ? this.#signal : createSharedSignal(this.#signal, this.#inFlightAbort.signal)
+    return this.#options.mayWrite === undefined
+      ? this.#signal
+      : createSharedSignal(this.#signal, this.#inFlightAbort.signal)
   }
 
   /** Reads on if the next piece is not in memory yet. */
@@ -248,10 +273,16 @@ class RecordLoader {
 }
 
 /**
- * Stores every record of these partitions at its expected offset. After an error, the stored records stay, and the target shows
- * how far the load came. Throws `foreign-write`, `load-stuck`, `load-stopped`, `archive-corrupt`, and Kafka's errors.
+ * Stores every record of these partitions at its expected offset. After an error, the stored records stay, and the
+ * target shows how far the load came. Throws `foreign-write`, `load-stuck`, `load-stopped`, `archive-corrupt`, and
+ * Kafka's errors.
  */
-export const loadPartitions = async (partitions: readonly PartitionToLoad[], ports: RecordLoadPorts, options: RecordLoadOptions, signal: AbortSignal) => {
+export const loadPartitions = async (
+  partitions: readonly PartitionToLoad[],
+  ports: RecordLoadPorts,
+  options: RecordLoadOptions,
+  signal: AbortSignal,
+) => {
   const open = partitions.filter(({ next, end }) => next < end)
   if (open.length === 0) return
   const identity = options.producer ?? (await ports.restore.producer(signal))

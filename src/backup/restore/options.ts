@@ -1,5 +1,5 @@
-// The options, the source and the report of a restore. The journal has the options, so they contain no secrets, and a resumed run
-// must find everything in them again.
+// The options, the source and the report of a restore. The journal has the options, so they contain no secrets, and a
+// resumed run must find everything in them again.
 import type { Instant } from '../../units.ts'
 import type { BackupStatus } from '../format/manifest.ts'
 import type { BackupArchive } from '../read/read-archive.ts'
@@ -89,8 +89,8 @@ export interface RestoredPartition {
   readonly base: string
   readonly records: number
   /**
-   * The id of its topic in the target, and that of the original topic. Reports of an older kdr lack this field and the following
-   * ones.
+   * The id of its topic in the target, and that of the original topic. Reports of an older kdr lack this field and the
+   * following ones.
    */
   readonly topicId: string | null
   readonly sourceTopicId: string | null
@@ -108,8 +108,8 @@ export interface RestoreReport {
   readonly name: string
   readonly what: RestoreOptions['what']
   /**
-   * `incomplete`: the backup is incomplete, or records of an earlier restore were deleted since, or a running group has another
-   * offset. `empty`: there was no topic to restore.
+   * `incomplete`: the backup is incomplete, or records of an earlier restore were deleted since, or a running group has
+   * another offset. `empty`: there was no topic to restore.
    */
   readonly status: BackupStatus
   readonly topics: number

@@ -1,5 +1,5 @@
-// Compares the permissions that a restore needs with those that kdr has, and prints the commands that grant the missing ones.
-// Pure: other code asks the brokers. A permission without an answer does not stop the restore.
+// Compares the permissions that a restore needs with those that kdr has, and prints the commands that grant the missing
+// ones. Pure: other code asks the brokers. A permission without an answer does not stop the restore.
 import { groupBy, unique } from '../../collections.ts'
 import type { AuthorizedOperations } from '../../ports/kafka-backup.ts'
 
@@ -18,7 +18,10 @@ interface PermissionGaps {
   readonly unknown: readonly RequiredPermission[]
 }
 
-const hasOperation = ({ cluster, topics, groups }: AuthorizedOperations, { resource, name, operation }: RequiredPermission): boolean | null => {
+const hasOperation = (
+  { cluster, topics, groups }: AuthorizedOperations,
+  { resource, name, operation }: RequiredPermission,
+): boolean | null => {
   const granted = resource === 'CLUSTER' ? cluster : (resource === 'TOPIC' ? topics : groups).get(name)
   return granted?.known === true ? granted.value.has(operation) : null
 }
@@ -30,7 +33,10 @@ const isAllowed = (permits: AuthorizedOperations, need: RequiredPermission): boo
   return onCluster === false ? own : onCluster
 }
 
-export const findPermissionGaps = (permits: AuthorizedOperations, needs: readonly RequiredPermission[]): PermissionGaps => ({
+export const findPermissionGaps = (
+  permits: AuthorizedOperations,
+  needs: readonly RequiredPermission[],
+): PermissionGaps => ({
   missing: needs.filter((need) => isAllowed(permits, need) === false),
   unknown: needs.filter((need) => isAllowed(permits, need) === null),
 })
@@ -48,14 +54,17 @@ export const groupIntoAclGrants = (needs: readonly RequiredPermission[]): readon
     ...(same[0] as RequiredPermission),
     operations: unique(same.map(({ operation }) => operation)).sort(),
   }))
-  return [...groupBy(single, ({ resource, operations }) => JSON.stringify([resource, operations])).values()].map((same) => {
-    const { resource, operations } = same[0] as (typeof single)[number]
-    return { resource, names: same.map(({ name }) => name), operations }
-  })
+  return [...groupBy(single, ({ resource, operations }) => JSON.stringify([resource, operations])).values()].map(
+    (same) => {
+      const { resource, operations } = same[0] as (typeof single)[number]
+      return { resource, names: same.map(({ name }) => name), operations }
+    },
+  )
 }
 
 /** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
-const toCliOperationName = (operation: string): string => operation.toLowerCase().replace(/(?:^|_)(.)/g, (_, first: string) => first.toUpperCase())
+const toCliOperationName = (operation: string): string =>
+  operation.toLowerCase().replace(/(?:^|_)(.)/g, (_, first: string) => first.toUpperCase())
 
 const MAX_LISTED_NAMES = 5
 const RESOURCE_LABELS = { CLUSTER: 'the cluster', TOPIC: 'topic', GROUP: 'group' } as const
@@ -64,7 +73,10 @@ export const describeAclGrant = ({ resource, names, operations }: AclGrant): str
   const operationList = operations.map(toCliOperationName).join(', ')
   if (resource === 'CLUSTER') return `${operationList} on ${RESOURCE_LABELS.CLUSTER}`
   const more = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : ''
-  return `${operationList} on ${RESOURCE_LABELS[resource]}${names.length === 1 ? '' : 's'} ${names.slice(0, MAX_LISTED_NAMES).join(', ')}${more}`
+  return (
+    `${operationList} on ${RESOURCE_LABELS[resource]}${names.length === 1 ? '' : 's'} ` +
+    `${names.slice(0, MAX_LISTED_NAMES).join(', ')}${more}`
+  )
 }
 
 /** The arguments of kafka-acls, with every name, so that the operator can run the command unchanged. */
@@ -73,5 +85,7 @@ export const buildKafkaAclsArgs = ({ resource, names, operations }: AclGrant, pr
   '--allow-principal',
   principal,
   ...operations.flatMap((operation) => ['--operation', toCliOperationName(operation)]),
-  ...(resource === 'CLUSTER' ? ['--cluster'] : names.flatMap((name) => [resource === 'TOPIC' ? '--topic' : '--group', name])),
+  ...(resource === 'CLUSTER'
+    ? ['--cluster']
+    : names.flatMap((name) => [resource === 'TOPIC' ? '--topic' : '--group', name])),
 ]

@@ -1,6 +1,6 @@
-// Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those to
-// continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire right
-// afterwards. Pure.
+// Plans a restore before it creates anything: whether it may write to existing topics, the topics to create and those
+// to continue, the offsets of the records in each partition, and the parts that cannot be restored or would expire
+// right afterwards. Pure.
 import { compact, sumBy } from '../../collections.ts'
 import type { ClusterContents, TopicContents } from '../../model/contents.ts'
 import { valueOr } from '../../model/known.ts'
@@ -44,7 +44,10 @@ export interface PartitionRestorePlan {
   /** The offset of its first record in the target. */
   readonly base: bigint
   readonly records: number
-  /** The number of these records that an earlier restore wrote and Kafka has deleted since. kdr does not load them again. */
+  /**
+   * The number of these records that an earlier restore wrote and Kafka has deleted since. kdr does not load them
+   * again.
+   */
   readonly gone: number
 }
 
@@ -78,7 +81,9 @@ interface RestorePlanInput {
   /** By source topic, in the order of the partitions. */
   readonly partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>
   readonly contents: ClusterContents
-  /** Why the backup may lack records without naming them, as with the old script; null if it names all missing records. */
+  /**
+   * Why the backup may lack records without naming them, as with the old script; null if it names all missing records.
+   */
   readonly lossy: string | null
   /** The ids of existing topics, as far as they are known. */
   readonly ids: ReadonlyMap<string, string>
@@ -93,9 +98,11 @@ interface RestorePlanInput {
   readonly keepOld: boolean
 }
 
-const RECREATE_HINT = 'kdr backup restore … --existing recreate deletes and recreates them; --topic-prefix restores under other names'
+const RECREATE_HINT =
+  'kdr backup restore … --existing recreate deletes and recreates them; --topic-prefix restores under other names'
 
-const PURGED_REASON = 'is empty but ends at the same offset as the backup: kdr cannot tell whether it ever had these records'
+const PURGED_REASON =
+  'is empty but ends at the same offset as the backup: kdr cannot tell whether it ever had these records'
 
 interface TopicComparison {
   readonly selected: TopicToRestore
@@ -104,31 +111,44 @@ interface TopicComparison {
   readonly because: string | null
 }
 
-const countDeletedRecords = (checkpoint: RestoreCheckpoint | null): number => (checkpoint?.state === 'whole' ? checkpoint.gone : 0)
+const countDeletedRecords = (checkpoint: RestoreCheckpoint | null): number =>
+  checkpoint?.state === 'whole' ? checkpoint.gone : 0
 
 const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicComparison => {
   const existing = input.contents.topics.get(selected.name) ?? null
   if (existing === null) return { selected, existing, was: 'missing', because: null }
   const replace = (because: string): TopicComparison => ({ selected, existing, was: 'replace', because })
   if (existing.partitions.length !== selected.source.partitions)
-    return replace(`it has ${plural(existing.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: keys and offsets would not fit`)
+    return replace(
+      `it has ${plural(existing.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: ` +
+        'keys and offsets would not fit',
+    )
   const seen = input.partitions.get(selected.source.name) ?? []
   const withData = input.options.what !== 'metadata'
   const purged = withData ? seen.find(({ checkpoint }) => checkpoint?.state === 'purged') : undefined
   if (purged !== undefined) return replace(`partition ${purged.stored.partition} ${PURGED_REASON}`)
   const gone = withData ? seen.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
   if (gone !== undefined && input.options.existing === 'recreate')
-    return replace(`partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.checkpoint), 'record')} since the last restore`)
+    return replace(
+      `partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.checkpoint), 'record')} ` +
+        'since the last restore',
+    )
   const foreign = seen.find(({ checkpoint }) => checkpoint?.state === 'foreign')
   if (foreign?.checkpoint?.state !== 'foreign') return { selected, existing, was: 'there', because: null }
   return replace(`partition ${foreign.stored.partition} is not empty, and ${foreign.checkpoint.because}`)
 }
 
 /** The partitions of a topic that are incomplete in the backup, or may be. */
-const listIncompletePartitions = ({ partitions, lossy }: RestorePlanInput, { source }: TopicToRestore): readonly string[] => {
+const listIncompletePartitions = (
+  { partitions, lossy }: RestorePlanInput,
+  { source }: TopicToRestore,
+): readonly string[] => {
   const seen = new Map((partitions.get(source.name) ?? []).map(({ stored }) => [stored.partition, stored]))
   return Array.from({ length: source.partitions }, (_, partition) => partition)
-    .filter((partition) => lossy !== null || (seen.get(partition)?.gaps ?? [null]).some((gap) => gap === null || !isExpiredGap(gap)))
+    .filter(
+      (partition) =>
+        lossy !== null || (seen.get(partition)?.gaps ?? [null]).some((gap) => gap === null || !isExpiredGap(gap)),
+    )
     .map((partition) => formatPartition({ topic: source.name, partition }))
 }
 
@@ -144,7 +164,9 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
   const lacking = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
   if (options.existing === 'recreate' && lacking.length > 0)
     return {
-      refused: `the backup ${input.lossy === null ? 'does not have' : 'may not have'} all records that kdr would delete, and they may be the last copy: ${lacking.slice(0, 5).join(', ')}`,
+      refused:
+        `the backup ${input.lossy === null ? 'does not have' : 'may not have'} all records that kdr would delete, ` +
+        `and they may be the last copy: ${lacking.slice(0, 5).join(', ')}`,
       hint: '--topic-prefix restores under another name; or delete the topic yourself if you accept the loss',
     }
   if (options.existing !== 'refuse' || occupied.length === 0) return null
@@ -168,17 +190,28 @@ const chooseReplicationFactor = (
   return Math.min(requested, brokerCount)
 }
 
-const planTopic = (input: RestorePlanInput, comparison: TopicComparison, notRestored: NotRestoredItem[]): TopicRestorePlan => {
+const planTopic = (
+  input: RestorePlanInput,
+  comparison: TopicComparison,
+  notRestored: NotRestoredItem[],
+): TopicRestorePlan => {
   const { selected, existing, was } = comparison
   const { source, name } = selected
   const defaults = valueOr(input.contents.defaults, null)
   const replicationFactor = chooseReplicationFactor(input, comparison, notRestored)
-  const largest = (input.partitions.get(source.name) ?? []).reduce((max, { stored }) => Math.max(max, stored.largestBatch), 0)
+  const largest = (input.partitions.get(source.name) ?? []).reduce(
+    (max, { stored }) => Math.max(max, stored.largestBatch),
+    0,
+  )
   const own =
-    was === 'there' && existing?.overrides.known === true && input.options.what === 'data' && !hasLoadModeConfigs(existing.overrides.value)
+    was === 'there' &&
+    existing?.overrides.known === true &&
+    input.options.what === 'data' &&
+    !hasLoadModeConfigs(existing.overrides.value)
       ? existing.overrides.value
       : null
-  if (own === null && source.configs === null) notRestored.push({ what: `topic ${name}: settings`, why: 'the backup could not read them' })
+  if (own === null && source.configs === null)
+    notRestored.push({ what: `topic ${name}: settings`, why: 'the backup could not read them' })
   // If the topic existed before its data, its settings stay.
   const overrides = own === null ? (source.configs ?? {}) : Object.fromEntries(own)
   const final = buildFinalTopicConfigs(name, overrides, replicationFactor, defaults)
@@ -186,7 +219,9 @@ const planTopic = (input: RestorePlanInput, comparison: TopicComparison, notRest
   if (final.configs['message.timestamp.type'] === 'LogAppendTime')
     notRestored.push({
       what: `topic ${name}: timestamp type of its records`,
-      why: 'the timestamps stay the same, but the batches say CreateTime: with LogAppendTime, the broker would replace the timestamps',
+      why:
+        'the timestamps stay the same, but the batches say CreateTime: ' +
+        'with LogAppendTime, the broker would replace the timestamps',
     })
   return {
     topic: source.name,
@@ -201,80 +236,130 @@ const planTopic = (input: RestorePlanInput, comparison: TopicComparison, notRest
 }
 
 /**
- * The most offsets that kdr fills in one partition, to preserve the offsets after them. This takes some minutes, and less than 1
- * GB until Kafka deletes the segments.
+ * The most offsets that kdr fills in one partition, to preserve the offsets after them. This takes some minutes, and
+ * less than 1 GB until Kafka deletes the segments.
  */
 const MAX_FILLED_OFFSETS = 1_000_000_000n
 
-const planPartition = ({ contents }: RestorePlanInput, topic: TopicRestorePlan, facts: PartitionRestoreFacts): PartitionRestorePlan => {
+const planPartition = (
+  { contents }: RestorePlanInput,
+  topic: TopicRestorePlan,
+  facts: PartitionRestoreFacts,
+): PartitionRestorePlan => {
   const { stored, records, preserve, checkpoint } = facts
   const gone = topic.was === 'there' ? countDeletedRecords(checkpoint) : 0
   const names = { topic: topic.topic, target: topic.target, partition: stored.partition }
-  const buildPlan = (how: PartitionRestorePlan['how'], base: bigint): PartitionRestorePlan => ({ ...names, how, base, records, gone })
-  if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole')) return buildPlan(checkpoint.how, checkpoint.base)
+  const buildPlan = (how: PartitionRestorePlan['how'], base: bigint): PartitionRestorePlan => ({
+    ...names,
+    how,
+    base,
+    records,
+    gone,
+  })
+  if (topic.was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole'))
+    return buildPlan(checkpoint.how, checkpoint.base)
   const extent = topic.was === 'there' ? contents.topics.get(topic.target)?.partitions[stored.partition] : undefined
   const end = extent?.known === true ? extent.value.end : 0n
-  if (preserve !== null && preserve >= end && preserve - end <= MAX_FILLED_OFFSETS) return buildPlan('preserved', preserve)
+  if (preserve !== null && preserve >= end && preserve - end <= MAX_FILLED_OFFSETS)
+    return buildPlan('preserved', preserve)
   return buildPlan('mapped', end)
 }
 
-const findExpiringByTopic = ({ contents, partitions, now }: RestorePlanInput, topics: readonly TopicRestorePlan[]): RestorePlan['beyond'] =>
+const findExpiringByTopic = (
+  { contents, partitions, now }: RestorePlanInput,
+  topics: readonly TopicRestorePlan[],
+): RestorePlan['beyond'] =>
   topics.flatMap(({ topic, target, final }) => {
     const stored = (partitions.get(topic) ?? []).map((facts) => facts.stored)
     const found = findExpiringRecords(final, valueOr(contents.defaults, null), stored, now)
     return found.records === 0 ? [] : [{ topic: target, ...found }]
   })
 
-const formatExpiryNotes = ({ contents, keepOld }: RestorePlanInput, topics: readonly TopicRestorePlan[], beyond: RestorePlan['beyond']): readonly string[] => {
+const formatExpiryNotes = (
+  { contents, keepOld }: RestorePlanInput,
+  topics: readonly TopicRestorePlan[],
+  beyond: RestorePlan['beyond'],
+): readonly string[] => {
   const settings = new Map(topics.map(({ target, final }) => [target, final]))
   return beyond.map(({ topic, records }) => {
     const final = settings.get(topic) ?? {}
-    const [retention, maxBytes] = [getRetentionMs(final, valueOr(contents.defaults, null)), getRetentionBytes(final, valueOr(contents.defaults, null))]
-    const limits = compact([retention !== null && formatDuration(retention), maxBytes !== null && `${formatBytes(maxBytes)} for each partition`])
-    const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limits.length === 0 ? '' : ` of ${limits.join(' and ')}`}`
-    return keepOld ? `${message}: kdr keeps them until you agree that they expire` : `${message}: Kafka deletes them soon after the restore`
+    const [retention, maxBytes] = [
+      getRetentionMs(final, valueOr(contents.defaults, null)),
+      getRetentionBytes(final, valueOr(contents.defaults, null)),
+    ]
+    const limits = compact([
+      retention !== null && formatDuration(retention),
+      maxBytes !== null && `${formatBytes(maxBytes)} for each partition`,
+    ])
+    const message =
+      `at least ${plural(records, 'record')} of ${topic} exceed its ` +
+      `retention${limits.length === 0 ? '' : ` of ${limits.join(' and ')}`}`
+    return keepOld
+      ? `${message}: kdr keeps them until you agree that they expire`
+      : `${message}: Kafka deletes them soon after the restore`
   })
 }
 
-const formatTargetPartition = ({ target, partition }: PartitionRestorePlan): string => formatPartition({ topic: target, partition })
+const formatTargetPartition = ({ target, partition }: PartitionRestorePlan): string =>
+  formatPartition({ topic: target, partition })
 
 /**
- * Records of an earlier restore that Kafka has deleted since: a repeated restore does not bring them back, and the operator must
- * know this.
+ * Records of an earlier restore that Kafka has deleted since: a repeated restore does not bring them back, and the
+ * operator must know this.
  */
 const listDeletedSinceRestore = (plans: readonly PartitionRestorePlan[]): readonly NotRestoredItem[] =>
   plans
     .filter(({ gone }) => gone > 0)
     .map((plan) => ({
       what: `${formatTargetPartition(plan)} ${plan.base} to ${plan.base + BigInt(plan.gone)}`,
-      why: `an earlier restore wrote these records, and Kafka has deleted them since (retention, DeleteRecords): kdr does not load them again; --existing recreate recreates the topic, --topic-prefix restores under another name`,
+      why:
+        'an earlier restore wrote these records, and Kafka has deleted them since (retention, DeleteRecords): ' +
+        'kdr does not load them again; ' +
+        '--existing recreate recreates the topic, --topic-prefix restores under another name',
     }))
 
 /**
- * Partitions whose source ended with offsets without a record. kdr cannot write such offsets, so the restored partition ends
- * earlier.
+ * Partitions whose source ended with offsets without a record. kdr cannot write such offsets, so the restored partition
+ * ends earlier.
  */
-const listShortenedPartitions = (plans: readonly PartitionRestorePlan[], facts: readonly PartitionRestoreFacts[], toTime: Instant | null): NotRestoredItem[] =>
+const listShortenedPartitions = (
+  plans: readonly PartitionRestorePlan[],
+  facts: readonly PartitionRestoreFacts[],
+  toTime: Instant | null,
+): NotRestoredItem[] =>
   plans.flatMap((plan, at) => {
     const end = plan.base + BigInt(plan.records)
     const source = facts[at]?.stored.end ?? end
     if (plan.how !== 'preserved' || toTime !== null || source <= end) return []
-    const why = `the backup has no records at these offsets (for example transaction markers), so new records will get them: if Flink or Connect has stored an offset after ${end}, set it back to ${end}`
+    const why =
+      'the backup has no records at these offsets (for example transaction markers), so new records will get them: ' +
+      `if Flink or Connect has stored an offset after ${end}, set it back to ${end}`
     return [{ what: `${formatTargetPartition(plan)} ${end} to ${source}`, why }]
   })
 
 /** The bytes of a partition that are still missing in the target. */
-const estimateMissingBytes = ({ stored, records, checkpoint }: PartitionRestoreFacts, was: TopicRestorePlan['was']): number => {
-  const restored = was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole') ? checkpoint.restored : 0
+const estimateMissingBytes = (
+  { stored, records, checkpoint }: PartitionRestoreFacts,
+  was: TopicRestorePlan['was'],
+): number => {
+  const restored =
+    was === 'there' && (checkpoint?.state === 'partial' || checkpoint?.state === 'whole') ? checkpoint.restored : 0
   return stored.records === 0 ? 0 : (stored.bytes * (records - restored)) / stored.records
 }
 
-const listSpaceNeeds = ({ replicas }: RestorePlanInput, topic: TopicRestorePlan, facts: readonly PartitionRestoreFacts[]): readonly PartitionSpaceNeed[] =>
+const listSpaceNeeds = (
+  { replicas }: RestorePlanInput,
+  topic: TopicRestorePlan,
+  facts: readonly PartitionRestoreFacts[],
+): readonly PartitionSpaceNeed[] =>
   facts.map((one) => ({
     bytes: estimateMissingBytes(one, topic.was),
     replicationFactor: topic.replicationFactor,
     replaced: topic.was === 'replace',
-    replicas: topic.was === 'there' ? (replicas.get(formatPartition({ topic: topic.target, partition: one.stored.partition })) ?? null) : null,
+    replicas:
+      topic.was === 'there'
+        ? (replicas.get(formatPartition({ topic: topic.target, partition: one.stored.partition })) ?? null)
+        : null,
   }))
 
 export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
@@ -294,12 +379,16 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   if (space.refused !== null)
     return {
       refused: space.refused,
-      hint: 'free disk space, restore fewer topics (--topic), or use a lower --replication-factor; kdr counts log directories with the same free space as one disk',
+      hint:
+        'free disk space, restore fewer topics (--topic), or use a lower --replication-factor; ' +
+        'kdr counts log directories with the same free space as one disk',
     }
   const mapped = partitions.filter(({ how }) => how === 'mapped').length
   const gone = listDeletedSinceRestore(partitions)
   const beyond = findExpiringByTopic(input, loaded)
-  const moved = partitions.filter(({ how, base }, at) => how === 'preserved' && base > (rows[at]?.stored.first ?? base)).length
+  const moved = partitions.filter(
+    ({ how, base }, at) => how === 'preserved' && base > (rows[at]?.stored.first ?? base),
+  ).length
   const short = listShortenedPartitions(partitions, rows, input.options.toTime)
   return {
     plan: {
@@ -314,11 +403,15 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
         ...formatExpiryNotes(input, topics, beyond),
         ...gone.map(({ what, why }) => `${what}: ${why}`),
         short.length > 0 &&
-          `${plural(short.length, 'partition')} will end at a lower offset than the source, because the last offsets have no records (for example transaction markers): Flink or Connect may have stored a higher offset; the report names each partition`,
+          `${plural(short.length, 'partition')} will end at a lower offset than the source, ` +
+            'because the last offsets have no records (for example transaction markers): ' +
+            'Flink or Connect may have stored a higher offset; the report names each partition',
         moved !== 0 &&
-          `${plural(moved, 'partition')} had gaps at the source between two backups: the older records come back right before the others, at new offsets`,
+          `${plural(moved, 'partition')} had gaps at the source between two backups: ` +
+            'the older records come back right before the others, at new offsets',
         mapped !== 0 &&
-          `${mapped} of ${plural(partitions.length, 'partition')} get new offsets: reset consumers that store offsets outside Kafka (Flink, Connect sinks)`,
+          `${mapped} of ${plural(partitions.length, 'partition')} get new offsets: ` +
+            'reset consumers that store offsets outside Kafka (Flink, Connect sinks)',
       ]),
     },
   }

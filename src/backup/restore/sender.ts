@@ -9,7 +9,10 @@ import type { ProducerIdentity, RawProduceBatch, RawProduceResult } from '../../
 import { formatDuration, MIB, type Millis, minutes } from '../../units.ts'
 import type { BatchFeed, OutgoingBatch } from './batch-feed.ts'
 
-/** Kafka remembers the last five batches of a producer. With more requests at once, it could not recognise repeated batches. */
+/**
+ * Kafka remembers the last five batches of a producer. With more requests at once, it could not recognise repeated
+ * batches.
+ */
 const MAX_IN_FLIGHT = 5
 
 /** Temporary errors, and errors that follow from an earlier one. Any other error refuses the batch for good. */
@@ -54,8 +57,8 @@ export class PartitionSender {
   #sequence: number
   #inFlight = 0
   /**
-   * Whether the broker has stored a batch, and so knows this producer. It accepts any first sequence number from a new one, so kdr
-   * sends one batch at a time until then.
+   * Whether the broker has stored a batch, and so knows this producer. It accepts any first sequence number from a new
+   * one, so kdr sends one batch at a time until then.
    */
   begun = false
   /** After an error, kdr repeats the failed batches one at a time, and sends new ones only when they are stored. */
@@ -66,7 +69,11 @@ export class PartitionSender {
   stuckSince: number | null = null
   notBefore = 0
 
-  constructor(at: Pick<PartitionToLoad, 'topic' | 'partition' | 'next' | 'end'>, feed: BatchFeed, identity: ProducerIdentity) {
+  constructor(
+    at: Pick<PartitionToLoad, 'topic' | 'partition' | 'next' | 'end'>,
+    feed: BatchFeed,
+    identity: ProducerIdentity,
+  ) {
     this.topic = at.topic
     this.partition = at.partition
     this.#next = at.next
@@ -86,7 +93,8 @@ export class PartitionSender {
 
   /** The size of the next batch; null if kdr can send none now. */
   ready(now: number): number | null {
-    if (this.recovering) return this.#inFlight === 0 && now >= this.notBefore ? (this.#sent[0]?.piece.batch.length ?? null) : null
+    if (this.recovering)
+      return this.#inFlight === 0 && now >= this.notBefore ? (this.#sent[0]?.piece.batch.length ?? null) : null
     if (this.#inFlight >= (this.begun ? MAX_IN_FLIGHT : 1)) return null
     return this.feed.peek()?.batch.length ?? null
   }
@@ -110,10 +118,14 @@ export class PartitionSender {
   }
 
   /**
-   * Handles the answer to a batch. Returns the number of newly acknowledged records. Throws errors that a repetition cannot
-   * solve.
+   * Handles the answer to a batch. Returns the number of newly acknowledged records. Throws errors that a repetition
+   * cannot solve.
    */
-  handleResponse(batch: Buffer, { error, message, baseOffset }: Pick<RawProduceResult, 'error' | 'message' | 'baseOffset'>, now: number): number {
+  handleResponse(
+    batch: Buffer,
+    { error, message, baseOffset }: Pick<RawProduceResult, 'error' | 'message' | 'baseOffset'>,
+    now: number,
+  ): number {
     this.#inFlight -= 1
     const sent = this.#sent.find(({ piece }) => piece.batch === batch)
     if (sent === undefined) throw new Error(`${this.name}: an answer to a batch that was not sent`)
@@ -147,7 +159,9 @@ export class PartitionSender {
   /** The last error, for messages. */
   get lastError(): string {
     const failed = this.#sent.find(({ failed }) => failed !== null)?.failed
-    return failed === null || failed === undefined ? 'no answer' : `${failed.error}${failed.message === null ? '' : `: ${failed.message}`}`
+    return failed === null || failed === undefined
+      ? 'no answer'
+      : `${failed.error}${failed.message === null ? '' : `: ${failed.message}`}`
   }
 
   /** Throws if the feed had fewer records than the manifest says. */
@@ -171,13 +185,17 @@ const batchRejectedError = (name: string, error: string, message: string | null)
   })
 
 const foreignWriteError = (name: string, expected: bigint, found: bigint): KdrError =>
-  new KdrError(`${name}: the broker stored a batch at offset ${found} instead of ${expected}: another producer writes to this partition`, {
-    code: 'foreign-write',
-    hint: 'stop the other producer, then restore with --existing recreate or another --topic-prefix',
-  })
+  new KdrError(
+    `${name}: the broker stored a batch at offset ${found} instead of ${expected}: ` +
+      'another producer writes to this partition',
+    {
+      code: 'foreign-write',
+      hint: 'stop the other producer, then restore with --existing recreate or another --topic-prefix',
+    },
+  )
 
-// A lane has the partitions that one broker leads, and chooses those for the next request. A broker answers one request after the other, so many small
-// partitions wait for each other and share a request.
+// A lane has the partitions that one broker leads, and chooses those for the next request. A broker answers one request
+// after the other, so many small partitions wait for each other and share a request.
 
 export interface PartitionToLoad extends TopicPartition {
   /** The broker that leads it, if known. Partitions with the same leader share requests. */
@@ -192,7 +210,10 @@ export interface PartitionToLoad extends TopicPartition {
   readonly feed: () => BatchFeed
 }
 
-/** kdr holds back a smaller request while another one is in flight, unless a partition in it has more to send after that. */
+/**
+ * kdr holds back a smaller request while another one is in flight, unless a partition in it has more to send after
+ * that.
+ */
 const MIN_PIPELINED_BYTES = MIB
 
 export class BrokerLane {
@@ -243,7 +264,10 @@ export class BrokerLane {
     return memory
   }
 
-  /** The partitions of the next request, with up to `maxBytes` bytes but at least one batch; empty if no request should be sent now. */
+  /**
+   * The partitions of the next request, with up to `maxBytes` bytes but at least one batch; empty if no request should
+   * be sent now.
+   */
   next(now: Millis, maxBytes: number): { readonly senders: readonly PartitionSender[]; readonly bytes: number } {
     const senders: PartitionSender[] = []
     let bytes = 0
@@ -259,7 +283,8 @@ export class BrokerLane {
       hasMore ||= sender.begun
     }
     const full = this.inFlight.size >= MAX_IN_FLIGHT
-    if (full || (this.inFlight.size > 0 && !hasMore && bytes < Math.min(MIN_PIPELINED_BYTES, maxBytes))) return { senders: [], bytes: 0 }
+    if (full || (this.inFlight.size > 0 && !hasMore && bytes < Math.min(MIN_PIPELINED_BYTES, maxBytes)))
+      return { senders: [], bytes: 0 }
     for (const sender of senders) {
       this.#ready.delete(sender)
       this.#ready.add(sender)
@@ -290,7 +315,8 @@ export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): K
     for (const sender of open.keys())
       if (sender.stuckSince !== null && now - sender.stuckSince > LOAD_STALL_TIMEOUT_MS)
         return new KdrError(
-          `${sender.name}${formatLeaderClause(leader)} has stored no batch for ${formatDuration(LOAD_STALL_TIMEOUT_MS)}: ${sender.lastError}`,
+          `${sender.name}${formatLeaderClause(leader)} has stored no batch for ` +
+            `${formatDuration(LOAD_STALL_TIMEOUT_MS)}: ${sender.lastError}`,
           {
             code: 'load-stuck',
             hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
@@ -299,11 +325,18 @@ export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): K
   return null
 }
 
-/** The brokers that have stored nothing for a while, each with a partition and the last error; null: all of them store. */
+/**
+ * The brokers that have stored nothing for a while, each with a partition and the last error; null: all of them store.
+ */
 export const describeStalledBrokers = (lanes: readonly BrokerLane[], now: number): string | null => {
   const descriptions = lanes.flatMap(({ leader, open, inFlight }) => {
-    const unanswered = new Set([...inFlight].flatMap(([senders, since]) => (now - since >= LOAD_STALL_NOTICE_MS ? senders : [])))
-    const stuck = [...open.keys()].filter((sender) => unanswered.has(sender) || (sender.stuckSince !== null && now - sender.stuckSince >= LOAD_STALL_NOTICE_MS))
+    const unanswered = new Set(
+      [...inFlight].flatMap(([senders, since]) => (now - since >= LOAD_STALL_NOTICE_MS ? senders : [])),
+    )
+    const stuck = [...open.keys()].filter(
+      (sender) =>
+        unanswered.has(sender) || (sender.stuckSince !== null && now - sender.stuckSince >= LOAD_STALL_NOTICE_MS),
+    )
     const [first] = stuck
     if (first === undefined) return []
     const who = leader < 0 ? first.name : `broker ${leader}, which led ${first.name}`

@@ -3,7 +3,8 @@
 // A worker renews its write lease by reading the marker files every few seconds, and stops writing when the lease has
 // expired. So another worker can take over from one that seems dead: a process that was only suspended finds out before
 // it sends anything.
-// To take a shard or to stop a whole load, kdr first writes a marker, then waits until all earlier writers have stopped.
+// To take a shard or to stop a whole load, kdr first writes a marker, then waits until all earlier writers have
+// stopped.
 import { unique } from '../../collections.ts'
 import { hasCode, KdrError, onKdrError } from '../../errors.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -47,7 +48,10 @@ export class LoadWriteLease {
   readonly #cluster: string
   readonly #closed = new AbortController()
   #load: ShardedLoad
-  /** When the last successful renewal began. Both clocks are those of this machine: the clocks of two machines are never compared. */
+  /**
+   * When the last successful renewal began. Both clocks are those of this machine: the clocks of two machines are never
+   * compared.
+   */
   #renewedAt: { readonly now: number; readonly monotonic: number }
   #ended = false
 
@@ -71,7 +75,11 @@ export class LoadWriteLease {
 
   /** False: the lease has expired. Throws `load-over`. */
   mayWrite(): boolean {
-    if (this.#ended) throw new KdrError('the restore that this kdr loads records for has been stopped', { code: LOAD_ENDED_CODE, exit: 'stopped' })
+    if (this.#ended)
+      throw new KdrError('the restore that this kdr loads records for has been stopped', {
+        code: LOAD_ENDED_CODE,
+        exit: 'stopped',
+      })
     const { now, monotonic } = this.#times()
     // A suspended machine stops one of the clocks.
     return Math.max(now - this.#renewedAt.now, monotonic - this.#renewedAt.monotonic) < LEASE_DURATION_MS
@@ -80,7 +88,11 @@ export class LoadWriteLease {
   /** The same for a shard that kdr has claimed. Throws `shard-taken`, too. */
   mayWriteShard(shard: number, claimed: number): boolean {
     if ((this.#load.claims.get(shard)?.last ?? 0) > claimed)
-      throw new KdrError(`another kdr has taken shard ${shard}`, { code: SHARD_TAKEN_CODE, exit: 'locked', hint: 'it goes on where this one stopped' })
+      throw new KdrError(`another kdr has taken shard ${shard}`, {
+        code: SHARD_TAKEN_CODE,
+        exit: 'locked',
+        hint: 'it goes on where this one stopped',
+      })
     return this.mayWrite()
   }
 
@@ -93,7 +105,9 @@ export class LoadWriteLease {
   async tryRenew(signal: AbortSignal): Promise<boolean> {
     const times = this.#times()
     const { markers, cluster } = this.#ports
-    const read = await Promise.all([readShardedLoad(markers, this.id, signal), cluster(signal)]).catch(onKdrError(signal, () => null))
+    const read = await Promise.all([readShardedLoad(markers, this.id, signal), cluster(signal)]).catch(
+      onKdrError(signal, () => null),
+    )
     if (read === null) return false
     const [load, id] = read
     if (load === null || load.over || (id !== null && id !== this.#cluster)) this.#ended = true
@@ -108,7 +122,12 @@ export class LoadWriteLease {
   /** Returns once kdr has read the markers and the cluster id. */
   async waitForRenewal(report: WaitReporter, signal: AbortSignal): Promise<void> {
     const onWait = firstTimeOnly(() => report('waiting until the store and the brokers answer'))
-    await poll(this.#ports.clock, () => this.tryRenew(signal), { until: (renewed) => renewed, every: LEASE_POLL_INTERVAL_MS, signal, onWait })
+    await poll(this.#ports.clock, () => this.tryRenew(signal), {
+      until: (renewed) => renewed,
+      every: LEASE_POLL_INTERVAL_MS,
+      signal,
+      onWait,
+    })
   }
 
   async #watch(): Promise<void> {
@@ -125,18 +144,21 @@ export class LoadWriteLease {
 }
 
 /**
- * After this time, a worker that has lost its shard has stopped writing: a lease lasts 20 s, load.ts aborts requests that are still in flight 32 s later, and a
- * network file system may show a new file 60 s late.
+ * After this time, a worker that has lost its shard has stopped writing: a lease lasts 20 s, load.ts aborts requests
+ * that are still in flight 32 s later, and a network file system may show a new file 60 s late.
  */
 const TAKEOVER_TIMEOUT_MS: Millis = minutes(2)
 
 export interface HeldRestoreShard {
   /** False: the lease has expired for now. Throws `shard-taken` and `load-over`. */
   mayWrite(): boolean
-  /** Reports that this worker has stopped writing. Never throws: without the marker, the next worker waits for 2 min. */
+  /**
+   * Reports that this worker has stopped writing. Never throws: without the marker, the next worker waits for 2 min.
+   */
   release(): Promise<void>
   /**
-   * Ends the whole load. False: another kdr has taken this shard and coordinates now, perhaps while this one was suspended; or kdr cannot tell. Never throws.
+   * Ends the whole load. False: another kdr has taken this shard and coordinates now, perhaps while this one was
+   * suspended; or kdr cannot tell. Never throws.
    */
   end(): Promise<boolean>
 }
@@ -148,39 +170,72 @@ interface ShardWriterClaim {
 }
 
 const listOpenClaims = (load: ShardedLoad | null): readonly ShardWriterClaim[] =>
-  load === null ? [] : [...load.claims].flatMap(([shard, { open }]) => open.map((number) => ({ id: load.id, shard, number })))
+  load === null
+    ? []
+    : [...load.claims].flatMap(([shard, { open }]) => open.map((number) => ({ id: load.id, shard, number })))
 
-/** Without Kubernetes, only a process of this boot can be proven gone. Copies of one machine may share their name and id, but never that of a boot. */
-const filterLiveWriters = async (markers: LoadMarkerStore, writers: readonly ShardWriterClaim[], signal: AbortSignal) => {
+/**
+ * Without Kubernetes, only a process of this boot can be proven gone. Copies of one machine may share their name and
+ * id, but never that of a boot.
+ */
+const filterLiveWriters = async (
+  markers: LoadMarkerStore,
+  writers: readonly ShardWriterClaim[],
+  signal: AbortSignal,
+) => {
   const { own, isGone, replaces } = markers.processes
-  const isOver = (by: ProcessIdentity): boolean => replaces?.(by) === true || (own.boot !== '' && by.boot === own.boot && isGone(by))
-  const holders = await Promise.all(writers.map(async (each) => ({ each, by: await readClaimOwner(markers, each.id, each.shard, each.number, signal) })))
+  const isOver = (by: ProcessIdentity): boolean =>
+    replaces?.(by) === true || (own.boot !== '' && by.boot === own.boot && isGone(by))
+  const holders = await Promise.all(
+    writers.map(async (each) => ({
+      each,
+      by: await readClaimOwner(markers, each.id, each.shard, each.number, signal),
+    })),
+  )
   return holders.flatMap(({ each, by }) => (by !== null && isOver(by) ? [] : [each]))
 }
 
 /** The writers that have not released their claims, by the current markers. */
-const filterUnreleased = async (markers: LoadMarkerStore, writers: readonly ShardWriterClaim[], signal: AbortSignal) => {
+const filterUnreleased = async (
+  markers: LoadMarkerStore,
+  writers: readonly ShardWriterClaim[],
+  signal: AbortSignal,
+) => {
   const loads = await Promise.all(unique(writers.map(({ id }) => id)).map((id) => readShardedLoad(markers, id, signal)))
   const open = new Set(loads.flatMap(listOpenClaims).map((writer) => JSON.stringify(writer)))
   return writers.filter((writer) => open.has(JSON.stringify(writer)))
 }
 
 /** Waits until these workers, which have lost their shards, have stopped writing, or until the takeover timeout. */
-const waitForWritersToStop = async ({ markers, clock }: ShardedLoadPorts, writers: readonly ShardWriterClaim[], report: WaitReporter, signal: AbortSignal) => {
+const waitForWritersToStop = async (
+  { markers, clock }: ShardedLoadPorts,
+  writers: readonly ShardWriterClaim[],
+  report: WaitReporter,
+  signal: AbortSignal,
+) => {
   const live = await filterLiveWriters(markers, writers, signal)
   if (live.length > 0) {
     const shards = unique(live.map(({ shard }) => shard)).sort((a, b) => a - b)
     report(`another kdr had shard ${shards.join(', ')}: if it still runs, it stops within 2 min; waiting for that`)
     const schedule = { every: LEASE_POLL_INTERVAL_MS, timeout: TAKEOVER_TIMEOUT_MS, signal }
-    await poll(clock, () => filterUnreleased(markers, live, signal), { ...schedule, until: (left) => left.length === 0 })
+    await poll(clock, () => filterUnreleased(markers, live, signal), {
+      ...schedule,
+      until: (left) => left.length === 0,
+    })
   }
-  // Releases their claims, so that the next kdr need not wait for them again. Without write access to the store, kdr has waited all the same.
+  // Releases their claims, so that the next kdr need not wait for them again. Without write access to the store, kdr
+  // has waited all the same.
   for (const { id, shard, number } of await filterUnreleased(markers, writers, signal))
     await releaseShardClaim(markers, id, shard, number, signal).catch(onKdrError(signal, () => {}))
 }
 
 /** Ends these loads, and returns when no kdr writes for them any longer. */
-export const stopShardedLoads = async (ports: ShardedLoadPorts, loads: readonly ShardedLoad[], report: WaitReporter, signal: AbortSignal): Promise<void> => {
+export const stopShardedLoads = async (
+  ports: ShardedLoadPorts,
+  loads: readonly ShardedLoad[],
+  report: WaitReporter,
+  signal: AbortSignal,
+): Promise<void> => {
   const { markers } = ports
   for (const { id, over } of loads) if (!over) await markLoadEnded(markers, id, signal)
   // Read after the end marker: a worker that claims a shard later renews its lease before it writes, and sees the end.
@@ -190,8 +245,8 @@ export const stopShardedLoads = async (ports: ShardedLoadPorts, loads: readonly 
 }
 
 /**
- * Takes a shard, also from a worker that owns it. Throws `load-over`. `isCoordinator`: if this fails, the whole load ends, because the other workers follow
- * this shard.
+ * Takes a shard, also from a worker that owns it. Throws `load-over`. `isCoordinator`: if this fails, the whole load
+ * ends, because the other workers follow this shard.
  */
 export const acquireRestoreShard = async (
   lease: LoadWriteLease,
@@ -214,10 +269,13 @@ export const acquireRestoreShard = async (
   /** Changes the markers of a load that still has its plan, also after an interrupt. False: kdr could not. */
   const update = (change: (load: ShardedLoad, deadline: AbortSignal) => Promise<boolean>): Promise<boolean> => {
     const deadline = clock.deadline(seconds(30))
-    const updating = readShardedLoad(markers, lease.id, deadline).then((load) => load !== null && change(load, deadline))
+    const updating = readShardedLoad(markers, lease.id, deadline).then(
+      (load) => load !== null && change(load, deadline),
+    )
     return updating.catch(() => false)
   }
-  const release = async () => void (await update((_, deadline) => releaseShardClaim(markers, lease.id, shard, number, deadline)))
+  const release = async () =>
+    void (await update((_, deadline) => releaseShardClaim(markers, lease.id, shard, number, deadline)))
   const end = () =>
     update(async ({ claims, over }, deadline) => {
       if ((claims.get(shard)?.last ?? 0) > number) return false

@@ -1,5 +1,6 @@
-// The marker files through which the workers of a sharded restore coordinate: small files beside the backups. Each is written once and never changed, and
-// nothing depends on its removal, so a store that keeps every object works, too. The header of src/steps/shards/coordinator.ts describes the protocol.
+// The marker files through which the workers of a sharded restore coordinate: small files beside the backups. Each is
+// written once and never changed, and nothing depends on its removal, so a store that keeps every object works, too.
+// The header of src/steps/shards/coordinator.ts describes the protocol.
 import * as v from 'valibot'
 import { groupBy } from '../../collections.ts'
 import { KdrError, onKdrError, usageError } from '../../errors.ts'
@@ -77,7 +78,9 @@ export const buildRunLoadPrefix = (cluster: string, run: string): string => `${b
 export const parseLoadMarkers = (names: readonly string[]): readonly ShardedLoad[] => {
   const parsed = names.flatMap((name) => {
     const [, id, kind, shard, number, left] = MARKER_NAME_PATTERN.exec(name) ?? []
-    return id === undefined ? [] : [{ id, kind, shard: Number(shard), number: Number(number), released: left !== undefined }]
+    return id === undefined
+      ? []
+      : [{ id, kind, shard: Number(shard), number: Number(number), released: left !== undefined }]
   })
   const planned = parsed.filter(({ kind }) => kind === 'plan').sort((a, b) => (a.id < b.id ? -1 : 1))
   return planned.map(({ id }) => {
@@ -87,65 +90,121 @@ export const parseLoadMarkers = (names: readonly string[]): readonly ShardedLoad
     const claims = new Map<number, ShardClaims>()
     for (const [shard, files] of groupBy(taken, (file) => file.shard)) {
       const numbers = files.map(({ number }) => number).sort((a, b) => a - b)
-      claims.set(shard, { last: numbers.at(-1) ?? 0, open: numbers.filter((number) => !stopped.has(`${shard} ${number}`)) })
+      claims.set(shard, {
+        last: numbers.at(-1) ?? 0,
+        open: numbers.filter((number) => !stopped.has(`${shard} ${number}`)),
+      })
     }
     return { id, over: own.some(({ kind }) => kind === 'over'), claims }
   })
 }
 
-export const listShardedLoads = async ({ store }: LoadMarkerStore, cluster: string, signal: AbortSignal): Promise<readonly ShardedLoad[]> =>
+export const listShardedLoads = async (
+  { store }: LoadMarkerStore,
+  cluster: string,
+  signal: AbortSignal,
+): Promise<readonly ShardedLoad[]> =>
   parseLoadMarkers(await listStoredNames(store, buildClusterPrefix(cluster), signal))
 
 /** null: its plan is gone. */
-export const readShardedLoad = async ({ store }: LoadMarkerStore, id: string, signal: AbortSignal): Promise<ShardedLoad | null> =>
+export const readShardedLoad = async (
+  { store }: LoadMarkerStore,
+  id: string,
+  signal: AbortSignal,
+): Promise<ShardedLoad | null> =>
   parseLoadMarkers(await listStoredNames(store, `${id}.`, signal)).find((load) => load.id === id) ?? null
 
 /** False: the marker exists already. */
 const writeMarker = ({ store, processes }: LoadMarkerStore, name: string, signal: AbortSignal): Promise<boolean> =>
   putIfAbsent(store, name, `${JSON.stringify(withChecksum({ by: processes.own }))}\n`, signal)
 
-export const publishLoadPlan = ({ store }: LoadMarkerStore, id: string, plan: ShardedLoadPlan, rows: readonly PartitionRestorePlan[], signal: AbortSignal) =>
-  writeChecksummedLines(store, `${id}.plan.json`, plan, () => rows, signal)
+export const publishLoadPlan = (
+  { store }: LoadMarkerStore,
+  id: string,
+  plan: ShardedLoadPlan,
+  rows: readonly PartitionRestorePlan[],
+  signal: AbortSignal,
+) => writeChecksummedLines(store, `${id}.plan.json`, plan, () => rows, signal)
 
 /** The plan of an older kdr has no checksum. */
 const loadPlanSchema = {
   head: v.looseObject({ schema: v.string() }),
-  row: v.looseObject({ topic: v.string(), target: v.string(), partition: v.number(), base: v.bigint(), records: v.number() }),
+  row: v.looseObject({
+    topic: v.string(),
+    target: v.string(),
+    partition: v.number(),
+    base: v.bigint(),
+    records: v.number(),
+  }),
 }
 
 export const readLoadPlan = async ({ store }: LoadMarkerStore, { id }: ShardedLoad, signal: AbortSignal) => {
   const file = `${id}.plan.json`
   const partitions: PartitionRestorePlan[] = []
-  const { head: plan } = await readChecksummedLines<ShardedLoadPlan, PartitionRestorePlan>(store, file, loadPlanSchema, (row) => partitions.push(row), signal)
+  const { head: plan } = await readChecksummedLines<ShardedLoadPlan, PartitionRestorePlan>(
+    store,
+    file,
+    loadPlanSchema,
+    (row) => partitions.push(row),
+    signal,
+  )
   if (plan.schema !== 'kdr/restore-plan/1')
-    throw usageError(`${file} in ${store.location} is from another version of kdr`, 'use one version', 'shard-unreadable')
+    throw usageError(
+      `${file} in ${store.location} is from another version of kdr`,
+      'use one version',
+      'shard-unreadable',
+    )
   return { plan, partitions }
 }
 
 /** From now on, no worker may write for this load. Running workers stop when they see this marker. */
-export const markLoadEnded = (markers: LoadMarkerStore, id: string, signal: AbortSignal) => writeMarker(markers, `${id}.over.json`, signal)
+export const markLoadEnded = (markers: LoadMarkerStore, id: string, signal: AbortSignal) =>
+  writeMarker(markers, `${id}.over.json`, signal)
 
 const buildClaimName = (id: string, shard: number, number: number): string => `${id}.shard-${shard}.${number}`
 
 /** False: another kdr has just taken the same number. */
-export const tryClaimShard = (markers: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal): Promise<boolean> =>
-  writeMarker(markers, `${buildClaimName(id, shard, number)}.json`, signal)
+export const tryClaimShard = (
+  markers: LoadMarkerStore,
+  id: string,
+  shard: number,
+  number: number,
+  signal: AbortSignal,
+): Promise<boolean> => writeMarker(markers, `${buildClaimName(id, shard, number)}.json`, signal)
 
-export const releaseShardClaim = (markers: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal) =>
-  writeMarker(markers, `${buildClaimName(id, shard, number)}.left.json`, signal)
+export const releaseShardClaim = (
+  markers: LoadMarkerStore,
+  id: string,
+  shard: number,
+  number: number,
+  signal: AbortSignal,
+) => writeMarker(markers, `${buildClaimName(id, shard, number)}.left.json`, signal)
 
 const claimSchema = v.object({ by: v.custom<ProcessIdentity>((by) => v.is(v.looseObject({ pid: v.number() }), by)) })
 
 /** The process behind a claim; null if the marker cannot be read. */
-export const readClaimOwner = ({ store }: LoadMarkerStore, id: string, shard: number, number: number, signal: AbortSignal): Promise<ProcessIdentity | null> => {
+export const readClaimOwner = (
+  { store }: LoadMarkerStore,
+  id: string,
+  shard: number,
+  number: number,
+  signal: AbortSignal,
+): Promise<ProcessIdentity | null> => {
   const name = `${buildClaimName(id, shard, number)}.json`
   return readSmallObject(store, name, signal)
-    .then((text) => text && parseChecksummedJson(claimSchema, String(text), (why) => unreadableShardFileError(store, name, why)).by)
+    .then(
+      (text) =>
+        text && parseChecksummedJson(claimSchema, String(text), (why) => unreadableShardFileError(store, name, why)).by,
+    )
     .catch(onKdrError(signal, () => null))
 }
 
 /** Removes the files of a load that has ended, as far as the store allows it. The end marker goes last. */
-export const removeLoadMarkers = async ({ store }: LoadMarkerStore, { id }: ShardedLoad, signal: AbortSignal): Promise<void> => {
+export const removeLoadMarkers = async (
+  { store }: LoadMarkerStore,
+  { id }: ShardedLoad,
+  signal: AbortSignal,
+): Promise<void> => {
   try {
     const names = await listStoredNames(store, `${id}.`, signal)
     const last = names.filter((name) => name.endsWith('.over.json'))

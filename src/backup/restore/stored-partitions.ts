@@ -10,12 +10,16 @@ export interface StoredSegment {
   readonly segment: ArchiveSegment
 }
 
-export const readStoredSegment = ({ archive, partition, segment }: StoredSegment, signal: AbortSignal) => archive.segment(partition, segment, signal)
+export const readStoredSegment = ({ archive, partition, segment }: StoredSegment, signal: AbortSignal) =>
+  archive.segment(partition, segment, signal)
 
 export interface StoredPartition extends TopicPartition {
   /** The id of the topic in the last archive. */
   readonly topicId: string | null
-  /** In the order of their offsets. Reads the manifests each time, because all segments of a large backup would fill the memory. */
+  /**
+   * In the order of their offsets. Reads the manifests each time, because all segments of a large backup would fill the
+   * memory.
+   */
   readonly segments: readonly StoredSegment[]
   /** The size of its largest segment. */
   readonly largestSegment: number
@@ -28,8 +32,8 @@ export interface StoredPartition extends TopicPartition {
   /** The offset of the first kept record; without records, the end offset of the source. */
   readonly first: bigint
   /**
-   * Every offset between the first and the last record has a record, or had one that expired before a backup read it. Only then
-   * can kdr preserve the offsets.
+   * Every offset between the first and the last record has a record, or had one that expired before a backup read it.
+   * Only then can kdr preserve the offsets.
    */
   readonly dense: boolean
   /** The end of the backup, as an offset of the source. */
@@ -41,28 +45,44 @@ export interface StoredPartition extends TopicPartition {
 type StoredOffsetRange = Pick<StoredPartition, 'first' | 'gaps'>
 
 /** The offsets after the first record whose records had expired before a backup read them, in order. */
-const listExpiredRanges = ({ first, gaps }: StoredOffsetRange): readonly { readonly from: bigint; readonly to: bigint }[] =>
-  gaps.filter(isExpiredGap).flatMap(({ from, to }) => (BigInt(from) < first ? [] : [{ from: BigInt(from), to: BigInt(to) }]))
+const listExpiredRanges = ({
+  first,
+  gaps,
+}: StoredOffsetRange): readonly { readonly from: bigint; readonly to: bigint }[] =>
+  gaps
+    .filter(isExpiredGap)
+    .flatMap(({ from, to }) => (BigInt(from) < first ? [] : [{ from: BigInt(from), to: BigInt(to) }]))
 
 /** The number of these offsets before `offset`. */
 const countExpiredBefore = (records: StoredOffsetRange, offset: bigint): bigint =>
-  listExpiredRanges(records).reduce((sum, { from, to }) => (offset <= from ? sum : sum + minOffset(offset, to) - from), 0n)
+  listExpiredRanges(records).reduce(
+    (sum, { from, to }) => (offset <= from ? sum : sum + minOffset(offset, to) - from),
+    0n,
+  )
 
 /**
- * The offset for the first of `records` records; null if kdr cannot preserve the offsets. If records in the middle had expired
- * before a backup read them, the source no longer had the records before them either. kdr moves those up, so that all records
- * which the source still had keep their offsets.
+ * The offset for the first of `records` records; null if kdr cannot preserve the offsets. If records in the middle had
+ * expired before a backup read them, the source no longer had the records before them either. kdr moves those up, so
+ * that all records which the source still had keep their offsets.
  */
-export const computePreservedBaseOffset = (stored: StoredOffsetRange & Pick<StoredPartition, 'dense' | 'records'>, records: number): bigint | null => {
+export const computePreservedBaseOffset = (
+  stored: StoredOffsetRange & Pick<StoredPartition, 'dense' | 'records'>,
+  records: number,
+): bigint | null => {
   if (!stored.dense) return null
   let next = stored.first + BigInt(records)
   // Expired offsets after the last record count only if kdr restores all kept records.
-  for (const { from, to } of listExpiredRanges(stored)) if (from < next || (from === next && records === stored.records)) next += to - from
+  for (const { from, to } of listExpiredRanges(stored))
+    if (from < next || (from === next && records === stored.records)) next += to - from
   return next - BigInt(records)
 }
 
-/** The number of records before this offset of the source, if kdr can preserve the offsets; negative before the first record. */
-export const countDenseRecordsBefore = (stored: StoredOffsetRange, offset: bigint): bigint => offset - stored.first - countExpiredBefore(stored, offset)
+/**
+ * The number of records before this offset of the source, if kdr can preserve the offsets; negative before the first
+ * record.
+ */
+export const countDenseRecordsBefore = (stored: StoredOffsetRange, offset: bigint): bigint =>
+  offset - stored.first - countExpiredBefore(stored, offset)
 
 /** A partition in one archive, by its index in the manifest. */
 interface ArchivePartitionRef {
@@ -73,7 +93,8 @@ interface ArchivePartitionRef {
 function* iterateSegments(parts: readonly ArchivePartitionRef[]): Generator<StoredSegment> {
   for (const { archive, at } of parts) {
     const partition = archive.manifest.partitions[at]
-    if (partition !== undefined) for (const segment of partition.segments) if (segment.records > 0) yield { archive, partition, segment }
+    if (partition !== undefined)
+      for (const segment of partition.segments) if (segment.records > 0) yield { archive, partition, segment }
   }
 }
 
@@ -105,7 +126,8 @@ class ChainPartition implements StoredPartition {
       this.largestBatch = Math.max(this.largestBatch, row.largestBatch)
       this.topicId = row.topicId
       this.end = BigInt(row.end)
-      if (row.gaps.length > 0) this.gaps = [...this.gaps, ...row.gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
+      if (row.gaps.length > 0)
+        this.gaps = [...this.gaps, ...row.gaps.map((gap) => ({ ...gap, why: `${archive.manifest.name}: ${gap.why}` }))]
     }
     let [first, last]: [bigint | null, bigint] = [null, -1n]
     for (const { segment } of iterateSegments(parts)) {
@@ -125,8 +147,8 @@ class ChainPartition implements StoredPartition {
 }
 
 /**
- * The archives of each partition, by topic and partition number. A partition that is missing in the archive before begins again:
- * its topic was deleted, so earlier records of the same name do not belong to it.
+ * The archives of each partition, by topic and partition number. A partition that is missing in the archive before
+ * begins again: its topic was deleted, so earlier records of the same name do not belong to it.
  */
 const indexArchivePartitions = (archives: readonly RestoreArchive[], requested: ReadonlySet<string>) => {
   let before = new Map<string, Map<number, readonly ArchivePartitionRef[]>>()
@@ -146,13 +168,21 @@ const indexArchivePartitions = (archives: readonly RestoreArchive[], requested: 
 }
 
 /** All partitions of these topics, as of the last archive, sorted by topic and number. */
-export const listStoredPartitions = (archives: readonly RestoreArchive[], topics: readonly string[]): readonly StoredPartition[] =>
+export const listStoredPartitions = (
+  archives: readonly RestoreArchive[],
+  topics: readonly string[],
+): readonly StoredPartition[] =>
   [...indexArchivePartitions(archives, new Set(topics))]
     .flatMap(([topic, rows]) => Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)))
     .sort(compareByPartition)
 
-/** The topics that were deleted and recreated within the chain, each with the archive in which the current topic begins. */
-export const findRecreatedInChain = (archives: readonly RestoreArchive[], topics: readonly string[]): ReadonlyMap<string, string> => {
+/**
+ * The topics that were deleted and recreated within the chain, each with the archive in which the current topic begins.
+ */
+export const findRecreatedInChain = (
+  archives: readonly RestoreArchive[],
+  topics: readonly string[],
+): ReadonlyMap<string, string> => {
   // It takes one archive with the first topic, one without, and one with the second.
   if (archives.length < 3) return new Map()
   const requested = new Set(topics)
@@ -171,7 +201,10 @@ export const findRecreatedInChain = (archives: readonly RestoreArchive[], topics
 }
 
 /** The segment with this record (0 is the first), and the number of the record in that segment. */
-export const locateRecordInSegments = (segments: readonly StoredSegment[], index: number): { readonly at: number; readonly within: number } | null => {
+export const locateRecordInSegments = (
+  segments: readonly StoredSegment[],
+  index: number,
+): { readonly at: number; readonly within: number } | null => {
   let before = 0
   for (const [at, { segment }] of segments.entries()) {
     if (index < before + segment.records) return { at, within: index - before }

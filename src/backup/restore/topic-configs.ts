@@ -47,23 +47,35 @@ const DROPPED_CONFIG_REASONS: Readonly<Record<string, string>> = {
   'local.retention.bytes': 'tiered storage depends on the cluster',
 }
 
-/** The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no longer have. */
+/**
+ * The least segment.bytes of Kafka 4 and later (LogConfig). kdr recognises these versions by a setting that they no
+ * longer have.
+ */
 const MIN_SEGMENT_BYTES = MIB
 
 const LONG_MAX = '9223372036854775807'
 
 /** The limits for timestamps. Kafka 3.6 to 3.9 have all three. */
-const TIMESTAMP_LIMIT_KEYS = ['message.timestamp.difference.max.ms', 'message.timestamp.before.max.ms', 'message.timestamp.after.max.ms']
+const TIMESTAMP_LIMIT_KEYS = [
+  'message.timestamp.difference.max.ms',
+  'message.timestamp.before.max.ms',
+  'message.timestamp.after.max.ms',
+]
 
 type TopicConfigValues = Readonly<Record<string, string>>
 /** null: unknown. */
 type BrokerConfigDefaults = ReadonlyMap<string, string | null> | null
 
 /** Kafka has these three settings since 3.8 (KIP-390), with the same names for brokers and topics. */
-const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set(['compression.gzip.level', 'compression.lz4.level', 'compression.zstd.level'])
+const COMPRESSION_LEVEL_KEYS: ReadonlySet<string> = new Set([
+  'compression.gzip.level',
+  'compression.lz4.level',
+  'compression.zstd.level',
+])
 
 /** Whether the brokers are known to lack this setting of theirs. */
-const lacksSetting = (defaults: BrokerConfigDefaults, key: string): boolean => defaults !== null && (defaults.get(key) ?? null) === null
+const lacksSetting = (defaults: BrokerConfigDefaults, key: string): boolean =>
+  defaults !== null && (defaults.get(key) ?? null) === null
 
 const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
   COMPRESSION_LEVEL_KEYS.has(key)
@@ -71,7 +83,12 @@ const isUnsupported = (defaults: BrokerConfigDefaults, key: string): boolean =>
     : TIMESTAMP_LIMIT_KEYS.includes(key) && lacksSetting(defaults, `log.${key}`)
 
 /** `replicas` is the replication factor in this cluster. */
-export const buildFinalTopicConfigs = (topic: string, overrides: Readonly<Record<string, string | null>>, replicas: number, defaults: BrokerConfigDefaults) => {
+export const buildFinalTopicConfigs = (
+  topic: string,
+  overrides: Readonly<Record<string, string | null>>,
+  replicas: number,
+  defaults: BrokerConfigDefaults,
+) => {
   const configs: Record<string, string> = {}
   const notRestored: NotRestoredItem[] = []
   const lost = (key: string, why: string) => notRestored.push({ what: `topic ${topic}: ${key}`, why })
@@ -83,7 +100,11 @@ export const buildFinalTopicConfigs = (topic: string, overrides: Readonly<Record
     else if (key === 'min.insync.replicas' && Number(value) > replicas) {
       configs[key] = String(replicas)
       lost(key, `${value} is more than the ${replicas} replicas, so kdr sets ${replicas}`)
-    } else if (key === 'segment.bytes' && Number(value) < MIN_SEGMENT_BYTES && lacksSetting(defaults, 'log.message.downconversion.enable')) {
+    } else if (
+      key === 'segment.bytes' &&
+      Number(value) < MIN_SEGMENT_BYTES &&
+      lacksSetting(defaults, 'log.message.downconversion.enable')
+    ) {
       configs[key] = String(MIN_SEGMENT_BYTES)
       lost(key, `this cluster accepts at least ${MIN_SEGMENT_BYTES}, so kdr sets that instead of ${value}`)
     } else configs[key] = value
@@ -91,7 +112,11 @@ export const buildFinalTopicConfigs = (topic: string, overrides: Readonly<Record
   const defaultMinIsr = Number(defaults?.get('min.insync.replicas') ?? 1)
   if (configs['min.insync.replicas'] === undefined && defaultMinIsr > replicas) {
     configs['min.insync.replicas'] = String(replicas)
-    lost('min.insync.replicas', `the default of this cluster, ${defaultMinIsr}, is more than the ${replicas} replicas, so kdr sets ${replicas} for this topic`)
+    lost(
+      'min.insync.replicas',
+      `the default of this cluster, ${defaultMinIsr}, is more than the ${replicas} replicas, ` +
+        `so kdr sets ${replicas} for this topic`,
+    )
   }
   return { configs, notRestored }
 }
@@ -101,13 +126,20 @@ const BATCH_HEADROOM_BYTES = 64 * KIB
 const DEFAULT_MAX_MESSAGE_BYTES = 1_048_588
 
 /** The settings during the load, which override the final ones. */
-export const buildLoadModeConfigs = (final: TopicConfigValues, largestBatch: number, defaults: BrokerConfigDefaults): TopicConfigValues => {
+export const buildLoadModeConfigs = (
+  final: TopicConfigValues,
+  largestBatch: number,
+  defaults: BrokerConfigDefaults,
+): TopicConfigValues => {
   const maxMessageBytes = Math.max(
     Number(final['max.message.bytes'] ?? defaults?.get('message.max.bytes') ?? DEFAULT_MAX_MESSAGE_BYTES),
     largestBatch + BATCH_HEADROOM_BYTES,
     2 * DEFAULT_MAX_MESSAGE_BYTES,
   )
-  const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key)).map((key) => [key, LONG_MAX])
+  const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key)).map((key) => [
+    key,
+    LONG_MAX,
+  ])
   return {
     ...pick(final, ['min.insync.replicas']),
     'cleanup.policy': 'delete',
@@ -129,7 +161,9 @@ export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>
   overrides.get('message.timestamp.type') === 'CreateTime' &&
   overrides.has('max.message.bytes')
 
-/** The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable` and keeps all others. */
+/**
+ * The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable` and keeps all others.
+ */
 export const diffTopicConfigs = (
   have: ReadonlyMap<string, string | null>,
   want: TopicConfigValues,
@@ -143,8 +177,8 @@ const hasDeletePolicy = (configs: TopicConfigValues, defaults: BrokerConfigDefau
   (configs['cleanup.policy'] ?? defaults?.get('log.cleanup.policy') ?? 'delete').split(',').includes('delete')
 
 /**
- * The size limit of a partition in bytes; null without a limit. If the brokers' defaults are unknown, Kafka's own default counts:
- * no limit.
+ * The size limit of a partition in bytes; null without a limit. If the brokers' defaults are unknown, Kafka's own
+ * default counts: no limit.
  */
 export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
   const bytes = Number(configs['retention.bytes'] ?? defaults?.get('log.retention.bytes') ?? -1)
@@ -152,8 +186,8 @@ export const getRetentionBytes = (configs: TopicConfigValues, defaults: BrokerCo
 }
 
 /**
- * How long Kafka keeps records, in milliseconds; null for forever. If the brokers' defaults are unknown, Kafka's own default
- * counts: 7 days.
+ * How long Kafka keeps records, in milliseconds; null for forever. If the brokers' defaults are unknown, Kafka's own
+ * default counts: 7 days.
  */
 export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfigDefaults): number | null => {
   if (!hasDeletePolicy(configs, defaults)) return null
@@ -161,7 +195,11 @@ export const getRetentionMs = (configs: TopicConfigValues, defaults: BrokerConfi
     const value = defaults?.get(key)
     return value === undefined || value === null || value === '' ? null : Number(value) * unit
   }
-  const inherited = given('log.retention.ms', 1) ?? given('log.retention.minutes', minutes(1)) ?? given('log.retention.hours', hours(1)) ?? days(7)
+  const inherited =
+    given('log.retention.ms', 1) ??
+    given('log.retention.minutes', minutes(1)) ??
+    given('log.retention.hours', hours(1)) ??
+    days(7)
   const ms = Number(configs['retention.ms'] ?? inherited)
   return ms < 0 ? null : ms
 }
@@ -181,7 +219,11 @@ const findSegmentsOverAge = (segments: readonly StoredSegment[], oldest: Instant
   oldest === null ? [] : segments.filter(({ segment }) => segment.maxTimestamp < oldest)
 
 /** The oldest segments, until the rest fits the size limit of the topic. */
-const findSegmentsOverSize = (segments: readonly StoredSegment[], bytes: number, maxBytes: number | null): readonly StoredSegment[] => {
+const findSegmentsOverSize = (
+  segments: readonly StoredSegment[],
+  bytes: number,
+  maxBytes: number | null,
+): readonly StoredSegment[] => {
   if (maxBytes === null) return []
   let left = bytes
   return segments.filter(({ segment }) => {
@@ -202,7 +244,10 @@ export const findExpiringRecords = (
   if (retention === null && maxBytes === null) return NOTHING_EXPIRES
   const found = partitions.map((stored) => {
     const { segments, bytes } = stored
-    const [old, many] = [findSegmentsOverAge(segments, retention === null ? null : now - retention), findSegmentsOverSize(segments, bytes, maxBytes)]
+    const [old, many] = [
+      findSegmentsOverAge(segments, retention === null ? null : now - retention),
+      findSegmentsOverSize(segments, bytes, maxBytes),
+    ]
     const records = sumBy(new Set([...old, ...many]), ({ segment }) => segment.records)
     return { partition: stored.partition, records, age: old.length > 0, size: many.length > 0 }
   })

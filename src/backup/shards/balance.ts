@@ -24,8 +24,8 @@ const findLeastLoaded = (loads: Float64Array, among: Iterable<number>): number =
 const sum = (values: Float64Array): number => sumBy(values, (value) => value)
 
 /**
- * The largest items come first. Each goes to the least loaded shard in its rack if it fits there, else to the least loaded of all.
- * `most`: the most bytes that a shard has.
+ * The largest items come first. Each goes to the least loaded shard in its rack if it fits there, else to the least
+ * loaded of all. `most`: the most bytes that a shard has.
  */
 const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null) => {
   const sizes = Float64Array.from(items, ({ bytes }) => bytes)
@@ -33,13 +33,23 @@ const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: R
   const floor = total === 0 ? 1 : (EMPTY_PARTITION_COST * total) / items.length
   const costs = sizes.map((bytes) => Math.max(bytes, floor))
   const order = Uint32Array.from(costs.keys()).sort((a, b) => (costs[b] as number) - (costs[a] as number) || a - b)
-  const [loads, bytesByShard, all] = [new Float64Array(shards), new Float64Array(shards), Uint32Array.from({ length: shards }, (_, shard) => shard)]
+  const [loads, bytesByShard, all] = [
+    new Float64Array(shards),
+    new Float64Array(shards),
+    Uint32Array.from({ length: shards }, (_, shard) => shard),
+  ]
   const [maxCost, maxBytes] = [(MAX_IMBALANCE_RATIO * sum(costs)) / shards, (MAX_IMBALANCE_RATIO * total) / shards]
   const shardOf = new Uint32Array(items.length)
   for (const item of order) {
     const [cost, bytes] = [costs[item] as number, sizes[item] as number]
-    const [preferred, next] = [affinity === null ? -1 : findLeastLoaded(loads, affinity(item)), findLeastLoaded(loads, all)]
-    const fits = preferred >= 0 && (loads[preferred] as number) + cost <= maxCost && (bytesByShard[preferred] as number) + bytes <= maxBytes
+    const [preferred, next] = [
+      affinity === null ? -1 : findLeastLoaded(loads, affinity(item)),
+      findLeastLoaded(loads, all),
+    ]
+    const fits =
+      preferred >= 0 &&
+      (loads[preferred] as number) + cost <= maxCost &&
+      (bytesByShard[preferred] as number) + bytes <= maxBytes
     // A partition larger than a share fits nowhere, but may still stay in its rack.
     const shard = fits || (preferred >= 0 && loads[preferred] === loads[next]) ? preferred : next
     shardOf[item] = shard
@@ -50,7 +60,11 @@ const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: R
 }
 
 /** The shard of each item, from 0. With `affinity`, one in its rack, as long as the shards have about the same size. */
-export const assignShardsBySize = (items: readonly SizedItem[], shards: number, affinity: RackAffinity | null = null): Uint32Array => {
+export const assignShardsBySize = (
+  items: readonly SizedItem[],
+  shards: number,
+  affinity: RackAffinity | null = null,
+): Uint32Array => {
   const assignment = assignGreedily(items, shards, affinity)
   if (affinity === null) return assignment.shardOf
   const [total, largest] = items.reduce(([sum, most], { bytes }) => [sum + bytes, Math.max(most, bytes)], [0, 0])
@@ -59,8 +73,15 @@ export const assignShardsBySize = (items: readonly SizedItem[], shards: number, 
   return plain.most < assignment.most ? plain.shardOf : assignment.shardOf
 }
 
-/** The partitions of each shard of a restore. Each worker computes this by itself, so the result depends on nothing but the plan and the backup. */
-export const splitIntoShards = <Plan>(plans: readonly Plan[], bytesOf: (plan: Plan) => number, of: number): readonly (readonly Plan[])[] => {
+/**
+ * The partitions of each shard of a restore. Each worker computes this by itself, so the result depends on nothing but
+ * the plan and the backup.
+ */
+export const splitIntoShards = <Plan>(
+  plans: readonly Plan[],
+  bytesOf: (plan: Plan) => number,
+  of: number,
+): readonly (readonly Plan[])[] => {
   const shards = Array.from({ length: of }, (): Plan[] => [])
   const sizes = plans.map((plan) => ({ bytes: bytesOf(plan) }))
   const shardOf = assignShardsBySize(sizes, of)

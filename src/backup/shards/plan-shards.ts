@@ -1,11 +1,13 @@
 // A sharded backup: several workers write one archive, and coordinate only through files in the store (shard-files.ts).
-// 1. Plan (this file). Under the lock of the store, worker 1 inspects the cluster. It writes `NAME.shard-N.plan.json` for each
-//    shard: its partitions, their end offsets, and the numbers of its parts. It writes `NAME.shards.json` last.
+// 1. Plan (this file). Under the lock of the store, worker 1 inspects the cluster. It writes `NAME.shard-N.plan.json`
+//    for each shard: its partitions, their end offsets, and the numbers of its parts. It writes `NAME.shards.json`
+//    last.
 // 2. Join. The other workers wait for that plan. The workers of a Job find it by the Job's binding (worker.ts).
-// 3. Read (read-shard.ts). Each worker reads its partitions into its own parts. It writes `NAME.shard-N.rows.json`, then
-//    `NAME.shard-N.done.json`. A shard without that file begins again. Outside a Job, a lock for each shard keeps a second kdr out.
-// 4. Seal (seal.ts). Under the lock of the store, one kdr compares all shards with the plan. It writes the last part, with the
-//    metadata and the manifest, and then the backup manifest. Only now is the archive a backup.
+// 3. Read (read-shard.ts). Each worker reads its partitions into its own parts. It writes `NAME.shard-N.rows.json`,
+//    then `NAME.shard-N.done.json`. A shard without that file begins again. Outside a Job, a lock for each shard keeps
+//    a second kdr out.
+// 4. Seal (seal.ts). Under the lock of the store, one kdr compares all shards with the plan. It writes the last part,
+//    with the metadata and the manifest, and then the backup manifest. Only now is the archive a backup.
 // 5. Clean up. The seal removes the files of the shards, and `NAME.shards.json` last.
 import { omitUndefined, unique } from '../../collections.ts'
 import { errorMessage, unlessAborted } from '../../errors.ts'
@@ -26,8 +28,8 @@ import { withStoreLock } from '../write/store-lock.ts'
 import { assignShardsBySize } from './balance.ts'
 import { toShardedPlanName, toShardFileName } from './shard-files.ts'
 
-// Rack affinity: the shards that can read a partition within their own rack, from its leader, or from a follower if the brokers allow that (KIP-392). Traffic
-// between zones is slow, and costs money.
+// Rack affinity: the shards that can read a partition within their own rack, from its leader, or from a follower if the
+// brokers allow that (KIP-392). Traffic between zones is slow, and costs money.
 
 /** The rack of each shard; null: not known. */
 export type ShardRacks = readonly (string | null)[]
@@ -47,19 +49,34 @@ const REPLICA_SELECTOR_KEY = 'replica.selector.class'
 const RACK_AWARE_SELECTOR_PATTERN = /\.RackAwareReplicaSelector$/
 
 /** The brokers that send readers to a follower in their rack. */
-const findRackAwareBrokers = async ({ kafka }: RackAffinityPorts, { brokers }: TopicListing, signal: AbortSignal): Promise<ReadonlySet<number>> => {
+const findRackAwareBrokers = async (
+  { kafka }: RackAffinityPorts,
+  { brokers }: TopicListing,
+  signal: AbortSignal,
+): Promise<ReadonlySet<number>> => {
   const names = brokers.map(({ id }) => String(id))
   const configs = await kafka.configs('broker', names, [REPLICA_SELECTOR_KEY], signal)
-  const selectorOf = (broker: string): string => valueOr(configs.get(broker) ?? unknown('no answer', 'DescribeConfigs'), null)?.get(REPLICA_SELECTOR_KEY) ?? ''
+  const selectorOf = (broker: string): string =>
+    valueOr(configs.get(broker) ?? unknown('no answer', 'DescribeConfigs'), null)?.get(REPLICA_SELECTOR_KEY) ?? ''
   return new Set(names.filter((broker) => RACK_AWARE_SELECTOR_PATTERN.test(selectorOf(broker))).map(Number))
 }
 
 /** null: no shard is known to share a rack with a broker. */
-export const readRackAffinity = async (ports: RackAffinityPorts, { topics, plans }: PlannedPartitions, racks: ShardRacks, signal: AbortSignal) => {
+export const readRackAffinity = async (
+  ports: RackAffinityPorts,
+  { topics, plans }: PlannedPartitions,
+  racks: ShardRacks,
+  signal: AbortSignal,
+) => {
   if (racks.every((rack) => rack === null)) return null
   const cluster = await ports.backup.topics(topics, signal)
   const rackAware = await findRackAwareBrokers(ports, cluster, signal)
-  const shardsIn = new Map(cluster.brokers.map(({ id, rack }) => [id, rack === null ? [] : racks.flatMap((own, shard) => (own === rack ? [shard] : []))]))
+  const shardsIn = new Map(
+    cluster.brokers.map(({ id, rack }) => [
+      id,
+      rack === null ? [] : racks.flatMap((own, shard) => (own === rack ? [shard] : [])),
+    ]),
+  )
   if ([...shardsIn.values()].every((shards) => shards.length === 0)) return null
   // Many partitions have the same replicas.
   const lists = new Map<string, readonly number[]>()
@@ -72,7 +89,10 @@ export const readRackAffinity = async (ports: RackAffinityPorts, { topics, plans
   const shardsByPartition = new Map<string, readonly number[]>()
   for (const { name, partitions } of cluster.topics)
     for (const { partition, leader, replicas } of partitions)
-      shardsByPartition.set(formatPartition({ topic: name, partition }), listOf(rackAware.has(leader) ? replicas : [leader]))
+      shardsByPartition.set(
+        formatPartition({ topic: name, partition }),
+        listOf(rackAware.has(leader) ? replicas : [leader]),
+      )
   const shardsByPlan = plans.map((plan) => shardsByPartition.get(formatPartition(plan)) ?? [])
   return (at: number) => shardsByPlan[at] ?? []
 }
@@ -112,7 +132,11 @@ export interface ShardedBackupPlan {
 }
 
 /** Bytes of each partition on the disk of its leader; an incremental backup reads only the new part of them. */
-const estimatePartitionBytes = async (backup: KafkaBackupReader, plans: readonly PartitionReadPlan[], signal: AbortSignal) => {
+const estimatePartitionBytes = async (
+  backup: KafkaBackupReader,
+  plans: readonly PartitionReadPlan[],
+  signal: AbortSignal,
+) => {
   const sizes = await backup.sizes?.(signal).catch(unlessAborted(signal, () => undefined))
   return plans.map((plan) => {
     const [all, toRead] = [Number(plan.highWatermark - plan.logStart), Number(plan.end - plan.start)]
@@ -122,7 +146,12 @@ const estimatePartitionBytes = async (backup: KafkaBackupReader, plans: readonly
 }
 
 /** The plans of the shards come first: without the overall plan, none of them counts. */
-const writePlans = async ({ options, ports, report, signal }: BackupContext, { name, plan, provisional }: PreparedBackup, of: number, racks: ShardRacks) => {
+const writePlans = async (
+  { options, ports, report, signal }: BackupContext,
+  { name, plan, provisional }: PreparedBackup,
+  of: number,
+  racks: ShardRacks,
+) => {
   const { store, backup } = ports
   const { groups, chosen, ...rest } = plan
   const { plans, ...chain } = chosen
@@ -137,19 +166,38 @@ const writePlans = async ({ options, ports, report, signal }: BackupContext, { n
   const shardOf = assignShardsBySize(weights, of, affinity)
   const committed = indexCommittedOffsets(groups)
   const sums = new Float64Array(of)
-  for (const [at, { bytes }] of weights.entries()) sums[shardOf[at] as number] = (sums[shardOf[at] as number] as number) + bytes
+  for (const [at, { bytes }] of weights.entries())
+    sums[shardOf[at] as number] = (sums[shardOf[at] as number] as number) + bytes
   let first = 1
   for (let index = 0; index < of; index += 1) {
-    const count = Math.max(1, Math.ceil(((sums[index] as number) * SIZE_MARGIN_RATIO) / (store.partLimit ?? Number.POSITIVE_INFINITY)))
+    const count = Math.max(
+      1,
+      Math.ceil(((sums[index] as number) * SIZE_MARGIN_RATIO) / (store.partLimit ?? Number.POSITIVE_INFINITY)),
+    )
     const own = omitUndefined({ parts: { first, count }, rack: racks[index] ?? undefined })
-    const head: BackupShardPlan = { schema: 'kdr/shard-plan/1', shard: index + 1, of, provisional, topics, schemasTopic: options.schemasTopic, ...own }
+    const head: BackupShardPlan = {
+      schema: 'kdr/shard-plan/1',
+      shard: index + 1,
+      of,
+      provisional,
+      topics,
+      schemasTopic: options.schemasTopic,
+      ...own,
+    }
     first += count
     function* rows(): Generator<BackupShardPlanRow> {
-      for (const [at, plan] of plans.entries()) if (shardOf[at] === index) yield { plan, committed: committed.get(formatPartition(plan)) ?? [] }
+      for (const [at, plan] of plans.entries())
+        if (shardOf[at] === index) yield { plan, committed: committed.get(formatPartition(plan)) ?? [] }
     }
     await writeChecksummedLines(store, toShardFileName(name, index + 1, 'plan'), head, rows, signal)
   }
-  const whole: ShardedBackupPlan = { schema: 'kdr/shards/1', of, provisional, seen: { ...rest, chosen: chain }, parts: first - 1 }
+  const whole: ShardedBackupPlan = {
+    schema: 'kdr/shards/1',
+    of,
+    provisional,
+    seen: { ...rest, chosen: chain },
+    parts: first - 1,
+  }
   await writeChecksummedLines(store, toShardedPlanName(name), whole, () => groups, signal)
 }
 
@@ -172,12 +220,20 @@ export const planShardedBackup = async (
   signal: AbortSignal,
 ): Promise<string> => {
   if (options.encryption?.recipients.includes('passphrase') === true)
-    throw badKeyError('a passphrase cannot encrypt a backup that several kdr write', 'use recipients: backup: { encryption: { recipients: [age1…] } }')
+    throw badKeyError(
+      'a passphrase cannot encrypt a backup that several kdr write',
+      'use recipients: backup: { encryption: { recipients: [age1…] } }',
+    )
   const context = { options, ports, report, signal }
-  return withStoreLock(ports.store, { holder: options.holder, wait: { clock: ports.clock, report, timeout: planning.lockTimeout } }, signal, async () => {
-    const prepared = await prepareBackup(context)
-    await planning.onNamed?.(prepared.name)
-    await writePlans(context, prepared, planning.of, (await planning.racks?.()) ?? [])
-    return prepared.name
-  })
+  return withStoreLock(
+    ports.store,
+    { holder: options.holder, wait: { clock: ports.clock, report, timeout: planning.lockTimeout } },
+    signal,
+    async () => {
+      const prepared = await prepareBackup(context)
+      await planning.onNamed?.(prepared.name)
+      await writePlans(context, prepared, planning.of, (await planning.racks?.()) ?? [])
+      return prepared.name
+    },
+  )
 }

@@ -51,7 +51,13 @@ const readShardPlan = async ({ store }: CreateBackupPorts, { name, shard }: Back
     if (offsets.length > 0) committed.set(formatPartition(plan), offsets)
   }
   const file = toShardFileName(name, shard, 'plan')
-  const { head } = await readChecksummedLines<BackupShardPlan, BackupShardPlanRow>(store, file, backupShardPlanSchema, take, signal)
+  const { head } = await readChecksummedLines<BackupShardPlan, BackupShardPlanRow>(
+    store,
+    file,
+    backupShardPlanSchema,
+    take,
+    signal,
+  )
   if (head.provisional.name !== name || head.shard !== shard)
     throw unreadableShardFileError(store, file, `it is the plan of shard ${head.shard} of ${head.provisional.name}`)
   return { head, plans: plans.list(), committed }
@@ -65,10 +71,16 @@ async function* tapChecksum(pieces: Iterable<Buffer>, checksum: JsonChecksum): A
 }
 
 /** All writers of one archive must encrypt for the same recipients. Throws `bad-key`. */
-export const requireSameRecipients = ({ encryption }: Pick<CreateBackupOptions, 'encryption'>, provisional: ArchiveManifest): void => {
+export const requireSameRecipients = (
+  { encryption }: Pick<CreateBackupOptions, 'encryption'>,
+  provisional: ArchiveManifest,
+): void => {
   const listed = (recipients: readonly string[] = []): string => recipients.toSorted().join()
   if (listed(encryption?.recipients) === listed(provisional.encryption?.recipients)) return
-  throw badKeyError(`${provisional.name} is encrypted for other recipients than this configuration names`, 'use the same backup.encryption on every machine')
+  throw badKeyError(
+    `${provisional.name} is encrypted for other recipients than this configuration names`,
+    'use the same backup.encryption on every machine',
+  )
 }
 
 const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupShardRef): Promise<BackupShardResult> => {
@@ -86,18 +98,36 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
   try {
     const counters = createShardPositionCounters(committed, plans)
     const incomplete: string[] = []
-    const reading = { ...options, rack: options.rack ?? head.rack ?? null, compression: provisional.compression, schemasTopic: head.schemasTopic }
+    const reading = {
+      ...options,
+      rack: options.rack ?? head.rack ?? null,
+      compression: provisional.compression,
+      schemasTopic: head.schemasTopic,
+    }
     const own = new Set(plans.map(({ topic }) => topic))
     const topics = head.topics.filter((topic) => own.has(topic))
-    const rows = await readRecordsIntoArchive({ ...context, options: reading }, { topics, plans, counters, incomplete }, writer)
+    const rows = await readRecordsIntoArchive(
+      { ...context, options: reading },
+      { topics, plans, counters, incomplete },
+      writer,
+    )
     const written = await writer.finishParts()
     const checksum = new JsonChecksum()
     const text = serializeArchiveManifest({ ...provisional, partitions: rows, entries: written.entries })
     await store.put(toShardFileName(at.name, at.shard, 'rows'), tapChecksum(text, checksum), signal)
     const [records, bytes] = rows.reduce(([sum, size], one) => [sum + one.records, size + one.bytes], [0, 0])
-    const done: BackupShardResult = { schema: 'kdr/shard/1', parts: written.parts, incomplete, partitions: rows.length, records, bytes, rows: checksum.end() }
+    const done: BackupShardResult = {
+      schema: 'kdr/shard/1',
+      parts: written.parts,
+      incomplete,
+      partitions: rows.length,
+      records,
+      bytes,
+      rows: checksum.end(),
+    }
     function* positions(): Generator<ShardPositionRow> {
-      for (const [key, offsets] of committed) yield { place: key, indexes: offsets.map((offset) => [offset, counters.get(key)?.indexOf(offset) ?? null]) }
+      for (const [key, offsets] of committed)
+        yield { place: key, indexes: offsets.map((offset) => [offset, counters.get(key)?.indexOf(offset) ?? null]) }
     }
     await writeChecksummedLines(store, toShardFileName(at.name, at.shard, 'done'), done, positions, signal)
     return done
@@ -108,7 +138,13 @@ const writeShard = async (context: BackupContext<ShardReadOptions>, at: BackupSh
 }
 
 /** Throws `store-locked` where another kdr reads this shard, `shard-done`, and the errors of `createBackup`. */
-export const backUpShard = (options: ShardReadOptions, ports: CreateBackupPorts, at: BackupShardRef, report: BackupEventListener, signal: AbortSignal) => {
+export const backUpShard = (
+  options: ShardReadOptions,
+  ports: CreateBackupPorts,
+  at: BackupShardRef,
+  report: BackupEventListener,
+  signal: AbortSignal,
+) => {
   const context = { options, ports, report, signal: createSharedSignal(signal) }
   const write = () => writeShard(context, at)
   const lock = { key: `shard-${at.shard}-of-${at.name}`, holder: options.holder, wait: { clock: ports.clock, report } }

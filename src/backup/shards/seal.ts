@@ -12,7 +12,13 @@ import { buildGroupBackups, indexCommittedOffsets, serializeGroupBackups } from 
 import { buildBackupResult, buildFinalManifest, writeMetadataEntries } from '../create/create-backup.ts'
 import type { CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
-import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, corruptArchiveError, formatArchiveProblem } from '../format/errors.ts'
+import {
+  ArchiveDamageError,
+  type ArchiveProblem,
+  CorruptArchiveError,
+  corruptArchiveError,
+  formatArchiveProblem,
+} from '../format/errors.ts'
 import { METADATA_ENTRY_PATHS, toPartFileName } from '../format/layout.ts'
 import type { ArchiveManifest, ArchivePartFile } from '../format/manifest.ts'
 import { ArchiveManifestParser } from '../format/manifest-json.ts'
@@ -28,7 +34,14 @@ import { type StoreLockRequest, withStoreLock } from '../write/store-lock.ts'
 import { openArchiveWriter } from '../write/write-archive.ts'
 import type { ShardedBackupPlan } from './plan-shards.ts'
 import { type BackupShardResult, requireSameRecipients, type ShardPositionRow } from './read-shard.ts'
-import { backupShardResultSchema, hasShardFile, listShardFiles, shardedBackupPlanSchema, toShardedPlanName, toShardFileName } from './shard-files.ts'
+import {
+  backupShardResultSchema,
+  hasShardFile,
+  listShardFiles,
+  shardedBackupPlanSchema,
+  toShardedPlanName,
+  toShardFileName,
+} from './shard-files.ts'
 
 const damagedShardsError = (name: string, why: string): KdrError =>
   new KdrError(`kdr cannot seal ${name}: ${why}`, {
@@ -46,8 +59,16 @@ const missingShardsError = (name: string, shards: readonly number[], of: number)
 
 const isSameJson = (one: unknown, other: unknown): boolean => toCanonicalJson(one) === toCanonicalJson(other)
 
-/** The manifest of what a shard wrote. Its checksum is in the file that the shard writes last. Throws `shard-unreadable`. */
-const readShardManifest = async (store: BackupStoreReader, file: string, { rows }: BackupShardResult, signal: AbortSignal): Promise<ArchiveManifest> => {
+/**
+ * The manifest of what a shard wrote. Its checksum is in the file that the shard writes last. Throws
+ * `shard-unreadable`.
+ */
+const readShardManifest = async (
+  store: BackupStoreReader,
+  file: string,
+  { rows }: BackupShardResult,
+  signal: AbortSignal,
+): Promise<ArchiveManifest> => {
   if (!(await hasObject(store, file, signal))) throw unreadableShardFileError(store, file, 'it is missing')
   const reader = new ArchiveManifestParser(file)
   const checksum = new JsonChecksum()
@@ -75,7 +96,10 @@ class CollectedShards {
   readonly groups: readonly GroupOffsets[]
   /** Every file had a checksum. */
   checksummed: boolean
-  /** The index of each topic's first partition among all partitions. As in every backup, the partitions of a topic follow each other. */
+  /**
+   * The index of each topic's first partition among all partitions. As in every backup, the partitions of a topic
+   * follow each other.
+   */
   readonly #topics = new Map<string, { readonly first: number; readonly count: number }>()
   readonly #total: number
   readonly #seen = new Set<number>()
@@ -100,7 +124,13 @@ class CollectedShards {
   async add(store: BackupStoreReader, shard: number, signal: AbortSignal): Promise<void> {
     const [doneFile, rowsFile] = [toShardFileName(this.name, shard, 'done'), toShardFileName(this.name, shard, 'rows')]
     const take = ({ place: key, indexes }: ShardPositionRow): void => void this.positions.set(key, indexes)
-    const { head: done, checksummed } = await readChecksummedLines<BackupShardResult, ShardPositionRow>(store, doneFile, backupShardResultSchema, take, signal)
+    const { head: done, checksummed } = await readChecksummedLines<BackupShardResult, ShardPositionRow>(
+      store,
+      doneFile,
+      backupShardResultSchema,
+      take,
+      signal,
+    )
     this.checksummed &&= checksummed
     this.parts.push(...done.parts)
     this.incomplete.push(...done.incomplete)
@@ -111,7 +141,11 @@ class CollectedShards {
     for (const partition of partitions) {
       const at = (this.#topics.get(partition.topic)?.first ?? 0) + partition.partition
       if (!this.#has(partition.topic, partition.partition) || this.#seen.has(at))
-        throw damagedShardsError(this.name, `${rowsFile} has ${formatPartition(partition)}, which ${toShardedPlanName(this.name)} does not give to this shard`)
+        throw damagedShardsError(
+          this.name,
+          `${rowsFile} has ${formatPartition(partition)}, ` +
+            `which ${toShardedPlanName(this.name)} does not give to this shard`,
+        )
       this.#seen.add(at)
       this.partitions.set(at, partition)
       records += partition.records
@@ -126,13 +160,14 @@ class CollectedShards {
   findContradiction(): string | null {
     const { name, plan, parts } = this
     if (this.#seen.size !== this.#total) return `its shards have ${this.#seen.size} of ${this.#total} partitions`
-    if (parts.length !== plan.parts || parts.some((part, at) => part.name !== toPartFileName(name, at + 1))) return 'its shards name other parts than its plan'
+    if (parts.length !== plan.parts || parts.some((part, at) => part.name !== toPartFileName(name, at + 1)))
+      return 'its shards name other parts than its plan'
     return this.#findTopicMismatch() ?? this.#findGroupMismatch()
   }
 
   /**
-   * Topics that a plan without a checksum names, but that the cluster did not have. The name may be damaged, or Kafka kept the offsets of a deleted
-   * topic. kdr cannot tell, so the backup is sealed, but is not complete.
+   * Topics that a plan without a checksum names, but that the cluster did not have. The name may be damaged, or Kafka
+   * kept the offsets of a deleted topic. kdr cannot tell, so the backup is sealed, but is not complete.
    */
   listUnknownTopics(): readonly string[] {
     if (this.checksummed) return []
@@ -141,20 +176,31 @@ class CollectedShards {
     const named = new Set(this.groups.flatMap(({ offsets }) => offsets.map(({ topic }) => topic)))
     const schemasTopic = (metadata.schemas as Partial<SchemaManifest> | null)?.raw?.topic
     if (schemasTopic !== undefined) named.add(schemasTopic)
-    return [...named].filter((topic) => !known.has(topic)).map((topic) => `${toShardedPlanName(this.name)} may be damaged: it names the unknown topic ${topic}`)
+    return [...named]
+      .filter((topic) => !known.has(topic))
+      .map((topic) => `${toShardedPlanName(this.name)} may be damaged: it names the unknown topic ${topic}`)
   }
 
   #findTopicMismatch(): string | null {
     const { provisional, seen } = this.plan
-    const agree = isSameJson([seen.topics, [...this.#topics.keys()], seen.leftOut], [provisional.topics, provisional.topics, provisional.left_out])
+    const agree = isSameJson(
+      [seen.topics, [...this.#topics.keys()], seen.leftOut],
+      [provisional.topics, provisional.topics, provisional.left_out],
+    )
     return agree ? null : `the lists of topics in ${toShardedPlanName(this.name)} differ`
   }
 
   /** Each shard was given the committed offsets of its partitions, and has stored them again. */
   #findGroupMismatch(): string | null {
-    const named = this.groups.filter(({ offsets }) => offsets.some(({ topic }) => this.#topics.has(topic))).map(({ group }) => group)
-    if (!isSameJson(named, this.plan.provisional.consumer_groups)) return `the lists of consumer groups in ${toShardedPlanName(this.name)} differ`
-    const kept = this.groups.map((group) => ({ ...group, offsets: group.offsets.filter(({ topic, partition }) => this.#has(topic, partition)) }))
+    const named = this.groups
+      .filter(({ offsets }) => offsets.some(({ topic }) => this.#topics.has(topic)))
+      .map(({ group }) => group)
+    if (!isSameJson(named, this.plan.provisional.consumer_groups))
+      return `the lists of consumer groups in ${toShardedPlanName(this.name)} differ`
+    const kept = this.groups.map((group) => ({
+      ...group,
+      offsets: group.offsets.filter(({ topic, partition }) => this.#has(topic, partition)),
+    }))
     const committed = indexCommittedOffsets(kept)
     for (const key of new Set([...committed.keys(), ...this.positions.keys()]))
       if (String(committed.get(key)) !== String(this.positions.get(key)?.map(([offset]) => offset)))
@@ -164,11 +210,18 @@ class CollectedShards {
 }
 
 /** Throws where a part is gone or has another size than its shard wrote. */
-const checkPartSizes = async (store: BackupStoreReader, { name: backup, parts }: CollectedShards, signal: AbortSignal): Promise<void> => {
+const checkPartSizes = async (
+  store: BackupStoreReader,
+  { name: backup, parts }: CollectedShards,
+  signal: AbortSignal,
+): Promise<void> => {
   for (const { name, bytes } of parts) {
     const found = await store.head(name, signal)
     if (found?.bytes !== bytes)
-      throw damagedShardsError(backup, `${name} in ${store.location} ${found === null ? 'is missing' : `has ${found.bytes} bytes, not ${bytes}`}`)
+      throw damagedShardsError(
+        backup,
+        `${name} in ${store.location} ${found === null ? 'is missing' : `has ${found.bytes} bytes, not ${bytes}`}`,
+      )
   }
 }
 
@@ -177,11 +230,18 @@ const collectShards = async (store: BackupStoreReader, name: string, signal: Abo
   const file = toShardedPlanName(name)
   const groups: GroupOffsets[] = []
   const take = (group: GroupOffsets) => groups.push(group)
-  const { head: plan, checksummed } = await readChecksummedLines<ShardedBackupPlan, GroupOffsets>(store, file, shardedBackupPlanSchema, take, signal)
+  const { head: plan, checksummed } = await readChecksummedLines<ShardedBackupPlan, GroupOffsets>(
+    store,
+    file,
+    shardedBackupPlanSchema,
+    take,
+    signal,
+  )
   if (plan.provisional.name !== name) throw damagedShardsError(name, `${file} belongs to ${plan.provisional.name}`)
   if (plan.of > plan.parts) throw damagedShardsError(name, `${file} has more shards than parts`)
   const missingShards: number[] = []
-  for (let shard = 1; shard <= plan.of; shard += 1) if (!(await hasShardFile(store, name, shard, 'done', signal))) missingShards.push(shard)
+  for (let shard = 1; shard <= plan.of; shard += 1)
+    if (!(await hasShardFile(store, name, shard, 'done', signal))) missingShards.push(shard)
   if (missingShards.length > 0) throw missingShardsError(name, missingShards, plan.of)
   const collected = new CollectedShards(name, plan, groups, checksummed)
   for (let shard = 1; shard <= plan.of; shard += 1) await collected.add(store, shard, signal)
@@ -195,7 +255,10 @@ type SealPorts = Pick<CreateBackupPorts, 'store' | 'clock'>
 type SealOptions = Pick<CreateBackupOptions, 'encryption' | 'holder'>
 
 interface SealResult extends CreateBackupResult {
-  /** An older kdr wrote files without checksums. kdr has compared them with the parts, which have no topic settings, ACLs or schemas. */
+  /**
+   * An older kdr wrote files without checksums. kdr has compared them with the parts, which have no topic settings,
+   * ACLs or schemas.
+   */
   readonly unchecked: boolean
 }
 
@@ -204,14 +267,23 @@ const MAX_FULL_VERIFY_BYTES = 256 * MIB
 
 const ignoreProgress = (): void => {}
 
-/** Reads the archive from the store as it will be. Files without a checksum prove nothing, so then every record is compared with them. */
-const verifyParts = async (store: BackupStoreReader, { name, parts, checksummed }: CollectedShards, signal: AbortSignal) => {
+/**
+ * Reads the archive from the store as it will be. Files without a checksum prove nothing, so then every record is
+ * compared with them.
+ */
+const verifyParts = async (
+  store: BackupStoreReader,
+  { name, parts, checksummed }: CollectedShards,
+  signal: AbortSignal,
+) => {
   if (checksummed && sumBy(parts, ({ bytes }) => bytes) > MAX_FULL_VERIFY_BYTES)
     return checkPartBoundaries(store, await loadBackupManifests(store, name, signal), signal)
   const problems = await verifyArchiveFiles(store, name, null, ignoreProgress, signal)
   if (checksummed || problems.length > 0) return problems
   const archive = await openArchive(store, name, null, signal)
-  return archive.backupManifest.encrypted ? [] : (await verifyArchiveRecords(archive, ignoreProgress, signal)).found.flatMap((found) => found.problems)
+  return archive.backupManifest.encrypted
+    ? []
+    : (await verifyArchiveRecords(archive, ignoreProgress, signal)).found.flatMap((found) => found.problems)
 }
 
 const throwOnProblem = (name: string, [problem]: readonly ArchiveProblem[]): void => {
@@ -227,7 +299,9 @@ const writeLastPart = async (
   const { name, plan, groups } = collected
   const { provisional, seen } = plan
   const incomplete = [...seen.incomplete, ...collected.incomplete, ...collected.listUnknownTopics()]
-  const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({ indexOf: (offset: bigint) => indexes.get(offset) ?? null })
+  const counterOf = (indexes: ReadonlyMap<bigint, number | null>) => ({
+    indexOf: (offset: bigint) => indexes.get(offset) ?? null,
+  })
   const counters = new Map([...collected.positions].map(([key, indexes]) => [key, counterOf(new Map(indexes))]))
   checkNewMetadata(name, seen.metadata, buildGroupBackups(groups, counters))
   const manifest = buildFinalManifest(provisional, incomplete, collected.partitions.list(), clock.now())
@@ -241,7 +315,10 @@ const writeLastPart = async (
     await writeMetadataEntries(writer, seen.metadata)
     await writer.addText(METADATA_ENTRY_PATHS.groups, () => serializeGroupBackups(buildGroupBackups(groups, counters)))
     const check = async (text: string): Promise<void> =>
-      throwOnProblem(name, await verifyParts(overlayManifestFile(store, { name, text: Buffer.from(text) }), collected, signal))
+      throwOnProblem(
+        name,
+        await verifyParts(overlayManifestFile(store, { name, text: Buffer.from(text) }), collected, signal),
+      )
     return buildBackupResult(manifest, await writer.finish(manifest, check), seen.chosen.forcedFull)
   } catch (error) {
     await writer.abandon(error).catch(() => {})
@@ -249,26 +326,42 @@ const writeLastPart = async (
   }
 }
 
-const sealShards = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
+const sealShards = async (
+  options: SealOptions,
+  ports: SealPorts,
+  name: string,
+  signal: AbortSignal,
+): Promise<SealResult> => {
   const collected = await collectShards(ports.store, name, signal)
   requireSameRecipients(options, collected.plan.provisional)
   try {
     return { ...(await writeLastPart(options, ports, collected, signal)), unchecked: !collected.checksummed }
   } catch (error) {
     // The shards are still there, and without checksums the likely cause is damage to their files.
-    throw error instanceof UnreadableArchiveError && !collected.checksummed ? damagedShardsError(name, error.why) : error
+    throw error instanceof UnreadableArchiveError && !collected.checksummed
+      ? damagedShardsError(name, error.why)
+      : error
   }
 }
 
 /** For a kdr that was killed after it had written the manifest, and could not report its result. */
-const readSealedResult = async ({ store }: SealPorts, name: string, signal: AbortSignal): Promise<SealResult | null> => {
+const readSealedResult = async (
+  { store }: SealPorts,
+  name: string,
+  signal: AbortSignal,
+): Promise<SealResult | null> => {
   if (!(await hasObject(store, toManifestFileName(name), signal))) return null
   const { manifest, backupManifest, problems } = await loadBackupManifests(store, name, signal)
   for (const problem of problems) throw corruptArchiveError(problem)
   return { ...buildBackupResult(manifest, backupManifest, null), unchecked: false }
 }
 
-const sealUnderLock = async (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal): Promise<SealResult> => {
+const sealUnderLock = async (
+  options: SealOptions,
+  ports: SealPorts,
+  name: string,
+  signal: AbortSignal,
+): Promise<SealResult> => {
   const { store } = ports
   const before = await readSealedResult(ports, name, signal)
   if (before === null && !(await hasObject(store, toShardedPlanName(name), signal)))
@@ -283,6 +376,17 @@ const sealUnderLock = async (options: SealOptions, ports: SealPorts, name: strin
   return result
 }
 
-/** Throws `no-such-backup`, `shards-missing` (exit 5), `shard-unreadable`, `shard-damaged`. The shards stay if the backup cannot be made. */
-export const sealBackup = (options: SealOptions, ports: SealPorts, name: string, signal: AbortSignal, lock: Pick<StoreLockRequest, 'wait'> = {}) =>
-  withStoreLock(ports.store, { ...lock, holder: options.holder }, signal, () => sealUnderLock(options, ports, name, signal))
+/**
+ * Throws `no-such-backup`, `shards-missing` (exit 5), `shard-unreadable`, `shard-damaged`. The shards stay if the
+ * backup cannot be made.
+ */
+export const sealBackup = (
+  options: SealOptions,
+  ports: SealPorts,
+  name: string,
+  signal: AbortSignal,
+  lock: Pick<StoreLockRequest, 'wait'> = {},
+) =>
+  withStoreLock(ports.store, { ...lock, holder: options.holder }, signal, () =>
+    sealUnderLock(options, ports, name, signal),
+  )

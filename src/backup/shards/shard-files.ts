@@ -1,7 +1,7 @@
 // The files that coordinate a sharded backup: a plan for each shard, what each shard has written, the overall plan, and
 // the binding of a Job to its backup. Names them, validates them, finds them and discards them.
-// Plans and results are beside the archive, and are deleted when the backup is sealed. A backup is in progress while its
-// plan is in the store and its manifest file is not.
+// Plans and results are beside the archive, and are deleted when the backup is sealed. A backup is in progress while
+// its plan is in the store and its manifest file is not.
 import * as v from 'valibot'
 import type { BackupStore, BackupStoreReader } from '../../ports/backup-store.ts'
 import { days, hours, type Instant, type Millis } from '../../units.ts'
@@ -17,15 +17,26 @@ const SHARDED_PLAN_SUFFIX = '.shards.json'
 export const toShardedPlanName = (name: string): string => `${name}${SHARDED_PLAN_SUFFIX}`
 
 /** `plan`: what a shard has to read. `rows`: the manifest of what it wrote. `done`: written last. */
-export const toShardFileName = (name: string, shard: number, what: 'plan' | 'rows' | 'done'): string => `${name}.shard-${shard}.${what}.json`
+export const toShardFileName = (name: string, shard: number, what: 'plan' | 'rows' | 'done'): string =>
+  `${name}.shard-${shard}.${what}.json`
 
-export const hasShardFile = (store: BackupStoreReader, name: string, shard: number, what: 'plan' | 'done', signal: AbortSignal): Promise<boolean> =>
-  hasObject(store, toShardFileName(name, shard, what), signal)
+export const hasShardFile = (
+  store: BackupStoreReader,
+  name: string,
+  shard: number,
+  what: 'plan' | 'done',
+  signal: AbortSignal,
+): Promise<boolean> => hasObject(store, toShardFileName(name, shard, what), signal)
 
 /** All these files of a backup, whatever became of it. */
-export const isShardFile = (file: string, name: string): boolean => file.startsWith(`${name}.shard`) && file.endsWith('.json')
+export const isShardFile = (file: string, name: string): boolean =>
+  file.startsWith(`${name}.shard`) && file.endsWith('.json')
 
-export const listShardFiles = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly string[]> =>
+export const listShardFiles = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<readonly string[]> =>
   (await listStoredNames(store, `${name}.`, signal)).filter((file) => isShardFile(file, name))
 
 // The files of an older kdr have no checksum, so these schemas check every field that kdr uses.
@@ -37,7 +48,8 @@ const offsetSchema = v.pipe(
   v.bigint(),
   v.check((value) => BigInt.asIntN(64, value) === value, 'must be an offset'),
 )
-const buildVersionSchema = <const Name extends string>(name: Name) => v.literal(name, `expected ${name}: use the same version of kdr everywhere`)
+const buildVersionSchema = <const Name extends string>(name: Name) =>
+  v.literal(name, `expected ${name}: use the same version of kdr everywhere`)
 
 /** `<name>.shards.json`. `checkNewMetadata` checks the rest of the metadata. */
 export const shardedBackupPlanSchema = {
@@ -59,7 +71,13 @@ export const shardedBackupPlanSchema = {
     state: v.string(),
     protocolType: v.string(),
     offsets: v.array(
-      v.strictObject({ topic: v.string(), partition: countSchema, offset: offsetSchema, leaderEpoch: v.number(), metadata: v.nullable(v.string()) }),
+      v.strictObject({
+        topic: v.string(),
+        partition: countSchema,
+        offset: offsetSchema,
+        leaderEpoch: v.number(),
+        metadata: v.nullable(v.string()),
+      }),
     ),
   }),
 }
@@ -117,20 +135,31 @@ export interface PendingShardedBackup {
   readonly since: Instant
 }
 
-export const isShardedBackupAbandoned = ({ since }: PendingShardedBackup, now: Instant): boolean => since < now - MAX_BACKUP_DURATION_MS
+export const isShardedBackupAbandoned = ({ since }: PendingShardedBackup, now: Instant): boolean =>
+  since < now - MAX_BACKUP_DURATION_MS
 
 /** The newest first. */
-export const listPendingShardedBackups = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly PendingShardedBackup[]> => {
+export const listPendingShardedBackups = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+): Promise<readonly PendingShardedBackup[]> => {
   const pending: PendingShardedBackup[] = []
   for (const { name: file, modified } of (await listStoredObjects(store, '', signal)).reverse()) {
     const name = file.slice(0, -SHARDED_PLAN_SUFFIX.length)
-    if (file === toShardedPlanName(name) && !(await hasObject(store, toManifestFileName(name), signal))) pending.push({ name, since: modified })
+    if (file === toShardedPlanName(name) && !(await hasObject(store, toManifestFileName(name), signal)))
+      pending.push({ name, since: modified })
   }
   return pending
 }
 
 /** The newest backup of `of` shards that waits for this one; null: there is none. */
-export const findBackupAwaitingShard = async (store: BackupStoreReader, shard: number, of: number, now: Instant, signal: AbortSignal) => {
+export const findBackupAwaitingShard = async (
+  store: BackupStoreReader,
+  shard: number,
+  of: number,
+  now: Instant,
+  signal: AbortSignal,
+) => {
   for (const { name, since } of await listPendingShardedBackups(store, signal)) {
     if (since < now - JOIN_WINDOW_MS) continue
     const has = (number: number, what: 'plan' | 'done') => hasShardFile(store, name, number, what, signal)
@@ -139,8 +168,9 @@ export const findBackupAwaitingShard = async (store: BackupStoreReader, shard: n
   return null
 }
 
-// A binding ties the workers of one Job to one backup. The token is unique to the Job, so a worker that Kubernetes restarts finds its backup, also after it was
-// sealed. A binding is an empty file, whose name has all the data: jobs/TOKEN.full_backup_20261123_031500. A store lists no folders within a folder.
+// A binding ties the workers of one Job to one backup. The token is unique to the Job, so a worker that Kubernetes
+// restarts finds its backup, also after it was sealed. A binding is an empty file, whose name has all the data:
+// jobs/TOKEN.full_backup_20261123_031500. A store lists no folders within a folder.
 
 /** Names of backups have no dot. */
 const buildBindingPrefix = (jobToken: string): string => `${JOB_MARKERS_FOLDER}${jobToken}.`
@@ -149,16 +179,29 @@ export const bindJobToBackup = (store: BackupStore, jobToken: string, name: stri
   putSmallObject(store, `${buildBindingPrefix(jobToken)}${name}`, '\n', signal)
 
 /** The backup of this Job whose plan is complete, or which is sealed; null: there is none yet. */
-export const findJobBackup = async (store: BackupStoreReader, jobToken: string, signal: AbortSignal): Promise<string | null> => {
+export const findJobBackup = async (
+  store: BackupStoreReader,
+  jobToken: string,
+  signal: AbortSignal,
+): Promise<string | null> => {
   const prefix = buildBindingPrefix(jobToken)
   const names = (await listStoredNames(store, prefix, signal)).map((binding) => binding.slice(prefix.length))
   for (const name of names.reverse())
-    if ((await hasObject(store, toShardedPlanName(name), signal)) || (await hasObject(store, toManifestFileName(name), signal))) return name
+    if (
+      (await hasObject(store, toShardedPlanName(name), signal)) ||
+      (await hasObject(store, toManifestFileName(name), signal))
+    )
+      return name
   return null
 }
 
 /** Deletes the bindings of old Jobs, and the files of a worker that was killed while it planned for this Job. */
-export const removeStaleJobBindings = async (store: BackupStore, jobToken: string, now: Instant, signal: AbortSignal): Promise<void> => {
+export const removeStaleJobBindings = async (
+  store: BackupStore,
+  jobToken: string,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<void> => {
   const stale: string[] = []
   for (const marker of await listStoredObjects(store, JOB_MARKERS_FOLDER, signal)) {
     const { name } = marker
@@ -169,15 +212,23 @@ export const removeStaleJobBindings = async (store: BackupStore, jobToken: strin
   await removeIfPermitted(store, stale, signal)
 }
 
-/** `backup`: it was sealed meanwhile, and stays. `unsealed`: every shard is stored, and `kdr backup seal` needs nothing else; it stays, too. */
+/**
+ * `backup`: it was sealed meanwhile, and stays. `unsealed`: every shard is stored, and `kdr backup seal` needs nothing
+ * else; it stays, too.
+ */
 export type ShardDiscardResult = 'deleted' | 'unsealed' | 'backup'
 
 const hasAllShards = (name: string, files: readonly string[]): boolean => {
   const plans = files.filter((file) => /\.shard-\d+\.plan\.json$/.test(file))
-  return files.includes(toShardedPlanName(name)) && plans.every((file) => files.includes(file.replace(/plan\.json$/, 'done.json')))
+  return (
+    files.includes(toShardedPlanName(name)) &&
+    plans.every((file) => files.includes(file.replace(/plan\.json$/, 'done.json')))
+  )
 }
 
-/** Deletes the files of a sharded backup that will not be finished. No worker may still run. Throws the store's errors. */
+/**
+ * Deletes the files of a sharded backup that will not be finished. No worker may still run. Throws the store's errors.
+ */
 export const discardShardedBackup = (
   { store, clock }: Pick<CreateBackupPorts, 'store' | 'clock'>,
   name: string,
@@ -189,7 +240,9 @@ export const discardShardedBackup = (
     // The plan is the last of them: until it is gone, the rest is known as unfinished.
     const files = await listStoredNames(store, `${name}.`, signal)
     if (hasAllShards(name, files)) return 'unsealed'
-    const bindings = (await listStoredNames(store, JOB_MARKERS_FOLDER, signal)).filter((binding) => binding.endsWith(`.${name}`))
+    const bindings = (await listStoredNames(store, JOB_MARKERS_FOLDER, signal)).filter((binding) =>
+      binding.endsWith(`.${name}`),
+    )
     await store.remove([...files, ...bindings], signal)
     return 'deleted'
   })

@@ -1,10 +1,16 @@
-// One worker of a backup Job: it finds the backup of the Job, reads its shard, and seals the backup if it is the last to
-// finish. It may be killed at any time, and continues after a restart. plan-shards.ts describes the protocol.
+// One worker of a backup Job: it finds the backup of the Job, reads its shard, and seals the backup if it is the last
+// to finish. It may be killed at any time, and continues after a restart. plan-shards.ts describes the protocol.
 import { KdrError } from '../../errors.ts'
 import type { BackupStore } from '../../ports/backup-store.ts'
 import { firstTimeOnly, poll } from '../../ports/retry.ts'
 import { formatDuration, hours, type Millis, minutes, seconds } from '../../units.ts'
-import type { BackupContext, BackupEventListener, CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../create/options.ts'
+import type {
+  BackupContext,
+  BackupEventListener,
+  CreateBackupOptions,
+  CreateBackupPorts,
+  CreateBackupResult,
+} from '../create/options.ts'
 import { toManifestFileName } from '../format/backup-manifest.ts'
 import { hasObject, listStoredNames, putIfAbsent } from '../small-objects.ts'
 import { JOB_MARKERS_FOLDER } from '../write/marker-files.ts'
@@ -29,7 +35,10 @@ export const publishRack = (store: BackupStore, jobToken: string, shard: number,
   putIfAbsent(store, `${buildRackPrefix(jobToken)}${shard}.${encodeURIComponent(rack)}`, '\n', signal)
 
 /** The rack of each worker. If the first does not know its own, the others will not know theirs either. */
-export const waitForRacks = async ({ options, ports, report, signal }: BackupContext<{ readonly rack: string | null }>, { jobToken, of }: BackupWorker) => {
+export const waitForRacks = async (
+  { options, ports, report, signal }: BackupContext<{ readonly rack: string | null }>,
+  { jobToken, of }: BackupWorker,
+) => {
   const racks = Array.from({ length: of }, (_, at) => (at === 0 ? options.rack : null))
   if (options.rack === null) return racks
   const prefix = buildRackPrefix(jobToken)
@@ -42,10 +51,21 @@ export const waitForRacks = async ({ options, ports, report, signal }: BackupCon
   }
   const reportLate = firstTimeOnly((late: readonly number[]) => {
     const workers = `${late.length === 1 ? 'worker' : 'workers'} ${late.join(', ')}`
-    report({ type: 'note', text: `waiting up to ${formatDuration(RACK_WAIT_TIMEOUT_MS)} for the zone of ${workers}; its Kubernetes node may have none` })
+    report({
+      type: 'note',
+      text:
+        `waiting up to ${formatDuration(RACK_WAIT_TIMEOUT_MS)} for the zone of ${workers}; ` +
+        'its Kubernetes node may have none',
+    })
   })
   const onWait = (late: readonly number[], waited: Millis) => waited >= RACK_WAIT_NOTICE_MS && reportLate(late)
-  await poll(ports.clock, listLateWorkers, { until: (late) => late.length === 0, every: POLL_INTERVAL_MS, timeout: RACK_WAIT_TIMEOUT_MS, signal, onWait })
+  await poll(ports.clock, listLateWorkers, {
+    until: (late) => late.length === 0,
+    every: POLL_INTERVAL_MS,
+    timeout: RACK_WAIT_TIMEOUT_MS,
+    signal,
+    onWait,
+  })
   return racks
 }
 
@@ -75,14 +95,23 @@ interface BackupWorkerListeners {
   readonly onNamed: (name: string) => void
 }
 
-const planNewBackup = async (context: BackupContext, worker: BackupWorker, onNamed: (name: string) => void): Promise<string> => {
+const planNewBackup = async (
+  context: BackupContext,
+  worker: BackupWorker,
+  onNamed: (name: string) => void,
+): Promise<string> => {
   const { options, ports, report, signal } = context
   await removeStaleJobBindings(ports.store, worker.jobToken, ports.clock.now(), signal)
   const bind = async (name: string): Promise<void> => {
     await bindJobToBackup(ports.store, worker.jobToken, name, signal)
     onNamed(name)
   }
-  const planning = { of: worker.of, lockTimeout: STALE_LOCK_TIMEOUT_MS, onNamed: bind, racks: () => waitForRacks(context, worker) }
+  const planning = {
+    of: worker.of,
+    lockTimeout: STALE_LOCK_TIMEOUT_MS,
+    onNamed: bind,
+    racks: () => waitForRacks(context, worker),
+  }
   return planShardedBackup(options, ports, planning, report, signal)
 }
 
@@ -93,13 +122,28 @@ const waitForPlan = async (
   const find = () => findJobBackup(store, jobToken, signal)
   if (rack !== null && (await find()) === null) await publishRack(store, jobToken, shard, rack, signal)
   const onWait = firstTimeOnly(() => report({ type: 'note', text: 'waiting for worker 1, which plans the backup' }))
-  const name = await poll(clock, find, { until: (found) => found !== null, every: POLL_INTERVAL_MS, timeout: PLAN_WAIT_TIMEOUT_MS, signal, onWait })
-  if (name === null) throw new KdrError(`worker 1 has not planned the backup within ${formatDuration(PLAN_WAIT_TIMEOUT_MS)}`, { code: 'no-plan' })
+  const name = await poll(clock, find, {
+    until: (found) => found !== null,
+    every: POLL_INTERVAL_MS,
+    timeout: PLAN_WAIT_TIMEOUT_MS,
+    signal,
+    onWait,
+  })
+  if (name === null)
+    throw new KdrError(`worker 1 has not planned the backup within ${formatDuration(PLAN_WAIT_TIMEOUT_MS)}`, {
+      code: 'no-plan',
+    })
   return name
 }
 
-const areAllShardsDone = async (store: BackupStore, name: string, of: number, signal: AbortSignal): Promise<boolean> => {
-  for (let shard = 1; shard <= of; shard += 1) if (!(await hasShardFile(store, name, shard, 'done', signal))) return false
+const areAllShardsDone = async (
+  store: BackupStore,
+  name: string,
+  of: number,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  for (let shard = 1; shard <= of; shard += 1)
+    if (!(await hasShardFile(store, name, shard, 'done', signal))) return false
   return true
 }
 
@@ -123,5 +167,9 @@ export const runBackupWorker = async (
   if (!stored) await ports.backup.topics([], signal)
   const done = stored ? null : await backUpShard(options, ports, { name, shard, alone: true }, report, signal)
   if (!(await isSealed()) && !(await areAllShardsDone(store, name, of, signal))) return { name, done, result: null }
-  return { name, done, result: await sealBackup(options, ports, name, signal, { wait: { clock, report, timeout: SEAL_LOCK_TIMEOUT_MS } }) }
+  return {
+    name,
+    done,
+    result: await sealBackup(options, ports, name, signal, { wait: { clock, report, timeout: SEAL_LOCK_TIMEOUT_MS } }),
+  }
 }

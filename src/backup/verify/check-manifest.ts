@@ -7,10 +7,23 @@ import { splitChecksum, toCanonicalJson } from '../../model/checksum.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { MIB } from '../../units.ts'
 import { buildBackupManifest, parseBackupManifest, toManifestFileName } from '../format/backup-manifest.ts'
-import { ArchiveDamageError, type ArchiveProblem, corruptArchiveError, createProblemList, formatArchiveProblem, toProblems } from '../format/errors.ts'
+import {
+  ArchiveDamageError,
+  type ArchiveProblem,
+  corruptArchiveError,
+  createProblemList,
+  formatArchiveProblem,
+  toProblems,
+} from '../format/errors.ts'
 import { buildStoredMember } from '../format/gzip-member.ts'
 import { computeMaxJsonBytes, computeMaxManifestBytes, parseJsonOrThrow } from '../format/json.ts'
-import { buildTarEndBlocks, IDENTITY_ENTRY_PATH, METADATA_ENTRY_PATHS, parseSegmentPath, toPartFileName } from '../format/layout.ts'
+import {
+  buildTarEndBlocks,
+  IDENTITY_ENTRY_PATH,
+  METADATA_ENTRY_PATHS,
+  parseSegmentPath,
+  toPartFileName,
+} from '../format/layout.ts'
 import {
   type ArchiveManifest,
   type BackupManifest,
@@ -26,8 +39,8 @@ import { buildManifestIndex, buildPartitionIndex, type ManifestRowVisitor } from
 import { ArchiveManifestParser, parseBackupMetadata, validateGroupBackup } from '../format/manifest-json.ts'
 
 /**
- * The largest segment. A segment has up to 15 MiB, or a single batch, which brokers limit by socket.request.max.bytes (100 MiB by
- * default).
+ * The largest segment. A segment has up to 15 MiB, or a single batch, which brokers limit by socket.request.max.bytes
+ * (100 MiB by default).
  */
 const MAX_SEGMENT_BYTES = 256 * MIB
 
@@ -37,7 +50,9 @@ export const PART_END_MEMBER = Buffer.concat([...buildStoredMember([buildTarEndB
 /** After this many problems, kdr says only how many more there are. */
 const MAX_ROW_PROBLEMS = 100
 
-/** Checks the positions of the entries, and the order and the sums of the segments. Call it for all rows, then `end`. */
+/**
+ * Checks the positions of the entries, and the order and the sums of the segments. Call it for all rows, then `end`.
+ */
 const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitions, encryption }: ArchiveManifest) => {
   const { add: report, summarize } = createProblemList(MAX_ROW_PROBLEMS)
   /** Where the entries of each part end so far. */
@@ -47,10 +62,17 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
   const lastOffsets = new BigInt64Array(partitions.length).fill(-1n)
   const [recordSums, byteSums] = [new Float64Array(partitions.length), new Float64Array(partitions.length)]
   /** Members must follow each other without a gap. */
-  const checkPosition = ({ part, path, offset, length }: Pick<ManifestEntry, 'part' | 'path' | 'offset' | 'length'>): void => {
+  const checkPosition = ({
+    part,
+    path,
+    offset,
+    length,
+  }: Pick<ManifestEntry, 'part' | 'path' | 'offset' | 'length'>): void => {
     const end = partEnds.get(part)
-    if (end === undefined && offset === 0) report(`${parts[part - 1]?.name} does not begin with its provisional manifest`)
-    if (end !== undefined && offset !== end) report(`${path} should begin at byte ${end} of ${parts[part - 1]?.name}, not at ${offset}`)
+    if (end === undefined && offset === 0)
+      report(`${parts[part - 1]?.name} does not begin with its provisional manifest`)
+    if (end !== undefined && offset !== end)
+      report(`${path} should begin at byte ${end} of ${parts[part - 1]?.name}, not at ${offset}`)
     partEnds.set(part, offset + length)
   }
   const visitor: ManifestRowVisitor = {
@@ -63,14 +85,17 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
       if (part > parts.length) report(`${path} should be in part ${part}, but there are only ${parts.length}`)
       else checkPosition(entry)
       lastPart = Math.max(lastPart, part)
-      if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
+      if (name === null ? bytes > computeMaxJsonBytes(length) : bytes > MAX_SEGMENT_BYTES)
+        report(`${path} is too large: ${bytes} bytes`)
       if (encrypted !== (encryption !== null && path !== IDENTITY_ENTRY_PATH))
         report(`${path} is marked as ${encrypted ? '' : 'not '}encrypted, which does not match the backup`)
     },
     segment: ({ path, baseOffset, lastOffset, records, bytes }, entry, at) => {
       const [first, last] = [BigInt(baseOffset), BigInt(lastOffset)]
-      if (parseSegmentPath(path)?.baseOffset !== first) report(`${path} is listed with offset ${baseOffset}, which does not match its path`)
-      if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes) report(`${path} has two sizes in the manifest`)
+      if (parseSegmentPath(path)?.baseOffset !== first)
+        report(`${path} is listed with offset ${baseOffset}, which does not match its path`)
+      if (path.endsWith('.seg') && !entry.encrypted && entry.bytes !== bytes)
+        report(`${path} has two sizes in the manifest`)
       if (bytes > MAX_SEGMENT_BYTES) report(`${path} is too large: ${bytes} bytes`)
       if (first <= (lastOffsets[at] as bigint) || last < first) report(`${path} is out of order`)
       lastOffsets[at] = last
@@ -84,7 +109,8 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
     for (const [index, { name, bytes }] of parts.entries()) {
       const end = partEnds.get(index + 1)
       // Without an end, one of several writers did not need this part: it has nothing but its provisional manifest.
-      if (end !== undefined && end + PART_END_MEMBER.length !== bytes) report(`${name} should have ${bytes} bytes, but its entries end at byte ${end}`)
+      if (end !== undefined && end + PART_END_MEMBER.length !== bytes)
+        report(`${name} should have ${bytes} bytes, but its entries end at byte ${end}`)
     }
     for (const [at, { topic, partition, end, records, bytes }] of partitions.entries()) {
       const name = `${topic}-${partition}`
@@ -98,11 +124,21 @@ const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitio
 }
 
 /** The fields that contradict the manifest, or the note that it has more fields. */
-const findManifestFileProblems = (text: string, backupManifest: BackupManifest, manifest: ArchiveManifest): string[] => {
-  const derived: Readonly<Record<string, unknown>> = { ...buildBackupManifest(manifest, backupManifest.parts, backupManifest.manifest) }
-  const differing = Object.entries(backupManifest).flatMap(([key, value]) => (JSON.stringify(value) === JSON.stringify(derived[key]) ? [] : [key]))
+const findManifestFileProblems = (
+  text: string,
+  backupManifest: BackupManifest,
+  manifest: ArchiveManifest,
+): string[] => {
+  const derived: Readonly<Record<string, unknown>> = {
+    ...buildBackupManifest(manifest, backupManifest.parts, backupManifest.manifest),
+  }
+  const differing = Object.entries(backupManifest).flatMap(([key, value]) =>
+    JSON.stringify(value) === JSON.stringify(derived[key]) ? [] : [key],
+  )
   if (differing.length > 0) return [`it differs from the manifest in the archive: ${differing.join(', ')}`]
-  const { content } = splitChecksum(parseJsonOrThrow(text, (what) => corruptArchiveError({ where: toManifestFileName(backupManifest.name), what })))
+  const { content } = splitChecksum(
+    parseJsonOrThrow(text, (what) => corruptArchiveError({ where: toManifestFileName(backupManifest.name), what })),
+  )
   return toCanonicalJson(content) === toCanonicalJson(backupManifest) ? [] : ['it has fields that kdr did not write']
 }
 
@@ -110,18 +146,29 @@ const findManifestFileProblems = (text: string, backupManifest: BackupManifest, 
 export const findBackupNameProblems = (backupManifest: BackupManifest, name: string): readonly string[] =>
   compact([
     backupManifest.name !== name && `it belongs to ${backupManifest.name}`,
-    ...backupManifest.parts.flatMap((part, index) => (part.name === toPartFileName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`])),
+    ...backupManifest.parts.flatMap((part, index) =>
+      part.name === toPartFileName(name, index + 1) ? [] : [`${part.name} is not a part of ${name}`],
+    ),
   ])
 
-const nameManifests = ({ name, parts }: BackupManifest) => ({ file: toManifestFileName(name), inArchive: `${parts.at(-1)?.name}: ${MANIFEST_ENTRY_PATH}` })
+const nameManifests = ({ name, parts }: BackupManifest) => ({
+  file: toManifestFileName(name),
+  inArchive: `${parts.at(-1)?.name}: ${MANIFEST_ENTRY_PATH}`,
+})
 
 /** `text` is that of the manifest file. `where` names the two manifests in the problems. */
-export const checkManifestConsistency = (text: string, backupManifest: BackupManifest, manifest: ArchiveManifest, where = nameManifests(backupManifest)) => {
+export const checkManifestConsistency = (
+  text: string,
+  backupManifest: BackupManifest,
+  manifest: ArchiveManifest,
+  where = nameManifests(backupManifest),
+) => {
   const checks = createRowChecker(backupManifest, manifest)
   const index = buildManifestIndex(manifest, checks.visitor)
   const inArchive = compact([
     manifest.status === 'in-progress' && 'it is the manifest of an unfinished archive',
-    backupManifest.manifest.bytes > computeMaxManifestBytes(backupManifest.manifest.length) && 'its size is not plausible for a compressed manifest',
+    backupManifest.manifest.bytes > computeMaxManifestBytes(backupManifest.manifest.length) &&
+      'its size is not plausible for a compressed manifest',
     manifest.topics_count !== manifest.topics.length && 'its number of topics is wrong',
     manifest.consumer_groups_count !== manifest.consumer_groups.length && 'its number of groups is wrong',
     ...checks.end(),
@@ -131,8 +178,8 @@ export const checkManifestConsistency = (text: string, backupManifest: BackupMan
   return { index, problems: [...toProblems(where.file, inFile), ...toProblems(where.inArchive, inArchive)] }
 }
 
-// Compares the three lists of topics in an archive: the names in the manifest, its partitions, and metadata/topics.json, which a
-// restore uses. If one list lacked a topic, a restore would silently leave it out.
+// Compares the three lists of topics in an archive: the names in the manifest, its partitions, and
+// metadata/topics.json, which a restore uses. If one list lacked a topic, a restore would silently leave it out.
 
 /** The most problems to report in full. After them comes the number of the others. */
 const MAX_METADATA_PROBLEMS = 20
@@ -159,11 +206,17 @@ const summarizeByTopic = (partitions: readonly PartitionBackup[]): ReadonlyMap<s
 }
 
 /** The contradiction between a topic and its partitions in the manifest; null if there is none. */
-const findTopicContradiction = ({ name, id, partitions }: TopicBackup, rows: TopicPartitionSummary | undefined): string | null => {
+const findTopicContradiction = (
+  { name, id, partitions }: TopicBackup,
+  rows: TopicPartitionSummary | undefined,
+): string | null => {
   if (rows === undefined) return `the manifest has no partition of ${name}`
-  if (rows.count !== partitions || rows.highest >= partitions) return `${name} should have ${partitions} partitions, but the manifest has ${rows.count}`
+  if (rows.count !== partitions || rows.highest >= partitions)
+    return `${name} should have ${partitions} partitions, but the manifest has ${rows.count}`
   const other = rows.id === id ? rows.other : { partition: 0, topicId: rows.id }
-  return other === null ? null : `${name} has the id ${id ?? 'none'}, but its partition ${other.partition} has ${other.topicId ?? 'none'}`
+  return other === null
+    ? null
+    : `${name} has the id ${id ?? 'none'}, but its partition ${other.partition} has ${other.topicId ?? 'none'}`
 }
 
 /** Groups with an offset in a partition that the manifest does not have. */
@@ -171,38 +224,58 @@ const findStrayGroupOffsets = ({ groups }: BackupMetadata, partitions: readonly 
   const partitionIndex = buildPartitionIndex(partitions)
   return groups.flatMap(({ group, offsets }) => {
     const at = offsets.find((row) => partitionIndex.indexOf(row) < 0)
-    return at === undefined ? [] : [`group ${group} has an offset in ${formatPartition(at)}, which is not in the manifest`]
+    return at === undefined
+      ? []
+      : [`group ${group} has an offset in ${formatPartition(at)}, which is not in the manifest`]
   })
 }
 
 /** Groups that the manifest names but whose offsets are missing: a restore would leave them out. */
-export const findGroupsWithoutOffsets = ({ consumer_groups: named }: ArchiveManifest, { groups }: BackupMetadata): readonly string[] => {
+export const findGroupsWithoutOffsets = (
+  { consumer_groups: named }: ArchiveManifest,
+  { groups }: BackupMetadata,
+): readonly string[] => {
   const kept = new Set(groups.map(({ group }) => group))
   return named.filter((group) => !kept.has(group))
 }
 
-/** The contradictions between the metadata and the manifest of an archive. With any of them, kdr must not restore it. */
-export const findMetadataProblems = (manifest: ArchiveManifest, metadata: BackupMetadata): readonly ArchiveProblem[] => {
+/**
+ * The contradictions between the metadata and the manifest of an archive. With any of them, kdr must not restore it.
+ */
+export const findMetadataProblems = (
+  manifest: ArchiveManifest,
+  metadata: BackupMetadata,
+): readonly ArchiveProblem[] => {
   const rows = summarizeByTopic(manifest.partitions)
   const described = new Set(metadata.topics.map(({ name }) => name))
   const named = new Set(manifest.topics)
   const topics = compact([
     described.size < metadata.topics.length && 'it lists a topic twice',
-    ...unique([...named, ...rows.keys()]).map((topic) => !described.has(topic) && `it lacks ${topic}, which is in the manifest`),
+    ...unique([...named, ...rows.keys()]).map(
+      (topic) => !described.has(topic) && `it lacks ${topic}, which is in the manifest`,
+    ),
     ...metadata.topics.map((topic) =>
-      named.has(topic.name) ? findTopicContradiction(topic, rows.get(topic.name)) : `the manifest does not have ${topic.name}`,
+      named.has(topic.name)
+        ? findTopicContradiction(topic, rows.get(topic.name))
+        : `the manifest does not have ${topic.name}`,
     ),
   ])
   const problems = [
     ...toProblems(`${manifest.name}: ${METADATA_ENTRY_PATHS.topics}`, topics),
-    ...toProblems(`${manifest.name}: ${METADATA_ENTRY_PATHS.groups}`, findStrayGroupOffsets(metadata, manifest.partitions)),
+    ...toProblems(
+      `${manifest.name}: ${METADATA_ENTRY_PATHS.groups}`,
+      findStrayGroupOffsets(metadata, manifest.partitions),
+    ),
   ]
   if (problems.length <= MAX_METADATA_PROBLEMS) return problems
-  return [...problems.slice(0, MAX_METADATA_PROBLEMS), { what: `${problems.length - MAX_METADATA_PROBLEMS} more problems`, where: manifest.name }]
+  return [
+    ...problems.slice(0, MAX_METADATA_PROBLEMS),
+    { what: `${problems.length - MAX_METADATA_PROBLEMS} more problems`, where: manifest.name },
+  ]
 }
 
-// Checks a new archive with kdr's own reader before kdr finishes the backup. So the operator learns about an unreadable backup
-// while the records still exist, not during a restore.
+// Checks a new archive with kdr's own reader before kdr finishes the backup. So the operator learns about an unreadable
+// backup while the records still exist, not during a restore.
 
 export class UnreadableArchiveError extends KdrError {
   readonly why: string
@@ -233,7 +306,8 @@ export const readBackNewManifest = async (name: string, text: Iterable<Buffer>):
       // A large manifest takes a minute, and uploads go on meanwhile.
       await new Promise(setImmediate)
     }
-    if (bytes > MAX_TAR_ENTRY_BYTES) throw new ArchiveDamageError(`its manifest has ${bytes} bytes, but kdr reads at most ${MAX_TAR_ENTRY_BYTES}`)
+    if (bytes > MAX_TAR_ENTRY_BYTES)
+      throw new ArchiveDamageError(`its manifest has ${bytes} bytes, but kdr reads at most ${MAX_TAR_ENTRY_BYTES}`)
     const manifest = reader.end()
     return { manifest, bytes, sha256: digest.digest('hex') }
   } catch (error) {
@@ -245,7 +319,12 @@ export const readBackNewManifest = async (name: string, text: Iterable<Buffer>):
 export const checkNewManifestFile = (name: string, text: string, own: HashedManifest): void => {
   const where = { file: 'its backup manifest', inArchive: 'its manifest' }
   try {
-    const [problem] = checkManifestConsistency(text, parseBackupManifest(text, where.file), own.manifest, where).problems
+    const [problem] = checkManifestConsistency(
+      text,
+      parseBackupManifest(text, where.file),
+      own.manifest,
+      where,
+    ).problems
     if (problem !== undefined) throw new UnreadableArchiveError(name, formatArchiveProblem(problem))
   } catch (error) {
     throw error instanceof UnreadableArchiveError ? error : new UnreadableArchiveError(name, errorMessage(error), error)
@@ -253,9 +332,15 @@ export const checkNewManifestFile = (name: string, text: string, own: HashedMani
 }
 
 /** Throws `archive-unreadable`. */
-export const checkNewMetadata = (name: string, metadata: Omit<BackupMetadata, 'groups'>, groups: Iterable<GroupBackup>): void => {
+export const checkNewMetadata = (
+  name: string,
+  metadata: Omit<BackupMetadata, 'groups'>,
+  groups: Iterable<GroupBackup>,
+): void => {
   try {
-    const texts = Object.fromEntries(Object.entries({ ...metadata, groups: [] }).map(([key, value]) => [key, JSON.stringify(value)]))
+    const texts = Object.fromEntries(
+      Object.entries({ ...metadata, groups: [] }).map(([key, value]) => [key, JSON.stringify(value)]),
+    )
     parseBackupMetadata(texts as Record<keyof BackupMetadata, string>, 'its')
     for (const group of groups) validateGroupBackup(group, `its metadata: group ${group.group}`)
   } catch (error) {

@@ -8,7 +8,10 @@ import { parseManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveProblem } from '../format/errors.ts'
 import { listStoredNames, putIfAbsent, removeIfPermitted } from '../small-objects.ts'
 
-/** One of several workers that verify one backup. `index` counts from 0; worker 0 also does the checks that cannot be split. */
+/**
+ * One of several workers that verify one backup. `index` counts from 0; worker 0 also does the checks that cannot be
+ * split.
+ */
 export interface VerifyShard {
   readonly index: number
   readonly of: number
@@ -80,10 +83,16 @@ export const flattenFindings = (found: readonly PartitionFindings[]): Omit<Parti
 /** The bytes that the shards have read. Throws `not-verified` unless they belong to one backup and cover all of it. */
 const requireFullCoverage = (shards: readonly VerifyFindings[]): Evidence => {
   const [first] = shards
-  const same = shards.every(({ chain, whole }) => JSON.stringify([chain, whole]) === JSON.stringify([first?.chain, first?.whole]))
-  const seen = { bytes: sumBy(shards, (shard) => shard.seen.bytes), partitions: sumBy(shards, (shard) => shard.seen.partitions) }
+  const same = shards.every(
+    ({ chain, whole }) => JSON.stringify([chain, whole]) === JSON.stringify([first?.chain, first?.whole]),
+  )
+  const seen = {
+    bytes: sumBy(shards, (shard) => shard.seen.bytes),
+    partitions: sumBy(shards, (shard) => shard.seen.partitions),
+  }
   const evidence = toEvidence(seen.bytes, 'byte')
-  if (evidence !== null && same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions) return evidence
+  if (evidence !== null && same && seen.bytes === first?.whole.bytes && seen.partitions === first.whole.partitions)
+    return evidence
   throw new KdrError(same ? 'a part of the backup was not verified' : 'the backup changed while kdr verified it', {
     code: 'not-verified',
     exit: 'unknown',
@@ -92,14 +101,19 @@ const requireFullCoverage = (shards: readonly VerifyFindings[]): Evidence => {
 }
 
 /** `shards` must be in order. Throws `not-verified`: then nothing is known of the backup. */
-export const mergeVerifyFindings = (shards: readonly VerifyFindings[], level: BackupVerifyResult['level']): BackupVerifyResult => {
+export const mergeVerifyFindings = (
+  shards: readonly VerifyFindings[],
+  level: BackupVerifyResult['level'],
+): BackupVerifyResult => {
   const links = shards[0]?.chain.map(({ name }) => name) ?? []
   const about = { name: links.at(-1) ?? '', level, links }
   const files = mergeProblems(shards.map((shard) => shard.files))
   const damage = files.length > 0 ? files : mergeProblems(shards.map(({ broken }) => broken))
   if (damage.length > 0) return { ...about, outcome: 'corrupt', problems: damage, warnings: [], records: null }
   const evidence = requireFullCoverage(shards)
-  const contents = [...links, null].map((_, index) => flattenFindings(shards.flatMap((shard) => shard.contents[index] ?? [])))
+  const contents = [...links, null].map((_, index) =>
+    flattenFindings(shards.flatMap((shard) => shard.contents[index] ?? [])),
+  )
   const problems = contents.flatMap((each) => each.problems)
   const lacking = shards.flatMap((shard) => shard.lacking)
   const undamaged = lacking.length > 0 ? 'incomplete' : claimGoodNews('intact', evidence)
@@ -112,11 +126,12 @@ export const mergeVerifyFindings = (shards: readonly VerifyFindings[], level: Ba
   }
 }
 
-// Keeps the result of each verification beside the backups, so that kdr readiness finds it from any machine. The name says when and
-// how it ended, so that nothing has to be read. Listings of backups ignore the folder.
+// Keeps the result of each verification beside the backups, so that kdr readiness finds it from any machine. The name
+// says when and how it ended, so that nothing has to be read. Listings of backups ignore the folder.
 
 const VERIFIED_FOLDER = 'verified/'
-const RECORD_NAME_PATTERN = /^verified\/(.+)\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(intact|incomplete|corrupt)\.json$/
+const RECORD_NAME_PATTERN =
+  /^verified\/(.+)\.(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d)Z-(intact|incomplete|corrupt)\.json$/
 
 interface VerificationRecord {
   readonly backup: string
@@ -127,18 +142,28 @@ interface VerificationRecord {
 const parseRecordName = (object: string): VerificationRecord | null => {
   const [, backup, year, month, day, hour, minute, second, outcome] = RECORD_NAME_PATTERN.exec(object) ?? []
   const at = parseInstant(`${year}-${month}-${day}T${hour}:${minute}:${second}Z`)
-  return backup === undefined || Number.isNaN(at) ? null : { backup, at, outcome: outcome as VerificationRecord['outcome'] }
+  return backup === undefined || Number.isNaN(at)
+    ? null
+    : { backup, at, outcome: outcome as VerificationRecord['outcome'] }
 }
 
 /** Throws the store's errors. */
-export const listVerifications = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly VerificationRecord[]> =>
+export const listVerifications = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+): Promise<readonly VerificationRecord[]> =>
   compact((await listStoredNames(store, VERIFIED_FOLDER, signal)).map(parseRecordName))
 
 const toRecordName = ({ backup, at, outcome }: VerificationRecord): string =>
   `${VERIFIED_FOLDER}${backup}.${formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '')}Z-${outcome}.json`
 
 /** Also removes earlier records of this backup, and those of backups that are gone. Throws the store's errors. */
-export const recordVerification = async (store: BackupStore, record: VerificationRecord, result: unknown, signal: AbortSignal): Promise<void> => {
+export const recordVerification = async (
+  store: BackupStore,
+  record: VerificationRecord,
+  result: unknown,
+  signal: AbortSignal,
+): Promise<void> => {
   const before = await listVerifications(store, signal)
   if (before.map(toRecordName).includes(toRecordName(record))) return
   const backups = new Set((await listStoredNames(store, '', signal)).map(parseManifestFileName))

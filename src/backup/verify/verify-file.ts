@@ -1,5 +1,6 @@
-// Checks every byte of a backup: the gzip members must follow each other without a gap to the last byte, each must match
-// the manifest, and segments must contain valid batches (checksums, order, offsets, number). Reports all problems.
+// Checks every byte of a backup: the gzip members must follow each other without a gap to the last byte, each must
+// match the manifest, and segments must contain valid batches (checksums, order, offsets, number). Reports all
+// problems.
 import { compact } from '../../collections.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { hasValidBatchCrc, walkBatches } from '../../model/batches/batch.ts'
@@ -10,8 +11,20 @@ import { toManifestFileName } from '../format/backup-manifest.ts'
 import type { ArchiveKeyring } from '../format/encryption.ts'
 import { ArchiveDamageError, type ArchiveProblem, CorruptArchiveError, toProblems } from '../format/errors.ts'
 import { readGzipMember } from '../format/gzip-member.ts'
-import { buildTarHeader, findTarHeaderProblem, readTarEntrySize, TAR_BLOCK_BYTES, toTarMtime } from '../format/layout.ts'
-import { type ArchiveManifest, type ArchiveSegment, type BackupManifest, MANIFEST_ENTRY_PATH, type ManifestEntry } from '../format/manifest.ts'
+import {
+  buildTarHeader,
+  findTarHeaderProblem,
+  readTarEntrySize,
+  TAR_BLOCK_BYTES,
+  toTarMtime,
+} from '../format/layout.ts'
+import {
+  type ArchiveManifest,
+  type ArchiveSegment,
+  type BackupManifest,
+  MANIFEST_ENTRY_PATH,
+  type ManifestEntry,
+} from '../format/manifest.ts'
 import type { IndexedEntry } from '../format/manifest-index.ts'
 import { parseArchiveManifest } from '../format/manifest-json.ts'
 import { loadBackupManifests } from '../read/read-archive.ts'
@@ -28,7 +41,8 @@ export const findSegmentProblems = (bytes: Buffer, segment: ArchiveSegment): rea
       if (!hasValidBatchCrc(batch.bytes)) problems.push(`${at} has a wrong CRC-32C`)
       if (batch.control) problems.push(`${at} is a control batch`)
       if (batch.baseOffset <= found.last) problems.push(`${at} is out of order`)
-      if (batch.baseOffset < BigInt(segment.baseOffset) || batch.lastOffset > BigInt(segment.lastOffset)) problems.push(`${at} is outside of the segment`)
+      if (batch.baseOffset < BigInt(segment.baseOffset) || batch.lastOffset > BigInt(segment.lastOffset))
+        problems.push(`${at} is outside of the segment`)
       found.bytes += batch.bytes.length
       found.batches += 1
       found.records += batch.count
@@ -39,8 +53,10 @@ export const findSegmentProblems = (bytes: Buffer, segment: ArchiveSegment): rea
     throw error
   }
   if (found.bytes !== bytes.length) problems.push(`its last batch is cut off after ${bytes.length - found.bytes} bytes`)
-  if (found.batches !== segment.batches) problems.push(`it has ${found.batches} batches; the manifest says ${segment.batches}`)
-  if (found.records !== segment.records) problems.push(`it has ${found.records} records; the manifest says ${segment.records}`)
+  if (found.batches !== segment.batches)
+    problems.push(`it has ${found.batches} batches; the manifest says ${segment.batches}`)
+  if (found.records !== segment.records)
+    problems.push(`it has ${found.records} records; the manifest says ${segment.records}`)
   return problems
 }
 
@@ -61,16 +77,27 @@ interface GzipMemberCheck {
 /** Checks the provisional manifest. Only its own header has its size. Throws ArchiveDamageError. */
 const checkProvisionalManifest = async (member: Buffer, manifest: ArchiveManifest): Promise<readonly string[]> => {
   const length = member.length < 4 ? 0 : member.readUInt32LE(member.length - 4)
-  if (length < TAR_BLOCK_BYTES || length > MAX_PROVISIONAL_BYTES) throw new ArchiveDamageError('its gzip member is damaged')
+  if (length < TAR_BLOCK_BYTES || length > MAX_PROVISIONAL_BYTES)
+    throw new ArchiveDamageError('its gzip member is damaged')
   const tar = await readGzipMember(member, length)
   const bytes = readTarEntrySize(tar, MANIFEST_ENTRY_PATH) ?? 0
   const head = buildTarHeader(MANIFEST_ENTRY_PATH, bytes, 0).length
-  const problem = findTarHeaderProblem(tar.subarray(0, head), MANIFEST_ENTRY_PATH, bytes, toTarMtime(manifest.backup_date))
+  const problem = findTarHeaderProblem(
+    tar.subarray(0, head),
+    MANIFEST_ENTRY_PATH,
+    bytes,
+    toTarMtime(manifest.backup_date),
+  )
   if (problem !== null) return [problem]
   if (tar.subarray(head + bytes).some((byte) => byte !== 0)) return ['there is data after its content']
   const found = parseArchiveManifest(tar.subarray(head, head + bytes), MANIFEST_ENTRY_PATH)
-  const differing = (['name', 'backup_date', 'backup_type', 'chain'] as const).filter((key) => JSON.stringify(found[key]) !== JSON.stringify(manifest[key]))
-  return compact([found.status !== 'in-progress' && `its status is ${found.status}`, ...differing.map((key) => `its ${key} differs from the final manifest`)])
+  const differing = (['name', 'backup_date', 'backup_type', 'chain'] as const).filter(
+    (key) => JSON.stringify(found[key]) !== JSON.stringify(manifest[key]),
+  )
+  return compact([
+    found.status !== 'in-progress' && `its status is ${found.status}`,
+    ...differing.map((key) => `its ${key} differs from the final manifest`),
+  ])
 }
 
 /** Returns the problems of one entry, one line each. Throws ArchiveDamageError. */
@@ -91,12 +118,21 @@ function* listMemberChecks(
     const endOffset = bytes - PART_END_MEMBER.length
     const rest = partIndex + 1 === backupManifest.parts.length ? backupManifest.manifest.offset : endOffset
     const begin = row.done !== true && row.value.part === partIndex + 1 ? row.value.offset : rest
-    yield { where: `${name}: provisional ${MANIFEST_ENTRY_PATH}`, length: begin, check: async () => checkProvisionalManifest(await read(0, begin), manifest) }
+    yield {
+      where: `${name}: provisional ${MANIFEST_ENTRY_PATH}`,
+      length: begin,
+      check: async () => checkProvisionalManifest(await read(0, begin), manifest),
+    }
     for (; row.done !== true && row.value.part === partIndex + 1; row = rows.next()) {
       const entry: ManifestEntry = row.value
-      yield { where: `${name}: ${entry.path}`, length: entry.length, check: () => checkEntry(index.find(entry.path) ?? { entry, segment: null }) }
+      yield {
+        where: `${name}: ${entry.path}`,
+        length: entry.length,
+        check: () => checkEntry(index.find(entry.path) ?? { entry, segment: null }),
+      }
     }
-    const checkEnd = async () => ((await read(endOffset, bytes)).equals(PART_END_MEMBER) ? [] : ['it does not end like a tar'])
+    const checkEnd = async () =>
+      (await read(endOffset, bytes)).equals(PART_END_MEMBER) ? [] : ['it does not end like a tar']
     yield { where: `${name}: end`, length: PART_END_MEMBER.length, check: checkEnd }
   }
 }
@@ -153,8 +189,8 @@ const runMemberChecks = async (
 }
 
 /**
- * All problems, in the order of the archive. Without a key (`keyring` null), checks encrypted entries only by their SHA-256. With `span`, checks only the
- * manifests and the members in it.
+ * All problems, in the order of the archive. Without a key (`keyring` null), checks encrypted entries only by their
+ * SHA-256. With `span`, checks only the manifests and the members in it.
  * Throws `no-such-backup` (exit 23), `wrong-key` (exit 22), and the store's errors.
  */
 export const verifyArchiveFiles = async (
@@ -165,7 +201,9 @@ export const verifyArchiveFiles = async (
   signal: AbortSignal,
   span = WHOLE_SPAN,
 ): Promise<readonly ArchiveProblem[]> => {
-  const archive = await loadBackupManifests(store, name, signal).catch((error: unknown) => toProblem(error, toManifestFileName(name)))
+  const archive = await loadBackupManifests(store, name, signal).catch((error: unknown) =>
+    toProblem(error, toManifestFileName(name)),
+  )
   if ('what' in archive) return [archive]
   // With wrong offsets in the manifest, kdr cannot separate the entries.
   if (archive.problems.length > 0) return archive.problems
@@ -173,21 +211,41 @@ export const verifyArchiveFiles = async (
   const checkDigest: ArchiveEntryCheck = (found) => {
     const { entry, segment } = found
     if (entry.encrypted && keyring === null) return withBorrowed(entries.readRaw(entry, signal), () => [])
-    return withBorrowed(entries.readDecoded(found, signal), (bytes) => (segment === null ? [] : findSegmentProblems(bytes, segment)))
+    return withBorrowed(entries.readDecoded(found, signal), (bytes) =>
+      segment === null ? [] : findSegmentProblems(bytes, segment),
+    )
   }
-  return runMemberChecks(filterBySpan(listMemberChecks(store, archive, checkDigest, signal), span), archive, progress, signal)
+  return runMemberChecks(
+    filterBySpan(listMemberChecks(store, archive, checkDigest, signal), span),
+    archive,
+    progress,
+    signal,
+  )
 }
 
-/** Checks only the first and the last member of each part: they show a part of another backup, and one that was not written to its end. */
-export const checkPartBoundaries = (store: BackupStoreReader, archive: IndexedManifests, signal: AbortSignal): Promise<readonly ArchiveProblem[]> => {
+/**
+ * Checks only the first and the last member of each part: they show a part of another backup, and one that was not
+ * written to its end.
+ */
+export const checkPartBoundaries = (
+  store: BackupStoreReader,
+  archive: IndexedManifests,
+  signal: AbortSignal,
+): Promise<readonly ArchiveProblem[]> => {
   const members = listMemberChecks(store, archive, async () => [], signal)
   return runMemberChecks(members, archive, () => {}, signal)
 }
 
 /**
- * Checks an open archive like `verifyArchiveFiles`, but only by tar headers and CRC-32. This finds all accidental damage, as fast as kdr can read the store.
+ * Checks an open archive like `verifyArchiveFiles`, but only by tar headers and CRC-32. This finds all accidental
+ * damage, as fast as kdr can read the store.
  */
-export const checkArchiveCrcs = (store: BackupStoreReader, archive: IndexedManifests, progress: VerifyProgressListener, signal: AbortSignal) => {
+export const checkArchiveCrcs = (
+  store: BackupStoreReader,
+  archive: IndexedManifests,
+  progress: VerifyProgressListener,
+  signal: AbortSignal,
+) => {
   const entries = openEntryReader(store, archive, null, true)
   const checkCrc: ArchiveEntryCheck = ({ entry }) => entries.checkCrc(entry, signal).then(() => [])
   return runMemberChecks(listMemberChecks(store, archive, checkCrc, signal), archive, progress, signal)

@@ -56,7 +56,11 @@ class PartitionScan {
   }
 
   record(record: DecodedRecord): void {
-    for (let next = this.#positions[this.#before.length]; next !== undefined && next.offset <= record.offset; next = this.#positions[this.#before.length])
+    for (
+      let next = this.#positions[this.#before.length];
+      next !== undefined && next.offset <= record.offset;
+      next = this.#positions[this.#before.length]
+    )
       this.#before.push(this.records)
     this.records += 1
     for (const field of [record.key, record.value]) {
@@ -76,7 +80,10 @@ class PartitionScan {
     for (const [at, position] of this.#positions.entries()) {
       const counted = this.#before[at] ?? this.records
       if (position.archivedIndex !== null && position.archivedIndex !== counted)
-        this.report(`group ${position.group} should have ${position.archivedIndex} records before its offset ${position.offset}, but there are ${counted}`)
+        this.report(
+          `group ${position.group} should have ${position.archivedIndex} records before its offset ` +
+            `${position.offset}, but there are ${counted}`,
+        )
     }
   }
 }
@@ -97,10 +104,12 @@ const checkBatch = (scan: PartitionScan, batch: BatchView, where: string): void 
   if (!hasValidBatchCrc(batch.bytes)) scan.report(`${at} has a wrong CRC-32C`, where)
   if (batch.control) scan.report(`${at} is a control batch, which a restore cannot write`, where)
   const records = decodeOrReport(scan, batch, where)
-  if (records.length !== batch.count) scan.report(`${at} should have ${batch.count} records, but has ${records.length}`, where)
+  if (records.length !== batch.count)
+    scan.report(`${at} should have ${batch.count} records, but has ${records.length}`, where)
   let before = batch.baseOffset - 1n
   for (const record of records) {
-    if (record.offset <= before || record.offset > batch.lastOffset) scan.report(`${at} has a record at offset ${record.offset}, out of order`, where)
+    if (record.offset <= before || record.offset > batch.lastOffset)
+      scan.report(`${at} has a record at offset ${record.offset}, out of order`, where)
     before = record.offset
     scan.record(record)
   }
@@ -112,8 +121,15 @@ const checkBatch = (scan: PartitionScan, batch: BatchView, where: string): void 
   scan.next = batch.lastOffset + 1n
 }
 
-const reportMismatch = (scan: PartitionScan, where: string, what: string, expected: number | bigint, found: number | bigint): void => {
-  if (BigInt(expected) !== BigInt(found)) scan.report(`the manifest says ${expected} ${what}, but kdr found ${found}`, where)
+const reportMismatch = (
+  scan: PartitionScan,
+  where: string,
+  what: string,
+  expected: number | bigint,
+  found: number | bigint,
+): void => {
+  if (BigInt(expected) !== BigInt(found))
+    scan.report(`the manifest says ${expected} ${what}, but kdr found ${found}`, where)
 }
 
 const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffer): void => {
@@ -130,7 +146,8 @@ const checkSegment = (scan: PartitionScan, segment: ArchiveSegment, bytes: Buffe
     max = Math.max(max, times.max)
     checkBatch(scan, batch, segment.path)
   }
-  if (scan.bytes - size !== bytes.length) scan.report(`the last ${bytes.length - (scan.bytes - size)} bytes are not a complete batch`, segment.path)
+  if (scan.bytes - size !== bytes.length)
+    scan.report(`the last ${bytes.length - (scan.bytes - size)} bytes are not a complete batch`, segment.path)
   reportMismatch(scan, segment.path, 'records', segment.records, scan.records - records)
   reportMismatch(scan, segment.path, 'batches', segment.batches, batches)
   reportMismatch(scan, segment.path, 'as its earliest timestamp', segment.minTimestamp, min)
@@ -148,7 +165,8 @@ const checkPartitionTotals = (scan: PartitionScan, partition: PartitionBackup, w
   reportMismatch(scan, where, 'bytes in its largest batch', partition.largestBatch, scan.largestBatch)
   // A wrong number would make a restore preserve offsets incorrectly, or would hide lost offsets.
   reportMismatch(scan, where, 'offsets without a record', partition.holes, scan.holes)
-  if (scan.next > BigInt(partition.end)) scan.report(`its last offset is ${scan.next - 1n}, after its end ${partition.end}`)
+  if (scan.next > BigInt(partition.end))
+    scan.report(`its last offset is ${scan.next - 1n}, after its end ${partition.end}`)
   scan.checkGroupOffsets()
 }
 
@@ -169,35 +187,53 @@ type RecordProgressListener = (bytes: number) => void
 const indexGroupOffsets = ({ groups }: BackupMetadata): ReadonlyMap<string, readonly GroupOffsetToVerify[]> => {
   const byPartition = new Map<string, GroupOffsetToVerify[]>()
   for (const { group, offsets } of groups)
-    for (const { offset, archivedIndex, ...at } of offsets) pushToGroup(byPartition, formatPartition(at), { group, offset: BigInt(offset), archivedIndex })
+    for (const { offset, archivedIndex, ...at } of offsets)
+      pushToGroup(byPartition, formatPartition(at), { group, offset: BigInt(offset), archivedIndex })
   return byPartition
 }
 
 /** The schema ids in the backup; null if it has no schemas. */
 const collectSchemaIds = (schemas: unknown): ReadonlySet<number> | null => {
-  if (typeof schemas !== 'object' || schemas === null || !('versions' in schemas) || !Array.isArray(schemas.versions)) return null
+  if (typeof schemas !== 'object' || schemas === null || !('versions' in schemas) || !Array.isArray(schemas.versions))
+    return null
   return new Set(schemas.versions.map((version: { readonly id?: unknown }) => Number(version.id)))
 }
 
-const describeOffsetsAfterEnd = (positions: readonly GroupOffsetToVerify[], { end }: PartitionBackup): readonly string[] =>
+const describeOffsetsAfterEnd = (
+  positions: readonly GroupOffsetToVerify[],
+  { end }: PartitionBackup,
+): readonly string[] =>
   positions
     .filter(({ offset }) => offset > BigInt(end))
     .map(
       ({ group, offset }) =>
-        `group ${group} has committed offset ${offset}, after the end of the log at ${end}: the cluster had lost records before this backup`,
+        `group ${group} has committed offset ${offset}, after the end of the log at ${end}: ` +
+        'the cluster had lost records before this backup',
     )
 
-const describeMissingSchemas = (seen: ReadonlyMap<number, number>, known: ReadonlySet<number> | null): readonly string[] => {
+const describeMissingSchemas = (
+  seen: ReadonlyMap<number, number>,
+  known: ReadonlySet<number> | null,
+): readonly string[] => {
   const missing = known === null ? [] : [...seen].filter(([id]) => !known.has(id))
   // So many different ids mean that the values only look like schema ids.
   if (missing.length === 0 || missing.length > 100) return []
   const records = sumBy(missing, ([, count]) => count)
   const ids = missing.map(([id]) => id).sort((a, b) => a - b)
-  return [`${records} keys or values seem to use schemas that the backup does not have: ${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`]
+  return [
+    `${records} keys or values seem to use schemas that the backup does not have: ` +
+      `${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`,
+  ]
 }
 
 /** Decodes the segments of one partition. Reports their bytes one by one. */
-const scanPartition = async (archive: BackupArchive, partition: PartitionBackup, scan: PartitionScan, read: (bytes: number) => void, signal: AbortSignal) => {
+const scanPartition = async (
+  archive: BackupArchive,
+  partition: PartitionBackup,
+  scan: PartitionScan,
+  read: (bytes: number) => void,
+  signal: AbortSignal,
+) => {
   for (const segment of partition.segments) {
     signal.throwIfAborted()
     try {
@@ -213,19 +249,32 @@ const scanPartition = async (archive: BackupArchive, partition: PartitionBackup,
   }
 }
 
-/** Checks one archive, or a part of it. For a chain, call it for each archive. Throws errors of the store and the key, and the signal's reason. */
-export const verifyArchiveRecords = async (archive: BackupArchive, progress: RecordProgressListener, signal: AbortSignal, scope = WHOLE_ARCHIVE) => {
+/**
+ * Checks one archive, or a part of it. For a chain, call it for each archive. Throws errors of the store and the key,
+ * and the signal's reason.
+ */
+export const verifyArchiveRecords = async (
+  archive: BackupArchive,
+  progress: RecordProgressListener,
+  signal: AbortSignal,
+  scope = WHOLE_ARCHIVE,
+) => {
   const { manifest, backupManifest } = archive
   const metadata = await archive.metadata(signal)
   const known = collectSchemaIds(metadata.schemas)
   const byPartition = indexGroupOffsets(metadata)
-  /** Only partitions with a problem or a warning. A warning: the archive itself is good, but the operator should know this. */
+  /**
+   * Only partitions with a problem or a warning. A warning: the archive itself is good, but the operator should know
+   * this.
+   */
   const found: PartitionFindings[] = []
   const note = (at: number, problems: readonly ArchiveProblem[], warnings: readonly ArchiveProblem[]): void => {
     if (problems.length + warnings.length > 0) found.push({ at, problems, warnings })
   }
   if (scope.lists) {
-    const lost = findGroupsWithoutOffsets(manifest, metadata).map((group) => `the backup has no offsets of group ${group}`)
+    const lost = findGroupsWithoutOffsets(manifest, metadata).map(
+      (group) => `the backup has no offsets of group ${group}`,
+    )
     note(-1, findMetadataProblems(manifest, metadata), toProblems(backupManifest.name, lost))
   }
   let [partitions, records, bytes] = [0, 0, 0]
@@ -242,7 +291,14 @@ export const verifyArchiveRecords = async (archive: BackupArchive, progress: Rec
     checkPartitionTotals(scan, partition, where)
     partitions += 1
     records += scan.records
-    note(at, scan.problems, toProblems(where, [...describeOffsetsAfterEnd(positions, partition), ...describeMissingSchemas(scan.schemaIds, known)]))
+    note(
+      at,
+      scan.problems,
+      toProblems(where, [
+        ...describeOffsetsAfterEnd(positions, partition),
+        ...describeMissingSchemas(scan.schemaIds, known),
+      ]),
+    )
   }
   return { found, partitions, records }
 }

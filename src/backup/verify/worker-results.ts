@@ -1,5 +1,5 @@
-// The workers of a Job verify one backup together. Each writes its findings to a file in the store; the last one computes the result. A worker that was killed
-// starts again, unless its file exists.
+// The workers of a Job verify one backup together. Each writes its findings to a file in the store; the last one
+// computes the result. A worker that was killed starts again, unless its file exists.
 import * as v from 'valibot'
 import { KdrError, onCode } from '../../errors.ts'
 import { withChecksum } from '../../model/checksum.ts'
@@ -16,7 +16,8 @@ export interface VerifyWorker extends VerifyShard {
   readonly jobToken: string
 }
 
-const toFindingsFileName = ({ jobToken, of }: VerifyWorker, index: number): string => `${JOB_MARKERS_FOLDER}${jobToken}.verified-${index + 1}-of-${of}.json`
+const toFindingsFileName = ({ jobToken, of }: VerifyWorker, index: number): string =>
+  `${JOB_MARKERS_FOLDER}${jobToken}.verified-${index + 1}-of-${of}.json`
 
 /** Throws `object-exists` if another kdr was first. */
 const writeWorkerFile = async (store: BackupStore, file: string, text: string, signal: AbortSignal): Promise<void> => {
@@ -25,7 +26,12 @@ const writeWorkerFile = async (store: BackupStore, file: string, text: string, s
   } catch (error) {
     if (!(error instanceof KdrError) || error.code !== 'store-denied') throw error
     const why = `several workers need to write to ${store.location}: ${error.message}`
-    throw new KdrError(why, { code: error.code, exit: error.exit, hint: 'one worker only reads: leave out --workers', cause: error })
+    throw new KdrError(why, {
+      code: error.code,
+      exit: error.exit,
+      hint: 'one worker only reads: leave out --workers',
+      cause: error,
+    })
   }
 }
 
@@ -45,11 +51,17 @@ const findingsSchema = v.object({
 
 /** Damage to a worker's file says nothing about the backup. */
 const notVerifiedError = ({ location }: BackupStoreReader, file: string, why: string): KdrError =>
-  new KdrError(`${file} in ${location} cannot be read: ${why}`, { code: 'not-verified', exit: 'unknown', hint: 'verify the backup again' })
+  new KdrError(`${file} in ${location} cannot be read: ${why}`, {
+    code: 'not-verified',
+    exit: 'unknown',
+    hint: 'verify the backup again',
+  })
 
 /** An older kdr wrote only the name. */
 const parseAgreedName = (store: BackupStoreReader, file: string, text: string): string =>
-  BACKUP_NAME_PATTERN.test(text) ? text : parseChecksummedJson(v.object({ name: v.string() }), text, (why) => notVerifiedError(store, file, why)).name
+  BACKUP_NAME_PATTERN.test(text)
+    ? text
+    : parseChecksummedJson(v.object({ name: v.string() }), text, (why) => notVerifiedError(store, file, why)).name
 
 /** The backup that all workers verify: `choose` of the first, because a newer one may come meanwhile. */
 export const agreeOnBackupToVerify = async (
@@ -63,21 +75,38 @@ export const agreeOnBackupToVerify = async (
   const before = await readSmallObject(store, file, signal)
   if (before !== null) return parseAgreedName(store, file, String(before))
   const name = await choose()
-  const oldMarkers = (await listStoredObjects(store, JOB_MARKERS_FOLDER, signal)).flatMap((marker) => (isOldJobMarker(marker, now) ? [marker.name] : []))
+  const oldMarkers = (await listStoredObjects(store, JOB_MARKERS_FOLDER, signal)).flatMap((marker) =>
+    isOldJobMarker(marker, now) ? [marker.name] : [],
+  )
   await removeIfPermitted(store, oldMarkers, signal)
-  const first = await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal).then(() => true, onCode(false, 'object-exists'))
+  const first = await writeWorkerFile(store, file, JSON.stringify(withChecksum({ name })), signal).then(
+    () => true,
+    onCode(false, 'object-exists'),
+  )
   return first ? name : parseAgreedName(store, file, String((await readSmallObject(store, file, signal)) ?? name))
 }
 
 /** Whether this worker wrote its findings before it was restarted. */
-export const hasSubmittedFindings = (store: BackupStoreReader, worker: VerifyWorker, signal: AbortSignal): Promise<boolean> =>
-  hasObject(store, toFindingsFileName(worker, worker.index), signal)
+export const hasSubmittedFindings = (
+  store: BackupStoreReader,
+  worker: VerifyWorker,
+  signal: AbortSignal,
+): Promise<boolean> => hasObject(store, toFindingsFileName(worker, worker.index), signal)
 
-export const submitVerifyFindings = (store: BackupStore, worker: VerifyWorker, findings: VerifyFindings, signal: AbortSignal): Promise<void> =>
+export const submitVerifyFindings = (
+  store: BackupStore,
+  worker: VerifyWorker,
+  findings: VerifyFindings,
+  signal: AbortSignal,
+): Promise<void> =>
   writeWorkerFile(store, toFindingsFileName(worker, worker.index), JSON.stringify(withChecksum(findings)), signal)
 
 /** The findings of all workers, in their order; null: one of them is still at work. */
-export const collectVerifyFindings = async (store: BackupStoreReader, worker: VerifyWorker, signal: AbortSignal): Promise<readonly VerifyFindings[] | null> => {
+export const collectVerifyFindings = async (
+  store: BackupStoreReader,
+  worker: VerifyWorker,
+  signal: AbortSignal,
+): Promise<readonly VerifyFindings[] | null> => {
   const all: VerifyFindings[] = []
   for (let index = 0; index < worker.of; index += 1) {
     const file = toFindingsFileName(worker, index)

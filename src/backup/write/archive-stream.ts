@@ -34,7 +34,8 @@ interface ChunkRing {
 }
 
 /**
- * Copies a piece into the chunks of `ring`, and yields each full chunk. Direct I/O takes only whole pages, and the blocks of a gzip member are not whole pages.
+ * Copies a piece into the chunks of `ring`, and yields each full chunk. Direct I/O takes only whole pages, and the
+ * blocks of a gzip member are not whole pages.
  */
 function* copyIntoRing(piece: Buffer, ring: ChunkRing): Generator<Buffer> {
   for (let at = 0; at < piece.length; ) {
@@ -75,7 +76,11 @@ const openMemberStream = (chunkBytes = DEFAULT_CHUNK_BYTES) => {
     }
   }
   async function* chunks(): AsyncGenerator<Buffer> {
-    const ring: ChunkRing = { chunks: Array.from({ length: RING_CHUNKS }, () => allocatePageAligned(chunkBytes)), full: 0, used: 0 }
+    const ring: ChunkRing = {
+      chunks: Array.from({ length: RING_CHUNKS }, () => allocatePageAligned(chunkBytes)),
+      full: 0,
+      used: 0,
+    }
     for (let job = await nextJob(); job !== null; job = await nextJob()) {
       const offset = written
       for (const piece of await job.member) {
@@ -161,7 +166,8 @@ export const openPartFileWriter = (
     await stream.push(Promise.resolve(buildStoredMember([buildTarEndBlocks()])))
     stream.close()
     const { bytes } = await stored
-    if (bytes !== stream.written) throw new Error(`the store took ${bytes} bytes of ${file}, which has ${stream.written}`)
+    if (bytes !== stream.written)
+      throw new Error(`the store took ${bytes} bytes of ${file}, which has ${stream.written}`)
     return { name: file, bytes }
   }
   const endLast = (): void => {
@@ -194,7 +200,8 @@ export const openPartFileWriter = (
     remove: async (): Promise<void> => {
       const stored = await Promise.allSettled(parts.map((part) => part.stored))
       const storedNames = parts.filter((_, at) => stored[at]?.status === 'fulfilled').map((part) => part.name)
-      if (storedNames.length > 0) await store.remove([toManifestFileName(name), ...storedNames], new AbortController().signal)
+      if (storedNames.length > 0)
+        await store.remove([toManifestFileName(name), ...storedNames], new AbortController().signal)
     },
   }
 }

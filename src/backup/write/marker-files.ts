@@ -1,5 +1,5 @@
-// Checksummed JSON Lines, and the folder with the markers of Jobs. The shard protocols of backup, restore and verify each
-// define their own files with these functions and those of small-objects.ts.
+// Checksummed JSON Lines, and the folder with the markers of Jobs. The shard protocols of backup, restore and verify
+// each define their own files with these functions and those of small-objects.ts.
 import type { GenericSchema } from 'valibot'
 import { inChunks } from '../../collections.ts'
 import { decodeJournalValue, encodeJournalValue } from '../../engine/journal-values.ts'
@@ -24,17 +24,28 @@ async function* serializeJsonLines(head: object, rows: () => Iterable<unknown>):
   const checksum = new JsonChecksum().add(first)
   for (const row of rows()) checksum.add(encodeJournalValue(row))
   yield Buffer.from(formatJsonLine({ checksum: checksum.end(), ...first }))
-  for (const chunk of inChunks(rows(), LINES_PER_CHUNK)) yield Buffer.from(chunk.map((row) => formatJsonLine(encodeJournalValue(row))).join(''))
+  for (const chunk of inChunks(rows(), LINES_PER_CHUNK))
+    yield Buffer.from(chunk.map((row) => formatJsonLine(encodeJournalValue(row))).join(''))
 }
 
 /**
- * One line of JSON for `head`, and one for each row; bigints keep their value. The checksum of all lines is in the first one, where no cut can
- * remove it. So `rows` is called twice.
+ * One line of JSON for `head`, and one for each row; bigints keep their value. The checksum of all lines is in the
+ * first one, where no cut can remove it. So `rows` is called twice.
  */
-export const writeChecksummedLines = (store: BackupStore, file: string, head: object, rows: () => Iterable<unknown>, signal: AbortSignal) =>
-  store.put(file, serializeJsonLines(head, rows), signal)
+export const writeChecksummedLines = (
+  store: BackupStore,
+  file: string,
+  head: object,
+  rows: () => Iterable<unknown>,
+  signal: AbortSignal,
+) => store.put(file, serializeJsonLines(head, rows), signal)
 
-export const unreadableShardFileError = ({ location }: BackupStoreReader, file: string, why: string, cause?: unknown): KdrError =>
+export const unreadableShardFileError = (
+  { location }: BackupStoreReader,
+  file: string,
+  why: string,
+  cause?: unknown,
+): KdrError =>
   new KdrError(`${file} in ${location} cannot be read: ${why}`, {
     code: 'shard-unreadable',
     exit: 'corrupt',
@@ -56,8 +67,8 @@ async function* streamLines(store: BackupStoreReader, file: string, signal: Abor
 }
 
 /**
- * Calls `row` for every line but the first, and returns that. The rows count only once this has returned. `checksummed` is false for a file of an
- * older kdr. Throws `shard-unreadable`.
+ * Calls `row` for every line but the first, and returns that. The rows count only once this has returned. `checksummed`
+ * is false for a file of an older kdr. Throws `shard-unreadable`.
  */
 export const readChecksummedLines = async <Head, Row>(
   store: BackupStoreReader,
@@ -75,7 +86,10 @@ export const readChecksummedLines = async <Head, Row>(
       if (first === null) {
         const stored = splitChecksum(json)
         checksum.add(stored.content)
-        first = { head: validateStoredJson(schemas.head, decodeJournalValue(stored.content), toError) as Head, checksum: stored.checksum }
+        first = {
+          head: validateStoredJson(schemas.head, decodeJournalValue(stored.content), toError) as Head,
+          checksum: stored.checksum,
+        }
       } else {
         checksum.add(json)
         row(validateStoredJson(schemas.row, decodeJournalValue(json), toError) as Row)
@@ -96,4 +110,5 @@ export const JOB_MARKERS_FOLDER = 'jobs/'
 /** No Job runs for so long. */
 const JOB_MARKER_MAX_AGE_MS = days(7)
 
-export const isOldJobMarker = ({ modified }: StoredObject, now: Instant): boolean => modified < now - JOB_MARKER_MAX_AGE_MS
+export const isOldJobMarker = ({ modified }: StoredObject, now: Instant): boolean =>
+  modified < now - JOB_MARKER_MAX_AGE_MS

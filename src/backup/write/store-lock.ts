@@ -20,16 +20,33 @@ export interface StoreLockRequest {
   readonly wait?: { readonly clock: Clock; readonly report: BackupEventListener; readonly timeout?: Millis }
 }
 
-const acquireStoreLock = (store: BackupStore, { holder, key = BACKUP_STORE_LOCK_KEY, wait }: StoreLockRequest, signal: AbortSignal) => {
+const acquireStoreLock = (
+  store: BackupStore,
+  { holder, key = BACKUP_STORE_LOCK_KEY, wait }: StoreLockRequest,
+  signal: AbortSignal,
+) => {
   const lock = () => store.lock(key, holder, signal)
   if (wait === undefined) return lock()
   const { clock, report, timeout = STALE_LOCK_TIMEOUT_MS } = wait
-  const onWait = firstTimeOnly((error) => report({ type: 'note', text: `${errorMessage(error)}; kdr waits up to ${formatDuration(timeout)}` }))
-  return retry(clock, lock, { when: (error) => hasCode(error, 'store-locked'), every: RETRY_DELAY_MS, timeout, signal, onWait })
+  const onWait = firstTimeOnly((error) =>
+    report({ type: 'note', text: `${errorMessage(error)}; kdr waits up to ${formatDuration(timeout)}` }),
+  )
+  return retry(clock, lock, {
+    when: (error) => hasCode(error, 'store-locked'),
+    every: RETRY_DELAY_MS,
+    timeout,
+    signal,
+    onWait,
+  })
 }
 
 /** Runs `work` under the lock. Throws `store-locked` (exit 8). */
-export const withStoreLock = async <T>(store: BackupStore, request: StoreLockRequest, signal: AbortSignal, work: () => Promise<T>): Promise<T> => {
+export const withStoreLock = async <T>(
+  store: BackupStore,
+  request: StoreLockRequest,
+  signal: AbortSignal,
+  work: () => Promise<T>,
+): Promise<T> => {
   const lock = await acquireStoreLock(store, request, signal)
   return work().finally(() => lock.release())
 }

@@ -1,5 +1,5 @@
-// Writes an archive as a stream directly to the store: the provisional manifest, the entries in the order of the calls, and the
-// final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
+// Writes an archive as a stream directly to the store: the provisional manifest, the entries in the order of the calls,
+// and the final manifest. The manifest file beside the archive comes last: without it, the archive is not a backup.
 import { createHash } from 'node:crypto'
 import { freeEachAfterUse } from '../../model/memory.ts'
 import { awaitedLater } from '../../ports/async.ts'
@@ -26,17 +26,26 @@ import { type ArchivePartRange, openPartFileWriter } from './archive-stream.ts'
 
 export interface ArchiveWriter {
   /** Adds a small entry. Deflates it by default. */
-  add(path: string, content: Buffer, how?: { readonly compression?: Exclude<ArchiveCompression, 'zstd'> }): Promise<ManifestEntry>
+  add(
+    path: string,
+    content: Buffer,
+    how?: { readonly compression?: Exclude<ArchiveCompression, 'zstd'> },
+  ): Promise<ManifestEntry>
   /** Adds an entry of any size, deflated. `pieces` makes its text twice, so that it need not fit in memory. */
   addText(path: string, pieces: () => Iterable<Buffer>): Promise<ManifestEntry>
   /**
-   * Adds a segment with batches in order. The caller may reuse `pieces` when the promise resolves. Calls may overlap; kdr writes
-   * them in their order. The path of the entry is `path`, with `.zst` or `.gz` for compressed content.
+   * Adds a segment with batches in order. The caller may reuse `pieces` when the promise resolves. Calls may overlap;
+   * kdr writes them in their order. The path of the entry is `path`, with `.zst` or `.gz` for compressed content.
    */
-  addSegment(path: string, pieces: readonly Buffer[], how: { readonly compression: ArchiveCompression }): Promise<ManifestEntry>
+  addSegment(
+    path: string,
+    pieces: readonly Buffer[],
+    how: { readonly compression: ArchiveCompression },
+  ): Promise<ManifestEntry>
   /**
-   * Finishes the backup. Replaces `entries` of the given manifest by the written ones. Throws `archive-unreadable` if kdr's own
-   * reader rejects the result. `check` gets the text of the backup manifest when all parts are stored; if it throws, there is no backup.
+   * Finishes the backup. Replaces `entries` of the given manifest by the written ones. Throws `archive-unreadable` if
+   * kdr's own reader rejects the result. `check` gets the text of the backup manifest when all parts are stored; if it
+   * throws, there is no backup.
    */
   finish(manifest: ArchiveManifest, check?: (text: string) => Promise<void>): Promise<BackupManifest>
   /** Ends the parts of one of several writers. Another one finishes the backup. */
@@ -70,7 +79,12 @@ interface EntryContent {
   readonly deflate: boolean
 }
 
-const plainContent = (path: string, pieces: readonly Buffer[], deflate: boolean): EntryContent => ({ path, pieces, encrypted: false, deflate })
+const plainContent = (path: string, pieces: readonly Buffer[], deflate: boolean): EntryContent => ({
+  path,
+  pieces,
+  encrypted: false,
+  deflate,
+})
 
 const encryptContent = async (path: string, content: Buffer, encrypter: ArchiveEncrypter): Promise<EntryContent> => ({
   path,
@@ -86,11 +100,18 @@ const SEGMENT_CODECS = {
 }
 
 /** The content of a segment in the tar. Encrypted bytes cannot be compressed, so kdr compresses first. */
-const encodeSegment = async (path: string, pieces: readonly Buffer[], compression: ArchiveCompression, encrypter: ArchiveEncrypter | null) => {
+const encodeSegment = async (
+  path: string,
+  pieces: readonly Buffer[],
+  compression: ArchiveCompression,
+  encrypter: ArchiveEncrypter | null,
+) => {
   if (compression !== 'zstd' && encrypter === null) return plainContent(path, pieces, compression === 'gzip')
   const { ending, compress } = SEGMENT_CODECS[compression]
   const content = await compress(Buffer.concat(pieces))
-  return encrypter === null ? plainContent(`${path}${ending}`, [content], false) : encryptContent(`${path}${ending}`, content, encrypter)
+  return encrypter === null
+    ? plainContent(`${path}${ending}`, [content], false)
+    : encryptContent(`${path}${ending}`, content, encrypter)
 }
 
 const buildEntryMember = async ({ path, pieces, deflate }: EntryContent, mtime: number): Promise<Iterable<Buffer>> => {
@@ -108,8 +129,8 @@ function* buildTarEntry(path: string, bytes: number, mtime: number, content: Ite
 const ALL_PARTS: ArchivePartRange = { first: 1, count: null }
 
 /**
- * Throws the store's errors, `zstd-unsupported` and the signal's reason. After an error, the caller must call `abandon` to delete
- * the archive. `finish` does this itself.
+ * Throws the store's errors, `zstd-unsupported` and the signal's reason. After an error, the caller must call `abandon`
+ * to delete the archive. `finish` does this itself.
  */
 export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSignal): ArchiveWriter => {
   const { store, name, provisional, encryption, parts = ALL_PARTS, before } = options
@@ -119,7 +140,11 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
   for (const entry of before?.entries ?? []) entries.push(entry)
   let added = entries.length
   let finished = false
-  const provisionalContent = plainContent(MANIFEST_ENTRY_PATH, [...serializeArchiveManifest({ ...provisional, status: 'in-progress' })], true)
+  const provisionalContent = plainContent(
+    MANIFEST_ENTRY_PATH,
+    [...serializeArchiveManifest({ ...provisional, status: 'in-progress' })],
+    true,
+  )
   const files = openPartFileWriter(store, name, () => buildEntryMember(provisionalContent, mtime), parts, signal)
   const stopped = (): void => files.fail(signal.reason)
   if (signal.aborted) stopped()
@@ -155,7 +180,8 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     return { path, ...(await pushText(path, bytes, pieces())), bytes, sha256: digest.digest('hex'), encrypted: false }
   }
 
-  for (const { path, content } of encryption?.keys ?? []) void addEntry(path, () => writeContent(plainContent(path, [content], false)))
+  for (const { path, content } of encryption?.keys ?? [])
+    void addEntry(path, () => writeContent(plainContent(path, [content], false)))
 
   const finish: ArchiveWriter['finish'] = async (manifest, check) => {
     if (manifest.name !== name || manifest.backup_date !== provisional.backup_date)
@@ -163,7 +189,10 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
     const final: ArchiveManifest = { ...manifest, entries: entries.list() }
     const own = await readBackNewManifest(name, freeEachAfterUse(serializeArchiveManifest(final)))
     const location = await pushText(MANIFEST_ENTRY_PATH, own.bytes, serializeArchiveManifest(final))
-    const backupManifest = buildBackupManifest(final, [...(before?.parts ?? []), ...(await files.close())], { ...location, ...own })
+    const backupManifest = buildBackupManifest(final, [...(before?.parts ?? []), ...(await files.close())], {
+      ...location,
+      ...own,
+    })
     const manifestJson = serializeBackupManifest(backupManifest)
     checkNewManifestFile(name, manifestJson, own)
     await check?.(manifestJson)
@@ -179,10 +208,15 @@ export const openArchiveWriter = (options: ArchiveWriterOptions, signal: AbortSi
   return {
     add: (path, content, { compression } = {}) =>
       addEntry(path, () =>
-        writeContent(encryption === null ? plainContent(path, [content], compression !== 'none') : encryptContent(path, content, encryption)),
+        writeContent(
+          encryption === null
+            ? plainContent(path, [content], compression !== 'none')
+            : encryptContent(path, content, encryption),
+        ),
       ),
     addText: (path, pieces) => addEntry(path, () => writeText(path, pieces)),
-    addSegment: (path, pieces, { compression }) => addEntry(path, () => writeContent(encodeSegment(path, pieces, compression, encryption))),
+    addSegment: (path, pieces, { compression }) =>
+      addEntry(path, () => writeContent(encodeSegment(path, pieces, compression, encryption))),
     finish: async (manifest, check) => {
       try {
         return await finish(manifest, check)

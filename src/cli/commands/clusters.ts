@@ -1,4 +1,5 @@
-// kdr clusters: lists the clusters that kdr can reach here, each with the flags that name it. It connects to none of them.
+// kdr clusters: lists the clusters that kdr can reach here, each with the flags that name it. It connects to none of
+// them.
 import { pick } from '../../collections.ts'
 import type { ExitName } from '../../errors.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
@@ -15,7 +16,13 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   if (terminal.format === 'json') {
     terminal.json({
       schema: 'kdr/clusters/1',
-      clusters: clusters.map(({ name, source, platform, flags }) => ({ name, source, platform, flags, default: name === known.requestedName })),
+      clusters: clusters.map(({ name, source, platform, flags }) => ({
+        name,
+        source,
+        platform,
+        flags,
+        default: name === known.requestedName,
+      })),
       looked: searches.map((search) => pick(search, ['place', 'at', 'problem'])),
     })
     return 'ok'
@@ -25,7 +32,11 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     cluster.what,
     formatClusterFlags(cluster),
   ])
-  if (rows.length === 0) terminal.out('kdr knows no cluster here. Any cluster: kdr diagnose --bootstrap kafka-1:9092. A cluster to practise on: kdr lab up')
+  if (rows.length === 0)
+    terminal.out(
+      'kdr knows no cluster here. Any cluster: kdr diagnose --bootstrap kafka-1:9092. ' +
+        'A cluster to practise on: kdr lab up',
+    )
   else printLines(terminal, formatTable([['CLUSTER', 'WHERE', 'FLAGS'], ...rows]))
   if (!terminal.quiet) for (const search of fruitless) printWrapped(terminal, formatClusterSearch(search))
   return 'ok'

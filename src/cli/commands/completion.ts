@@ -25,7 +25,8 @@ const LOOKUP_TIMEOUT_MS: Millis = seconds(2)
 const MANIFEST_SUFFIX = '.manifest.json'
 const MAX_RUNS = 50
 
-const toCompletionWords = (words: Iterable<string>): readonly CompletionWord[] => Array.from(words, (word) => ({ word }))
+const toCompletionWords = (words: Iterable<string>): readonly CompletionWord[] =>
+  Array.from(words, (word) => ({ word }))
 
 /** The value of the last `--store X` or `--store=X` in the words. */
 const findFlagValue = (words: readonly string[], flag: string): string | undefined =>
@@ -35,7 +36,11 @@ const findFlagValue = (words: readonly string[], flag: string): string | undefin
 const applyTypedFlags = (invocation: Invocation, words: readonly string[]): Invocation => {
   const [cluster, config, store] = ['--cluster', '--config', '--store'].map((flag) => findFlagValue(words, flag))
   const globals = { ...invocation.globals, ...omitUndefined({ cluster, config }) }
-  return { ...invocation, globals, options: store === undefined ? {} : { store: store.replace(/^~(?=\/|$)/, invocation.env['HOME'] ?? '~') } }
+  return {
+    ...invocation,
+    globals,
+    options: store === undefined ? {} : { store: store.replace(/^~(?=\/|$)/, invocation.env['HOME'] ?? '~') },
+  }
 }
 
 const listClusterNames = async (invocation: Invocation): Promise<readonly string[]> => [
@@ -56,15 +61,27 @@ const listBackupNames = async (invocation: Invocation, words: readonly string[])
 /** The faults of the scenario that the line names, else all. */
 const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => {
   const scenario = SCENARIOS_BY_RTO.find(({ id }) => words.includes(id))
-  return toCompletionWords(scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults))
+  return toCompletionWords(
+    scenario === undefined ? ALL_FAULTS : ALL_FAULTS.filter((fault) => fault in scenario.drill.faults),
+  )
 }
 
 /** A lookup that fails offers nothing: the line stays as it is. */
 const createNameSource = (invocation: Invocation): CompletionNameSource => {
-  const lookups: Readonly<Record<CompletionLookup, (words: readonly string[]) => Promise<readonly CompletionWord[]> | readonly CompletionWord[]>> = {
+  const lookups: Readonly<
+    Record<
+      CompletionLookup,
+      (words: readonly string[]) => Promise<readonly CompletionWord[]> | readonly CompletionWord[]
+    >
+  > = {
     clusters: async (words) => toCompletionWords(await listClusterNames(applyTypedFlags(invocation, words))),
     backups: async (words) =>
-      toCompletionWords(compact([!words.includes('--backup') && 'latest', ...(await listBackupNames(invocation, words).catch(() => []))])),
+      toCompletionWords(
+        compact([
+          !words.includes('--backup') && 'latest',
+          ...(await listBackupNames(invocation, words).catch(() => [])),
+        ]),
+      ),
     runs: async () => toCompletionWords((await openLocalState(invocation.env)).store.list().slice(0, MAX_RUNS)),
     faults: listFaultWords,
     guards: () => Object.values(GUARDS).map(({ name }) => ({ word: name })),
@@ -94,7 +111,10 @@ interface CompletionOffer {
   readonly files: boolean
 }
 
-export type CompletionNameSource = (lookup: CompletionLookup, line: readonly string[]) => Promise<readonly CompletionWord[]>
+export type CompletionNameSource = (
+  lookup: CompletionLookup,
+  line: readonly string[],
+) => Promise<readonly CompletionWord[]>
 
 const NO_OFFER: CompletionOffer = { words: [], files: false }
 const FILE_OFFER: CompletionOffer = { words: [], files: true }
@@ -110,23 +130,46 @@ const LOOKUP_BY_PLACEHOLDER: Readonly<Record<string, CompletionLookup>> = {
   effects: 'effects',
   effect: 'effects',
 }
-const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = { '--cluster': 'clusters', '--name': 'clusters', '--backup': 'backups', '--fault': 'faults' }
-const LOOKUP_BY_ARGUMENT: Readonly<Record<string, CompletionLookup>> = { scenario: 'scenarios', fault: 'faults', backup: 'backups', run: 'runs' }
+const LOOKUP_BY_FLAG: Readonly<Record<string, CompletionLookup>> = {
+  '--cluster': 'clusters',
+  '--name': 'clusters',
+  '--backup': 'backups',
+  '--fault': 'faults',
+}
+const LOOKUP_BY_ARGUMENT: Readonly<Record<string, CompletionLookup>> = {
+  scenario: 'scenarios',
+  fault: 'faults',
+  backup: 'backups',
+  run: 'runs',
+}
 
-const completeOptionValue = async (option: Option, names: CompletionNameSource, line: readonly string[]): Promise<CompletionOffer> => {
+const completeOptionValue = async (
+  option: Option,
+  names: CompletionNameSource,
+  line: readonly string[],
+): Promise<CompletionOffer> => {
   const lookup = LOOKUP_BY_FLAG[option.long ?? ''] ?? LOOKUP_BY_PLACEHOLDER[getPlaceholder(option)]
   if (lookup !== undefined) return { words: await names(lookup, line), files: false }
   if (option.argChoices !== undefined) return { words: toCompletionWords(option.argChoices), files: false }
   return FILE_PLACEHOLDERS.has(getPlaceholder(option)) ? FILE_OFFER : NO_OFFER
 }
 
-const completeArgument = async (argument: Argument, names: CompletionNameSource, line: readonly string[], program: Command): Promise<CompletionOffer> => {
+const completeArgument = async (
+  argument: Argument,
+  names: CompletionNameSource,
+  line: readonly string[],
+  program: Command,
+): Promise<CompletionOffer> => {
   const name = argument.name()
   const lookup = LOOKUP_BY_ARGUMENT[name]
   if (lookup !== undefined) return { words: await names(lookup, line), files: false }
   if (argument.argChoices !== undefined) return { words: toCompletionWords(argument.argChoices), files: false }
   if (name === 'shell') return { words: toCompletionWords(SCRIPT_BY_SHELL.keys()), files: false }
-  if (name === 'topic') return { words: [...toCompletionWords(['exit-codes', 'guards', 'words']), ...listSubcommands(program)], files: false }
+  if (name === 'topic')
+    return {
+      words: [...toCompletionWords(['exit-codes', 'guards', 'words']), ...listSubcommands(program)],
+      files: false,
+    }
   return FILE_PLACEHOLDERS.has(name) ? FILE_OFFER : NO_OFFER
 }
 
@@ -168,27 +211,44 @@ const locateCursor = async (program: Command, words: readonly string[]): Promise
 }
 
 const listUnusedFlags = (command: Command, program: Command, words: readonly string[]): readonly CompletionWord[] =>
-  [...command.options, ...(command === program ? [] : program.options)].flatMap(({ long, short, description, hidden }) =>
-    long === undefined || hidden || words.includes(long) || (short !== undefined && words.includes(short)) ? [] : [{ word: long, description }],
+  [...command.options, ...(command === program ? [] : program.options)].flatMap(
+    ({ long, short, description, hidden }) =>
+      long === undefined || hidden || words.includes(long) || (short !== undefined && words.includes(short))
+        ? []
+        : [{ word: long, description }],
   )
 
 /** A list with commas: only its last part is completed. */
 const completeListItem = ({ words, files }: CompletionOffer, current: string): CompletionOffer => {
   const before = current.slice(0, current.lastIndexOf(',') + 1)
   const had = before.split(',')
-  return { files, words: before === '' ? words : words.filter(({ word }) => !had.includes(word)).map((each) => ({ ...each, word: `${before}${each.word}` })) }
+  return {
+    files,
+    words:
+      before === ''
+        ? words
+        : words.filter(({ word }) => !had.includes(word)).map((each) => ({ ...each, word: `${before}${each.word}` })),
+  }
 }
 
 /** `line`: the words after `kdr`, the last of which is incomplete and may be empty. */
-export const completeCommandLine = async (program: Command, line: readonly string[], names: CompletionNameSource): Promise<CompletionOffer> => {
+export const completeCommandLine = async (
+  program: Command,
+  line: readonly string[],
+  names: CompletionNameSource,
+): Promise<CompletionOffer> => {
   const words = line.slice(0, -1)
   const current = line.at(-1) ?? ''
   const { command, given, open } = await locateCursor(program, words)
-  const fitting = ({ words: all, files }: CompletionOffer): CompletionOffer => ({ files, words: all.filter(({ word }) => word.startsWith(current)) })
+  const fitting = ({ words: all, files }: CompletionOffer): CompletionOffer => ({
+    files,
+    words: all.filter(({ word }) => word.startsWith(current)),
+  })
   const [flag = '', joined] = current.startsWith('--') ? current.split(/=(.*)/s) : []
   if (joined !== undefined) {
     const option = findOption(command, program, flag)
-    const offer = option === undefined ? NO_OFFER : completeListItem(await completeOptionValue(option, names, words), joined)
+    const offer =
+      option === undefined ? NO_OFFER : completeListItem(await completeOptionValue(option, names, words), joined)
     return fitting({ files: false, words: offer.words.map((each) => ({ ...each, word: `${flag}=${each.word}` })) })
   }
   if (open !== null) {
@@ -196,14 +256,18 @@ export const completeCommandLine = async (program: Command, line: readonly strin
     if (open.required || offer.words.length > 0 || offer.files) return offer
   }
   if (current.startsWith('-')) return fitting({ words: listUnusedFlags(command, program, words), files: false })
-  const argument = command.registeredArguments[given] ?? (command.registeredArguments.at(-1)?.variadic ? command.registeredArguments.at(-1) : undefined)
+  const argument =
+    command.registeredArguments[given] ??
+    (command.registeredArguments.at(-1)?.variadic ? command.registeredArguments.at(-1) : undefined)
   const offer = argument === undefined ? NO_OFFER : await completeArgument(argument, names, words, program)
   const all = fitting({ files: offer.files, words: [...(given === 0 ? listSubcommands(command) : []), ...offer.words] })
-  return all.words.length > 0 || all.files || current !== '' ? all : { words: listUnusedFlags(command, program, words), files: false }
+  return all.words.length > 0 || all.files || current !== ''
+    ? all
+    : { words: listUnusedFlags(command, program, words), files: false }
 }
 
-// The scripts that bash, zsh and fish load. Each asks kdr what fits: one line a word, with a blank before its description, and `:files`
-// where the shell completes names of files.
+// The scripts that bash, zsh and fish load. Each asks kdr what fits: one line a word, with a blank before its
+// description, and `:files` where the shell completes names of files.
 
 const BASH_SCRIPT = `# kdr completion for bash: source <(kdr completion bash)
 _kdr() {
@@ -264,13 +328,17 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const words = program.commands.find((command) => command.name() === 'completion')?.args.slice(1) ?? []
   if (shell === 'words') {
     const offer = await completeCommandLine(program, words.length === 0 ? [''] : words, createNameSource(invocation))
-    for (const { word, description } of offer.words) terminal.out(description === undefined ? word : `${word} ${description}`)
+    for (const { word, description } of offer.words)
+      terminal.out(description === undefined ? word : `${word} ${description}`)
     if (offer.files) terminal.out(':files')
     return 'ok'
   }
   // Scripts that an older kdr printed ask these two.
   if (shell === 'clusters' || shell === 'backups') {
-    for (const name of shell === 'clusters' ? await listClusterNames(invocation) : await listBackupNames(invocation, words)) terminal.out(name)
+    for (const name of shell === 'clusters'
+      ? await listClusterNames(invocation)
+      : await listBackupNames(invocation, words))
+      terminal.out(name)
     return 'ok'
   }
   const script = SCRIPT_BY_SHELL.get(shell)

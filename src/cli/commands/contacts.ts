@@ -10,11 +10,17 @@ import { loadNotifier, readEscalationSettings } from '../wiring/world.ts'
 export const spec = defineCommand({ examples: ['kdr contacts', 'kdr contacts --cluster prod --output json'] })
 
 /** `cluster` is null if only the general escalation applies. Throws `no-contacts` (exit 2). */
-export const requireNotifier = async (invocation: Invocation): Promise<{ readonly cluster: string | null; readonly notifier: Notifier }> => {
+export const requireNotifier = async (
+  invocation: Invocation,
+): Promise<{ readonly cluster: string | null; readonly notifier: Notifier }> => {
   const cluster = findConfiguredClusterName(invocation, loadCommandConfig(invocation))
   const escalation = readEscalationSettings(invocation, cluster)
   if (escalation === null || escalation.levels.length === 0)
-    throw usageError('the configuration names nobody to call', 'add escalation: { levels: [...] }; kdr config init --example shows all keys', 'no-contacts')
+    throw usageError(
+      'the configuration names nobody to call',
+      'add escalation: { levels: [...] }; kdr config init --example shows all keys',
+      'no-contacts',
+    )
   return { cluster, notifier: await loadNotifier(invocation, escalation) }
 }
 
@@ -31,10 +37,14 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     terminal.out(...(index === 0 ? [] : ['']), style.bold(`${index + 1}. ${role}`))
     for (const contact of contacts) terminal.out(...wrapText(contact, terminal.columns, '   ', '     '))
     const calls =
-      channels.length === 0 ? 'kdr does not call them: no notify in the configuration' : `kdr calls at ${at} % of the time target: ${channels.join('; ')}`
+      channels.length === 0
+        ? 'kdr does not call them: no notify in the configuration'
+        : `kdr calls at ${at} % of the time target: ${channels.join('; ')}`
     terminal.out(...wrapText(calls, terminal.columns, '   ', '     '))
   }
-  const also = `kdr also calls when a question waits for ${formatDuration(answerTimeout)}, and when the outcome of a run is unknown. kdr escalate calls now.`
+  const also =
+    `kdr also calls when a question waits for ${formatDuration(answerTimeout)}, ` +
+    'and when the outcome of a run is unknown. kdr escalate calls now.'
   terminal.out('', ...wrapText(also, terminal.columns, '', ''))
   return 'ok'
 }

@@ -15,7 +15,10 @@ import { type World, withWorld } from '../wiring/world.ts'
 
 export const spec = defineCommand({
   flags: {
-    '--watch [seconds]': { help: 'repeat (default: every 5 s); without a terminal, print a line per change', parse: parseIntervalFlag },
+    '--watch [seconds]': {
+      help: 'repeat (default: every 5 s); without a terminal, print a line per change',
+      parse: parseIntervalFlag,
+    },
     ...CLUSTER_FLAGS,
   },
   examples: [
@@ -40,15 +43,21 @@ interface DiagnosisView {
   readonly impact: ClientImpact
 }
 
-const formatNextCommand = (next: readonly string[], view: DiagnosisView): string => formatKdrCommand(addClusterArgs(next, view))
+const formatNextCommand = (next: readonly string[], view: DiagnosisView): string =>
+  formatKdrCommand(addClusterArgs(next, view))
 
 const formatClusterLabel = ({ cluster, survey: { target, clusterId } }: DiagnosisView): string =>
-  `${cluster} (${target.platform}${clusterId.known ? `, cluster id ${clusterId.value}` : `, cluster id unknown: ${clusterId.why}`})`
+  `${cluster} ` +
+  `(${target.platform}${clusterId.known ? `, cluster id ${clusterId.value}` : `, cluster id unknown: ${clusterId.why}`})`
 
 const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>): string =>
   `${verdict}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
 
-const formatEvidenceList = ({ diagnosis }: DiagnosisView, side: 'for' | 'against', columns: number): readonly string[] => {
+const formatEvidenceList = (
+  { diagnosis }: DiagnosisView,
+  side: 'for' | 'against',
+  columns: number,
+): readonly string[] => {
   const items = diagnosis.evidence
     .filter((item) => side in item)
     .map((item) => {
@@ -78,7 +87,10 @@ const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) =>
 
 const formatHeader = (view: DiagnosisView, style: TextStyle, columns: number): readonly string[] => {
   const { diagnosis } = view
-  const rows = [`Cluster: ${formatClusterLabel(view)}`, `Verdict: ${getVerdictColour(diagnosis.verdict, style)(formatVerdict(diagnosis))}`]
+  const rows = [
+    `Cluster: ${formatClusterLabel(view)}`,
+    `Verdict: ${getVerdictColour(diagnosis.verdict, style)(formatVerdict(diagnosis))}`,
+  ]
   return [
     ...rows.flatMap((line) => wrapText(line, columns, '', '         ')),
     ...wrapText(diagnosis.because, columns, '         '),
@@ -96,8 +108,16 @@ const formatNextStep = (view: DiagnosisView, style: TextStyle, columns: number):
   return instead === null ? [] : wrapText(`Next:    ${instead}`, columns, '', '         ')
 }
 
-/** The next command comes first: a terminal may be too short for all the evidence. `verbose` adds the evidence against every other verdict. */
-const formatDiagnosis = (view: DiagnosisView, style: TextStyle, columns: number, verbose: boolean): readonly string[] => {
+/**
+ * The next command comes first: a terminal may be too short for all the evidence. `verbose` adds the evidence against
+ * every other verdict.
+ */
+const formatDiagnosis = (
+  view: DiagnosisView,
+  style: TextStyle,
+  columns: number,
+  verbose: boolean,
+): readonly string[] => {
   const { verdict, notSeen, doNot } = view.diagnosis
   const warnings = doNot.map((text) => text.replace(/^do not /, ''))
   return [
@@ -143,25 +163,41 @@ const toDiagnosisJson = (view: DiagnosisView): unknown => {
   }
 }
 
-/** kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is slow on a busy machine. */
+/**
+ * kdr answers within 10 s, even if servers hang. The survey gets the time that is left after kdr's own start, which is
+ * slow on a busy machine.
+ */
 const RESPONSE_BUDGET_MS: Millis = seconds(9)
 const MAX_SURVEY_TIMEOUT_MS: Millis = seconds(8)
 const MIN_SURVEY_TIMEOUT_MS: Millis = seconds(5)
-const computeSurveyTimeout = (): Millis => Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
+const computeSurveyTimeout = (): Millis =>
+  Math.max(MIN_SURVEY_TIMEOUT_MS, Math.min(MAX_SURVEY_TIMEOUT_MS, RESPONSE_BUDGET_MS - performance.now()))
 const WATCH_INTERVAL_MS: Millis = seconds(5)
 
 const diagnoseOnce = async (world: World, { globals }: Invocation, signal: AbortSignal): Promise<DiagnosisView> => {
   const survey = await world.observe([...STANDARD_ASPECTS, 'transactions'], null, signal)
   const general = diagnoseCluster(survey)
-  const diagnosis = world.settings.platform.kind === 'none' ? (await import('../wiring/no-platform.ts')).withManualRecovery(general, world.flags) : general
-  return { cluster: world.name, config: globals.config, flags: world.flags, survey, diagnosis, impact: computeClientImpact(survey, diagnosis) }
+  const diagnosis =
+    world.settings.platform.kind === 'none'
+      ? (await import('../wiring/no-platform.ts')).withManualRecovery(general, world.flags)
+      : general
+  return {
+    cluster: world.name,
+    config: globals.config,
+    flags: world.flags,
+    survey,
+    diagnosis,
+    impact: computeClientImpact(survey, diagnosis),
+  }
 }
 
-const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName => (verdict === 'unknown' ? 'unknown' : 'ok')
+const getDiagnosisExit = ({ diagnosis: { verdict } }: DiagnosisView): ExitName =>
+  verdict === 'unknown' ? 'unknown' : 'ok'
 
 const diagnose = async (invocation: Invocation, world: World, interval: Millis | null): Promise<ExitName> => {
   const { terminal, interruption } = invocation
-  const screen = (view: DiagnosisView, style: TextStyle) => formatDiagnosis(view, style, terminal.columns, terminal.verbose)
+  const screen = (view: DiagnosisView, style: TextStyle) =>
+    formatDiagnosis(view, style, terminal.columns, terminal.verbose)
   if (interval !== null)
     return watchUntilQuit(invocation, world.ports.clock, interval, {
       poll: (signal) => diagnoseOnce(world, invocation, signal),

@@ -1,4 +1,5 @@
-// kdr escalate: calls people now. It works without a cluster, because the cluster may be what is broken. Each call is journalled before it is sent.
+// kdr escalate: calls people now. It works without a cluster, because the cluster may be what is broken. Each call is
+// journalled before it is sent.
 import { RetryingPageSender } from '../../engine/paging.ts'
 import { type ExitName, usageError } from '../../errors.ts'
 import { formatAlertKey, type PageMessage } from '../../model/escalation.ts'
@@ -27,7 +28,10 @@ export const spec = defineCommand({
 
 /** For all attempts of a message. The operator waits, and can use the telephone instead. */
 const DELIVERY_TIMEOUT_MS = seconds(30)
-/** A pager notifies no one of an alert that is resolved at once, and Opsgenie cannot close an alert before it has processed it. */
+/**
+ * A pager notifies no one of an alert that is resolved at once, and Opsgenie cannot close an alert before it has
+ * processed it.
+ */
 const TEST_ALERT_LIFETIME_MS = seconds(5)
 
 interface EscalationCall {
@@ -42,12 +46,23 @@ const listCalls = ({ levels }: Notifier, role: string | undefined): readonly Esc
   const callable = levels.filter(({ channels }) => channels.length > 0)
   const [first] = callable
   if (first === undefined)
-    throw usageError('kdr cannot call anybody: no level has notify', 'add notify: [{ slack: { env: SLACK_URL } }] to a level; kdr contacts shows addresses')
-  const selected = role === undefined ? [first] : role === 'all' ? callable : levels.filter((level) => level.role.toLowerCase() === role.toLowerCase())
-  if (selected.length === 0) throw usageError(`there is no role ${role}`, `roles: ${levels.map((level) => level.role).join(', ')}`)
+    throw usageError(
+      'kdr cannot call anybody: no level has notify',
+      'add notify: [{ slack: { env: SLACK_URL } }] to a level; kdr contacts shows addresses',
+    )
+  const selected =
+    role === undefined
+      ? [first]
+      : role === 'all'
+        ? callable
+        : levels.filter((level) => level.role.toLowerCase() === role.toLowerCase())
+  if (selected.length === 0)
+    throw usageError(`there is no role ${role}`, `roles: ${levels.map((level) => level.role).join(', ')}`)
   if (selected.every(({ channels }) => channels.length === 0))
     throw usageError(`${role} has no notify in the configuration`, 'kdr contacts shows their addresses')
-  return selected.flatMap((level) => level.channels.map((by, channel) => ({ level: levels.indexOf(level), channel, role: level.role, by })))
+  return selected.flatMap((level) =>
+    level.channels.map((by, channel) => ({ level: levels.indexOf(level), channel, role: level.role, by })),
+  )
 }
 
 interface EscalationSender {
@@ -58,7 +73,12 @@ interface EscalationSender {
 }
 
 /** null: the service has accepted the message; otherwise why it was not delivered. */
-const sendPage = async (sender: EscalationSender, call: EscalationCall, page: PageMessage, interrupt?: AbortSignal): Promise<string | null> => {
+const sendPage = async (
+  sender: EscalationSender,
+  call: EscalationCall,
+  page: PageMessage,
+  interrupt?: AbortSignal,
+): Promise<string | null> => {
   const { invocation, clock, notifier, journal } = sender
   const { role, by } = call
   const { cause, alert, resolves, text } = page
@@ -84,7 +104,12 @@ interface EscalationCallResult extends Pick<EscalationCall, 'role' | 'by'> {
 }
 
 /** A test leaves no alert open, also after Ctrl-C. */
-const placeCall = async (sender: EscalationSender, call: EscalationCall, page: PageMessage, alert: string): Promise<EscalationCallResult> => {
+const placeCall = async (
+  sender: EscalationSender,
+  call: EscalationCall,
+  page: PageMessage,
+  alert: string,
+): Promise<EscalationCallResult> => {
   const { signal } = sender.invocation.interruption
   const why = await sendPage(sender, call, { ...page, alert }, signal)
   const result = { role: call.role, by: call.by, alert, delivered: why === null, resolved: null, why }
@@ -99,7 +124,9 @@ const finishEscalation = (journal: CommandJournal, results: readonly EscalationC
   const open = results.filter(({ resolved }) => resolved === false).length
   const accepted = results.every(({ why }) => why === null) ? toEvidence(delivered, 'message') : null
   const exit = accepted === null ? 'failed' : 'ok'
-  const why = `${delivered} of ${plural(results.length, 'message')} delivered${open === 0 ? '' : `; ${plural(open, 'test alert')} not resolved`}`
+  const why =
+    `${delivered} of ${plural(results.length, 'message')} ` +
+    `delivered${open === 0 ? '' : `; ${plural(open, 'test alert')} not resolved`}`
   const outcome = accepted === null ? 'failed' : claimGoodNews('delivered', accepted)
   journal.finish({ outcome, examined: accepted }, exit, why)
   return exit
@@ -111,12 +138,19 @@ const formatCallResult = ({ alert, delivered, resolved, why }: EscalationCallRes
   return style.green(resolved === true ? 'delivered, and its alert is resolved' : 'delivered')
 }
 
-const buildPage = (invocation: InvocationOf<typeof spec>, { actor, clock }: LocalState, cluster: string, alert: string): PageMessage => {
+const buildPage = (
+  invocation: InvocationOf<typeof spec>,
+  { actor, clock }: LocalState,
+  cluster: string,
+  alert: string,
+): PageMessage => {
   const isTest = invocation.options.test
   return {
     schema: 'kdr/page/1',
     cause: isTest ? 'test' : 'asked',
-    text: invocation.args[0]?.trim() || (isTest ? `kdr can reach you about ${cluster}` : `${actor.user} asks for help with ${cluster}`),
+    text:
+      invocation.args[0]?.trim() ||
+      (isTest ? `kdr can reach you about ${cluster}` : `${actor.user} asks for help with ${cluster}`),
     cluster,
     run: null,
     title: null,
@@ -139,26 +173,44 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const levels = [...new Set(calls.map(({ level }) => level))]
   const page = buildPage(invocation, localState, cluster ?? 'Kafka', formatAlertKey(id, 1))
   const style = await loadTextStyle(terminal)
-  const show = ({ role, by }: Pick<EscalationCall, 'role' | 'by'>, text: string) => printWrapped(terminal, `${role}, ${by}: ${text}`, 'out')
+  const show = ({ role, by }: Pick<EscalationCall, 'role' | 'by'>, text: string) =>
+    printWrapped(terminal, `${role}, ${by}: ${text}`, 'out')
   // A level without a channel must not look as if it had been called.
   for (const { role, channels } of options.role === 'all' ? notifier.levels : [])
-    if (channels.length === 0) printWrapped(terminal, `${role}: not called, the configuration has no notify for this role`)
+    if (channels.length === 0)
+      printWrapped(terminal, `${role}: not called, the configuration has no notify for this role`)
   if (options.dryRun) {
     const unsent = { alert: null, delivered: null, resolved: null, why: null }
     if (terminal.format === 'json')
-      terminal.json({ schema: 'kdr/escalation/1', run: null, page, calls: calls.map(({ role, by }) => ({ role, by, ...unsent })) })
+      terminal.json({
+        schema: 'kdr/escalation/1',
+        run: null,
+        page,
+        calls: calls.map(({ role, by }) => ({ role, by, ...unsent })),
+      })
     else for (const call of calls) show(call, `would get "${page.text}"`)
     return 'ok'
   }
   const title = options.test ? 'Test the calls to people' : 'Call people'
-  const start = { run: id, scenario: ESCALATE_RUNBOOK_ID, title, cluster: page.cluster, mode: 'interactive', actor, options: null } as const
+  const start = {
+    run: id,
+    scenario: ESCALATE_RUNBOOK_ID,
+    title,
+    cluster: page.cluster,
+    mode: 'interactive',
+    actor,
+    options: null,
+  } as const
   const journal = openCommandJournal(localState, terminal.redact, () => {}, start)
   const sender = { invocation, clock, notifier, journal }
-  const results = await Promise.all(calls.map((call) => placeCall(sender, call, page, formatAlertKey(id, levels.indexOf(call.level) + 1))))
+  const results = await Promise.all(
+    calls.map((call) => placeCall(sender, call, page, formatAlertKey(id, levels.indexOf(call.level) + 1))),
+  )
   const exit = finishEscalation(journal, results)
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/escalation/1', run: id, page, calls: results })
   else for (const result of results) show(result, formatCallResult(result, style))
   if (results.some(({ delivered }) => !delivered)) terminal.err('kdr contacts shows their addresses and numbers.')
-  else if (page.cause === 'test') terminal.err('The services accepted the test. Ask the people whether it reached them.')
+  else if (page.cause === 'test')
+    terminal.err('The services accepted the test. Ask the people whether it reached them.')
   return exit
 }

@@ -2,7 +2,11 @@
 import { compact } from '../../collections.ts'
 import { toRpoTargets } from '../../engine/step.ts'
 import type { ExitName } from '../../errors.ts'
-import { type AchievedObjectives, computeAchievedObjectives, type RunStatistic } from '../../judgement/run-statistics.ts'
+import {
+  type AchievedObjectives,
+  computeAchievedObjectives,
+  type RunStatistic,
+} from '../../judgement/run-statistics.ts'
 import { SCENARIOS_BY_RTO } from '../../scenarios/index.ts'
 import { plural } from '../../units.ts'
 import { defineCommand, type Invocation } from '../invocation.ts'
@@ -35,7 +39,10 @@ interface ObjectiveColumns {
   readonly figures: (achieved: AchievedObjectives) => readonly string[]
 }
 
-const formatObjectiveTable = (rows: readonly ObjectiveRow[], show: (row: ObjectiveRow) => ObjectiveColumns): readonly string[] =>
+const formatObjectiveTable = (
+  rows: readonly ObjectiveRow[],
+  show: (row: ObjectiveRow) => ObjectiveColumns,
+): readonly string[] =>
   formatTable([
     ['SCENARIO', 'TARGET', 'IN', 'LAST', 'MEDIAN', 'WORST'],
     ...rows.flatMap((row) => {
@@ -44,7 +51,9 @@ const formatObjectiveTable = (rows: readonly ObjectiveRow[], show: (row: Objecti
         row.runs.runs !== 0 && [formatRunCount(row.runs, 'run'), ...shown.figures(row.runs)],
         row.drills.runs !== 0 && [formatRunCount(row.drills, 'drill'), ...shown.figures(row.drills)],
       ])
-      return (lines.length === 0 ? [['no run yet']] : lines).map((line, at) => (at === 0 ? [row.scenario, shown.target, ...line] : ['', '', ...line]))
+      return (lines.length === 0 ? [['no run yet']] : lines).map((line, at) =>
+        at === 0 ? [row.scenario, shown.target, ...line] : ['', '', ...line],
+      )
     }),
   ])
 
@@ -56,10 +65,20 @@ const getRtoColumns = ({ rtoTargetSeconds }: ObjectiveRow): ObjectiveColumns => 
 /** The target for losses: a number of records, or the records of a length of time. */
 const getRpoColumns = ({ rpoTargetRecords, rpoTargetSeconds }: ObjectiveRow): ObjectiveColumns =>
   rpoTargetSeconds === null
-    ? { target: formatThousands(rpoTargetRecords ?? 0), figures: ({ rpoRecords }) => formatFigures(rpoRecords, formatThousands) }
-    : { target: formatDurationSeconds(rpoTargetSeconds), figures: ({ rpoSeconds }) => formatFigures(rpoSeconds, formatDurationSeconds) }
+    ? {
+        target: formatThousands(rpoTargetRecords ?? 0),
+        figures: ({ rpoRecords }) => formatFigures(rpoRecords, formatThousands),
+      }
+    : {
+        target: formatDurationSeconds(rpoTargetSeconds),
+        figures: ({ rpoSeconds }) => formatFigures(rpoSeconds, formatDurationSeconds),
+      }
 
-const UNVERIFIED_RUNS_NOTE = ['', 'Only verified recoveries have figures. The other runs may have taken longer or', 'lost more: kdr runs list shows them.']
+const UNVERIFIED_RUNS_NOTE = [
+  '',
+  'Only verified recoveries have figures. The other runs may have taken longer or',
+  'lost more: kdr runs list shows them.',
+]
 
 export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string[] => [
   'Recovery time (RTO)',
@@ -67,12 +86,16 @@ export const formatObjectives = (rows: readonly ObjectiveRow[]): readonly string
   '',
   'Records lost (RPO), as a number or as the time in which they were written',
   ...formatObjectiveTable(rows, getRpoColumns),
-  ...(rows.some(({ runs, drills }) => runs.recovered < runs.runs || drills.recovered < drills.runs) ? UNVERIFIED_RUNS_NOTE : []),
+  ...(rows.some(({ runs, drills }) => runs.recovered < runs.runs || drills.recovered < drills.runs)
+    ? UNVERIFIED_RUNS_NOTE
+    : []),
 ]
 
 export const run = async ({ env, globals, terminal }: Invocation): Promise<ExitName> => {
   const all = listRunSummaries((await openLocalState(env)).store)
-  const past = all.filter(({ started }) => globals.cluster === undefined || started?.cluster === globals.cluster).flatMap(toPastRuns)
+  const past = all
+    .filter(({ started }) => globals.cluster === undefined || started?.cluster === globals.cluster)
+    .flatMap(toPastRuns)
   const rows = SCENARIOS_BY_RTO.map(
     ({ id, title, objectives }): ObjectiveRow => ({
       scenario: id,

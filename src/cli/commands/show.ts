@@ -3,7 +3,15 @@
 // cluster. With --offline, the page is a checklist for paper.
 import type { Gate, RunEvent } from '../../engine/events.ts'
 import { rehearse } from '../../engine/rehearsal.ts'
-import { type Effect, type ForEachPart, type Runbook, type RunbookPart, type Step, type StepPreview, UndecidedError } from '../../engine/step.ts'
+import {
+  type Effect,
+  type ForEachPart,
+  type Runbook,
+  type RunbookPart,
+  type Step,
+  type StepPreview,
+  UndecidedError,
+} from '../../engine/step.ts'
 import { type ExitName, errorMessage, KdrError, onCode } from '../../errors.ts'
 import { escapeControlChars, shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
@@ -15,7 +23,12 @@ import { formatDuration } from '../../units.ts'
 import { CLUSTER_FLAGS, type CommonOptions, parseBrokerIdFlag } from '../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../invocation.ts'
 import { wrapMarkdownPage } from '../output/text.ts'
-import { buildScenarioOptions, resolveScenario, type ScenarioFlagValues, validateScenarioFlags } from '../run/scenario.ts'
+import {
+  buildScenarioOptions,
+  resolveScenario,
+  type ScenarioFlagValues,
+  validateScenarioFlags,
+} from '../run/scenario.ts'
 import { formatKdrCommand } from '../wiring/cluster-names.ts'
 import { openSimulatedWorld } from '../wiring/labs.ts'
 import { noPlatformError } from '../wiring/no-platform.ts'
@@ -66,17 +79,22 @@ const GATE_TEXT_BY_EFFECT: Readonly<Record<Effect, string>> = {
   'lose-data': 'shows the loss and asks to type its number',
 }
 
-const formatCommandBlock = (commands: readonly string[]): readonly string[] => (commands.length === 0 ? [] : ['', '```sh', ...new Set(commands), '```'])
+const formatCommandBlock = (commands: readonly string[]): readonly string[] =>
+  commands.length === 0 ? [] : ['', '```sh', ...new Set(commands), '```']
 
 const renderStep = <O>(view: RunbookPageView<O>, step: Step, number: number): readonly string[] => {
   const preview = view.previews.get(step.id)
   const gate = view.gates.get(step.id)
-  const budget = `usually ${formatDuration(step.budget.expected)}, gives up after ${formatDuration(step.budget.deadline)} without progress`
+  const budget =
+    `usually ${formatDuration(step.budget.expected)}, ` +
+    `gives up after ${formatDuration(step.budget.deadline)} without progress`
   const granted = gate === undefined ? '' : `; unattended: \`${gate.flags.join(' ')}\``
   const box = view.checklist ? '[ ] ' : ''
   const text = [
     step.why,
-    ...(preview === undefined || view.checklist ? [] : [`On this cluster: ${preview.sentence}.`, ...preview.changes.map((change) => `- ${change}`)]),
+    ...(preview === undefined || view.checklist
+      ? []
+      : [`On this cluster: ${preview.sentence}.`, ...preview.changes.map((change) => `- ${change}`)]),
     ...formatCommandBlock(preview?.commands ?? []),
     ...(view.checklist ? ['', 'Started: ________  Verified: ________  By: ________'] : []),
   ]
@@ -89,7 +107,10 @@ const renderStep = <O>(view: RunbookPageView<O>, step: Step, number: number): re
   ]
 }
 
-/** The steps of the first item; they are the same for each. Empty if this survey has no item, or if the rehearsal has not decided which items there are. */
+/**
+ * The steps of the first item; they are the same for each. Empty if this survey has no item, or if the rehearsal has
+ * not decided which items there are.
+ */
 const getExampleSteps = <O>({ survey }: RunbookPageView<O>, part: ForEachPart): readonly RunbookPart[] => {
   if (survey === null) return []
   try {
@@ -101,10 +122,17 @@ const getExampleSteps = <O>({ survey }: RunbookPageView<O>, part: ForEachPart): 
 }
 
 /** The steps of one item, or why the page has none. */
-const renderRepeatedSteps = <O>({ cluster, scenario }: RunbookPageView<O>, lines: readonly string[]): readonly string[] => {
+const renderRepeatedSteps = <O>(
+  { cluster, scenario }: RunbookPageView<O>,
+  lines: readonly string[],
+): readonly string[] => {
   if (lines.length > 0) return lines
   if (cluster !== null) return ['', 'No steps here: this cluster has none now.']
-  return ['', `No steps here: the example of this page has none. \`kdr recover ${scenario.id} --dry-run\` shows them for your cluster.`]
+  return [
+    '',
+    'No steps here: the example of this page has none. ' +
+      `\`kdr recover ${scenario.id} --dry-run\` shows them for your cluster.`,
+  ]
 }
 
 const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { steps: number }): readonly string[] => {
@@ -119,17 +147,27 @@ const renderPart = <O>(view: RunbookPageView<O>, part: RunbookPart, count: { ste
       return [
         '',
         `### ${part.title}`,
-        ...part.branches.flatMap((branch) => ['', `If ${branch.when}:${branch.parts.length === 0 ? ' nothing to do.' : ''}`, ...inside(branch.parts)]),
+        ...part.branches.flatMap((branch) => [
+          '',
+          `If ${branch.when}:${branch.parts.length === 0 ? ' nothing to do.' : ''}`,
+          ...inside(branch.parts),
+        ]),
       ]
     case 'forEach':
-      return ['', `### ${part.title.charAt(0).toUpperCase()}${part.title.slice(1)}`, ...renderRepeatedSteps(view, inside(getExampleSteps(view, part)))]
+      return [
+        '',
+        `### ${part.title.charAt(0).toUpperCase()}${part.title.slice(1)}`,
+        ...renderRepeatedSteps(view, inside(getExampleSteps(view, part))),
+      ]
   }
 }
 
 const renderKdrCommands = <O>({ scenario, cluster, byHand }: RunbookPageView<O>): readonly string[] => {
   const on = cluster === null ? '' : ` ${cluster.flags.map(shellQuote).join(' ')}`
   const recover = `kdr recover ${scenario.id}${on}`
-  const commands = byHand ? [`kdr diagnose${on} --watch`] : [`kdr diagnose${on}`, `${recover} --dry-run`, recover, 'kdr runs resume']
+  const commands = byHand
+    ? [`kdr diagnose${on} --watch`]
+    : [`kdr diagnose${on}`, `${recover} --dry-run`, recover, 'kdr runs resume']
   return ['## With kdr', ...formatCommandBlock(commands)]
 }
 
@@ -137,11 +175,18 @@ const renderKdrCommands = <O>({ scenario, cluster, byHand }: RunbookPageView<O>)
 const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
   const { scenario, cluster, notes } = view
   const { rto, rpoRecords, rpoWindow } = scenario.objectives
-  const lost = rpoWindow === undefined ? `${rpoRecords} acknowledged records lost` : `at most the records of ${formatDuration(rpoWindow)} lost`
+  const lost =
+    rpoWindow === undefined
+      ? `${rpoRecords} acknowledged records lost`
+      : `at most the records of ${formatDuration(rpoWindow)} lost`
   const filled =
     cluster === null
       ? []
-      : ['', `Filled in for cluster **${cluster.name}** (${cluster.platform}${cluster.id === null ? '' : `, cluster id ${cluster.id}`}), ${cluster.example}.`]
+      : [
+          '',
+          `Filled in for cluster **${cluster.name}** ` +
+            `(${cluster.platform}${cluster.id === null ? '' : `, cluster id ${cluster.id}`}), ${cluster.example}.`,
+        ]
   const count = { steps: 0 }
   return [
     `# ${scenario.title}`,
@@ -172,15 +217,28 @@ const prepareRehearsal = async ({ interruption, terminal }: Invocation, entry: S
     if (event.type === 'step.preview') previews.set(event.step, event.preview)
     if (event.type === 'step.withheld' && event.gate !== null) gates.set(event.step, event.gate)
   }
-  const deps = { scenario, options, events, diagnose: diagnoseCluster, interrupt: interruption, redact: terminal.redact, force: [] }
+  const deps = {
+    scenario,
+    options,
+    events,
+    diagnose: diagnoseCluster,
+    interrupt: interruption,
+    redact: terminal.redact,
+    force: [],
+  }
   return { deps, view: { scenario, parts, previews, gates } }
 }
 
-const renderClusterPage = async (invocation: Invocation<CommonOptions & ScenarioFlagValues>, world: World, entry: Scenario): Promise<string> => {
+const renderClusterPage = async (
+  invocation: Invocation<CommonOptions & ScenarioFlagValues>,
+  world: World,
+  entry: Scenario,
+): Promise<string> => {
   const { interruption, terminal } = invocation
   const survey = await surveyAllAspects(world, interruption.signal)
   // The broker that the operator names, else the first unhealthy one.
-  const broker = 'broker' in entry.flags ? (invocation.options.broker ?? diagnoseCluster(survey).brokers[0] ?? null) : null
+  const broker =
+    'broker' in entry.flags ? (invocation.options.broker ?? diagnoseCluster(survey).brokers[0] ?? null) : null
   const example = entry.example(survey, broker)
   if (example === null)
     throw new KdrError(`kdr could not see enough of ${world.name} to fill in ${entry.id}`, {
@@ -188,7 +246,10 @@ const renderClusterPage = async (invocation: Invocation<CommonOptions & Scenario
       exit: 'unknown',
       hint: 'kdr show <scenario> --offline prints the page without a cluster',
     })
-  const options = buildScenarioOptions(world.settings, { ...invocation.options, ...(broker === null ? {} : { broker }) })
+  const options = buildScenarioOptions(world.settings, {
+    ...invocation.options,
+    ...(broker === null ? {} : { broker }),
+  })
   const { deps, view } = await prepareRehearsal(invocation, entry, options)
   const { actor } = await openLocalState(invocation.env)
   try {
@@ -205,19 +266,31 @@ const renderClusterPage = async (invocation: Invocation<CommonOptions & Scenario
     id: valueOr(survey.clusterId, null),
     example: example.words,
   }
-  return renderRunbookPage({ ...view, survey: example.survey, cluster, byHand, checklist: false, notes: world.settings.notes })
+  return renderRunbookPage({
+    ...view,
+    survey: example.survey,
+    cluster,
+    byHand,
+    checklist: false,
+    notes: world.settings.notes,
+  })
 }
 
 /** The systemd unit of a node of the simulated cluster behind the printed checklist. */
-const getSystemdUnit = (node: string): string => (node.startsWith('zk') ? 'zookeeper' : node.startsWith('registry') ? 'schema-registry' : 'kafka')
+const getSystemdUnit = (node: string): string =>
+  node.startsWith('zk') ? 'zookeeper' : node.startsWith('registry') ? 'schema-registry' : 'kafka'
 
 /** The commands of the printed checklist, with blanks, for systemd, Docker and Kubernetes. */
 const OFFLINE_COMMANDS: PlatformCommands = {
   list: () => 'systemctl status kafka   # docker ps; kubectl get pods -n kafka -o wide',
-  logs: (node) => `journalctl -u ${getSystemdUnit(node)} -n 500   # docker logs ______; kubectl logs --previous ______ -n kafka`,
-  stop: (node, grace) => `systemctl stop ${getSystemdUnit(node)}   # allow ${grace / 1000} s: docker stop -t ${grace / 1000} ______`,
+  logs: (node) =>
+    `journalctl -u ${getSystemdUnit(node)} -n 500   # docker logs ______; kubectl logs --previous ______ -n kafka`,
+  stop: (node, grace) =>
+    `systemctl stop ${getSystemdUnit(node)}   # allow ${grace / 1000} s: docker stop -t ${grace / 1000} ______`,
   start: (node) => `systemctl start ${getSystemdUnit(node)}   # docker start ______; Kubernetes does it itself`,
-  restart: (node) => `systemctl restart ${getSystemdUnit(node)}   # docker restart -t 120 ______; kubectl delete pod ______ -n kafka --grace-period=120`,
+  restart: (node) =>
+    `systemctl restart ${getSystemdUnit(node)}   # docker restart -t 120 ______; ` +
+    'kubectl delete pod ______ -n kafka --grace-period=120',
   reconnect: () => 'docker network connect ______ ______',
   format: () => 'kafka-storage format -t ______ -c ______',
   // Only a cluster has the list of partitions and the ids of brokers.
@@ -231,15 +304,31 @@ const OFFLINE_COMMANDS: PlatformCommands = {
   },
 }
 
-/** The checklist for paper: kdr rehearses the steps on a simulated failure and leaves blanks for names that only a cluster has. */
+/**
+ * The checklist for paper: kdr rehearses the steps on a simulated failure and leaves blanks for names that only a
+ * cluster has.
+ */
 const renderOfflinePage = async (invocation: Invocation, entry: Scenario, byHand = false): Promise<string> => {
   const { deps, view } = await prepareRehearsal(invocation, entry, buildScenarioOptions(null, {}))
   const registries = entry.drill.services?.includes('schema-registry') === true ? 2 : 0
   const { world, faults } = await openSimulatedWorld({ seed: 1, mode: 'zookeeper', cluster: 'paper', registries })
   await faults.inject(entry.drill.paper ?? entry.drill.usual, {}, invocation.interruption.signal)
   const ports = { ...world.ports, platform: { ...world.ports.platform, commands: OFFLINE_COMMANDS } }
-  const { survey } = await rehearse({ ...deps, ports, observe: world.observe, actor: { user: 'paper', host: 'paper', pid: 0 } })
-  const text = renderRunbookPage({ ...view, gates: new Map(), survey, cluster: null, byHand, checklist: true, notes: null })
+  const { survey } = await rehearse({
+    ...deps,
+    ports,
+    observe: world.observe,
+    actor: { user: 'paper', host: 'paper', pid: 0 },
+  })
+  const text = renderRunbookPage({
+    ...view,
+    gates: new Map(),
+    survey,
+    cluster: null,
+    byHand,
+    checklist: true,
+    notes: null,
+  })
   // Titles name the registries of the simulated cluster.
   return text.replaceAll(/\bregistry\d+\b/g, '______')
 }
@@ -255,8 +344,9 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
 }
 
 /**
- * For kdr recover on a cluster of which kdr reaches only Kafka. kdr cannot start, stop or repair its nodes, so it prints the steps for a person, with blanks
- * if it sees too little. Always throws `no-platform` (exit refused): nothing was recovered.
+ * For kdr recover on a cluster of which kdr reaches only Kafka. kdr cannot start, stop or repair its nodes, so it
+ * prints the steps for a person, with blanks if it sees too little. Always throws `no-platform` (exit refused): nothing
+ * was recovered.
  */
 export const printManualRecovery = async (invocation: Invocation, world: World, entry: Scenario): Promise<never> => {
   const { terminal } = invocation
@@ -264,5 +354,8 @@ export const printManualRecovery = async (invocation: Invocation, world: World, 
     const page = await renderClusterPage(invocation, world, entry).catch(onCode(null, 'nothing-seen'))
     terminal.out(...wrapMarkdownPage(page ?? (await renderOfflinePage(invocation, entry, true)), terminal), '')
   }
-  throw noPlatformError(world.name, `do the steps by hand, then run ${formatKdrCommand(['diagnose', ...(world.flags ?? ['--cluster', world.name])])}`)
+  throw noPlatformError(
+    world.name,
+    `do the steps by hand, then run ${formatKdrCommand(['diagnose', ...(world.flags ?? ['--cluster', world.name])])}`,
+  )
 }

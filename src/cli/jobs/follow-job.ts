@@ -43,12 +43,17 @@ const parseWorkerMessage = (line: string): WorkerMessage | null => {
   }
 }
 
-const toExitName = (code: unknown): ExitName => (Object.keys(EXIT_CODES) as ExitName[]).find((exit) => EXIT_CODES[exit].code === code) ?? 'failed'
+const toExitName = (code: unknown): ExitName =>
+  (Object.keys(EXIT_CODES) as ExitName[]).find((exit) => EXIT_CODES[exit].code === code) ?? 'failed'
 
 /** The error with which a worker ended, as if this process had thrown it; null: the message is no error. */
 const parseWorkerError = ({ schema, code, message, hint, exitCode }: WorkerMessage): KdrError | null =>
   schema === 'kdr/error/1'
-    ? new KdrError(String(message), { code: String(code), exit: toExitName(exitCode), ...(typeof hint === 'string' ? { hint } : {}) })
+    ? new KdrError(String(message), {
+        code: String(code),
+        exit: toExitName(exitCode),
+        ...(typeof hint === 'string' ? { hint } : {}),
+      })
     : null
 
 /** The last lines of the workers' logs, for an error that nothing else explains. */
@@ -66,7 +71,10 @@ const jobStateUnknownError = (job: string, followCommand: string, error: unknown
     cause: error,
   })
 
-/** Resolves with the result; else throws the error of a worker, or what Kubernetes says of the Job. Throws `outcome-unknown` if kdr cannot see the Job. */
+/**
+ * Resolves with the result; else throws the error of a worker, or what Kubernetes says of the Job. Throws
+ * `outcome-unknown` if kdr cannot see the Job.
+ */
 export const followJobToResult = async <T>(
   jobs: Pick<JobRunner, 'follow'>,
   job: string,
@@ -96,17 +104,22 @@ export const followJobToResult = async <T>(
   const end = await jobs.follow(job, onEvent, AbortSignal.any([signal, hasResult.signal])).catch((error: unknown) => {
     if (result !== null) return null
     // `refused`: the Job cannot begin.
-    if (signal.aborted || isJobGoneOrUnknown(error) || (error instanceof KdrError && error.exit === 'refused')) throw error
+    if (signal.aborted || isJobGoneOrUnknown(error) || (error instanceof KdrError && error.exit === 'refused'))
+      throw error
     throw jobStateUnknownError(job, followCommand, error)
   })
   if (result !== null) return result
   if (workerError !== null) throw workerError.error
   const why = `Job ${job} has ended without a result${end?.why ? `: ${end.why}` : ''}`
-  throw new KdrError(why, { code: 'no-result', exit: end?.complete === true ? 'unknown' : 'failed', lines: [why, ...logLines.slice(-LOG_TAIL_LINES)] })
+  throw new KdrError(why, {
+    code: 'no-result',
+    exit: end?.complete === true ? 'unknown' : 'failed',
+    lines: [why, ...logLines.slice(-LOG_TAIL_LINES)],
+  })
 }
 
-// With --take-over, another kdr may continue a run and its Jobs. The lock of the cluster says which kdr is the coordinator, and every kdr sees it. Only the
-// coordinator starts and removes the Jobs.
+// With --take-over, another kdr may continue a run and its Jobs. The lock of the cluster says which kdr is the
+// coordinator, and every kdr sees it. Only the coordinator starts and removes the Jobs.
 
 const RUN_TAKEN_CODE = 'run-taken'
 
@@ -191,7 +204,11 @@ export const tryRemoveJob = async (jobs: JobRunner, job: string, note: (text: st
     return true
   } catch (error) {
     const reason = errorMessage(error)
-    note(isRunTakenOver(error) ? `Job ${job} stays: ${reason}` : `kdr could not remove Job ${job}: ${reason}; remove it: ${jobs.commands.remove(job)}`)
+    note(
+      isRunTakenOver(error)
+        ? `Job ${job} stays: ${reason}`
+        : `kdr could not remove Job ${job}: ${reason}; remove it: ${jobs.commands.remove(job)}`,
+    )
     return false
   }
 }
@@ -205,7 +222,10 @@ const buildDeleteJobGate = (job: string, remove: string, loses: string): Gate =>
   commands: [remove],
 })
 
-/** After Ctrl-C or SIGTERM: the operator at a terminal decides; without one, the Job goes on. Returns whether it is deleted. */
+/**
+ * After Ctrl-C or SIGTERM: the operator at a terminal decides; without one, the Job goes on. Returns whether it is
+ * deleted.
+ */
 export const detachOrDeleteJob = async (
   invocation: Invocation,
   jobs: JobRunner,
@@ -220,8 +240,17 @@ export const detachOrDeleteJob = async (
   print(`Job ${job} goes on in the cluster.`)
   terminal.err(`  follow it: ${followCommand}`, `  delete it: ${jobs.commands.remove(job)}`)
   if (!terminal.interactive || interruption.cause() !== 'SIGINT') return false
-  const prompter = createPrompter({ terminal, style: await loadTextStyle(terminal), interruption, clearProgress: () => {}, host })
-  const answer = await prompter.approver.ask(buildDeleteJobGate(job, jobs.commands.remove(job), task.deleteWarning), new AbortController().signal)
+  const prompter = createPrompter({
+    terminal,
+    style: await loadTextStyle(terminal),
+    interruption,
+    clearProgress: () => {},
+    host,
+  })
+  const answer = await prompter.approver.ask(
+    buildDeleteJobGate(job, jobs.commands.remove(job), task.deleteWarning),
+    new AbortController().signal,
+  )
   if (!answer.approved) {
     print(`Job ${job} goes on.`)
     return false

@@ -17,38 +17,54 @@ import type { ChosenStore } from '../wiring/backup-store.ts'
 import { buildConfigRequest, type ChosenCluster } from '../wiring/cluster-names.ts'
 
 export const IN_CLUSTER_FLAGS = {
-  '--in-cluster': 'run it on Kubernetes beside the brokers, as a Job that kdr follows; the store is a bucket or a shared volume claim',
+  '--in-cluster':
+    'run it on Kubernetes beside the brokers, as a Job that kdr follows; ' +
+    'the store is a bucket or a shared volume claim',
   '--image <image>': 'with --in-cluster: image of kdr (default: kdr)',
   '--secret <name>': 'with --in-cluster: Secret with the credentials (default: kdr)',
   '--claim <name>': 'with --in-cluster: ReadWriteMany volume claim that has the store, where that is a folder',
 } as const
 
-export const FOLLOW_JOB_FLAG = { '--follow <job>': 'with --in-cluster: follow this Job, which an earlier command has started' } as const
+export const FOLLOW_JOB_FLAG = {
+  '--follow <job>': 'with --in-cluster: follow this Job, which an earlier command has started',
+} as const
 
 export const parseWorkersFlag = createIntegerParser(1, 1000)
 
-export type PodInvocation = Invocation<CommonOptions & OptionsOf<typeof IN_CLUSTER_FLAGS & typeof FOLLOW_JOB_FLAG> & { readonly workers?: number }>
+export type PodInvocation = Invocation<
+  CommonOptions & OptionsOf<typeof IN_CLUSTER_FLAGS & typeof FOLLOW_JOB_FLAG> & { readonly workers?: number }
+>
 
-/** Throws `usageError` for flags that mean nothing without --in-cluster. `--workers` is not among them: a pod gets it alone. */
+/**
+ * Throws `usageError` for flags that mean nothing without --in-cluster. `--workers` is not among them: a pod gets it
+ * alone.
+ */
 export const isInClusterRequested = ({ options }: PodInvocation): boolean => {
   if (options.inCluster) return true
   const stray = (['image', 'secret', 'claim', 'follow'] as const).find((name) => options[name] !== undefined)
-  if (stray !== undefined) throw usageError(`--${stray} needs --in-cluster`, `add --in-cluster, or leave out --${stray}`)
+  if (stray !== undefined)
+    throw usageError(`--${stray} needs --in-cluster`, `add --in-cluster, or leave out --${stray}`)
   return false
 }
 
 const require = createRequire(import.meta.url)
 
-/** Long lines stay whole, and a text is quoted where YAML 1.2 or kubectl would read something else: `no`, `1_000`. Loads the library, which is large. */
+/**
+ * Long lines stay whole, and a text is quoted where YAML 1.2 or kubectl would read something else: `no`, `1_000`. Loads
+ * the library, which is large.
+ */
 export const formatYamlDocuments = (documents: readonly unknown[]): string => {
   const { stringify } = require('yaml') as typeof import('yaml')
-  return documents.map((document) => stringify(document, { compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false })).join('---\n')
+  return documents
+    .map((document) => stringify(document, { compat: 'yaml-1.1', lineWidth: 0, aliasDuplicateObjects: false }))
+    .join('---\n')
 }
 
 type ConfigValue = unknown
 type ConfigSection = Readonly<Record<string, ConfigValue>>
 
-const isConfigSection = (value: ConfigValue): value is ConfigSection => typeof value === 'object' && value !== null && !Array.isArray(value)
+const isConfigSection = (value: ConfigValue): value is ConfigSection =>
+  typeof value === 'object' && value !== null && !Array.isArray(value)
 
 interface PodConfig {
   /** For config.yaml. */
@@ -79,7 +95,17 @@ const PEM_FILE_KEYS: ReadonlySet<string> = new Set(['ca', 'cert', 'key'])
 export const buildPodConfig = (
   name: string,
   cluster: ConfigSection,
-  { platform, backup, base, home }: { readonly platform: ConfigSection; readonly backup: ConfigSection; readonly base: string; readonly home: string | null },
+  {
+    platform,
+    backup,
+    base,
+    home,
+  }: {
+    readonly platform: ConfigSection
+    readonly backup: ConfigSection
+    readonly base: string
+    readonly home: string | null
+  },
 ): PodConfig => {
   const files = new Map<string, string>()
   const variables = new Set<string>()
@@ -93,12 +119,15 @@ export const buildPodConfig = (
     if (typeof value === 'string') return PEM_FILE_KEYS.has(key) ? moveToSecret(value) : value
     if (Array.isArray(value)) return value.map((each) => copy(each, ''))
     if (!isConfigSection(value)) return value
-    if (typeof value['file'] === 'string' && Object.keys(value).length === 1) return { file: moveToSecret(value['file']) }
+    if (typeof value['file'] === 'string' && Object.keys(value).length === 1)
+      return { file: moveToSecret(value['file']) }
     if (typeof value['env'] === 'string' && Object.keys(value).length === 1) variables.add(value['env'])
     return Object.fromEntries(Object.entries(value).map(([inner, each]) => [inner, copy(each, inner)]))
   }
   const sections: ConfigSection = { ...cluster, backup }
-  const own = Object.fromEntries(POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copy(sections[key], key)]])))
+  const own = Object.fromEntries(
+    POD_CONFIG_SECTIONS.flatMap((key) => (sections[key] === undefined ? [] : [[key, copy(sections[key], key)]])),
+  )
   return {
     settings: { clusters: { [name]: { platform, ...own } } },
     variables: [...variables],
@@ -150,10 +179,16 @@ const AWS_CREDENTIAL_VARIABLES = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY', 
 const WORKER_TIMEOUT_ARGS = ['--timeout', '2m']
 
 /** The Job that a worker belongs to. Every Job has another UID, also one that a CronJob starts again. */
-const JOB_UID_VARIABLE = { name: 'KDR_JOB', valueFrom: { fieldRef: { fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']" } } }
+const JOB_UID_VARIABLE = {
+  name: 'KDR_JOB',
+  valueFrom: { fieldRef: { fieldPath: "metadata.labels['batch.kubernetes.io/controller-uid']" } },
+}
 
 /** From Kubernetes 1.35 on, a pod has the zone of its Kubernetes node as a label; else this is empty. */
-const RACK_VARIABLE = { name: 'KDR_RACK', valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
+const RACK_VARIABLE = {
+  name: 'KDR_RACK',
+  valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } },
+}
 
 /** `config`: where config.yaml comes from, as a source of a projected volume. */
 export const buildKdrPodSpec = (
@@ -166,7 +201,13 @@ export const buildKdrPodSpec = (
   automountServiceAccountToken: needsCluster,
   restartPolicy: 'Never',
   enableServiceLinks: false,
-  securityContext: { runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, seccompProfile: { type: 'RuntimeDefault' } },
+  securityContext: {
+    runAsNonRoot: true,
+    runAsUser: 10001,
+    runAsGroup: 10001,
+    fsGroup: 10001,
+    seccompProfile: { type: 'RuntimeDefault' },
+  },
   containers: [
     {
       name: KDR_CONTAINER_NAME,
@@ -182,7 +223,11 @@ export const buildKdrPodSpec = (
         })),
       ],
       resources: KDR_POD_RESOURCES,
-      securityContext: { allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: { drop: ['ALL'] } },
+      securityContext: {
+        allowPrivilegeEscalation: false,
+        readOnlyRootFilesystem: true,
+        capabilities: { drop: ['ALL'] },
+      },
       volumeMounts: compact([
         { name: 'config', mountPath: '/etc/kdr', readOnly: true },
         { name: 'state', mountPath: '/state' },
@@ -192,7 +237,10 @@ export const buildKdrPodSpec = (
     },
   ],
   volumes: compact([
-    { name: 'config', projected: { sources: compact([config, own.options.length > 0 && { secret: { name: secret } }]) } },
+    {
+      name: 'config',
+      projected: { sources: compact([config, own.options.length > 0 && { secret: { name: secret } }]) },
+    },
     { name: 'state', emptyDir: {} },
     { name: 'tmp', emptyDir: {} },
     folder !== null && { name: 'backups', persistentVolumeClaim: { claimName: folder.claim } },
@@ -209,7 +257,8 @@ const readClusterSections = (invocation: Invocation, { name, kind, settings }: C
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const paths = { base: getConfigBaseDir(config, request.cwd), home: config.home }
-  if (kind === 'config') return { ...paths, cluster: config.settings.clusters?.[name] ?? {}, general: config.settings.backup ?? {} }
+  if (kind === 'config')
+    return { ...paths, cluster: config.settings.clusters?.[name] ?? {}, general: config.settings.backup ?? {} }
   if (settings.tls !== null || settings.sasl !== null)
     throw usageError(
       `${name} needs a login, and pods can read it only from a configuration`,
@@ -219,17 +268,29 @@ const readClusterSections = (invocation: Invocation, { name, kind, settings }: C
 }
 
 /** null: the cluster does not run on Kubernetes. */
-export const getKubernetesLocation = ({ kind, ...platform }: PlatformSettings): { readonly namespace: string; readonly selectors?: object } | null =>
+export const getKubernetesLocation = ({
+  kind,
+  ...platform
+}: PlatformSettings): { readonly namespace: string; readonly selectors?: object } | null =>
   kind === 'kubernetes' && 'namespace' in platform
-    ? { namespace: platform.namespace, ...(Object.keys(platform.selectors).length > 0 ? { selectors: platform.selectors } : {}) }
+    ? {
+        namespace: platform.namespace,
+        ...(Object.keys(platform.selectors).length > 0 ? { selectors: platform.selectors } : {}),
+      }
     : null
 
 /** The cluster's own name may have characters that Kubernetes does not allow. */
 export const toPodClusterName = (name: string): string => (/^[A-Za-z0-9][\w.-]*$/.test(name) ? name : 'kafka')
 
-export const buildKdrPodSettings = (invocation: PodInvocation, chosen: ChosenCluster, store: ChosenStore, account: string): KdrPodSettings => {
+export const buildKdrPodSettings = (
+  invocation: PodInvocation,
+  chosen: ChosenCluster,
+  store: ChosenStore,
+  account: string,
+): KdrPodSettings => {
   const location = getKubernetesLocation(chosen.settings.platform)
-  if (location === null) throw usageError(`${chosen.name} does not run on Kubernetes`, 'add --for cron or --for systemd')
+  if (location === null)
+    throw usageError(`${chosen.name} does not run on Kubernetes`, 'add --for cron or --for systemd')
   const { cluster, general, base, home } = readClusterSections(invocation, chosen)
   const name = toPodClusterName(chosen.name)
   const bucket = store.where.startsWith('s3://')
@@ -252,13 +313,24 @@ export const buildKdrPodSettings = (invocation: PodInvocation, chosen: ChosenClu
 
 /** kdr prints this command instead of the Secret itself; null: no Secret is needed. */
 export const formatCreateSecretCommand = ({ namespace, secret, config: { options } }: KdrPodSettings): string | null =>
-  options.length === 0 ? null : `kubectl -n ${namespace} create secret generic ${shellQuote(secret)} ${options.join(' ')}`
+  options.length === 0
+    ? null
+    : `kubectl -n ${namespace} create secret generic ${shellQuote(secret)} ${options.join(' ')}`
 
-const NON_RETRYABLE_EXITS: readonly ExitName[] = ['usage', 'approvalMissing', 'refused', 'locked', 'backupIncomplete', 'corrupt', 'wrongKey', 'noSuchStore']
+const NON_RETRYABLE_EXITS: readonly ExitName[] = [
+  'usage',
+  'approvalMissing',
+  'refused',
+  'locked',
+  'backupIncomplete',
+  'corrupt',
+  'wrongKey',
+  'noSuchStore',
+]
 
 /**
- * Kubernetes gives each worker its number, and restarts one that dies. One number never has two pods at once: Kubernetes waits until the former one has ended
- * (from 1.29 on).
+ * Kubernetes gives each worker its number, and restarts one that dies. One number never has two pods at once:
+ * Kubernetes waits until the former one has ended (from 1.29 on).
  */
 export const buildIndexedJobSpec = (workers: number, template: KubernetesManifest): KubernetesManifest => ({
   completionMode: 'Indexed',
@@ -272,7 +344,11 @@ export const buildIndexedJobSpec = (workers: number, template: KubernetesManifes
       { action: 'Ignore', onPodConditions: [{ type: 'DisruptionTarget', status: 'True' }] },
       {
         action: 'FailJob',
-        onExitCodes: { containerName: KDR_CONTAINER_NAME, operator: 'In', values: NON_RETRYABLE_EXITS.map((exit) => EXIT_CODES[exit].code) },
+        onExitCodes: {
+          containerName: KDR_CONTAINER_NAME,
+          operator: 'In',
+          values: NON_RETRYABLE_EXITS.map((exit) => EXIT_CODES[exit].code),
+        },
       },
     ],
   },
@@ -280,15 +356,24 @@ export const buildIndexedJobSpec = (workers: number, template: KubernetesManifes
 })
 
 const CONFIG_ANNOTATION = 'kdr.dev/config'
-const CONFIG_ANNOTATION_SOURCE = { downwardAPI: { items: [{ path: 'config.yaml', fieldRef: { fieldPath: `metadata.annotations['${CONFIG_ANNOTATION}']` } }] } }
+const CONFIG_ANNOTATION_SOURCE = {
+  downwardAPI: {
+    items: [{ path: 'config.yaml', fieldRef: { fieldPath: `metadata.annotations['${CONFIG_ANNOTATION}']` } }],
+  },
+}
 /** How long a finished Job stays if no kdr follows it: long enough to read its result the next day. */
 const JOB_TTL_SECONDS = 24 * 60 * 60
 
 /**
- * The Job that kdr itself starts. Its configuration is an annotation of its pods, so only the Job has to be removed. `name` is also a label of the pods: that
- * is how kdr finds them.
+ * The Job that kdr itself starts. Its configuration is an annotation of its pods, so only the Job has to be removed.
+ * `name` is also a label of the pods: that is how kdr finds them.
  */
-export const buildJobManifest = (name: string, command: WorkerCommand, setting: KdrPodSettings, by: { user: string; host: string }): KubernetesManifest => {
+export const buildJobManifest = (
+  name: string,
+  command: WorkerCommand,
+  setting: KdrPodSettings,
+  by: { user: string; host: string },
+): KubernetesManifest => {
   const labels = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr', 'kdr.dev/job': name }
   const template = {
     metadata: { labels, annotations: { [CONFIG_ANNOTATION]: setting.configText } },
@@ -297,16 +382,24 @@ export const buildJobManifest = (name: string, command: WorkerCommand, setting: 
   return {
     apiVersion: 'batch/v1',
     kind: 'Job',
-    metadata: { name, namespace: setting.namespace, labels, annotations: { 'kdr.dev/started-by': `${by.user}@${by.host}` } },
+    metadata: {
+      name,
+      namespace: setting.namespace,
+      labels,
+      annotations: { 'kdr.dev/started-by': `${by.user}@${by.host}` },
+    },
     spec: { ...buildIndexedJobSpec(command.workers, template), ttlSecondsAfterFinished: JOB_TTL_SECONDS },
   }
 }
 
 /**
- * Reads from the environment which worker of an Indexed Job this kdr is. Elsewhere throws `usageError`, with a hint: how to do the same on `machines`, or
- * `alone` in one pod.
+ * Reads from the environment which worker of an Indexed Job this kdr is. Elsewhere throws `usageError`, with a hint:
+ * how to do the same on `machines`, or `alone` in one pod.
  */
-export const readJobWorker = (invocation: PodInvocation, hints: { readonly machines: string; readonly alone: string }): BackupWorker => {
+export const readJobWorker = (
+  invocation: PodInvocation,
+  hints: { readonly machines: string; readonly alone: string },
+): BackupWorker => {
   const { env } = invocation
   const [jobToken, index] = [env['KDR_JOB'], Number(env['JOB_COMPLETION_INDEX'] || Number.NaN)]
   const of = invocation.options.workers ?? 1

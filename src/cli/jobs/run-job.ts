@@ -33,25 +33,51 @@ interface JobRunDetails extends RecordedJob {
   readonly remove: string
 }
 
-const JOB_OUTCOMES: Partial<Readonly<Record<ExitName, JournalOutcome>>> = { ok: 'ended', interrupted: 'stopped', terminated: 'stopped', unknown: 'unknown' }
+const JOB_OUTCOMES: Partial<Readonly<Record<ExitName, JournalOutcome>>> = {
+  ok: 'ended',
+  interrupted: 'stopped',
+  terminated: 'stopped',
+  unknown: 'unknown',
+}
 
 /**
- * Returns the function that ends the run; its `gone` says that nothing of the Job is left. Throws `run-store-unwritable`, `journal-failed`: the caller must
- * then create no Job.
+ * Returns the function that ends the run; its `gone` says that nothing of the Job is left. Throws
+ * `run-store-unwritable`, `journal-failed`: the caller must then create no Job.
  */
 const openJobJournal = ({ terminal, interruption }: Invocation, localState: LocalState, details: JobRunDetails) => {
   const { job, follow, command, cluster, namespace, remove } = details
   const { clock, actor } = localState
   const mode = terminal.interactive ? 'interactive' : 'scripted'
-  const about = { run: createCommandRunId(clock, JOB_SCENARIO_ID), scenario: JOB_SCENARIO_ID, title: `${command} in pods`, cluster }
+  const about = {
+    run: createCommandRunId(clock, JOB_SCENARIO_ID),
+    scenario: JOB_SCENARIO_ID,
+    title: `${command} in pods`,
+    cluster,
+  }
   const began = clock.monotonic()
-  const journal = openCommandJournal(localState, terminal.redact, interruption.watch, { ...about, options: { job, follow }, mode, actor })
+  const journal = openCommandJournal(localState, terminal.redact, interruption.watch, {
+    ...about,
+    options: { job, follow },
+    mode,
+    actor,
+  })
   const step = { step: 'job', key: `job/${job}`, effect: 'change', target: { namespace, job } } as const
-  const preview = { sentence: `Run ${command} as Job ${job}`, changes: [`Job ${job} in namespace ${namespace}`], commands: [follow, remove] }
+  const preview = {
+    sentence: `Run ${command} as Job ${job}`,
+    changes: [`Job ${job} in namespace ${namespace}`],
+    commands: [follow, remove],
+  }
   journal.record({ type: 'step.intent', ...step, preview })
   return (exit: ExitName, why: string, gone: boolean): void => {
     try {
-      if (gone) journal.record({ type: 'step.settled', ...step, detail: 'the Job is gone', seconds: (clock.monotonic() - began) / 1000, proves: null })
+      if (gone)
+        journal.record({
+          type: 'step.settled',
+          ...step,
+          detail: 'the Job is gone',
+          seconds: (clock.monotonic() - began) / 1000,
+          proves: null,
+        })
       journal.finish({ outcome: JOB_OUTCOMES[exit] ?? 'failed' }, exit, why, gone ? null : follow)
     } catch (error) {
       // The operator still gets the result. The journal names the Job.
@@ -75,16 +101,35 @@ export const listLeftoverJobs = (store: RunStore, cluster: string): readonly Rec
   return [...left.values()].filter(({ job }) => !gone.has(job))
 }
 
-const formatFollowCommand = ({ globals: { config }, options: { store } }: Invocation, words: readonly string[], chosen: ChosenCluster, job: string): string => {
-  const cluster = [...(config === undefined ? [] : ['--config', config]), ...(chosen.flags ?? ['--cluster', chosen.name])]
-  return formatKdrCommand([...words, ...cluster, ...(store === undefined ? [] : ['--store', store]), '--in-cluster', '--follow', job])
+const formatFollowCommand = (
+  { globals: { config }, options: { store } }: Invocation,
+  words: readonly string[],
+  chosen: ChosenCluster,
+  job: string,
+): string => {
+  const cluster = [
+    ...(config === undefined ? [] : ['--config', config]),
+    ...(chosen.flags ?? ['--cluster', chosen.name]),
+  ]
+  return formatKdrCommand([
+    ...words,
+    ...cluster,
+    ...(store === undefined ? [] : ['--store', store]),
+    '--in-cluster',
+    '--follow',
+    job,
+  ])
 }
 
-/** The name of the Job, new or given by --follow. Throws `usageError` for one that does something else: kdr removes a Job at its end. */
+/**
+ * The name of the Job, new or given by --follow. Throws `usageError` for one that does something else: kdr removes a
+ * Job at its end.
+ */
 const resolveJobName = (command: string, followedJob: string | undefined): string => {
   const prefix = `kdr-${command.replaceAll(' ', '-')}-`
   if (followedJob === undefined) return `${prefix}${randomBytes(3).toString('hex')}`
-  if (!followedJob.startsWith(prefix)) throw usageError(`${followedJob} is no Job of kdr ${command}`, `the names of those begin with ${prefix}`)
+  if (!followedJob.startsWith(prefix))
+    throw usageError(`${followedJob} is no Job of kdr ${command}`, `the names of those begin with ${prefix}`)
   return followedJob
 }
 
@@ -97,7 +142,11 @@ interface JobRunContext {
 }
 
 /** Names the Jobs that an earlier kdr has started for the same work, also from another machine. */
-const reportOtherJobs = async ({ job, jobs, localState, chosen }: JobRunContext, followCommand: (job: string) => string, signal: AbortSignal) => {
+const reportOtherJobs = async (
+  { job, jobs, localState, chosen }: JobRunContext,
+  followCommand: (job: string) => string,
+  signal: AbortSignal,
+) => {
   const kind = job.slice(0, job.lastIndexOf('-') + 1)
   const limit = () => AbortSignal.any([signal, AbortSignal.timeout(JOB_API_TIMEOUT_MS)])
   const own = listLeftoverJobs(localState.store, chosen.name).filter((each) => each.job.startsWith(kind))
@@ -105,23 +154,39 @@ const reportOtherJobs = async ({ job, jobs, localState, chosen }: JobRunContext,
     // If kdr cannot see it, the Job may be there.
     const state = await jobs.runner.state(left.job, limit()).catch(() => 'at-work')
     signal.throwIfAborted()
-    if (state !== null) jobs.note(`Job ${left.job}, which kdr started earlier, is still in the cluster; to follow it: ${left.follow}`)
+    if (state !== null)
+      jobs.note(`Job ${left.job}, which kdr started earlier, is still in the cluster; to follow it: ${left.follow}`)
   }
   const running = await jobs.listRunning(kind, 'other machines have started such a Job', signal, limit())
   for (const other of running.filter((each) => !own.some((left) => left.job === each.job)))
-    jobs.note(`Job ${other.job}, which ${other.by ?? 'another kdr'} started, does the same work; to follow it: ${followCommand(other.job)}`)
+    jobs.note(
+      `Job ${other.job}, which ${other.by ?? 'another kdr'} started, does the same work; to follow it: ` +
+        `${followCommand(other.job)}`,
+    )
 }
 
 /** Starts the Job, or follows the one that --follow names. The journal has its name before that. */
-export const startAndFollowJob = async <T>(invocation: PodInvocation, context: JobRunContext, task: JobTask<T>): Promise<T> => {
+export const startAndFollowJob = async <T>(
+  invocation: PodInvocation,
+  context: JobRunContext,
+  task: JobTask<T>,
+): Promise<T> => {
   const { interruption, options } = invocation
   const { signal } = interruption
   const { job, jobs, localState, chosen } = context
   const { namespace } = jobs.settings
   const command = `kdr ${task.words.slice(0, 2).join(' ')}`
   const follow = formatFollowCommand(invocation, task.words, chosen, job)
-  if (options.follow === undefined) await reportOtherJobs(context, (other) => formatFollowCommand(invocation, task.words, chosen, other), signal)
-  const endRun = openJobJournal(invocation, localState, { job, follow, command, cluster: chosen.name, namespace, remove: jobs.runner.commands.remove(job) })
+  if (options.follow === undefined)
+    await reportOtherJobs(context, (other) => formatFollowCommand(invocation, task.words, chosen, other), signal)
+  const endRun = openJobJournal(invocation, localState, {
+    job,
+    follow,
+    command,
+    cluster: chosen.name,
+    namespace,
+    remove: jobs.runner.commands.remove(job),
+  })
   try {
     interruption.setBackgroundWork(`Job ${job}`)
     if (options.follow === undefined) {
@@ -147,8 +212,8 @@ export const startAndFollowJob = async <T>(invocation: PodInvocation, context: J
 }
 
 /**
- * Throws `permission-missing`, `usageError` for a store that the cluster cannot reach, what `JobRunner.follow` throws, and the error with which a worker
- * ended. Nothing of the Job is left then. After Ctrl-C it throws the signal's reason.
+ * Throws `permission-missing`, `usageError` for a store that the cluster cannot reach, what `JobRunner.follow` throws,
+ * and the error with which a worker ended. Nothing of the Job is left then. After Ctrl-C it throws the signal's reason.
  */
 export const runInClusterJob = async <T>(invocation: PodInvocation, task: JobTask<T>): Promise<T> => {
   const { follow } = invocation.options
@@ -157,6 +222,11 @@ export const runInClusterJob = async <T>(invocation: PodInvocation, task: JobTas
   const chosen = await resolveChosenCluster(invocation)
   const localState = await openLocalState(invocation.env)
   const hint = `without --in-cluster, kdr ${command} works from here`
-  const jobs = await openJobSupervisor(invocation, chosen, { store: task.store, note: task.note, hint, onlyFollows: follow !== undefined })
+  const jobs = await openJobSupervisor(invocation, chosen, {
+    store: task.store,
+    note: task.note,
+    hint,
+    onlyFollows: follow !== undefined,
+  })
   return startAndFollowJob(invocation, { job, jobs, localState, chosen }, task).finally(() => jobs.runner.close())
 }

@@ -1,11 +1,18 @@
-// Starts, follows and removes the Jobs in which pods create, verify or restore a backup. Every Job of kdr goes through here.
+// Starts, follows and removes the Jobs in which pods create, verify or restore a backup. Every Job of kdr goes through
+// here.
 import { errorMessage, KdrError, usageError } from '../../errors.ts'
 import type { JobRunner } from '../../ports/workers.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { requireJobPermissions } from '../run/permissions.ts'
 import type { ChosenCluster } from '../wiring/cluster-names.ts'
 import { type LocalState, openClusterJobRunner, openLocalState } from '../wiring/world.ts'
-import { type CoordinatorLock, followJobToResult, isJobGoneOrUnknown, type JobTask, tryRemoveJob } from './follow-job.ts'
+import {
+  type CoordinatorLock,
+  followJobToResult,
+  isJobGoneOrUnknown,
+  type JobTask,
+  tryRemoveJob,
+} from './follow-job.ts'
 import {
   BACKUP_SERVICE_ACCOUNT,
   buildJobManifest,
@@ -33,17 +40,29 @@ export const createJobSupervisor = (
   note,
 
   /** Not interruptible: after Ctrl-C, kdr must know whether the Job exists. */
-  start: (job: string, command: WorkerCommand) => runner.start(buildJobManifest(job, command, settings, actor), AbortSignal.timeout(JOB_API_TIMEOUT_MS)),
+  start: (job: string, command: WorkerCommand) =>
+    runner.start(buildJobManifest(job, command, settings, actor), AbortSignal.timeout(JOB_API_TIMEOUT_MS)),
 
-  follow: <T>(job: string, onMessage: JobTask<T>['onMessage'], followCommand: string, signal: AbortSignal): Promise<T> =>
-    followJobToResult(runner, job, { onMessage, note }, followCommand, signal),
+  follow: <T>(
+    job: string,
+    onMessage: JobTask<T>['onMessage'],
+    followCommand: string,
+    signal: AbortSignal,
+  ): Promise<T> => followJobToResult(runner, job, { onMessage, note }, followCommand, signal),
 
   remove: (job: string): Promise<boolean> => tryRemoveJob(runner, job, note),
 
-  /** Returns whether kdr has removed the Job. It removes nothing if the error says that the Job is gone, or that its state is unknown. */
-  removeAfterError: async (job: string, error: unknown): Promise<boolean> => !isJobGoneOrUnknown(error) && tryRemoveJob(runner, job, note),
+  /**
+   * Returns whether kdr has removed the Job. It removes nothing if the error says that the Job is gone, or that its
+   * state is unknown.
+   */
+  removeAfterError: async (job: string, error: unknown): Promise<boolean> =>
+    !isJobGoneOrUnknown(error) && tryRemoveJob(runner, job, note),
 
-  /** The running Jobs whose names begin with `prefix`, from any machine. If kdr cannot list them, it notes that it cannot tell `whether`. */
+  /**
+   * The running Jobs whose names begin with `prefix`, from any machine. If kdr cannot list them, it notes that it
+   * cannot tell `whether`.
+   */
   listRunning: async (prefix: string, whether: string, signal: AbortSignal, deadline = signal) => {
     try {
       return (await runner.list(deadline)).filter(({ job }) => job.startsWith(prefix))
@@ -63,17 +82,25 @@ export const createJobSupervisor = (
 })
 
 /** The store must be one that many pods can reach at once. Throws `usageError`. */
-const requireSharedStore = async (runner: JobRunner, { folder }: KdrPodSettings, signal: AbortSignal): Promise<void> => {
+const requireSharedStore = async (
+  runner: JobRunner,
+  { folder }: KdrPodSettings,
+  signal: AbortSignal,
+): Promise<void> => {
   if (folder === null) return
   const { path, claim } = folder
   if (folder.create)
     throw usageError(
       `${path} is a folder of this machine, and the workers run in the cluster`,
-      'use a bucket (--store s3://bucket/prefix), or name a ReadWriteMany volume claim that has the folder: --claim NAME',
+      'use a bucket (--store s3://bucket/prefix), or name a ReadWriteMany volume claim that has the folder: ' +
+        '--claim NAME',
     )
   const modes = await runner.claimModes(claim, signal)
   if (modes?.includes('ReadWriteMany') === true) return
-  const why = modes === null ? `there is no volume claim ${claim}` : `only one Kubernetes node may write to volume claim ${claim} (${modes.join(', ')})`
+  const why =
+    modes === null
+      ? `there is no volume claim ${claim}`
+      : `only one Kubernetes node may write to volume claim ${claim} (${modes.join(', ')})`
   throw usageError(why, 'name a ReadWriteMany volume claim with --claim, or use a bucket: --store s3://bucket/prefix')
 }
 
@@ -87,7 +114,11 @@ interface JobSupervisorRequest extends Pick<JobTask<unknown>, 'store' | 'note'> 
 }
 
 /** The caller closes its `runner`. Throws `permission-missing`, and `usageError` for a store that pods cannot reach. */
-export const openJobSupervisor = async (invocation: PodInvocation, chosen: ChosenCluster, request: JobSupervisorRequest): Promise<JobSupervisor> => {
+export const openJobSupervisor = async (
+  invocation: PodInvocation,
+  chosen: ChosenCluster,
+  request: JobSupervisorRequest,
+): Promise<JobSupervisor> => {
   const { env, interruption } = invocation
   const runner = await openClusterJobRunner(chosen.settings, env)
   if (runner === null) throw usageError(`${chosen.name} does not run on Kubernetes`, request.hint)
@@ -95,7 +126,12 @@ export const openJobSupervisor = async (invocation: PodInvocation, chosen: Chose
     await requireJobPermissions(chosen.name, runner, interruption.signal)
     const settings = buildKdrPodSettings(invocation, chosen, request.store, BACKUP_SERVICE_ACCOUNT)
     if (!request.onlyFollows) await requireSharedStore(runner, settings, interruption.signal)
-    return createJobSupervisor(request.lock?.guard(runner) ?? runner, settings, (await openLocalState(env)).actor, request.note)
+    return createJobSupervisor(
+      request.lock?.guard(runner) ?? runner,
+      settings,
+      (await openLocalState(env)).actor,
+      request.note,
+    )
   } catch (error) {
     runner.close()
     throw error

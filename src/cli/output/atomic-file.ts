@@ -7,9 +7,17 @@ export const toSafeFileName = (name: string): string => name.replaceAll(/[^\w.-]
 
 /** The error for an existing file: kdr never overwrites one without --overwrite. */
 export const fileExistsError = (path: string, cause: unknown): KdrError =>
-  new KdrError(`${path} already exists; kdr did not change it`, { code: 'file-exists', exit: 'usage', hint: 'name another file, or add --overwrite', cause })
+  new KdrError(`${path} already exists; kdr did not change it`, {
+    code: 'file-exists',
+    exit: 'usage',
+    hint: 'name another file, or add --overwrite',
+    cause,
+  })
 
-/** Writes the file completely and durably, or not at all; others may read it only with another `mode`. Throws `file-exists`, `file-unwritable`. */
+/**
+ * Writes the file completely and durably, or not at all; others may read it only with another `mode`. Throws
+ * `file-exists`, `file-unwritable`.
+ */
 export const writeOutputFile = (path: string, text: string | Uint8Array, overwrite: boolean, mode = 0o600): void => {
   const temporary = `${path}.${process.pid}.part`
   try {
@@ -30,18 +38,31 @@ export const writeOutputFile = (path: string, text: string | Uint8Array, overwri
     fs.closeSync(folder)
   } catch (error) {
     if (hasCode(error, 'EEXIST')) throw fileExistsError(path, error)
-    throw new KdrError(`cannot write ${path}: ${errorMessage(error)}`, { code: 'file-unwritable', exit: 'usage', cause: error })
+    throw new KdrError(`cannot write ${path}: ${errorMessage(error)}`, {
+      code: 'file-unwritable',
+      exit: 'usage',
+      cause: error,
+    })
   } finally {
     fs.rmSync(temporary, { force: true })
   }
 }
 
 /** Writes in place, so that the file may also be a pipe or a device. Throws `code`, exit usage. */
-export const writeReportFile = (file: string, text: string, { what, code, mode }: { what: string; code: string; mode: number }): void => {
+export const writeReportFile = (
+  file: string,
+  text: string,
+  { what, code, mode }: { what: string; code: string; mode: number },
+): void => {
   try {
     fs.writeFileSync(file, text, { mode })
   } catch (cause) {
     const hint = 'name a file in a folder that exists and may be written'
-    throw new KdrError(`${what} cannot be written to ${file}: ${errorMessage(cause)}`, { code, exit: 'usage', hint, cause })
+    throw new KdrError(`${what} cannot be written to ${file}: ${errorMessage(cause)}`, {
+      code,
+      exit: 'usage',
+      hint,
+      cause,
+    })
   }
 }

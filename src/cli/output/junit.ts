@@ -1,4 +1,5 @@
-// A JUnit report of a run: one case for each step, each guard that refused and each verification. CI systems can show it.
+// A JUnit report of a run: one case for each step, each guard that refused and each verification. CI systems can show
+// it.
 import type { RunEvent } from '../../engine/events.ts'
 import { writeReportFile } from './atomic-file.ts'
 import type { RunEventOfType } from './run-messages.ts'
@@ -37,9 +38,14 @@ const formatJunitCase = ({ name, group, seconds, result, message }: JunitCase): 
 
 export const formatJunitXml = (suite: string, cases: readonly Readonly<JunitCase>[]): string => {
   const count = (result: JunitCase['result']): number => cases.filter((each) => each.result === result).length
-  const totals = `tests="${cases.length}" failures="${count('failure')}" errors="${count('error')}" skipped="${count('skipped')}"`
+  const totals =
+    `tests="${cases.length}" failures="${count('failure')}" errors="${count('error')}" ` +
+    `skipped="${count('skipped')}"`
   const body = cases.map(formatJunitCase).join('\n')
-  return `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="kdr" ${totals}>\n  <testsuite name="${escapeXml(suite)}" ${totals}>\n${body}\n  </testsuite>\n</testsuites>\n`
+  return (
+    `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="kdr" ${totals}>\n  <testsuite ` +
+    `name="${escapeXml(suite)}" ${totals}>\n${body}\n  </testsuite>\n</testsuites>\n`
+  )
 }
 
 export const createJunitReport = (): JunitReport => {
@@ -47,7 +53,13 @@ export const createJunitReport = (): JunitReport => {
   let suite = 'kdr'
   let phase = 'run'
   const at = (key: string): JunitCase => {
-    const found = cases.get(key) ?? { name: key, group: `${suite}.${phase}`, seconds: 0, result: 'error', message: 'did not finish' }
+    const found = cases.get(key) ?? {
+      name: key,
+      group: `${suite}.${phase}`,
+      seconds: 0,
+      result: 'error',
+      message: 'did not finish',
+    }
     cases.set(key, found)
     return found
   }
@@ -57,14 +69,17 @@ export const createJunitReport = (): JunitReport => {
   const sink = (event: RunEvent): void => {
     if (event.type === 'run.started') suite = event.scenario
     else if (event.type === 'phase.started') phase = event.phase
-    else if (event.type === 'step.started') cases.set(event.key, { ...at(event.key), name: event.title, result: 'error', message: 'did not finish' })
+    else if (event.type === 'step.started')
+      cases.set(event.key, { ...at(event.key), name: event.title, result: 'error', message: 'did not finish' })
     else if (event.type === 'step.settled') settle(event.key, 'passed', '', event.seconds)
     else if (event.type === 'step.nothing') settle(event.key, 'skipped', event.why)
     else if (event.type === 'step.skipped') settle(event.key, 'skipped', event.reason)
     else if (event.type === 'step.withheld') settle(event.key, 'skipped', event.why)
-    else if (event.type === 'step.failed') settle(event.key, event.kind === 'failed' || event.kind === 'refused' ? 'failure' : 'error', event.why)
+    else if (event.type === 'step.failed')
+      settle(event.key, event.kind === 'failed' || event.kind === 'refused' ? 'failure' : 'error', event.why)
     else if (event.type === 'guard.refused') guard(event)
-    else if (event.type === 'run.finished') settle('run', event.exitCode === 0 ? 'passed' : 'failure', event.why, event.rtoSeconds ?? 0)
+    else if (event.type === 'run.finished')
+      settle('run', event.exitCode === 0 ? 'passed' : 'failure', event.why, event.rtoSeconds ?? 0)
   }
   const guard = (event: RunEventOfType<'guard.refused'>): void => {
     const key = `${event.key} ${event.guard}`
@@ -74,4 +89,5 @@ export const createJunitReport = (): JunitReport => {
   return { sink, text: () => formatJunitXml(suite, [...cases.values()]) }
 }
 
-export const writeJunit = (file: string, text: string): void => writeReportFile(file, text, { what: 'the JUnit report', code: 'junit-unwritable', mode: 0o666 })
+export const writeJunit = (file: string, text: string): void =>
+  writeReportFile(file, text, { what: 'the JUnit report', code: 'junit-unwritable', mode: 0o666 })

@@ -96,10 +96,15 @@ const STATUS_INTERVAL_MS: Millis = 15_000
 const MIN_FOR_ESTIMATE = { share: 0.02, elapsed: 3000 } as const
 
 const estimateRemaining = (share: number | null, elapsed: Millis): Millis | null =>
-  share === null || share < MIN_FOR_ESTIMATE.share || share >= 1 || elapsed < MIN_FOR_ESTIMATE.elapsed ? null : (elapsed * (1 - share)) / share
+  share === null || share < MIN_FOR_ESTIMATE.share || share >= 1 || elapsed < MIN_FOR_ESTIMATE.elapsed
+    ? null
+    : (elapsed * (1 - share)) / share
 
 /** The progress line: share, bytes, speed, time left, current work. */
-export const formatTransferProgress = ({ doing, bytes, records, share, rate, remaining }: TransferProgress, elapsed: Millis): string => {
+export const formatTransferProgress = (
+  { doing, bytes, records, share, rate, remaining }: TransferProgress,
+  elapsed: Millis,
+): string => {
   const left = remaining ?? estimateRemaining(share, elapsed)
   // Most important parts first: a narrow terminal cuts off the end.
   return compact([
@@ -152,7 +157,9 @@ export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () =>
 export const openTransferLine = (terminal: Terminal, style: TextStyle, monotonic: () => Millis): TransferLine => {
   const began = monotonic()
   let latest: TransferProgress | null = null
-  const line = openStatusLine(terminal, style, () => (latest === null ? null : formatTransferProgress(latest, monotonic() - began)))
+  const line = openStatusLine(terminal, style, () =>
+    latest === null ? null : formatTransferProgress(latest, monotonic() - began),
+  )
   return {
     update: (now) => {
       latest = now
@@ -170,7 +177,11 @@ const JSON_PROGRESS_INTERVAL_MS: Millis = seconds(0.5)
 const WORKER_PROGRESS_INTERVAL_MS: Millis = seconds(5)
 
 /** Calls `report` with the first value, and then with the newest one when enough time has passed. */
-export const throttleProgress = <T>({ env }: Pick<Invocation, 'env'>, monotonic: () => Millis, report: (value: T) => void): ((value: T) => void) => {
+export const throttleProgress = <T>(
+  { env }: Pick<Invocation, 'env'>,
+  monotonic: () => Millis,
+  report: (value: T) => void,
+): ((value: T) => void) => {
   const interval = isJobWorker(env) ? WORKER_PROGRESS_INTERVAL_MS : JSON_PROGRESS_INTERVAL_MS
   let last = Number.NEGATIVE_INFINITY
   return (value) => {

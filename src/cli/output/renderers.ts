@@ -37,9 +37,12 @@ export const combineSinks =
   }
 
 /** Events that also come while a question waits, and that do not answer it. */
-const isBackgroundEvent = ({ type }: RunEvent): boolean => type === 'page.begun' || type === 'page.ended' || type === 'note'
+const isBackgroundEvent = ({ type }: RunEvent): boolean =>
+  type === 'page.begun' || type === 'page.ended' || type === 'note'
 
-/** Holds RTO warnings back until the operator has answered: they would be written into the text that the operator types. */
+/**
+ * Holds RTO warnings back until the operator has answered: they would be written into the text that the operator types.
+ */
 const deferRtoWarnings = (asks: boolean, sink: EventSink): EventSink => {
   const held: RunEvent[] = []
   let isAsked = false
@@ -80,7 +83,10 @@ const createStepTitles = () => {
     note: (event: RunEvent): void => {
       if (event.type !== 'step.started') return
       // With the key of a forEach item, so that its steps can be told apart.
-      titles.set(event.key, event.key === event.step ? event.title : `${event.title} ${event.key.slice(event.step.length)}`)
+      titles.set(
+        event.key,
+        event.key === event.step ? event.title : `${event.title} ${event.key.slice(event.step.length)}`,
+      )
     },
   }
 }
@@ -90,13 +96,18 @@ interface ChecklistLayout {
   readonly style: TextStyle
   readonly titles: StepTitles
   readonly verbose: boolean
-  /** kdr asks the operator, and the question already says what the step does: the preview then shows only the commands, and only with -v. */
+  /**
+   * kdr asks the operator, and the question already says what the step does: the preview then shows only the commands,
+   * and only with -v.
+   */
   readonly asks: boolean
 }
 
-const formatIndented = (layout: ChecklistLayout, text: string, indent = '      '): readonly string[] => wrapText(text, layout.columns(), indent)
+const formatIndented = (layout: ChecklistLayout, text: string, indent = '      '): readonly string[] =>
+  wrapText(text, layout.columns(), indent)
 
-const formatItem = (layout: ChecklistLayout, text: string): readonly string[] => wrapText(text, layout.columns(), '  ', '      ')
+const formatItem = (layout: ChecklistLayout, text: string): readonly string[] =>
+  wrapText(text, layout.columns(), '  ', '      ')
 
 const formatEntry = (layout: ChecklistLayout, mark: string, title: string, rest: string): readonly string[] =>
   formatItem(layout, `${mark} ${title}${rest === '' ? '' : `  ${rest}`}`)
@@ -107,14 +118,19 @@ const formatPreview = (layout: ChecklistLayout, event: RunEventOfType<'step.prev
   if (layout.asks && !isHarmlessEffect(event.effect)) return layout.verbose ? shell : []
   return [
     ...formatIndented(layout, sentence),
-    ...changes.flatMap((change) => wrapText(`${layout.style.bullet} ${change}`, layout.columns(), '      ', '        ')),
+    ...changes.flatMap((change) =>
+      wrapText(`${layout.style.bullet} ${change}`, layout.columns(), '      ', '        '),
+    ),
     // Commands are never wrapped, so that they can be copied.
     ...shell,
   ]
 }
 
 const formatGuardRefusal = (layout: ChecklistLayout, event: RunEventOfType<'guard.refused'>): readonly string[] => [
-  ...formatIndented(layout, `${layout.style.red(`${getGuardName(event.guard)} ${event.forced ? 'is forced' : 'refuses'}`)}: ${event.because}`),
+  ...formatIndented(
+    layout,
+    `${layout.style.red(`${getGuardName(event.guard)} ${event.forced ? 'is forced' : 'refuses'}`)}: ${event.because}`,
+  ),
   ...(event.protects.length === 0 ? [] : formatIndented(layout, `protects ${joinWithLimit(event.protects)}`)),
 ]
 
@@ -135,7 +151,12 @@ const formatStepFailure = (layout: ChecklistLayout, event: RunEventOfType<'step.
 
 const formatRunHeader = (layout: ChecklistLayout, event: RunEventOfType<'run.started'>): readonly string[] =>
   compact([
-    ...wrapText(layout.style.bold(`${event.title}${event.mode === 'dry-run' ? ' (dry run: nothing is changed)' : ''}`), layout.columns(), '', '  '),
+    ...wrapText(
+      layout.style.bold(`${event.title}${event.mode === 'dry-run' ? ' (dry run: nothing is changed)' : ''}`),
+      layout.columns(),
+      '',
+      '  ',
+    ),
     ...wrapText(`Cluster ${event.cluster} (${event.platform})`, layout.columns(), '', '  '),
     ...wrapText(formatRunObjectives(event), layout.columns(), '', '  '),
     event.mode !== 'dry-run' && `Run ${event.run}`,
@@ -163,7 +184,12 @@ const formatChecklistEvent = (layout: ChecklistLayout, event: RunEvent): readonl
       if (event.by === 'grant') return formatIndented(layout, `granted by ${event.answer}`)
       return event.approved ? [] : formatIndented(layout, `declined: ${titles.of(event.key)}`)
     case 'step.settled':
-      return formatEntry(layout, style.green(style.ok), titles.of(event.key), `${style.dim(formatDurationSeconds(event.seconds))}  ${event.detail}`)
+      return formatEntry(
+        layout,
+        style.green(style.ok),
+        titles.of(event.key),
+        `${style.dim(formatDurationSeconds(event.seconds))}  ${event.detail}`,
+      )
     case 'step.nothing':
       return formatEntry(layout, style.none, titles.of(event.key), `nothing to do: ${event.why}`)
     case 'step.failed':
@@ -189,18 +215,27 @@ const formatChecklistEvent = (layout: ChecklistLayout, event: RunEvent): readonl
 
 const formatWithheldStep = (layout: ChecklistLayout, event: RunEventOfType<'step.withheld'>): readonly string[] => [
   ...(event.gate === null ? [] : formatIndented(layout, `kdr ${formatGateSummary(event.gate)}`)),
-  ...formatIndented(layout, event.evaluated ? event.why : `NOT EVALUATED: ${event.why.replace(/^not evaluated: /, '')}`),
+  ...formatIndented(
+    layout,
+    event.evaluated ? event.why : `NOT EVALUATED: ${event.why.replace(/^not evaluated: /, '')}`,
+  ),
 ]
 
-// The live renderer appends lines, and they stay. It rewrites only the last line, while a step reads or waits. It erases that line before a question, so that
-// it never overwrites one.
+// The live renderer appends lines, and they stay. It rewrites only the last line, while a step reads or waits. It
+// erases that line before a question, so that it never overwrites one.
 
 interface ActiveStep {
   readonly key: string
   detail: string
 }
 
-const STEP_END_EVENTS: ReadonlySet<RunEvent['type']> = new Set(['step.settled', 'step.nothing', 'step.skipped', 'step.failed', 'run.finished'])
+const STEP_END_EVENTS: ReadonlySet<RunEvent['type']> = new Set([
+  'step.settled',
+  'step.nothing',
+  'step.skipped',
+  'step.failed',
+  'run.finished',
+])
 
 interface LiveRendererOptions {
   readonly style: TextStyle
@@ -209,7 +244,13 @@ interface LiveRendererOptions {
 }
 
 export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: LiveRendererOptions): RunRenderer => {
-  const layout: ChecklistLayout = { columns: () => terminal.columns, style, titles: createStepTitles(), verbose: terminal.verbose, asks }
+  const layout: ChecklistLayout = {
+    columns: () => terminal.columns,
+    style,
+    titles: createStepTitles(),
+    verbose: terminal.verbose,
+    asks,
+  }
   let began = now()
   let target: number | null = null
   let waiting: ActiveStep | null = null
@@ -233,8 +274,10 @@ export const createLiveRenderer = (terminal: Terminal, { style, now, asks }: Liv
   }
   const wait = (event: RunEvent): void => {
     if (event.type === 'step.started') waiting = { key: event.key, detail: '' }
-    else if (event.type === 'step.progress') waiting = { key: waiting?.key ?? event.key, detail: formatStepProgress(event) }
-    else if (event.type === 'gate.answered' && event.approved && waiting !== null) waiting.detail = 'checking once more that it is safe'
+    else if (event.type === 'step.progress')
+      waiting = { key: waiting?.key ?? event.key, detail: formatStepProgress(event) }
+    else if (event.type === 'gate.answered' && event.approved && waiting !== null)
+      waiting.detail = 'checking once more that it is safe'
     else if (event.type === 'step.intent' && waiting !== null) waiting.detail = 'acting'
     else if (event.type === 'step.acted' && waiting !== null) waiting.detail = 'done, waiting for the effect'
     else if (STEP_END_EVENTS.has(event.type)) waiting = null
@@ -264,9 +307,18 @@ const LOG_LINE_COLUMNS = 10_000
 
 const LOG_PROGRESS_INTERVAL_MS: Millis = 10_000
 
-/** Output without a terminal: a line with its time for each change of a step, and the heartbeat of long waits. With `--quiet`, only refusals and failures. */
+/**
+ * Output without a terminal: a line with its time for each change of a step, and the heartbeat of long waits. With
+ * `--quiet`, only refusals and failures.
+ */
 export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = false): RunRenderer => {
-  const layout: ChecklistLayout = { columns: () => LOG_LINE_COLUMNS, style, titles: createStepTitles(), verbose: terminal.verbose, asks }
+  const layout: ChecklistLayout = {
+    columns: () => LOG_LINE_COLUMNS,
+    style,
+    titles: createStepTitles(),
+    verbose: terminal.verbose,
+    asks,
+  }
   let started: { readonly at: number; readonly target: number } | null = null
   let lastProgress: { readonly key: string; readonly at: number } | null = null
   /** Counted progress changes with every poll. The log gets a line every 10 s. */
@@ -291,7 +343,8 @@ export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = f
     if (event.type === 'run.started') started = { at: Date.parse(event.at), target: event.rtoTargetSeconds }
     if (terminal.quiet && event.type !== 'guard.refused' && event.type !== 'step.failed') return
     const time = event.at.slice(11, 19)
-    for (const text of [...formatProgress(event), ...formatChecklistEvent(layout, event)]) if (text !== '') terminal.err(`${time} ${text}`)
+    for (const text of [...formatProgress(event), ...formatChecklistEvent(layout, event)])
+      if (text !== '') terminal.err(`${time} ${text}`)
   }
   const note = (text: string): void => {
     if (!terminal.quiet) terminal.err(`         ${text}`)
@@ -303,7 +356,13 @@ export const createLogRenderer = (terminal: Terminal, style: TextStyle, asks = f
 
 export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunRenderer => {
   // Verbose, because a plan also shows the steps that only read.
-  const layout: ChecklistLayout = { columns: () => terminal.columns, style, titles: createStepTitles(), verbose: true, asks: false }
+  const layout: ChecklistLayout = {
+    columns: () => terminal.columns,
+    style,
+    titles: createStepTitles(),
+    verbose: true,
+    asks: false,
+  }
   let count = 0
   let assumes = false
   /** What the preview of the current step already says. */
@@ -316,12 +375,20 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunR
       case 'step.started':
         count += 1
         previewed = []
-        return wrapText(`${count}. ${style.bold(layout.titles.of(event.key))} (${event.effect})`, terminal.columns, count < 10 ? '   ' : '  ', '      ')
+        return wrapText(
+          `${count}. ${style.bold(layout.titles.of(event.key))} (${event.effect})`,
+          terminal.columns,
+          count < 10 ? '   ' : '  ',
+          '      ',
+        )
       case 'step.preview': {
         const first = event.projected && !assumes
         assumes ||= event.projected
         previewed = [event.preview.sentence, event.preview.changes.join('; ')]
-        return [...(first ? result('From here on, the plan assumes that the steps above work.') : []), ...formatChecklistEvent(layout, event)]
+        return [
+          ...(first ? result('From here on, the plan assumes that the steps above work.') : []),
+          ...formatChecklistEvent(layout, event),
+        ]
       }
       case 'step.settled':
         return previewed.some((text) => text !== '' && (text.endsWith(event.detail) || event.detail.endsWith(text)))
@@ -330,11 +397,17 @@ export const createDryRunRenderer = (terminal: Terminal, style: TextStyle): RunR
       case 'step.nothing':
         return result(`nothing to do: ${event.why}`)
       case 'step.withheld':
-        if (!event.evaluated && event.gate === null && event.why === lastSkipReason) return result('NOT EVALUATED either')
+        if (!event.evaluated && event.gate === null && event.why === lastSkipReason)
+          return result('NOT EVALUATED either')
         lastSkipReason = event.evaluated ? lastSkipReason : event.why
-        return event.why === 'withheld' ? [...formatChecklistEvent(layout, { ...event, why: 'not done in a dry run' })] : formatChecklistEvent(layout, event)
+        return event.why === 'withheld'
+          ? [...formatChecklistEvent(layout, { ...event, why: 'not done in a dry run' })]
+          : formatChecklistEvent(layout, event)
       case 'step.failed':
-        return [...result(`${style.red(style.bad)} ${event.kind}: ${event.why}`), ...(event.hint === null ? [] : result(`next: ${event.hint}`))]
+        return [
+          ...result(`${style.red(style.bad)} ${event.kind}: ${event.why}`),
+          ...(event.hint === null ? [] : result(`next: ${event.hint}`)),
+        ]
       default:
         return formatChecklistEvent(layout, event)
     }

@@ -32,46 +32,79 @@ const OUTCOME_LABELS: Readonly<Record<PlainWord<JournalOutcome>, string>> = {
 }
 
 /** An older kdr wrote `recovered` for these runs, too. */
-const SUCCESS_LABELS: Partial<Readonly<Record<RunKind, string>>> = { verification: 'PASSED', call: 'DELIVERED', prune: 'DONE', job: 'ENDED' }
+const SUCCESS_LABELS: Partial<Readonly<Record<RunKind, string>>> = {
+  verification: 'PASSED',
+  call: 'DELIVERED',
+  prune: 'DONE',
+  job: 'ENDED',
+}
 
 /** The journal of a newer kdr may have outcomes that this version does not know. */
-const getOutcomeLabel = (outcome: PlainWord<JournalOutcome>): string => (Object.hasOwn(OUTCOME_LABELS, outcome) ? OUTCOME_LABELS[outcome] : outcome)
+const getOutcomeLabel = (outcome: PlainWord<JournalOutcome>): string =>
+  Object.hasOwn(OUTCOME_LABELS, outcome) ? OUTCOME_LABELS[outcome] : outcome
 
 export const formatDurationSeconds = (seconds: number): string => formatDuration(seconds * 1000)
 
 /** `RTO 42.0 s of 10 min 00 s`, and OVER after the target. */
 export const formatRtoClock = (elapsed: Millis, targetSeconds: number): string =>
-  `RTO ${formatDuration(elapsed)} of ${formatDurationSeconds(targetSeconds)}${elapsed > targetSeconds * 1000 ? ', OVER' : ''}`
+  `RTO ${formatDuration(elapsed)} of ` +
+  `${formatDurationSeconds(targetSeconds)}${elapsed > targetSeconds * 1000 ? ', OVER' : ''}`
 
 /** `RTO 2 h 00 min of 4 h 00 min: 50 % used`, and the known loss at that time. */
-export const formatRtoUsage = ({ percent, elapsedSeconds, rtoTargetSeconds, rpoSeconds, rpoTargetSeconds }: RunEventOfType<'rto.used'>): string => {
-  const clock = `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ${percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'}`
-  return rpoSeconds === null || rpoSeconds === 0 ? clock : `${clock}; ${formatRpoWindow(rpoSeconds, rpoTargetSeconds, false)}`
+export const formatRtoUsage = ({
+  percent,
+  elapsedSeconds,
+  rtoTargetSeconds,
+  rpoSeconds,
+  rpoTargetSeconds,
+}: RunEventOfType<'rto.used'>): string => {
+  const clock =
+    `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ` +
+    `${percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'}`
+  return rpoSeconds === null || rpoSeconds === 0
+    ? clock
+    : `${clock}; ${formatRpoWindow(rpoSeconds, rpoTargetSeconds, false)}`
 }
 
 /** Whom kdr would call during a recovery, for a dry run. */
 export const formatPlannedCalls = ({ levels }: Pick<Notifier, 'levels'>, rtoTargetSeconds: number): readonly string[] =>
   levels.flatMap(({ role, at, channels }) =>
-    channels.length === 0 ? [] : [`After ${formatDurationSeconds((rtoTargetSeconds * at) / 100)}, kdr would call ${role}: ${channels.join('; ')}.`],
+    channels.length === 0
+      ? []
+      : [
+          `After ${formatDurationSeconds((rtoTargetSeconds * at) / 100)}, kdr would call ${role}: ` +
+            `${channels.join('; ')}.`,
+        ],
   )
 
-/** `called DevOps engineer, Slack`, or why the message did not arrive. It says whether the message opens an alert or resolves some. */
+/**
+ * `called DevOps engineer, Slack`, or why the message did not arrive. It says whether the message opens an alert or
+ * resolves some.
+ */
 export const formatPagingEvent = (event: RunEventOfType<'page.begun'> | RunEventOfType<'page.ended'>): string => {
   if (event.type === 'page.ended') return describePageDelivery(event)
   return `${isResolvePage(event) ? 'resolves the alerts of' : 'calls'} ${event.role}, ${event.by}: ${event.text}`
 }
 
 /** `9 partitions lack replicas, 2 have no leader`; null if the run has sampled none of these figures. */
-export const formatClusterSample = ({ partitions, underReplicated, leaderless, consumerLag }: RunEventOfType<'cluster.sampled'>): string | null => {
+export const formatClusterSample = ({
+  partitions,
+  underReplicated,
+  leaderless,
+  consumerLag,
+}: RunEventOfType<'cluster.sampled'>): string | null => {
   const words = compact([
-    underReplicated !== null && `${plural(underReplicated, 'partition lacks', 'partitions lack')} replicas${partitions ? `, of ${partitions} seen` : ''}`,
+    underReplicated !== null &&
+      `${plural(underReplicated, 'partition lacks', 'partitions lack')} ` +
+        `replicas${partitions ? `, of ${partitions} seen` : ''}`,
     leaderless !== null && leaderless !== 0 && `${leaderless} without a leader`,
     consumerLag !== null && `consumer groups are ${plural(consumerLag, 'record')} behind`,
   ])
   return words.length === 0 ? null : words.join(', ')
 }
 
-const formatMinutesSeconds = (length: Millis): string => `${Math.floor(length / 60_000)}:${String(Math.floor(length / 1000) % 60).padStart(2, '0')}`
+const formatMinutesSeconds = (length: Millis): string =>
+  `${Math.floor(length / 60_000)}:${String(Math.floor(length / 1000) % 60).padStart(2, '0')}`
 
 /** `RTO 0:42/10:00`, for a line with little space. */
 export const formatShortRtoClock = (elapsed: Millis, targetSeconds: number): string =>
@@ -80,23 +113,46 @@ export const formatShortRtoClock = (elapsed: Millis, targetSeconds: number): str
 const formatPastRtos = (past: readonly number[]): string | null =>
   past.length === 0 ? null : `past runs took ${past.slice(0, 5).map(formatDurationSeconds).join(', ')}`
 
-const formatRpoTarget = ({ rpoTargetRecords, rpoTargetSeconds }: Pick<RunEventOfType<'run.started'>, 'rpoTargetRecords' | 'rpoTargetSeconds'>): string =>
-  typeof rpoTargetSeconds === 'number' ? `at most the records of ${formatDurationSeconds(rpoTargetSeconds)} lost` : `${rpoTargetRecords} records lost`
+const formatRpoTarget = ({
+  rpoTargetRecords,
+  rpoTargetSeconds,
+}: Pick<RunEventOfType<'run.started'>, 'rpoTargetRecords' | 'rpoTargetSeconds'>): string =>
+  typeof rpoTargetSeconds === 'number'
+    ? `at most the records of ${formatDurationSeconds(rpoTargetSeconds)} lost`
+    : `${rpoTargetRecords} records lost`
 
-export const formatRunObjectives = ({ rtoTargetSeconds, pastRunsSeconds, ...rpo }: RunEventOfType<'run.started'>): string => {
+export const formatRunObjectives = ({
+  rtoTargetSeconds,
+  pastRunsSeconds,
+  ...rpo
+}: RunEventOfType<'run.started'>): string => {
   const past = formatPastRtos(pastRunsSeconds)
-  return `Target: recovered within ${formatDurationSeconds(rtoTargetSeconds)}, ${formatRpoTarget(rpo)}${past === null ? '' : `; ${past}`}`
+  return (
+    `Target: recovered within ${formatDurationSeconds(rtoTargetSeconds)}, ` +
+    `${formatRpoTarget(rpo)}${past === null ? '' : `; ${past}`}`
+  )
 }
 
 /** A prune cannot be resumed: kdr decides from the current files of the store what to delete. */
-export const formatPruneAgainHint = (store: string): string => `kdr backup prune --store ${shellQuote(store)} makes a new plan`
+export const formatPruneAgainHint = (store: string): string =>
+  `kdr backup prune --store ${shellQuote(store)} makes a new plan`
 
 /** The command that follows the Job of a run, from the run's options; null: it has none. */
 export const getFollowJobCommand = (options: unknown): string | null =>
-  typeof options === 'object' && options !== null && 'follow' in options && typeof options.follow === 'string' ? options.follow : null
+  typeof options === 'object' && options !== null && 'follow' in options && typeof options.follow === 'string'
+    ? options.follow
+    : null
 
-/** The command that continues where a run has ended. Only the recovery of a cluster that still exists can be resumed. */
-export const formatResumeCommand = ({ platform, cluster, scenario, run, options }: RunEventOfType<'run.started'>): string => {
+/**
+ * The command that continues where a run has ended. Only the recovery of a cluster that still exists can be resumed.
+ */
+export const formatResumeCommand = ({
+  platform,
+  cluster,
+  scenario,
+  run,
+  options,
+}: RunEventOfType<'run.started'>): string => {
   if (platform === 'store') return getFollowJobCommand(options) ?? formatPruneAgainHint(cluster)
   if (platform === 'simulated') return `kdr drill ${shellQuote(scenario)} --simulated`
   return scenario === VERIFY_RUNBOOK_ID ? 'kdr verify' : `kdr runs resume ${shellQuote(run)}`
@@ -106,14 +162,24 @@ const formatOutcomeHeadline = (finished: RunEventOfType<'run.finished'>, dryRun:
   const other = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (other !== undefined) return other
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
-  if (dryRun) return `DRY RUN: ${finished.outcome === 'unknown' ? 'kdr cannot see what it needs' : 'kdr would refuse this recovery'}`
+  if (dryRun)
+    return (
+      'DRY RUN: ' +
+      `${finished.outcome === 'unknown' ? 'kdr cannot see what it needs' : 'kdr would refuse this recovery'}`
+    )
   if (finished.exitCode === 130 || finished.exitCode === 143) return 'INTERRUPTED before anything changed'
   if (finished.exitCode === 4) return 'APPROVAL MISSING, nothing changed'
-  if (finished.outcome === 'unverified' && finished.exitCode === 9) return 'RECOVERED, but kdr cannot tell whether records were lost'
-  return finished.outcome === 'recovered' && finished.exitCode === 9 ? 'RECOVERED and verified, but a target was missed' : getOutcomeLabel(finished.outcome)
+  if (finished.outcome === 'unverified' && finished.exitCode === 9)
+    return 'RECOVERED, but kdr cannot tell whether records were lost'
+  return finished.outcome === 'recovered' && finished.exitCode === 9
+    ? 'RECOVERED and verified, but a target was missed'
+    : getOutcomeLabel(finished.outcome)
 }
 
-/** `isMet`: the run has ended, and the engine has found the loss within the target. Before that, a loss can only miss it. */
+/**
+ * `isMet`: the run has ended, and the engine has found the loss within the target. Before that, a loss can only miss
+ * it.
+ */
 const formatRpoWindow = (lost: number, target: number | null, isMet: boolean): string => {
   const loss = `RPO ${lost === 0 ? 'no record lost' : `the records of ${formatDurationSeconds(lost)} are lost`}`
   if (target === null) return loss
@@ -121,34 +187,52 @@ const formatRpoWindow = (lost: number, target: number | null, isMet: boolean): s
   return `${loss}, of ${formatDurationSeconds(target)}${isMet ? ': target met' : ''}`
 }
 
-const formatRtoResult = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'> | null): readonly string[] => {
+const formatRtoResult = (
+  finished: RunEventOfType<'run.finished'>,
+  started: RunEventOfType<'run.started'> | null,
+): readonly string[] => {
   const { rtoSeconds } = finished
   if (rtoSeconds === null || !hasVerifiedRecovery(finished)) return []
   const target = started?.rtoTargetSeconds
-  const verdict = target === undefined ? '' : ` of ${formatDurationSeconds(target)}: ${rtoSeconds <= target ? 'target met' : 'TARGET MISSED'}`
+  const verdict =
+    target === undefined
+      ? ''
+      : ` of ${formatDurationSeconds(target)}: ${rtoSeconds <= target ? 'target met' : 'TARGET MISSED'}`
   const past = formatPastRtos(started?.pastRunsSeconds ?? [])
   return [`RTO ${formatDurationSeconds(rtoSeconds)}${verdict}${past === null ? '' : ` (${past})`}`]
 }
 
 /** A run that did not recover shows the losses that it has found, and never that there are none. */
-const formatLossResult = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'> | null): readonly string[] => {
+const formatLossResult = (
+  finished: RunEventOfType<'run.finished'>,
+  started: RunEventOfType<'run.started'> | null,
+): readonly string[] => {
   const { outcome, rpoRecords, rpoSeconds = null, lossAccepted = [] } = finished
   const isFinal = outcome === 'recovered'
   const isShown = (loss: number | null): loss is number => loss !== null && (loss > 0 || isFinal)
   const isMet = isFinal && (rpoSeconds === 0 || lossAccepted.length > 0)
   return compact([
     isShown(rpoRecords) && `Acknowledged records lost: ${rpoRecords}`,
-    isShown(rpoSeconds) && (rpoSeconds > 0 || !rpoRecords) && formatRpoWindow(rpoSeconds, started?.rpoTargetSeconds ?? null, isMet),
+    isShown(rpoSeconds) &&
+      (rpoSeconds > 0 || !rpoRecords) &&
+      formatRpoWindow(rpoSeconds, started?.rpoTargetSeconds ?? null, isMet),
   ])
 }
 
 /** The result of a run as lines for a person. */
-export const formatRunEnding = (finished: RunEventOfType<'run.finished'>, started: RunEventOfType<'run.started'> | null): readonly string[] => {
+export const formatRunEnding = (
+  finished: RunEventOfType<'run.finished'>,
+  started: RunEventOfType<'run.started'> | null,
+): readonly string[] => {
   const dryRun = started?.mode === 'dry-run'
   const kind = started === null ? 'recovery' : getRunKind(started)
   const head = formatOutcomeHeadline(finished, dryRun, kind)
   const why = finished.why.replace(/^(declined: |stopped by the operator: |recovered and verified; )/, '')
-  const isRedundant = head === 'PASSED' || head.startsWith('INTERRUPTED') || head.toLowerCase().includes(why.toLowerCase()) || why.startsWith('dry run:')
+  const isRedundant =
+    head === 'PASSED' ||
+    head.startsWith('INTERRUPTED') ||
+    head.toLowerCase().includes(why.toLowerCase()) ||
+    why.startsWith('dry run:')
   return compact([
     isRedundant ? head : `${head}: ${why}`,
     ...(hasObjectives(kind) ? [...formatRtoResult(finished, started), ...formatLossResult(finished, started)] : []),
@@ -163,8 +247,11 @@ export const formatGateSummary = (gate: Gate): string =>
 
 export const formatStepProgress = (event: RunEventOfType<'step.progress'>): string => {
   const parts = [event.detail]
-  if (event.done !== null && event.total !== null) parts.push(`${event.done}/${event.total}${event.unit === null ? '' : ` ${event.unit}`}`)
+  if (event.done !== null && event.total !== null)
+    parts.push(`${event.done}/${event.total}${event.unit === null ? '' : ` ${event.unit}`}`)
   if (event.remainingSeconds !== null) parts.push(`about ${formatDurationSeconds(event.remainingSeconds)} left`)
-  parts.push(`${formatDurationSeconds(event.elapsedSeconds)}, gives up at ${formatDurationSeconds(event.deadlineSeconds)}`)
+  parts.push(
+    `${formatDurationSeconds(event.elapsedSeconds)}, gives up at ${formatDurationSeconds(event.deadlineSeconds)}`,
+  )
   return parts.filter((part) => part !== '').join(', ')
 }

@@ -34,25 +34,39 @@ export const loadTextStyle = async (terminal: Pick<Terminal, 'colour' | 'unicode
   const symbols = terminal.unicode
     ? { ok: '✔', bad: '✘', warn: '!', none: '–', busy: '…', bullet: '•', rule: '─' }
     : { ok: 'ok', bad: 'FAILED', warn: '!', none: '-', busy: '...', bullet: '*', rule: '-' }
-  if (!terminal.colour) return { ...symbols, green: noPaint, red: noPaint, yellow: noPaint, dim: noPaint, bold: noPaint }
+  if (!terminal.colour)
+    return { ...symbols, green: noPaint, red: noPaint, yellow: noPaint, dim: noPaint, bold: noPaint }
   const { Chalk } = await import('chalk')
   const chalk = new Chalk({ level: 1 })
   const paint = (colour: Paint): Paint => createPainter(getColourCodes(colour))
-  return { ...symbols, green: paint(chalk.green), red: paint(chalk.red), yellow: paint(chalk.yellow), dim: paint(chalk.dim), bold: paint(chalk.bold) }
+  return {
+    ...symbols,
+    green: paint(chalk.green),
+    red: paint(chalk.red),
+    yellow: paint(chalk.yellow),
+    dim: paint(chalk.dim),
+    bold: paint(chalk.bold),
+  }
 }
 
 /** Characters that take two columns on every terminal, and characters that take none. */
-const WIDE_CHARACTER_PATTERN = /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/gu
+const WIDE_CHARACTER_PATTERN =
+  /[\p{Script=Han}\p{Script=Hiragana}\p{Script=Katakana}\p{Script=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/gu
 const ZERO_WIDTH_PATTERN = /[\p{Mn}\p{Me}\p{Cf}]/gu
 const countMatches = (text: string, pattern: RegExp): number => text.match(pattern)?.length ?? 0
 
 /** The number of columns that a line takes. */
 export const measureColumns = (text: string): number => {
   const plain = stripColours(text)
-  return /^[ -~]*$/.test(plain) ? plain.length : [...plain].length + countMatches(plain, WIDE_CHARACTER_PATTERN) - countMatches(plain, ZERO_WIDTH_PATTERN)
+  return /^[ -~]*$/.test(plain)
+    ? plain.length
+    : [...plain].length + countMatches(plain, WIDE_CHARACTER_PATTERN) - countMatches(plain, ZERO_WIDTH_PATTERN)
 }
 
-/** Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line after the first. */
+/**
+ * Breaks lines at blanks. A word longer than the line stays whole, so that it can be copied. `hang` indents every line
+ * after the first.
+ */
 export const wrapText = (text: string, width: number, indent = '', hang = indent): readonly string[] => {
   const lines: string[] = []
   let line = indent
@@ -102,10 +116,14 @@ export const clipText = (text: string, width: number, ellipsis = '…'): string 
 export const formatTable = (cells: readonly (readonly string[])[], gap = '  '): readonly string[] => {
   const rows = cells.map((row) => row.map(escapeControlChars))
   const columns = rows.reduce((most, row) => Math.max(most, row.length), 0)
-  const widths = Array.from({ length: columns }, (_, column) => rows.reduce((most, row) => Math.max(most, measureColumns(row[column] ?? '')), 0))
+  const widths = Array.from({ length: columns }, (_, column) =>
+    rows.reduce((most, row) => Math.max(most, measureColumns(row[column] ?? '')), 0),
+  )
   return rows.map((row) =>
     row
-      .map((cell, column) => (column === row.length - 1 ? cell : cell + ' '.repeat((widths[column] ?? 0) - measureColumns(cell))))
+      .map((cell, column) =>
+        column === row.length - 1 ? cell : cell + ' '.repeat((widths[column] ?? 0) - measureColumns(cell)),
+      )
       .join(gap)
       .trimEnd(),
   )
@@ -115,12 +133,16 @@ export const formatTable = (cells: readonly (readonly string[])[], gap = '  '): 
 export const joinWithLimit = (items: readonly string[], limit = 12): string =>
   items.length <= limit ? items.join(', ') : `${items.slice(0, limit).join(', ')} and ${items.length - limit} more`
 
-// On a terminal, the text of a Markdown page is wrapped. Commands stay whole, so that they can be copied. A file or a pipe gets the page as it is.
+// On a terminal, the text of a Markdown page is wrapped. Commands stay whole, so that they can be copied. A file or a
+// pipe gets the page as it is.
 
 /** Indentation, then the marker of a list item. */
 const LIST_PREFIX_PATTERN = /^\s*(?:(?:\d+\.|-) (?:\[ \] )?)?/
 
-export const wrapMarkdownPage = (page: string, { interactive, columns }: Pick<Terminal, 'interactive' | 'columns'>): readonly string[] => {
+export const wrapMarkdownPage = (
+  page: string,
+  { interactive, columns }: Pick<Terminal, 'interactive' | 'columns'>,
+): readonly string[] => {
   let inCodeBlock = false
   return page.split('\n').flatMap((line) => {
     const fence = /^\s*```/.test(line)
@@ -132,7 +154,10 @@ export const wrapMarkdownPage = (page: string, { interactive, columns }: Pick<Te
 }
 
 /** One line for each value, with its label in the first column. */
-export const formatLabelledValues = (facts: readonly (readonly [name: string, value: string])[], columns: number): readonly string[] => {
+export const formatLabelledValues = (
+  facts: readonly (readonly [name: string, value: string])[],
+  columns: number,
+): readonly string[] => {
   const width = Math.max(...facts.map(([name]) => name.length)) + 2
   return facts.flatMap(([name, value]) => wrapText(value, columns, `  ${name.padEnd(width)}`, ' '.repeat(width + 2)))
 }
@@ -140,4 +165,5 @@ export const formatLabelledValues = (facts: readonly (readonly [name: string, va
 export const formatThousands = (count: number): string => count.toLocaleString('en-US')
 
 /** `2026-11-23 03:15:00Z`, of an instant or of its RFC 3339 text. */
-export const formatUtcTime = (at: Instant | string): string => (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/\.\d+/, '')
+export const formatUtcTime = (at: Instant | string): string =>
+  (typeof at === 'string' ? at : formatInstant(at)).replace('T', ' ').replace(/\.\d+/, '')

@@ -1,4 +1,5 @@
-// --watch: polls a cluster again and again. A terminal gets a screen that is redrawn in place, until a key ends it. A log gets a line for each change.
+// --watch: polls a cluster again and again. A terminal gets a screen that is redrawn in place, until a key ends it. A
+// log gets a line for each change.
 import { setMaxListeners } from 'node:events'
 import process from 'node:process'
 import { type ExitName, usageError } from '../../errors.ts'
@@ -9,10 +10,17 @@ import type { Terminal } from '../terminal.ts'
 import { loadTextStyle, measureColumns, type TextStyle } from './text.ts'
 
 /** The number of rows that a line takes on this terminal, which wraps long lines. */
-const countScreenRows = (line: string, columns: number): number => Math.max(1, Math.ceil(measureColumns(line) / columns))
+const countScreenRows = (line: string, columns: number): number =>
+  Math.max(1, Math.ceil(measureColumns(line) / columns))
 
-/** Returns a function that replaces the lines of its last call. `stdout` has the real size of the terminal; `terminal.columns` is only where kdr wraps. */
-const openScreen = (terminal: Terminal, { stdout }: Pick<NodeJS.Process, 'stdout'>): ((lines: readonly string[]) => void) => {
+/**
+ * Returns a function that replaces the lines of its last call. `stdout` has the real size of the terminal;
+ * `terminal.columns` is only where kdr wraps.
+ */
+const openScreen = (
+  terminal: Terminal,
+  { stdout }: Pick<NodeJS.Process, 'stdout'>,
+): ((lines: readonly string[]) => void) => {
   let rows = 0
   return (lines) => {
     // A terminal without a known size reports 0 columns.
@@ -34,8 +42,14 @@ const openScreen = (terminal: Terminal, { stdout }: Pick<NodeJS.Process, 'stdout
 /** q, Ctrl-C and Ctrl-D arrive as keys: in raw mode, the terminal sends no signals for them. */
 const QUIT_KEYS = ['q', 'Q', '\u0003', '\u0004']
 
-/** Drops all keys, and calls `onKey` for these. Returns a function that ends raw mode. Does nothing without a terminal. */
-export const listenForKeys = ({ stdin }: Pick<NodeJS.Process, 'stdin'>, keys: readonly string[], onKey: () => void): (() => void) => {
+/**
+ * Drops all keys, and calls `onKey` for these. Returns a function that ends raw mode. Does nothing without a terminal.
+ */
+export const listenForKeys = (
+  { stdin }: Pick<NodeJS.Process, 'stdin'>,
+  keys: readonly string[],
+  onKey: () => void,
+): (() => void) => {
   if (stdin.isTTY !== true) return () => {}
   const onData = (typed: Buffer | string): void => {
     if (keys.some((key) => typed.includes(key))) onKey()
@@ -51,10 +65,14 @@ export const listenForKeys = ({ stdin }: Pick<NodeJS.Process, 'stdin'>, keys: re
 }
 
 /** The time between two polls; null without --watch. */
-export const getWatchInterval = ({ options: { watch }, terminal }: Invocation<{ readonly watch?: number | true }>, defaultInterval: Millis): Millis | null => {
+export const getWatchInterval = (
+  { options: { watch }, terminal }: Invocation<{ readonly watch?: number | true }>,
+  defaultInterval: Millis,
+): Millis | null => {
   if (watch === undefined) return null
   const hint = 'use --output ndjson: it prints a line for each change'
-  if (terminal.format === 'json') throw usageError('--watch cannot be used with --output json: it has no end, and JSON is one document', hint)
+  if (terminal.format === 'json')
+    throw usageError('--watch cannot be used with --output json: it has no end, and JSON is one document', hint)
   return watch === true ? defaultInterval : seconds(watch)
 }
 
@@ -71,12 +89,18 @@ export interface WatchSource<View> {
 }
 
 /** Shows each view on a terminal; in a log, only those that changed. */
-const createViewPrinter = async <View>(terminal: Terminal, interval: Millis, source: WatchSource<View>): Promise<(view: View) => void> => {
+const createViewPrinter = async <View>(
+  terminal: Terminal,
+  interval: Millis,
+  source: WatchSource<View>,
+): Promise<(view: View) => void> => {
   const { at, screen, line, json, key } = source
   if (terminal.format === 'text' && terminal.interactive && terminal.live) {
     const [style, draw] = [await loadTextStyle(terminal), openScreen(terminal, process)]
     return (view) => {
-      const head = style.dim(`${new Date(at(view)).toLocaleTimeString('en-GB')}, every ${interval / 1000} s; press q to end`)
+      const head = style.dim(
+        `${new Date(at(view)).toLocaleTimeString('en-GB')}, every ${interval / 1000} s; press q to end`,
+      )
       draw([head, ...screen(view, style)])
     }
   }
@@ -90,8 +114,16 @@ const createViewPrinter = async <View>(terminal: Terminal, interval: Millis, sou
   }
 }
 
-/** Repeats until q, Ctrl-C or SIGTERM. The last view gives the exit code. Throws the interruption if there is no view yet. */
-export const watchUntilQuit = async <View>(invocation: Invocation, clock: Clock, interval: Millis, source: WatchSource<View>): Promise<ExitName> => {
+/**
+ * Repeats until q, Ctrl-C or SIGTERM. The last view gives the exit code. Throws the interruption if there is no view
+ * yet.
+ */
+export const watchUntilQuit = async <View>(
+  invocation: Invocation,
+  clock: Clock,
+  interval: Millis,
+  source: WatchSource<View>,
+): Promise<ExitName> => {
   const { interruption, terminal } = invocation
   const ended = new AbortController()
   const show = await createViewPrinter(terminal, interval, source)

@@ -5,7 +5,14 @@ import { setTimeout } from 'node:timers/promises'
 import { formatDidYouMean } from '../../config/suggest.ts'
 import { ALL_PARTITIONS, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import type { Gate } from '../../engine/events.ts'
-import type { ApprovalGrants, Approver, FailureChoice, FailureHandler, FailurePrompt, GateAnswer } from '../../engine/interaction.ts'
+import type {
+  ApprovalGrants,
+  Approver,
+  FailureChoice,
+  FailureHandler,
+  FailurePrompt,
+  GateAnswer,
+} from '../../engine/interaction.ts'
 import type { Effect } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { findGuardId, GUARDS } from '../../model/guards.ts'
@@ -24,7 +31,10 @@ const REMOVED_GUARDS = ['G3', 'G4']
 export const parseAcceptedLoss = (text: string): readonly string[] => {
   const names = text === ALL_PARTITIONS ? [text] : parsePartitionRanges(text)
   if (names !== null) return names
-  throw usageError(`--accept-loss ${text} does not name partitions`, 'name a topic and its partitions, as orders:0-2,5, or all if the question offers it')
+  throw usageError(
+    `--accept-loss ${text} does not name partitions`,
+    'name a topic and its partitions, as orders:0-2,5, or all if the question offers it',
+  )
 }
 
 export type ApprovalInvocation = Invocation<ApprovalOptions>
@@ -32,23 +42,32 @@ export type ApprovalInvocation = Invocation<ApprovalOptions>
 /** Without `--allow`, which has another meaning in a drill. */
 export type SessionInvocation = Invocation<Omit<ApprovalOptions, 'allow'>>
 
-export const parseGrants = ({ options: { allow = [], confirm, acceptLoss = [] } }: ApprovalInvocation): ApprovalGrants => ({
+export const parseGrants = ({
+  options: { allow = [], confirm, acceptLoss = [] },
+}: ApprovalInvocation): ApprovalGrants => ({
   allow,
   confirm: confirm ?? null,
   acceptLoss: acceptLoss.flatMap(parseAcceptedLoss),
 })
 
-/** The guards that --force names. Throws `usageError` for an unknown guard. The engine rejects the flag for a guard that cannot be forced. */
+/**
+ * The guards that --force names. Throws `usageError` for an unknown guard. The engine rejects the flag for a guard that
+ * cannot be forced.
+ */
 export const parseForcedGuards = ({ options: { force = [] } }: SessionInvocation): readonly string[] =>
   force.map((name) => {
     const known = findGuardId(name) ?? REMOVED_GUARDS.find((former) => former === name)
     if (known !== undefined) return known
     const names = Object.values(GUARDS).flatMap((guard) => (guard.force === null ? [] : [guard.name]))
-    throw usageError(`there is no guard ${name}${formatDidYouMean(name, names)}`, `guards that can be forced in some cases: ${names.join(', ')}`)
+    throw usageError(
+      `there is no guard ${name}${formatDidYouMean(name, names)}`,
+      `guards that can be forced in some cases: ${names.join(', ')}`,
+    )
   })
 
 /** kdr asks the operator: it runs at a terminal, without --non-interactive. */
-export const canAskOperator = ({ terminal, options }: SessionInvocation): boolean => terminal.interactive && !options.nonInteractive
+export const canAskOperator = ({ terminal, options }: SessionInvocation): boolean =>
+  terminal.interactive && !options.nonInteractive
 
 const YES_NO_EFFECTS: readonly Effect[] = ['restart', 'change']
 
@@ -56,13 +75,21 @@ export const describeIgnoredGrants = (invocation: ApprovalInvocation): readonly 
   const { allow, confirm, acceptLoss } = parseGrants(invocation)
   const typed = confirm !== null || acceptLoss.length > 0 || allow.some((effect) => !YES_NO_EFFECTS.includes(effect))
   return canAskOperator(invocation) && typed
-    ? ['at a terminal, --allow answers only the questions for restart and change; you answer all others yourself. With --non-interactive, the flags decide']
+    ? [
+        'at a terminal, --allow answers only the questions for restart and change; you answer all others yourself. ' +
+          'With --non-interactive, the flags decide',
+      ]
     : []
 }
 
 type PromptQuestion =
   | { readonly type: 'input'; readonly message: string }
-  | { readonly type: 'select'; readonly message: string; readonly choices: readonly { value: string; name: string }[]; readonly default: string }
+  | {
+      readonly type: 'select'
+      readonly message: string
+      readonly choices: readonly { value: string; name: string }[]
+      readonly default: string
+    }
 
 interface PromptDeps {
   readonly terminal: Terminal
@@ -101,7 +128,8 @@ const dropTypeAhead = async (host: NodeJS.Process, interrupt: () => void): Promi
 
 /** kdr's colours and symbols: those of inquirer ignore NO_COLOR on Node 20. */
 const buildPromptTheme = (style: TextStyle): object => {
-  // inquirer writes to the terminal itself, so the colour codes must be final. It also passes more arguments than the text.
+  // inquirer writes to the terminal itself, so the colour codes must be final. It also passes more arguments than the
+  // text.
   const bold = (text: string) => applyColours(style.bold(text))
   const dim = (text: string) => applyColours(style.dim(text))
   return {
@@ -155,7 +183,9 @@ class TerminalPrompt {
     try {
       const prompt = createPromptModule({ input: host.stdin, output: host.stderr, signal: stop.signal })
       const sanitised = { ...question, message: sanitiseText(question.message) }
-      const { answer } = (await prompt([{ ...sanitised, name: 'answer', theme: buildPromptTheme(style) }] as never)) as { answer: T }
+      const { answer } = (await prompt([
+        { ...sanitised, name: 'answer', theme: buildPromptTheme(style) },
+      ] as never)) as { answer: T }
       return answer
     } catch (error) {
       signal.throwIfAborted()
@@ -181,13 +211,20 @@ interface PrompterDeps extends PromptDeps {
 const decline = (answer: string): GateAnswer => ({ approved: false, by: 'operator', answer })
 
 const explainGate = (prompt: TerminalPrompt, { commands = [], passed = [] }: Gate): void => {
-  if (commands.length > 0) prompt.printWrapped(commands.length === 1 ? 'The same by hand:' : 'The same by hand, in this order:')
+  if (commands.length > 0)
+    prompt.printWrapped(commands.length === 1 ? 'The same by hand:' : 'The same by hand, in this order:')
   prompt.print(commands.map((command) => `        $ ${command}`))
-  if (passed.length > 0) prompt.printWrapped(`Checked, and checked again after your answer: ${passed.join(', ')} (kdr help guards)`)
+  if (passed.length > 0)
+    prompt.printWrapped(`Checked, and checked again after your answer: ${passed.join(', ')} (kdr help guards)`)
 }
 
 /** `similarGates`: how many questions of this kind the plan has. With several, one answer can count for all of them. */
-const askYesNo = async (prompt: TerminalPrompt, gate: Gate, similarGates: number, signal: AbortSignal): Promise<GateAnswer> => {
+const askYesNo = async (
+  prompt: TerminalPrompt,
+  gate: Gate,
+  similarGates: number,
+  signal: AbortSignal,
+): Promise<GateAnswer> => {
   const [keys, all] = similarGates > 1 ? ['y/N/a/?', `, a to allow every ${gate.effect} in this plan`] : ['y/N/?', '']
   for (let left = MAX_ANSWER_ATTEMPTS; left > 0; ) {
     const typed = await prompt.ask<string>({ type: 'input', message: `Do it now? (${keys})` }, signal)
@@ -205,12 +242,16 @@ const askYesNo = async (prompt: TerminalPrompt, gate: Gate, similarGates: number
 
 const askChallenge = async (prompt: TerminalPrompt, gate: Gate, signal: AbortSignal): Promise<GateAnswer> => {
   for (let left = MAX_ANSWER_ATTEMPTS - 1; left >= 0; left -= 1) {
-    const typed = await prompt.ask<string>({ type: 'input', message: `Type ${gate.challenge} to do it, Enter to decline:` }, signal)
+    const typed = await prompt.ask<string>(
+      { type: 'input', message: `Type ${gate.challenge} to do it, Enter to decline:` },
+      signal,
+    )
     const answer = typed?.trim() ?? ''
     if (typed === null) return decline('end of input')
     if (answer === gate.challenge) return { approved: true, by: 'operator', answer }
     if (answer === '' || /^no?$/i.test(answer)) return decline(answer)
-    const advice = left === 0 ? '. kdr takes this as No. Ask a colleague to check with you.' : `; ${plural(left, 'attempt')} left.`
+    const advice =
+      left === 0 ? '. kdr takes this as No. Ask a colleague to check with you.' : `; ${plural(left, 'attempt')} left.`
     prompt.printWrapped(`The text does not match${advice}`)
   }
   return decline('mistyped')
@@ -223,14 +264,21 @@ const FAILURE_CHOICE_LABELS = {
   stop: 'stop here: kdr undoes nothing, and you can resume the run',
 } as const
 
-const askFailureChoice = async (prompt: TerminalPrompt, failure: FailurePrompt, signal: AbortSignal): Promise<FailureChoice> => {
+const askFailureChoice = async (
+  prompt: TerminalPrompt,
+  failure: FailurePrompt,
+  signal: AbortSignal,
+): Promise<FailureChoice> => {
   for (;;) {
     const choices = failure.choices.map((value) => ({ value, name: FAILURE_CHOICE_LABELS[value] }))
     const question = { type: 'select', message: `${failure.title}: what now?`, choices, default: 'stop' } as const
     const choice = await prompt.ask<FailurePrompt['choices'][number]>(question, signal)
     if (choice === null) return { choice: 'stop' }
     if (choice !== 'skip') return { choice }
-    const typed = await prompt.ask<string>({ type: 'input', message: 'Reason, for the record (Enter goes back):' }, signal)
+    const typed = await prompt.ask<string>(
+      { type: 'input', message: 'Reason, for the record (Enter goes back):' },
+      signal,
+    )
     if (typed === null) return { choice: 'stop' }
     const reason = typed.trim()
     if (reason !== '') return { choice: 'skip', reason }
@@ -252,17 +300,25 @@ export const createPrompter = (deps: PrompterDeps): { readonly approver: Approve
     },
     ask: async (gate, signal) => {
       const { effect } = gate
-      if (gate.ask === 'yes' && deps.allow?.includes(effect) === true) return { approved: true, by: 'grant', answer: `--allow ${effect}` }
+      if (gate.ask === 'yes' && deps.allow?.includes(effect) === true)
+        return { approved: true, by: 'grant', answer: `--allow ${effect}` }
       deps.clearProgress()
       for (const line of gate.text) prompt.printWrapped(line)
       if (gate.ask === 'type') return askChallenge(prompt, gate, signal)
       // Only for the facts that the operator has seen: another text needs another answer.
-      const shown = plan.some(({ effect: planned, text }) => planned === effect && text.join('\n') === gate.text.join('\n'))
+      const shown = plan.some(
+        ({ effect: planned, text }) => planned === effect && text.join('\n') === gate.text.join('\n'),
+      )
       if (shown && allowed.has(effect)) {
         prompt.printWrapped(`allowed by your answer for every ${effect} in this plan`)
         return { approved: true, by: 'operator', answer: 'a' }
       }
-      const answer = await askYesNo(prompt, gate, plan.filter(({ ask, effect: planned }) => ask === 'yes' && planned === effect).length, signal)
+      const answer = await askYesNo(
+        prompt,
+        gate,
+        plan.filter(({ ask, effect: planned }) => ask === 'yes' && planned === effect).length,
+        signal,
+      )
       if (answer.answer === 'a') allowed.add(effect)
       return answer
     },

@@ -1,5 +1,5 @@
-// The journal of a command that changes something without the engine: a prune, a Job, a call to people. Such a run works on no cluster, so it
-// has no lock and no targets.
+// The journal of a command that changes something without the engine: a prune, a Job, a call to people. Such a run
+// works on no cluster, so it has no lock and no targets.
 import type { EventSink, JournalOutcome } from '../../engine/events.ts'
 import { Journal } from '../../engine/journal.ts'
 import { EXIT_CODES, type ExitName } from '../../errors.ts'
@@ -10,23 +10,38 @@ import type { RunEventOfType } from '../output/run-messages.ts'
 import type { Terminal } from '../terminal.ts'
 import type { LocalState } from '../wiring/world.ts'
 
-type CommandRunStart = Pick<RunEventOfType<'run.started'>, 'run' | 'scenario' | 'title' | 'cluster' | 'options' | 'mode' | 'actor'> & {
+type CommandRunStart = Pick<
+  RunEventOfType<'run.started'>,
+  'run' | 'scenario' | 'title' | 'cluster' | 'options' | 'mode' | 'actor'
+> & {
   readonly planDigest?: string
 }
 
 export interface CommandJournal {
   readonly record: Journal['record']
   /** Writes the end of the run and closes the journal. */
-  finish(result: { readonly outcome: JournalOutcome; readonly examined?: Evidence | null }, exit: ExitName, why: string, hint?: string | null): void
+  finish(
+    result: { readonly outcome: JournalOutcome; readonly examined?: Evidence | null },
+    exit: ExitName,
+    why: string,
+    hint?: string | null,
+  ): void
 }
 
 /** `20261122-171530`: the beginning of a run's id. */
-export const formatRunStamp = (at: Instant): string => formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
+export const formatRunStamp = (at: Instant): string =>
+  formatInstant(at).slice(0, 19).replaceAll(/[-:]/g, '').replace('T', '-')
 
-export const createCommandRunId = (clock: Clock, scenario: string): string => `${formatRunStamp(clock.now())}-${scenario}-${clock.randomHex(3)}`
+export const createCommandRunId = (clock: Clock, scenario: string): string =>
+  `${formatRunStamp(clock.now())}-${scenario}-${clock.randomHex(3)}`
 
 /** Throws `run-store-unwritable`, `journal-failed`: the command must then change nothing. */
-export const openCommandJournal = ({ store, clock }: LocalState, redact: Terminal['redact'], events: EventSink, start: CommandRunStart): CommandJournal => {
+export const openCommandJournal = (
+  { store, clock }: LocalState,
+  redact: Terminal['redact'],
+  events: EventSink,
+  start: CommandRunStart,
+): CommandJournal => {
   const { run, scenario, title, cluster, planDigest = '', ...how } = start
   const journal = new Journal(store.create(run), { clock, redact, events, check: () => {} })
   const noTargets = { rtoTargetSeconds: 0, rpoTargetRecords: 0, pastRunsSeconds: [], fence: 0 }
@@ -46,7 +61,16 @@ export const openCommandJournal = ({ store, clock }: LocalState, redact: Termina
   return {
     record: (entry) => journal.record(entry),
     finish: (result, exit, why, hint = null) => {
-      journal.record({ type: 'run.finished', run, ...result, exitCode: EXIT_CODES[exit].code, rtoSeconds: null, rpoRecords: null, why, hint })
+      journal.record({
+        type: 'run.finished',
+        run,
+        ...result,
+        exitCode: EXIT_CODES[exit].code,
+        rtoSeconds: null,
+        rpoRecords: null,
+        why,
+        hint,
+      })
       journal.close()
     },
   }

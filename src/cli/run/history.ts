@@ -24,16 +24,23 @@ export interface RunSummary {
   readonly folded: RunState | null
 }
 
-const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> => line?.type === 'run.started'
+const isRunStartedLine = (line: JournalLine | undefined): line is JournalLineOf<'run.started'> =>
+  line?.type === 'run.started'
 
 /** The end of the run since it was last resumed: an earlier end does not count. */
-const findRunEnd = (lines: readonly JournalLine[], started: JournalLineOf<'run.started'> | null): JournalLineOf<'run.finished'> | null => {
+const findRunEnd = (
+  lines: readonly JournalLine[],
+  started: JournalLineOf<'run.started'> | null,
+): JournalLineOf<'run.finished'> | null => {
   const last = lines.findLast(
-    (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> => line.type === 'run.finished' || line.type === 'run.resumed',
+    (line): line is JournalLineOf<'run.finished'> | JournalLineOf<'run.resumed'> =>
+      line.type === 'run.finished' || line.type === 'run.resumed',
   )
   if (last?.type !== 'run.finished') return null
   // A simulated cluster ends with its drill, so the run's own hint cannot be followed.
-  return started?.platform === 'simulated' && last.hint !== null ? { ...last, hint: formatResumeCommand(started) } : last
+  return started?.platform === 'simulated' && last.hint !== null
+    ? { ...last, hint: formatResumeCommand(started) }
+    : last
 }
 
 /** Reads a journal. One that kdr may not read, or that is not a file, counts as damaged. */
@@ -52,15 +59,36 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   const started = isRunStartedLine(lines[0]) ? lines[0] : null
   const finished = findRunEnd(lines, started)
   const copyOf = started === null || started.run === run ? null : started.run
-  const state = broken !== null || started === null || copyOf !== null ? 'unreadable' : finished === null ? 'unfinished' : 'finished'
-  return { run, path: folder.path, started, finished, state, lines, torn, broken, copyOf, folded: state === 'unreadable' ? null : replayJournal(lines) }
+  const state =
+    broken !== null || started === null || copyOf !== null
+      ? 'unreadable'
+      : finished === null
+        ? 'unfinished'
+        : 'finished'
+  return {
+    run,
+    path: folder.path,
+    started,
+    finished,
+    state,
+    lines,
+    torn,
+    broken,
+    copyOf,
+    folded: state === 'unreadable' ? null : replayJournal(lines),
+  }
 }
 
 /** Why kdr takes nothing from this journal; null if the journal is good. */
 export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): string | null =>
-  state !== 'unreadable' ? null : (broken ?? (copyOf === null ? 'its journal does not begin with a run' : `it holds the journal of run ${copyOf}`))
+  state !== 'unreadable'
+    ? null
+    : (broken ?? (copyOf === null ? 'its journal does not begin with a run' : `it holds the journal of run ${copyOf}`))
 
-/** The run with this id, or the only one whose id begins or ends with the text: kdr runs list prints the ends. Throws `run-not-found`, `run-ambiguous`. */
+/**
+ * The run with this id, or the only one whose id begins or ends with the text: kdr runs list prints the ends. Throws
+ * `run-not-found`, `run-ambiguous`.
+ */
 export const resolveRunId = (store: RunStore, text: string): string => {
   const all = store.list()
   const found = text === '' || all.includes(text) ? [] : all.filter((run) => run.startsWith(text) || run.endsWith(text))
@@ -70,7 +98,8 @@ export const resolveRunId = (store: RunStore, text: string): string => {
 }
 
 /** Newest first. */
-export const listRunSummaries = (store: RunStore): readonly RunSummary[] => store.list().map((run) => readRunSummary(store, run))
+export const listRunSummaries = (store: RunStore): readonly RunSummary[] =>
+  store.list().map((run) => readRunSummary(store, run))
 
 /** The same for the runs whose id names one of these scenarios. Reads no other journal. */
 export const listRunsOf = (store: RunStore, ...scenarios: readonly string[]): readonly RunSummary[] =>
@@ -84,12 +113,14 @@ export const hasRunRecovered = ({ state, finished, lines }: RunSummary): boolean
 export const listPastRtoSeconds = (store: RunStore, scenario: string, identity: string): readonly number[] =>
   listRunSummaries(store)
     .filter(hasRunRecovered)
-    .flatMap(({ started, finished }) => (started?.scenario === scenario && started.identity === identity ? (finished?.rtoSeconds ?? []) : []))
+    .flatMap(({ started, finished }) =>
+      started?.scenario === scenario && started.identity === identity ? (finished?.rtoSeconds ?? []) : [],
+    )
 
 /**
- * Whether the run can be resumed: it has not finished, or it ended early after it had changed something. A run on a store cannot
- * be resumed, because kdr makes a new plan instead. Nor can a verification: only a new one shows the current state. A simulated cluster
- * ends with its drill.
+ * Whether the run can be resumed: it has not finished, or it ended early after it had changed something. A run on a
+ * store cannot be resumed, because kdr makes a new plan instead. Nor can a verification: only a new one shows the
+ * current state. A simulated cluster ends with its drill.
  */
 export const isResumable = ({ state, started, folded, finished }: RunSummary): boolean =>
   started?.platform === 'store' || started?.platform === 'simulated' || started?.scenario === VERIFY_RUNBOOK_ID
@@ -106,15 +137,37 @@ export const findLatestResumableRun = (store: RunStore): RunSummary => {
 /** Outcomes that count. A declined or refused run recovered nothing and did not try to. */
 const ATTEMPTED_OUTCOMES: ReadonlySet<string> = new Set(['recovered', 'unverified', 'stopped', 'failed', 'unknown'])
 
-/** The figures of a run, to compare it with others; none if it does not count. A simulated run proves nothing about real clusters. */
+/**
+ * The figures of a run, to compare it with others; none if it does not count. A simulated run proves nothing about real
+ * clusters.
+ */
 export const toPastRuns = (summary: RunSummary): readonly RunMeasurements[] => {
   const { started, finished, state } = summary
-  if (state !== 'finished' || started === null || started.platform === 'simulated' || finished === null || !ATTEMPTED_OUTCOMES.has(finished.outcome)) return []
+  if (
+    state !== 'finished' ||
+    started === null ||
+    started.platform === 'simulated' ||
+    finished === null ||
+    !ATTEMPTED_OUTCOMES.has(finished.outcome)
+  )
+    return []
   const { rtoSeconds, rpoRecords, rpoSeconds = null } = finished
-  return [{ scenario: started.scenario, drill: started.mode === 'drill', recovered: hasRunRecovered(summary), rtoSeconds, rpoRecords, rpoSeconds }]
+  return [
+    {
+      scenario: started.scenario,
+      drill: started.mode === 'drill',
+      recovered: hasRunRecovered(summary),
+      rtoSeconds,
+      rpoRecords,
+      rpoSeconds,
+    },
+  ]
 }
 
-/** The run that was named; otherwise the latest recovery or restore, not the verification or the call after it; otherwise the latest run. No copy. Throws `run-not-found`. */
+/**
+ * The run that was named; otherwise the latest recovery or restore, not the verification or the call after it;
+ * otherwise the latest run. No copy. Throws `run-not-found`.
+ */
 export const chooseRunToReport = (store: RunStore, named: string | undefined): RunSummary => {
   if (named !== undefined) return readRunSummary(store, resolveRunId(store, named))
   let other: RunSummary | null = null
@@ -125,5 +178,9 @@ export const chooseRunToReport = (store: RunStore, named: string | undefined): R
     other ??= summary
   }
   if (other !== null) return other
-  throw usageError('there are no runs yet', 'kdr drill single-broker makes one, on a disposable cluster', 'run-not-found')
+  throw usageError(
+    'there are no runs yet',
+    'kdr drill single-broker makes one, on a disposable cluster',
+    'run-not-found',
+  )
 }

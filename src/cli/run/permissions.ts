@@ -1,4 +1,5 @@
-// Asks the platform for kdr's permissions before a recovery begins, so that it does not stop half done for a missing one.
+// Asks the platform for kdr's permissions before a recovery begins, so that it does not stop half done for a missing
+// one.
 import { compact, groupBy } from '../../collections.ts'
 import { KdrError } from '../../errors.ts'
 import { listMissingPermissions, renderMissingRoles } from '../../judgement/kubernetes.ts'
@@ -24,7 +25,10 @@ export const formatMissingPermissions = (permissions: readonly PlatformPermissio
   ]).join('; ')
 }
 
-/** The permissions inside the namespace. Those outside (Kubernetes nodes, volumes) only let kdr see more; without them it reports what it could not see. */
+/**
+ * The permissions inside the namespace. Those outside (Kubernetes nodes, volumes) only let kdr see more; without them
+ * it reports what it could not see.
+ */
 export const filterNamespaced = (permissions: readonly PlatformPermission[]): readonly PlatformPermission[] =>
   permissions.filter(({ namespace }) => namespace !== null)
 
@@ -40,24 +44,38 @@ const requirePermissionAnswer = (name: string, missing: readonly PlatformPermiss
 }
 
 /** Throws `permission-missing` (exit refused) with every verb that this recovery needs and kdr lacks. */
-export const requireRecoveryPermissions = async ({ name, ports }: World, need: PermissionScope, signal: AbortSignal): Promise<void> => {
+export const requireRecoveryPermissions = async (
+  { name, ports }: World,
+  need: PermissionScope,
+  signal: AbortSignal,
+): Promise<void> => {
   const missing = filterNamespaced(listMissingPermissions(await ports.platform.permissions(need, signal)))
   if (missing.length === 0) return
   requirePermissionAnswer(name, missing)
   const refused = missing.every(({ allowed }) => isKnownFalse(allowed))
-  throw new KdrError(`a recovery of ${name} needs permissions that kdr ${refused ? 'does not have' : 'may not have'}: ${formatPermissions(missing)}`, {
-    code: 'permission-missing',
-    exit: 'refused',
-    hint: 'kdr doctor prints the missing Role; diagnose, show and recover --dry-run work without it',
-  })
+  throw new KdrError(
+    `a recovery of ${name} needs permissions that kdr ${refused ? 'does not have' : 'may not have'}: ` +
+      `${formatPermissions(missing)}`,
+    {
+      code: 'permission-missing',
+      exit: 'refused',
+      hint: 'kdr doctor prints the missing Role; diagnose, show and recover --dry-run work without it',
+    },
+  )
 }
 
-/** Whether Jobs of kdr run without these permissions: listing Jobs only names those that other machines have started. */
+/**
+ * Whether Jobs of kdr run without these permissions: listing Jobs only names those that other machines have started.
+ */
 export const canRunJobsWithout = (missing: readonly PlatformPermission[]): boolean =>
   missing.every(({ verb, resource }) => verb === 'list' && resource === 'jobs.batch')
 
 /** Throws `permission-missing` (exit refused) with the Role that grants what Jobs of kdr need. */
-export const requireJobPermissions = async (cluster: string, jobs: Pick<JobRunner, 'permissions'>, signal: AbortSignal): Promise<void> => {
+export const requireJobPermissions = async (
+  cluster: string,
+  jobs: Pick<JobRunner, 'permissions'>,
+  signal: AbortSignal,
+): Promise<void> => {
   const missing = listMissingPermissions(await jobs.permissions(signal))
   if (canRunJobsWithout(missing)) return
   requirePermissionAnswer(cluster, missing)
@@ -66,6 +84,8 @@ export const requireJobPermissions = async (cluster: string, jobs: Pick<JobRunne
     'This Role grants it:',
     ...splitLines(renderMissingRoles(missing)),
   ]
-  const hint = 'ask an administrator to apply it and to bind it: kubectl create rolebinding kdr-missing --role=kdr-missing --user=NAME'
+  const hint =
+    'ask an administrator to apply it and to bind it: ' +
+    'kubectl create rolebinding kdr-missing --role=kdr-missing --user=NAME'
   throw new KdrError(lines.join('\n'), { code: 'permission-missing', exit: 'refused', hint, lines })
 }

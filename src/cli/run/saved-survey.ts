@@ -12,13 +12,26 @@ const BASELINE_SURVEY_TIMEOUT_MS = seconds(8)
 type SurveyableWorld = Pick<World, 'name' | 'ports' | 'timeout'>
 
 /** Throws `cluster-not-seen` (exit 7): without an answer from the cluster, its losses are unknown. */
-export const captureSavedSurvey = async (world: SurveyableWorld, signal: AbortSignal, defaultTimeout = SAVED_SURVEY_TIMEOUT_MS): Promise<SavedSurvey> => {
+export const captureSavedSurvey = async (
+  world: SurveyableWorld,
+  signal: AbortSignal,
+  defaultTimeout = SAVED_SURVEY_TIMEOUT_MS,
+): Promise<SavedSurvey> => {
   const { takeSavedSurvey } = await import('../../survey/saved-survey.ts')
   try {
-    return await takeSavedSurvey(world.ports, { cluster: world.name, timeout: world.timeout ?? defaultTimeout, fixed: world.timeout !== undefined }, signal)
+    return await takeSavedSurvey(
+      world.ports,
+      { cluster: world.name, timeout: world.timeout ?? defaultTimeout, fixed: world.timeout !== undefined },
+      signal,
+    )
   } catch (cause) {
     signal.throwIfAborted()
-    throw new KdrError(`kdr could not survey ${world.name}: ${errorMessage(cause)}`, { code: 'cluster-not-seen', exit: 'unknown', hint: 'kdr diagnose', cause })
+    throw new KdrError(`kdr could not survey ${world.name}: ${errorMessage(cause)}`, {
+      code: 'cluster-not-seen',
+      exit: 'unknown',
+      hint: 'kdr diagnose',
+      cause,
+    })
   }
 }
 

@@ -3,7 +3,12 @@
 import { omitUndefined } from '../../collections.ts'
 import { type ClusterSettings, DEFAULT_STABILITY_WAIT_MS } from '../../config/load.ts'
 import { formatDidYouMean } from '../../config/suggest.ts'
-import { decodeJournalValue, fillMissingOptions, findRedactedText, restoreRedactedOptions } from '../../engine/journal-values.ts'
+import {
+  decodeJournalValue,
+  fillMissingOptions,
+  findRedactedText,
+  restoreRedactedOptions,
+} from '../../engine/journal-values.ts'
 import type { Runbook } from '../../engine/step.ts'
 import { usageError } from '../../errors.ts'
 import { DEFAULT_HEALTH_THRESHOLDS } from '../../judgement/findings.ts'
@@ -18,7 +23,11 @@ export const resolveScenario = (id: string | undefined): Scenario => {
   const ids = SCENARIOS_BY_RTO.map((scenario) => scenario.id)
   const scenario = SCENARIOS_BY_RTO.find((scenario) => scenario.id === id)
   if (scenario !== undefined) return scenario
-  throw usageError(`there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`, `scenarios: ${ids.join(', ')}`, 'scenario-not-found')
+  throw usageError(
+    `there is no scenario ${id ?? ''}${formatDidYouMean(id ?? '', ids)}`,
+    `scenarios: ${ids.join(', ')}`,
+    'scenario-not-found',
+  )
 }
 
 const toFlagName = (name: string): string => `--${name.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`
@@ -31,7 +40,9 @@ export interface ScenarioFlagValues {
 
 /** Rejects flags of other scenarios before the survey, because they would have no effect. Throws `usageError`. */
 export const validateScenarioFlags = ({ id, flags, rebuilds }: Scenario, given: ScenarioFlagValues): void => {
-  const foreignFlag = SCENARIOS_BY_RTO.flatMap((other) => Object.keys(other.flags)).find((name) => name in given && !(name in flags))
+  const foreignFlag = SCENARIOS_BY_RTO.flatMap((other) => Object.keys(other.flags)).find(
+    (name) => name in given && !(name in flags),
+  )
   if (foreignFlag !== undefined) {
     const owners = SCENARIOS_BY_RTO.filter((other) => foreignFlag in other.flags).map((other) => other.id)
     const hint = `flags of ${id}: ${Object.keys(flags).map(toFlagName).join(', ') || 'none'}`
@@ -39,7 +50,8 @@ export const validateScenarioFlags = ({ id, flags, rebuilds }: Scenario, given: 
   }
   // Only scenarios that rebuild a cluster take names of nodes.
   const name = given.gone?.find((each) => typeof each === 'string')
-  if (name !== undefined && rebuilds !== true) throw usageError(`--gone ${name} is not a broker id`, `${id} takes broker ids as in meta.properties: --gone 3,4`)
+  if (name !== undefined && rebuilds !== true)
+    throw usageError(`--gone ${name} is not a broker id`, `${id} takes broker ids as in meta.properties: --gone 3,4`)
 }
 
 /** `settings` is null without a cluster, as on a printed page. */
@@ -61,8 +73,9 @@ export const buildScenarioOptions = (
 }
 
 /**
- * The options from the run's journal, with which it was approved: today's flags do not change them. Today's options only add
- * those that an older kdr did not know, and the tokens of URLs, which the journal leaves out. Throws `url-lacking` (exit 2).
+ * The options from the run's journal, with which it was approved: today's flags do not change them. Today's options
+ * only add those that an older kdr did not know, and the tokens of URLs, which the journal leaves out. Throws
+ * `url-lacking` (exit 2).
  */
 export const buildResumedOptions = async (
   journalled: unknown,
@@ -70,9 +83,13 @@ export const buildResumedOptions = async (
   { rebuilds }: Pick<Scenario, 'rebuilds'>,
 ): Promise<RecoveryOptions> => {
   const { deployment = [], applications = [], event = null } = settings.rebuild ?? {}
-  const configured = rebuilds === true ? { rebuild: { backup: null, deployment, applications, event, goneNodes: [] } } : {}
+  const configured =
+    rebuilds === true ? { rebuild: { backup: null, deployment, applications, event, goneNodes: [] } } : {}
   const today = buildScenarioOptions(settings, {}, configured)
-  const options = restoreRedactedOptions(fillMissingOptions(decodeJournalValue(journalled), today), today) as RecoveryOptions
+  const options = restoreRedactedOptions(
+    fillMissingOptions(decodeJournalValue(journalled), today),
+    today,
+  ) as RecoveryOptions
   const missingUrl = findRedactedText([options.rebuild?.applications, options.rebuild?.event])
   if (missingUrl === null) return options
   const hint = 'set the URL again under applications or event of the cluster, then run kdr runs resume'
@@ -92,7 +109,10 @@ export const withScenarioRunbook = async <T>(
   const archives = createLazyArchiveSource(invocation, backup.store)
   try {
     const { passwordOf } = NO_SCENARIO_SOURCES
-    const sources = { archives: withNextBestBackupHint(archives, invocation, world, backup), passwordOf: world.settings.scramPassword ?? passwordOf }
+    const sources = {
+      archives: withNextBestBackupHint(archives, invocation, world, backup),
+      passwordOf: world.settings.scramPassword ?? passwordOf,
+    }
     return await use(await loadRunbook(entry, sources))
   } finally {
     await archives.close()

@@ -1,4 +1,5 @@
-// What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and the result.
+// What recover, restore, drills, dry runs and resume share around a run of the engine: questions, output, records and
+// the result.
 import { compact, pick } from '../../collections.ts'
 import { createGrantApprover } from '../../engine/approval.ts'
 import type { EventSink } from '../../engine/events.ts'
@@ -67,17 +68,25 @@ export interface RunResultReport {
 const NO_REPORT: RunResultReport = { sink: () => {}, json: (run) => run, lines: () => [] }
 
 /** ndjson goes to stdout by its own renderer. People read stderr. A dry run's plan is a result and goes to stdout. */
-const selectRenderer = (invocation: SessionInvocation, style: TextStyle, { clock }: World['ports'], dryRun: boolean): RunRenderer => {
+const selectRenderer = (
+  invocation: SessionInvocation,
+  style: TextStyle,
+  { clock }: World['ports'],
+  dryRun: boolean,
+): RunRenderer => {
   const { terminal } = invocation
   if (terminal.format === 'ndjson') return SILENT_RENDERER
   if (dryRun) return terminal.format === 'text' ? createDryRunRenderer(terminal, style) : SILENT_RENDERER
-  if (terminal.live && !terminal.quiet) return createLiveRenderer(terminal, { style, now: () => clock.now(), asks: canAskOperator(invocation) })
+  if (terminal.live && !terminal.quiet)
+    return createLiveRenderer(terminal, { style, now: () => clock.now(), asks: canAskOperator(invocation) })
   return createLogRenderer(terminal, style, canAskOperator(invocation))
 }
 
 /** With ndjson on stdout, a person at the terminal still sees the steps on stderr, because kdr asks that person. */
 const selectPromptRenderer = (invocation: SessionInvocation, style: TextStyle): RunRenderer =>
-  canAskOperator(invocation) && invocation.terminal.format === 'ndjson' ? createLogRenderer(invocation.terminal, style, true) : SILENT_RENDERER
+  canAskOperator(invocation) && invocation.terminal.format === 'ndjson'
+    ? createLogRenderer(invocation.terminal, style, true)
+    : SILENT_RENDERER
 
 const toRunOutcome = (result: RunResult) => ({
   outcome: result.outcome,
@@ -86,7 +95,10 @@ const toRunOutcome = (result: RunResult) => ({
 })
 
 /** The result of a run for scripts; docs/json.md describes it. */
-const toRunResultJson = (result: RunResult, started: RunEventOfType<'run.started'> | null): Readonly<Record<string, unknown>> => ({
+const toRunResultJson = (
+  result: RunResult,
+  started: RunEventOfType<'run.started'> | null,
+): Readonly<Record<string, unknown>> => ({
   schema: 'kdr/run/1',
   run: result.run,
   scenario: started?.scenario ?? null,
@@ -96,7 +108,12 @@ const toRunResultJson = (result: RunResult, started: RunEventOfType<'run.started
   gates: result.gates,
 })
 
-export const openRunSession = async (invocation: SessionInvocation, world: World, dryRun: boolean, report = NO_REPORT): Promise<RunSession> => {
+export const openRunSession = async (
+  invocation: SessionInvocation,
+  world: World,
+  dryRun: boolean,
+  report = NO_REPORT,
+): Promise<RunSession> => {
   const { terminal, interruption } = invocation
   if (!dryRun) await preloadAllModules()
   const localState = await openLocalState(invocation.env)
@@ -123,14 +140,19 @@ export const openRunSession = async (invocation: SessionInvocation, world: World
     else if (terminal.format === 'text') {
       printLines(terminal, report.lines())
       const calls = notifier === null || started === null ? [] : formatPlannedCalls(notifier, started.rtoTargetSeconds)
-      const ending = formatRunEnding(finished ?? { type: 'run.finished', at: '', run: result.run, ...toRunOutcome(result) }, started)
+      const ending = formatRunEnding(
+        finished ?? { type: 'run.finished', at: '', run: result.run, ...toRunOutcome(result) },
+        started,
+      )
       for (const line of [...calls, '', ...ending]) printWrapped(terminal, line, 'out')
     }
     return result.exit
   }
   interruption.onFirstSignal(() => {
     renderer.yield()
-    const stopping = 'Stopping: kdr finishes the change under way, stops waiting and undoes nothing. Press Ctrl-C again to exit at once.'
+    const stopping =
+      'Stopping: kdr finishes the change under way, stops waiting and undoes nothing. ' +
+      'Press Ctrl-C again to exit at once.'
     terminal.err(...wrapText(stopping, terminal.columns))
   })
   const observe: World['observe'] = async (...asked) => {
@@ -141,7 +163,14 @@ export const openRunSession = async (invocation: SessionInvocation, world: World
     }
     return survey
   }
-  const sinks = [remember, report.sink, interruption.watch, renderer.sink, promptRenderer.sink, junit?.sink ?? SILENT_RENDERER.sink]
+  const sinks = [
+    remember,
+    report.sink,
+    interruption.watch,
+    renderer.sink,
+    promptRenderer.sink,
+    junit?.sink ?? SILENT_RENDERER.sink,
+  ]
   // A recalled event is not printed as JSON again.
   const [events, recall] = [combineSinks(...sinks, jsonRenderer.sink), combineSinks(...sinks)]
   return { localState, renderer, style, events, observe, finish, recall, close: () => renderer.close() }
@@ -172,14 +201,25 @@ export const buildRunDeps = async <Options>(
   invocation: ApprovalInvocation,
   world: World,
   session: RunSession,
-  { scenario, options, need }: { readonly scenario: Runbook<Options>; readonly options: Options; readonly need: PermissionScope },
+  {
+    scenario,
+    options,
+    need,
+  }: { readonly scenario: Runbook<Options>; readonly options: Options; readonly need: PermissionScope },
 ): Promise<RunDeps<Options>> => {
   const { terminal, interruption } = invocation
   const { localState, style, renderer } = session
   if (world.write === null) throw new Error('a run needs a world with a write half')
   const asks = canAskOperator(invocation)
   const grants = parseGrants(invocation)
-  const prompter = createPrompter({ terminal, style, interruption, clearProgress: () => renderer.yield(), host: process, allow: grants.allow })
+  const prompter = createPrompter({
+    terminal,
+    style,
+    interruption,
+    clearProgress: () => renderer.yield(),
+    host: process,
+    allow: grants.allow,
+  })
   const { root, inMemory } = await inspectStateFolder(invocation.env)
   const notes = compact([
     ...describeIgnoredGrants(invocation),

@@ -29,24 +29,31 @@ export interface ChosenStore {
   secrets(): BackupSecrets
 }
 
-/** A listing needs no cluster, but a cluster may have its own store. A cluster that flags name has none in the configuration. */
+/**
+ * A listing needs no cluster, but a cluster may have its own store. A cluster that flags name has none in the
+ * configuration.
+ */
 const findStoreCluster = (invocation: Invocation, config: LoadedConfig): string | null => {
   const name = hasClusterFlags(invocation) ? null : findConfiguredClusterName(invocation, config)
   return name !== null && config.settings.clusters?.[name] !== undefined ? name : null
 }
 
 /** The text contains a folder, or names a file in the current folder, as `aws s3 cp … ./` leaves one. */
-const isBackupPath = (name: string, cwd: string): boolean => name.includes('/') || (/\.(tar\.gz|manifest\.json)$/.test(name) && existsSync(join(cwd, name)))
+const isBackupPath = (name: string, cwd: string): boolean =>
+  name.includes('/') || (/\.(tar\.gz|manifest\.json)$/.test(name) && existsSync(join(cwd, name)))
 
-const getStoreFolder = (path: string, cwd: string): string => resolveStoreLocation(dirname(resolveStoreLocation(path, cwd)), cwd)
+const getStoreFolder = (path: string, cwd: string): string =>
+  resolveStoreLocation(dirname(resolveStoreLocation(path, cwd)), cwd)
 
 /** `full_backup_20261123_031500` from the name of any of its files; `latest` stays `latest`. */
-export const toBackupName = (given: string): string => basename(given).replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
+export const toBackupName = (given: string): string =>
+  basename(given).replace(/(\.part-?\d+)?\.tar\.gz$|\.manifest\.json$/, '')
 
 const noStoreError = (path: string | null): KdrError =>
   usageError(
     'no backup store was named',
-    `name one with --store (a folder or s3://bucket/prefix), or set backup: { store: … } in ${path ?? 'a configuration (kdr config init)'}`,
+    'name one with --store (a folder or s3://bucket/prefix), or set backup: { store: ' +
+      `… } in ${path ?? 'a configuration (kdr config init)'}`,
     'no-store',
   )
 
@@ -58,7 +65,10 @@ export const chooseBackupStore = (invocation: Invocation, backup?: string): Chos
   const settings = resolveBackupSettings(config, cluster)
   const flag = invocation.options.store
   const named = flag === undefined ? null : resolveStoreLocation(flag, request.cwd)
-  const byPath = named === null && backup !== undefined && isBackupPath(backup, request.cwd) ? getStoreFolder(backup, request.cwd) : null
+  const byPath =
+    named === null && backup !== undefined && isBackupPath(backup, request.cwd)
+      ? getStoreFolder(backup, request.cwd)
+      : null
   const where = named ?? byPath ?? resolveConfiguredStore(config, cluster, request.cwd)
   if (where === null) throw noStoreError(config.path)
   return { where, settings, secrets: () => readBackupSecrets(config, cluster, request) }
@@ -78,11 +88,22 @@ export const chooseStoreAt = (invocation: Invocation, where: string): ChosenStor
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
   const cluster = findStoreCluster(invocation, config)
-  return { where, settings: resolveBackupSettings(config, cluster), secrets: () => readBackupSecrets(config, cluster, request) }
+  return {
+    where,
+    settings: resolveBackupSettings(config, cluster),
+    secrets: () => readBackupSecrets(config, cluster, request),
+  }
 }
 
-/** The name of the backup, even if that backup is damaged; `latest` becomes the name of the latest. Throws `no-such-backup` (exit 23). */
-export const resolveBackupName = async (store: BackupStoreReader, given: string, signal: AbortSignal): Promise<string> => {
+/**
+ * The name of the backup, even if that backup is damaged; `latest` becomes the name of the latest. Throws
+ * `no-such-backup` (exit 23).
+ */
+export const resolveBackupName = async (
+  store: BackupStoreReader,
+  given: string,
+  signal: AbortSignal,
+): Promise<string> => {
   const name = toBackupName(given)
   if (name !== 'latest') return name
   const { findBackup } = await import('../../backup/read/catalog.ts')
@@ -90,7 +111,14 @@ export const resolveBackupName = async (store: BackupStoreReader, given: string,
 }
 
 /** Settings that are not configured are left to the SDK and the server. */
-const toS3Options = ({ endpoint, region, pathStyle, storageClass, sse, objectLock }: BackupSettings['s3']): Omit<S3StoreOptions, 'bucket' | 'prefix'> => ({
+const toS3Options = ({
+  endpoint,
+  region,
+  pathStyle,
+  storageClass,
+  sse,
+  objectLock,
+}: BackupSettings['s3']): Omit<S3StoreOptions, 'bucket' | 'prefix'> => ({
   ...(endpoint === null ? {} : { endpoint }),
   ...(region === null ? {} : { region }),
   ...(pathStyle === null ? {} : { pathStyle }),
@@ -100,11 +128,19 @@ const toS3Options = ({ endpoint, region, pathStyle, storageClass, sse, objectLoc
 })
 
 /** `create`: makes a missing folder; never makes a bucket. */
-export const openBackupStore = async ({ where, settings }: ChosenStore, { create }: { readonly create: boolean }): Promise<BackupStore> => {
+export const openBackupStore = async (
+  { where, settings }: ChosenStore,
+  { create }: { readonly create: boolean },
+): Promise<BackupStore> => {
   const address = parseS3Location(where)
-  if (address === null) return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({ path: where, create })
+  if (address === null)
+    return (await import('../../adapters/directory/open-directory.ts')).openDirectoryStore({ path: where, create })
   const { bucket, prefix } = address
-  return (await import('../../adapters/s3/open-s3.ts')).openS3Store({ bucket, ...(prefix === '' ? {} : { prefix }), ...toS3Options(settings.s3) })
+  return (await import('../../adapters/s3/open-s3.ts')).openS3Store({
+    bucket,
+    ...(prefix === '' ? {} : { prefix }),
+    ...toS3Options(settings.s3),
+  })
 }
 
 /** Opens a store that exists, and closes it after `use`. */
@@ -127,14 +163,21 @@ export const loadDecryptionKeys = async ({ secrets }: ChosenStore): Promise<Arch
   const { identity, passphrase } = secrets()
   if (identity === null && passphrase === null) return null
   const { parseAgeIdentities, createArchiveKeyring } = await import('../../backup/format/encryption.ts')
-  return createArchiveKeyring({ identities: identity === null ? [] : parseAgeIdentities(identity), passphrases: passphrase === null ? [] : [passphrase] })
+  return createArchiveKeyring({
+    identities: identity === null ? [] : parseAgeIdentities(identity),
+    passphrases: passphrase === null ? [] : [passphrase],
+  })
 }
 
 /**
- * Opens archives of kdr and of the old script. Checks every backup of the chain and every byte, or throws. Without `whole`, another kdr has done that, and each
- * segment is checked when it is read.
+ * Opens archives of kdr and of the old script. Checks every backup of the chain and every byte, or throws. Without
+ * `whole`, another kdr has done that, and each segment is checked when it is read.
  */
-export const createArchiveSource = async (chosen: ChosenStore, store: BackupStoreReader, { whole } = { whole: true }): Promise<ArchiveSource> => {
+export const createArchiveSource = async (
+  chosen: ChosenStore,
+  store: BackupStoreReader,
+  { whole } = { whole: true },
+): Promise<ArchiveSource> => {
   const opener = await loadDecryptionKeys(chosen)
   const { openBackupChain, openVerifiedChain } = await import('../../backup/read/chain.ts')
   const { openIfLegacyArchive } = await import('./legacy-archives.ts')
@@ -142,14 +185,22 @@ export const createArchiveSource = async (chosen: ChosenStore, store: BackupStor
     open: async (name, progress, signal) => {
       const legacy = await openIfLegacyArchive(store, name, signal)
       if (legacy !== null) return { archives: [legacy.archive], lossy: legacy.lossy }
-      const archives = whole ? await openVerifiedChain(store, name, opener, progress, signal) : await openBackupChain(store, name, opener, signal)
+      const archives = whole
+        ? await openVerifiedChain(store, name, opener, progress, signal)
+        : await openBackupChain(store, name, opener, signal)
       return { archives, lossy: null }
     },
   }
 }
 
-/** Opens the store at the first read. `where` is the store as the run's options name it, so that a resumed run finds it again. */
-export const createLazyArchiveSource = (invocation: Invocation, where: string): ArchiveSource & { close(): Promise<void> } => {
+/**
+ * Opens the store at the first read. `where` is the store as the run's options name it, so that a resumed run finds it
+ * again.
+ */
+export const createLazyArchiveSource = (
+  invocation: Invocation,
+  where: string,
+): ArchiveSource & { close(): Promise<void> } => {
   let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
   const opened = async () => {
     const chosen = chooseStoreAt(invocation, where)

@@ -10,7 +10,13 @@ import { shellQuote } from '../../model/escaping.ts'
 import { formatDuration, type Millis, plural, seconds } from '../../units.ts'
 import type { Invocation } from '../invocation.ts'
 import { formatTable } from '../output/text.ts'
-import { describeNamedClusters, formatNoClusterHint, type LabLookup, type NamedClusters, readNamedClusters } from './cluster-names.ts'
+import {
+  describeNamedClusters,
+  formatNoClusterHint,
+  type LabLookup,
+  type NamedClusters,
+  readNamedClusters,
+} from './cluster-names.ts'
 
 export interface DiscoveredCluster {
   /** `context/namespace`, or the compose project. */
@@ -47,9 +53,17 @@ const SEARCH_TIMEOUT_MS: Millis = seconds(1)
 /** For a slow login, if kdr has found nothing else. */
 const SLOW_LOGIN_TIMEOUT_MS: Millis = seconds(10)
 
-const failedSearch = (place: SearchPlace, problem: string, at: string | null = null): ClusterSearchResult => ({ place, at, found: [], problem })
+const failedSearch = (place: SearchPlace, problem: string, at: string | null = null): ClusterSearchResult => ({
+  place,
+  at,
+  found: [],
+  problem,
+})
 
-export const describeNamespaceCluster = (context: string, namespace: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
+export const describeNamespaceCluster = (
+  context: string,
+  namespace: string,
+): Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'> => ({
   name: `${context}/${namespace}`,
   flags: ['--context', context, '--namespace', namespace],
   platform: { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} },
@@ -61,7 +75,10 @@ export const describeComposeCluster = (project: string): Pick<DiscoveredCluster,
   platform: { kind: 'docker', project, host: null, context: null, files: [] },
 })
 
-const searchKubernetes = async (choice: KubeconfigChoice, signal: AbortSignal): Promise<Pick<ClusterSearchResult, 'found' | 'problem'>> => {
+const searchKubernetes = async (
+  choice: KubeconfigChoice,
+  signal: AbortSignal,
+): Promise<Pick<ClusterSearchResult, 'found' | 'problem'>> => {
   const { findKafkaNamespaces } = await import('../../adapters/kubernetes/kafka-namespaces.ts')
   const { context, namespaces, only } = await findKafkaNamespaces(choice, signal)
   const found = namespaces.map(({ namespace, pods }) => ({
@@ -71,23 +88,36 @@ const searchKubernetes = async (choice: KubeconfigChoice, signal: AbortSignal): 
   return { found, problem: only === null ? null : `kdr may list the pods of namespace ${only} only` }
 }
 
-const openKubernetesSearcher = async (choice: KubeconfigChoice, signal: AbortSignal): Promise<ClusterSearcher | ClusterSearchResult> => {
+const openKubernetesSearcher = async (
+  choice: KubeconfigChoice,
+  signal: AbortSignal,
+): Promise<ClusterSearcher | ClusterSearchResult> => {
   const place = 'kubernetes'
   const [{ isRunningInPod, listKubeconfigFiles }, { findApiServer, assertApiServerListens }] = await Promise.all([
     import('../../adapters/kubernetes/kubeconfig-files.ts'),
     import('../../adapters/kubernetes/api-server.ts'),
   ])
-  if (listKubeconfigFiles(choice).length === 0 && !isRunningInPod(choice.env)) return failedSearch(place, 'no kubeconfig')
+  if (listKubeconfigFiles(choice).length === 0 && !isRunningInPod(choice.env))
+    return failedSearch(place, 'no kubeconfig')
   const server = findApiServer(choice)
   const at = server === null ? 'kubeconfig' : `context ${server.context}`
   try {
     if (server !== null && !server.proxied) await assertApiServerListens(server, signal)
   } catch (error) {
-    return failedSearch(place, error instanceof KdrError ? error.message : `the API server ${server?.url} does not answer`, at)
+    return failedSearch(
+      place,
+      error instanceof KdrError ? error.message : `the API server ${server?.url} does not answer`,
+      at,
+    )
   }
   // Loaded before the time of the search begins: the library is large.
   await import('../../adapters/kubernetes/kafka-namespaces.ts')
-  return { place, at, slow: server?.loginProgram === true, search: (searchSignal) => searchKubernetes(choice, searchSignal) }
+  return {
+    place,
+    at,
+    slow: server?.loginProgram === true,
+    search: (searchSignal) => searchKubernetes(choice, searchSignal),
+  }
 }
 
 const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearcher | ClusterSearchResult> => {
@@ -100,12 +130,16 @@ const openDockerSearcher = async (env: Invocation['env']): Promise<ClusterSearch
   try {
     const endpoint = resolveDockerEndpoint({ host: null, context: null }, env)
     const at = `engine ${endpoint.host}`
-    if (endpoint.socket !== null && !existsSync(endpoint.socket)) return failedSearch(place, `no engine at ${endpoint.host}`)
+    if (endpoint.socket !== null && !existsSync(endpoint.socket))
+      return failedSearch(place, `no engine at ${endpoint.host}`)
     const engine = openDockerEngine(endpoint)
     const search = async (signal: AbortSignal) => {
       const projects = await findKafkaProjects(engine, signal).finally(() => engine.close())
       return {
-        found: projects.map(({ project, containers }) => ({ ...describeComposeCluster(project), what: `Docker, ${plural(containers, 'container')}` })),
+        found: projects.map(({ project, containers }) => ({
+          ...describeComposeCluster(project),
+          what: `Docker, ${plural(containers, 'container')}`,
+        })),
         problem: null,
       }
     }
@@ -127,12 +161,21 @@ interface ClusterSearchScope {
 }
 
 /** Throws only the interruption's reason: a place that cannot be searched says why. */
-export const discoverClusters = async ({ env, context, places, hasOther }: ClusterSearchScope, interruption: AbortSignal): Promise<ClusterSearchResult[]> => {
+export const discoverClusters = async (
+  { env, context, places, hasOther }: ClusterSearchScope,
+  interruption: AbortSignal,
+): Promise<ClusterSearchResult[]> => {
   const { deadline } = (await import('../../adapters/system/clock.ts')).systemClock
   const choice = { kubeconfig: null, context, env }
-  const open = { kubernetes: () => openKubernetesSearcher(choice, deadline(SEARCH_TIMEOUT_MS, interruption)), docker: () => openDockerSearcher(env) }
+  const open = {
+    kubernetes: () => openKubernetesSearcher(choice, deadline(SEARCH_TIMEOUT_MS, interruption)),
+    docker: () => openDockerSearcher(env),
+  }
   const sources = await Promise.all(places.map((place) => open[place]()))
-  const search = async (source: ClusterSearcher, timeout: Millis): Promise<ClusterSearchResult & { readonly late?: true }> => {
+  const search = async (
+    source: ClusterSearcher,
+    timeout: Millis,
+  ): Promise<ClusterSearchResult & { readonly late?: true }> => {
     const signal = deadline(timeout, interruption)
     try {
       return { place: source.place, at: source.at, ...(await source.search(signal)) }
@@ -142,10 +185,16 @@ export const discoverClusters = async ({ env, context, places, hasOther }: Clust
       return { ...failedSearch(source.place, `no answer within ${formatDuration(timeout)}`, source.at), late: true }
     }
   }
-  const results = await Promise.all(sources.map((source) => (isSearcher(source) ? search(source, SEARCH_TIMEOUT_MS) : source)))
+  const results = await Promise.all(
+    sources.map((source) => (isSearcher(source) ? search(source, SEARCH_TIMEOUT_MS) : source)),
+  )
   interruption.throwIfAborted()
   if (hasOther || results.some(({ found }) => found.length > 0)) return results
-  return Promise.all(results.map((result, at) => (isSlowSearcher(sources[at]) && 'late' in result ? search(sources[at], SLOW_LOGIN_TIMEOUT_MS) : result)))
+  return Promise.all(
+    results.map((result, at) =>
+      isSlowSearcher(sources[at]) && 'late' in result ? search(sources[at], SLOW_LOGIN_TIMEOUT_MS) : result,
+    ),
+  )
 }
 
 const isSlowSearcher = (source: ClusterSearcher | ClusterSearchResult | undefined): source is ClusterSearcher =>
@@ -161,11 +210,19 @@ interface ListedCluster {
   readonly flags: readonly string[]
 }
 
-type PlatformLocation = { readonly kind: string; readonly project?: string; readonly namespace?: string; readonly context?: string | null }
+type PlatformLocation = {
+  readonly kind: string
+  readonly project?: string
+  readonly namespace?: string
+  readonly context?: string | null
+}
 
 /** A configured cluster without a context has the current one, which is where kdr looks. */
 const isSameLocation = (one: PlatformLocation, other: PlatformLocation): boolean =>
-  one.kind === other.kind && one.project === other.project && one.namespace === other.namespace && (one.context ?? other.context) === other.context
+  one.kind === other.kind &&
+  one.project === other.project &&
+  one.namespace === other.namespace &&
+  (one.context ?? other.context) === other.context
 
 /** A damaged lab is listed, too: kdr lab down removes it. */
 const findLabPlatform = (labs: LabLookup, name: string): PlatformSettings | null => {
@@ -180,32 +237,55 @@ const listConfiguredLocations = ({ config, configured }: NamedClusters): readonl
   configured.map((name) => {
     const { docker, kubernetes, ...others } = config.settings.clusters?.[name]?.platform ?? {}
     if (docker !== undefined) return { kind: 'docker', project: docker.project }
-    if (kubernetes !== undefined) return { kind: 'kubernetes', namespace: kubernetes.namespace, context: kubernetes.context ?? null }
+    if (kubernetes !== undefined)
+      return { kind: 'kubernetes', namespace: kubernetes.namespace, context: kubernetes.context ?? null }
     const [kind] = Object.keys(others)
     return kind === undefined ? null : { kind }
   })
 
-/** The discovered clusters that have no name yet. Leaves out labs, because a lab in Docker is a compose project, too, and the clusters in `others`. */
+/**
+ * The discovered clusters that have no name yet. Leaves out labs, because a lab in Docker is a compose project, too,
+ * and the clusters in `others`.
+ */
 export const filterUnnamedClusters = (
   searches: readonly ClusterSearchResult[],
   labs: LabLookup,
   others: readonly (PlatformLocation | null)[] = [],
 ): readonly DiscoveredCluster[] => {
   const places = [...labs.list().map((name) => findLabPlatform(labs, name)), ...others]
-  return searches.flatMap(({ found }) => found).filter(({ platform }) => !places.some((place) => place !== null && isSameLocation(place, platform)))
+  return searches
+    .flatMap(({ found }) => found)
+    .filter(({ platform }) => !places.some((place) => place !== null && isSameLocation(place, platform)))
 }
 
 /** For a new configuration. */
-export const discoverUnnamedClusters = async ({ env, interruption }: Invocation, labs: LabLookup): Promise<readonly DiscoveredCluster[]> =>
-  filterUnnamedClusters(await discoverClusters({ env, context: null, places: ['kubernetes', 'docker'], hasOther: false }, interruption.signal), labs)
+export const discoverUnnamedClusters = async (
+  { env, interruption }: Invocation,
+  labs: LabLookup,
+): Promise<readonly DiscoveredCluster[]> =>
+  filterUnnamedClusters(
+    await discoverClusters(
+      { env, context: null, places: ['kubernetes', 'docker'], hasOther: false },
+      interruption.signal,
+    ),
+    labs,
+  )
 
-const PLATFORM_LABELS: Readonly<Record<string, string>> = { docker: 'Docker', kubernetes: 'Kubernetes', hosts: 'hosts with systemd', process: 'processes' }
+const PLATFORM_LABELS: Readonly<Record<string, string>> = {
+  docker: 'Docker',
+  kubernetes: 'Kubernetes',
+  hosts: 'hosts with systemd',
+  process: 'processes',
+}
 
 export const listAllClusters = async (invocation: Invocation, labs: LabLookup) => {
   const known = readNamedClusters(invocation, labs)
   const places = listConfiguredLocations(known)
   const hasOther = known.configured.length + known.labs.length > 0
-  const searches = await discoverClusters({ env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther }, invocation.interruption.signal)
+  const searches = await discoverClusters(
+    { env: invocation.env, context: null, places: ['kubernetes', 'docker'], hasOther },
+    invocation.interruption.signal,
+  )
   const { config } = invocation.globals
   const named = (name: string, source: ListedCluster['source'], kind: string | undefined): ListedCluster => ({
     name,
@@ -218,7 +298,13 @@ export const listAllClusters = async (invocation: Invocation, labs: LabLookup) =
     ...known.configured.map((name, at) => named(name, 'configuration', places[at]?.kind)),
     ...known.labs.map((name) => named(name, 'lab', findLabPlatform(labs, name)?.kind)),
     ...filterUnnamedClusters(searches, labs, places).map(
-      ({ name, platform, what, flags }): ListedCluster => ({ name, source: 'found', platform: platform.kind, what, flags }),
+      ({ name, platform, what, flags }): ListedCluster => ({
+        name,
+        source: 'found',
+        platform: platform.kind,
+        what,
+        flags,
+      }),
     ),
   ]
   return { known, clusters, searches }
@@ -232,12 +318,16 @@ const noClusterError = (message: string, lines: readonly string[], hint: string)
     lines: [`${message}:`, ...lines],
   })
 
-export const formatClusterFlags = ({ flags }: Pick<DiscoveredCluster, 'flags'>): string => flags.map(shellQuote).join(' ')
+export const formatClusterFlags = ({ flags }: Pick<DiscoveredCluster, 'flags'>): string =>
+  flags.map(shellQuote).join(' ')
 
 /** Why the search of one place found nothing. */
 export const formatClusterSearch = ({ place, at, problem }: ClusterSearchResult): string => {
   const where = `${PLATFORM_LABELS[place]}${at === null ? '' : `, ${at}`}`
-  return `${where}: ${problem ?? (place === 'docker' ? 'no compose project with Kafka' : 'no pod with the labels of Kafka')}`
+  return (
+    `${where}: ` +
+    `${problem ?? (place === 'docker' ? 'no compose project with Kafka' : 'no pod with the labels of Kafka')}`
+  )
 }
 
 /** Places that exist and that kdr could not search. */
@@ -250,11 +340,20 @@ export const formatFailedSearches = (searches: readonly ClusterSearchResult[]): 
   return words.length === 0 ? '' : `. It could not search everything: ${words.join('; ')}`
 }
 
-export const ambiguousClusterError = (found: readonly Omit<DiscoveredCluster, 'platform'>[], searches: readonly ClusterSearchResult[]): KdrError => {
-  const rows = formatTable(found.map((each) => [each.name, each.what, formatClusterFlags(each)])).map((row) => `  ${row}`)
+export const ambiguousClusterError = (
+  found: readonly Omit<DiscoveredCluster, 'platform'>[],
+  searches: readonly ClusterSearchResult[],
+): KdrError => {
+  const rows = formatTable(found.map((each) => [each.name, each.what, formatClusterFlags(each)])).map(
+    (row) => `  ${row}`,
+  )
   const [first] = found
   const hint = `add the flags of one of them, as in kdr diagnose ${first === undefined ? '' : formatClusterFlags(first)}`
-  return noClusterError('no cluster was named, and kdr found several', [...rows, ...filterFailedSearches(searches).map(formatClusterSearch)], hint)
+  return noClusterError(
+    'no cluster was named, and kdr found several',
+    [...rows, ...filterFailedSearches(searches).map(formatClusterSearch)],
+    hint,
+  )
 }
 
 export const unnamedClusterError = (found: DiscoveredCluster): KdrError =>
@@ -272,4 +371,8 @@ export const noKafkaFoundError = (named: NamedClusters, searches: readonly Clust
   )
 
 export const emptyContextError = (context: string, searches: readonly ClusterSearchResult[]): KdrError =>
-  noClusterError(`kdr found no Kafka in context ${context}`, searches.map(formatClusterSearch), 'name its namespace, too: --namespace kafka')
+  noClusterError(
+    `kdr found no Kafka in context ${context}`,
+    searches.map(formatClusterSearch),
+    'name its namespace, too: --namespace kafka',
+  )

@@ -32,7 +32,11 @@ export interface ChosenCluster {
 /** Finds labs by name. `openLabLookup` provides it: only the wiring may import labs. */
 export interface LabLookup {
   list(): readonly string[]
-  find(name: string): { readonly settings: PlatformSettings; readonly bootstrap: readonly string[]; readonly zookeeper: readonly string[] } | null
+  find(name: string): {
+    readonly settings: PlatformSettings
+    readonly bootstrap: readonly string[]
+    readonly zookeeper: readonly string[]
+  } | null
 }
 
 const LAB_STABILITY_INTERVAL_MS = seconds(5)
@@ -46,7 +50,10 @@ export const buildConfigRequest = ({ globals, env, terminal }: Invocation): Conf
 
 export const loadCommandConfig = (invocation: Invocation): LoadedConfig => loadConfig(buildConfigRequest(invocation))
 
-/** The cluster that --cluster, KDR_CLUSTER or the configuration's default names, else the only configured one. Labs do not count. */
+/**
+ * The cluster that --cluster, KDR_CLUSTER or the configuration's default names, else the only configured one. Labs do
+ * not count.
+ */
 export const findConfiguredClusterName = ({ globals, env }: Invocation, { settings }: LoadedConfig): string | null => {
   const [only, ...others] = Object.keys(settings.clusters ?? {})
   return globals.cluster ?? (env['KDR_CLUSTER'] || settings.default || (others.length === 0 ? only : undefined)) ?? null
@@ -99,8 +106,18 @@ export const DEFAULT_CLUSTER_SETTINGS = {
   notes: null,
 } as const
 
-export const buildLabSettings = (name: string, { settings: platform, bootstrap, zookeeper }: NonNullable<ReturnType<LabLookup['find']>>): ClusterSettings => {
-  return { ...DEFAULT_CLUSTER_SETTINGS, name, platform, bootstrap, zookeeper, stabilityInterval: LAB_STABILITY_INTERVAL_MS }
+export const buildLabSettings = (
+  name: string,
+  { settings: platform, bootstrap, zookeeper }: NonNullable<ReturnType<LabLookup['find']>>,
+): ClusterSettings => {
+  return {
+    ...DEFAULT_CLUSTER_SETTINGS,
+    name,
+    platform,
+    bootstrap,
+    zookeeper,
+    stabilityInterval: LAB_STABILITY_INTERVAL_MS,
+  }
 }
 
 /** The clusters that have a name of their own, and the one that the operator asked for. */
@@ -122,7 +139,15 @@ export const readNamedClusters = (invocation: Invocation, labs: LabLookup): Name
   const named = invocation.globals.cluster ?? (invocation.env['KDR_CLUSTER'] || undefined)
   const configured = Object.keys(config.settings.clusters ?? {})
   const hidden = findUnreadableLabsFolder(getLabsFolder(invocation.env))
-  return { request, config, configured, labs: labs.list(), hidden, requestedName: named ?? config.settings.default, explicit: named !== undefined }
+  return {
+    request,
+    config,
+    configured,
+    labs: labs.list(),
+    hidden,
+    requestedName: named ?? config.settings.default,
+    explicit: named !== undefined,
+  }
 }
 
 /** Throws `no-cluster`, `cluster-not-found`, `cluster-ambiguous` (all exit 2), and the errors of the configuration. */
@@ -133,15 +158,19 @@ export const chooseFromNamedClusters = (clusters: NamedClusters, labs: LabLookup
     const hint = `rename one of them, or remove the lab: kdr lab down --name ${shellQuote(name)}`
     throw usageError(`${name} is both a cluster in ${config.path} and a lab`, hint, 'cluster-ambiguous')
   }
-  if (configured.includes(name)) return { name, kind: 'config', settings: resolveClusterSettings(config, name, request) }
+  if (configured.includes(name))
+    return { name, kind: 'config', settings: resolveClusterSettings(config, name, request) }
   const lab = clusters.labs.includes(name) ? labs.find(name) : null
   if (lab !== null) return { name, kind: 'lab', settings: buildLabSettings(name, lab) }
-  const why = `there is no cluster ${name}${formatDidYouMean(name, [...configured, ...clusters.labs])}; ${describeNamedClusters(clusters)}`
+  const why =
+    `there is no cluster ${name}${formatDidYouMean(name, [...configured, ...clusters.labs])}; ` +
+    `${describeNamedClusters(clusters)}`
   throw usageError(why, formatNoClusterHint(clusters, 'kdr clusters lists all'), 'cluster-not-found')
 }
 
 /** A cluster of the configuration, or a lab. */
-export const chooseNamedCluster = (invocation: Invocation, labs: LabLookup): ChosenCluster => chooseFromNamedClusters(readNamedClusters(invocation, labs), labs)
+export const chooseNamedCluster = (invocation: Invocation, labs: LabLookup): ChosenCluster =>
+  chooseFromNamedClusters(readNamedClusters(invocation, labs), labs)
 
 const CLUSTER_FLAG_NAMES = ['bootstrap', 'namespace', 'context', 'project'] as const
 
@@ -150,8 +179,8 @@ export type ClusterFlags = Pick<CommonOptions, (typeof CLUSTER_FLAG_NAMES)[numbe
 const NAMESPACE_PATTERN = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/
 
 /**
- * The flags of this command; null if it has none. Throws `usageError` if they contradict each other or --cluster, and for an empty
- * value, which an unset variable of a script leaves.
+ * The flags of this command; null if it has none. Throws `usageError` if they contradict each other or --cluster, and
+ * for an empty value, which an unset variable of a script leaves.
  */
 export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlags | null => {
   const given = CLUSTER_FLAG_NAMES.filter((name) => options[name] !== undefined)
@@ -159,37 +188,60 @@ export const parseClusterFlags = ({ options, globals }: Invocation): ClusterFlag
   if (first === undefined) return null
   const flags: ClusterFlags = Object.fromEntries(given.map((name) => [name, options[name]?.trim()]))
   const empty = given.find((name) => flags[name] === '')
-  if (empty !== undefined) throw usageError(`--${empty} is empty`, 'kdr clusters lists the clusters, with the flags that name them')
+  if (empty !== undefined)
+    throw usageError(`--${empty} is empty`, 'kdr clusters lists the clusters, with the flags that name them')
   if (globals.cluster !== undefined)
-    throw usageError(`--${first} and --cluster cannot be used together`, 'remove one of them: --cluster takes the settings from the configuration')
+    throw usageError(
+      `--${first} and --cluster cannot be used together`,
+      'remove one of them: --cluster takes the settings from the configuration',
+    )
   const ofKubernetes = given.find((name) => name === 'namespace' || name === 'context')
   if (flags.project !== undefined && ofKubernetes !== undefined)
-    throw usageError(`--project and --${ofKubernetes} cannot be used together`, '--project is for Docker, --namespace and --context are for Kubernetes')
+    throw usageError(
+      `--project and --${ofKubernetes} cannot be used together`,
+      '--project is for Docker, --namespace and --context are for Kubernetes',
+    )
   if (flags.namespace !== undefined && !NAMESPACE_PATTERN.test(flags.namespace))
-    throw usageError(`--namespace ${flags.namespace} is not the name of a namespace`, 'kubectl get namespaces lists them')
+    throw usageError(
+      `--namespace ${flags.namespace} is not the name of a namespace`,
+      'kubectl get namespaces lists them',
+    )
   return flags
 }
 
 /** Whether any of these flags is given, valid or not. */
-export const hasClusterFlags = ({ options }: Pick<Invocation, 'options'>): boolean => CLUSTER_FLAG_NAMES.some((name) => options[name] !== undefined)
+export const hasClusterFlags = ({ options }: Pick<Invocation, 'options'>): boolean =>
+  CLUSTER_FLAG_NAMES.some((name) => options[name] !== undefined)
 
 /** Arguments of a suggested command, with the flags that name the cluster on this machine instead of `--cluster`. */
-export const substituteClusterFlags = (flags: readonly string[] | undefined, words: readonly string[]): readonly string[] => {
+export const substituteClusterFlags = (
+  flags: readonly string[] | undefined,
+  words: readonly string[],
+): readonly string[] => {
   const at = words.indexOf('--cluster')
   return flags === undefined || at < 0 ? words : [...words.slice(0, at), ...flags, ...words.slice(at + 2)]
 }
 
-/** Arguments of a suggested command with everything that names the cluster on this machine. `config` is the value of --config. No arguments stay none. */
+/**
+ * Arguments of a suggested command with everything that names the cluster on this machine. `config` is the value of
+ * --config. No arguments stay none.
+ */
 export const addClusterArgs = (
   words: readonly string[],
   { flags, config }: { flags?: readonly string[] | undefined; config: string | undefined },
-): readonly string[] => (words.length === 0 ? words : [...substituteClusterFlags(flags, words), ...(config === undefined ? [] : ['--config', config])])
+): readonly string[] =>
+  words.length === 0
+    ? words
+    : [...substituteClusterFlags(flags, words), ...(config === undefined ? [] : ['--config', config])]
 
 export const formatKdrCommand = (words: readonly string[]): string => ['kdr', ...words].map(shellQuote).join(' ')
 
 /** A command for this cluster, as the operator can type it here. */
-export const formatClusterCommand = ({ globals: { config } }: Invocation, { name, flags }: ChosenCluster, ...words: readonly string[]): string =>
-  formatKdrCommand(addClusterArgs([...words, '--cluster', name], { flags, config }))
+export const formatClusterCommand = (
+  { globals: { config } }: Invocation,
+  { name, flags }: ChosenCluster,
+  ...words: readonly string[]
+): string => formatKdrCommand(addClusterArgs([...words, '--cluster', name], { flags, config }))
 
 /** The same command for another cluster: the one with this name. */
 export const withClusterName = (invocation: Invocation, cluster: string): Invocation => {
@@ -204,23 +256,38 @@ interface ClusterOfRun {
   readonly cluster: string
   /** The flags that named it then; undefined: its name is enough. */
   readonly words: readonly string[] | undefined
-  /** The configuration that the run began with. It counts even if the operator is in another folder now, but not against --config. */
+  /**
+   * The configuration that the run began with. It counts even if the operator is in another folder now, but not against
+   * --config.
+   */
   readonly config?: string | undefined
 }
 
 /** The command for the cluster of an earlier run. Throws `other-cluster` if the command names another one. */
-export const withClusterOfRun = <Options extends CommonOptions>(invocation: Invocation<Options>, run: ClusterOfRun): Invocation<Options> => {
+export const withClusterOfRun = <Options extends CommonOptions>(
+  invocation: Invocation<Options>,
+  run: ClusterOfRun,
+): Invocation<Options> => {
   const { cluster, words = [] } = run
   const { options } = invocation
-  const after = (flag: string): string | undefined => (words.includes(flag) ? words[words.indexOf(flag) + 1] : undefined)
+  const after = (flag: string): string | undefined =>
+    words.includes(flag) ? words[words.indexOf(flag) + 1] : undefined
   const other = STABLE_CLUSTER_FLAGS.find((name) => options[name] !== undefined && options[name] !== after(`--${name}`))
   if (other !== undefined)
-    throw usageError(`the run works on ${cluster}, not on --${other} ${options[other]}`, `remove --${other}: the journal knows the cluster`, 'other-cluster')
+    throw usageError(
+      `the run works on ${cluster}, not on --${other} ${options[other]}`,
+      `remove --${other}: the journal knows the cluster`,
+      'other-cluster',
+    )
   const earlier = omitUndefined({
     ...Object.fromEntries(CLUSTER_FLAG_NAMES.map((name) => [name, after(`--${name}`)])),
     commandConfig: after('--command-config'),
   })
   const { cluster: _, config = run.config, ...globals } = invocation.globals
   const named = run.words === undefined ? cluster : after('--cluster')
-  return { ...invocation, options: { ...earlier, ...options }, globals: { ...globals, ...omitUndefined({ config, cluster: named }) } }
+  return {
+    ...invocation,
+    options: { ...earlier, ...options },
+    globals: { ...globals, ...omitUndefined({ config, cluster: named }) },
+  }
 }

@@ -44,7 +44,12 @@ import { BACKUP_TIMEOUT_FACTOR, computeRequestTimeout, getDefaultSurveyTimeout }
 import type { World } from './world.ts'
 
 /** The configured addresses, else those that the platform's nodes advertise. */
-const resolveClusterAddresses = async ({ name, kind, settings }: ChosenCluster, platform: PlatformReader, timeout: Millis, abort: AbortSignal) => {
+const resolveClusterAddresses = async (
+  { name, kind, settings }: ChosenCluster,
+  platform: PlatformReader,
+  timeout: Millis,
+  abort: AbortSignal,
+) => {
   const signal = systemClock.deadline(timeout, abort)
   const { bootstrap, zookeeper } = settings
   // The file of a lab names every server: without ZooKeeper servers, the lab has none.
@@ -57,13 +62,25 @@ const resolveClusterAddresses = async ({ name, kind, settings }: ChosenCluster, 
   if (nodes === null) return { endpoints: bootstrap, zookeeper }
   const of = (role: NodeRole) => nodes.flatMap((node) => (node.roles.includes(role) ? node.addresses.slice(0, 1) : []))
   const endpoints = bootstrap.length > 0 ? bootstrap : of('broker')
-  if (endpoints.length > 0) return { endpoints, zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')) }
-  const hint = kind === 'found' ? 'add --bootstrap kafka-1:9092, with the address of a broker' : `set clusters.${name}.kafka.bootstrap`
+  if (endpoints.length > 0)
+    return {
+      endpoints,
+      zookeeper: zookeeper.length > 0 ? zookeeper : resolveZooKeeperAddresses([], known(nodes, 'platform')),
+    }
+  const hint =
+    kind === 'found'
+      ? 'add --bootstrap kafka-1:9092, with the address of a broker'
+      : `set clusters.${name}.kafka.bootstrap`
   throw usageError(`no broker address is known for ${name}`, hint, 'no-bootstrap')
 }
 
-/** The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the survey's time. */
-const cacheFirstNodeList = (reader: PlatformReader): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
+/**
+ * The first survey reuses the list of nodes that gave the addresses: on a slow platform, listing takes most of the
+ * survey's time.
+ */
+const cacheFirstNodeList = (
+  reader: PlatformReader,
+): { readonly first: PlatformReader; readonly platform: PlatformReader } => {
   let listed: Awaited<ReturnType<PlatformReader['members']>> | null = null
   const first: PlatformReader['members'] = async (signal) => {
     listed = await reader.members(signal)
@@ -87,15 +104,21 @@ const LOGIN_OPTION_BY_TOOL: Readonly<Record<string, string>> = {
 }
 
 /** These tools read ZooKeeper or disks, not brokers. */
-const TOOLS_WITHOUT_BROKER: ReadonlySet<string> = new Set(['zookeeper-shell', 'kafka-storage', 'kafka-dump-log', 'kafka-metadata-shell'])
+const TOOLS_WITHOUT_BROKER: ReadonlySet<string> = new Set([
+  'zookeeper-shell',
+  'kafka-storage',
+  'kafka-dump-log',
+  'kafka-metadata-shell',
+])
 
 const findPorts = (text: string): readonly string[] => [...text.matchAll(/:(\d{2,5})\b/g)].map(([, port = '']) => port)
 
 type ClusterLoginSettings = Pick<ClusterSettings, 'tls' | 'sasl' | 'bootstrap' | 'commandConfig'>
 
 /**
- * Adds the login file to printed commands of Kafka's own tools: without it they hang or are refused on a secured cluster. A platform's commands may use another
- * listener than `kafka.bootstrap` names, such as the broker's own; those stay as they are.
+ * Adds the login file to printed commands of Kafka's own tools: without it they hang or are refused on a secured
+ * cluster. A platform's commands may use another listener than `kafka.bootstrap` names, such as the broker's own; those
+ * stay as they are.
  */
 export const withCommandConfig = (commands: PlatformCommands, settings: ClusterLoginSettings): PlatformCommands => {
   const { tls, sasl, bootstrap, commandConfig = DEFAULT_CLIENT_PROPERTIES } = settings
@@ -106,7 +129,9 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
     const plain = commands.kafka(tool, args, input)
     const elsewhere = own.size > 0 && !findPorts(plain).some((port) => own.has(port))
     // First: kafka-metadata-quorum and kafka-transactions refuse it after their own commands.
-    return elsewhere || TOOLS_WITHOUT_BROKER.has(tool) || args.includes(option) ? plain : commands.kafka(tool, [option, commandConfig, ...args], input)
+    return elsewhere || TOOLS_WITHOUT_BROKER.has(tool) || args.includes(option)
+      ? plain
+      : commands.kafka(tool, [option, commandConfig, ...args], input)
   }
   return { ...commands, kafka }
 }
@@ -115,8 +140,8 @@ export const withCommandConfig = (commands: PlatformCommands, settings: ClusterL
 const MAX_COMMAND_CHARS = 4095
 
 /**
- * Printed commands contain what Kafka's tools read, such as a list of partitions. A long list goes into a file instead. The same text always has the same file,
- * so printing a command again creates no new one.
+ * Printed commands contain what Kafka's tools read, such as a list of partitions. A long list goes into a file instead.
+ * The same text always has the same file, so printing a command again creates no new one.
  */
 export const withInputFiles = (commands: PlatformCommands, folder: string): PlatformCommands => ({
   ...commands,
@@ -140,11 +165,18 @@ export const withInputFiles = (commands: PlatformCommands, folder: string): Plat
 const openClusterLock = async (settings: ClusterSettings, env: Invocation['env']): Promise<RunLock> => {
   if (settings.platform.kind !== 'kubernetes') return createFileLock(resolveStateDir(env))
   const { openKubernetesLock } = await import('../../adapters/kubernetes/lease.ts')
-  return openKubernetesLock({ ...settings.platform, cluster: settings.name, env }, { ...getLocalActor(), processStartOf: readProcessStart })
+  return openKubernetesLock(
+    { ...settings.platform, cluster: settings.name, env },
+    { ...getLocalActor(), processStartOf: readProcessStart },
+  )
 }
 
-const openPlatform = async ({ name: cluster, platform, bootstrap }: ClusterSettings, env: Invocation['env']): Promise<PlatformReader & PlatformWriter> => {
-  if (platform.kind === 'docker') return (await import('../../adapters/docker/open-docker.ts')).openDocker({ ...platform, cluster, env })
+const openPlatform = async (
+  { name: cluster, platform, bootstrap }: ClusterSettings,
+  env: Invocation['env'],
+): Promise<PlatformReader & PlatformWriter> => {
+  if (platform.kind === 'docker')
+    return (await import('../../adapters/docker/open-docker.ts')).openDocker({ ...platform, cluster, env })
   if (platform.kind === 'kubernetes') {
     const [{ openKubernetes }, { awaitKubeLogin }] = await Promise.all([
       import('../../adapters/kubernetes/open-kubernetes.ts'),
@@ -153,14 +185,15 @@ const openPlatform = async ({ name: cluster, platform, bootstrap }: ClusterSetti
     await awaitKubeLogin({ ...platform, env })
     return openKubernetes({ ...platform, cluster, env })
   }
-  if (platform.kind === 'hosts') return (await import('../../adapters/hosts/open-hosts.ts')).openHosts({ ...platform, cluster })
+  if (platform.kind === 'hosts')
+    return (await import('../../adapters/hosts/open-hosts.ts')).openHosts({ ...platform, cluster })
   if (platform.kind === 'none') return (await import('./no-platform.ts')).openNoPlatform(cluster, bootstrap)
   return (await import('../../adapters/process/open-process.ts')).openProcess(platform.state)
 }
 
 /**
- * Time to list the platform's nodes, for their addresses: at most this share of the survey timeout, so that a silent platform leaves time to survey the rest. A
- * platform that answers usually needs less than 0.5 s.
+ * Time to list the platform's nodes, for their addresses: at most this share of the survey timeout, so that a silent
+ * platform leaves time to survey the rest. A platform that answers usually needs less than 0.5 s.
  */
 const ADDRESS_LOOKUP_TIME = { most: 0.6, usual: seconds(0.5) } as const
 
@@ -168,7 +201,12 @@ const ADDRESS_LOOKUP_TIME = { most: 0.6, usual: seconds(0.5) } as const
 export const composeWorld = async (
   chosen: ChosenCluster,
   access: 'read' | 'write',
-  { env, interruption, terminal, globals: { timeout: timeoutFlag } }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal'>,
+  {
+    env,
+    interruption,
+    terminal,
+    globals: { timeout: timeoutFlag },
+  }: Pick<Invocation, 'env' | 'globals' | 'interruption' | 'terminal'>,
   getSurveyTimeout = () => getDefaultSurveyTimeout(chosen.settings.platform.kind),
 ): Promise<World> => {
   const [opened, lock] = await Promise.all([openPlatform(chosen.settings, env), openClusterLock(chosen.settings, env)])
@@ -180,23 +218,42 @@ export const composeWorld = async (
   })
   const clock = systemClock
   const [began, surveyTimeout] = [clock.monotonic(), timeoutFlag ?? getSurveyTimeout()]
-  const { endpoints, zookeeper } = await resolveClusterAddresses(chosen, first, surveyTimeout * ADDRESS_LOOKUP_TIME.most, interruption.signal)
+  const { endpoints, zookeeper } = await resolveClusterAddresses(
+    chosen,
+    first,
+    surveyTimeout * ADDRESS_LOOKUP_TIME.most,
+    interruption.signal,
+  )
   const tls = settings.tls === null ? null : { ...settings.tls, rejectUnauthorized: true as const }
   const dial = platform.dial
   const timeout = computeRequestTimeout(settings.platform.kind, timeoutFlag)
-  const kafkaSettings = { bootstrap: endpoints, clientId: 'kdr', tls, sasl: resolveSaslLogin(settings.sasl, { env, endpoints, learn: terminal.learn }), dial }
+  const kafkaSettings = {
+    bootstrap: endpoints,
+    clientId: 'kdr',
+    tls,
+    sasl: resolveSaslLogin(settings.sasl, { env, endpoints, learn: terminal.learn }),
+    dial,
+  }
   const kafka = openKafka({ ...kafkaSettings, requestTimeout: timeout })
   const backupKafka = openKafka({ ...kafkaSettings, requestTimeout: BACKUP_TIMEOUT_FACTOR * timeout })
   const coordination =
     zookeeper.length === 0
       ? null
-      : (await import('../../adapters/zookeeper/open-zookeeper.ts')).openZooKeeper({ servers: zookeeper, dial, timeout, ...settings.zookeeperAccess })
+      : (await import('../../adapters/zookeeper/open-zookeeper.ts')).openZooKeeper({
+          servers: zookeeper,
+          dial,
+          timeout,
+          ...settings.zookeeperAccess,
+        })
   const connect = openConnect({ dial, ca: settings.connect?.ca ?? null, auth: settings.connect?.auth ?? null, timeout })
   const { ca, auth } = settings.schemaRegistry
   const registry = openSchemaRegistry({ dial, ca, auth, timeout })
   const ports: ReadPorts = {
     clock,
-    platform: settings.platform.kind === 'none' ? (await import('./no-platform.ts')).withKafkaNodeList(platform, kafka) : platform,
+    platform:
+      settings.platform.kind === 'none'
+        ? (await import('./no-platform.ts')).withKafkaNodeList(platform, kafka)
+        : platform,
     kafka: pickKafkaReader(kafka),
     backup: pickBackupReader(backupKafka),
     coordination,
@@ -228,5 +285,15 @@ export const composeWorld = async (
           registry: pickRegistryWriter(registry),
           services: openServiceProbe({ dial, ca: null, auth: null, timeout }),
         }
-  return { ...chosen, ports, observe, write, endpoints, surveyTimeout, ...omitUndefined({ timeout: timeoutFlag }), lock, close }
+  return {
+    ...chosen,
+    ports,
+    observe,
+    write,
+    endpoints,
+    surveyTimeout,
+    ...omitUndefined({ timeout: timeoutFlag }),
+    lock,
+    close,
+  }
 }

@@ -14,7 +14,10 @@ import type { World } from './world.ts'
 
 /** The image of the pod's first container: the Kafka image that the existing cluster runs. */
 export const readPodImage = async (settings: KubernetesSettings, pod: string, signal: AbortSignal): Promise<string> => {
-  const [{ openKubeClient }, { readPod }] = await Promise.all([import('../../adapters/kubernetes/client.ts'), import('../../adapters/kubernetes/read/pods.ts')])
+  const [{ openKubeClient }, { readPod }] = await Promise.all([
+    import('../../adapters/kubernetes/client.ts'),
+    import('../../adapters/kubernetes/read/pods.ts'),
+  ])
   const client = openKubeClient(settings)
   try {
     return (await readPod(client, pod, signal))?.spec?.containers[0]?.image ?? 'unknown'
@@ -23,7 +26,9 @@ export const readPodImage = async (settings: KubernetesSettings, pod: string, si
   }
 }
 
-export const createNamespaceLab = async (options: NamespaceLabOptions): Promise<{ readonly lab: NamespaceLab; readonly settings: ClusterSettings }> => {
+export const createNamespaceLab = async (
+  options: NamespaceLabOptions,
+): Promise<{ readonly lab: NamespaceLab; readonly settings: ClusterSettings }> => {
   const lab = await (await import('../../lab/kubernetes/up.ts')).startNamespaceLab(options)
   const { namespace, context } = lab
   const platform = { kind: 'kubernetes', kubeconfig: null, context, namespace, selectors: {} } as const
@@ -41,7 +46,10 @@ export const loadLabApi = async () => {
 }
 
 /** Faults for a Kubernetes cluster that is marked disposable; throws `not-disposable` for any other cluster. */
-export const openDisposableFaults = async (settings: KubernetesSettings, signal: AbortSignal): Promise<FaultInjector> => {
+export const openDisposableFaults = async (
+  settings: KubernetesSettings,
+  signal: AbortSignal,
+): Promise<FaultInjector> => {
   const [{ openKubernetesFaults }, { requireDisposableNamespace }, { openKubeClient }] = await Promise.all([
     import('../../lab/kubernetes/faults.ts'),
     import('../../lab/kubernetes/disposable.ts'),
@@ -73,13 +81,31 @@ export const openSimulatedWorld = async (options: {
   readonly registries?: number
   readonly applications?: readonly { readonly name: string; readonly topic: string }[]
 }) => {
-  const [simulator, { createSurveyTaker }] = await Promise.all([import('../../adapters/simulated/open.ts'), import('../../survey/observe.ts')])
+  const [simulator, { createSurveyTaker }] = await Promise.all([
+    import('../../adapters/simulated/open.ts'),
+    import('../../survey/observe.ts'),
+  ])
   const simulation = simulator.startProcessLife(simulator.createSimWorld(options))
   const { ports, write, faults, store, lock, endpoints, zookeeperServers: zookeeper } = simulation
-  const settings = buildLabSettings(options.cluster, { settings: { kind: 'process', state: '' }, bootstrap: endpoints, zookeeper })
+  const settings = buildLabSettings(options.cluster, {
+    settings: { kind: 'process', state: '' },
+    bootstrap: endpoints,
+    zookeeper,
+  })
   const surveyTimeout = getDefaultSurveyTimeout(settings.platform.kind)
   const observe = createSurveyTaker(ports, { endpoints, zookeeper, deadline: surveyTimeout })
-  const world: World = { name: options.cluster, kind: 'lab', settings, ports, observe, write, endpoints, surveyTimeout, lock, close: async () => {} }
+  const world: World = {
+    name: options.cluster,
+    kind: 'lab',
+    settings,
+    ports,
+    observe,
+    write,
+    endpoints,
+    surveyTimeout,
+    lock,
+    close: async () => {},
+  }
   const saveFile = (file: string, text: string): string => {
     const path = `/simulated/${file}`
     simulation.files.set(path, text)

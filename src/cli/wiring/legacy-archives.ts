@@ -12,7 +12,13 @@ const LEGACY_ARCHIVE_PATTERN = /^((?:full|incremental)_backup_(\d{4})(\d\d)(\d\d
 const toLegacyListRow = ({ name, bytes }: StoredObject): BackupListRow => {
   const [, backup = name, year, month, day, hour, minute, second] = LEGACY_ARCHIVE_PATTERN.exec(name) ?? []
   const date = `${year}-${month}-${day}T${hour}:${minute}:${second}Z`
-  return { ...toBareListRow(backup, 'lossy'), type: name.startsWith('full') ? 'full' : 'incremental', date, bytes, encrypted: false }
+  return {
+    ...toBareListRow(backup, 'lossy'),
+    type: name.startsWith('full') ? 'full' : 'incremental',
+    date,
+    bytes,
+    encrypted: false,
+  }
 }
 
 export interface ClassifiedArchives {
@@ -23,13 +29,18 @@ export interface ClassifiedArchives {
 }
 
 /** Sorts archives without a manifest: those of the old script, those of kdr, and foreign files. */
-export const classifyLooseArchives = async (store: BackupStoreReader, loose: readonly StoredObject[], signal: AbortSignal): Promise<ClassifiedArchives> => {
+export const classifyLooseArchives = async (
+  store: BackupStoreReader,
+  loose: readonly StoredObject[],
+  signal: AbortSignal,
+): Promise<ClassifiedArchives> => {
   const archives = await classifyUnlistedArchives(store, loose, signal)
   const others = archives.filter(({ kind }) => kind === 'foreign').flatMap(({ parts }) => parts)
   const legacy = await mapConcurrently(
     others,
     STORE_READ_CONCURRENCY,
-    async ({ name }) => LEGACY_ARCHIVE_PATTERN.test(name) && (await isLegacyArchive(store, name.replace(/\.tar\.gz$/, ''), signal)),
+    async ({ name }) =>
+      LEGACY_ARCHIVE_PATTERN.test(name) && (await isLegacyArchive(store, name.replace(/\.tar\.gz$/, ''), signal)),
   )
   return {
     legacy: others.filter((_, at) => legacy[at] === true).map(toLegacyListRow),
@@ -38,7 +49,10 @@ export const classifyLooseArchives = async (store: BackupStoreReader, loose: rea
   }
 }
 
-/** Opens an archive of the old script and reads all of it; null for an archive of kdr. Errors: `archive-corrupt` (exit 21). */
+/**
+ * Opens an archive of the old script and reads all of it; null for an archive of kdr. Errors: `archive-corrupt` (exit
+ * 21).
+ */
 export const openIfLegacyArchive = async (store: BackupStoreReader, name: string, signal: AbortSignal) => {
   if (!(await isLegacyArchive(store, name, signal))) return null
   const { openLegacyArchive } = await import('../../backup/legacy/legacy-archive.ts')

@@ -1,5 +1,5 @@
-// A cluster without a platform in the configuration: brokers under systemd, a managed service, a jump host without a kubeconfig.
-// kdr can diagnose such a cluster and back it up, but it cannot start, stop or change its nodes.
+// A cluster without a platform in the configuration: brokers under systemd, a managed service, a jump host without a
+// kubeconfig. kdr can diagnose such a cluster and back it up, but it cannot start, stop or change its nodes.
 import { connect } from 'node:net'
 import { KdrError } from '../../errors.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -12,11 +12,16 @@ import type { PlatformCommands, PlatformReader, PlatformWriter } from '../../por
 import { formatKdrCommand, substituteClusterFlags } from './cluster-names.ts'
 
 /** `hint` says what to do meanwhile. */
-export const noPlatformError = (cluster: string, hint = 'kdr show prints the steps of a recovery, to do by hand'): KdrError =>
+export const noPlatformError = (
+  cluster: string,
+  hint = 'kdr show prints the steps of a recovery, to do by hand',
+): KdrError =>
   new KdrError(`kdr reaches only the Kafka of ${cluster}, not its nodes: it cannot start, stop or repair them`, {
     code: 'no-platform',
     exit: 'refused',
-    hint: `${hint}. For kdr to do them, say where the nodes run: --namespace, --project, or platform in the configuration`,
+    hint:
+      `${hint}. For kdr to do them, say where the nodes run: ` +
+      '--namespace, --project, or platform in the configuration',
   })
 
 /** Only Kafka's own tools are sure to exist here. */
@@ -30,13 +35,24 @@ const buildManualCommands = (bootstrap: readonly string[]): PlatformCommands => 
     restart: (node) => byHand(`restart ${node}`),
     reconnect: (node) => byHand(`reconnect ${node}`),
     format: () => null,
-    kafka: (tool, args, input) => pipeToolInput([`${tool}.sh`, ...addBootstrapArgs(tool, args, bootstrap.join(','))].map(shellQuote).join(' '), input),
+    kafka: (tool, args, input) =>
+      pipeToolInput(
+        [`${tool}.sh`, ...addBootstrapArgs(tool, args, bootstrap.join(','))].map(shellQuote).join(' '),
+        input,
+      ),
   }
 }
 
-const NOT_CONFIGURED = unknown('the platform is not configured', 'configuration', 'set platform in the configuration, next to kafka.bootstrap')
+const NOT_CONFIGURED = unknown(
+  'the platform is not configured',
+  'configuration',
+  'set platform in the configuration, next to kafka.bootstrap',
+)
 
-/** A broker from Kafka's metadata, named by its address. The address is null if topics name the broker but it is not registered. */
+/**
+ * A broker from Kafka's metadata, named by its address. The address is null if topics name the broker but it is not
+ * registered.
+ */
 const buildBrokerNode = (id: number, endpoint: string | null): ClusterNode => ({
   name: endpoint ?? `broker ${id}`,
   roles: ['broker'],
@@ -58,7 +74,9 @@ const buildBrokerNode = (id: number, endpoint: string | null): ClusterNode => ({
   signals: NOT_CONFIGURED,
 })
 
-/** Lists only brokers: those that are registered, and those that partitions name as replicas. Other nodes stay unseen. */
+/**
+ * Lists only brokers: those that are registered, and those that partitions name as replicas. Other nodes stay unseen.
+ */
 const createBrokerLister =
   (kafka: Pick<KafkaReader, 'metadata'>): PlatformReader['members'] =>
   async (signal) => {
@@ -71,10 +89,13 @@ const createBrokerLister =
   }
 
 /**
- * The platform as far as Kafka shows it. The cluster id identifies the cluster: its addresses differ from one machine to the next, and
- * a lock or a resumed run must not depend on them.
+ * The platform as far as Kafka shows it. The cluster id identifies the cluster: its addresses differ from one machine
+ * to the next, and a lock or a resumed run must not depend on them.
  */
-export const withKafkaNodeList = (platform: PlatformReader, kafka: Pick<KafkaReader, 'metadata' | 'partialMetadata'>): PlatformReader => ({
+export const withKafkaNodeList = (
+  platform: PlatformReader,
+  kafka: Pick<KafkaReader, 'metadata' | 'partialMetadata'>,
+): PlatformReader => ({
   ...platform,
   members: createBrokerLister(kafka),
   identity: async (signal) => {
@@ -91,7 +112,11 @@ const toManualAdvice =
   <T extends DiagnosisAdvice>(advice: T): T => {
     if (advice.next.length === 0) return advice
     const show = formatKdrCommand(['show', ...substituteClusterFlags(flags, advice.next).slice(1)])
-    return { ...advice, next: [], instead: `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}` }
+    return {
+      ...advice,
+      next: [],
+      instead: `kdr reaches only Kafka here, not its nodes. The steps to do by hand: ${show}`,
+    }
   }
 
 /** Names the steps of each recovery instead of the recovery: without a platform, kdr would refuse it. */

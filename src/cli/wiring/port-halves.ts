@@ -1,5 +1,5 @@
-// Splits each adapter into a read half and a write half, so that a step that only reads has no object that could write. `pick` does not bind
-// methods: an adapter must be an object of functions that do not use `this`.
+// Splits each adapter into a read half and a write half, so that a step that only reads has no object that could write.
+// `pick` does not bind methods: an adapter must be an object of functions that do not use `this`.
 import { pick } from '../../collections.ts'
 import type { KafkaProbe, KafkaReader, KafkaWriter } from '../../ports/kafka.ts'
 import type { KafkaRestoreReader, KafkaRestoreWriter } from '../../ports/kafka-backup.ts'
@@ -7,10 +7,14 @@ import type { PlatformReader, PlatformWriter } from '../../ports/platform.ts'
 import type { SchemaRegistryProbe, SchemaRegistryReader, SchemaRegistryWriter } from '../../ports/services.ts'
 
 /**
- * Replaces the platform's name for the cluster by the operator's: prompts and hints show that name. Hides secrets in log
- * lines as soon as they are read, before the lines are cut: half a secret would no longer be recognised.
+ * Replaces the platform's name for the cluster by the operator's: prompts and hints show that name. Hides secrets in
+ * log lines as soon as they are read, before the lines are cut: half a secret would no longer be recognised.
  */
-export const pickPlatformReader = (platform: PlatformReader, cluster: string, redact: (text: string) => string): PlatformReader => ({
+export const pickPlatformReader = (
+  platform: PlatformReader,
+  cluster: string,
+  redact: (text: string) => string,
+): PlatformReader => ({
   ...pick(platform, [
     'kind',
     'commands',
@@ -30,17 +34,47 @@ export const pickPlatformReader = (platform: PlatformReader, cluster: string, re
 })
 
 export const pickKafkaReader = (kafka: KafkaReader): KafkaReader => ({
-  ...pick(kafka, ['ping', 'servers', 'metadata', 'partialMetadata', 'logDirs', 'configs', 'reassigning', 'quorum', 'metadataOffset', 'controllerMetadata']),
+  ...pick(kafka, [
+    'ping',
+    'servers',
+    'metadata',
+    'partialMetadata',
+    'logDirs',
+    'configs',
+    'reassigning',
+    'quorum',
+    'metadataOffset',
+    'controllerMetadata',
+  ]),
   ...pick(kafka, ['offsets', 'endOfEpoch', 'fetch', 'producers', 'transactions', 'groups', 'describeGroup', 'close']),
 })
 
 export const pickBackupReader = (kafka: KafkaRestoreReader): KafkaRestoreReader => ({
-  ...pick(kafka, ['topics', 'topicOverrides', 'validateTopics', 'brokerSettings', 'acls', 'quotas', 'scramUsers', 'authorizedOperations']),
+  ...pick(kafka, [
+    'topics',
+    'topicOverrides',
+    'validateTopics',
+    'brokerSettings',
+    'acls',
+    'quotas',
+    'scramUsers',
+    'authorizedOperations',
+  ]),
   ...pick(kafka, ['groupNames', 'groupOffsets', 'fetchRaw', 'sizes']),
 })
 
 export const pickPlatformWriter = (platform: PlatformWriter): PlatformWriter =>
-  pick(platform, ['stop', 'start', 'reconnect', 'exec', 'inspect', 'installZooKeeperData', 'workloads', 'builder', 'diskSpace'])
+  pick(platform, [
+    'stop',
+    'start',
+    'reconnect',
+    'exec',
+    'inspect',
+    'installZooKeeperData',
+    'workloads',
+    'builder',
+    'diskSpace',
+  ])
 
 export const pickKafkaWriter = (kafka: KafkaWriter): KafkaWriter =>
   pick(kafka, ['electLeaders', 'alterConfigs', 'reassign', 'append', 'removeVoter', 'addVoter'])
@@ -55,5 +89,7 @@ export const pickRestoreWriter = (kafka: KafkaRestoreWriter): KafkaRestoreWriter
 export const pickRegistryReader = (registry: SchemaRegistryReader): SchemaRegistryReader =>
   pick(registry, ['subjects', 'list', 'versions', 'schema', 'byId', 'config', 'mode', 'compatible'])
 
-export const pickRegistryWriter = (registry: SchemaRegistryWriter & SchemaRegistryProbe): SchemaRegistryWriter & SchemaRegistryProbe =>
+export const pickRegistryWriter = (
+  registry: SchemaRegistryWriter & SchemaRegistryProbe,
+): SchemaRegistryWriter & SchemaRegistryProbe =>
   pick(registry, ['setMode', 'setConfig', 'importVersion', 'deleteVersion', 'register', 'configure', 'remove'])

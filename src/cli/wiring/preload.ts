@@ -1,8 +1,11 @@
-// Loads all of kdr. An upgrade replaces kdr's files by others with new names, so a run that loaded a part later would end half-way.
+// Loads all of kdr. An upgrade replaces kdr's files by others with new names, so a run that loaded a part later would
+// end half-way.
 import { crc32c } from '../../model/batches/batch.ts'
 import { canCompressWith } from '../../model/batches/compression.ts'
 
-/** Every `import()` of the parts loaded so far. build.mjs fills the list; the source has none, and only tests run that. */
+/**
+ * Every `import()` of the parts loaded so far. build.mjs fills the list; the source has none, and only tests run that.
+ */
 type BundleGlobals = { readonly kdrParts?: readonly (() => Promise<unknown>)[] }
 /** The codecs whose packages have binaries: snappy and lz4. */
 const NATIVE_CODEC_IDS = [2, 3]

@@ -40,26 +40,35 @@ const SYSTEM_CA_TLS = { ca: null, cert: null, key: null }
 const readCommandConfig = (invocation: Invocation): ClientProperties | null => {
   const file = invocation.options.commandConfig
   if (file === undefined) return null
-  if (file.trim() === '') throw usageError('--command-config is empty', "name a client.properties, as for Kafka's own tools")
+  if (file.trim() === '')
+    throw usageError('--command-config is empty', "name a client.properties, as for Kafka's own tools")
   return readClientProperties(file, { cwd: process.cwd(), registerSecrets: invocation.terminal.learn })
 }
 
-/** `bootstrap`: the value of the flag; else the file's bootstrap.servers count. Without a file, the connection is plain unless the address has TLS. */
+/**
+ * `bootstrap`: the value of the flag; else the file's bootstrap.servers count. Without a file, the connection is plain
+ * unless the address has TLS.
+ */
 const resolveKafkaAccess = (bootstrap: string | undefined, client: ClientProperties | null): KafkaAccessSettings => {
   const text = bootstrap ?? client?.bootstrap ?? undefined
   const source = bootstrap === undefined ? `bootstrap.servers in ${client?.path}` : `--bootstrap ${bootstrap}`
   const listeners = text === undefined ? [] : parseBootstrap(text)
-  if (listeners === null) throw usageError(`${source} is not a list of host:port`, 'write it as kafka-1:9092,kafka-2:9092')
+  if (listeners === null)
+    throw usageError(`${source} is not a list of host:port`, 'write it as kafka-1:9092,kafka-2:9092')
   const addresses = listeners.map(({ address }) => address)
   if (client === null) {
     const wrong = findProtocolConflict(listeners, { tls: false, sasl: false })
-    if (wrong !== null) throw usageError(`${source} ${wrong}`, "add --command-config client.properties, as for Kafka's own tools")
+    if (wrong !== null)
+      throw usageError(`${source} ${wrong}`, "add --command-config client.properties, as for Kafka's own tools")
     return { bootstrap: addresses, tls: listenersNeedTls(listeners) ? SYSTEM_CA_TLS : null, sasl: null }
   }
   const { path, protocol, tls, sasl } = client
   const other = listeners.find((listener) => listener.protocol !== null && listener.protocol !== protocol)
   if (other !== undefined)
-    throw usageError(`${source} names ${other.protocol}, but security.protocol in ${path} is ${protocol}`, 'use the same protocol in both')
+    throw usageError(
+      `${source} names ${other.protocol}, but security.protocol in ${path} is ${protocol}`,
+      'use the same protocol in both',
+    )
   return { bootstrap: addresses, tls, sasl, commandConfig: path }
 }
 
@@ -75,7 +84,10 @@ const applyClientConfig = (chosen: ChosenCluster, client: ClientProperties | nul
   }
 }
 
-/** For a cluster that the operator did not name: if the file names other brokers, kdr does not guess which are meant. Throws `usageError`. */
+/**
+ * For a cluster that the operator did not name: if the file names other brokers, kdr does not guess which are meant.
+ * Throws `usageError`.
+ */
 const requireMatchingBrokers = ({ name, settings }: ChosenCluster, client: ClientProperties | null): void => {
   if (client === null || client.bootstrap === null) return
   if (resolveKafkaAccess(undefined, client).bootstrap.some((address) => settings.bootstrap.includes(address))) return
@@ -90,11 +102,27 @@ type WorldAccess = 'read' | 'write'
 type ClusterLocation = Pick<DiscoveredCluster, 'name' | 'flags' | 'platform'>
 
 /** A cluster that no file describes. */
-const buildAdHocCluster = ({ name, flags, platform }: ClusterLocation, client: ClientProperties | null, bootstrap?: string): ChosenCluster => {
+const buildAdHocCluster = (
+  { name, flags, platform }: ClusterLocation,
+  client: ClientProperties | null,
+  bootstrap?: string,
+): ChosenCluster => {
   const access = resolveKafkaAccess(bootstrap, client)
-  const settings = { ...DEFAULT_CLUSTER_SETTINGS, name, platform, zookeeper: [], stabilityInterval: DEFAULT_STABILITY_WAIT_MS, ...access }
+  const settings = {
+    ...DEFAULT_CLUSTER_SETTINGS,
+    name,
+    platform,
+    zookeeper: [],
+    stabilityInterval: DEFAULT_STABILITY_WAIT_MS,
+    ...access,
+  }
   const address = bootstrap === undefined ? [] : ['--bootstrap', bootstrap]
-  return { name, kind: 'found', settings, flags: [...flags, ...address, ...(client === null ? [] : ['--command-config', client.path])] }
+  return {
+    name,
+    kind: 'found',
+    settings,
+    flags: [...flags, ...address, ...(client === null ? [] : ['--command-config', client.path])],
+  }
 }
 
 /** `bootstrap` undefined: by the addresses in the file. */
@@ -107,15 +135,25 @@ const buildBootstrapCluster = (client: ClientProperties | null, bootstrap?: stri
 const readCurrentKubeContext = async (env: Invocation['env']): Promise<string> => {
   const choice = { kubeconfig: null, context: null, env }
   const { findApiServer } = await import('../../adapters/kubernetes/api-server.ts')
-  return findApiServer(choice)?.context ?? (await import('../../adapters/kubernetes/kubeconfig.ts')).loadKubeconfig(choice).context
+  return (
+    findApiServer(choice)?.context ??
+    (await import('../../adapters/kubernetes/kubeconfig.ts')).loadKubeconfig(choice).context
+  )
 }
 
 const printNote = ({ terminal }: Invocation, text: string): void => {
   if (!terminal.quiet) terminal.err(`note: ${text}`)
 }
 
-const findOnlyClusterInContext = async (invocation: Invocation, context: string, access: WorldAccess): Promise<ClusterLocation> => {
-  const searches = await discoverClusters({ env: invocation.env, context, places: ['kubernetes'], hasOther: false }, invocation.interruption.signal)
+const findOnlyClusterInContext = async (
+  invocation: Invocation,
+  context: string,
+  access: WorldAccess,
+): Promise<ClusterLocation> => {
+  const searches = await discoverClusters(
+    { env: invocation.env, context, places: ['kubernetes'], hasOther: false },
+    invocation.interruption.signal,
+  )
   const found = searches.flatMap((search) => search.found)
   const [only, ...others] = found
   if (only === undefined) throw emptyContextError(context, searches)
@@ -130,20 +168,32 @@ interface ClusterRequest {
   readonly access: WorldAccess
 }
 
-const selectClusterByFlags = async (invocation: Invocation, flags: ClusterFlags, { client, access }: ClusterRequest): Promise<ChosenCluster> => {
+const selectClusterByFlags = async (
+  invocation: Invocation,
+  flags: ClusterFlags,
+  { client, access }: ClusterRequest,
+): Promise<ChosenCluster> => {
   const { bootstrap, namespace, context, project } = flags
   // Checked before kdr asks anything of a platform.
   resolveKafkaAccess(bootstrap, client)
   if (project !== undefined) return buildAdHocCluster(describeComposeCluster(project), client, bootstrap)
   if (namespace !== undefined)
-    return buildAdHocCluster(describeNamespaceCluster(context ?? (await readCurrentKubeContext(invocation.env)), namespace), client, bootstrap)
+    return buildAdHocCluster(
+      describeNamespaceCluster(context ?? (await readCurrentKubeContext(invocation.env)), namespace),
+      client,
+      bootstrap,
+    )
   return context === undefined
     ? buildBootstrapCluster(client, bootstrap)
     : buildAdHocCluster(await findOnlyClusterInContext(invocation, context, access), client, bootstrap)
 }
 
 /** A name that kdr itself prints for a cluster without a configuration; null if there is no such cluster. */
-const findAdHocCluster = async ({ env, interruption }: Invocation, name: string, client: ClientProperties | null): Promise<ChosenCluster | null> => {
+const findAdHocCluster = async (
+  { env, interruption }: Invocation,
+  name: string,
+  client: ClientProperties | null,
+): Promise<ChosenCluster | null> => {
   if (isHostPort(name)) return buildBootstrapCluster(client, name)
   const slash = name.lastIndexOf('/')
   if (slash > 0) {
@@ -153,19 +203,31 @@ const findAdHocCluster = async ({ env, interruption }: Invocation, name: string,
       ? null
       : buildAdHocCluster(describeNamespaceCluster(context, name.slice(slash + 1)), client)
   }
-  const searches = await discoverClusters({ env, context: null, places: ['docker'], hasOther: false }, interruption.signal)
+  const searches = await discoverClusters(
+    { env, context: null, places: ['docker'], hasOther: false },
+    interruption.signal,
+  )
   const found = searches.flatMap((search) => search.found).find((each) => each.name === name)
   return found === undefined ? null : buildAdHocCluster(found, client)
 }
 
 /** The only cluster that kdr finds without a configuration. */
-const selectDiscoveredCluster = async (invocation: Invocation, named: NamedClusters, labs: LabLookup, request: ClusterRequest): Promise<ChosenCluster> => {
+const selectDiscoveredCluster = async (
+  invocation: Invocation,
+  named: NamedClusters,
+  labs: LabLookup,
+  request: ClusterRequest,
+): Promise<ChosenCluster> => {
   const { client, access } = request
   const { env, interruption } = invocation
-  const searches = await discoverClusters({ env, context: null, places: ['kubernetes', 'docker'], hasOther: named.labs.length > 0 }, interruption.signal)
+  const searches = await discoverClusters(
+    { env, context: null, places: ['kubernetes', 'docker'], hasOther: named.labs.length > 0 },
+    interruption.signal,
+  )
   const found = filterUnnamedClusters(searches, labs)
   const [only, ...others] = found
-  if (found.length + named.labs.length > 1) throw ambiguousClusterError([...named.labs.map(describeLabChoice), ...found], searches)
+  if (found.length + named.labs.length > 1)
+    throw ambiguousClusterError([...named.labs.map(describeLabChoice), ...found], searches)
   if (only !== undefined && others.length === 0) {
     if (access === 'write') throw unnamedClusterError(only)
     printNote(invocation, `kdr looks at ${only.name}, the only Kafka that it found${formatFailedSearches(searches)}`)
@@ -177,17 +239,31 @@ const selectDiscoveredCluster = async (invocation: Invocation, named: NamedClust
   return applyClientConfig(chooseFromNamedClusters(named, labs), client)
 }
 
-const describeLabChoice = (name: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'what'> => ({ name, what: 'lab', flags: ['--cluster', name] })
+const describeLabChoice = (name: string): Pick<DiscoveredCluster, 'name' | 'flags' | 'what'> => ({
+  name,
+  what: 'lab',
+  flags: ['--cluster', name],
+})
 
-/** Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of `chooseFromNamedClusters` (all exit 2). */
-export const selectCluster = async (invocation: Invocation, labs: LabLookup, access: WorldAccess): Promise<ChosenCluster> => {
+/**
+ * Throws `usage` for flags that contradict each other, `no-cluster` if kdr finds none or several, and the errors of
+ * `chooseFromNamedClusters` (all exit 2).
+ */
+export const selectCluster = async (
+  invocation: Invocation,
+  labs: LabLookup,
+  access: WorldAccess,
+): Promise<ChosenCluster> => {
   const flags = parseClusterFlags(invocation)
   const client = readCommandConfig(invocation)
   if (flags !== null) return selectClusterByFlags(invocation, flags, { client, access })
   const named = readNamedClusters(invocation, labs)
   if (named.requestedName === undefined && named.configured.length === 0)
-    return client === null || client.bootstrap === null ? selectDiscoveredCluster(invocation, named, labs, { client, access }) : buildBootstrapCluster(client)
-  const isKnown = named.requestedName === undefined || [...named.configured, ...named.labs].includes(named.requestedName)
+    return client === null || client.bootstrap === null
+      ? selectDiscoveredCluster(invocation, named, labs, { client, access })
+      : buildBootstrapCluster(client)
+  const isKnown =
+    named.requestedName === undefined || [...named.configured, ...named.labs].includes(named.requestedName)
   const other = isKnown ? null : await findAdHocCluster(invocation, named.requestedName ?? '', client)
   if (other !== null) return other
   const chosen = chooseFromNamedClusters(named, labs)

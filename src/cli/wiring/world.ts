@@ -19,7 +19,8 @@ import { selectCluster } from './select-cluster.ts'
 import { computeRequestTimeout } from './timeouts.ts'
 
 /** The survey has its own timeout: a deadline around it would lose the whole survey on a busy machine. */
-export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> => observe(STANDARD_ASPECTS, null, signal)
+export const surveyAllAspects = ({ observe }: Pick<World, 'observe'>, signal: AbortSignal): Promise<Survey> =>
+  observe(STANDARD_ASPECTS, null, signal)
 
 export interface World extends ChosenCluster {
   readonly ports: ReadPorts
@@ -44,7 +45,8 @@ export interface LocalState {
 }
 
 /** How the lock of a backup store names this kdr. */
-export const formatStoreLockHolder = ({ user, host, pid }: LocalState['actor']): string => `${user}@${host}, process ${pid}`
+export const formatStoreLockHolder = ({ user, host, pid }: LocalState['actor']): string =>
+  `${user}@${host}, process ${pid}`
 
 export const openLocalState = async (env: Invocation['env']): Promise<LocalState> => {
   const [{ systemClock }, { createFileRunStore }, { getLocalActor }] = await Promise.all([
@@ -55,7 +57,8 @@ export const openLocalState = async (env: Invocation['env']): Promise<LocalState
   return { store: createFileRunStore(resolveStateDir(env)), clock: systemClock, actor: getLocalActor() }
 }
 
-export const loadLocalProcesses = async () => (await import('../../adapters/system/process-mark.ts')).openSystemProcesses()
+export const loadLocalProcesses = async () =>
+  (await import('../../adapters/system/process-mark.ts')).openSystemProcesses()
 
 export const openLabLookup = async (env: Invocation['env']): Promise<LabLookup> => {
   const { findLab, listLabs } = await import('../../lab/labs.ts')
@@ -67,10 +70,14 @@ export const openLabLookup = async (env: Invocation['env']): Promise<LabLookup> 
 export const openLocalFileReader = async () => (await import('../../adapters/system/file-reader.ts')).createFileReader()
 
 /**
- * `read` builds no write half: a dry run and a diagnosis have no object that could change anything. `getSurveyTimeout` is called once all modules are loaded;
- * the default depends on the platform.
+ * `read` builds no write half: a dry run and a diagnosis have no object that could change anything. `getSurveyTimeout`
+ * is called once all modules are loaded; the default depends on the platform.
  */
-export const openWorld = async (invocation: Invocation, access: 'read' | 'write', getSurveyTimeout?: () => Millis): Promise<World> => {
+export const openWorld = async (
+  invocation: Invocation,
+  access: 'read' | 'write',
+  getSurveyTimeout?: () => Millis,
+): Promise<World> => {
   const chosen = await selectCluster(invocation, await openLabLookup(invocation.env), access)
   return (await import('./compose-world.ts')).composeWorld(chosen, access, invocation, getSurveyTimeout)
 }
@@ -92,7 +99,10 @@ export const resolveChosenCluster = async (invocation: Invocation): Promise<Chos
 
 interface StateFolderStatus {
   readonly root: string
-  /** Why kdr cannot keep a journal there, and where it can; null if there is no problem. Writes as much as a journal needs. */
+  /**
+   * Why kdr cannot keep a journal there, and where it can; null if there is no problem. Writes as much as a journal
+   * needs.
+   */
   problem(): KdrError | null
   /** The folder is in memory: a reboot deletes it. */
   readonly inMemory: boolean
@@ -105,7 +115,10 @@ export const inspectStateFolder = async (env: Invocation['env']): Promise<StateF
 }
 
 /** null: the cluster does not run on Kubernetes. */
-export const openClusterJobRunner = async ({ name: cluster, platform }: ClusterSettings, env: Invocation['env']): Promise<JobRunner | null> => {
+export const openClusterJobRunner = async (
+  { name: cluster, platform }: ClusterSettings,
+  env: Invocation['env'],
+): Promise<JobRunner | null> => {
   if (platform.kind !== 'kubernetes') return null
   const [{ openKubernetesJobs }, { awaitKubeLogin }] = await Promise.all([
     import('../../adapters/kubernetes/jobs.ts'),
@@ -119,7 +132,11 @@ export const openClusterJobRunner = async ({ name: cluster, platform }: ClusterS
 export const openClusterMetrics = async ({ settings, ports, timeout }: World): Promise<MetricsReader | null> => {
   if (settings.prometheus === undefined) return null
   const { openPrometheus } = await import('../../adapters/prometheus/open-prometheus.ts')
-  return openPrometheus({ ...settings.prometheus, dial: ports.platform.dial, timeout: computeRequestTimeout(settings.platform.kind, timeout) })
+  return openPrometheus({
+    ...settings.prometheus,
+    dial: ports.platform.dial,
+    timeout: computeRequestTimeout(settings.platform.kind, timeout),
+  })
 }
 
 /** null: the configuration has no contacts. If `cluster` is null or not in the file, the general escalation applies. */
@@ -128,18 +145,24 @@ export const readEscalationSettings = (invocation: Invocation, cluster: string |
   return resolveEscalation(loadConfig(request), cluster, request)
 }
 
-export const loadNotifier = async ({ env }: Pick<Invocation, 'env'>, escalation: EscalationSettings): Promise<Notifier> =>
-  (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env)
+export const loadNotifier = async (
+  { env }: Pick<Invocation, 'env'>,
+  escalation: EscalationSettings,
+): Promise<Notifier> => (await import('../../adapters/notify/open-notifier.ts')).openChannelNotifier(escalation, env)
 
 /** A run on a lab calls no one. With `drill`, it shows what would be sent. */
-export const openRunNotifier = async (invocation: Invocation, { name, kind }: ChosenCluster, drill = false): Promise<Notifier | null> => {
+export const openRunNotifier = async (
+  invocation: Invocation,
+  { name, kind }: ChosenCluster,
+  drill = false,
+): Promise<Notifier | null> => {
   const escalation = kind === 'lab' && !drill ? null : readEscalationSettings(invocation, name)
   return escalation === null ? null : loadNotifier(invocation, escalation)
 }
 
 /**
- * Reads the files of a platform as its adapter does, and sends no request. Throws the error that opening the platform would throw: a state file, kubeconfig,
- * context or compose file that is missing or unreadable.
+ * Reads the files of a platform as its adapter does, and sends no request. Throws the error that opening the platform
+ * would throw: a state file, kubeconfig, context or compose file that is missing or unreadable.
  */
 export const validatePlatformFiles = async (platform: PlatformSettings, env: Invocation['env']): Promise<void> => {
   if (platform.kind === 'process') {
@@ -150,6 +173,10 @@ export const validatePlatformFiles = async (platform: PlatformSettings, env: Inv
     ;(await import('../../adapters/docker/endpoint.ts')).resolveDockerEndpoint(platform, env)
     const missing = platform.files.find((file) => !existsSync(file))
     if (missing !== undefined)
-      throw usageError(`there is no compose file ${missing}`, 'platform.docker.files must name the compose files that create the containers', 'bad-reference')
+      throw usageError(
+        `there is no compose file ${missing}`,
+        'platform.docker.files must name the compose files that create the containers',
+        'bad-reference',
+      )
   }
 }

@@ -21,7 +21,8 @@ import {
 } from './failure-rules.ts'
 import { getBrokerStatus, hasQuorum, isBrokerUp, listFailedLogDirs } from './status.ts'
 
-// Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the platform waits for.
+// Failures that the platform itself reports: images, nodes, volume claims, quotas. A restart does not provide what the
+// platform waits for.
 
 const IMAGE_ERROR_PATTERN = /ImagePull|ErrImage|InvalidImage|ImageInspect|no such image|manifest unknown/i
 const VOLUME_ERROR_PATTERN = /FailedMount|FailedAttachVolume|VolumeBinding|PersistentVolumeClaim|unbound/i
@@ -30,16 +31,34 @@ const CONTAINER_CONFIG_PATTERN = /CreateContainerConfigError|RunContainerError|C
 const UNSCHEDULABLE_PATTERN = /Unschedulable|FailedScheduling|affinity|Insufficient (?:cpu|memory)/i
 
 /** Conditions on the machine that would end a start at once. */
-const START_OBSTACLES: Readonly<Record<string, { readonly kind: BrokerFailureKind; readonly instead: string } | undefined>> = {
-  PortInUse: { kind: 'fatal-start-up', instead: 'find the process that uses the port (another incarnation of this broker may still run), then run this again' },
-  DirectoryInUse: { kind: 'volume', instead: 'end the process that uses the directory, unless it is this broker, then run this again' },
-  ReadOnly: { kind: 'volume', instead: 'check dmesg, because a file system becomes read-only after disk errors; mount it writable, then run this again' },
-  NoPermission: { kind: 'volume', instead: 'run kdr as the user that runs the broker, or repair the owner of the directory' },
+const START_OBSTACLES: Readonly<
+  Record<string, { readonly kind: BrokerFailureKind; readonly instead: string } | undefined>
+> = {
+  PortInUse: {
+    kind: 'fatal-start-up',
+    instead:
+      'find the process that uses the port (another incarnation of this broker may still run), then run this again',
+  },
+  DirectoryInUse: {
+    kind: 'volume',
+    instead: 'end the process that uses the directory, unless it is this broker, then run this again',
+  },
+  ReadOnly: {
+    kind: 'volume',
+    instead:
+      'check dmesg, because a file system becomes read-only after disk errors; mount it writable, then run this again',
+  },
+  NoPermission: {
+    kind: 'volume',
+    instead: 'run kdr as the user that runs the broker, or repair the owner of the directory',
+  },
 }
 
-const POD_REFUSED_ADVICE = 'repair what the message names (quota, admission, an earlier pod): the controller then tries again by itself'
+const POD_REFUSED_ADVICE =
+  'repair what the message names (quota, admission, an earlier pod): the controller then tries again by itself'
 const UNSCHEDULABLE_ADVICE =
-  'bring the Kubernetes node back or make room on it; deleting the pod does not help while its volume affinity names a lost Kubernetes node'
+  'bring the Kubernetes node back or make room on it; ' +
+  'deleting the pod does not help while its volume affinity names a lost Kubernetes node'
 
 const describeKubernetesNode = ({ node, nodeTrouble }: ClusterNode): string => {
   const [name, trouble] = [valueOr(node, null), valueOr(nodeTrouble, null)]
@@ -53,19 +72,49 @@ const classifyByWaitingReason: FailureRule = ({ node }) => {
   const { by } = node.waiting
   const text = `${reason}: ${message}`
   if (reason === 'NoNetwork') return buildFailure('network', 'yes', message, null, by)
-  if (reason === 'ScaledDown') return buildFailure('scaled-down', 'yes', message, 'find out why it was scaled down: it may happen again', by)
-  if (reason === 'NotCreated' && POD_REFUSED_PATTERN.test(message)) return buildFailure('scheduling', 'no', message, POD_REFUSED_ADVICE, by)
+  if (reason === 'ScaledDown')
+    return buildFailure('scaled-down', 'yes', message, 'find out why it was scaled down: it may happen again', by)
+  if (reason === 'NotCreated' && POD_REFUSED_PATTERN.test(message))
+    return buildFailure('scheduling', 'no', message, POD_REFUSED_ADVICE, by)
   if (reason === 'NotCreated') return buildFailure('scheduling', 'wait', message, null, by)
   const obstacle = START_OBSTACLES[reason]
   if (obstacle !== undefined) return buildFailure(obstacle.kind, 'no', message, obstacle.instead, by)
   if (reason === 'CrashLoopBackOff' && isKnownAs(node.state, 'pending'))
-    return buildFailure('fatal-start-up', 'no', text, 'read the log of the container in the message: it exits before the broker starts', by)
+    return buildFailure(
+      'fatal-start-up',
+      'no',
+      text,
+      'read the log of the container in the message: it exits before the broker starts',
+      by,
+    )
   if (reason === 'Attaching') return buildFailure('volume', 'wait', text, null, by)
   if (CONTAINER_CONFIG_PATTERN.test(reason))
-    return buildFailure('fatal-start-up', 'no', text, 'repair the cause in the message: a restart would fail in the same way', by)
-  if (IMAGE_ERROR_PATTERN.test(text)) return buildFailure('image', 'no', text, 'repair the image name, tag or pull secret; a restart pulls the same image', by)
-  if (VOLUME_ERROR_PATTERN.test(text)) return buildFailure('volume', 'no', text, 'repair the volume or its claim; do not delete the claim, it is the data', by)
-  return UNSCHEDULABLE_PATTERN.test(text) ? buildFailure('scheduling', 'no', `${text}${describeKubernetesNode(node)}`, UNSCHEDULABLE_ADVICE, by) : null
+    return buildFailure(
+      'fatal-start-up',
+      'no',
+      text,
+      'repair the cause in the message: a restart would fail in the same way',
+      by,
+    )
+  if (IMAGE_ERROR_PATTERN.test(text))
+    return buildFailure(
+      'image',
+      'no',
+      text,
+      'repair the image name, tag or pull secret; a restart pulls the same image',
+      by,
+    )
+  if (VOLUME_ERROR_PATTERN.test(text))
+    return buildFailure(
+      'volume',
+      'no',
+      text,
+      'repair the volume or its claim; do not delete the claim, it is the data',
+      by,
+    )
+  return UNSCHEDULABLE_PATTERN.test(text)
+    ? buildFailure('scheduling', 'no', `${text}${describeKubernetesNode(node)}`, UNSCHEDULABLE_ADVICE, by)
+    : null
 }
 
 const classifyPending: FailureRule = ({ node }) => {
@@ -73,23 +122,45 @@ const classifyPending: FailureRule = ({ node }) => {
   // Between two restarts by the platform, the cause of the last exit still counts.
   if (!isKnownAs(node.state, 'pending') || waiting?.reason === 'Restarting') return null
   const reason = waiting === null ? '' : `: ${waiting.reason}: ${waiting.message}`
-  return buildFailure('scheduling', 'wait', `${node.name} should run but is not scheduled yet${describeKubernetesNode(node)}${reason}`, null, node.state.by)
+  return buildFailure(
+    'scheduling',
+    'wait',
+    `${node.name} should run but is not scheduled yet${describeKubernetesNode(node)}${reason}`,
+    null,
+    node.state.by,
+  )
 }
 
 /** The Kubernetes node does not report. Its pods may still run there and must not start a second time. */
-const classifyByKubernetesNode = ({ name, node: kubernetesNode, nodeTrouble, state }: ClusterNode): BrokerFailure | null => {
+const classifyByKubernetesNode = ({
+  name,
+  node: kubernetesNode,
+  nodeTrouble,
+  state,
+}: ClusterNode): BrokerFailure | null => {
   if (!nodeTrouble.known || nodeTrouble.value === null) return null
   const where = valueOr(kubernetesNode, null) ?? 'its Kubernetes node'
-  const instead = `bring ${where} back. Only if its machine is certainly off, delete the Kubernetes node: its pods are then scheduled elsewhere`
+  const instead =
+    `bring ${where} back. Only if its machine is certainly off, delete the Kubernetes node: ` +
+    'its pods are then scheduled elsewhere'
   return buildFailure('node', 'no', `${name} is on ${where}: ${nodeTrouble.value}`, instead, state.by)
 }
 
 const classifyByOldRegistration: FailureRule = (facts) => {
   const line = findLogSignal(facts, 'node-exists')
   if (line === undefined) return null
-  if (facts.running) return buildFailure('fatal-start-up', 'wait', line.line, 'the broker retries until its old registration has expired', getLogSource(facts))
+  if (facts.running)
+    return buildFailure(
+      'fatal-start-up',
+      'wait',
+      line.line,
+      'the broker retries until its old registration has expired',
+      getLogSource(facts),
+    )
   const expired = hasQuorum(facts.survey) && facts.broker.registered.known && !facts.broker.registered.value
-  const instead = expired ? 'the old registration has expired: a start succeeds now' : 'wait until the old registration has expired'
+  const instead = expired
+    ? 'the old registration has expired: a start succeeds now'
+    : 'wait until the old registration has expired'
   return buildFailure('fatal-start-up', 'yes', line.line, instead, getLogSource(facts))
 }
 
@@ -113,15 +184,34 @@ const classifyRunning: FailureRule = (facts) => {
   if (!facts.running) return null
   const recovery = findLogSignal(facts, 'log-recovery')
   if (recovery !== undefined)
-    return buildFailure('log-recovery', 'wait', recovery.line, 'wait: if the broker is killed, its log recovery starts over', getLogSource(facts))
-  if (status.status === 'starting') return buildFailure('running-unregistered', 'wait', status.because, null, node.startedAt.by)
+    return buildFailure(
+      'log-recovery',
+      'wait',
+      recovery.line,
+      'wait: if the broker is killed, its log recovery starts over',
+      getLogSource(facts),
+    )
+  if (status.status === 'starting')
+    return buildFailure('running-unregistered', 'wait', status.because, null, node.startedAt.by)
   if (status.status === 'unknown')
-    return buildFailure('unknown', 'no', status.because, 'try again when its registration has expired, or from another machine', node.state.by)
+    return buildFailure(
+      'unknown',
+      'no',
+      status.because,
+      'try again when its registration has expired, or from another machine',
+      node.state.by,
+    )
   // It serves requests, so it is past the recovery of its logs.
   if (facts.broker.uninformed === true) return buildFailure('hung', 'yes', status.because, null, node.state.by)
   const doubt = 'it may be recovering its logs'
   if (!node.signals.known || !node.startedAt.known)
-    return buildFailure('running-unregistered', 'wait', `${status.because}; ${doubt}`, `read its log: ${doubt}`, node.signals.by)
+    return buildFailure(
+      'running-unregistered',
+      'wait',
+      `${status.because}; ${doubt}`,
+      `read its log: ${doubt}`,
+      node.signals.by,
+    )
   if (status.status === 'hung') return buildFailure('hung', 'yes', status.because, null, node.state.by)
   return buildFailure('running-unregistered', 'yes', status.because, null, facts.broker.registered.by)
 }
@@ -139,13 +229,41 @@ const classifyByExit: FailureRule = (facts) => {
       : buildFailure('fatal-start-up', 'no', quorum.line, 'bring the metadata quorum back first', getLogSource(facts))
   const fatal = findLogSignal(facts, 'fatal')
   if (fatal !== undefined && !facts.everStarted) return classifyByFatalLine(facts, fatal)
-  if (fatal !== undefined) return buildFailure('exited', 'yes', fatal.line, 'read the log lines before it: it may happen again', getLogSource(facts))
-  if (exit?.signal === 'SIGKILL' || exit?.code === 137) return buildFailure('killed', 'yes', `${node.name} was killed (SIGKILL)`, null, node.lastExit.by)
+  if (fatal !== undefined)
+    return buildFailure(
+      'exited',
+      'yes',
+      fatal.line,
+      'read the log lines before it: it may happen again',
+      getLogSource(facts),
+    )
+  if (exit?.signal === 'SIGKILL' || exit?.code === 137)
+    return buildFailure('killed', 'yes', `${node.name} was killed (SIGKILL)`, null, node.lastExit.by)
   if (findLogSignal(facts, 'controlled-shutdown') !== undefined)
     return buildFailure('exited', 'yes', `${node.name} was asked to stop and did so`, null, getLogSource(facts))
-  if (exit !== null) return buildFailure('exited', 'yes', `${node.name} exited with ${exit.signal ?? `code ${exit.code ?? 'unknown'}`}`, null, node.lastExit.by)
-  if (node.signals.known) return buildFailure('killed', 'yes', `${node.name} ended without a final log line, as after SIGKILL`, null, getLogSource(facts))
-  return buildFailure('unknown', 'no', `${node.name} does not run, and neither its exit status nor its log could be read`, 'read its log', node.signals.by)
+  if (exit !== null)
+    return buildFailure(
+      'exited',
+      'yes',
+      `${node.name} exited with ${exit.signal ?? `code ${exit.code ?? 'unknown'}`}`,
+      null,
+      node.lastExit.by,
+    )
+  if (node.signals.known)
+    return buildFailure(
+      'killed',
+      'yes',
+      `${node.name} ended without a final log line, as after SIGKILL`,
+      null,
+      getLogSource(facts),
+    )
+  return buildFailure(
+    'unknown',
+    'no',
+    `${node.name} does not run, and neither its exit status nor its log could be read`,
+    'read its log',
+    node.signals.by,
+  )
 }
 
 /** A broker that is starting is not restarted, whatever its log said before. */
@@ -176,11 +294,17 @@ const FAILURE_RULES: readonly FailureRule[] = [
 const buildUnknownFailure = (because: string, source: string): BrokerFailure =>
   buildFailure('unknown', 'no', because, 'try again, or from another machine', source)
 
-/** The first rule that answers wins. A healthy broker may be restarted if the guards allow it and it can start again. Pure; only the latest incarnation counts. */
+/**
+ * The first rule that answers wins. A healthy broker may be restarted if the guards allow it and it can start again.
+ * Pure; only the latest incarnation counts.
+ */
 export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   const broker = findBrokerById(survey, id)
   if (broker === undefined)
-    return buildUnknownFailure(survey.brokers.known ? `broker ${id} is not one of the known brokers` : survey.brokers.why, survey.brokers.by)
+    return buildUnknownFailure(
+      survey.brokers.known ? `broker ${id} is not one of the known brokers` : survey.brokers.why,
+      survey.brokers.by,
+    )
   const node = findBrokerNode(survey, id)
   const status = getBrokerStatus(survey, id)
   if (node === undefined) return buildUnknownFailure(status.because, broker.member.by)
@@ -188,7 +312,15 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   const all = valueOr(node.signals, [])
   const started = all.findLastIndex((signal) => signal.kind === 'started')
   const running = node.state.value === 'running'
-  const facts: FailureFacts = { survey, broker, node, status, running, signals: all.slice(started + 1), everStarted: started >= 0 }
+  const facts: FailureFacts = {
+    survey,
+    broker,
+    node,
+    status,
+    running,
+    signals: all.slice(started + 1),
+    everStarted: started >= 0,
+  }
   if (status.status === 'up') {
     const serving = classifyServingBroker(facts) ?? buildFailure('healthy', 'yes', status.because, null, node.state.by)
     return { ...serving, evidence: [...serving.evidence, ...status.evidence] }
@@ -200,7 +332,8 @@ export const classifyFailure = (survey: Survey, id: number): BrokerFailure => {
   return buildUnknownFailure(status.because, node.state.by)
 }
 
-// Whether a broker ran out of disk space, and whether its disk is still full. `single-broker` repairs every other failure.
+// Whether a broker ran out of disk space, and whether its disk is still full. `single-broker` repairs every other
+// failure.
 
 /** Describes the disk that was measured as full; null: none was. */
 export const describeFullDisk = (now: Survey, id: number): string | null => {
@@ -224,7 +357,8 @@ export const getDiskSpaceStatus = (now: Survey, id: number): DiskSpaceStatus => 
   const { kind, because, confirm } = classifyFailure(now, id)
   if (kind !== 'disk-full') return { room: 'enough', because: null }
   const volumes = findBrokerNode(now, id)?.volumes ?? []
-  const unreadable = volumes.length === 0 || volumes.some(({ usableBytes, totalBytes }) => !usableBytes.known || !totalBytes.known)
+  const unreadable =
+    volumes.length === 0 || volumes.some(({ usableBytes, totalBytes }) => !usableBytes.known || !totalBytes.known)
   return { room: confirm === true && unreadable ? 'unseen' : 'enough', because }
 }
 

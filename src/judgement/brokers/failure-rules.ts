@@ -34,7 +34,10 @@ export interface BrokerFailure {
   readonly because: string
   /** What to do instead of a restart or in addition to it; null: a restart is enough. */
   readonly instead: string | null
-  /** The broker died of `because`, and kdr cannot measure whether that was repaired: the gate before the start asks the operator. */
+  /**
+   * The broker died of `because`, and kdr cannot measure whether that was repaired: the gate before the start asks the
+   * operator.
+   */
   readonly confirm?: true
   readonly evidence: readonly DiagnosisClue[]
 }
@@ -66,17 +69,37 @@ const FREE_SPACE_ADVICE = 'free or add disk space first (never delete segments b
 
 const REMOUNT_ADVICE = 'check its disk for errors and mount it for writing, then run this again'
 
-export const classifyByDiskSpace = ({ node, broker, running }: Pick<FailureFacts, 'node' | 'broker' | 'running'>): BrokerFailure | null => {
+export const classifyByDiskSpace = ({
+  node,
+  broker,
+  running,
+}: Pick<FailureFacts, 'node' | 'broker' | 'running'>): BrokerFailure | null => {
   const readOnlyVolume = node.volumes.find(({ readOnly }) => readOnly === true)
   if (readOnlyVolume !== undefined)
-    return buildFailure('volume', 'no', `${readOnlyVolume.path} is mounted read-only`, REMOUNT_ADVICE, readOnlyVolume.usableBytes.by)
+    return buildFailure(
+      'volume',
+      'no',
+      `${readOnlyVolume.path} is mounted read-only`,
+      REMOUNT_ADVICE,
+      readOnlyVolume.usableBytes.by,
+    )
   // What a dead broker reported about its disks is outdated.
-  const full = [...listVolumeSizes(node), ...(running ? listLogDirSizes(broker) : [])].find(({ usable, total }) => isDiskFull(usable, total))
+  const full = [...listVolumeSizes(node), ...(running ? listLogDirSizes(broker) : [])].find(({ usable, total }) =>
+    isDiskFull(usable, total),
+  )
   if (full === undefined) return null
-  return buildFailure('disk-full', 'no', `${full.path} has ${formatBytes(full.usable ?? 0)} left (${full.by})`, FREE_SPACE_ADVICE, full.by)
+  return buildFailure(
+    'disk-full',
+    'no',
+    `${full.path} has ${formatBytes(full.usable ?? 0)} left (${full.by})`,
+    FREE_SPACE_ADVICE,
+    full.by,
+  )
 }
 
-const REBIND_ADVICE = 'the data still exists: give the volume back to its volume claim (clear claimRef, set volumeName) before the broker starts on a new one'
+const REBIND_ADVICE =
+  'the data still exists: give the volume back to its volume claim (clear claimRef, ' +
+  'set volumeName) before the broker starts on a new one'
 
 const isPossiblyUnmounted = ({ state }: NodeVolume): boolean => mayBeUnmounted(state)
 const isVolumeGone = ({ state }: NodeVolume): boolean => isKnownAs(state, 'gone')
@@ -85,17 +108,34 @@ const isVolumeGone = ({ state }: NodeVolume): boolean => isKnownAs(state, 'gone'
 export const classifyByVolume: FailureRule = ({ node }) => {
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
   if (terminating !== undefined && terminating !== null && node.revives === 'always') {
-    const because = `volume claim ${terminating.claim} is being deleted, together with its volume ${terminating.volume ?? ''} (${terminating.reclaim ?? 'reclaim policy not known'}), once the pod is deleted`
-    return buildFailure('volume', 'no', because, 'set the reclaim policy of the volume to Retain before anything restarts the pod', node.state.by)
+    const because =
+      `volume claim ${terminating.claim} is being deleted, together with its volume ${terminating.volume ?? ''} ` +
+      `(${terminating.reclaim ?? 'reclaim policy not known'}), once the pod is deleted`
+    return buildFailure(
+      'volume',
+      'no',
+      because,
+      'set the reclaim policy of the volume to Retain before anything restarts the pod',
+      node.state.by,
+    )
   }
   const released = node.volumes.find((volume) => isVolumeGone(volume) && volume.backing?.phase === 'Released')
   if (released?.backing != null) {
     const { claim, volume } = released.backing
-    return buildFailure('volume', 'no', `volume claim ${claim} was deleted, but its volume ${volume} still exists`, REBIND_ADVICE, released.state.by)
+    return buildFailure(
+      'volume',
+      'no',
+      `volume claim ${claim} was deleted, but its volume ${volume} still exists`,
+      REBIND_ADVICE,
+      released.state.by,
+    )
   }
   const unmounted = node.volumes.find(isPossiblyUnmounted)
   if (unmounted !== undefined && !unmounted.state.known) {
-    const instead = `mount or attach its disk, then run this again. If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), or give the broker up: kdr recover multi-broker --gone ${node.id.known ? node.id.value : '<broker>'}`
+    const instead =
+      'mount or attach its disk, then run this again. ' +
+      'If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), ' +
+      `or give the broker up: kdr recover multi-broker --gone ${node.id.known ? node.id.value : '<broker>'}`
     return buildFailure('volume', 'no', unmounted.state.why, instead, unmounted.state.by)
   }
   return null
@@ -116,7 +156,13 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
   const id = findGeneratedBrokerId(facts)
   if (id !== null && facts.node.volumes.every(({ state: each }) => each.known && each.value !== 'intact')) {
     const instead = `set broker.id=${id} and broker.id.generation.enable=false in its properties, then run this again`
-    return buildFailure('blank-disk', 'no', `${because}, and without its generated id ${id}, which is only on that disk`, instead, state.by)
+    return buildFailure(
+      'blank-disk',
+      'no',
+      `${because}, and without its generated id ${id}, which is only on that disk`,
+      instead,
+      state.by,
+    )
   }
   return buildFailure('blank-disk', 'yes', because, RECOPY_NOTE, state.by)
 }
@@ -125,7 +171,8 @@ export const classifyByEmptyDisk: FailureRule = (facts) => {
 const RESERVED_BROKER_MAX_ID = 1000
 
 const findGeneratedBrokerId = ({ broker, node: { configured }, survey }: FailureFacts): number | null => {
-  if (getZooKeeperView(survey) === null || broker.id <= RESERVED_BROKER_MAX_ID || configured?.known !== true) return null
+  if (getZooKeeperView(survey) === null || broker.id <= RESERVED_BROKER_MAX_ID || configured?.known !== true)
+    return null
   return /^\d+$/.test(configured.value['broker.id'] ?? configured.value['node.id'] ?? '') ? null : broker.id
 }
 
@@ -140,24 +187,40 @@ export const classifyServingBroker = (facts: FailureFacts): BrokerFailure | null
   }
   const broken = failed.find(({ repaired }) => !repaired)
   if (broken !== undefined) {
-    const because = `the broker serves without its log directory ${broken.path} (${broken.error}), and a restart cannot bring that back yet`
-    return buildFailure('volume', 'no', because, `repair, replace or mount the disk of ${broken.path}, then run this again`, broker.logDirs.by)
+    const because =
+      `the broker serves without its log directory ${broken.path} (${broken.error}), ` +
+      'and a restart cannot bring that back yet'
+    return buildFailure(
+      'volume',
+      'no',
+      because,
+      `repair, replace or mount the disk of ${broken.path}, then run this again`,
+      broker.logDirs.by,
+    )
   }
   const full = classifyByDiskSpace(facts)
   if (full !== null) return { ...full, because: `the broker serves but could not start again: ${full.because}` }
   const [first] = failed
   if (first !== undefined) {
-    const because = `the broker serves without its log directory ${first.path} (${first.error}). The directory is back, but the broker needs a restart to use it (KIP-112)`
+    const because =
+      `the broker serves without its log directory ${first.path} (${first.error}). ` +
+      'The directory is back, but the broker needs a restart to use it (KIP-112)'
     return buildFailure('volume', 'yes', because, null, broker.logDirs.by)
   }
   const missing = node.volumes.find((volume) => isPossiblyUnmounted(volume) || isVolumeGone(volume))
   if (missing === undefined) return null
   const why = missing.state.known ? `${missing.path} is ${missing.state.value}` : missing.state.why
-  return buildFailure('volume', 'no', `the broker serves but could not start again: ${why}`, 'bring its disk back before the broker stops', missing.state.by)
+  return buildFailure(
+    'volume',
+    'no',
+    `the broker serves but could not start again: ${why}`,
+    'bring its disk back before the broker stops',
+    missing.state.by,
+  )
 }
 
-// Compares the reason in a dead broker's log with the current state. An old log line does not count once its cause is repaired. If kdr
-// cannot measure that, it asks the operator before the start.
+// Compares the reason in a dead broker's log with the current state. An old log line does not count once its cause is
+// repaired. If kdr cannot measure that, it asks the operator before the start.
 
 /** `repaired` null: kdr cannot measure it. */
 interface RepairStatus {
@@ -167,7 +230,8 @@ interface RepairStatus {
 
 const REPAIR_UNKNOWN: RepairStatus = { repaired: null }
 
-export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): LogSignal | undefined => facts.signals.findLast((signal) => signal.kind === kind)
+export const findLogSignal = (facts: FailureFacts, kind: LogSignal['kind']): LogSignal | undefined =>
+  facts.signals.findLast((signal) => signal.kind === kind)
 export const getLogSource = (facts: FailureFacts): string => (facts.node.signals.known ? facts.node.signals.by : 'log')
 
 /** kdr sees this machine as the broker does, and the start formats empty disks. */
@@ -188,8 +252,11 @@ const checkFreeSpace = ({ node }: FailureFacts, line: string): RepairStatus => {
 /** Every directory has an identity, and it is that of this cluster, if the cluster's id is known. */
 const checkClusterId = ({ node, survey }: FailureFacts): RepairStatus => {
   const ids = node.volumes.map(({ clusterId }) => clusterId)
-  const foreignId = ids.find((id) => id.known && id.value !== null && survey.clusterId.known && id.value !== survey.clusterId.value)
-  if (foreignId?.known) return { repaired: false, detail: `the disk of the broker belongs to cluster ${foreignId.value}` }
+  const foreignId = ids.find(
+    (id) => id.known && id.value !== null && survey.clusterId.known && id.value !== survey.clusterId.value,
+  )
+  if (foreignId?.known)
+    return { repaired: false, detail: `the disk of the broker belongs to cluster ${foreignId.value}` }
   if (ids.length === 0 || ids.some((id) => !id.known) || !survey.clusterId.known) return REPAIR_UNKNOWN
   return { repaired: true, detail: 'the disk of the broker belongs to this cluster now' }
 }
@@ -203,11 +270,16 @@ const checkFormatted = (facts: FailureFacts): RepairStatus => {
 }
 
 const checkBrokerId = ({ node, broker }: FailureFacts): RepairStatus => {
-  const reported = node.configured === undefined ? undefined : mapKnown(node.configured, (own) => own['node.id'] ?? own['broker.id'])
+  const reported =
+    node.configured === undefined ? undefined : mapKnown(node.configured, (own) => own['node.id'] ?? own['broker.id'])
   if (reported?.known !== true || reported.value === undefined || !/^\d+$/.test(reported.value)) return REPAIR_UNKNOWN
   if (!node.id.known) return REPAIR_UNKNOWN
-  if (Number(reported.value) === node.id.value && node.id.value === broker.id) return { repaired: true, detail: `the disk is that of broker ${broker.id} now` }
-  return { repaired: false, detail: `the node is configured as broker ${reported.value}, but its disk is that of broker ${node.id.value}` }
+  if (Number(reported.value) === node.id.value && node.id.value === broker.id)
+    return { repaired: true, detail: `the disk is that of broker ${broker.id} now` }
+  return {
+    repaired: false,
+    detail: `the node is configured as broker ${reported.value}, but its disk is that of broker ${node.id.value}`,
+  }
 }
 
 /** The platform would have reported a busy port of this machine. Other ports (JMX) are not checked. */
@@ -222,11 +294,16 @@ const OPEN_FILES_PATTERN = /Too many open files/
 const checkLogDirs = (facts: FailureFacts, line: string): RepairStatus => {
   // Open files were closed when the process ended.
   if (facts.signals.some((signal) => OPEN_FILES_PATTERN.test(signal.line)))
-    return { repaired: true, detail: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again' }
+    return {
+      repaired: true,
+      detail: 'raise the limit of open files (ulimit -n, LimitNOFILE), otherwise it happens again',
+    }
   const { volumes } = facts.node
   const named = volumes.some(({ path }) => line.includes(path)) || !/AccessDenied/.test(line)
   const exist = volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'gone')
-  return named && exist && isLocalPlatform(facts) ? { repaired: true, detail: 'the log directories exist and are writable' } : REPAIR_UNKNOWN
+  return named && exist && isLocalPlatform(facts)
+    ? { repaired: true, detail: 'the log directories exist and are writable' }
+    : REPAIR_UNKNOWN
 }
 
 interface LoggedCause {
@@ -241,14 +318,24 @@ interface LoggedCause {
 }
 
 const LOGGED_CAUSES: readonly LoggedCause[] = [
-  { signal: 'disk-full', kind: 'disk-full', instead: 'free or add disk space first (never delete segments by hand)', measure: checkFreeSpace },
+  {
+    signal: 'disk-full',
+    kind: 'disk-full',
+    instead: 'free or add disk space first (never delete segments by hand)',
+    measure: checkFreeSpace,
+  },
   {
     signal: 'inconsistent-cluster-id',
     kind: 'fatal-start-up',
     instead: 'do not edit meta.properties: find out whether the disk or the quorum belongs to another cluster',
     measure: checkClusterId,
   },
-  { signal: 'log-dir-failure', kind: 'volume', instead: 'check the disk, its mount and its permissions', measure: checkLogDirs },
+  {
+    signal: 'log-dir-failure',
+    kind: 'volume',
+    instead: 'check the disk, its mount and its permissions',
+    measure: checkLogDirs,
+  },
   {
     signal: 'inconsistent-broker-id',
     kind: 'fatal-start-up',
@@ -263,7 +350,12 @@ const LOGGED_CAUSES: readonly LoggedCause[] = [
     instead: 'format the disk with the cluster id (kafka-storage format)',
     measure: checkFormatted,
   },
-  { signal: 'bad-configuration', kind: 'fatal-start-up', onlyIfFatal: true, instead: 'correct the configuration that the log line names' },
+  {
+    signal: 'bad-configuration',
+    kind: 'fatal-start-up',
+    onlyIfFatal: true,
+    instead: 'correct the configuration that the log line names',
+  },
   {
     signal: 'port-in-use',
     kind: 'fatal-start-up',
@@ -271,7 +363,8 @@ const LOGGED_CAUSES: readonly LoggedCause[] = [
     instead: 'find the process that uses the port: another incarnation of this broker may still run',
     measure: checkPort,
   },
-  // Kafka repairs damaged indexes and log tails by itself (LogLoader). Only damage that ended the broker is more than that.
+  // Kafka repairs damaged indexes and log tails by itself (LogLoader). Only damage that ended the broker is more than
+  // that.
   {
     signal: 'corrupt-data',
     kind: 'volume',
@@ -281,11 +374,21 @@ const LOGGED_CAUSES: readonly LoggedCause[] = [
 ]
 
 /** `confirm`: kdr cannot measure the cause, so the operator says whether it was repaired. */
-const classifyCause = (facts: FailureFacts, { kind, instead, measure }: Omit<LoggedCause, 'signal' | 'onlyIfFatal'>, { line }: LogSignal): BrokerFailure => {
+const classifyCause = (
+  facts: FailureFacts,
+  { kind, instead, measure }: Omit<LoggedCause, 'signal' | 'onlyIfFatal'>,
+  { line }: LogSignal,
+): BrokerFailure => {
   const { repaired, detail: text } = measure?.(facts, line) ?? REPAIR_UNKNOWN
   if (repaired === true) return buildFailure(kind, 'yes', line, text ?? null, getLogSource(facts))
   if (repaired === false)
-    return buildFailure(kind, 'no', text === undefined ? line : `${line} (${text})`, `${instead}, then run this again`, getLogSource(facts))
+    return buildFailure(
+      kind,
+      'no',
+      text === undefined ? line : `${line} (${text})`,
+      `${instead}, then run this again`,
+      getLogSource(facts),
+    )
   // The text has no values that change by the minute: an approval would become invalid with them.
   return { ...buildFailure(kind, 'yes', line, instead, getLogSource(facts)), confirm: true }
 }
@@ -300,7 +403,8 @@ export const classifyByLog: FailureRule = (facts) => {
   return null
 }
 
-const FATAL_LINE_ADVICE = 'read the log lines before it and repair their cause: otherwise the broker dies at every start'
+const FATAL_LINE_ADVICE =
+  'read the log lines before it and repair their cause: otherwise the broker dies at every start'
 
 /** Any other log line that ended the broker before it was up. */
 export const classifyByFatalLine = (facts: FailureFacts, signal: LogSignal): BrokerFailure =>

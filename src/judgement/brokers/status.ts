@@ -5,7 +5,13 @@ import { isFullVolume } from '../../model/disks.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue, type Known, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
 import type { PartitionRow, PartitionTable } from '../../model/partitions.ts'
-import { type DiagnosisClue, findBrokerById, findBrokerNode, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import {
+  type DiagnosisClue,
+  findBrokerById,
+  findBrokerNode,
+  type Survey,
+  type SurveyedBroker,
+} from '../../model/survey.ts'
 import { formatDuration, minutes } from '../../units.ts'
 import { evidenceAgainst, evidenceFor } from '../findings.ts'
 import { listNodesWithoutBroker } from '../survey-views.ts'
@@ -18,20 +24,25 @@ export interface BrokerStatus {
   readonly evidence: readonly DiagnosisClue[]
 }
 
-/** A broker that has run for less than this and is not registered is still starting. Log recovery may take longer, and its log shows it. */
+/**
+ * A broker that has run for less than this and is not registered is still starting. Log recovery may take longer, and
+ * its log shows it.
+ */
 export const BROKER_STARTUP_MS = minutes(2)
 
 /** True only if a live coordinator reports a quorum. Without one, registrations and metadata mean nothing. */
-export const hasQuorum = (survey: Survey): boolean => survey.coordination.known && isKnownTrue(survey.coordination.value.quorum)
+export const hasQuorum = (survey: Survey): boolean =>
+  survey.coordination.known && isKnownTrue(survey.coordination.value.quorum)
 
 /** A quorum no longer has the broker registered: the cluster itself treats it as dead. */
-const isUnregistered = (survey: Survey, broker: SurveyedBroker): boolean => hasQuorum(survey) && isKnownFalse(broker.registered)
+const isUnregistered = (survey: Survey, broker: SurveyedBroker): boolean =>
+  hasQuorum(survey) && isKnownFalse(broker.registered)
 
 const NOT_RUNNING_STATES = new Set(['stopped', 'paused', 'pending'])
 
 /**
- * The broker certainly does not serve: the platform says that it does not run, or a quorum has it unregistered. Only then it counts in
- * no ISR, and a restart takes nothing away.
+ * The broker certainly does not serve: the platform says that it does not run, or a quorum has it unregistered. Only
+ * then it counts in no ISR, and a restart takes nothing away.
  */
 export const isOutOfService = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
@@ -41,8 +52,8 @@ export const isOutOfService = (survey: Survey, id: number): boolean => {
 }
 
 /**
- * Replica lists name the broker, but no node runs it: it was taken out of service, or its container was deleted. The quorum has it
- * unregistered, and every broker node runs another broker.
+ * Replica lists name the broker, but no node runs it: it was taken out of service, or its container was deleted. The
+ * quorum has it unregistered, and every broker node runs another broker.
  */
 export const isBrokerWithoutNode = (survey: Survey, id: number): boolean => {
   const broker = findBrokerById(survey, id)
@@ -55,9 +66,15 @@ const collectStatusEvidence = (broker: SurveyedBroker, node: ClusterNode | undef
   const toClue = (up: boolean, what: string, source: string) => (up ? evidenceFor : evidenceAgainst)('up', what, source)
   const name = `broker ${broker.id}`
   const ofNode = ({ name: nodeName, state }: ClusterNode) =>
-    toClue(isKnownAs(state, 'running'), `${nodeName}, the node of ${name}, is ${state.known ? state.value : `in an unknown state (${state.why})`}`, state.by)
+    toClue(
+      isKnownAs(state, 'running'),
+      `${nodeName}, the node of ${name}, is ${state.known ? state.value : `in an unknown state (${state.why})`}`,
+      state.by,
+    )
   const ofFlag = (flag: Known<boolean>, yes: string, no: string, verb: string) =>
-    flag.known ? toClue(flag.value, `${name} ${flag.value ? yes : no}`, flag.by) : toClue(false, `${name} may or may not ${verb} (${flag.why})`, flag.by)
+    flag.known
+      ? toClue(flag.value, `${name} ${flag.value ? yes : no}`, flag.by)
+      : toClue(false, `${name} may or may not ${verb} (${flag.why})`, flag.by)
   return [
     node === undefined ? toClue(false, `${name} belongs to no known node`, broker.member.by) : ofNode(node),
     ofFlag(broker.registered, 'is registered', 'is not registered', 'be registered'),
@@ -80,16 +97,23 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   const uptime = computeUptime(survey, node)
   const isJustStarted = uptime !== null && uptime < BROKER_STARTUP_MS
   if (isKnownTrue(broker.registered) && isKnownTrue(broker.reachable)) {
-    if (broker.uninformed !== true || uptime === null) return { status: 'up', because: `${name} runs, is registered and answers` }
-    if (isJustStarted) return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
-    const because = `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: it needs a restart`
+    if (broker.uninformed !== true || uptime === null)
+      return { status: 'up', because: `${name} runs, is registered and answers` }
+    if (isJustStarted)
+      return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and has no metadata yet` }
+    const because =
+      `${name} runs and answers, but no controller has reached it since it started ${formatDuration(uptime)} ago: ` +
+      'it needs a restart'
     return { status: 'hung', because }
   }
-  if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork') return { status: 'down', because: `${name} runs, but ${node.waiting.value.message}` }
+  if (node.waiting.known && node.waiting.value?.reason === 'NoNetwork')
+    return { status: 'down', because: `${name} runs, but ${node.waiting.value.message}` }
   if (isUnregistered(survey, broker)) {
     if (isRecoveringLogs(node)) return { status: 'starting', because: `${name} is recovering its logs` }
-    if (isJustStarted) return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and is not registered yet` }
-    if (isKnownTrue(broker.reachable)) return { status: 'down', because: `${name} runs and answers, but is not registered in the cluster` }
+    if (isJustStarted)
+      return { status: 'starting', because: `${name} started ${formatDuration(uptime)} ago and is not registered yet` }
+    if (isKnownTrue(broker.reachable))
+      return { status: 'down', because: `${name} runs and answers, but is not registered in the cluster` }
     return isKnownFalse(broker.reachable)
       ? { status: 'down', because: `${name} runs, but is not registered and refuses connections` }
       : { status: 'hung', because: `${name} runs, but is not registered and does not answer` }
@@ -98,21 +122,37 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
     return { status: 'starting', because: `${name} runs and does not listen yet` }
   const missing = !broker.registered.known ? broker.registered : broker.reachable
   const why = missing.known ? 'it is registered but refuses connections' : missing.why
-  return { status: 'unknown', because: `${name} runs according to the platform, but kdr cannot tell whether it serves: ${why}` }
+  return {
+    status: 'unknown',
+    because: `${name} runs according to the platform, but kdr cannot tell whether it serves: ${why}`,
+  }
 }
 
 const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode | undefined): BrokerStateReason => {
   const name = `broker ${broker.id}${node === undefined ? '' : ` (${node.name})`}`
   // If the platform reports no state, the registration in a quorum and the broker's own answer are the two sources.
-  if (node?.state.known === false && hasQuorum(survey) && isKnownTrue(broker.registered) && isKnownTrue(broker.reachable))
+  if (
+    node?.state.known === false &&
+    hasQuorum(survey) &&
+    isKnownTrue(broker.registered) &&
+    isKnownTrue(broker.reachable)
+  )
     return { status: 'up', because: `${name} is registered and answers` }
   if (node === undefined || !node.state.known) {
     const unreadable =
-      node === undefined ? (broker.member.known ? 'the platform did not list its node' : broker.member.why) : node.state.known ? '' : node.state.why
-    if (isUnregistered(survey, broker) && !isKnownTrue(broker.reachable)) return { status: 'down', because: `${name} is not registered and does not answer` }
+      node === undefined
+        ? broker.member.known
+          ? 'the platform did not list its node'
+          : broker.member.why
+        : node.state.known
+          ? ''
+          : node.state.why
+    if (isUnregistered(survey, broker) && !isKnownTrue(broker.reachable))
+      return { status: 'down', because: `${name} is not registered and does not answer` }
     return { status: 'unknown', because: `${name}: the platform does not report its state (${unreadable})` }
   }
-  if (node.state.value === 'paused') return { status: 'hung', because: `${name} is paused: it exists, but does not run` }
+  if (node.state.value === 'paused')
+    return { status: 'hung', because: `${name} is paused: it exists, but does not run` }
   if (node.state.value === 'stopped') return { status: 'down', because: `${name} is stopped` }
   if (node.state.value === 'pending') {
     const reason = node.waiting.known && node.waiting.value !== null ? `: ${node.waiting.value.reason}` : ''
@@ -127,18 +167,24 @@ export const findMissingMetadataReason = (survey: Survey, id: number): string | 
   return status === 'hung' && findBrokerById(survey, id)?.uninformed === true ? because : null
 }
 
-/** Two sources must agree on up or down. A registered broker that runs but does not answer stays unknown until its registration expires. */
+/**
+ * Two sources must agree on up or down. A registered broker that runs but does not answer stays unknown until its
+ * registration expires.
+ */
 export const getBrokerStatus = (survey: Survey, id: number): BrokerStatus => {
-  if (!survey.brokers.known) return { status: 'unknown', because: `brokers could not be read: ${survey.brokers.why}`, evidence: [] }
+  if (!survey.brokers.known)
+    return { status: 'unknown', because: `brokers could not be read: ${survey.brokers.why}`, evidence: [] }
   const broker = findBrokerById(survey, id)
-  if (broker === undefined) return { status: 'unknown', because: `broker ${id} is not one of the known brokers`, evidence: [] }
+  if (broker === undefined)
+    return { status: 'unknown', because: `broker ${id} is not one of the known brokers`, evidence: [] }
   const node = findBrokerNode(survey, id)
   return { ...classifyBroker(survey, broker, node), evidence: collectStatusEvidence(broker, node) }
 }
 
 export const isBrokerUp = (survey: Survey, id: number): boolean => getBrokerStatus(survey, id).status === 'up'
 
-// Failed log directories of a live broker. It works without them, and uses them again only after a repair and a restart (KIP-112).
+// Failed log directories of a live broker. It works without them, and uses them again only after a repair and a restart
+// (KIP-112).
 
 interface FailedLogDir {
   readonly path: string
@@ -151,12 +197,15 @@ interface FailedLogDir {
 }
 
 /** A volume may have several log directories. */
-const containsDir = ({ path }: NodeVolume, dir: string): boolean => dir === path || dir.startsWith(path.endsWith('/') ? path : `${path}/`)
+const containsDir = ({ path }: NodeVolume, dir: string): boolean =>
+  dir === path || dir.startsWith(path.endsWith('/') ? path : `${path}/`)
 
 /** A broker cannot use a file system that is full or read-only. */
 const isUsableVolume = (volume: NodeVolume): boolean => {
   const { state, usableBytes } = volume
-  return state.known && state.value !== 'gone' && !(usableBytes.known && usableBytes.value === 0) && !isFullVolume(volume)
+  return (
+    state.known && state.value !== 'gone' && !(usableBytes.known && usableBytes.value === 0) && !isFullVolume(volume)
+  )
 }
 
 /** Empty if none has failed or if that is not known: check `logDirs.known` where the difference matters. */
@@ -167,11 +216,20 @@ export const listFailedLogDirs = (now: Survey, id: number): readonly FailedLogDi
   return dirs.value.flatMap(({ path, error }) => {
     if (error === null) return []
     const volume = volumes.filter((each) => containsDir(each, path)).sort((a, b) => b.path.length - a.path.length)[0]
-    return [{ path, error, repaired: volume !== undefined && isUsableVolume(volume), full: volume !== undefined && isFullVolume(volume) }]
+    return [
+      {
+        path,
+        error,
+        repaired: volume !== undefined && isUsableVolume(volume),
+        full: volume !== undefined && isFullVolume(volume),
+      },
+    ]
   })
 }
 
-/** The failed directories as text; null: none is known. A live broker never uses one again without a restart (KIP-112). */
+/**
+ * The failed directories as text; null: none is known. A live broker never uses one again without a restart (KIP-112).
+ */
 export const formatFailedLogDirs = (now: Survey, id: number): string | null => {
   const failed = listFailedLogDirs(now, id)
   return failed.length === 0 ? null : failed.map(({ path, error }) => `${path} (${error})`).join(', ')

@@ -18,7 +18,13 @@ import { getBrokerStatus, isOutOfService } from '../brokers/status.ts'
 import { evidenceAgainst, evidenceFor, joinTruncated, sortIds } from '../findings.ts'
 import { REBUILD_ON_NEW_DISKS_ADVICE, usesKraft } from '../quorum/identity.ts'
 import { getZooKeeperView, isMisadvertised } from '../survey-views.ts'
-import { buildDiagnosisFacts, type DiagnosisContext, type DiagnosisFacts, type DiagnosisTableRule, type RuleResult } from './rules.ts'
+import {
+  buildDiagnosisFacts,
+  type DiagnosisContext,
+  type DiagnosisFacts,
+  type DiagnosisTableRule,
+  type RuleResult,
+} from './rules.ts'
 import type { DiagnosisTable } from './table.ts'
 
 // What to run, what to do by hand if there is no command, and what not to do.
@@ -29,24 +35,39 @@ const METADATA_LOST_WARNING = 'do not edit meta.properties or start brokers: res
 const listWarnings = ({ doNot }: DiagnosisTableRule, answer: RuleResult): readonly string[] =>
   answer.doNot ?? (answer.final === true ? [METADATA_LOST_WARNING, ...doNot] : doNot)
 
-const ZOOKEEPER_LOST_ADVICE = `restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, a copy of one (kdr recover zookeeper --snapshot <copy>). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+const ZOOKEEPER_LOST_ADVICE =
+  'restore the metadata before you change any broker: bring back its disks or, if every ZooKeeper disk is empty, ' +
+  `a copy of one (kdr recover zookeeper --snapshot <copy>). If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 /** kdr cannot put a copy on controllers: if most of their disks are lost, so is the metadata. */
-const KRAFT_LOST_ADVICE = `attach and mount the disks of the controllers before you change any broker. If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+const KRAFT_LOST_ADVICE =
+  'attach and mount the disks of the controllers before you change any broker. ' +
+  `If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 /** The advice for one rule that holds. */
-const buildAdvice = (rule: DiagnosisTableRule, answer: RuleResult, survey: Survey, { takeBroker }: DiagnosisTable): DiagnosisAdvice => {
+const buildAdvice = (
+  rule: DiagnosisTableRule,
+  answer: RuleResult,
+  survey: Survey,
+  { takeBroker }: DiagnosisTable,
+): DiagnosisAdvice => {
   if (answer.final === true) return { next: [], instead: usesKraft(survey) ? KRAFT_LOST_ADVICE : ZOOKEEPER_LOST_ADVICE }
   const cluster = survey.target.cluster === '' ? [] : ['--cluster', survey.target.cluster]
   if (answer.advice !== undefined)
-    return { next: [], instead: answer.command === undefined ? answer.advice : `${answer.advice}: kdr ${[...answer.command, ...cluster].join(' ')}` }
+    return {
+      next: [],
+      instead:
+        answer.command === undefined
+          ? answer.advice
+          : `${answer.advice}: kdr ${[...answer.command, ...cluster].join(' ')}`,
+    }
   const scenario = answer.scenario ?? rule.scenario
   if (scenario === null) return { next: [], instead: rule.instead ?? null }
   const brokers = takeBroker.has(scenario) ? answer.brokers.slice(0, 1).flatMap((id) => ['--broker', String(id)]) : []
   return { next: ['recover', scenario, ...brokers, ...cluster], instead: null }
 }
 
-// The first rule that holds decides (kafka-operations.md). A rule that cannot be decided ends the match with `unknown` and names what could not be read.
-// `healthy` needs every rule to be known false.
+// The first rule that holds decides (kafka-operations.md). A rule that cannot be decided ends the match with `unknown`
+// and names what could not be read. `healthy` needs every rule to be known false.
 
 interface EvaluatedRule {
   readonly row: DiagnosisTableRule
@@ -54,17 +75,24 @@ interface EvaluatedRule {
 }
 
 const MIGRATION_ADVICE = {
-  doNot: ['do not restart, stop or reconfigure anything: a ZooKeeper-to-KRaft migration is running; finish it or roll it back first'],
+  doNot: [
+    'do not restart, stop or reconfigure anything: a ZooKeeper-to-KRaft migration is running; ' +
+      'finish it or roll it back first',
+  ],
   instead: 'finish the migration or roll it back with its own procedure, then run kdr diagnose again',
 }
 
-const UNKNOWN_VERDICT_WARNING = 'do not restart, stop or delete anything because of this diagnosis: run kdr diagnose again from another machine'
+const UNKNOWN_VERDICT_WARNING =
+  'do not restart, stop or delete anything because of this diagnosis: run kdr diagnose again from another machine'
 
 const buildUnknownDiagnosis = (
   because: string,
   facts: DiagnosisFacts,
   evidence: readonly DiagnosisClue[],
-  { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = { doNot: [UNKNOWN_VERDICT_WARNING], instead: findAccessHint(facts.survey) },
+  { doNot, instead }: Pick<Diagnosis, 'doNot' | 'instead'> = {
+    doNot: [UNKNOWN_VERDICT_WARNING],
+    instead: findAccessHint(facts.survey),
+  },
 ): Diagnosis => ({
   verdict: 'unknown',
   brokers: [...facts.status].filter(([, seen]) => seen.status !== 'up').map(([id]) => id),
@@ -79,10 +107,35 @@ const buildUnknownDiagnosis = (
 })
 
 /** How to make the missing information readable: the first hint of the port that failed, or else where to look. */
-const findAccessHint = ({ members: nodes, brokers, coordination, partitions, clusterId, registry, connect, transactions }: Survey): string => {
-  const ofBrokers = brokers.known ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs]) : []
-  const ofRegistry = registry.known && registry.value !== null ? [...registry.value.instances.map(({ reads }) => reads), registry.value.leader] : []
-  const seen = [nodes, brokers, coordination, partitions, clusterId, ...ofBrokers, registry, ...ofRegistry, connect, transactions]
+const findAccessHint = ({
+  members: nodes,
+  brokers,
+  coordination,
+  partitions,
+  clusterId,
+  registry,
+  connect,
+  transactions,
+}: Survey): string => {
+  const ofBrokers = brokers.known
+    ? brokers.value.flatMap(({ reachable, registered, logDirs }) => [reachable, registered, logDirs])
+    : []
+  const ofRegistry =
+    registry.known && registry.value !== null
+      ? [...registry.value.instances.map(({ reads }) => reads), registry.value.leader]
+      : []
+  const seen = [
+    nodes,
+    brokers,
+    coordination,
+    partitions,
+    clusterId,
+    ...ofBrokers,
+    registry,
+    ...ofRegistry,
+    connect,
+    transactions,
+  ]
   return seen.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? DOCTOR_HINT
 }
 
@@ -90,11 +143,17 @@ const findAccessHint = ({ members: nodes, brokers, coordination, partitions, clu
 const findUndiagnosableReason = (facts: DiagnosisFacts, { rows }: DiagnosisTable): string | null => {
   const { survey } = facts
   if (!survey.brokers.known) {
-    const unread = survey.members.known ? 'the brokers could not be read' : 'neither the platform nor the brokers could be read'
+    const unread = survey.members.known
+      ? 'the brokers could not be read'
+      : 'neither the platform nor the brokers could be read'
     return `nothing to judge by: ${unread} (${survey.brokers.why})`
   }
   // A lost disk does not show which broker it belonged to. But kdr can still see that all disks are lost.
-  if (facts.ids.length === 0 && facts.absent.length === 0 && !rows.some((row) => row.everything === true && row.evaluate(facts).holds === true))
+  if (
+    facts.ids.length === 0 &&
+    facts.absent.length === 0 &&
+    !rows.some((row) => row.everything === true && row.evaluate(facts).holds === true)
+  )
     return 'nothing to judge by: kdr found no broker'
   return survey.members.known ? null : `the platform could not be read: ${survey.members.why}`
 }
@@ -109,7 +168,11 @@ const toIncident = ({ row, answer }: EvaluatedRule, survey: Survey, table: Diagn
 
 /** In order of dependency. In each layer the first rule that holds counts. */
 const pickRulePerLayer = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly EvaluatedRule[] =>
-  compact(DEPENDENCY_LAYERS.map((layer) => [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true)))
+  compact(
+    DEPENDENCY_LAYERS.map((layer) =>
+      [match, ...evaluated].find(({ row, answer }) => row.layer === layer && answer.holds === true),
+    ),
+  )
 
 /** The evidence: first that of the match, then what speaks for and against each other candidate. */
 const collectEvidence = (evaluated: readonly EvaluatedRule[], match: EvaluatedRule): readonly DiagnosisClue[] => {
@@ -118,7 +181,8 @@ const collectEvidence = (evaluated: readonly EvaluatedRule[], match: EvaluatedRu
 }
 
 /** The quorum needs a repair by hand. Until then, no other recovery may run. */
-const isBlocking = ({ layer, verdict, next }: Incident): boolean => layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
+const isBlocking = ({ layer, verdict, next }: Incident): boolean =>
+  layer === 'quorum' && verdict !== 'at-risk' && next.length === 0
 
 /** The recovery of a lost quorum also starts its brokers, so they need no second command. */
 const deferToQuorumRecovery = (incidents: readonly Incident[]): readonly Incident[] => {
@@ -128,14 +192,20 @@ const deferToQuorumRecovery = (incidents: readonly Incident[]): readonly Inciden
     ? 'start no broker before the quorum has its metadata again'
     : `kdr ${quorum.next.slice(0, 2).join(' ')} also starts these brokers`
   // A complete loss builds the quorum again too, so it waits for no repair by hand.
-  const waits = ({ layer, verdict, next }: Incident): boolean => layer === 'brokers' && next.length > 0 && !(verdict === 'complete-loss' && isBlocking(quorum))
+  const waits = ({ layer, verdict, next }: Incident): boolean =>
+    layer === 'brokers' && next.length > 0 && !(verdict === 'complete-loss' && isBlocking(quorum))
   return incidents.map((each) => (waits(each) ? { ...each, next: [], instead } : each))
 }
 
 const listOpenQuestions = (evaluated: readonly EvaluatedRule[]): readonly string[] =>
   unique(compact(evaluated.map(({ answer: { holds, because, open } }) => (holds === null ? because : open))))
 
-const buildProblemDiagnosis = (match: EvaluatedRule, evaluated: readonly EvaluatedRule[], survey: Survey, table: DiagnosisTable): Diagnosis => {
+const buildProblemDiagnosis = (
+  match: EvaluatedRule,
+  evaluated: readonly EvaluatedRule[],
+  survey: Survey,
+  table: DiagnosisTable,
+): Diagnosis => {
   const together = pickRulePerLayer(evaluated, match)
   const incidents = deferToQuorumRecovery(together.map((each) => toIncident(each, survey, table)))
   // The layer on which the others depend comes first, even if another rule matched first.
@@ -148,23 +218,37 @@ const buildProblemDiagnosis = (match: EvaluatedRule, evaluated: readonly Evaluat
     incidents,
     notSeen: listOpenQuestions(evaluated),
     doNot: unique([match, ...together].flatMap(({ row, answer }) => listWarnings(row, answer))),
-    next: own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own)) ? [] : (first?.next ?? []),
+    next:
+      own.instead !== null && (match.answer.final === true || match.row.everything === true || isBlocking(own))
+        ? []
+        : (first?.next ?? []),
     instead: own.instead,
   }
 }
 
 const describeHealthy = (brokers: number, partitions: number): string => {
   const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
-  return `${up}, there is a quorum, and ${partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'}`
+  return (
+    `${up}, there is a quorum, ` +
+    `and ${partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'}`
+  )
 }
 
-/** No rule holds. That alone is no good news: every broker must have been seen to serve, and the partitions must have been read. */
-const buildHealthyDiagnosis = (facts: DiagnosisFacts, counterEvidence: readonly DiagnosisClue[], notSeen: readonly string[]): Diagnosis => {
+/**
+ * No rule holds. That alone is no good news: every broker must have been seen to serve, and the partitions must have
+ * been read.
+ */
+const buildHealthyDiagnosis = (
+  facts: DiagnosisFacts,
+  counterEvidence: readonly DiagnosisClue[],
+  notSeen: readonly string[],
+): Diagnosis => {
   const { partitions } = facts.survey
   const statuses = [...facts.status.values()]
   const other = statuses.find(({ status }) => status !== 'up')
   if (other !== undefined) return buildUnknownDiagnosis(`not known: ${other.because}`, facts, counterEvidence)
-  if (!partitions.known) return buildUnknownDiagnosis(`not known: the partitions: ${partitions.why}`, facts, counterEvidence)
+  if (!partitions.known)
+    return buildUnknownDiagnosis(`not known: the partitions: ${partitions.why}`, facts, counterEvidence)
   const up = toEvidence(statuses.length, 'broker')
   if (up === null) return buildUnknownDiagnosis('nothing to judge by: kdr found no broker', facts, counterEvidence)
   return {
@@ -200,15 +284,21 @@ export const createDiagnoser =
       const { row, answer } = each
       if (answer.holds === true) return buildProblemDiagnosis(each, evaluated, survey, table)
       const doubt = `not known: ${answer.because}`
-      if (answer.holds === null) return buildUnknownDiagnosis(doubt, facts, [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)])
+      if (answer.holds === null)
+        return buildUnknownDiagnosis(doubt, facts, [...counterEvidence, evidenceAgainst('healthy', doubt, row.verdict)])
       counterEvidence.push(...answer.evidence)
       if (row === lastQuorumRule && migrating !== null && !migrating.known)
-        return buildUnknownDiagnosis(`not known: whether a migration to KRaft is running (${migrating.why})`, facts, counterEvidence)
+        return buildUnknownDiagnosis(
+          `not known: whether a migration to KRaft is running (${migrating.why})`,
+          facts,
+          counterEvidence,
+        )
     }
     return buildHealthyDiagnosis(facts, counterEvidence, listOpenQuestions(evaluated))
   }
 
-// The effect on clients: partitions without a leader, partitions that refuse writes with acks=all, partitions that lack replicas, and their topics.
+// The effect on clients: partitions without a leader, partitions that refuse writes with acks=all, partitions that lack
+// replicas, and their topics.
 
 export interface ClientImpact {
   /** `not checked`: the cluster has no partitions. */
@@ -236,8 +326,16 @@ const buildUncountedImpact = (level: 'affected' | 'unknown', text: string): Clie
 type PartitionProblem = 'leaderless' | 'refusingWrites' | 'underReplicated'
 const PROBLEMS_WORST_FIRST: readonly PartitionProblem[] = ['leaderless', 'refusingWrites', 'underReplicated']
 
-/** `out`: brokers that do not serve, although ISRs may still name them. `hidden`: brokers that kdr has not seen to serve. */
-const classifyPartition = (row: PartitionRow, table: PartitionTable, out: Set<number>, hidden: Set<number>): PartitionProblem | 'fine' | 'unknown' => {
+/**
+ * `out`: brokers that do not serve, although ISRs may still name them. `hidden`: brokers that kdr has not seen to
+ * serve.
+ */
+const classifyPartition = (
+  row: PartitionRow,
+  table: PartitionTable,
+  out: Set<number>,
+  hidden: Set<number>,
+): PartitionProblem | 'fine' | 'unknown' => {
   // Metadata names no leader if that broker lacks the listener through which kdr asked.
   if (row.leader < 0 && row.isr.some((id) => hidden.has(id))) return 'unknown'
   if (row.leader < 0 || out.has(row.leader)) return 'leaderless'
@@ -248,11 +346,21 @@ const classifyPartition = (row: PartitionRow, table: PartitionTable, out: Set<nu
   return hidden.has(row.leader) ? 'unknown' : 'fine'
 }
 
-const formatCount = (count: number, one: string, many: string): readonly string[] => (count === 0 ? [] : [plural(count, one, many)])
+const formatCount = (count: number, one: string, many: string): readonly string[] =>
+  count === 0 ? [] : [plural(count, one, many)]
 
-const describeImpact = (counts: ReadonlyMap<PartitionProblem, number>, topics: readonly string[], total: number, unreadable: number): string => {
+const describeImpact = (
+  counts: ReadonlyMap<PartitionProblem, number>,
+  topics: readonly string[],
+  total: number,
+  unreadable: number,
+): string => {
   const text = [
-    ...formatCount(counts.get('leaderless') ?? 0, 'has no leader that clients reach', 'have no leader that clients reach'),
+    ...formatCount(
+      counts.get('leaderless') ?? 0,
+      'has no leader that clients reach',
+      'have no leader that clients reach',
+    ),
     ...formatCount(counts.get('refusingWrites') ?? 0, 'refuses writes with acks=all', 'refuse writes with acks=all'),
     ...formatCount(counts.get('underReplicated') ?? 0, 'lacks replicas', 'lack replicas'),
     ...formatCount(unreadable, 'has an unknown state', 'have an unknown state'),
@@ -260,9 +368,13 @@ const describeImpact = (counts: ReadonlyMap<PartitionProblem, number>, topics: r
   return `of ${total} partitions, ${text.join(', ')}${topics.length > 0 ? `; topics: ${joinTruncated(topics)}` : ''}`
 }
 
-/** Leaders and ISRs are only a part of what clients need. Of all problems, only a quorum that lacks a spare node costs them nothing. */
+/**
+ * Leaders and ISRs are only a part of what clients need. Of all problems, only a quorum that lacks a spare node costs
+ * them nothing.
+ */
 const isHarmless = ({ verdict, incidents }: DiagnosisSummary): boolean =>
-  verdict === 'healthy' || (verdict === 'at-risk' && incidents.every((each) => each.layer === 'quorum' && each.verdict === 'at-risk'))
+  verdict === 'healthy' ||
+  (verdict === 'at-risk' && incidents.every((each) => each.layer === 'quorum' && each.verdict === 'at-risk'))
 
 type DiagnosisSummary = Pick<Diagnosis, 'verdict' | 'incidents'>
 
@@ -273,7 +385,10 @@ const describeNoImpact = (partitions: number, diagnosis: DiagnosisSummary): Pick
     return isHarmless(diagnosis)
       ? { level: 'not checked', text: 'not checked: the cluster has no partitions' }
       : { level: 'unknown', text: 'not known: kdr found no partition' }
-  const whole = partitions === 1 ? 'the partition has a leader and every replica' : `all ${describeEvidence(evidence)} have a leader and every replica`
+  const whole =
+    partitions === 1
+      ? 'the partition has a leader and every replica'
+      : `all ${describeEvidence(evidence)} have a leader and every replica`
   if (isHarmless(diagnosis)) return { level: claimGoodNews('no impact', evidence), text: `none: ${whole}` }
   return { level: 'unknown', text: `not known: ${whole}, but that does not show that clients work` }
 }
@@ -287,7 +402,9 @@ export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary)
   if (!survey.partitions.known) return buildUncountedImpact('unknown', `not known: ${survey.partitions.why}`)
   const table = survey.partitions.value
   const out = new Set(ids.filter((id) => isOutOfService(survey, id)))
-  const unreached = new Set(valueOr(survey.brokers, []).flatMap((broker) => (isMisadvertised(broker) ? [broker.id] : [])))
+  const unreached = new Set(
+    valueOr(survey.brokers, []).flatMap((broker) => (isMisadvertised(broker) ? [broker.id] : [])),
+  )
   const hidden = new Set(ids.filter((id) => status.get(id) !== 'up' && !out.has(id)))
   const counts = new Map<PartitionProblem, number>()
   const topics = new Map<string, PartitionProblem>()
@@ -298,12 +415,17 @@ export const computeClientImpact = (survey: Survey, diagnosis: DiagnosisSummary)
     if (problem === 'unknown' || problem === 'fine') continue
     counts.set(problem, (counts.get(problem) ?? 0) + 1)
     const worst = topics.get(row.topic)
-    if (worst === undefined || PROBLEMS_WORST_FIRST.indexOf(problem) < PROBLEMS_WORST_FIRST.indexOf(worst)) topics.set(row.topic, problem)
+    if (worst === undefined || PROBLEMS_WORST_FIRST.indexOf(problem) < PROBLEMS_WORST_FIRST.indexOf(worst))
+      topics.set(row.topic, problem)
   }
-  const named = PROBLEMS_WORST_FIRST.flatMap((problem) => [...topics].flatMap(([topic, worst]) => (worst === problem ? [topic] : [])))
+  const named = PROBLEMS_WORST_FIRST.flatMap((problem) =>
+    [...topics].flatMap(([topic, worst]) => (worst === problem ? [topic] : [])),
+  )
   const level = counts.size > 0 ? 'affected' : 'unknown'
   return {
-    ...(counts.size + unreadable === 0 ? describeNoImpact(table.size, diagnosis) : { level, text: describeImpact(counts, named, table.size, unreadable) }),
+    ...(counts.size + unreadable === 0
+      ? describeNoImpact(table.size, diagnosis)
+      : { level, text: describeImpact(counts, named, table.size, unreadable) }),
     leaderless: counts.get('leaderless') ?? 0,
     refusingWrites: counts.get('refusingWrites') ?? 0,
     underReplicated: counts.get('underReplicated') ?? 0,

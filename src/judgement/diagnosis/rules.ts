@@ -15,21 +15,32 @@ import {
   type Verdict,
 } from '../../model/survey.ts'
 import { type BrokerStatus, getBrokerStatus, isBrokerWithoutNode } from '../brokers/status.ts'
-import { type CheckOutcome, evidenceAgainst, evidenceFor, failCheck, joinTruncated, listNames, passCheck, skipCheck } from '../findings.ts'
+import {
+  type CheckOutcome,
+  evidenceAgainst,
+  evidenceFor,
+  failCheck,
+  joinTruncated,
+  listNames,
+  passCheck,
+  skipCheck,
+} from '../findings.ts'
 
-// Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not known.
+// Brokers that have no pod, known only by their volume claims. This counts how many are down although their ids are not
+// known.
 
 /** No broker runs, and kdr has looked at none of their disks. */
 export const areAllDisksUninspected = (brokers: readonly ClusterNode[]): boolean =>
-  brokers.some(hasUninspectedDisks) && brokers.flatMap(({ volumes }) => volumes).every(({ clusterId }) => !clusterId.known)
+  brokers.some(hasUninspectedDisks) &&
+  brokers.flatMap(({ volumes }) => volumes).every(({ clusterId }) => !clusterId.known)
 
 /** Replica lists name every broker. They come from a broker that answers, or from the metadata of the quorum. */
 const areAllBrokerIdsKnown = ({ survey, status, ids }: DiagnosisFacts): boolean =>
   ids.length > 0 && (survey.partitions.known || [...status.values()].some((seen) => seen.status === 'up'))
 
 /**
- * Nodes that do not run and are not among the known dead brokers. Volume claims of a scaled-down StatefulSet count as unused only if the
- * replica lists name no further broker: otherwise a whole cluster may have been scaled down.
+ * Nodes that do not run and are not among the known dead brokers. Volume claims of a scaled-down StatefulSet count as
+ * unused only if the replica lists name no further broker: otherwise a whole cluster may have been scaled down.
  */
 export const listUnidentifiedDeadNodes = (facts: DiagnosisFacts, down: readonly number[]): readonly string[] => {
   const { absent, unmatched, survey } = facts
@@ -45,7 +56,9 @@ export interface RuleResult {
   readonly evidence: readonly DiagnosisClue[]
   /** What remains unknown although the rule does not hold. */
   readonly open?: string
-  /** What was examined to exclude the problem, where a check reports that as PASS; null: there was nothing to examine. */
+  /**
+   * What was examined to exclude the problem, where a check reports that as PASS; null: there was nothing to examine.
+   */
   readonly examined?: Evidence | null
   /** The brokers that the answer is about. */
   readonly brokers: readonly number[]
@@ -109,11 +122,18 @@ export const buildDiagnosisFacts = (survey: Survey, context: DiagnosisContext): 
     status: new Map(ids.map((id) => [id, getBrokerStatus(survey, id)])),
     nodeless: ids.filter((id) => isBrokerWithoutNode(survey, id)),
     unmatched: listUnmatchedBrokerNodes(survey),
-    absent: listNames(filterNodesByRole(survey.members, 'broker').filter((node) => !node.id.known && hasUninspectedDisks(node))),
+    absent: listNames(
+      filterNodesByRole(survey.members, 'broker').filter((node) => !node.id.known && hasUninspectedDisks(node)),
+    ),
   }
 }
 
-export const ruleMatches = (verdict: Verdict, because: string, source: ValueSource, brokers: readonly number[] = []): RuleResult => ({
+export const ruleMatches = (
+  verdict: Verdict,
+  because: string,
+  source: ValueSource,
+  brokers: readonly number[] = [],
+): RuleResult => ({
   holds: true,
   because,
   evidence: [evidenceFor(verdict, because, source)],
@@ -140,8 +160,13 @@ export const toCheckOutcome = ({ holds: isBroken, because, examined = null }: Ru
 // Describes which brokers are down, for the diagnoses of one and of several brokers.
 
 export const groupBrokersNotUp = ({ status, unmatched, nodeless }: DiagnosisFacts) => {
-  const listIds = (matches: (seen: BrokerStatus) => boolean) => [...status].filter(([id, seen]) => matches(seen) && !nodeless.includes(id)).map(([id]) => id)
-  return { down: listIds((seen) => seen.status !== 'up' && seen.status !== 'unknown'), unknown: listIds((seen) => seen.status === 'unknown'), unmatched }
+  const listIds = (matches: (seen: BrokerStatus) => boolean) =>
+    [...status].filter(([id, seen]) => matches(seen) && !nodeless.includes(id)).map(([id]) => id)
+  return {
+    down: listIds((seen) => seen.status !== 'up' && seen.status !== 'unknown'),
+    unknown: listIds((seen) => seen.status === 'unknown'),
+    unmatched,
+  }
 }
 
 export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
@@ -155,13 +180,19 @@ export const describeUnknownBrokers = (facts: DiagnosisFacts): string => {
   return joinTruncated([...text, ...unmatched.map((name) => `the broker id of ${name} is not known`)], 3)
 }
 
-export const listBrokerEvidence = (facts: DiagnosisFacts, verdict: Verdict, brokers: readonly number[]): readonly DiagnosisClue[] =>
+export const listBrokerEvidence = (
+  facts: DiagnosisFacts,
+  verdict: Verdict,
+  brokers: readonly number[],
+): readonly DiagnosisClue[] =>
   brokers.flatMap((id) => {
     const seen = facts.status.get(id)
     if (seen === undefined) return []
     return [
       evidenceFor(verdict, seen.because, 'platform, registration and connection'),
-      ...seen.evidence.map((item) => ('for' in item ? evidenceAgainst(verdict, item.what, item.source) : evidenceFor(verdict, item.what, item.source))),
+      ...seen.evidence.map((item) =>
+        'for' in item ? evidenceAgainst(verdict, item.what, item.source) : evidenceFor(verdict, item.what, item.source),
+      ),
     ]
   })
 
@@ -170,7 +201,9 @@ export const describeNodelessBrokers = (ids: readonly number[]): string =>
 
 /** An operator that creates the broker pods. If a pod is missing, the operator may be the cause. */
 const findPodOperator = (survey: Survey): string | null =>
-  filterNodesByRole(survey.members, 'broker').flatMap(({ owner }) => (owner.known && owner.value?.minds === 'restart' ? [owner.value.name] : []))[0] ?? null
+  filterNodesByRole(survey.members, 'broker').flatMap(({ owner }) =>
+    owner.known && owner.value?.minds === 'restart' ? [owner.value.name] : [],
+  )[0] ?? null
 
 /** Nothing starts a broker without a node. If it is lost for good, kdr moves its replicas. */
 export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: DiagnosisFacts): RuleResult => {
@@ -186,4 +219,5 @@ export const diagnoseNodelessBrokers = (verdict: Verdict, { nodeless, survey }: 
   }
 }
 
-export const KEEP_SEGMENTS_WARNING = 'do not delete segments by hand: Kafka treats missing segments as damage, and records may be lost'
+export const KEEP_SEGMENTS_WARNING =
+  'do not delete segments by hand: Kafka treats missing segments as damage, and records may be lost'

@@ -32,28 +32,51 @@ import {
   ruleUnknown,
 } from './rules.ts'
 
-// Transactions that will never end: they are open on a partition, but their coordinator does not have that partition. This happens when an
-// unclean election loses a transaction marker (KIP-704, KAFKA-20716). read_committed readers cannot read past them.
+// Transactions that will never end: they are open on a partition, but their coordinator does not have that partition.
+// This happens when an unclean election loses a transaction marker (KIP-704, KAFKA-20716). read_committed readers
+// cannot read past them.
 
 /** States in which the coordinator will still end the transaction (TransactionState). */
-const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set(['Ongoing', 'PrepareCommit', 'PrepareAbort', 'PrepareEpochFence'])
+const ACTIVE_TRANSACTION_STATES: ReadonlySet<string> = new Set([
+  'Ongoing',
+  'PrepareCommit',
+  'PrepareAbort',
+  'PrepareEpochFence',
+])
 
-/** Per partition, as TransactionsCommand.filterHangingTransactions finds them, including `unclear` ones. Check `transactions.known` first. */
+/**
+ * Per partition, as TransactionsCommand.filterHangingTransactions finds them, including `unclear` ones. Check
+ * `transactions.known` first.
+ */
 export const listHangingTransactions = ({ transactions }: Survey): readonly OpenTransaction[] =>
-  valueOr(transactions, []).filter(({ hangs, state }) => (hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false))
+  valueOr(transactions, []).filter(({ hangs, state }) =>
+    hangs === undefined ? state === null || !ACTIVE_TRANSACTION_STATES.has(state) : hangs !== false,
+  )
 
-// The rule for a cluster whose brokers are all up but whose clients cannot work: an advertised address that does not answer, a failed log directory, partitions
-// that refuse writes or lag, or hanging transactions.
+// The rule for a cluster whose brokers are all up but whose clients cannot work: an advertised address that does not
+// answer, a failed log directory, partitions that refuse writes or lag, or hanging transactions.
 
 const AT_RISK = 'at-risk'
 
-/** The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the advice names the guard's reason instead. */
-const adviseRestart = (now: Survey, id: number, first: string | null): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
+/**
+ * The restart that repairs the problem, after `first` if that is still to do. If a guard would refuse the restart, the
+ * advice names the guard's reason instead.
+ */
+const adviseRestart = (
+  now: Survey,
+  id: number,
+  first: string | null,
+): Pick<RuleResult, 'advice' | 'command' | 'scenario'> => {
   const [refusal] = compact(brokerStopGuards().map((guard) => guard.check(now, { broker: id })))
   const prefix = first === null ? '' : `${first}, then `
   if (refusal !== undefined) {
-    const protects = refusal.protects.length > 0 ? `, or give ${joinTruncated(refusal.protects)} another replica first` : ''
-    return { advice: `${prefix}restart broker ${id} by hand when clients can work without it (${refusal.guard}: ${refusal.because})${protects}` }
+    const protects =
+      refusal.protects.length > 0 ? `, or give ${joinTruncated(refusal.protects)} another replica first` : ''
+    return {
+      advice:
+        `${prefix}restart broker ${id} by hand when clients can work without it (${refusal.guard}: ` +
+        `${refusal.because})${protects}`,
+    }
   }
   return first === null
     ? { scenario: 'single-broker' }
@@ -62,50 +85,77 @@ const adviseRestart = (now: Survey, id: number, first: string | null): Pick<Rule
 
 const NO_OTHER_RESTART_WARNING = 'do not restart any other broker until then'
 
-/** Clients connect to the address that a broker advertises. Its replicas fetch from other brokers, so they stay in every ISR. */
+/**
+ * Clients connect to the address that a broker advertises. Its replicas fetch from other brokers, so they stay in every
+ * ISR.
+ */
 const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
   const lost = valueOr(survey.brokers, []).filter(isMisadvertised)
   const ids = lost.map(({ id }) => id)
   if (lost.length > 0) {
-    const led = survey.partitions.known ? Array.from(survey.partitions.value.rows()).filter(({ leader }) => ids.includes(leader)).length : null
-    const text = lost.map(({ id, endpoint }) => `broker ${id} advertises ${endpoint}, where it does not answer`).join('; ')
+    const led = survey.partitions.known
+      ? Array.from(survey.partitions.value.rows()).filter(({ leader }) => ids.includes(leader)).length
+      : null
+    const text = lost
+      .map(({ id, endpoint }) => `broker ${id} advertises ${endpoint}, where it does not answer`)
+      .join('; ')
     const because = `${text}: clients cannot reach ${led === null ? 'the partitions' : `the ${led} partitions`} that it leads`
     return {
       ...ruleMatches(AT_RISK, because, lost[0]?.advertised?.by ?? '', ids),
       ...adviseRestart(survey, ids[0] ?? -1, `correct advertised.listeners of broker ${joinTruncated(ids)}`),
       doNot: [
         NO_OTHER_RESTART_WARNING,
-        `do not elect preferred leaders before that: broker ${joinTruncated(ids)} would lead partitions that no client can reach`,
+        'do not elect preferred leaders before that: ' +
+          `broker ${joinTruncated(ids)} would lead partitions that no client can reach`,
       ],
     }
   }
   const unreadable = valueOr(survey.brokers, []).find(({ advertised }) => advertised?.known === false)
-  if (unreadable?.advertised?.known === false) return ruleUnknown(`whether clients reach broker ${unreadable.id}: ${unreadable.advertised.why}`)
+  if (unreadable?.advertised?.known === false)
+    return ruleUnknown(`whether clients reach broker ${unreadable.id}: ${unreadable.advertised.why}`)
   return ruleExcluded(AT_RISK, 'every broker answers at its advertised address', survey.brokers.by)
 }
 
 type BrokerLogDir = ReturnType<typeof listFailedLogDirs>[number] & { readonly id: number }
 
 const diagnoseFailedLogDirs = (survey: Survey, failed: readonly BrokerLogDir[]): RuleResult => {
-  const text = joinTruncatedBy(failed, ({ id, path, error }) => `broker ${id} has a failed log directory, ${path} (${error})`, 3)
+  const text = joinTruncatedBy(
+    failed,
+    ({ id, path, error }) => `broker ${id} has a failed log directory, ${path} (${error})`,
+    3,
+  )
   const joinPaths = (dirs: readonly BrokerLogDir[]) => joinTruncatedBy(dirs, ({ path }) => path)
   const match = (dirs: readonly BrokerLogDir[], more: string) =>
     ruleMatches(AT_RISK, `${text}${more}`, 'DescribeLogDirs', sortIds(unique(dirs.map(({ id }) => id))))
   const [repaired, full] = [failed.filter((dir) => dir.repaired), failed.filter((dir) => dir.full)]
   const doNot = [NO_OTHER_RESTART_WARNING]
   if (repaired.length > 0) {
-    const again = `. ${repaired.length === failed.length ? 'It' : joinPaths(repaired)} can be used again, but the broker needs a restart for that (KIP-112)`
+    const again =
+      `. ${repaired.length === failed.length ? 'It' : joinPaths(repaired)} can be used again, ` +
+      'but the broker needs a restart for that (KIP-112)'
     return { ...match(repaired, again), ...adviseRestart(survey, repaired[0]?.id ?? -1, null), doNot }
   }
-  if (full.length > 0) return { ...match(full, `. No room is left on ${joinPaths(full)}`), scenario: 'disk-full', doNot: [...doNot, KEEP_SEGMENTS_WARNING] }
-  return { ...match(failed, ''), ...adviseRestart(survey, failed[0]?.id ?? -1, `repair or replace the disk of ${failed[0]?.path}`), doNot }
+  if (full.length > 0)
+    return {
+      ...match(full, `. No room is left on ${joinPaths(full)}`),
+      scenario: 'disk-full',
+      doNot: [...doNot, KEEP_SEGMENTS_WARNING],
+    }
+  return {
+    ...match(failed, ''),
+    ...adviseRestart(survey, failed[0]?.id ?? -1, `repair or replace the disk of ${failed[0]?.path}`),
+    doNot,
+  }
 }
 
 const checkFailedLogDirs = (survey: Survey): RuleResult => {
-  const failed = listSurveyedBrokerIds(survey).flatMap((id) => listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })))
+  const failed = listSurveyedBrokerIds(survey).flatMap((id) =>
+    listFailedLogDirs(survey, id).map((dir) => ({ id, ...dir })),
+  )
   if (failed.length > 0) return diagnoseFailedLogDirs(survey, failed)
   const unreadable = valueOr(survey.brokers, []).find(({ logDirs }) => !logDirs.known)
-  if (unreadable?.logDirs.known === false) return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
+  if (unreadable?.logDirs.known === false)
+    return ruleUnknown(`the log directories of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
   return ruleExcluded(AT_RISK, 'no log directory has failed', 'DescribeLogDirs')
 }
 
@@ -121,7 +171,10 @@ const describeConsequences = (rows: readonly PartitionRow[]): string =>
     .flatMap((topic) => (INTERNAL_TOPIC_EFFECTS[topic] === undefined ? [] : [`; ${INTERNAL_TOPIC_EFFECTS[topic]}`]))
     .join('')
 
-/** The partition has fewer replicas than min.insync.replicas: every broker is up, but it refuses every write with acks=all. */
+/**
+ * The partition has fewer replicas than min.insync.replicas: every broker is up, but it refuses every write with
+ * acks=all.
+ */
 const checkTooFewReplicas = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
@@ -136,12 +189,19 @@ const checkTooFewReplicas = (survey: Survey): RuleResult => {
   }
   if (refusing.length > 0) {
     const topics = listTopicNames(refusing)
-    const because = `every broker is up, but ${refusing.length} partitions refuse every write with acks=all: ${joinTruncated(topics)} has fewer replicas than its min.insync.replicas${describeConsequences(refusing)}`
-    const advice = `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
+    const because =
+      `every broker is up, but ${refusing.length} partitions refuse every write with acks=all: ` +
+      `${joinTruncated(topics)} has fewer replicas than its min.insync.replicas${describeConsequences(refusing)}`
+    const advice =
+      `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
+      'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
+      `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
     return { ...ruleMatches(AT_RISK, because, survey.partitions.by), advice }
   }
   if (unreadable.size > 0) return ruleUnknown(`min.insync.replicas of ${joinTruncated([...unreadable])}`)
-  return table.size === 0 ? RULE_NOT_APPLICABLE : ruleExcluded(AT_RISK, 'no partition has fewer replicas than its min.insync.replicas', survey.partitions.by)
+  return table.size === 0
+    ? RULE_NOT_APPLICABLE
+    : ruleExcluded(AT_RISK, 'no partition has fewer replicas than its min.insync.replicas', survey.partitions.by)
 }
 
 const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean => {
@@ -153,24 +213,38 @@ const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean => {
 const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
   const table = survey.partitions.value
-  const behind = Array.from(table.rows()).filter(({ replicas, isr, leader }) => leader < 0 || replicas.some((id) => !isr.includes(id)))
+  const behind = Array.from(table.rows()).filter(
+    ({ replicas, isr, leader }) => leader < 0 || replicas.some((id) => !isr.includes(id)),
+  )
   if (table.size === 0) return RULE_NOT_APPLICABLE
-  if (behind.length === 0) return ruleExcluded(AT_RISK, `all ${table.size} partitions have a leader and their full ISR`, survey.partitions.by)
+  if (behind.length === 0)
+    return ruleExcluded(AT_RISK, `all ${table.size} partitions have a leader and their full ISR`, survey.partitions.by)
   const leaderless = behind.filter(({ leader }) => leader < 0).length
-  const because = `every broker is up, but ${behind.length} partitions are under-replicated${leaderless > 0 ? `, ${leaderless} of them leaderless` : ''} (${joinTruncated(behind.map(formatPartition))})${describeConsequences(behind.filter((row) => refusesWrites(table, row)))}`
+  const because =
+    `every broker is up, but ${behind.length} partitions are ` +
+    `under-replicated${leaderless > 0 ? `, ${leaderless} of them leaderless` : ''} ` +
+    `(${joinTruncated(behind.map(formatPartition))})${describeConsequences(behind.filter((row) => refusesWrites(table, row)))}`
   return ruleMatches(AT_RISK, because, survey.partitions.by, sortIds(unique(behind.flatMap(listOutOfSync))))
 }
 
 const checkHangingTransactions = (survey: Survey): RuleResult => {
   const { transactions } = survey
   // Not every survey reads transactions. Then this check says nothing.
-  if (!transactions.known) return transactions.why === NOT_ASKED_REASON ? RULE_NOT_APPLICABLE : ruleUnknown(`hanging transactions: ${transactions.why}`)
+  if (!transactions.known)
+    return transactions.why === NOT_ASKED_REASON
+      ? RULE_NOT_APPLICABLE
+      : ruleUnknown(`hanging transactions: ${transactions.why}`)
   const all = listHangingTransactions(survey)
   const [first, ...more] = all.filter(({ hangs }) => hangs !== 'unclear')
   if (first !== undefined) {
-    const text = `a transaction of producer ${first.producerId} hangs on ${first.partition} since offset ${first.openSince}${more.length > 0 ? `, and ${more.length} more hang` : ''}: read_committed consumers cannot read past it`
+    const text =
+      `a transaction of producer ${first.producerId} hangs on ${first.partition} since offset ` +
+      `${first.openSince}${more.length > 0 ? `, and ${more.length} more hang` : ''}: ` +
+      'read_committed consumers cannot read past it'
     const at = first.partition.lastIndexOf('-')
-    const abortArgs = `--topic ${shellQuote(first.partition.slice(0, at))} --partition ${first.partition.slice(at + 1)} --start-offset ${first.openSince}`
+    const abortArgs =
+      `--topic ${shellQuote(first.partition.slice(0, at))} --partition ${first.partition.slice(at + 1)} ` +
+      `--start-offset ${first.openSince}`
     return { ...ruleMatches(AT_RISK, text, transactions.by), advice: `end it: kafka-transactions abort ${abortArgs}` }
   }
   const [unclear] = all
@@ -179,7 +253,13 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   return ruleUnknown(`whether the transaction of producer ${unclear.producerId} on ${unclear.partition} hangs: ${why}`)
 }
 
-const RISK_CHECKS = [checkAdvertisedAddresses, checkFailedLogDirs, checkTooFewReplicas, checkUnderReplicated, checkHangingTransactions]
+const RISK_CHECKS = [
+  checkAdvertisedAddresses,
+  checkFailedLogDirs,
+  checkTooFewReplicas,
+  checkUnderReplicated,
+  checkHangingTransactions,
+]
 
 /** A known problem takes precedence over missing information. */
 const clientsAtRiskRule: DiagnosisTableRule = {
@@ -198,8 +278,9 @@ const clientsAtRiskRule: DiagnosisTableRule = {
   },
 }
 
-// The last layers of the diagnosis table: Kafka Connect and the applications, which depend on everything else. The runbook has no page
-// for them, but kdr reports their failures, so that a cluster with failed applications is not called healthy.
+// The last layers of the diagnosis table: Kafka Connect and the applications, which depend on everything else. The
+// runbook has no page for them, but kdr reports their failures, so that a cluster with failed applications is not
+// called healthy.
 
 /** Paused and stopped connectors are that way on purpose (KIP-875). */
 const HEALTHY_CONNECTOR_STATES = new Set(['RUNNING', 'PAUSED', 'STOPPED'])
@@ -213,23 +294,39 @@ const listConnectorProblems = ({ name, state, tasks }: Connector): readonly stri
     ...tasks.filter((task) => !isHealthyState(task.state)).map((task) => `${name} task ${task.id} is ${task.state}`),
   ])
 
-const checkConnectWorkers = (workers: readonly ConnectWorker[], down: readonly ClusterNode[], by: string): RuleResult => {
+const checkConnectWorkers = (
+  workers: readonly ConnectWorker[],
+  down: readonly ClusterNode[],
+  by: string,
+): RuleResult => {
   const reported = workers.flatMap(({ connectors }) => (connectors.known ? [connectors] : []))
   const problems = unique(reported.flatMap(({ value }) => value.flatMap(listConnectorProblems)))
   const dead = down.map(({ name }) => `${name} does not run`)
-  if (problems.length + dead.length > 0) return ruleMatches('connect', joinTruncated([...dead, ...problems]), reported[0]?.by ?? by)
+  if (problems.length + dead.length > 0)
+    return ruleMatches('connect', joinTruncated([...dead, ...problems]), reported[0]?.by ?? by)
   const unreadable = workers.filter(({ connectors }) => !connectors.known)
   const [first] = unreadable
   if (first !== undefined && !first.connectors.known)
-    return ruleUnknown(`the connectors of ${joinTruncated(unreadable.map(({ member: node }) => node))}: ${first.connectors.why}`)
-  const all = [...new Map(reported.flatMap(({ value }) => value.map((connector) => [connector.name, connector] as const))).values()]
-  const idle = all.filter(({ tasks }) => !tasks.some(({ state }) => state.toUpperCase() === 'RUNNING')).map(({ name }) => name)
+    return ruleUnknown(
+      `the connectors of ${joinTruncated(unreadable.map(({ member: node }) => node))}: ${first.connectors.why}`,
+    )
+  const all = [
+    ...new Map(
+      reported.flatMap(({ value }) => value.map((connector) => [connector.name, connector] as const)),
+    ).values(),
+  ]
+  const idle = all
+    .filter(({ tasks }) => !tasks.some(({ state }) => state.toUpperCase() === 'RUNNING'))
+    .map(({ name }) => name)
   const running = all.length - idle.length
   const text = compact([
     running > 0 && `${running} connectors run, with every task`,
     idle.length > 0 && `${joinTruncated(idle)} runs no task: it is paused or stopped, or has none`,
   ])
-  return { ...ruleExcluded('connect', text.join('; ') || 'Connect has no connectors', reported[0]?.by ?? by), examined: toEvidence(running, 'connector') }
+  return {
+    ...ruleExcluded('connect', text.join('; ') || 'Connect has no connectors', reported[0]?.by ?? by),
+    examined: toEvidence(running, 'connector'),
+  }
 }
 
 /** A connector or one of its tasks has failed, or a worker does not run. HTTP 200 only proves that a process runs. */
@@ -238,7 +335,8 @@ export const connectFailureRule: DiagnosisTableRule = {
   verdict: 'connect',
   scenario: null,
   instead:
-    'once Kafka and the schema registry are healthy, restart the failed connectors and tasks: POST /connectors/<name>/restart?includeTasks=true&onlyFailed=true (KIP-745)',
+    'once Kafka and the schema registry are healthy, restart the failed connectors and tasks: ' +
+    'POST /connectors/<name>/restart?includeTasks=true&onlyFailed=true (KIP-745)',
   doNot: ['do not restart Connect before Kafka and the schema registry are healthy: every restart moves all tasks'],
   evaluate: ({ survey }) => {
     const nodes = filterNodesByRole(survey.members, 'connect')
@@ -255,12 +353,17 @@ export const connectFailureRule: DiagnosisTableRule = {
   },
 }
 
-/** The application ended with an error, or restarts again and again. One that ended without an error may have been meant to. null: not known. */
+/**
+ * The application ended with an error, or restarts again and again. One that ended without an error may have been meant
+ * to. null: not known.
+ */
 const hasFailed = ({ state, lastExit, waiting }: ClusterNode): boolean | null => {
   if (!state.known) return null
   if (state.value === 'running') return false
   if (state.value === 'pending') return waiting.known ? waiting.value !== null : null
-  return lastExit.known ? lastExit.value !== null && (lastExit.value.oomKilled || (lastExit.value.code ?? 0) !== 0) : null
+  return lastExit.known
+    ? lastExit.value !== null && (lastExit.value.oomKilled || (lastExit.value.code ?? 0) !== 0)
+    : null
 }
 
 /** All other services on the platform. kdr knows only the state that the platform reports. */
@@ -276,7 +379,8 @@ export const applicationFailureRule: DiagnosisTableRule = {
     const { by } = survey.members
     const failed = listNames(nodes.filter((node) => hasFailed(node) === true))
     const unreadable = listNames(nodes.filter((node) => hasFailed(node) === null))
-    if (failed.length > 0) return ruleMatches('applications', `${joinTruncated(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
+    if (failed.length > 0)
+      return ruleMatches('applications', `${joinTruncated(failed)} ${failed.length === 1 ? 'does' : 'do'} not run`, by)
     if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs, or has finished its work`)
     const text = nodes.length === 0 ? 'no application is watched' : `no application of ${nodes.length} has failed`
     return { ...ruleExcluded('applications', text, by), examined: toEvidence(nodes.length, 'service') }
@@ -304,9 +408,13 @@ const getRuleRank = ({ layer, serves }: DiagnosisRule): number =>
 
 /** Rules of the same rank keep the order of their scenarios. */
 export const buildDiagnosisTable = (scenarios: readonly DiagnosableScenario[]): DiagnosisTable => {
-  const own = scenarios.flatMap(({ id, diagnosis }) => diagnosis.map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })))
+  const own = scenarios.flatMap(({ id, diagnosis }) =>
+    diagnosis.map((rule): DiagnosisTableRule => ({ ...rule, scenario: id })),
+  )
   return {
-    rows: [clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort((one, other) => getRuleRank(one) - getRuleRank(other)),
+    rows: [clientsAtRiskRule, connectFailureRule, applicationFailureRule, ...own].sort(
+      (one, other) => getRuleRank(one) - getRuleRank(other),
+    ),
     takeBroker: new Set(scenarios.flatMap(({ id, flags }) => ('broker' in flags ? [id] : []))),
   }
 }

@@ -4,14 +4,34 @@ import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { isKnownTrue } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole } from '../../model/node.ts'
-import { formatPartition, getEffectiveMinIsr, listElectableReplicas, type PartitionRow, type PartitionTable } from '../../model/partitions.ts'
-import { findBrokerNode, findNodeByName, listSurveyedBrokerIds, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import {
+  formatPartition,
+  getEffectiveMinIsr,
+  listElectableReplicas,
+  type PartitionRow,
+  type PartitionTable,
+} from '../../model/partitions.ts'
+import {
+  findBrokerNode,
+  findNodeByName,
+  listSurveyedBrokerIds,
+  listUnmatchedBrokerNodes,
+  type Survey,
+} from '../../model/survey.ts'
 import { getBrokerStatus, hasQuorum, isBrokerUp, isOutOfService, listHostedPartitions } from '../brokers/status.ts'
-import { type BrokerTarget, buildRefusal, buildUnknownRefusal, forceAsLoss, joinNames, joinTruncated, listNames } from '../findings.ts'
+import {
+  type BrokerTarget,
+  buildRefusal,
+  buildUnknownRefusal,
+  forceAsLoss,
+  joinNames,
+  joinTruncated,
+  listNames,
+} from '../findings.ts'
 import { isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 
-// G1: a stop must leave every partition at min.insync.replicas. Stopping a broker that is out of service takes nothing away, and neither
-// does a start: both need not wait for other brokers or for a reassignment.
+// G1: a stop must leave every partition at min.insync.replicas. Stopping a broker that is out of service takes nothing
+// away, and neither does a start: both need not wait for other brokers or for a reassignment.
 
 const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerTarget): GuardRefusal | null => {
   const unmatched = listUnmatchedBrokerNodes(now)
@@ -25,10 +45,18 @@ const checkOtherBrokersUp = (now: Survey, table: PartitionTable, target: BrokerT
   const brokers = [...missing.map((other) => `broker ${other.id}`), ...unmatched]
   const why = missing[0]?.because ?? `kdr cannot see which broker runs in ${joinTruncated(unmatched)}`
   const because = `another broker is down (${why}): partitions of both would lose a second replica`
-  return buildRefusal('G1', because, names.length > 0 ? names : brokers, 'recover that broker or give it up first: kdr diagnose shows the command')
+  return buildRefusal(
+    'G1',
+    because,
+    names.length > 0 ? names : brokers,
+    'recover that broker or give it up first: kdr diagnose shows the command',
+  )
 }
 
-/** For acks=all Kafka needs min.insync.replicas, and at least one replica to lead (Strimzi's KafkaAvailability does the same). */
+/**
+ * For acks=all Kafka needs min.insync.replicas, and at least one replica to lead (Strimzi's KafkaAvailability does the
+ * same).
+ */
 const getRequiredIsr = (table: PartitionTable, row: PartitionRow): number | null => {
   const minIsr = getEffectiveMinIsr(table, row)
   return minIsr.known ? Math.max(minIsr.value, 1) : null
@@ -38,8 +66,15 @@ const checkMinIsr = (table: PartitionTable, target: BrokerTarget): GuardRefusal 
   const hosted = listHostedPartitions(table, target.broker)
   const unread = hosted.filter((row) => getRequiredIsr(table, row) === null)
   if (unread.length > 0)
-    return buildUnknownRefusal('G1', 'the effective min.insync.replicas of these partitions could not be read', unread.map(formatPartition))
-  const short = hosted.filter((row) => row.isr.filter((id) => id !== target.broker).length < (getRequiredIsr(table, row) ?? Number.POSITIVE_INFINITY))
+    return buildUnknownRefusal(
+      'G1',
+      'the effective min.insync.replicas of these partitions could not be read',
+      unread.map(formatPartition),
+    )
+  const short = hosted.filter(
+    (row) =>
+      row.isr.filter((id) => id !== target.broker).length < (getRequiredIsr(table, row) ?? Number.POSITIVE_INFINITY),
+  )
   const [example] = short
   if (example === undefined) return null
   const names = short.map(formatPartition)
@@ -48,111 +83,186 @@ const checkMinIsr = (table: PartitionTable, target: BrokerTarget): GuardRefusal 
   const instead = short.some(({ replicas, isr }) => isr.length < replicas.length)
     ? 'wait until their replicas are in sync again, then run this again'
     : 'give these partitions another replica, or lower their min.insync.replicas for now'
-  return buildRefusal('G1', `without broker ${target.broker} the ISR would be below min.insync.replicas (${detail})`, names, instead, { force })
+  return buildRefusal(
+    'G1',
+    `without broker ${target.broker} the ISR would be below min.insync.replicas (${detail})`,
+    names,
+    instead,
+    { force },
+  )
 }
 
 export const labelBroker = (target: BrokerTarget): readonly string[] => [`broker ${target.broker}`]
 
 const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
-  if (!now.brokers.known) return buildUnknownRefusal('G1', `the brokers could not be read: ${now.brokers.why}`, labelBroker(target))
-  if (!now.members.known) return buildUnknownRefusal('G1', `the platform could not be read: ${now.members.why}`, labelBroker(target))
+  if (!now.brokers.known)
+    return buildUnknownRefusal('G1', `the brokers could not be read: ${now.brokers.why}`, labelBroker(target))
+  if (!now.members.known)
+    return buildUnknownRefusal('G1', `the platform could not be read: ${now.members.why}`, labelBroker(target))
   const seen = now.brokers.value.some((broker) => broker.id === target.broker)
-  return seen ? null : buildUnknownRefusal('G1', `broker ${target.broker} could not be read`, labelBroker(target), 'kdr diagnose lists the known brokers')
+  return seen
+    ? null
+    : buildUnknownRefusal(
+        'G1',
+        `broker ${target.broker} could not be read`,
+        labelBroker(target),
+        'kdr diagnose lists the known brokers',
+      )
 }
 
 const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null) return unreadable
   if (isOutOfService(now, target.broker)) return null
-  if (!now.partitions.known) return buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
+  if (!now.partitions.known)
+    return buildUnknownRefusal('G1', `the partitions could not be read: ${now.partitions.why}`, labelBroker(target))
   const missing = checkOtherBrokersUp(now, now.partitions.value, target)
   if (missing !== null) return missing
-  if (!now.reassigning.known) return buildUnknownRefusal('G1', `reassignments could not be read: ${now.reassigning.why}`, labelBroker(target))
+  if (!now.reassigning.known)
+    return buildUnknownRefusal('G1', `reassignments could not be read: ${now.reassigning.why}`, labelBroker(target))
   if (now.reassigning.value.length === 0) return checkMinIsr(now.partitions.value, target)
   const instead = 'wait until it has ended (kafka-reassign-partitions --list), or cancel it'
-  return buildRefusal('G1', 'a reassignment is running and may wait for this broker', now.reassigning.value.map(formatPartition), instead)
+  return buildRefusal(
+    'G1',
+    'a reassignment is running and may wait for this broker',
+    now.reassigning.value.map(formatPartition),
+    instead,
+  )
 }
 
 /** Before a broker that may serve stops. */
 export const minIsrGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G1', check: checkRestart })
 
 /** Before a node of the quorum stops: the partitions of a combined node count too. */
-export const checkCombinedNodeMinIsr = (now: Survey, { member: node }: { readonly member: string }): GuardRefusal | null => {
+export const checkCombinedNodeMinIsr = (
+  now: Survey,
+  { member: node }: { readonly member: string },
+): GuardRefusal | null => {
   if (findNodeByName(now, node)?.roles.includes('broker') !== true) return null
   const [broker] = listBrokersOnNodes(now, [node])
-  return broker === undefined ? buildUnknownRefusal('G1', `kdr cannot see which broker runs in ${node}`, [node]) : checkRestart(now, { broker })
+  return broker === undefined
+    ? buildUnknownRefusal('G1', `kdr cannot see which broker runs in ${node}`, [node])
+    : checkRestart(now, { broker })
 }
 
 /** While several brokers are down, kdr never touches the survivors. */
 export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isOutOfService(now, target.broker)) return unreadable
-  const names = now.partitions.known ? listHostedPartitions(now.partitions.value, target.broker).map(formatPartition) : []
+  const names = now.partitions.known
+    ? listHostedPartitions(now.partitions.value, target.broker).map(formatPartition)
+    : []
   const because = `broker ${target.broker} may still serve: while others are down, it may have the last in-sync replicas`
-  return buildRefusal('G1', because, names.length > 0 ? names : labelBroker(target), 'bring the dead brokers back first: kdr diagnose lists them')
+  return buildRefusal(
+    'G1',
+    because,
+    names.length > 0 ? names : labelBroker(target),
+    'bring the dead brokers back first: kdr diagnose lists them',
+  )
 }
 
-/** The node runs, but no client or broker can reach it. Connecting it again takes nothing away, even while it is still registered. */
-const isCutOff = (now: Survey, { broker }: BrokerTarget): boolean => isWaitingFor(findBrokerNode(now, broker), 'NoNetwork')
+/**
+ * The node runs, but no client or broker can reach it. Connecting it again takes nothing away, even while it is still
+ * registered.
+ */
+const isCutOff = (now: Survey, { broker }: BrokerTarget): boolean =>
+  isWaitingFor(findBrokerNode(now, broker), 'NoNetwork')
 
-/** kdr starts only brokers that do not serve. Other dead brokers, or a reassignment that waits for this one, are reasons to start it. */
+/**
+ * kdr starts only brokers that do not serve. Other dead brokers, or a reassignment that waits for this one, are reasons
+ * to start it.
+ */
 export const checkNotServing = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const unreadable = checkBrokerKnown(now, target)
   if (unreadable !== null || isCutOff(now, target) || isOutOfService(now, target.broker)) return unreadable
-  return buildRefusal('G1', `broker ${target.broker} may still serve: kdr does not start it a second time`, labelBroker(target), 'kdr diagnose')
+  return buildRefusal(
+    'G1',
+    `broker ${target.broker} may still serve: kdr does not start it a second time`,
+    labelBroker(target),
+    'kdr diagnose',
+  )
 }
 
-// UNCLEAN: no broker starts while a stale replica could be elected without the operator's consent (KIP-106), or while that is not known.
+// UNCLEAN: no broker starts while a stale replica could be elected without the operator's consent (KIP-106), or while
+// that is not known.
 
-/** A partition without a leader that the controller would not normally give to this replica. With unclean election on it would, although the replica lacks records (KafkaController, KIP-106). */
-const couldBeStale = (row: PartitionRow, broker: number): boolean => row.leader < 0 && listElectableReplicas(row)?.includes(broker) !== true
+/**
+ * A partition without a leader that the controller would not normally give to this replica. With unclean election on it
+ * would, although the replica lacks records (KafkaController, KIP-106).
+ */
+const couldBeStale = (row: PartitionRow, broker: number): boolean =>
+  row.leader < 0 && listElectableReplicas(row)?.includes(broker) !== true
 
 /** The controller might elect it if unclean election is on, or if the last known ISR is not known. */
 const couldElectStale = (table: PartitionTable, row: PartitionRow, broker: number): boolean => {
   const unclean = table.topic(row.topic)?.uncleanElection
-  return couldBeStale(row, broker) && (unclean === undefined || (unclean.known ? unclean.value : listElectableReplicas(row) === null))
+  return (
+    couldBeStale(row, broker) &&
+    (unclean === undefined || (unclean.known ? unclean.value : listElectableReplicas(row) === null))
+  )
 }
 
-const STALE_LEADER_RISK = 'if it starts now, it could lead although it lacks records, and the other replicas would delete theirs'
+const STALE_LEADER_RISK =
+  'if it starts now, it could lead although it lacks records, and the other replicas would delete theirs'
 
 /** If there is no other broker, none can have more records. */
 const isOnlyBroker = (now: Survey, broker: number): boolean =>
-  now.brokers.known && now.brokers.value.length === 1 && now.brokers.value[0]?.id === broker && now.members.known && listUnmatchedBrokerNodes(now).length === 0
+  now.brokers.known &&
+  now.brokers.value.length === 1 &&
+  now.brokers.value[0]?.id === broker &&
+  now.members.known &&
+  listUnmatchedBrokerNodes(now).length === 0
 
 const UNCLEAN_ELECTION_KEY = 'unclean.leader.election.enable'
 
 /**
- * Without a quorum it is not known which replicas are in sync, and a node of that quorum has to start to bring it back. So this refuses
- * only if a broker's own configuration file switches unclean election on. Kafka's default is off.
+ * Without a quorum it is not known which replicas are in sync, and a node of that quorum has to start to bring it back.
+ * So this refuses only if a broker's own configuration file switches unclean election on. Kafka's default is off.
  */
 const checkUncleanInConfig = (now: Survey, broker: number): GuardRefusal | null => {
-  const isEnabled = ({ configured }: ClusterNode) => configured?.known === true && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true'
+  const isEnabled = ({ configured }: ClusterNode) =>
+    configured?.known === true && configured.value[UNCLEAN_ELECTION_KEY]?.trim().toLowerCase() === 'true'
   const enabled = filterNodesByRole(now.members, 'broker').filter(isEnabled)
   if (enabled.length === 0) return null
-  const because = `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinNames(enabled)}, and without a quorum it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
+  const because =
+    `${UNCLEAN_ELECTION_KEY}=true is in the configuration of ${joinNames(enabled)}, ` +
+    `and without a quorum it is not known which replicas are in sync: ${STALE_LEADER_RISK}`
   const instead = `set ${UNCLEAN_ELECTION_KEY}=false in the configuration of ${joinNames(enabled)}`
   return buildRefusal('UNCLEAN', because, [`broker ${broker}`], instead, { force: forceAsLoss([]) })
 }
 
 /** Broker and voter run in one process (combined KRaft nodes), or in one container with a ZooKeeper server. */
 export const hasQuorumRole = ({ coordination }: Survey, node: ClusterNode | undefined): boolean =>
-  node !== undefined && coordination.known && node.roles.includes(coordination.value.kind === 'kraft' ? 'controller' : 'zookeeper')
+  node !== undefined &&
+  coordination.known &&
+  node.roles.includes(coordination.value.kind === 'kraft' ? 'controller' : 'zookeeper')
 
-/** If kdr cannot tell whether unclean election is on, a broker that it could elect starts only after the operator has typed the possible loss. */
+/**
+ * If kdr cannot tell whether unclean election is on, a broker that it could elect starts only after the operator has
+ * typed the possible loss.
+ */
 export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardRefusal | null => {
   if (!now.partitions.known) {
     if (isOnlyBroker(now, broker)) return null
     if (!hasQuorum(now) && hasQuorumRole(now, findBrokerNode(now, broker))) return checkUncleanInConfig(now, broker)
-    const because = `kdr cannot tell which replicas are in sync, or whether unclean election is on (${now.partitions.why}): ${STALE_LEADER_RISK}`
+    const because =
+      `kdr cannot tell which replicas are in sync, or whether unclean election is on (${now.partitions.why}): ` +
+      `${STALE_LEADER_RISK}`
     return buildUnknownRefusal('UNCLEAN', because, [`broker ${broker}`])
   }
   const table = now.partitions.value
-  const unsure = listHostedPartitions(table, broker).filter((row) => couldBeStale(row, broker) && table.topic(row.topic)?.uncleanElection.known !== true)
+  const unsure = listHostedPartitions(table, broker).filter(
+    (row) => couldBeStale(row, broker) && table.topic(row.topic)?.uncleanElection.known !== true,
+  )
   if (unsure.length === 0) return null
   const partitions = unsure.map(formatPartition)
-  const because = `these partitions have no leader, broker ${broker} is not in their last known ISR, and kdr cannot tell whether unclean election is on: ${STALE_LEADER_RISK}`
+  const because =
+    `these partitions have no leader, broker ${broker} is not in their last known ISR, ` +
+    `and kdr cannot tell whether unclean election is on: ${STALE_LEADER_RISK}`
   const first = unique(unsure.flatMap((row) => listElectableReplicas(row) ?? []))
-  const instead = `${first.length === 0 ? '' : `start broker ${joinTruncated(first)} first; or `}make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every broker`
+  const instead =
+    `${first.length === 0 ? '' : `start broker ${joinTruncated(first)} first; or `}make sure that ` +
+    `${UNCLEAN_ELECTION_KEY} is false in the configuration file of every broker`
   return buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData: true })
 }
 
@@ -163,12 +273,20 @@ export const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal
   const topics = answered && now.partitions.known ? now.partitions.value.topics : []
   const enabled = listNames(topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)))
   if (enabled.length === 0) return checkUncleanKnown(now, target)
-  const because = `unclean election is on for ${joinTruncated(enabled)}: if broker ${target.broker} starts now, it could lead although it lacks records`
-  return buildRefusal('UNCLEAN', because, enabled, `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=false, then run this again`)
+  const because =
+    `unclean election is on for ${joinTruncated(enabled)}: ` +
+    `if broker ${target.broker} starts now, it could lead although it lacks records`
+  return buildRefusal(
+    'UNCLEAN',
+    because,
+    enabled,
+    `kafka-configs --alter --topic <topic> --add-config ${UNCLEAN_ELECTION_KEY}=false, then run this again`,
+  )
 }
 
-// G2: no broker starts if it could become leader without records that it should have, because it is stale or lost its disk (the gap
-// that KIP-966 describes). Cannot be forced, except for partitions with a single replica whose disk is lost.
+// G2: no broker starts if it could become leader without records that it should have, because it is stale or lost its
+// disk (the gap that KIP-966 describes). Cannot be forced, except for partitions with a single replica whose disk is
+// lost.
 
 /** `seen`: kdr knows the disk's state, so another survey changes nothing. */
 type DiskFitness = { readonly fit: true } | { readonly fit: false; readonly because: string; readonly seen: boolean }
@@ -189,7 +307,11 @@ export const getDiskFitness = (node: ClusterNode | undefined): DiskFitness => {
 const checkDiskOutlivesPod = (node: ClusterNode | undefined): DiskFitness => {
   for (const { name, backing } of node?.volumes ?? []) {
     if (backing === null) return unfitDisk(`volume ${name} has no volume claim: it is deleted with the pod`, true)
-    if (backing.phase !== 'Bound') return unfitDisk(`volume claim ${backing.claim} is ${backing.phase}: its volume may be deleted with the pod`, true)
+    if (backing.phase !== 'Bound')
+      return unfitDisk(
+        `volume claim ${backing.claim} is ${backing.phase}: its volume may be deleted with the pod`,
+        true,
+      )
   }
   return { fit: true }
 }
@@ -197,42 +319,82 @@ const checkDiskOutlivesPod = (node: ClusterNode | undefined): DiskFitness => {
 const ATTACH_ADVICE = 'attach and mount its disk, then run this again'
 const GIVE_UP_ADVICE = `${ATTACH_ADVICE}; if it is lost for good, kdr recover multi-broker shows the loss and asks you to accept it`
 
-const checkStaleReplica = (table: PartitionTable, rows: readonly PartitionRow[], target: BrokerTarget): GuardRefusal | null => {
+const checkStaleReplica = (
+  table: PartitionTable,
+  rows: readonly PartitionRow[],
+  target: BrokerTarget,
+): GuardRefusal | null => {
   const stale = rows.filter((row) => couldElectStale(table, row, target.broker))
   if (stale.length === 0) return null
-  const because = `these partitions have no leader, broker ${target.broker} is not in their last known ISR, and unclean election is not off: the broker would lead although it lacks records`
+  const because =
+    `these partitions have no leader, broker ${target.broker} is not in their last known ISR, ` +
+    'and unclean election is not off: the broker would lead although it lacks records'
   // A controller that has just started elects leaders a moment later. Brokers that answer report the last known ISR.
-  const lacksData = stale.some((row) => listElectableReplicas(row) === null || table.topic(row.topic)?.uncleanElection.known !== true)
+  const lacksData = stale.some(
+    (row) => listElectableReplicas(row) === null || table.topic(row.topic)?.uncleanElection.known !== true,
+  )
   const first = unique(stale.flatMap((row) => listElectableReplicas(row) ?? []))
   const order = first.length === 0 ? '' : ` and starts broker ${joinTruncated(first)} first`
-  return buildRefusal('G2', because, stale.map(formatPartition), `kdr recover multi-broker switches unclean election off${order}`, { lacksData })
+  return buildRefusal(
+    'G2',
+    because,
+    stale.map(formatPartition),
+    `kdr recover multi-broker switches unclean election off${order}`,
+    { lacksData },
+  )
 }
 
 const checkDisk = (now: Survey, target: BrokerTarget, disk: DiskFitness): GuardRefusal | null => {
   if (!now.partitions.known)
     return disk.fit
       ? null
-      : buildUnknownRefusal('G2', `${disk.because}, and the partitions could not be read: ${now.partitions.why}`, labelBroker(target), ATTACH_ADVICE)
+      : buildUnknownRefusal(
+          'G2',
+          `${disk.because}, and the partitions could not be read: ${now.partitions.why}`,
+          labelBroker(target),
+          ATTACH_ADVICE,
+        )
   const hosted = listHostedPartitions(now.partitions.value, target.broker)
-  return checkStaleReplica(now.partitions.value, hosted, target) ?? (disk.fit ? null : checkEmptyDisk(now, target, hosted, disk))
+  return (
+    checkStaleReplica(now.partitions.value, hosted, target) ??
+    (disk.fit ? null : checkEmptyDisk(now, target, hosted, disk))
+  )
 }
 
 /** Whether this broker could become the leader, and no other live broker of the last known ISR would come first. */
 export const couldLeadAlone = (row: PartitionRow, broker: number, live: ReadonlySet<number>): boolean => {
   const lastKnownIsr = listElectableReplicas(row)
   // A partition without a leader has no live replica of its last known ISR, whatever state the brokers report.
-  return lastKnownIsr === null || (lastKnownIsr.includes(broker) && (row.leader < 0 || !lastKnownIsr.some((id) => id !== broker && live.has(id))))
+  return (
+    lastKnownIsr === null ||
+    (lastKnownIsr.includes(broker) && (row.leader < 0 || !lastKnownIsr.some((id) => id !== broker && live.has(id))))
+  )
 }
 
-const checkEmptyDisk = (now: Survey, target: BrokerTarget, hosted: readonly PartitionRow[], disk: DiskFitness & { fit: false }): GuardRefusal | null => {
+const checkEmptyDisk = (
+  now: Survey,
+  target: BrokerTarget,
+  hosted: readonly PartitionRow[],
+  disk: DiskFitness & { fit: false },
+): GuardRefusal | null => {
   const live = new Set(listSurveyedBrokerIds(now).filter((id) => isBrokerUp(now, id)))
   const endangered = hosted.filter((row) => couldLeadAlone(row, target.broker, live))
   if (endangered.length === 0) return null
-  const because = `${disk.because}, and no other broker of the last known ISR is up: the broker would lead with an empty log, and the followers would delete their records`
-  const others = unique(endangered.flatMap((row) => listElectableReplicas(row) ?? [])).filter((id) => id !== target.broker)
-  const instead = others.length > 0 ? `start broker ${joinTruncated(others)} first; or ${ATTACH_ADVICE}` : disk.seen ? GIVE_UP_ADVICE : ATTACH_ADVICE
+  const because =
+    `${disk.because}, and no other broker of the last known ISR is up: ` +
+    'the broker would lead with an empty log, and the followers would delete their records'
+  const others = unique(endangered.flatMap((row) => listElectableReplicas(row) ?? [])).filter(
+    (id) => id !== target.broker,
+  )
+  const instead =
+    others.length > 0
+      ? `start broker ${joinTruncated(others)} first; or ${ATTACH_ADVICE}`
+      : disk.seen
+        ? GIVE_UP_ADVICE
+        : ATTACH_ADVICE
   const partitions = endangered.map(formatPartition)
-  // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that loss by typing it.
+  // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that
+  // loss by typing it.
   const alone = disk.seen && endangered.every(({ replicas }) => replicas.length === 1)
   return buildRefusal('G2', because, partitions, instead, { force: alone ? forceAsLoss(partitions) : null })
 }
@@ -242,7 +404,9 @@ export const checkDiskBeforeStart = (now: Survey, target: BrokerTarget): GuardRe
 
 export const emptyDiskGuard = <T extends BrokerTarget>(): Guard<T> => ({ name: 'G2', check: checkDiskBeforeStart })
 
-/** If the platform restarts every stopped node, a stop is also a start: the disk must be fit, and must survive the stop. */
+/**
+ * If the platform restarts every stopped node, a stop is also a start: the disk must be fit, and must survive the stop.
+ */
 export const checkDiskBeforeRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
   const node = findBrokerNode(now, target.broker)
   if (node?.revives !== 'always') return null

@@ -1,5 +1,5 @@
-// Guards for the platform: tools that manage a node, and disruption budgets. Both can be forced by name, because they protect order and
-// not records.
+// Guards for the platform: tools that manage a node, and disruption budgets. Both can be forced by name, because they
+// protect order and not records.
 import { compact } from '../../collections.ts'
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -19,8 +19,12 @@ const findTargetNode = (now: Survey, target: NodeOrBrokerTarget): ClusterNode | 
 /** The operator may overrule a guard that protects only the platform. */
 const FORCE_AS_STOP: GuardRefusal['force'] = { as: 'stop', partitions: [] }
 
-export const buildForcibleRefusal = (guard: GuardId, because: string, protects: readonly string[], instead: string): GuardRefusal =>
-  buildRefusal(guard, because, protects, instead, { force: FORCE_AS_STOP })
+export const buildForcibleRefusal = (
+  guard: GuardId,
+  because: string,
+  protects: readonly string[],
+  instead: string,
+): GuardRefusal => buildRefusal(guard, because, protects, instead, { force: FORCE_AS_STOP })
 
 export const buildForcibleUnknown = (guard: GuardId, because: string, protects: readonly string[]): GuardRefusal =>
   buildRefusal(guard, because, protects, undefined, { force: FORCE_AS_STOP, lacksData: true })
@@ -30,11 +34,17 @@ const checkPlatformKnown = (guard: GuardId, { members: nodes }: Survey): GuardRe
   nodes.known ? null : buildForcibleUnknown(guard, `the platform could not be read: ${nodes.why}`, [])
 
 const checkUnmanaged = ({ name, owner }: ClusterNode): GuardRefusal | null => {
-  if (!owner.known) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
+  if (!owner.known)
+    return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
   if (owner.value === null) return null
   const { name: tool, instead, pause } = owner.value
   const because = `${name} is managed by ${tool}, which would undo the changes of kdr or conflict with them`
-  return buildForcibleRefusal('OWNER', because, [name], `${instead}${pause === null ? '' : `; to pause it during the recovery: ${pause}`}`)
+  return buildForcibleRefusal(
+    'OWNER',
+    because,
+    [name],
+    `${instead}${pause === null ? '' : `; to pause it during the recovery: ${pause}`}`,
+  )
 }
 
 const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | null => {
@@ -45,8 +55,8 @@ const checkOwner = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal | nul
 }
 
 /**
- * OWNER: operators such as Strimzi and Confluent for Kubernetes have their own way to do this, and kdr does not compete with them.
- * Argo CD, Flux and Helm restore declared values (replicas, templates), but a restart does not change those.
+ * OWNER: operators such as Strimzi and Confluent for Kubernetes have their own way to do this, and kdr does not compete
+ * with them. Argo CD, Flux and Helm restore declared values (replicas, templates), but a restart does not change those.
  */
 export const unmanagedNodeGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({ name: 'OWNER', check: checkOwner })
 
@@ -56,9 +66,17 @@ const checkDisruptionBudget = (now: Survey, target: NodeOrBrokerTarget): GuardRe
   const { disruption, state } = node
   // A stopped node cannot be disrupted.
   if (isKnownAs(state, 'stopped')) return null
-  if (!disruption.known) return buildForcibleUnknown('PDB', `the disruption budgets of ${node.name} could not be read: ${disruption.why}`, [node.name])
+  if (!disruption.known)
+    return buildForcibleUnknown('PDB', `the disruption budgets of ${node.name} could not be read: ${disruption.why}`, [
+      node.name,
+    ])
   if (disruption.value === null) return null
-  return buildForcibleRefusal('PDB', disruption.value, [node.name], 'bring the other pods of the budget back first, or change the budget')
+  return buildForcibleRefusal(
+    'PDB',
+    disruption.value,
+    [node.name],
+    'bring the other pods of the budget back first, or change the budget',
+  )
 }
 
 const REPLICA_SET_KINDS: ReadonlySet<string> = new Set(['ReplicaSet', 'Deployment'])
@@ -68,9 +86,12 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
   if (node === undefined) return checkPlatformKnown('RETURN', now)
   if (node.revives !== 'always') return null
   const { name, workload, nodeTrouble, node: kubernetesNode } = node
-  if (!workload.known) return buildForcibleUnknown('RETURN', `kdr cannot see what would start ${name} again: ${workload.why}`, [name])
+  if (!workload.known)
+    return buildForcibleUnknown('RETURN', `kdr cannot see what would start ${name} again: ${workload.why}`, [name])
   if (workload.value !== null && REPLICA_SET_KINDS.has(workload.value.kind)) {
-    const because = `${name} belongs to ${workload.value.kind} ${workload.value.name}: the new pod would start next to the old one, on the same disk`
+    const because =
+      `${name} belongs to ${workload.value.kind} ${workload.value.name}: ` +
+      'the new pod would start next to the old one, on the same disk'
     return buildRefusal('RETURN', because, [name], 'scale it to 0, wait until the pod is deleted, then scale it to 1')
   }
   if (nodeTrouble.known && nodeTrouble.value !== null) {
@@ -80,15 +101,29 @@ const checkCanRestart = (now: Survey, target: NodeOrBrokerTarget): GuardRefusal 
   }
   const blockers = listNames(listBlockingPods(node, valueOr(now.members, [])))
   if (blockers.length === 0) return null
-  const because = `${name} would not be created again while ${blockers.join(', ')} is not ready (podManagementPolicy OrderedReady)`
+  const because =
+    `${name} would not be created again while ${blockers.join(', ')} is not ready ` +
+    '(podManagementPolicy OrderedReady)'
   return buildForcibleRefusal('RETURN', because, [name], 'repair the pods with lower ordinals first')
 }
 
-/** RETURN: if the platform has to start the node again, it must be able to. Otherwise a restart becomes a permanent outage. */
-export const canRestartGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({ name: 'RETURN', check: checkCanRestart })
+/**
+ * RETURN: if the platform has to start the node again, it must be able to. Otherwise a restart becomes a permanent
+ * outage.
+ */
+export const canRestartGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
+  name: 'RETURN',
+  check: checkCanRestart,
+})
 
-/** PDB: a deletion does not check PodDisruptionBudgets, but an eviction does. kdr keeps to what an eviction would allow (policy/v1). */
-export const disruptionBudgetGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({ name: 'PDB', check: checkDisruptionBudget })
+/**
+ * PDB: a deletion does not check PodDisruptionBudgets, but an eviction does. kdr keeps to what an eviction would allow
+ * (policy/v1).
+ */
+export const disruptionBudgetGuard = <T extends NodeOrBrokerTarget>(): Guard<T> => ({
+  name: 'PDB',
+  check: checkDisruptionBudget,
+})
 
 /** Several nodes whose StatefulSets kdr will recreate. */
 interface StatefulSetNodesTarget {
@@ -101,22 +136,37 @@ const listTargetNodes = (now: Survey, { members: nodes }: StatefulSetNodesTarget
 /** OWNER of a StatefulSet: a tool that manages it would restore it, or fail at its next apply. */
 export const unmanagedStatefulSetGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
   name: 'OWNER',
-  check: (now, target) => compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
+  check: (now, target) =>
+    compact(listTargetNodes(now, target).map(checkUnmanaged))[0] ?? checkPlatformKnown('OWNER', now),
 })
 
-/** CLAIMS: kdr does not scale or recreate a StatefulSet if that may delete the data (persistentVolumeClaimRetentionPolicy, KEP-1847). Cannot be forced. */
+/**
+ * CLAIMS: kdr does not scale or recreate a StatefulSet if that may delete the data
+ * (persistentVolumeClaimRetentionPolicy, KEP-1847). Cannot be forced.
+ */
 export const claimRetentionGuard = <T extends StatefulSetNodesTarget>(): Guard<T> => ({
   name: 'CLAIMS',
   check: (now, target) => {
     for (const { name, workload } of listTargetNodes(now, target)) {
-      if (!workload.known) return buildUnknownRefusal('CLAIMS', `kdr cannot see what creates ${name}: ${workload.why}`, [name])
+      if (!workload.known)
+        return buildUnknownRefusal('CLAIMS', `kdr cannot see what creates ${name}: ${workload.why}`, [name])
       const statefulSet = workload.value
-      if (statefulSet === null || !(statefulSet.deletesClaims.whenScaled || statefulSet.deletesClaims.whenDeleted)) continue
+      if (statefulSet === null || !(statefulSet.deletesClaims.whenScaled || statefulSet.deletesClaims.whenDeleted))
+        continue
       const when = statefulSet.deletesClaims.whenScaled ? 'scaled down' : 'deleted'
-      const policy = JSON.stringify({ spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } } })
+      const policy = JSON.stringify({
+        spec: { persistentVolumeClaimRetentionPolicy: { whenScaled: 'Retain', whenDeleted: 'Retain' } },
+      })
       const instead = `kubectl patch statefulset ${shellQuote(statefulSet.name)} -p '${policy}'`
-      return buildRefusal('CLAIMS', `${statefulSet.kind} ${statefulSet.name} deletes its volume claims, and so the data, when it is ${when}`, [name], instead)
+      return buildRefusal(
+        'CLAIMS',
+        `${statefulSet.kind} ${statefulSet.name} deletes its volume claims, and so the data, when it is ${when}`,
+        [name],
+        instead,
+      )
     }
-    return now.members.known ? null : buildUnknownRefusal('CLAIMS', `the platform could not be read: ${now.members.why}`, [])
+    return now.members.known
+      ? null
+      : buildUnknownRefusal('CLAIMS', `the platform could not be read: ${now.members.why}`, [])
   },
 })

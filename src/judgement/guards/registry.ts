@@ -1,12 +1,18 @@
-// Actions that are never allowed on a Schema Registry: a restart that deletes the last working copy of its schemas, and a restore over
-// existing schemas. None of these guards can be forced.
+// Actions that are never allowed on a Schema Registry: a restart that deletes the last working copy of its schemas, and
+// a restore over existing schemas. None of these guards can be forced.
 import type { Guard, GuardRefusal } from '../../engine/step.ts'
 import { isKnownAs, isKnownFalse, isKnownTrue } from '../../model/known.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import { describeSchemaVersion, type SchemaKey } from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, listNames } from '../findings.ts'
-import { findDependencyProblem, getRegistryView, listDuplicateUrls, listUnexpectedSchemas, subtractSchemas } from '../schema-registry.ts'
+import {
+  findDependencyProblem,
+  getRegistryView,
+  listDuplicateUrls,
+  listUnexpectedSchemas,
+  subtractSchemas,
+} from '../schema-registry.ts'
 
 /** What these guards need of a step's target. */
 export interface RegistryInstanceTarget {
@@ -31,55 +37,94 @@ export const uniqueUrlsGuard = <T>(): Guard<T> => ({
   name: 'URLS',
   check: (now) => {
     const identities = getRegistryView(now)?.identities
-    if (identities?.known !== true) return buildUnknownRefusal('URLS', `the advertised URLs could not be read: ${identities?.why ?? 'the registry'}`, [])
+    if (identities?.known !== true)
+      return buildUnknownRefusal(
+        'URLS',
+        `the advertised URLs could not be read: ${identities?.why ?? 'the registry'}`,
+        [],
+      )
     const duplicates = listDuplicateUrls(now)
     if (duplicates.length === 0) return null
-    return buildRefusal('URLS', 'more than one instance advertises the same URL', duplicates, 'give each instance its own host.name or listeners')
+    return buildRefusal(
+      'URLS',
+      'more than one instance advertises the same URL',
+      duplicates,
+      'give each instance its own host.name or listeners',
+    )
   },
 })
 
 const checkReads = (now: Survey, { member: node }: RegistryInstanceTarget): GuardRefusal | null => {
   const view = getRegistryView(now)
   const own = view?.instances.find((instance) => instance.member === node)
-  if (view === null || own === undefined) return buildUnknownRefusal('READS', `the registry of ${node} could not be read`, [node])
+  if (view === null || own === undefined)
+    return buildUnknownRefusal('READS', `the registry of ${node} could not be read`, [node])
   const others = view.instances.filter((instance) => instance !== own)
-  if (others.length === 0 || (own.reads.known && !own.reads.value) || others.some(({ reads }) => isKnownTrue(reads))) return null
+  if (others.length === 0 || (own.reads.known && !own.reads.value) || others.some(({ reads }) => isKnownTrue(reads)))
+    return null
   const because = `no other instance serves reads: ${joinTruncated(others.map(({ url }) => url))}`
   const silent = others.some(({ reads }) => !reads.known)
-  return silent ? buildUnknownRefusal('READS', because, [node]) : buildRefusal('READS', because, [node], 'bring another instance back first')
+  return silent
+    ? buildUnknownRefusal('READS', because, [node])
+    : buildRefusal('READS', because, [node], 'bring another instance back first')
 }
 
 /** READS: instances restart one at a time, and never the last one that serves. */
-export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T> => ({ name: 'READS', check: checkReads })
+export const registryReadsGuard = <T extends RegistryInstanceTarget>(): Guard<T> => ({
+  name: 'READS',
+  check: checkReads,
+})
 
 /** MEMORY: schemas that exist only in the memory of an instance are lost with it, unless a manifest has them. */
-export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
+export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(
+  manifest: () => readonly SchemaKey[],
+): Guard<T> => ({
   name: 'MEMORY',
   check: (now, { member: node }) => {
     const view = getRegistryView(now)
     const own = view?.instances.find((instance) => instance.member === node)
-    if (view === null || own === undefined) return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
+    if (view === null || own === undefined)
+      return buildUnknownRefusal('MEMORY', `the registry of ${node} could not be read`, [node])
     if (isKnownFalse(own.reads)) return null
-    if (!own.held.known) return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${own.held.why})`, [node])
-    if (!view.stored.known) return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [node])
+    if (!own.held.known)
+      return buildUnknownRefusal('MEMORY', `its schemas could not be read (${node}: ${own.held.why})`, [node])
+    if (!view.stored.known)
+      return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [node])
     const onlyInMemory = subtractSchemas(subtractSchemas(own.held.value, view.stored.value.keys), manifest())
     if (onlyInMemory.length === 0) return null
     const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: a restart would lose them`
-    return buildRefusal('MEMORY', because, onlyInMemory.map(describeSchemaVersion), 'run kdr schemas export <file>, then run this again with --schemas <file>')
+    return buildRefusal(
+      'MEMORY',
+      because,
+      onlyInMemory.map(describeSchemaVersion),
+      'run kdr schemas export <file>, then run this again with --schemas <file>',
+    )
   },
 })
 
-/** EMPTY: kdr restores only into a registry that has no other schemas than the manifest. Confluent's registry answers 42205 otherwise, and kdr never forces it. */
+/**
+ * EMPTY: kdr restores only into a registry that has no other schemas than the manifest. Confluent's registry answers
+ * 42205 otherwise, and kdr never forces it.
+ */
 export const unexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]): Guard<T> => ({
   name: 'EMPTY',
   check: (now) => {
     const stored = getRegistryView(now)?.stored
     if (stored?.known !== true)
-      return buildUnknownRefusal('EMPTY', `the schemas of the registry could not be read: ${stored?.why ?? 'the registry could not be read'}`, [])
+      return buildUnknownRefusal(
+        'EMPTY',
+        `the schemas of the registry could not be read: ${stored?.why ?? 'the registry could not be read'}`,
+        [],
+      )
     const foreign = listUnexpectedSchemas(manifest(), stored.value.keys)
     if (foreign.length === 0) return null
     const because = `${foreign.length} schemas in the registry are not in the manifest`
-    return buildRefusal('EMPTY', because, foreign.map(describeSchemaVersion), 'compare the registry with the manifest by hand: kdr overwrites nothing')
+    return buildRefusal(
+      'EMPTY',
+      because,
+      foreign.map(describeSchemaVersion),
+      'compare the registry with the manifest by hand: kdr overwrites nothing',
+    )
   },
 })
 
@@ -87,8 +132,11 @@ export const unexpectedSchemasGuard = <T>(manifest: () => readonly SchemaKey[]):
 export const registryStoppedGuard = <T>(): Guard<T> => ({
   name: 'STOPPED',
   check: (now) => {
-    if (!now.members.known) return buildUnknownRefusal('STOPPED', `the platform could not be read: ${now.members.why}`, [])
-    const running = filterNodesByRole(now.members, 'schema-registry').filter(({ state }) => !isKnownAs(state, 'stopped'))
+    if (!now.members.known)
+      return buildUnknownRefusal('STOPPED', `the platform could not be read: ${now.members.why}`, [])
+    const running = filterNodesByRole(now.members, 'schema-registry').filter(
+      ({ state }) => !isKnownAs(state, 'stopped'),
+    )
     if (running.length === 0) return null
     return running.every(({ state }) => !state.known)
       ? buildUnknownRefusal('STOPPED', 'kdr cannot tell whether these instances still run', listNames(running))

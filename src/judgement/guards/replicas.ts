@@ -1,5 +1,6 @@
-// UNCLEAN, by the disks: no broker starts if that makes Kafka delete acknowledged records. Either the broker would lead without them, or it
-// has them and would follow a leader that lacks them. Can be forced only as a loss, for each partition.
+// UNCLEAN, by the disks: no broker starts if that makes Kafka delete acknowledged records. Either the broker would lead
+// without them, or it has them and would follow a leader that lacks them. Can be forced only as a loss, for each
+// partition.
 import { unique } from '../../collections.ts'
 import type { Guard, GuardRefusal, StepResolution } from '../../engine/step.ts'
 import { listNodesStartedWith } from '../../model/node.ts'
@@ -21,18 +22,34 @@ import {
 import { listBrokersOnNodes } from '../survey-views.ts'
 import { getDiskFitness } from './partitions.ts'
 
-const refuseAsDataLoss = (because: string, partitions: readonly string[], instead: string, lacksData = false): GuardRefusal =>
-  buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData })
+const refuseAsDataLoss = (
+  because: string,
+  partitions: readonly string[],
+  instead: string,
+  lacksData = false,
+): GuardRefusal => buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData })
 
-const joinDetails = (found: readonly { readonly detail: string }[]): string => joinTruncatedBy(found, ({ detail }) => detail, 3)
+const joinDetails = (found: readonly { readonly detail: string }[]): string =>
+  joinTruncatedBy(found, ({ detail }) => detail, 3)
 
-const checkUnreadDisk = ({ disks }: ReplicaFacts, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
+const checkUnreadDisk = (
+  { disks }: ReplicaFacts,
+  mayLead: readonly ReplicaComparison[],
+  broker: number,
+): GuardRefusal | null => {
   const listing = disks.get(broker)
   // A start takes nothing from a partition without another replica.
   const shared = mayLead.filter(({ replicas }) => replicas.length > 1)
   if (listing?.known === true || shared.length === 0) return null
-  const because = `broker ${broker} may become the leader of these partitions, and kdr could not read them on its disk (${listing?.why ?? 'not read yet'}). If it lacks records, the other replicas delete theirs`
-  return refuseAsDataLoss(because, listNames(shared), 'make its disk readable for kdr, then run this again; kdr doctor shows what kdr cannot reach', true)
+  const because =
+    `broker ${broker} may become the leader of these partitions, and kdr could not read them on its disk ` +
+    `(${listing?.why ?? 'not read yet'}). If it lacks records, the other replicas delete theirs`
+  return refuseAsDataLoss(
+    because,
+    listNames(shared),
+    'make its disk readable for kdr, then run this again; kdr doctor shows what kdr cannot reach',
+    true,
+  )
 }
 
 /** Its copy is damaged, and a disk that kdr could not read may have what it lacks. */
@@ -40,52 +57,83 @@ const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number)
   const found = mayLead.flatMap(({ name, copies, unread, behind }) => {
     const own = copies.find((copy) => copy.broker === broker && copy.damage !== null)
     const isNamed = behind.some(({ copy, harmful }) => harmful && copy === own)
-    return own === undefined || unread.length === 0 || isNamed ? [] : [{ name, unread, detail: `${name}: ${describeReplicaDamage(own)}` }]
+    return own === undefined || unread.length === 0 || isNamed
+      ? []
+      : [{ name, unread, detail: `${name}: ${describeReplicaDamage(own)}` }]
   })
   if (found.length === 0) return null
   const others = joinTruncated(unique(found.flatMap(({ unread }) => unread)))
-  const because = `broker ${broker} may become the leader of these partitions, and the disk of broker ${others} may have records that it lacks: ${joinDetails(found)}`
-  const instead = `make the disk of broker ${others} readable for kdr, then run this again; if it is lost for good, name the broker with --gone`
+  const because =
+    `broker ${broker} may become the leader of these partitions, ` +
+    `and the disk of broker ${others} may have records that it lacks: ${joinDetails(found)}`
+  const instead =
+    `make the disk of broker ${others} readable for kdr, then run this again; ` +
+    'if it is lost for good, name the broker with --gone'
   return refuseAsDataLoss(because, listNames(found), instead)
 }
 
 const checkLaggingCopy = (now: Survey, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const found = mayLead.flatMap((compared) =>
-    compared.behind.flatMap((behind) => (behind.harmful && behind.copy.broker === broker ? [{ ...compared, behind }] : [])),
+    compared.behind.flatMap((behind) =>
+      behind.harmful && behind.copy.broker === broker ? [{ ...compared, behind }] : [],
+    ),
   )
   const [first] = found
   if (first === undefined) return null
   const details = found.map(({ name, behind }) => describeIncompleteReplica(name, behind))
-  const because = `Kafka may make broker ${broker} the leader of these partitions, and the other replicas then delete the records that it lacks: ${joinTruncated(details, 3)}`
+  const because =
+    `Kafka may make broker ${broker} the leader of these partitions, ` +
+    `and the other replicas then delete the records that it lacks: ${joinTruncated(details, 3)}`
   const instead = found.some(({ whole }) => whole.length === 0)
     ? 'no replica has every record: keep a copy of the folders of these partitions, then accept a loss'
-    : `kdr recover multi-broker first starts a broker that has the records, and elects it. If that broker cannot start first, copy the folder ${first.name} from broker ${first.behind.ahead.broker} to broker ${broker}${found.length > 1 ? ', and so for each partition,' : ''} and run this again`
+    : 'kdr recover multi-broker first starts a broker that has the records, and elects it. ' +
+      `If that broker cannot start first, copy the folder ${first.name} from broker ${first.behind.ahead.broker} ` +
+      `to broker ${broker}${found.length > 1 ? ', and so for each partition,' : ''} and run this again`
   // The controller may be about to elect another broker that has just come back.
-  const pending = found.every(({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && isBrokerUp(now, id)))
+  const pending = found.every(
+    ({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && isBrokerUp(now, id)),
+  )
   return refuseAsDataLoss(because, listNames(found), instead, pending)
 }
 
-/** No disk has more, but the folder may only have been moved. After the start the partition begins again at offset 0, and it cannot be put back. */
+/**
+ * No disk has more, but the folder may only have been moved. After the start the partition begins again at offset 0,
+ * and it cannot be put back.
+ */
 const checkMissingFolder = (mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const found = mayLead.flatMap(({ name, copies, missing, unread }) => {
     const own = copies.find((copy) => copy.broker === broker)
     if (own?.missing !== true || unread.length > 0 || copies.some(({ end }) => end > 0)) return []
     const records = Math.max(missing, own.foreignRecords)
-    return records === 0 ? [] : [{ name, detail: `${name}: ${describeReplicaDamage(own)}, and had ${plural(records, 'record')}` }]
+    return records === 0
+      ? []
+      : [{ name, detail: `${name}: ${describeReplicaDamage(own)}, and had ${plural(records, 'record')}` }]
   })
   if (found.length === 0) return null
-  const because = `broker ${broker} would lead these partitions with an empty log, and no other disk has their records: ${joinDetails(found)}`
-  return refuseAsDataLoss(because, listNames(found), 'put each folder back with its partition.metadata, then run this again')
+  const because =
+    `broker ${broker} would lead these partitions with an empty log, and no other disk has their records: ` +
+    `${joinDetails(found)}`
+  return refuseAsDataLoss(
+    because,
+    listNames(found),
+    'put each folder back with its partition.metadata, then run this again',
+  )
 }
 
 const describeLeaderLoss = (broker: number, details: readonly string[]): string =>
-  `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ${joinTruncated(details, 3)}`
+  `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ` +
+  `${joinTruncated(details, 3)}`
 
 const adviseStopLeader = (leader: number): string =>
-  `stop broker ${leader}, then run kdr diagnose: the recovery that it names elects the replica that has the records. If the leader has new records too, keep a copy of both folders and accept a loss`
+  `stop broker ${leader}, then run kdr diagnose: the recovery that it names elects the replica that has the ` +
+  'records. If the leader has new records too, keep a copy of both folders and accept a loss'
 
 /** A leader that came back without its records is already running, and this disk may have the last copy. */
-const checkLeaderEnds = (now: Survey, { disks, leaderEnds, uncleanTopics }: ReplicaFacts, broker: number): GuardRefusal | null => {
+const checkLeaderEnds = (
+  now: Survey,
+  { disks, leaderEnds, uncleanTopics }: ReplicaFacts,
+  broker: number,
+): GuardRefusal | null => {
   const [listing, ends] = [disks.get(broker), leaderEnds.get(broker)]
   if (listing?.known !== true || ends === undefined || !now.partitions.known) return null
   const lackedBy = (row: PartitionRow): number => {
@@ -96,15 +144,25 @@ const checkLeaderEnds = (now: Survey, { disks, leaderEnds, uncleanTopics }: Repl
   const found = listHostedPartitions(now.partitions.value, broker).filter((row) => lackedBy(row) > 0)
   const [first] = found
   if (first === undefined) return null
-  const details = found.map((row) => `${formatPartition(row)}: the leader, broker ${row.leader}, lacks ${plural(lackedBy(row), 'record')}`)
-  return refuseAsDataLoss(describeLeaderLoss(broker, details), found.map(formatPartition), adviseStopLeader(first.leader))
+  const details = found.map(
+    (row) => `${formatPartition(row)}: the leader, broker ${row.leader}, lacks ${plural(lackedBy(row), 'record')}`,
+  )
+  return refuseAsDataLoss(
+    describeLeaderLoss(broker, details),
+    found.map(formatPartition),
+    adviseStopLeader(first.leader),
+  )
 }
 
-/** The same before that broker is elected, or if it has not reported its log end offset: the listings of both disks decide. */
+/**
+ * The same before that broker is elected, or if it has not reported its log end offset: the listings of both disks
+ * decide.
+ */
 const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): GuardRefusal | null => {
   if (facts.disks.get(broker)?.known !== true) return null
   const running = new Set([...facts.disks.keys()].filter((id) => id !== broker && !isOutOfService(now, id)))
-  const isOpen = (row: PartitionRow): boolean => facts.leaderEnds.get(broker)?.has(formatPartition(row)) !== true && row.replicas.some((id) => running.has(id))
+  const isOpen = (row: PartitionRow): boolean =>
+    facts.leaderEnds.get(broker)?.has(formatPartition(row)) !== true && row.replicas.some((id) => running.has(id))
   // Without a quorum, this start may complete it, and Kafka may elect any running broker.
   const compared = now.partitions.known
     ? listHostedPartitions(now.partitions.value, broker)
@@ -112,15 +170,22 @@ const checkRunningDisks = (now: Survey, facts: ReplicaFacts, broker: number): Gu
         .map((row) => ({ ...compareReplicas(now, facts, row), leader: row.leader }))
     : compareOfflinePartitions(now, facts, []).map((each) => ({ ...each, leader: -1 }))
   const found = compared.flatMap(({ name, behind, whole, eligible, leader }) => {
-    const leads = ({ copy }: IncompleteReplica): boolean => running.has(copy.broker) && (leader < 0 || leader === copy.broker)
+    const leads = ({ copy }: IncompleteReplica): boolean =>
+      running.has(copy.broker) && (leader < 0 || leader === copy.broker)
     // Without the table, the running broker may be the one with the right topic id.
-    const lacking = behind.find((each) => each.harmful && each.lost && leads(each) && (eligible !== null || each.copy.damage !== 'foreign'))
+    const lacking = behind.find(
+      (each) => each.harmful && each.lost && leads(each) && (eligible !== null || each.copy.damage !== 'foreign'),
+    )
     return lacking === undefined || !whole.some((copy) => copy.broker === broker) ? [] : [{ name, lacking }]
   })
   const [first] = found
   if (first === undefined) return null
   const details = found.map(({ name, lacking }) => describeIncompleteReplica(name, lacking))
-  return refuseAsDataLoss(describeLeaderLoss(broker, details), listNames(found), adviseStopLeader(first.lacking.copy.broker))
+  return refuseAsDataLoss(
+    describeLeaderLoss(broker, details),
+    listNames(found),
+    adviseStopLeader(first.lacking.copy.broker),
+  )
 }
 
 /** One refusal that names every partition, so that --force covers no partition that the operator was not shown. */
@@ -128,13 +193,19 @@ const mergeRefusals = (refusals: readonly (GuardRefusal | null)[]): GuardRefusal
   const all = refusals.filter((each) => each !== null)
   const [first] = all
   if (first === undefined || all.length === 1) return first ?? null
-  return refuseAsDataLoss(all.map(({ because }) => because).join('; '), unique(all.flatMap(({ protects }) => protects)), first.instead ?? '')
+  return refuseAsDataLoss(
+    all.map(({ because }) => because).join('; '),
+    unique(all.flatMap(({ protects }) => protects)),
+    first.instead ?? '',
+  )
 }
 
 const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly (GuardRefusal | null)[] => {
   // G2 judges a disk that is empty or not mounted.
   if (!getDiskFitness(findBrokerNode(now, broker)).fit) return []
-  const mayLead = compareOfflinePartitions(now, facts, [broker]).filter(({ replicas, eligible }) => (eligible ?? replicas).includes(broker))
+  const mayLead = compareOfflinePartitions(now, facts, [broker]).filter(({ replicas, eligible }) =>
+    (eligible ?? replicas).includes(broker),
+  )
   return [
     checkUnreadDisk(facts, mayLead, broker),
     checkDamagedCopy(mayLead, broker),
@@ -148,12 +219,18 @@ const checkBroker = (now: Survey, facts: ReplicaFacts, broker: number): readonly
 /** The broker, and those that its StatefulSet starts with it. */
 export const listCoStartedBrokers = (now: Survey, broker: number): readonly number[] => {
   const node = findBrokerNode(now, broker)
-  const coStarted = node === undefined || !now.members.known ? [] : listNodesStartedWith(node, now.members.value).map(({ name }) => name)
+  const coStarted =
+    node === undefined || !now.members.known
+      ? []
+      : listNodesStartedWith(node, now.members.value).map(({ name }) => name)
   return [broker, ...listBrokersOnNodes(now, coStarted)]
 }
 
 /** `starting`: the brokers that the step starts. */
-export const recordLossGuard = <T>(facts: () => ReplicaFacts, starting: (now: Survey, target: T) => readonly number[]): Guard<T> => ({
+export const recordLossGuard = <T>(
+  facts: () => ReplicaFacts,
+  starting: (now: Survey, target: T) => readonly number[],
+): Guard<T> => ({
   name: 'UNCLEAN',
   check: (now, target) => mergeRefusals(starting(now, target).flatMap((broker) => checkBroker(now, facts(), broker))),
 })
@@ -165,16 +242,30 @@ export const recordLossAtStartGuard = <T extends BrokerTarget>(facts: () => Repl
 export const recordLossOnRestartGuard = <T extends BrokerTarget>(facts: () => ReplicaFacts): Guard<T> =>
   recordLossGuard(facts, (now, { broker }) => (findBrokerNode(now, broker)?.revives === 'always' ? [broker] : []))
 
-/** With ZooKeeper, a broker never replicates a partition whose folder has another topic id (INCONSISTENT_TOPIC_ID). null: it has no such folder. */
-export const checkForeignFolders = ({ coordination, partitions }: Survey, { disks }: ReplicaFacts, broker: number): StepResolution<never> | null => {
+/**
+ * With ZooKeeper, a broker never replicates a partition whose folder has another topic id (INCONSISTENT_TOPIC_ID).
+ * null: it has no such folder.
+ */
+export const checkForeignFolders = (
+  { coordination, partitions }: Survey,
+  { disks }: ReplicaFacts,
+  broker: number,
+): StepResolution<never> | null => {
   const listing = disks.get(broker)
-  if (listing?.known !== true || !partitions.known || !coordination.known || coordination.value.kind === 'kraft') return null
+  if (listing?.known !== true || !partitions.known || !coordination.known || coordination.value.kind === 'kraft')
+    return null
   const foreign = listHostedPartitions(partitions.value, broker)
-    .filter((row) => getReplicaCopy(broker, listing.value, { ...row, topicId: partitions.value.topic(row.topic)?.id ?? null }, false).damage === 'foreign')
+    .filter(
+      (row) =>
+        getReplicaCopy(broker, listing.value, { ...row, topicId: partitions.value.topic(row.topic)?.id ?? null }, false)
+          .damage === 'foreign',
+    )
     .map(formatPartition)
   if (foreign.length === 0) return null
   return {
-    blocked: `on broker ${broker}, the folder ${joinTruncated(foreign)} has the id of another topic. The broker would never serve or copy that partition`,
+    blocked:
+      `on broker ${broker}, the folder ${joinTruncated(foreign)} has the id of another topic. ` +
+      'The broker would never serve or copy that partition',
     hint: 'move that folder out of the log directory, or correct its partition.metadata. Then run this again',
   }
 }

@@ -8,7 +8,12 @@ import { isVoterActive, type KraftView, type QuorumVoter } from '../../model/quo
 import { findBrokerNode, findNodeByName, type Survey } from '../../model/survey.ts'
 import { hasQuorum } from '../brokers/status.ts'
 import { type BrokerTarget, buildRefusal, buildUnknownRefusal, joinNames, listNames } from '../findings.ts'
-import { findClusterMismatch, findMetadataLossProof, findUnfollowedQuorum, getMetadataLossAdvice } from '../quorum/identity.ts'
+import {
+  findClusterMismatch,
+  findMetadataLossProof,
+  findUnfollowedQuorum,
+  getMetadataLossAdvice,
+} from '../quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, type QuorumNode, type QuorumStatus } from '../quorum/status.ts'
 import { getKraftView, getZooKeeperView, isWaitingFor, listBrokersOnNodes } from '../survey-views.ts'
 import {
@@ -27,24 +32,35 @@ import {
 } from './partitions.ts'
 import { canRestartGuard, disruptionBudgetGuard, unmanagedNodeGuard } from './platform.ts'
 
-// G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is lost. A combined node
-// of that quorum still starts, because it brings the quorum back.
+// G5 for brokers: no stop may leave fewer voters than a majority, and no broker starts in vain while the quorum is
+// lost. A combined node of that quorum still starts, because it brings the quorum back.
 
 const RECOVER_QUORUM_COMMAND = 'kdr recover zookeeper'
-const OTHER_VOTER_ADVICE = `bring another node of the quorum back first: ${RECOVER_QUORUM_COMMAND}; if there is none, restart this one by hand`
-const RETRY_ADVICE = 'try again in a few seconds, when a controller has been elected; kdr diagnose shows what the quorum lacks'
+const OTHER_VOTER_ADVICE =
+  `bring another node of the quorum back first: ${RECOVER_QUORUM_COMMAND}; ` +
+  'if there is none, restart this one by hand'
+const RETRY_ADVICE =
+  'try again in a few seconds, when a controller has been elected; kdr diagnose shows what the quorum lacks'
 
 /** A quorum that has lost the metadata has a leader too. A broker that starts then gives up its own copy. */
 const checkQuorumMetadata = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
   const lossProof = findMetadataLossProof(now)
   if (lossProof !== null) return buildRefusal('G5', lossProof, protects, getMetadataLossAdvice(now))
   const unproven = findUnfollowedQuorum(now)
-  return unproven === null ? null : buildUnknownRefusal('G5', `kdr cannot tell whether the controllers know this cluster: ${unproven}`, protects, RETRY_ADVICE)
+  return unproven === null
+    ? null
+    : buildUnknownRefusal(
+        'G5',
+        `kdr cannot tell whether the controllers know this cluster: ${unproven}`,
+        protects,
+        RETRY_ADVICE,
+      )
 }
 
 /** There is no quorum with the metadata of this cluster, or kdr cannot tell. */
 const checkHasQuorum = (now: Survey, protects: readonly string[]): GuardRefusal | null => {
-  if (!now.coordination.known) return buildUnknownRefusal('G5', `the quorum could not be read: ${now.coordination.why}`, protects)
+  if (!now.coordination.known)
+    return buildUnknownRefusal('G5', `the quorum could not be read: ${now.coordination.why}`, protects)
   if (hasQuorum(now)) return checkQuorumMetadata(now, protects)
   const { kind, quorum } = now.coordination.value
   const what = kind === 'kraft' ? 'controller quorum' : 'ZooKeeper quorum'
@@ -64,13 +80,18 @@ const isVoterLive = (now: Survey, view: KraftView, voter: QuorumVoter): boolean 
 const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode): GuardRefusal | null => {
   const view = getKraftView(now)
   if (view === null) return null
-  if (!view.voters.known) return buildUnknownRefusal('G5', `the voters could not be read: ${view.voters.why}`, [node.name])
+  if (!view.voters.known)
+    return buildUnknownRefusal('G5', `the voters could not be read: ${view.voters.why}`, [node.name])
   if (!view.voters.value.some((voter) => voter.id === target.broker) && !node.roles.includes('controller')) return null
-  const others = view.voters.value.filter(({ id }) => id !== target.broker).map((voter) => isVoterLive(now, view, voter))
+  const others = view.voters.value
+    .filter(({ id }) => id !== target.broker)
+    .map((voter) => isVoterLive(now, view, voter))
   const left = others.filter((live) => live === true).length
   const majority = Math.floor(view.voters.value.length / 2) + 1
   if (left >= majority) return null
-  const because = `${node.name} is a voter: without it ${left} of ${view.voters.value.length} live voters would be left, and a majority is ${majority}`
+  const because =
+    `${node.name} is a voter: without it ${left} of ${view.voters.value.length} live voters would be left, ` +
+    `and a majority is ${majority}`
   if (left + others.filter((live) => live === null).length >= majority)
     return buildUnknownRefusal('G5', `${because}; kdr cannot tell whether the other voters take part`, [node.name])
   return buildRefusal('G5', because, [node.name], OTHER_VOTER_ADVICE)
@@ -78,7 +99,11 @@ const checkMajorityLeft = (now: Survey, target: BrokerTarget, node: ClusterNode)
 
 const findNodeOrRefuse = (now: Survey, target: BrokerTarget): ClusterNode | GuardRefusal =>
   findBrokerNode(now, target.broker) ??
-  buildUnknownRefusal('G5', `kdr cannot see which node runs broker ${target.broker}: it may be a voter`, labelBroker(target))
+  buildUnknownRefusal(
+    'G5',
+    `kdr cannot see which node runs broker ${target.broker}: it may be a voter`,
+    labelBroker(target),
+  )
 
 /** Before a broker stops. */
 const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
@@ -87,7 +112,12 @@ const checkQuorumBeforeStop = (now: Survey, target: BrokerTarget): GuardRefusal 
   const node = findNodeOrRefuse(now, target)
   if ('guard' in node) return node
   if (node.roles.includes('zookeeper'))
-    return buildRefusal('G5', `${node.name} is also a ZooKeeper server`, [node.name], 'restart it by hand while every other ZooKeeper serves')
+    return buildRefusal(
+      'G5',
+      `${node.name} is also a ZooKeeper server`,
+      [node.name],
+      'restart it by hand while every other ZooKeeper serves',
+    )
   return checkMajorityLeft(now, target, node)
 }
 
@@ -96,7 +126,8 @@ const checkQuorumBeforeStart = (now: Survey, target: BrokerTarget): GuardRefusal
   const node = findNodeOrRefuse(now, target)
   if ('guard' in node) return node
   if (!hasQuorumRole(now, node)) return checkHasQuorum(now, labelBroker(target))
-  // With its own disk the voter keeps its data. An empty voter may only join a majority that has the committed log (apache/kafka#12597).
+  // With its own disk the voter keeps its data. An empty voter may only join a majority that has the committed log
+  // (apache/kafka#12597).
   if (getDiskFitness(node).fit) return checkQuorumMetadata(now, labelBroker(target))
   return checkHasQuorum(now, labelBroker(target)) ?? checkMajorityLeft(now, target, node)
 }
@@ -124,7 +155,8 @@ const buildStopGuards = <T extends BrokerTarget>(restart: Guard<T>): readonly Gu
 export const brokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards(minIsrGuard())
 
 /** Before the hung process of one of several dead brokers stops. */
-export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStopGuards<T>({ name: 'G1', check: checkNotSurvivor })
+export const deadBrokerStopGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
+  buildStopGuards<T>({ name: 'G1', check: checkNotSurvivor })
 
 /** G2 and UNCLEAN for the broker on this node. */
 export const checkBrokerStartOnNode = (now: Survey, name: string): GuardRefusal | null => {
@@ -143,7 +175,8 @@ const checkCoStartedBrokers = (now: Survey, target: BrokerTarget): GuardRefusal 
   if (node === undefined || !now.members.known) return null
   for (const { name } of listNodesStartedWith(node, now.members.value)) {
     const found = checkBrokerStartOnNode(now, name)
-    if (found !== null) return { ...found, because: `${node.name} can start only together with ${name}: ${found.because}` }
+    if (found !== null)
+      return { ...found, because: `${node.name} can start only together with ${name}: ${found.because}` }
   }
   return null
 }
@@ -158,13 +191,15 @@ const buildStartGuards = <T extends BrokerTarget>(checkUnclean: Guard<T>['check'
 ]
 
 /** Before a stopped broker starts: a replica that is elected unnoticed may be stale. */
-export const brokerStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards<T>(checkUncleanKnown)
+export const brokerStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] =>
+  buildStartGuards<T>(checkUncleanKnown)
 
 /** Before one of several dead brokers starts, in a run that first switches unclean election off. */
 export const outageStartGuards = <T extends BrokerTarget>(): readonly Guard<T>[] => buildStartGuards<T>(checkUncleanOff)
 
-// Actions that are never allowed on a node of the metadata quorum: stopping a second one, starting empty disks together, and continuing in
-// a different cluster. Missing information refuses too, and none of these guards can be forced.
+// Actions that are never allowed on a node of the metadata quorum: stopping a second one, starting empty disks
+// together, and continuing in a different cluster. Missing information refuses too, and none of these guards can be
+// forced.
 
 export interface QuorumGuardTarget {
   /** Name of the node. */
@@ -184,7 +219,10 @@ export const listCoStartedPods = (now: Survey, name: string): readonly string[] 
     .map((other) => other.name)
 }
 
-/** Prevents a majority of empty disks: they would elect each other (ZooKeeper: db.autocreate, ZOOKEEPER-3781; KRaft: apache/kafka#12597). */
+/**
+ * Prevents a majority of empty disks: they would elect each other (ZooKeeper: db.autocreate, ZOOKEEPER-3781; KRaft:
+ * apache/kafka#12597).
+ */
 const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[]): GuardRefusal | null => {
   const { members: nodes, majority, kind } = quorum
   const full = starting.filter(({ disk }) => disk === 'intact')
@@ -193,45 +231,87 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   if (doubtful.length === 0) return null
   const empties = [...doubtful, ...up.filter(({ disk }) => disk !== 'intact')]
   if (empties.length >= majority) {
-    const because = `${joinNames(empties)} would run without data and are a majority of ${nodes.length} nodes: they could elect each other, and the others would then delete their data`
+    const because =
+      `${joinNames(empties)} would run without data and are a majority of ${nodes.length} nodes: ` +
+      'they could elect each other, and the others would then delete their data'
     const instead =
       doubtful.length > 1
         ? 'a StatefulSet starts lower ordinals first: give their volume claims their volumes back before that'
         : `attach and mount the disks of ${joinNames(empties)}; if they are lost, kdr diagnose shows what to do`
     // The next survey may show that a running node has data.
     const unreadable = empties.filter(({ disk, state }) => disk === 'unknown' && state === 'running')
-    return buildRefusal('G2', because, listNames(nodes), instead, { lacksData: empties.length - unreadable.length < majority })
+    return buildRefusal('G2', because, listNames(nodes), instead, {
+      lacksData: empties.length - unreadable.length < majority,
+    })
   }
   if (!doubtful.some(({ disk }) => disk === 'blank')) return null
   if (kind === 'kraft') {
     const because = `${joinNames(doubtful)} has an empty disk, and no majority has the committed log yet (apache/kafka#12597)`
-    return buildRefusal('G2', because, listNames(nodes), 'start the controllers that have their data first: kdr recover zookeeper')
+    return buildRefusal(
+      'G2',
+      because,
+      listNames(nodes),
+      'start the controllers that have their data first: kdr recover zookeeper',
+    )
   }
-  const left = nodes.filter(({ disk, state, name }) => disk === 'intact' && state !== 'running' && !full.some((each) => each.name === name))
+  const left = nodes.filter(
+    ({ disk, state, name }) => disk === 'intact' && state !== 'running' && !full.some((each) => each.name === name),
+  )
   if (left.length > 0)
-    return buildRefusal('G2', `${joinNames(left)} has data but does not run: nodes with data start first`, listNames(left), `start ${joinNames(left)} first`)
+    return buildRefusal(
+      'G2',
+      `${joinNames(left)} has data but does not run: nodes with data start first`,
+      listNames(left),
+      `start ${joinNames(left)} first`,
+    )
   const survivors = [...full, ...up.filter(({ disk }) => disk === 'intact')]
   if (survivors.length > 0) return null
-  return buildRefusal('G2', `${joinNames(doubtful)} has no running node with data to follow`, listNames(nodes), 'start a node that has its data first')
+  return buildRefusal(
+    'G2',
+    `${joinNames(doubtful)} has no running node with data to follow`,
+    listNames(nodes),
+    'start a node that has its data first',
+  )
 }
 
-/** A majority of running empty nodes may elect a leader at any moment. A node that joins them would then delete its data. */
-const checkRunningEmptyNodes = ({ held, members: nodes, majority }: QuorumStatus, name: string): GuardRefusal | null => {
+/**
+ * A majority of running empty nodes may elect a leader at any moment. A node that joins them would then delete its
+ * data.
+ */
+const checkRunningEmptyNodes = (
+  { held, members: nodes, majority }: QuorumStatus,
+  name: string,
+): GuardRefusal | null => {
   const empties = nodes.filter(({ disk, state }) => disk === 'blank' && state !== 'stopped')
   if (held === true || empties.length < majority) return null
-  const because = `${joinNames(empties)} run without data and are a majority: they could elect each other, and ${name} would then delete its data`
+  const because =
+    `${joinNames(empties)} run without data and are a majority: ` +
+    `they could elect each other, and ${name} would then delete its data`
   return buildRefusal('G2', because, [name], `stop ${joinNames(empties)} first`)
 }
 
-/** An empty node that was elected a moment ago has new data on its disk. Until kdr has read that data, no node may join. */
-const checkUnreadEnsemble = (now: Survey, { held, members: nodes }: QuorumStatus, name: string): GuardRefusal | null => {
+/**
+ * An empty node that was elected a moment ago has new data on its disk. Until kdr has read that data, no node may join.
+ */
+const checkUnreadEnsemble = (
+  now: Survey,
+  { held, members: nodes }: QuorumStatus,
+  name: string,
+): GuardRefusal | null => {
   if (held === true || getZooKeeperView(now)?.clusterId.known !== false) return null
   const serving = nodes.filter((node) => node.name !== name && node.serves === true)
   if (serving.length === 0) return null
-  return buildUnknownRefusal('G2', `${joinNames(serving)} serves, but kdr cannot tell whether it has the data of this cluster`, [name])
+  return buildUnknownRefusal(
+    'G2',
+    `${joinNames(serving)} serves, but kdr cannot tell whether it has the data of this cluster`,
+    [name],
+  )
 }
 
-/** A quorum that serves without a cluster.id started on empty disks. A node with data would delete it to follow that quorum. */
+/**
+ * A quorum that serves without a cluster.id started on empty disks. A node with data would delete it to follow that
+ * quorum.
+ */
 const checkEmptyEnsemble = (now: Survey, { held }: QuorumStatus, name: string): GuardRefusal | null => {
   const view = getZooKeeperView(now)
   if (held !== true || view === null || !isKnownAs(view.clusterId, null)) return null
@@ -244,16 +324,30 @@ const checkQuorumNodeStart = (now: Survey, target: QuorumGuardTarget): GuardRefu
   const status = getQuorumStatus(now)
   if (!status.known) return buildUnknownRefusal('G2', `the quorum could not be read: ${status.why}`, [target.member])
   const quorum = status.value
-  const starting = quorum.members.filter(({ name }) => name === target.member || listCoStartedPods(now, target.member).includes(name))
+  const starting = quorum.members.filter(
+    ({ name }) => name === target.member || listCoStartedPods(now, target.member).includes(name),
+  )
   if (starting.length === 0) return buildUnknownRefusal('G2', `${target.member} could not be read`, [target.member])
   if (starting.every(({ disk }) => disk === 'intact'))
-    return checkRunningEmptyNodes(quorum, target.member) ?? checkUnreadEnsemble(now, quorum, target.member) ?? checkEmptyEnsemble(now, quorum, target.member)
-  if (quorum.held === null) return buildUnknownRefusal('G2', `kdr cannot tell whether there is a ${formatQuorumName(quorum)}`, [target.member])
+    return (
+      checkRunningEmptyNodes(quorum, target.member) ??
+      checkUnreadEnsemble(now, quorum, target.member) ??
+      checkEmptyEnsemble(now, quorum, target.member)
+    )
+  if (quorum.held === null)
+    return buildUnknownRefusal('G2', `kdr cannot tell whether there is a ${formatQuorumName(quorum)}`, [target.member])
   if (!quorum.held) return checkEmptyMajority(quorum, starting)
-  const syncing = quorum.members.filter(({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name))
+  const syncing = quorum.members.filter(
+    ({ state, serves, name }) => state === 'running' && serves !== true && !listNames(starting).includes(name),
+  )
   if (syncing.length === 0 && quorum.synced) return null
   const because = `${joinNames(syncing) || 'a follower'} is not in sync yet: only one empty disk may start at a time`
-  return buildUnknownRefusal('G2', because, [target.member], 'wait until it has copied everything from the leader, then run this again')
+  return buildUnknownRefusal(
+    'G2',
+    because,
+    [target.member],
+    'wait until it has copied everything from the leader, then run this again',
+  )
 }
 
 /** G5 for a quorum: no stop may break it, and kdr never stops a second node. */
@@ -271,13 +365,27 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   if (out.length > 0) return refuseSecondStop(out, nodes)
   if (others.length >= majority) return null
   const because = `without ${name}, ${others.length} of ${nodes.length} nodes would be left, and a majority is ${majority}`
-  return buildRefusal('G5', because, [name], `restart ${name} by hand when the cluster can work without its quorum for a moment`)
+  return buildRefusal(
+    'G5',
+    because,
+    [name],
+    `restart ${name} by hand when the cluster can work without its quorum for a moment`,
+  )
 }
 
 const refuseSecondStop = (out: readonly QuorumNode[], nodes: readonly QuorumNode[]): GuardRefusal =>
   out.every(({ serves }) => serves === null)
-    ? buildUnknownRefusal('G5', `kdr cannot tell whether ${joinNames(out)} serves: kdr never stops a second node`, listNames(nodes))
-    : buildRefusal('G5', `${joinNames(out)} does not serve: kdr never stops a second node`, listNames(nodes), 'bring it back first: kdr recover zookeeper')
+    ? buildUnknownRefusal(
+        'G5',
+        `kdr cannot tell whether ${joinNames(out)} serves: kdr never stops a second node`,
+        listNames(nodes),
+      )
+    : buildRefusal(
+        'G5',
+        `${joinNames(out)} does not serve: kdr never stops a second node`,
+        listNames(nodes),
+        'bring it back first: kdr recover zookeeper',
+      )
 
 /** CLUSTER: the quorum is still the one to which the brokers' disks belong. */
 const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardTarget): GuardRefusal | null => {
@@ -286,7 +394,11 @@ const checkSameCluster = (now: Survey, { clusterId, member: node }: QuorumGuardT
   const view = getZooKeeperView(now)
   if (view === null || !isKnownTrue(view.quorum) || view.clusterId.known) return null
   // A recreated ensemble also serves. A node that joins it would delete its data.
-  return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether the running ensemble still has the data of this cluster: ${view.clusterId.why}`, [node])
+  return buildUnknownRefusal(
+    'CLUSTER',
+    `kdr cannot tell whether the running ensemble still has the data of this cluster: ${view.clusterId.why}`,
+    [node],
+  )
 }
 
 export const quorumStartGuards = <T extends QuorumGuardTarget>(): readonly Guard<T>[] => [

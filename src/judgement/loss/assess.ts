@@ -3,16 +3,30 @@
 import { groupBy, sumBy, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews, toEvidence } from '../../model/evidence.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { iterateSavedPartitions, KAFKA_STATE_TOPICS, type SavedOffset, type SavedPartition, type SavedSurvey } from '../../model/saved-survey.ts'
+import {
+  iterateSavedPartitions,
+  KAFKA_STATE_TOPICS,
+  type SavedOffset,
+  type SavedPartition,
+  type SavedSurvey,
+} from '../../model/saved-survey.ts'
 import { type DivergencePoint, isLogUnbroken } from '../../survey/saved-survey.ts'
 import { formatDuration, type Instant, type Millis, minutes, plural } from '../../units.ts'
-import { type AssessBaseline, assessPartition, type LossWindow, type PartitionAssessment, type RestoredPartitionReport } from './partition.ts'
+import {
+  type AssessBaseline,
+  assessPartition,
+  type LossWindow,
+  type PartitionAssessment,
+  type RestoredPartitionReport,
+} from './partition.ts'
 
-// Consumer groups whose committed offset does not lead to their next record: it is outside the log, or after new unread records.
+// Consumer groups whose committed offset does not lead to their next record: it is outside the log, or after new unread
+// records.
 
 /**
- * `beyond-end`: the consumers use their reset policy, or skip new records once the log has grown past the offset. `skips`: the log has
- * grown past it. `before-start`: records were deleted unread. `missing`: the group has lost its offset.
+ * `beyond-end`: the consumers use their reset policy, or skip new records once the log has grown past the offset.
+ * `skips`: the log has grown past it. `before-start`: records were deleted unread. `missing`: the group has lost its
+ * offset.
  */
 type GroupOffsetProblem = 'beyond-end' | 'skips' | 'before-start' | 'missing'
 
@@ -26,7 +40,12 @@ export interface GroupAssessment {
   readonly next: bigint | null
 }
 
-const classifyGroupOffset = (offset: bigint, partition: SavedPartition, stale: boolean, cut: bigint | null): GroupOffsetProblem | null => {
+const classifyGroupOffset = (
+  offset: bigint,
+  partition: SavedPartition,
+  stale: boolean,
+  cut: bigint | null,
+): GroupOffsetProblem | null => {
   if (partition.highWatermark !== null && offset > partition.highWatermark) return 'beyond-end'
   if (partition.logStart !== null && offset < partition.logStart) return 'before-start'
   // The offset was committed before the loss, so the records up to it are different ones now.
@@ -39,7 +58,11 @@ const listGroupOffsets = (survey: SavedSurvey): readonly (SavedOffset & { readon
   (survey.groups ?? []).flatMap(({ group, offsets }) => offsets.map((offset) => ({ group, ...offset })))
 
 /** null: the groups could not be read. */
-const assessGroups = (against: AssessBaseline, now: SavedSurvey, judged: readonly PartitionAssessment[]): readonly GroupAssessment[] | null => {
+const assessGroups = (
+  against: AssessBaseline,
+  now: SavedSurvey,
+  judged: readonly PartitionAssessment[],
+): readonly GroupAssessment[] | null => {
   if (now.groups === null) return null
   const partitions = indexByName(iterateSavedPartitions(now))
   const cuts = new Map(judged.map((row) => [formatPartition(row), row.cut]))
@@ -50,12 +73,19 @@ const assessGroups = (against: AssessBaseline, now: SavedSurvey, judged: readonl
     const partition = partitions.get(formatPartition(row))
     if (partition === undefined) return []
     const cut = cuts.get(formatPartition(row)) ?? null
-    const state = classifyGroupOffset(row.offset, partition, earlier.get(toOffsetKey(row.group, row)) === row.offset, cut)
+    const state = classifyGroupOffset(
+      row.offset,
+      partition,
+      earlier.get(toOffsetKey(row.group, row)) === row.offset,
+      cut,
+    )
     if (state === null) return []
     return [{ ...row, state, next: state === 'before-start' ? partition.logStart : (cut ?? partition.highWatermark) }]
   })
   const committed = new Set(current.map((row) => toOffsetKey(row.group, row)))
-  const missing = before.filter((row) => partitions.has(formatPartition(row)) && !committed.has(toOffsetKey(row.group, row)))
+  const missing = before.filter(
+    (row) => partitions.has(formatPartition(row)) && !committed.has(toOffsetKey(row.group, row)),
+  )
   return [...outside, ...missing.map((row): GroupAssessment => ({ ...row, state: 'missing', next: null }))]
 }
 
@@ -82,7 +112,10 @@ interface LossFindings {
   /** The baselines before the other runs of the same recovery. */
   readonly alsoAgainst: readonly BaselineLabel[]
   readonly partitions: readonly PartitionAssessment[]
-  /** Partitions that are new, or have had another leader or topic since: they may have lost records that are younger than the baseline. */
+  /**
+   * Partitions that are new, or have had another leader or topic since: they may have lost records that are younger
+   * than the baseline.
+   */
   readonly changed: number
   /** Only groups whose offset does not lead to their next record; null: the groups could not be read. */
   readonly groups: readonly GroupAssessment[] | null
@@ -107,20 +140,30 @@ const isAffected = ({ lost }: PartitionAssessment): boolean => lost !== 0
 /** The period that covers all; null if one is not known. */
 const mergeWindows = (spans: readonly (LossWindow | null)[]): LossWindow | null => {
   const [first = null, ...others] = spans
-  return others.reduce((all, span) => (all === null || span === null ? null : { from: Math.min(all.from, span.from), to: Math.max(all.to, span.to) }), first)
+  return others.reduce(
+    (all, span) =>
+      all === null || span === null ? null : { from: Math.min(all.from, span.from), to: Math.max(all.to, span.to) },
+    first,
+  )
 }
 
 /** A partition that could not be read says nothing about the time. */
 const computeOverallWindow = (partitions: readonly PartitionAssessment[]): LossWindow | null =>
-  mergeWindows(partitions.filter((row) => isAffected(row) && (row.lost !== null || row.span !== null)).map(({ span }) => span))
+  mergeWindows(
+    partitions.filter((row) => isAffected(row) && (row.lost !== null || row.span !== null)).map(({ span }) => span),
+  )
 
-/** The earlier partitions. If topics were hidden then, this adds current topics that are missing in the old survey: they may have lost records too. */
+/**
+ * The earlier partitions. If topics were hidden then, this adds current topics that are missing in the old survey: they
+ * may have lost records too.
+ */
 function* listBaselinePartitions(then: SavedSurvey, now: SavedSurvey): IterableIterator<SavedPartition> {
   yield* iterateSavedPartitions(then)
   if (then.complete) return
   const seen = new Set(then.topics.map(({ name }) => name))
   for (const row of iterateSavedPartitions(now))
-    if (!seen.has(row.topic.name)) yield { ...row, logStart: null, highWatermark: null, lastStable: null, leaderEpoch: null, lastTimestamp: null }
+    if (!seen.has(row.topic.name))
+      yield { ...row, logStart: null, highWatermark: null, lastStable: null, leaderEpoch: null, lastTimestamp: null }
 }
 
 /** An incomplete sum is a lower bound. Without any part it is unknown, never 0. */
@@ -133,14 +176,21 @@ export const concludeAssessment = (findings: LossFindings): LossAssessment => {
   const found = { ...findings, examined: evidence, window: computeOverallWindow(partitions) }
   if (lost > 0) return { ...found, verdict: 'lost', records: { lost, sure } }
   if (!isWhole || evidence === null) return { ...found, verdict: 'unknown', records: { lost: null, sure: false } }
-  return { ...found, verdict: groupsUnchecked === null ? claimGoodNews('nothing lost', evidence) : 'unknown', records: { lost, sure } }
+  return {
+    ...found,
+    verdict: groupsUnchecked === null ? claimGoodNews('nothing lost', evidence) : 'unknown',
+    records: { lost, sure },
+  }
 }
 
-const formatSavedPartition = ({ topic, partition }: SavedPartition): string => formatPartition({ topic: topic.name, partition })
+const formatSavedPartition = ({ topic, partition }: SavedPartition): string =>
+  formatPartition({ topic: topic.name, partition })
 
-const indexByName = (rows: Iterable<SavedPartition>) => new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
+const indexByName = (rows: Iterable<SavedPartition>) =>
+  new Map(Array.from(rows, (row) => [formatSavedPartition(row), row]))
 
-const isDataPartition = ({ topic: { name } }: SavedPartition): boolean => !KAFKA_STATE_TOPICS.has(name) && !name.startsWith(CANARY_TOPIC_PREFIX)
+const isDataPartition = ({ topic: { name } }: SavedPartition): boolean =>
+  !KAFKA_STATE_TOPICS.has(name) && !name.startsWith(CANARY_TOPIC_PREFIX)
 
 /** A rebuilt cluster also has a new id. But it keeps its name, and kdr has restored its topics. */
 const mayBeMirror = ({ against: { kind, survey }, now, restored }: AssessmentInput): boolean => {
@@ -153,7 +203,9 @@ const mayBeMirror = ({ against: { kind, survey }, now, restored }: AssessmentInp
 
 const findGroupsUncheckedReason = ({ against, now }: AssessmentInput): string | null => {
   if (now.groups === null) return 'kdr could not read the consumer groups'
-  return against.kind === 'survey' && against.survey.groups === null ? `${against.name} lacks the consumer groups` : null
+  return against.kind === 'survey' && against.survey.groups === null
+    ? `${against.name} lacks the consumer groups`
+    : null
 }
 
 export const assessLoss = (input: AssessmentInput): LossAssessment => {
@@ -167,7 +219,13 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
   const partitions = [...before.values()].filter(isDataPartition).map((was) => {
     const found = current.get(formatSavedPartition(was)) ?? null
     const report = reports.get(`${found?.topic.id} ${was.topic.id} ${was.partition}`) ?? null
-    return assessPartition({ ...shared, was, now: found, trace: traces.get(formatSavedPartition(was)) ?? null, restored: report })
+    return assessPartition({
+      ...shared,
+      was,
+      now: found,
+      trace: traces.get(formatSavedPartition(was)) ?? null,
+      restored: report,
+    })
   })
   const hasChanged = (row: SavedPartition): boolean => {
     const was = before.get(formatSavedPartition(row))
@@ -185,8 +243,8 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
   })
 }
 
-// A baseline says nothing about records that were written after it. So one failure after another needs a baseline before each run, and a
-// baseline that is much older than a failure cannot show that nothing was lost.
+// A baseline says nothing about records that were written after it. So one failure after another needs a baseline
+// before each run, and a baseline that is much older than a failure cannot show that nothing was lost.
 
 /** Surveys are saved every minute until the failure. The rest is the time that people need to begin a recovery. */
 const MAX_BASELINE_AGE_MS: Millis = minutes(10)
@@ -207,31 +265,58 @@ export interface PastRecovery {
 
 export const hasLostNothing = ({ lost, mayHaveLost }: PastRecovery): boolean => lost === 0 && !mayHaveLost
 
-/** The doubt about a baseline that should reach up to `until`. A partition that has kept its leader and topic since has lost nothing. */
-export const listStaleBaselineDoubts = ({ against, changed }: LossAssessment, until: Instant, what: string): readonly string[] => {
+/**
+ * The doubt about a baseline that should reach up to `until`. A partition that has kept its leader and topic since has
+ * lost nothing.
+ */
+export const listStaleBaselineDoubts = (
+  { against, changed }: LossAssessment,
+  until: Instant,
+  what: string,
+): readonly string[] => {
   const age = until - against.takenAt
   if (age <= MAX_BASELINE_AGE_MS || changed === 0) return []
-  return [`${against.name} is ${formatDuration(age)} older than ${what}, and says nothing about the records of that time`]
+  return [
+    `${against.name} is ${formatDuration(age)} older than ${what}, and says nothing about the records of that time`,
+  ]
 }
 
-/** Why the comparison with this baseline may not show what `recovery` has lost. `all` are the runs of the cluster, oldest first. */
-export const listBaselineDoubts = (assessment: LossAssessment, recovery: PastRecovery, all: readonly PastRecovery[]): readonly string[] => {
+/**
+ * Why the comparison with this baseline may not show what `recovery` has lost. `all` are the runs of the cluster,
+ * oldest first.
+ */
+export const listBaselineDoubts = (
+  assessment: LossAssessment,
+  recovery: PastRecovery,
+  all: readonly PastRecovery[],
+): readonly string[] => {
   const { against, records } = assessment
   const { run, began, lost, backedUpAt } = recovery
-  if (lost !== null && lost > (records.lost ?? 0)) return [`run ${run} has reported the loss of ${plural(lost, 'record')}, more than ${against.name} shows`]
+  if (lost !== null && lost > (records.lost ?? 0))
+    return [`run ${run} has reported the loss of ${plural(lost, 'record')}, more than ${against.name} shows`]
   const between = all.filter((other) => other.began > against.takenAt && other.began < began)
   if (!hasLostNothing(recovery)) {
     const earlier = between.find(({ verified }) => verified)
-    if (earlier !== undefined) return [`${against.name} is from before the earlier run ${earlier.run}, and says nothing about what run ${run} has lost`]
+    if (earlier !== undefined)
+      return [
+        `${against.name} is from before the earlier run ${earlier.run}, ` +
+          `and says nothing about what run ${run} has lost`,
+      ]
     if (recovery.mayHaveLost && backedUpAt !== null && backedUpAt > against.takenAt)
-      return [`${against.name} is older than the backup that run ${run} restored, and says nothing about the records after that backup`]
+      return [
+        `${against.name} is older than the backup that run ${run} restored, ` +
+          'and says nothing about the records after that backup',
+      ]
   }
   // Until a run is verified, the failure goes on, and the next run belongs to it.
   const first = between.slice(between.findLastIndex(({ verified }) => verified) + 1)[0] ?? recovery
   return listStaleBaselineDoubts(assessment, first.began, `run ${first.run}`)
 }
 
-/** Baselines that see a log end at the same offset count the same records, so the greatest number counts. Other cuts are other losses. */
+/**
+ * Baselines that see a log end at the same offset count the same records, so the greatest number counts. Other cuts are
+ * other losses.
+ */
 const mergePartitions = (latest: PartitionAssessment, rows: readonly PartitionAssessment[]): PartitionAssessment => {
   const offsets = Math.max(...rows.map((row) => row.offsets))
   const unknown = rows.find(({ lost }) => lost === null)
@@ -249,16 +334,29 @@ const mergePartitions = (latest: PartitionAssessment, rows: readonly PartitionAs
   }
 }
 
-/** One assessment from those against several baselines. It is named after the one that shows the greatest loss, else after the newest. */
-export const mergeAssessments = (first: LossAssessment, others: readonly LossAssessment[], doubts: readonly string[]): LossAssessment => {
-  const all = [first, ...others].sort((a, b) => (b.records.lost ?? 0) - (a.records.lost ?? 0) || b.against.takenAt - a.against.takenAt)
+/**
+ * One assessment from those against several baselines. It is named after the one that shows the greatest loss, else
+ * after the newest.
+ */
+export const mergeAssessments = (
+  first: LossAssessment,
+  others: readonly LossAssessment[],
+  doubts: readonly string[],
+): LossAssessment => {
+  const all = [first, ...others].sort(
+    (a, b) => (b.records.lost ?? 0) - (a.records.lost ?? 0) || b.against.takenAt - a.against.takenAt,
+  )
   const [main = first, ...rest] = all
   const rows = all.flatMap(({ partitions }) => partitions)
-  const groups = new Map([...all].reverse().flatMap((each) => (each.groups ?? []).map((row) => [toOffsetKey(row.group, row), row] as const)))
+  const groups = new Map(
+    [...all].reverse().flatMap((each) => (each.groups ?? []).map((row) => [toOffsetKey(row.group, row), row] as const)),
+  )
   return concludeAssessment({
     ...main,
     alsoAgainst: rest.map(({ against }) => against),
-    partitions: Array.from(groupBy(rows, formatPartition).values(), (same) => mergePartitions(same[0] as PartitionAssessment, same)),
+    partitions: Array.from(groupBy(rows, formatPartition).values(), (same) =>
+      mergePartitions(same[0] as PartitionAssessment, same),
+    ),
     groups: main.groups === null ? null : [...groups.values()],
     groupsUnchecked: all.find(({ groupsUnchecked }) => groupsUnchecked !== null)?.groupsUnchecked ?? null,
     doubts: unique([...all.flatMap((each) => each.doubts), ...doubts]),

@@ -18,22 +18,29 @@ export interface DiskListing {
   readonly lastWriteAt: Instant | null
 }
 
-/** When the last record reached the disk. Without the time of the file, that of the record has to do: a producer may have set an old one. */
-const getAppendTime = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Instant | null => (written === null ? null : (modifiedAt ?? writtenAt))
+/**
+ * When the last record reached the disk. Without the time of the file, that of the record has to do: a producer may
+ * have set an old one.
+ */
+const getAppendTime = ({ modifiedAt, writtenAt, written }: ReplicaOnDisk): Instant | null =>
+  written === null ? null : (modifiedAt ?? writtenAt)
 
 export const buildDiskListing = (found: readonly ReplicaOnDisk[]): DiskListing => {
   const replicas = new Map<string, ReplicaOnDisk>()
   let lastWriteAt: Instant | null = null
   for (const replica of found) {
     // After a move between two log directories, the checkpoint of the first one may still name the partition.
-    if (replica.missing !== true || !replicas.has(formatPartition(replica))) replicas.set(formatPartition(replica), replica)
+    if (replica.missing !== true || !replicas.has(formatPartition(replica)))
+      replicas.set(formatPartition(replica), replica)
     const at = getAppendTime(replica)
     if (at !== null) lastWriteAt = Math.max(lastWriteAt ?? 0, at)
   }
   return { replicas, lastWriteAt }
 }
 
-/** `foreign`: Kafka would not take the folder for this topic's. `shortened`: the log ends before its own high watermark. */
+/**
+ * `foreign`: Kafka would not take the folder for this topic's. `shortened`: the log ends before its own high watermark.
+ */
 type ReplicaDamage = 'missing' | 'foreign' | 'shortened'
 
 /** The log that a broker has once it is started. That of a `foreign` folder is empty. */
@@ -52,18 +59,29 @@ interface PartitionIdentity {
 }
 
 /**
- * With KRaft, a folder with another topic id or without one is renamed or deleted at the start (LogManager.isStrayKraftReplica). With
- * ZooKeeper, a folder without an id gets one, and another id is an error (INCONSISTENT_TOPIC_ID). An empty log may not have its id yet.
+ * With KRaft, a folder with another topic id or without one is renamed or deleted at the start
+ * (LogManager.isStrayKraftReplica). With ZooKeeper, a folder without an id gets one, and another id is an error
+ * (INCONSISTENT_TOPIC_ID). An empty log may not have its id yet.
  */
 const isForeignFolder = ({ topicId, end }: ReplicaOnDisk, expectedId: string | null, kraft: boolean): boolean =>
   topicId === null ? kraft && end > 0 : expectedId !== null && topicId !== expectedId
 
-export const getReplicaCopy = (broker: number, { replicas, lastWriteAt }: DiskListing, of: PartitionIdentity, kraft: boolean): ReplicaCopy => {
+export const getReplicaCopy = (
+  broker: number,
+  { replicas, lastWriteAt }: DiskListing,
+  of: PartitionIdentity,
+  kraft: boolean,
+): ReplicaCopy => {
   const found = replicas.get(formatPartition(of)) ?? buildMissingReplica(of.topic, of.partition, null)
   const about = { broker, lastWriteAt, foreignRecords: 0 }
   if (found.missing === true) return { ...found, ...about, damage: 'missing' }
   if (isForeignFolder(found, of.topicId, kraft))
-    return { ...buildMissingReplica(of.topic, of.partition, found.highWatermark), ...about, damage: 'foreign', foreignRecords: found.end }
+    return {
+      ...buildMissingReplica(of.topic, of.partition, found.highWatermark),
+      ...about,
+      damage: 'foreign',
+      foreignRecords: found.end,
+    }
   return { ...found, ...about, damage: (found.highWatermark ?? 0) > found.end ? 'shortened' : null }
 }
 
@@ -71,7 +89,10 @@ export const getReplicaCopy = (broker: number, { replicas, lastWriteAt }: DiskLi
 export const getLastRecordEpoch = ({ written, epoch, epochStart, end }: ReplicaCopy): number | null =>
   written ?? (epochStart !== null && epochStart < end ? epoch : null)
 
-/** Above 0 if `a` reaches further: by last leader epoch, then by offset. Logs of the same epoch are prefixes of each other. */
+/**
+ * Above 0 if `a` reaches further: by last leader epoch, then by offset. Logs of the same epoch are prefixes of each
+ * other.
+ */
 export const compareLogEnds = (a: ReplicaCopy, b: ReplicaCopy): number => {
   const [ofA, ofB] = [getLastRecordEpoch(a), getLastRecordEpoch(b)]
   return (ofA === null || ofB === null ? 0 : ofA - ofB) || a.end - b.end
@@ -85,19 +106,32 @@ const findDivergence = (later: ReplicaCopy, earlier: ReplicaCopy): number => {
 }
 
 /** The offset up to which both may have the same records. */
-export const findCommonEnd = (a: ReplicaCopy, b: ReplicaCopy): number => Math.min(a.end, b.end, findDivergence(a, b), findDivergence(b, a))
+export const findCommonEnd = (a: ReplicaCopy, b: ReplicaCopy): number =>
+  Math.min(a.end, b.end, findDivergence(a, b), findDivergence(b, a))
 
 /**
- * `last` directly followed the leader that wrote these records, had every committed record, and still has them. So the extra records of
- * `copy` were in transit when that leader died. With KRaft, the last leader is elected again after a power cut, with its losses. The time
- * without a leader takes an epoch of its own, so the epochs are then not consecutive. With ZooKeeper, every change of the ISR takes one.
+ * `last` directly followed the leader that wrote these records, had every committed record, and still has them. So the
+ * extra records of `copy` were in transit when that leader died. With KRaft, the last leader is elected again after a
+ * power cut, with its losses. The time without a leader takes an epoch of its own, so the epochs are then not
+ * consecutive. With ZooKeeper, every change of the ISR takes one.
  */
-const isDirectSuccessor = ({ written }: ReplicaCopy, { epoch, epochStart, end }: ReplicaCopy, kraft: boolean): boolean =>
-  written !== null && epoch !== null && epochStart !== null && (kraft ? written === epoch - 1 : written < epoch) && end >= epochStart
+const isDirectSuccessor = (
+  { written }: ReplicaCopy,
+  { epoch, epochStart, end }: ReplicaCopy,
+  kraft: boolean,
+): boolean =>
+  written !== null &&
+  epoch !== null &&
+  epochStart !== null &&
+  (kraft ? written === epoch - 1 : written < epoch) &&
+  end >= epochStart
 
 /** Clocks of machines and of producers may differ by this much. */
 const MAX_CLOCK_SKEW_MS = minutes(10)
-/** How long before the others a replica in sync may have died. While there is no controller, nothing removes it from the ISR. */
+/**
+ * How long before the others a replica in sync may have died. While there is no controller, nothing removes it from the
+ * ISR.
+ */
 const MAX_REPLICA_LAG_MS = minutes(10)
 /** A follower that is in sync has a new record within this time. */
 const LOCAL_FETCH_DELAY_MS = seconds(1)
@@ -115,34 +149,51 @@ const wasTruncatedExternally = (copy: ReplicaCopy, last: ReplicaCopy): boolean =
   last.modifiedAt > copy.modifiedAt + (areOnOneMachine(copy, last) ? LOCAL_FETCH_DELAY_MS : REMOTE_FETCH_DELAY_MS)
 
 /**
- * The broker was killed but its machine kept power: the machine has run since before these records were written, so all its records of
- * that time are still there, and no others were committed. Its disk is also of that time, not restored from an older copy.
+ * The broker was killed but its machine kept power: the machine has run since before these records were written, so all
+ * its records of that time are still there, and no others were committed. Its disk is also of that time, not restored
+ * from an older copy.
  */
 const wasKilledWithPowerOn = (copy: ReplicaCopy, { machineSince, lastWriteAt }: ReplicaCopy): boolean => {
   const at = getAppendTime(copy)
-  return at !== null && machineSince !== null && lastWriteAt !== null && machineSince + MAX_CLOCK_SKEW_MS < at && lastWriteAt + MAX_REPLICA_LAG_MS >= at
+  return (
+    at !== null &&
+    machineSince !== null &&
+    lastWriteAt !== null &&
+    machineSince + MAX_CLOCK_SKEW_MS < at &&
+    lastWriteAt + MAX_REPLICA_LAG_MS >= at
+  )
 }
 
 /**
- * Whether the extra records of `copy` were never acknowledged by all replicas in sync. Valid only if `last` was in sync, and no stale replica
- * can have been elected: with unclean election on, one may have taken over in the same way (PartitionChangeBuilder.electAnyLeader).
+ * Whether the extra records of `copy` were never acknowledged by all replicas in sync. Valid only if `last` was in
+ * sync, and no stale replica can have been elected: with unclean election on, one may have taken over in the same way
+ * (PartitionChangeBuilder.electAnyLeader).
  */
 const wasNeverCommitted = (copy: ReplicaCopy, last: ReplicaCopy, kraft: boolean): boolean =>
   last.damage === null &&
-  (isDirectSuccessor(copy, last, kraft) || (wasKilledWithPowerOn(copy, last) && !wasTruncatedExternally(copy, last) && copy.highWatermark !== null))
+  (isDirectSuccessor(copy, last, kraft) ||
+    (wasKilledWithPowerOn(copy, last) && !wasTruncatedExternally(copy, last) && copy.highWatermark !== null))
 
-/** There is a sign that `last` once had the extra records of `copy`: its segment was cut, or its machine has started again since. */
+/**
+ * There is a sign that `last` once had the extra records of `copy`: its segment was cut, or its machine has started
+ * again since.
+ */
 const mayHaveLostRecords = (copy: ReplicaCopy, last: ReplicaCopy): boolean =>
-  wasTruncatedExternally(copy, last) || (last.machineSince !== null && last.machineSince > (getAppendTime(copy) ?? Number.POSITIVE_INFINITY))
+  wasTruncatedExternally(copy, last) ||
+  (last.machineSince !== null && last.machineSince > (getAppendTime(copy) ?? Number.POSITIVE_INFINITY))
 
-// Judges a partition that has no running replica in sync, by the disks of all its replicas. Kafka elects by the last known ISR, not by
-// the disk, and the followers then delete what the leader lacks. So kdr finds out first which brokers may lead, and which have every record.
+// Judges a partition that has no running replica in sync, by the disks of all its replicas. Kafka elects by the last
+// known ISR, not by the disk, and the followers then delete what the leader lacks. So kdr finds out first which brokers
+// may lead, and which have every record.
 
 /** What a run has read of the replicas. */
 export interface ReplicaFacts {
   /** By broker id. A broker without an entry was not listed. */
   readonly disks: ReadonlyMap<number, Known<DiskListing>>
-  /** By broker, then by partition: the offset at which the last epoch of that broker's copy ends in the running leader's log. */
+  /**
+   * By broker, then by partition: the offset at which the last epoch of that broker's copy ends in the running leader's
+   * log.
+   */
   readonly leaderEnds: ReadonlyMap<number, ReadonlyMap<string, number>>
   /** Topics that had unclean election on when the run began. */
   readonly uncleanTopics: ReadonlySet<string>
@@ -155,7 +206,9 @@ export interface IncompleteReplica {
   readonly copy: ReplicaCopy
   /** The copy that has the most of what it lacks. */
   readonly ahead: ReplicaCopy
-  /** A checkpoint proves that some of these records were acknowledged, or there is a sign that the copy once had them. */
+  /**
+   * A checkpoint proves that some of these records were acknowledged, or there is a sign that the copy once had them.
+   */
   readonly lost: boolean
   /** False: the records may have been in transit when the brokers died, and nothing speaks against that. */
   readonly harmful: boolean
@@ -183,8 +236,9 @@ export interface ReplicaComparison extends PartitionIdentity {
 }
 
 /**
- * The last leader of a partition that has lost its whole ISR. Eligible replicas (ELR) that return after a crash are removed from the ELR,
- * and Kafka then elects the last leader, whatever the configuration says (KIP-966, ReplicationControlManager.handleBrokerUncleanShutdown).
+ * The last leader of a partition that has lost its whole ISR. Eligible replicas (ELR) that return after a crash are
+ * removed from the ELR, and Kafka then elects the last leader, whatever the configuration says (KIP-966,
+ * ReplicationControlManager.handleBrokerUncleanShutdown).
  */
 const findLastLeader = (row: PartitionRow): number | null => {
   const [last, ...others] = row.leader < 0 && row.isr.length === 0 ? (row.lastKnownElr ?? []) : []
@@ -198,18 +252,27 @@ const listEligible = (row: PartitionRow): readonly number[] | null => {
 }
 
 /** Returns the replicas of a partition that are in sync and run. `except`: brokers that are about to restart. */
-export const buildRunningIsrLookup = (now: Survey, except: readonly number[]): ((row: PartitionRow) => readonly number[]) => {
+export const buildRunningIsrLookup = (
+  now: Survey,
+  except: readonly number[],
+): ((row: PartitionRow) => readonly number[]) => {
   const running = new Set(listSurveyedBrokerIds(now).filter((id) => !except.includes(id) && !isOutOfService(now, id)))
   return ({ leader, isr }) => (leader < 0 ? [] : isr.filter((id) => running.has(id)))
 }
 
-interface ComparedPartition extends PartitionIdentity, Pick<ReplicaComparison, 'replicas' | 'leaderEpoch' | 'eligible'> {
+interface ComparedPartition
+  extends PartitionIdentity,
+    Pick<ReplicaComparison, 'replicas' | 'leaderEpoch' | 'eligible'> {
   readonly lastLeader: number | null
   /** Unclean election is known to be off, and was off when the run began. */
   readonly clean: boolean
 }
 
-const compareCopies = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts, subject: ComparedPartition): ReplicaComparison => {
+const compareCopies = (
+  now: Survey,
+  { disks, gone, uncleanTopics }: ReplicaFacts,
+  subject: ComparedPartition,
+): ReplicaComparison => {
   const { replicas, eligible, clean } = subject
   const kraft = usesKraft(now)
   const copies = replicas.flatMap((broker) => {
@@ -217,14 +280,21 @@ const compareCopies = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts
     return listing?.known === true ? [getReplicaCopy(broker, listing.value, subject, kraft)] : []
   })
   const mayBeElected = ({ broker }: ReplicaCopy): boolean => eligible?.includes(broker) ?? true
-  // The checkpoint has no topic ids. Its line for a stale replica without a fitting folder may be of an older topic of that name.
-  const checkpoints = copies.filter((copy) => copy.missing !== true || mayBeElected(copy)).map(({ highWatermark }) => highWatermark ?? 0)
+  // The checkpoint has no topic ids. Its line for a stale replica without a fitting folder may be of an older topic of
+  // that name.
+  const checkpoints = copies
+    .filter((copy) => copy.missing !== true || mayBeElected(copy))
+    .map(({ highWatermark }) => highWatermark ?? 0)
   const committed = Math.max(0, ...checkpoints)
   const lacksCommitted = (copy: ReplicaCopy, other: ReplicaCopy): boolean =>
-    Math.min(other.end, compareLogEnds(other, copy) > 0 ? committed : (other.highWatermark ?? 0)) > findCommonEnd(copy, other)
+    Math.min(other.end, compareLogEnds(other, copy) > 0 ? committed : (other.highWatermark ?? 0)) >
+    findCommonEnd(copy, other)
   // Without the ISR: if no copy has lost anything, the one that Kafka elects cleanly has every acknowledged record.
   const noneHarmed =
-    eligible === null && copies.every((copy) => copies.every((other) => compareLogEnds(other, copy) <= 0 || wasNeverCommitted(other, copy, kraft)))
+    eligible === null &&
+    copies.every((copy) =>
+      copies.every((other) => compareLogEnds(other, copy) <= 0 || wasNeverCommitted(other, copy, kraft)),
+    )
   const wasInTransit = (copy: ReplicaCopy, other: ReplicaCopy): boolean =>
     noneHarmed || (clean && eligible?.includes(copy.broker) === true && wasNeverCommitted(other, copy, kraft))
   const listAhead = (copy: ReplicaCopy): readonly ReplicaCopy[] =>
@@ -234,7 +304,8 @@ const compareCopies = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts
   const isHarmful = (copy: ReplicaCopy, other: ReplicaCopy): boolean => {
     // Without the ISR, only a copy's own damage tells it from that of a stale replica, which Kafka does not elect.
     if (eligible === null || copy.damage !== null) return copy.damage !== null
-    // The topic's own setting has let this broker take over, and it has written since. That loss is counted, but asks nothing.
+    // The topic's own setting has let this broker take over, and it has written since. That loss is counted, but asks
+    // nothing.
     if (compareLogEnds(copy, other) > 0 && uncleanTopics.has(subject.topic)) return false
     return lacksCommitted(copy, other) || copy.broker === subject.lastLeader || mayHaveLostRecords(other, copy)
   }
@@ -267,11 +338,18 @@ const compareCopies = (now: Survey, { disks, gone, uncleanTopics }: ReplicaFacts
 export const compareReplicas = (now: Survey, facts: ReplicaFacts, row: PartitionRow): ReplicaComparison => {
   const topic = now.partitions.known ? now.partitions.value.topic(row.topic) : undefined
   const clean = topic !== undefined && isKnownFalse(topic.uncleanElection) && !facts.uncleanTopics.has(row.topic)
-  return compareCopies(now, facts, { ...row, topicId: topic?.id ?? null, eligible: listEligible(row), lastLeader: findLastLeader(row), clean })
+  return compareCopies(now, facts, {
+    ...row,
+    topicId: topic?.id ?? null,
+    eligible: listEligible(row),
+    lastLeader: findLastLeader(row),
+    clean,
+  })
 }
 
 /** The id that more than half of the folders with an id have. */
-const findMajorityId = (ids: readonly string[]): string | null => ids.find((id) => ids.filter((each) => each === id).length * 2 > ids.length) ?? null
+const findMajorityId = (ids: readonly string[]): string | null =>
+  ids.find((id) => ids.filter((each) => each === id).length * 2 > ids.length) ?? null
 
 /** Without a quorum there is no partition table: the disks alone say which partitions exist, and where. */
 const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly ReplicaComparison[] => {
@@ -291,15 +369,22 @@ const compareWithoutMetadata = (now: Survey, facts: ReplicaFacts): readonly Repl
 }
 
 /** Compares every partition that has no running replica in sync. `restarting`: brokers that do not count as running. */
-export const compareOfflinePartitions = (now: Survey, facts: ReplicaFacts, restarting: readonly number[]): readonly ReplicaComparison[] => {
+export const compareOfflinePartitions = (
+  now: Survey,
+  facts: ReplicaFacts,
+  restarting: readonly number[],
+): readonly ReplicaComparison[] => {
   if (!now.partitions.known) return compareWithoutMetadata(now, facts)
   const inSync = buildRunningIsrLookup(now, restarting)
-  return [...now.partitions.value.rows()].filter((row) => inSync(row).length === 0).map((row) => compareReplicas(now, facts, row))
+  return [...now.partitions.value.rows()]
+    .filter((row) => inSync(row).length === 0)
+    .map((row) => compareReplicas(now, facts, row))
 }
 
 /**
- * A broker tells the epoch of its record with the latest timestamp, which need not be its last one. For a partition without a leader, this
- * takes the epoch of the last record from the disk instead, where the log there has the same end.
+ * A broker tells the epoch of its record with the latest timestamp, which need not be its last one. For a partition
+ * without a leader, this takes the epoch of the last record from the disk instead, where the log there has the same
+ * end.
  */
 export const applyDiskEpochs = (now: Survey, { disks }: ReplicaFacts): Survey => {
   if (!now.logs.known || disks.size === 0) return now
@@ -309,7 +394,8 @@ export const applyDiskEpochs = (now: Survey, { disks }: ReplicaFacts): Survey =>
     return own?.end === copy.end && own.written !== null ? { ...copy, epoch: own.written } : copy
   }
   const logs = new Map(now.logs.value)
-  for (const [name, ends] of logs) if (ends.highWatermark === null) logs.set(name, { ...ends, local: ends.local.map((copy) => exact(name, copy)) })
+  for (const [name, ends] of logs)
+    if (ends.highWatermark === null) logs.set(name, { ...ends, local: ends.local.map((copy) => exact(name, copy)) })
   return { ...now, logs: known(logs, now.logs.by) }
 }
 
@@ -319,7 +405,9 @@ const DAMAGE_TEXTS: Readonly<Record<NonNullable<ReplicaCopy['damage']>, string>>
   shortened: 'has a log that was cut short',
 }
 
-export const describeReplicaDamage = ({ broker, damage }: ReplicaCopy): string => `broker ${broker} ${damage === null ? 'is behind' : DAMAGE_TEXTS[damage]}`
+export const describeReplicaDamage = ({ broker, damage }: ReplicaCopy): string =>
+  `broker ${broker} ${damage === null ? 'is behind' : DAMAGE_TEXTS[damage]}`
 
 export const describeIncompleteReplica = (name: string, { copy, ahead }: IncompleteReplica): string =>
-  `${name}: ${describeReplicaDamage(copy)}, and lacks ${plural(Math.max(1, ahead.end - findCommonEnd(copy, ahead)), 'record')} of broker ${ahead.broker}`
+  `${name}: ${describeReplicaDamage(copy)}, ` +
+  `and lacks ${plural(Math.max(1, ahead.end - findCommonEnd(copy, ahead)), 'record')} of broker ${ahead.broker}`

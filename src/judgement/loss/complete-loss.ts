@@ -1,5 +1,6 @@
-// Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a released volume or
-// a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not have it.
+// Decides for every volume whether a cluster is really lost, or was rebuilt by an earlier run. An unmounted path, a
+// released volume or a stopped container is no proof of loss: the data is still there, and a rebuilt cluster would not
+// have it.
 import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { valueOr } from '../../model/known.ts'
@@ -10,7 +11,10 @@ import { joinNames, joinTruncated } from '../findings.ts'
 import { findClusterMismatch } from '../quorum/identity.ts'
 import { getQuorumStatus } from '../quorum/status.ts'
 
-/** What only the operator knows: brokers that are lost for good by id; controllers, ZooKeeper nodes, brokers and volumes by name. */
+/**
+ * What only the operator knows: brokers that are lost for good by id; controllers, ZooKeeper nodes, brokers and volumes
+ * by name.
+ */
 export interface DeclaredLosses {
   readonly gone: readonly number[]
   readonly goneNodes: readonly string[]
@@ -19,7 +23,10 @@ export interface DeclaredLosses {
 type CompleteLossVerdict =
   /** `built`: there is a cluster, and it has only what an earlier run has put there. */
   | { readonly state: 'lost' | 'built'; readonly because: string; readonly instead: null }
-  /** `kept`: some data is left. `unseen`: some may be left. `full`: there is a cluster with topics, and only a backup can show whether a run restored them. */
+  /**
+   * `kept`: some data is left. `unseen`: some may be left. `full`: there is a cluster with topics, and only a backup
+   * can show whether a run restored them.
+   */
   | { readonly state: 'kept' | 'unseen'; readonly because: string; readonly instead: string; readonly full?: true }
 
 export const DATA_NODE_ROLES = ['broker', 'controller', 'zookeeper'] as const
@@ -34,37 +41,59 @@ export const listDataNodes = ({ members }: Survey): readonly ClusterNode[] =>
   valueOr(members, []).filter(({ roles }) => DATA_NODE_ROLES.some((role) => roles.includes(role)))
 
 /** The recovery that keeps the remaining data. The quorum comes first. */
-const adviseRecovery = (now: Survey): string => `kdr recover ${hasQuorum(now) ? 'multi-broker' : 'zookeeper'} recovers the cluster from the remaining data`
+const adviseRecovery = (now: Survey): string =>
+  `kdr recover ${hasQuorum(now) ? 'multi-broker' : 'zookeeper'} recovers the cluster from the remaining data`
 
 const isDeclaredGone = ({ name, id, roles }: ClusterNode, { gone, goneNodes }: DeclaredLosses): boolean =>
   goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))
 
-const formatGoneFlag = ({ name, id, roles }: ClusterNode): string => `--gone ${shellQuote(roles.includes('broker') && id.known ? `${id.value}` : name)}`
+const formatGoneFlag = ({ name, id, roles }: ClusterNode): string =>
+  `--gone ${shellQuote(roles.includes('broker') && id.known ? `${id.value}` : name)}`
 
-const checkVolumeLost = (now: Survey, node: ClusterNode, { path, backing, state }: NodeVolume, declared: DeclaredLosses): CompleteLossVerdict | null => {
+const checkVolumeLost = (
+  now: Survey,
+  node: ClusterNode,
+  { path, backing, state }: NodeVolume,
+  declared: DeclaredLosses,
+): CompleteLossVerdict | null => {
   const claim = backing === null ? '' : ` (claim ${backing.claim})`
-  if (state.known) return state.value === 'intact' ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseRecovery(now)) : null
+  if (state.known)
+    return state.value === 'intact'
+      ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseRecovery(now))
+      : null
   if (isDeclaredGone(node, declared)) return null
   const instead = `mount or attach it again, then ${adviseRecovery(now)}; if that disk is lost for good: ${formatGoneFlag(node)}`
   return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
 }
 
 const checkNodeLost = (now: Survey, node: ClusterNode, declared: DeclaredLosses): CompleteLossVerdict | null => {
-  const judged = node.volumes.map((volume) => checkVolumeLost(now, node, volume, declared)).filter((each) => each !== null)
-  if (node.volumes.length > 0 || isDeclaredGone(node, declared)) return judged.find(({ state }) => state === 'kept') ?? judged[0] ?? null
-  return dataUnseen(`kdr cannot see where ${node.name} stores its data`, `${DOCTOR_ADVICE}; if the data is lost for good: ${formatGoneFlag(node)}`)
+  const judged = node.volumes
+    .map((volume) => checkVolumeLost(now, node, volume, declared))
+    .filter((each) => each !== null)
+  if (node.volumes.length > 0 || isDeclaredGone(node, declared))
+    return judged.find(({ state }) => state === 'kept') ?? judged[0] ?? null
+  return dataUnseen(
+    `kdr cannot see where ${node.name} stores its data`,
+    `${DOCTOR_ADVICE}; if the data is lost for good: ${formatGoneFlag(node)}`,
+  )
 }
 
 /** Volumes that no node uses. */
 const checkUnusedVolumes = (now: Survey, { goneNodes }: DeclaredLosses): CompleteLossVerdict | null => {
-  if (!now.volumes.known) return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, DOCTOR_ADVICE)
-  const left = now.volumes.value.filter(({ name, state }) => (state.known ? state.value === 'intact' : !goneNodes.includes(name)))
+  if (!now.volumes.known)
+    return dataUnseen(`kdr cannot tell whether there are volumes that no node uses: ${now.volumes.why}`, DOCTOR_ADVICE)
+  const left = now.volumes.value.filter(({ name, state }) =>
+    state.known ? state.value === 'intact' : !goneNodes.includes(name),
+  )
   const [first] = left.filter(({ state }) => state.known).concat(left)
   if (first === undefined) return null
   const others = left.length === 1 ? '' : `, and ${left.length - 1} more`
   const goneHint = first.state.known ? '' : `; if it has no data: --gone ${shellQuote(first.name)}`
   const instead = `give it back to its node: ${first.giveBack}; then ${adviseRecovery(now)}${goneHint}`
-  return (first.state.known ? dataKept : dataUnseen)(`volume ${first.name} still exists: ${first.what}${others}`, instead)
+  return (first.state.known ? dataKept : dataUnseen)(
+    `volume ${first.name} still exists: ${first.what}${others}`,
+    instead,
+  )
 }
 
 /** Nodes of a cluster that has quorum now. */
@@ -72,7 +101,9 @@ const listServingNodes = (now: Survey): ReadonlySet<string> => {
   const quorum = getQuorumStatus(now)
   if (!quorum.known || quorum.value.held !== true) return new Set()
   const voters = quorum.value.members.filter(({ serves }) => serves === true).map(({ name }) => name)
-  const brokers = valueOr(now.brokers, []).flatMap(({ id, member: node }) => (node.known && isBrokerUp(now, id) ? [node.value] : []))
+  const brokers = valueOr(now.brokers, []).flatMap(({ id, member: node }) =>
+    node.known && isBrokerUp(now, id) ? [node.value] : [],
+  )
   return new Set([...voters, ...brokers])
 }
 
@@ -92,20 +123,35 @@ const findRebuildSign = (now: Survey): string | null => {
 
 /** kdr does not delete topics that clients have created since. */
 const NOT_LOST_ADVICE =
-  'kdr diagnose shows what is wrong with it. If the cluster came back empty and applications have created these topics since, stop them, then run kdr backup restore <name> all --existing recreate'
+  'kdr diagnose shows what is wrong with it. If the cluster came back empty and applications have created these ' +
+  'topics since, stop them, then run kdr backup restore <name> all --existing recreate'
 
 const checkRunningCluster = (now: Survey, count: number, metadata: CompleteLossVerdict | null): CompleteLossVerdict => {
   const mismatch = findClusterMismatch(now, null)
   if (mismatch !== null) return dataKept(mismatch, adviseRecovery(now))
   const because = findRebuildSign(now)
-  if (because !== null) return { state: 'built', because: `there is already a cluster here, and ${because}`, instead: null }
+  if (because !== null)
+    return { state: 'built', because: `there is already a cluster here, and ${because}`, instead: null }
   if (metadata !== null) return metadata
-  if (!now.partitions.known) return dataUnseen(`${count} nodes have quorum, but their topics could not be read: ${now.partitions.why}`, 'kdr diagnose')
-  return { ...dataKept(`the cluster has quorum and ${now.partitions.value.topics.length} topics`, NOT_LOST_ADVICE), full: true }
+  if (!now.partitions.known)
+    return dataUnseen(
+      `${count} nodes have quorum, but their topics could not be read: ${now.partitions.why}`,
+      'kdr diagnose',
+    )
+  return {
+    ...dataKept(`the cluster has quorum and ${now.partitions.value.topics.length} topics`, NOT_LOST_ADVICE),
+    full: true,
+  }
 }
 
-/** Every broker disk is lost but the quorum is not: topics exist without any record. Null if a broker has data or may have some. */
-const checkMetadataLeft = (nodes: readonly ClusterNode[], isLost: (node: ClusterNode) => boolean): CompleteLossVerdict | null => {
+/**
+ * Every broker disk is lost but the quorum is not: topics exist without any record. Null if a broker has data or may
+ * have some.
+ */
+const checkMetadataLeft = (
+  nodes: readonly ClusterNode[],
+  isLost: (node: ClusterNode) => boolean,
+): CompleteLossVerdict | null => {
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
   const left = joinTruncated(nodes.filter((node) => !isLost(node)).map(({ name }) => name))
   if (brokers.length === 0 || !brokers.every(isLost) || left === '') return null
@@ -113,7 +159,10 @@ const checkMetadataLeft = (nodes: readonly ClusterNode[], isLost: (node: Cluster
   return dataKept(`every broker disk is lost, but the metadata of the old cluster is still on ${left}`, instead)
 }
 
-/** `builds`: kdr can build clusters on this platform. Where it cannot, it also cannot look for unused volumes, and its advice says so. Pure; errors: none. */
+/**
+ * `builds`: kdr can build clusters on this platform. Where it cannot, it also cannot look for unused volumes, and its
+ * advice says so. Pure; errors: none.
+ */
 export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, builds = true): CompleteLossVerdict => {
   if (!now.members.known) return dataUnseen(`the nodes could not be read: ${now.members.why}`, DOCTOR_ADVICE)
   const loose = builds ? checkUnusedVolumes(now, declared) : null
@@ -121,19 +170,34 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
   const serving = listServingNodes(now)
   const begun = now.deployment.known && now.deployment.value.begun === true
   const nodes = listDataNodes(now)
-  const judged = begun ? [] : nodes.filter(({ name }) => !serving.has(name)).map((node) => checkNodeLost(now, node, declared))
+  const judged = begun
+    ? []
+    : nodes.filter(({ name }) => !serving.has(name)).map((node) => checkNodeLost(now, node, declared))
   const left = judged.filter((each) => each !== null)
   const [first] = left.filter(({ state }) => state === 'kept').concat(left)
-  const metadata = begun ? null : checkMetadataLeft(nodes, (node) => !serving.has(node.name) && checkNodeLost(now, node, declared) === null)
+  const metadata = begun
+    ? null
+    : checkMetadataLeft(nodes, (node) => !serving.has(node.name) && checkNodeLost(now, node, declared) === null)
   if (first !== undefined) return (first.state === 'kept' ? metadata : null) ?? first
   if (serving.size > 0) return checkRunningCluster(now, serving.size, metadata)
   if (begun) return { state: 'built', because: 'an earlier run has started to rebuild the cluster', instead: null }
-  const because = nodes.length === 0 ? `no node${builds ? ' and no volume' : ''} is left` : `every disk of ${joinNames(nodes)} is lost`
+  const because =
+    nodes.length === 0
+      ? `no node${builds ? ' and no volume' : ''} is left`
+      : `every disk of ${joinNames(nodes)} is lost`
   return { state: 'lost', because, instead: null }
 }
 
-const LIST_VOLUMES_HINTS: Readonly<Partial<Record<PlatformKind, string>>> = { kubernetes: ' (kubectl get pv)', docker: ' (docker volume ls)' }
+const LIST_VOLUMES_HINTS: Readonly<Partial<Record<PlatformKind, string>>> = {
+  kubernetes: ' (kubectl get pv)',
+  docker: ' (docker volume ls)',
+}
 
-/** The steps by hand after a complete loss, where kdr does not build clusters. `restore` is the command that fills the new cluster. */
+/**
+ * The steps by hand after a complete loss, where kdr does not build clusters. `restore` is the command that fills the
+ * new cluster.
+ */
 export const describeManualRebuild = (platform: PlatformKind, restore: string): string =>
-  `first look for volumes that no node uses${LIST_VOLUMES_HINTS[platform] ?? ''}: they may still have the data. If none has, stop the applications, deploy the cluster again on new, empty disks, and restore the backup: ${restore}`
+  `first look for volumes that no node uses${LIST_VOLUMES_HINTS[platform] ?? ''}: they may still have the data. ` +
+  'If none has, stop the applications, deploy the cluster again on new, empty disks, ' +
+  `and restore the backup: ${restore}`

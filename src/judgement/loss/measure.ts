@@ -1,5 +1,6 @@
-// The loss of acknowledged records (acks=all) in a recovery. It is a subtraction: where a log ended before, less where the same leader epoch
-// ends afterwards, so that new records hide nothing. Only a partition whose replica in sync has served throughout needs no numbers.
+// The loss of acknowledged records (acks=all) in a recovery. It is a subtraction: where a log ended before, less where
+// the same leader epoch ends afterwards, so that new records hide nothing. Only a partition whose replica in sync has
+// served throughout needs no numbers.
 import { unique } from '../../collections.ts'
 import { formatPartitionRanges, parsePartitionRanges } from '../../engine/accepted-loss.ts'
 import { describeEvidence, toEvidence } from '../../model/evidence.ts'
@@ -8,7 +9,13 @@ import { formatPartition, getEffectiveMinIsr, type PartitionRow, type PartitionT
 import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { plural } from '../../units.ts'
 import { joinTruncated, sortIds } from '../findings.ts'
-import { compareLogEnds, findCommonEnd, getLastRecordEpoch, type ReplicaComparison, type ReplicaCopy } from './compare-replicas.ts'
+import {
+  compareLogEnds,
+  findCommonEnd,
+  getLastRecordEpoch,
+  type ReplicaComparison,
+  type ReplicaCopy,
+} from './compare-replicas.ts'
 
 /** How far one log reached. */
 interface BaselineLogMark {
@@ -54,7 +61,10 @@ export interface RecordLossBaseline {
 }
 
 /** `inSync`: the running replicas in sync of a partition. */
-export const buildIsrBaseline = (table: PartitionTable, inSync: (row: PartitionRow) => readonly number[]): IsrBaseline => {
+export const buildIsrBaseline = (
+  table: PartitionTable,
+  inSync: (row: PartitionRow) => readonly number[],
+): IsrBaseline => {
   const groups = new Map<string, { brokers: readonly number[]; partitions: string[] }>()
   for (const row of table.rows()) {
     const brokers = sortIds(inSync(row))
@@ -64,7 +74,10 @@ export const buildIsrBaseline = (table: PartitionTable, inSync: (row: PartitionR
   }
   return {
     topics: table.topics.map(({ name, id, uncleanElection }) => ({ name, id, unclean: isKnownTrue(uncleanElection) })),
-    groups: [...groups.values()].map(({ brokers, partitions }) => ({ brokers, partitions: formatPartitionRanges(partitions) })),
+    groups: [...groups.values()].map(({ brokers, partitions }) => ({
+      brokers,
+      partitions: formatPartitionRanges(partitions),
+    })),
   }
 }
 
@@ -83,7 +96,8 @@ export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBa
     shortest === undefined
       ? copies.flatMap((copy) => toLogMark(copy, copy.highWatermark ?? 0, copy.end))
       : toLogMark(shortest, committed, Math.min(...whole.map((copy) => findCommonEnd(shortest, copy))))
-  const isSound = (copy: ReplicaCopy): boolean => copy.damage === null && (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
+  const isSound = (copy: ReplicaCopy): boolean =>
+    copy.damage === null && (eligible === null || !behind.some((each) => each.copy === copy && each.lost))
   const sound = copies.filter(isSound)
   const damaged = sound.some(({ broker }) => eligible?.includes(broker)) ? 0 : replicas.length - sound.length
   const unmarked = marks.length === 0 && copies.some(({ end }) => end > 0)
@@ -91,8 +105,13 @@ export const buildPartitionBaseline = (compared: ReplicaComparison): PartitionBa
   return { topicId, leaderEpoch, diskEpoch, marks, missing, damaged: unread.length > 0 || unmarked ? null : damaged }
 }
 
-/** For a partition with a leader: the committed records on the disk of a stopped broker, which the leader must have too. */
-export const buildCommittedBaseline = ({ topicId, copies }: ReplicaComparison, stopped: readonly number[]): PartitionBaseline => ({
+/**
+ * For a partition with a leader: the committed records on the disk of a stopped broker, which the leader must have too.
+ */
+export const buildCommittedBaseline = (
+  { topicId, copies }: ReplicaComparison,
+  stopped: readonly number[],
+): PartitionBaseline => ({
   topicId,
   leaderEpoch: null,
   diskEpoch: -1,
@@ -104,7 +123,9 @@ export const buildCommittedBaseline = ({ topicId, copies }: ReplicaComparison, s
   damaged: null,
 })
 
-/** The leader's answer to OffsetForLeaderEpoch: the epoch that was asked for or the next lower one, and where it ends. */
+/**
+ * The leader's answer to OffsetForLeaderEpoch: the epoch that was asked for or the next lower one, and where it ends.
+ */
 export interface LeaderEpochEnd {
   readonly epoch: number
   readonly end: number
@@ -125,17 +146,30 @@ const findKeptOffset = ({ epoch, start, committed }: BaselineLogMark, after: Lea
 /** Lost records, or why their number is not known. */
 type PartitionLossCount = { readonly lost: number; readonly doubt: string | null }
 
-/** `isServed`: a replica in sync has served throughout, so records that it lacks beyond a checkpoint were never acknowledged. */
-const countLostRecords = (name: string, { marks, missing }: PartitionBaseline, after: LeaderEpochEnds, isServed: boolean): PartitionLossCount => {
+/**
+ * `isServed`: a replica in sync has served throughout, so records that it lacks beyond a checkpoint were never
+ * acknowledged.
+ */
+const countLostRecords = (
+  name: string,
+  { marks, missing }: PartitionBaseline,
+  after: LeaderEpochEnds,
+  isServed: boolean,
+): PartitionLossCount => {
   let [lost, cut] = [0, 0]
   for (const mark of marks) {
     const answer = after.get(toEpochKey(name, mark.epoch))
     const kept = answer === undefined ? null : findKeptOffset(mark, answer)
-    if (kept === null) return { lost: missing, doubt: `the leader of ${name} did not say where leader epoch ${mark.epoch} ends` }
+    if (kept === null)
+      return { lost: missing, doubt: `the leader of ${name} did not say where leader epoch ${mark.epoch} ends` }
     lost = Math.max(lost, mark.committed - kept)
     cut = Math.max(cut, mark.end - Math.max(kept, mark.committed))
   }
-  return { lost: lost + missing, doubt: cut > 0 && !isServed ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null }
+  return {
+    lost: lost + missing,
+    doubt:
+      cut > 0 && !isServed ? `${name} lost its last ${plural(cut, 'record')}, which may have been acknowledged` : null,
+  }
 }
 
 export interface LossFacts {
@@ -147,14 +181,29 @@ export interface LossFacts {
   readonly isOwnTopic: (topic: string) => boolean
 }
 
-/** A record acknowledged with acks=all was on min.insync.replicas disks. If fewer than that are damaged, one of the others shows it. */
-const addDiskDoubt = (table: PartitionTable, row: PartitionRow, recorded: readonly PartitionBaseline[], outcome: PartitionLossCount): PartitionLossCount => {
+/**
+ * A record acknowledged with acks=all was on min.insync.replicas disks. If fewer than that are damaged, one of the
+ * others shows it.
+ */
+const addDiskDoubt = (
+  table: PartitionTable,
+  row: PartitionRow,
+  recorded: readonly PartitionBaseline[],
+  outcome: PartitionLossCount,
+): PartitionLossCount => {
   const name = formatPartition(row)
   const damaged = recorded.flatMap((each) => each.damaged ?? [])
-  if (damaged.length === 0) return { ...outcome, doubt: `no replica in sync of ${name} served throughout, and kdr could not read all its disks before` }
+  if (damaged.length === 0)
+    return {
+      ...outcome,
+      doubt: `no replica in sync of ${name} served throughout, and kdr could not read all its disks before`,
+    }
   const minIsr = getEffectiveMinIsr(table, row)
   if (Math.max(...damaged) < valueOr(minIsr, 1)) return outcome
-  return { ...outcome, doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them` }
+  return {
+    ...outcome,
+    doubt: outcome.doubt ?? `the last records of ${name} may have been only on a replica that lost them`,
+  }
 }
 
 /** Why the topic is no longer the one that kdr recorded; null: it is. */
@@ -166,43 +215,70 @@ const findTopicChange = (table: PartitionTable, { name, id }: IsrBaseline['topic
 }
 
 /** Topics for which unclean election was on, or may have been. */
-const listUncleanTopics = (table: PartitionTable, { topics }: IsrBaseline, seen: readonly string[]): ReadonlySet<string> =>
+const listUncleanTopics = (
+  table: PartitionTable,
+  { topics }: IsrBaseline,
+  seen: readonly string[],
+): ReadonlySet<string> =>
   new Set([
     ...seen,
     ...topics.filter(({ unclean }) => unclean).map(({ name }) => name),
     ...table.topics.filter(({ uncleanElection }) => !isKnownFalse(uncleanElection)).map(({ name }) => name),
   ])
 
-/** The operator has put a folder back, and the partition has had no leader in between: its records were not missing after all. */
+/**
+ * The operator has put a folder back, and the partition has had no leader in between: its records were not missing
+ * after all.
+ */
 const discountRepaired = (recorded: readonly PartitionBaseline[]): readonly PartitionBaseline[] =>
   recorded.map((earlier, at) => {
     const { leaderEpoch } = earlier
-    const isRepair = (later: PartitionBaseline): boolean => leaderEpoch !== null && later.missing === 0 && later.damaged === 0 && later.diskEpoch <= leaderEpoch
-    return earlier.missing > 0 && recorded.slice(at + 1).some(isRepair) ? { ...earlier, missing: 0, damaged: 0 } : earlier
+    const isRepair = (later: PartitionBaseline): boolean =>
+      leaderEpoch !== null && later.missing === 0 && later.damaged === 0 && later.diskEpoch <= leaderEpoch
+    return earlier.missing > 0 && recorded.slice(at + 1).some(isRepair)
+      ? { ...earlier, missing: 0, damaged: 0 }
+      : earlier
   })
 
-/** Whether one of these brokers has run since the first baseline and is still in sync. A reassignment removes a replica only when the new ones are. */
-const buildServedThroughout = (now: Survey, { processes }: RecordLossBaseline): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
+/**
+ * Whether one of these brokers has run since the first baseline and is still in sync. A reassignment removes a replica
+ * only when the new ones are.
+ */
+const buildServedThroughout = (
+  now: Survey,
+  { processes }: RecordLossBaseline,
+): ((row: PartitionRow, brokers: readonly number[]) => boolean) => {
   const same = listSurveyedBrokerIds(now).filter((id) => {
     const node = findBrokerNode(now, id)
     return processes.some((before) => before.member === node?.name && node.uid.known && node.uid.value === before.uid)
   })
-  return (row, brokers) => row.leader >= 0 && brokers.some((id) => same.includes(id) && (row.isr.includes(id) || !row.replicas.includes(id)))
+  return (row, brokers) =>
+    row.leader >= 0 && brokers.some((id) => same.includes(id) && (row.isr.includes(id) || !row.replicas.includes(id)))
 }
 
-const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionLossCount => ({ lost: Math.max(a.lost, b.lost), doubt: a.doubt ?? b.doubt })
+const pickWorseLoss = (a: PartitionLossCount, b: PartitionLossCount): PartitionLossCount => ({
+  lost: Math.max(a.lost, b.lost),
+  doubt: a.doubt ?? b.doubt,
+})
 
 /** The number of acknowledged records that were lost since the baselines. Its source says what it rests on. */
-export const measureRecordLoss = (now: Survey, { baselines, after, uncleanSeen, isOwnTopic }: LossFacts): Known<number> => {
+export const measureRecordLoss = (
+  now: Survey,
+  { baselines, after, uncleanSeen, isOwnTopic }: LossFacts,
+): Known<number> => {
   const [first] = baselines
   const before = baselines.find(({ inSync }) => inSync !== null)?.inSync ?? null
-  if (first === undefined || before === null) return unknown('the partitions could not be read before the recovery', 'journal')
-  if (!now.partitions.known) return unknown(`the partitions could not be read: ${now.partitions.why}`, now.partitions.by)
+  if (first === undefined || before === null)
+    return unknown('the partitions could not be read before the recovery', 'journal')
+  if (!now.partitions.known)
+    return unknown(`the partitions could not be read: ${now.partitions.why}`, now.partitions.by)
   const table = now.partitions.value
   const served = buildServedThroughout(now, first)
   const doubts = before.topics.flatMap((topic) => (isOwnTopic(topic.name) ? [] : (findTopicChange(table, topic) ?? [])))
   const inSync = new Map(
-    before.groups.flatMap(({ brokers, partitions }) => partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, brokers])),
+    before.groups.flatMap(({ brokers, partitions }) =>
+      partitions.flatMap((text) => parsePartitionRanges(text) ?? []).map((name) => [name, brokers]),
+    ),
   )
   const unclean = listUncleanTopics(table, before, uncleanSeen)
   const counts = { lost: 0, served: 0, compared: 0 }
@@ -213,11 +289,16 @@ export const measureRecordLoss = (now: Survey, { baselines, after, uncleanSeen, 
     if (brokers === undefined || isOwnTopic(row.topic) || (row.leader < 0 && brokers.length === 0)) continue
     const { id } = table.topic(row.topic) ?? { id: null }
     const recorded = discountRepaired(
-      baselines.flatMap(({ ends }) => ends[name] ?? []).filter(({ topicId }) => topicId === null || id === null || topicId === id),
+      baselines
+        .flatMap(({ ends }) => ends[name] ?? [])
+        .filter(({ topicId }) => topicId === null || id === null || topicId === id),
     )
-    // A broker that was disconnected for a moment may have lost the partition to a stale replica, and joined the ISR again.
+    // A broker that was disconnected for a moment may have lost the partition to a stale replica, and joined the ISR
+    // again.
     const isServed = served(row, brokers) && (!unclean.has(row.topic) || brokers.includes(row.leader))
-    const subtracted = recorded.map((ends) => countLostRecords(name, ends, after, isServed)).reduce(pickWorseLoss, { lost: 0, doubt: null })
+    const subtracted = recorded
+      .map((ends) => countLostRecords(name, ends, after, isServed))
+      .reduce(pickWorseLoss, { lost: 0, doubt: null })
     const { lost, doubt } = isServed ? subtracted : addDiskDoubt(table, row, recorded, subtracted)
     if (!isServed && unclean.has(row.topic)) doubts.push(`unclean election may have been on for ${row.topic}`)
     counts.lost += lost
@@ -228,5 +309,8 @@ export const measureRecordLoss = (now: Survey, { baselines, after, uncleanSeen, 
   const detail = `${counts.served} served throughout, ${counts.compared} compared with the disks`
   const by = evidence === null ? 'no partition had a leader' : `${describeEvidence(evidence)}: ${detail}`
   if (doubts.length === 0) return known(counts.lost, by)
-  return unknown(`${counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''}${joinTruncated(unique(doubts), 3)}`, by)
+  return unknown(
+    `${counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''}${joinTruncated(unique(doubts), 3)}`,
+    by,
+  )
 }

@@ -34,10 +34,19 @@ export interface RestoredPartitionReport {
 }
 
 /**
- * `missing`: the topic does not exist. `recreated`: it is a new topic with the same name. `expired`: retention or kafka-delete-records
- * removed the oldest records, which is no loss. `compacted`: complete, except for older values of the same keys.
+ * `missing`: the topic does not exist. `recreated`: it is a new topic with the same name. `expired`: retention or
+ * kafka-delete-records removed the oldest records, which is no loss. `compacted`: complete, except for older values of
+ * the same keys.
  */
-export type PartitionLossState = GoodNews<'intact'> | 'truncated' | 'recreated' | 'missing' | 'expired' | 'compacted' | 'offline' | 'not-comparable'
+export type PartitionLossState =
+  | GoodNews<'intact'>
+  | 'truncated'
+  | 'recreated'
+  | 'missing'
+  | 'expired'
+  | 'compacted'
+  | 'offline'
+  | 'not-comparable'
 
 /** The longest period in which the lost records can have been written. */
 export interface LossWindow {
@@ -86,18 +95,27 @@ const getCommittedEnd = ({ lastStable, highWatermark }: SavedPartition): bigint 
   lastStable !== null && lastStable < (highWatermark ?? 0n) ? lastStable : (highWatermark ?? 0n)
 
 /** The number of earlier offsets from `from` on. */
-const countFrom = (was: SavedPartition, from: bigint): number => Number(maxOffset(getCommittedEnd(was) - maxOffset(from, was.logStart ?? 0n), 0n))
+const countFrom = (was: SavedPartition, from: bigint): number =>
+  Number(maxOffset(getCommittedEnd(was) - maxOffset(from, was.logStart ?? 0n), 0n))
 
-const countOffsets = ({ logStart, highWatermark }: SavedPartition): number => Number(maxOffset((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
+const countOffsets = ({ logStart, highWatermark }: SavedPartition): number =>
+  Number(maxOffset((highWatermark ?? 0n) - (logStart ?? 0n), 0n))
 
 const isCompacted = ({ was, now }: Pick<PartitionHistory, 'was' | 'now'>): boolean =>
   (was.topic.cleanupPolicy ?? now?.topic.cleanupPolicy ?? '').includes('compact')
 
 /** Every offset has a record: the log has no transaction markers and no gaps from compaction. */
 const isExact = ({ against, was }: PartitionHistory): boolean =>
-  against.kind === 'survey' && against.survey.transactions === false && was.topic.cleanupPolicy === 'delete' && was.logStart !== null
+  against.kind === 'survey' &&
+  against.survey.transactions === false &&
+  was.topic.cleanupPolicy === 'delete' &&
+  was.logStart !== null
 
-const buildFinding = (state: PartitionLossState, because: string, more: Partial<PartitionLossFinding> = {}): PartitionLossFinding => ({
+const buildFinding = (
+  state: PartitionLossState,
+  because: string,
+  more: Partial<PartitionLossFinding> = {},
+): PartitionLossFinding => ({
   state,
   because,
   lost: 0,
@@ -107,8 +125,11 @@ const buildFinding = (state: PartitionLossState, because: string, more: Partial<
   ...more,
 })
 
-const buildUnknownFinding = (state: PartitionLossState, because: string, more: Partial<PartitionLossFinding> = {}): PartitionLossFinding =>
-  buildFinding(state, because, { lost: null, sure: false, ...more })
+const buildUnknownFinding = (
+  state: PartitionLossState,
+  because: string,
+  more: Partial<PartitionLossFinding> = {},
+): PartitionLossFinding => buildFinding(state, because, { lost: null, sure: false, ...more })
 
 const computeLossWindow = (from: Instant | null, { was, against }: PartitionHistory): LossWindow | null => {
   const to = was.lastTimestamp ?? against.survey.takenAt
@@ -123,66 +144,106 @@ const computeWindowSinceBackup = ({ against: { survey }, lookedAt }: PartitionHi
   to: Math.max(lookedAt, survey.takenAt),
 })
 
-const formatLostCount = (history: PartitionHistory, lost: number): string => `${isExact(history) ? '' : 'up to '}${plural(lost, 'record')}`
+const formatLostCount = (history: PartitionHistory, lost: number): string =>
+  `${isExact(history) ? '' : 'up to '}${plural(lost, 'record')}`
 
 /** A counted loss. `keptUntil`: the time of the last record that is left; null: not known. */
-const describeLoss = (history: PartitionHistory, lost: number, keptUntil: Instant | null = null): Partial<PartitionLossFinding> => ({
+const describeLoss = (
+  history: PartitionHistory,
+  lost: number,
+  keptUntil: Instant | null = null,
+): Partial<PartitionLossFinding> => ({
   lost,
   sure: lost === 0 || isExact(history),
   span: lost === 0 ? null : computeLossWindow(keptUntil, history),
 })
 
 const assessMissing = (history: PartitionHistory): PartitionLossFinding => {
-  if (history.hidden) return buildUnknownFinding('not-comparable', 'the topic is not visible, and kdr may not describe all topics')
+  if (history.hidden)
+    return buildUnknownFinding('not-comparable', 'the topic is not visible, and kdr may not describe all topics')
   const lost = countFrom(history.was, 0n)
-  return buildFinding('missing', `the topic does not exist; it had ${formatLostCount(history, lost)}`, describeLoss(history, lost))
+  return buildFinding(
+    'missing',
+    `the topic does not exist; it had ${formatLostCount(history, lost)}`,
+    describeLoss(history, lost),
+  )
 }
 
-const assessRestored = (history: PartitionHistory, now: SavedPartition, restored: RestoredPartitionReport): PartitionLossFinding => {
+const assessRestored = (
+  history: PartitionHistory,
+  now: SavedPartition,
+  restored: RestoredPartitionReport,
+): PartitionLossFinding => {
   // The report says what kdr wrote, not what is there.
   if ((now.highWatermark ?? 0n) < restored.end)
-    return buildUnknownFinding('recreated', `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`)
+    return buildUnknownFinding(
+      'recreated',
+      `restored from ${restored.backup} up to offset ${restored.end}, but the log ends at ${now.highWatermark} now`,
+    )
   const after = countFrom(history.was, restored.through)
   const lost = after + restored.lacking
   const from = Math.max(restored.until ?? 0, restored.backedUpAt)
   const cut = restored.end
   const source = `restored from ${restored.backup}`
   const completeness = lost === 0 ? 'has all records' : `lacks ${formatLostCount(history, lost)}`
-  if (history.against.kind !== 'backup') return buildFinding('recreated', `${source}, which ${completeness}`, { ...describeLoss(history, lost, from), cut })
+  if (history.against.kind !== 'backup')
+    return buildFinding('recreated', `${source}, which ${completeness}`, { ...describeLoss(history, lost, from), cut })
   const span = { from: restored.backedUpAt, to: Math.max(restored.restoredAt, restored.backedUpAt) }
   const because = `${source}; records written after ${formatTime(restored.backedUpAt)} are lost; the backup cannot tell how many`
-  return lost === 0 ? buildUnknownFinding('recreated', because, { span, cut }) : buildFinding('recreated', because, { lost, sure: false, span, cut })
+  return lost === 0
+    ? buildUnknownFinding('recreated', because, { span, cut })
+    : buildFinding('recreated', because, { lost, sure: false, span, cut })
 }
 
-/** Without a report of a restore, timestamps give an estimate of a loss. They never show that the records are the same. */
+/**
+ * Without a report of a restore, timestamps give an estimate of a loss. They never show that the records are the same.
+ */
 const assessRecreated = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was, trace, against } = history
   if (trace?.end == null || now.logStart === null)
-    return buildUnknownFinding('recreated', `the topic was recreated; its records could not be read: ${trace?.why ?? 'kdr did not read them'}`)
+    return buildUnknownFinding(
+      'recreated',
+      `the topic was recreated; its records could not be read: ${trace?.why ?? 'kdr did not read them'}`,
+    )
   const kept = Number(maxOffset(trace.end - now.logStart, 0n))
   const had = countFrom(was, now.logStart)
   const cut = trace.end
   if (kept === 0 || countFrom(was, 0n) === 0) {
     const lost = countFrom(was, 0n)
-    return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, { ...describeLoss(history, lost), cut })
+    return buildFinding('recreated', `the topic was recreated and has lost ${formatLostCount(history, lost)}`, {
+      ...describeLoss(history, lost),
+      cut,
+    })
   }
   const lost = isCompacted(history) ? 0 : had - kept
   const because = `the topic was recreated; by their timestamps, it has ${plural(kept, 'record')} from before`
-  if (lost > 0) return buildFinding('recreated', because, { lost, sure: false, span: computeLossWindow(trace.until, history), cut })
+  if (lost > 0)
+    return buildFinding('recreated', because, { lost, sure: false, span: computeLossWindow(trace.until, history), cut })
   const span = against.kind === 'backup' ? computeWindowSinceBackup(history) : null
-  return buildUnknownFinding('recreated', `${because}; without the report of a restore, kdr cannot tell whether they are the same records`, { span, cut })
+  return buildUnknownFinding(
+    'recreated',
+    `${because}; without the report of a restore, kdr cannot tell whether they are the same records`,
+    { span, cut },
+  )
 }
 
 /** For a log that has every earlier offset, or has removed some by its own policy. */
 const assessComplete = (history: PartitionHistory, now: SavedPartition): PartitionLossFinding => {
   const { was } = history
-  if (isCompacted(history)) return buildFinding('compacted', 'the log has every offset; compaction may have removed older values of a key')
+  if (isCompacted(history))
+    return buildFinding('compacted', 'the log has every offset; compaction may have removed older values of a key')
   if (now.logStart !== null && was.logStart !== null && now.logStart > was.logStart)
-    return buildFinding('expired', `retention or kafka-delete-records removed offsets ${was.logStart} to ${now.logStart - 1n}`)
+    return buildFinding(
+      'expired',
+      `retention or kafka-delete-records removed offsets ${was.logStart} to ${now.logStart - 1n}`,
+    )
   const bounds = [was.logStart, was.highWatermark, now.logStart, now.highWatermark]
   const compared = bounds.includes(null) ? null : toEvidence(bounds.length, 'log start and end offset')
   if (compared === null) return buildUnknownFinding('not-comparable', 'the log start offset could not be read')
-  return buildFinding(claimGoodNews('intact', compared), countOffsets(was) === 0 ? 'the partition had no records' : 'the log has every offset')
+  return buildFinding(
+    claimGoodNews('intact', compared),
+    countOffsets(was) === 0 ? 'the partition had no records' : 'the log has every offset',
+  )
 }
 
 /** Where the earlier log ends in the current one, or why that is not known. */
@@ -190,7 +251,8 @@ const findEarlierEnd = ({ was, trace }: PartitionHistory, now: SavedPartition): 
   const high = was.highWatermark ?? 0n
   // An empty partition has lost nothing, whichever brokers led it since.
   if (countFrom(was, 0n) === 0) return high
-  if (was.topic.id === null || now.topic.id === null) return 'without topic ids, kdr cannot tell whether the topic was recreated'
+  if (was.topic.id === null || now.topic.id === null)
+    return 'without topic ids, kdr cannot tell whether the topic was recreated'
   if (trace === null && isLogUnbroken({ was, now })) return high
   return trace?.end ?? `the end of the earlier log could not be read: ${trace?.why ?? 'kdr did not read it'}`
 }
@@ -211,16 +273,25 @@ const assessSameTopic = (history: PartitionHistory, now: SavedPartition): Partit
   return buildUnknownFinding(whole.state, because, { span: computeWindowSinceBackup(history) })
 }
 
-/** A mirror has other offsets, may have other topic names, and may have a record twice. Equal numbers prove nothing, and neither do different ones. */
+/**
+ * A mirror has other offsets, may have other topic names, and may have a record twice. Equal numbers prove nothing, and
+ * neither do different ones.
+ */
 const assessMirrored = ({ was, now, against }: PartitionHistory): PartitionLossFinding => {
   const here = now === null ? 'no topic of this name' : plural(countOffsets(now), 'offset')
-  return buildUnknownFinding('not-comparable', `${here} here, ${countOffsets(was)} in ${against.name}; the offsets of two clusters cannot be compared`)
+  return buildUnknownFinding(
+    'not-comparable',
+    `${here} here, ${countOffsets(was)} in ${against.name}; the offsets of two clusters cannot be compared`,
+  )
 }
 
 const classifyLoss = (history: PartitionHistory): PartitionLossFinding => {
   const { was, now, against, restored } = history
   if (was.highWatermark === null)
-    return buildUnknownFinding('not-comparable', `the partition could not be read when ${against.name} was ${against.kind === 'backup' ? 'made' : 'saved'}`)
+    return buildUnknownFinding(
+      'not-comparable',
+      `the partition could not be read when ${against.name} was ${against.kind === 'backup' ? 'made' : 'saved'}`,
+    )
   if (history.mirrored && restored === null) return assessMirrored(history)
   if (now === null) return assessMissing(history)
   if (now.highWatermark === null) return buildUnknownFinding('offline', 'the partition has no leader that answers')

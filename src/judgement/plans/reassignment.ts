@@ -1,16 +1,28 @@
 // Plans that move replicas or leadership: away from lost brokers, off a full disk, and back to the preferred leader.
 import { compact } from '../../collections.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
-import { formatPartition, getEffectiveMinIsr, getTargetReplicas, type PartitionRow, PartitionTable } from '../../model/partitions.ts'
-import { findBrokerById, findBrokerNode, listSurveyedBrokerIds, type Survey, type SurveyedBroker } from '../../model/survey.ts'
+import {
+  formatPartition,
+  getEffectiveMinIsr,
+  getTargetReplicas,
+  type PartitionRow,
+  PartitionTable,
+} from '../../model/partitions.ts'
+import {
+  findBrokerById,
+  findBrokerNode,
+  listSurveyedBrokerIds,
+  type Survey,
+  type SurveyedBroker,
+} from '../../model/survey.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import type { PartitionSize } from '../../ports/platform.ts'
 import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../brokers/classify-failure.ts'
 import { isBrokerUp } from '../brokers/status.ts'
 import { isMeasured, listLogDirSizes, listPartitionRows, listVolumeSizes } from '../survey-views.ts'
 
-// Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan respects racks, and never
-// leaves fewer replicas than min.insync.replicas needs.
+// Plans new places for the replicas of brokers that will not come back: each partition before → after. The plan
+// respects racks, and never leaves fewer replicas than min.insync.replicas needs.
 
 export interface ReplicaMove {
   readonly topic: string
@@ -33,8 +45,15 @@ export interface ReplicaPlacement {
   readonly load: Map<number, number>
 }
 
-/** Takes a candidate that does not host the partition yet: preferably on a new rack, then the one with the fewest replicas. Counts its new replica. */
-export const placeReplica = ({ racks, load }: ReplicaPlacement, candidates: Iterable<number>, kept: readonly number[]): number | undefined => {
+/**
+ * Takes a candidate that does not host the partition yet: preferably on a new rack, then the one with the fewest
+ * replicas. Counts its new replica.
+ */
+export const placeReplica = (
+  { racks, load }: ReplicaPlacement,
+  candidates: Iterable<number>,
+  kept: readonly number[],
+): number | undefined => {
   const taken = new Set(compact(kept.map((id) => racks.get(id))))
   const sameRack = (id: number): number => (taken.has(racks.get(id) ?? '') ? 1 : 0)
   const [next] = [...candidates]
@@ -44,8 +63,15 @@ export const placeReplica = ({ racks, load }: ReplicaPlacement, candidates: Iter
   return next
 }
 
-/** A new broker takes the place of each lost one, so that the preferred leader stays the same. Places that no broker can take are dropped. */
-const replaceLostReplicas = (placement: ReplicaPlacement, { replicas }: PartitionRow, gone: readonly number[]): readonly number[] => {
+/**
+ * A new broker takes the place of each lost one, so that the preferred leader stays the same. Places that no broker can
+ * take are dropped.
+ */
+const replaceLostReplicas = (
+  placement: ReplicaPlacement,
+  { replicas }: PartitionRow,
+  gone: readonly number[],
+): readonly number[] => {
   const hosts = replicas.filter((id) => !gone.includes(id))
   return replicas.flatMap((id) => {
     if (!gone.includes(id)) return [id]
@@ -55,8 +81,14 @@ const replaceLostReplicas = (placement: ReplicaPlacement, { replicas }: Partitio
   })
 }
 
-/** Running reassignments that will remove the partition from these brokers. One without a leader to copy from, or that keeps a replica there, never ends. */
-export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: readonly number[]): readonly ReplicaMove[] =>
+/**
+ * Running reassignments that will remove the partition from these brokers. One without a leader to copy from, or that
+ * keeps a replica there, never ends.
+ */
+export const listRunningMovesAway = (
+  { partitions, reassigning }: Survey,
+  gone: readonly number[],
+): readonly ReplicaMove[] =>
   valueOr(reassigning, []).flatMap((each) => {
     const after = getTargetReplicas(each)
     const leaves = each.removing.some((id) => gone.includes(id)) && !after.some((id) => gone.includes(id))
@@ -64,10 +96,15 @@ export const listRunningMovesAway = ({ partitions, reassigning }: Survey, gone: 
     return leaves && led ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
 
-/** Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read: check `partitions.known` first. */
+/**
+ * Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read:
+ * check `partitions.known` first.
+ */
 export const planReassignment = (now: Survey, gone: readonly number[]): ReassignmentPlan => {
   const brokers = valueOr(now.brokers, [])
-  const live = brokers.filter(({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id))
+  const live = brokers.filter(
+    ({ id, registered }) => isKnownTrue(registered) && !gone.includes(id) && isBrokerUp(now, id),
+  )
   const rows = listPartitionRows(now)
   const table = valueOr(now.partitions, null)
   const load = new Map(live.map(({ id }) => [id, rows.filter(({ replicas }) => replicas.includes(id)).length]))
@@ -88,7 +125,10 @@ export const planReassignment = (now: Survey, gone: readonly number[]): Reassign
     const minIsr = table === null ? null : getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
     if (minIsr?.known !== true) stuck.push({ name, because: 'min.insync.replicas could not be read' })
     else if (after.length < Math.max(1, minIsr.value))
-      stuck.push({ name, because: `${after.length} replicas would be left, but min.insync.replicas is ${minIsr.value}: add a broker first` })
+      stuck.push({
+        name,
+        because: `${after.length} replicas would be left, but min.insync.replicas is ${minIsr.value}: add a broker first`,
+      })
     else moves.push({ topic: row.topic, partition: row.partition, before: row.replicas, after })
   }
   return { moves, stuck, lost }
@@ -97,7 +137,8 @@ export const planReassignment = (now: Survey, gone: readonly number[]): Reassign
 export const formatReplicaMove = ({ topic, partition, before, after }: ReplicaMove): string =>
   `${topic}-${partition}: [${before.join(',')}] → [${after.join(',')}]`
 
-// Which replicas leave a disk that is nearly full: the largest first, and only those whose records other brokers have in sync.
+// Which replicas leave a disk that is nearly full: the largest first, and only those whose records other brokers have
+// in sync.
 
 interface DiskCapacity {
   readonly usable: number
@@ -117,12 +158,17 @@ const computeExcessBytes = ({ usable, total }: DiskCapacity, share: number): num
 /** Disks of which more than this share is used, with their excess bytes; empty if the sizes are not known. */
 export const findOverfullDisks = (now: Survey, broker: number, share: number): ReadonlyMap<string, number> =>
   new Map(
-    Array.from(getDiskCapacities(now, broker) ?? [], ([path, space]) => [path, computeExcessBytes(space, share)] as const).filter(([, bytes]) => bytes > 0),
+    Array.from(
+      getDiskCapacities(now, broker) ?? [],
+      ([path, space]) => [path, computeExcessBytes(space, share)] as const,
+    ).filter(([, bytes]) => bytes > 0),
   )
 
 /** kdr cannot tell on which of its disks a broker puts a new replica, so the fullest one counts. */
 const findFullestDisk = (now: Survey, broker: number): DiskCapacity | null => {
-  const [fullest] = [...(getDiskCapacities(now, broker)?.values() ?? [])].sort((one, other) => one.usable / one.total - other.usable / other.total)
+  const [fullest] = [...(getDiskCapacities(now, broker)?.values() ?? [])].sort(
+    (one, other) => one.usable / one.total - other.usable / other.total,
+  )
   return fullest ?? null
 }
 
@@ -131,31 +177,56 @@ export const isInSyncElsewhere = (table: PartitionTable, row: PartitionRow, brok
   const others = row.replicas.filter((id) => id !== broker)
   const minIsr = getEffectiveMinIsr(table, row)
   const inSync = others.filter((id) => row.isr.includes(id))
-  return row.leader >= 0 && inSync.length === others.length && minIsr.known && inSync.length >= Math.max(1, minIsr.value)
+  return (
+    row.leader >= 0 && inSync.length === others.length && minIsr.known && inSync.length >= Math.max(1, minIsr.value)
+  )
 }
 
 /** A broker without space counts as unregistered, so that the plan skips it and still knows its rack. */
-const excludeIfFull = (broker: SurveyedBroker, space: DiskCapacity | undefined, bytes: number, share: number): SurveyedBroker =>
-  space !== undefined && computeExcessBytes(space, share) + bytes <= 0 ? broker : { ...broker, registered: known(false, 'no room') }
+const excludeIfFull = (
+  broker: SurveyedBroker,
+  space: DiskCapacity | undefined,
+  bytes: number,
+  share: number,
+): SurveyedBroker =>
+  space !== undefined && computeExcessBytes(space, share) + bytes <= 0
+    ? broker
+    : { ...broker, registered: known(false, 'no room') }
 
 /** Empty if the disk has enough space, its size is not known, or no broker can take a replica. */
-export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonly PartitionSize[], share: number): readonly ReplicaMove[] => {
+export const planMovesOffFullDisk = (
+  now: Survey,
+  broker: number,
+  sizes: readonly PartitionSize[],
+  share: number,
+): readonly ReplicaMove[] => {
   const left = new Map(findOverfullDisks(now, broker, share))
   if (left.size === 0 || !now.partitions.known || !now.brokers.known || !now.reassigning.known) return []
   const table = now.partitions.value
   const brokers = now.brokers.value
   const moving = new Set(now.reassigning.value.map(formatPartition))
   const spaces = new Map(
-    brokers.flatMap(({ id }) => (id === broker ? [] : [[id, findFullestDisk(now, id)] as const])).flatMap(([id, at]) => (at === null ? [] : [[id, at]])),
+    brokers
+      .flatMap(({ id }) => (id === broker ? [] : [[id, findFullestDisk(now, id)] as const]))
+      .flatMap(([id, at]) => (at === null ? [] : [[id, at]])),
   )
   const moves: ReplicaMove[] = []
   for (const replica of [...sizes].sort((one, other) => other.bytes - one.bytes)) {
     const row = table.find(replica)
     const over = left.get(replica.path) ?? 0
     if (over <= 0 || replica.bytes === 0) continue
-    if (row === undefined || moving.has(formatPartition(replica)) || !row.replicas.includes(broker) || !isInSyncElsewhere(table, row, broker)) continue
+    if (
+      row === undefined ||
+      moving.has(formatPartition(replica)) ||
+      !row.replicas.includes(broker) ||
+      !isInSyncElsewhere(table, row, broker)
+    )
+      continue
     const alone = { ...now.partitions, value: PartitionTable.of(table.topics, [row]) }
-    const candidates = { ...now.brokers, value: brokers.map((each) => excludeIfFull(each, spaces.get(each.id), replica.bytes, share)) }
+    const candidates = {
+      ...now.brokers,
+      value: brokers.map((each) => excludeIfFull(each, spaces.get(each.id), replica.bytes, share)),
+    }
     const [move] = planReassignment({ ...now, partitions: alone, brokers: candidates }, [broker]).moves
     // Without a broker that takes it, the partition would have a replica less.
     if (move === undefined || move.after.length < move.before.length) continue
@@ -169,12 +240,17 @@ export const planMovesOffFullDisk = (now: Survey, broker: number, sizes: readonl
   return moves
 }
 
-// Whether a broker needs disk space: it died of a full disk, serves without a full log directory, or is about to fill one.
+// Whether a broker needs disk space: it died of a full disk, serves without a full log directory, or is about to fill
+// one.
 
 /** `diskUsed`: from this used share on, the disk of a serving broker counts as nearly full. */
 export const needsDiskSpace = (now: Survey, broker: number, diskUsed: number): boolean => {
   if (isBrokerUp(now, broker))
-    return isServingWithoutLogDir(now, broker) || describeFullDisk(now, broker) !== null || findOverfullDisks(now, broker, diskUsed).size > 0
+    return (
+      isServingWithoutLogDir(now, broker) ||
+      describeFullDisk(now, broker) !== null ||
+      findOverfullDisks(now, broker, diskUsed).size > 0
+    )
   const { room, because } = getDiskSpaceStatus(now, broker)
   return room !== 'enough' || because !== null
 }
@@ -195,7 +271,10 @@ export const needsPreferredElection = (row: PartitionRow, broker?: number): bool
   return row.leader >= 0 && row.leader !== preferred && row.isr.includes(preferred)
 }
 
-/** Partitions that prefer `broker`, or all. Also empty if the partitions could not be read: check `survey.partitions.known` first. */
+/**
+ * Partitions that prefer `broker`, or all. Also empty if the partitions could not be read: check
+ * `survey.partitions.known` first.
+ */
 export const listNonPreferredLeaders = (survey: Survey, broker?: number): readonly TopicPartition[] =>
   listPartitionRows(survey)
     .filter((row) => needsPreferredElection(row, broker))

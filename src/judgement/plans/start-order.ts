@@ -2,7 +2,12 @@
 // ISRs: the controller may elect only their live replicas (PartitionStateMachine).
 import { compact } from '../../collections.ts'
 import { isKnownFalse, valueOr } from '../../model/known.ts'
-import { findCrashedLastLeader, formatPartition, listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
+import {
+  findCrashedLastLeader,
+  formatPartition,
+  listElectableReplicas,
+  type PartitionRow,
+} from '../../model/partitions.ts'
 import { findBrokerNode, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
 import { type Millis, seconds } from '../../units.ts'
 import { classifyFailure } from '../brokers/classify-failure.ts'
@@ -13,8 +18,8 @@ import { describeIncompleteReplica, type ReplicaComparison } from '../loss/compa
 import { listPartitionRows } from '../survey-views.ts'
 import { isDataProvenLost } from './unclean-election.ts'
 
-// How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from ZooKeeper, or which
-// KRaft controllers grant.
+// How long a registration lasts after its broker has died. This is the session time-out, which a broker requests from
+// ZooKeeper, or which KRaft controllers grant.
 
 /** Kafka's own defaults (KIP-537, KIP-631). */
 const SESSION_TIMEOUT_SETTINGS = {
@@ -25,14 +30,20 @@ const SESSION_TIMEOUT_SETTINGS = {
 /** The longest session time-out in the known configurations, at least the default. */
 const findLongestSession = ({ members: nodes, coordination }: Survey): Millis => {
   const { key, otherwise } = SESSION_TIMEOUT_SETTINGS[coordination.known ? coordination.value.kind : 'zookeeper']
-  const timeouts = valueOr(nodes, []).flatMap(({ configured }) => (configured?.known === true ? Number(configured.value[key]) : []))
+  const timeouts = valueOr(nodes, []).flatMap(({ configured }) =>
+    configured?.known === true ? Number(configured.value[key]) : [],
+  )
   return Math.max(otherwise, ...timeouts.filter((length) => Number.isFinite(length)))
 }
 
 const MIN_EXPIRY_WAIT_MS = seconds(40)
 
-/** The time after which every session has certainly ended. A session counts from the last message of its broker, which may come late. */
-export const computeSessionExpiryWait = (now: Survey): Millis => Math.max(MIN_EXPIRY_WAIT_MS, 2 * findLongestSession(now) + seconds(4))
+/**
+ * The time after which every session has certainly ended. A session counts from the last message of its broker, which
+ * may come late.
+ */
+export const computeSessionExpiryWait = (now: Survey): Millis =>
+  Math.max(MIN_EXPIRY_WAIT_MS, 2 * findLongestSession(now) + seconds(4))
 
 export interface PlannedBrokerStart {
   readonly broker: number
@@ -47,7 +58,10 @@ export interface BrokerStartOrder {
   readonly atRisk: readonly string[]
 }
 
-/** A partition without a leader: its replicas, those of the last known ISR that can still lead, and whether only those may. */
+/**
+ * A partition without a leader: its replicas, those of the last known ISR that can still lead, and whether only those
+ * may.
+ */
 interface WaitingPartition {
   readonly name: string
   readonly replicas: readonly number[]
@@ -74,35 +88,63 @@ const isUncleanOff = ({ partitions }: Survey, { topic }: PartitionRow): boolean 
 const listUnlockedBy = ({ leaderless, live }: StartOrderState, broker: number): readonly WaitingPartition[] =>
   leaderless.filter(({ lastKnownIsr }) => lastKnownIsr.includes(broker) && !lastKnownIsr.some((id) => live.has(id)))
 
-/** Partitions that this broker would lead although it lacks records: a broker of the last known ISR must lead them first. */
+/**
+ * Partitions that this broker would lead although it lacks records: a broker of the last known ISR must lead them
+ * first.
+ */
 const listStaleOn = ({ leaderless, live }: StartOrderState, broker: number): readonly WaitingPartition[] =>
   leaderless.filter(
-    ({ replicas, lastKnownIsr, clean }) => !clean && replicas.includes(broker) && !lastKnownIsr.includes(broker) && !lastKnownIsr.some((id) => live.has(id)),
+    ({ replicas, lastKnownIsr, clean }) =>
+      !clean && replicas.includes(broker) && !lastKnownIsr.includes(broker) && !lastKnownIsr.some((id) => live.has(id)),
   )
 
-/** Kafka elects a live eligible broker by itself, unless all replicas crashed. A live broker with every record can be elected by kdr. */
+/**
+ * Kafka elects a live eligible broker by itself, unless all replicas crashed. A live broker with every record can be
+ * elected by kdr.
+ */
 const hasSafeLeader = ({ live }: StartOrderState, { whole, eligible, crashed }: ReplicaComparison): boolean =>
   whole.some(({ broker }) => live.has(broker)) || (!crashed && eligible?.some((id) => live.has(id)) === true)
 
-/** What the broker would lead without, if it started now. `harmful`: only records that were, or may well have been, acknowledged. */
-const listMissingRecords = (state: StartOrderState, broker: number, harmful: boolean): readonly { readonly name: string; readonly detail: string }[] =>
+/**
+ * What the broker would lead without, if it started now. `harmful`: only records that were, or may well have been,
+ * acknowledged.
+ */
+const listMissingRecords = (
+  state: StartOrderState,
+  broker: number,
+  harmful: boolean,
+): readonly { readonly name: string; readonly detail: string }[] =>
   state.uneven.flatMap((compared) => {
     const behind = compared.behind.find((each) => each.copy.broker === broker && (each.harmful || !harmful))
-    return behind === undefined || hasSafeLeader(state, compared) ? [] : [{ name: compared.name, detail: describeIncompleteReplica(compared.name, behind) }]
+    return behind === undefined || hasSafeLeader(state, compared)
+      ? []
+      : [{ name: compared.name, detail: describeIncompleteReplica(compared.name, behind) }]
   })
 
 /** Partitions that another broker would lead without their records, and of which this one has every record. */
 const listRescuedBy = (state: StartOrderState, broker: number): readonly ReplicaComparison[] =>
-  state.uneven.filter((each) => !hasSafeLeader(state, each) && each.behind.some(({ harmful }) => harmful) && each.whole.some((copy) => copy.broker === broker))
+  state.uneven.filter(
+    (each) =>
+      !hasSafeLeader(state, each) &&
+      each.behind.some(({ harmful }) => harmful) &&
+      each.whole.some((copy) => copy.broker === broker),
+  )
 
 const explainStart = (state: StartOrderState, broker: number): string => {
   if (!state.survey.partitions.known)
-    return 'kdr cannot read the last known ISRs, or whether unclean election is on, and does not start the broker before it can'
+    return (
+      'kdr cannot read the last known ISRs, or whether unclean election is on, ' +
+      'and does not start the broker before it can'
+    )
   const lacked = listMissingRecords(state, broker, true).map(({ detail }) => detail)
   if (lacked.length > 0) return `no broker with every record can start before it: ${joinTruncated(lacked, 3)}`
   const rescued = listRescuedBy(state, broker)
   if (rescued.length > 0) return `it has the records of ${joinNames(rescued)} that another broker would lead without`
-  const settled = new Set(state.uneven.filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state, each)).map(({ name }) => name))
+  const settled = new Set(
+    state.uneven
+      .filter((each) => each.behind.some(({ harmful }) => harmful) && hasSafeLeader(state, each))
+      .map(({ name }) => name),
+  )
   const unlocked = listUnlockedBy(state, broker).filter(({ name }) => !settled.has(name))
   if (unlocked.length === 0) return 'no partition needs this broker to get a leader: it catches up from the leaders'
   const crashed = unlocked.filter((each) => each.crashed)
@@ -111,15 +153,21 @@ const explainStart = (state: StartOrderState, broker: number): string => {
   const text = compact([
     only.length > 0 && `it is the only broker in the last known ISR of ${joinNames(only)}`,
     only.length === 0 && clean.length > 0 && `it can lead ${joinNames(clean)} without an unclean election`,
-    crashed.length > 0 && `it was the last leader of ${joinNames(crashed)} before all replicas crashed, and may lack unflushed records`,
+    crashed.length > 0 &&
+      `it was the last leader of ${joinNames(crashed)} before all replicas crashed, and may lack unflushed records`,
   ])
   return `${unlocked.length} partitions wait for this broker: ${text.join('; ')}`
 }
 
-/** A broker on an empty disk may only follow partitions that another broker of the last known ISR leads (G2). Its guard asks about partitions with a single replica. */
+/**
+ * A broker on an empty disk may only follow partitions that another broker of the last known ISR leads (G2). Its guard
+ * asks about partitions with a single replica.
+ */
 const listEndangered = ({ survey, live }: StartOrderState, broker: number): readonly string[] =>
   listPartitionRows(survey)
-    .filter(({ replicas }) => replicas.includes(broker) && !(replicas.length === 1 && isDataProvenLost(survey, broker, [])))
+    .filter(
+      ({ replicas }) => replicas.includes(broker) && !(replicas.length === 1 && isDataProvenLost(survey, broker, [])),
+    )
     .filter((row) => couldLeadAlone(row, broker, live))
     .map(formatPartition)
 
@@ -130,9 +178,10 @@ const findStartBlocker = (survey: Survey, broker: number): string | null => {
 }
 
 /**
- * Pure. The order: first the broker that could lead the fewest partitions with missing records, by the disks and by the ISR. Then the
- * broker for which the most partitions without a leader wait; of equal ones the lower id. Brokers on empty disks come last, and only once
- * others lead the partitions for which they are in the last known ISR: `held` leaves them for later.
+ * Pure. The order: first the broker that could lead the fewest partitions with missing records, by the disks and by the
+ * ISR. Then the broker for which the most partitions without a leader wait; of equal ones the lower id. Brokers on
+ * empty disks come last, and only once others lead the partitions for which they are in the last known ISR: `held`
+ * leaves them for later.
  */
 export const planStartOrder = (
   survey: Survey,
@@ -177,16 +226,22 @@ export const planStartOrder = (
   for (const broker of [...left].filter((id) => !whole.includes(id)).sort((a, b) => a - b)) {
     const names = listEndangered(state, broker)
     const disk = 'its disk may have lost the data'
-    const risk = `it is the only one left of the last known ISR of ${joinTruncated(names)}: it would lead with an empty log (G2)`
+    const risk =
+      `it is the only one left of the last known ISR of ${joinTruncated(names)}: ` +
+      'it would lead with an empty log (G2)'
     if (blank === 'held') held.push({ broker, because: `${disk}: it starts last, when the others lead` })
-    else if (names.length === 0) order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
+    else if (names.length === 0)
+      order.push({ broker, because: `${disk}: it starts last and copies everything from the leaders` })
     else held.push({ broker, because: `${disk}, and ${risk}` })
   }
   return { order, held, atRisk }
 }
 
 /** Yields the best broker to start next, given the brokers that are live at that moment. */
-function* pickBestBrokers(state: StartOrderState, brokers: readonly number[]): Generator<PlannedBrokerStart & { readonly lacked: readonly string[] }> {
+function* pickBestBrokers(
+  state: StartOrderState,
+  brokers: readonly number[],
+): Generator<PlannedBrokerStart & { readonly lacked: readonly string[] }> {
   const left = new Set(brokers)
   while (left.size > 0) {
     const ranked = [...left].map((broker) => ({
@@ -197,7 +252,12 @@ function* pickBestBrokers(state: StartOrderState, brokers: readonly number[]): G
       unlocked: listUnlockedBy(state, broker).length + listRescuedBy(state, broker).length,
     }))
     const [next] = ranked.sort(
-      (a, b) => a.lacked.length - b.lacked.length || a.stale - b.stale || a.shorter - b.shorter || b.unlocked - a.unlocked || a.broker - b.broker,
+      (a, b) =>
+        a.lacked.length - b.lacked.length ||
+        a.stale - b.stale ||
+        a.shorter - b.shorter ||
+        b.unlocked - a.unlocked ||
+        a.broker - b.broker,
     )
     if (next === undefined) return
     left.delete(next.broker)

@@ -1,5 +1,6 @@
-// Partitions that no broker can lead cleanly: which brokers could lead, why they are missing, and what an unclean election would lose. kdr
-// permits such an election only if every broker of the last known ISR has provably lost its disk or was given up.
+// Partitions that no broker can lead cleanly: which brokers could lead, why they are missing, and what an unclean
+// election would lose. kdr permits such an election only if every broker of the last known ISR has provably lost its
+// disk or was given up.
 import { isKnownAs, isKnownTrue } from '../../model/known.ts'
 import {
   findCrashedLastLeader,
@@ -36,11 +37,17 @@ export interface UncleanElection {
   readonly candidate: ElectionCandidate
   /** The current replica assignment. */
   readonly assigned: readonly number[]
-  /** The same replicas with the candidate first, if the controller would otherwise elect a worse one (the first live replica); else null. */
+  /**
+   * The same replicas with the candidate first, if the controller would otherwise elect a worse one (the first live
+   * replica); else null.
+   */
   readonly reordered: readonly number[] | null
   /** The other replicas, best first. */
   readonly others: readonly ElectionCandidate[]
-  /** Replicas with a longer log that rank lower only because of their epoch. If that epoch was read too low, they have the most records. */
+  /**
+   * Replicas with a longer log that rank lower only because of their epoch. If that epoch was read too low, they have
+   * the most records.
+   */
   readonly longer: readonly number[]
   /** The last known ISR, of which every disk is lost. */
   readonly record: readonly number[]
@@ -56,9 +63,9 @@ export type LeaderlessVerdict =
   | { readonly can: 'unclean'; readonly election: UncleanElection }
 
 /**
- * The broker's data is proven lost: each volume no longer exists or is an empty file system (adapters report `gone` and `blank` only for
- * these), or the operator has given the broker up with `--gone`. A released volume can still be given back, and data that kdr has seen
- * counts more than what the operator typed.
+ * The broker's data is proven lost: each volume no longer exists or is an empty file system (adapters report `gone` and
+ * `blank` only for these), or the operator has given the broker up with `--gone`. A released volume can still be given
+ * back, and data that kdr has seen counts more than what the operator typed.
  */
 export const isDataProvenLost = (now: Survey, id: number, given: readonly number[] = []): boolean => {
   const volumes = findBrokerNode(now, id)?.volumes ?? []
@@ -76,24 +83,31 @@ const describeUnreadDisk = (now: Survey, id: number): string => {
 const describeMissingBrokers = (now: Survey, lastKnownIsr: readonly number[], given: readonly number[]): string =>
   lastKnownIsr
     .map((id) => {
-      if (isDataProvenLost(now, id, given)) return given.includes(id) ? `broker ${id} (given up)` : `broker ${id} (its disk is lost)`
+      if (isDataProvenLost(now, id, given))
+        return given.includes(id) ? `broker ${id} (given up)` : `broker ${id} (its disk is lost)`
       const { status, because } = getBrokerStatus(now, id)
       const { restart, kind, because: cause } = classifyFailure(now, id)
       // The repair that the broker needs before it can start is what brings a leader back.
-      if (status !== 'up' && status !== 'unknown' && restart === 'no') return `broker ${id} (${kind}: ${cause}${describeUnreadDisk(now, id)})`
-      return status === 'up' ? `broker ${id} (up but not leading: check its log directories)` : `broker ${id} (${because}${describeUnreadDisk(now, id)})`
+      if (status !== 'up' && status !== 'unknown' && restart === 'no')
+        return `broker ${id} (${kind}: ${cause}${describeUnreadDisk(now, id)})`
+      return status === 'up'
+        ? `broker ${id} (up but not leading: check its log directories)`
+        : `broker ${id} (${because}${describeUnreadDisk(now, id)})`
     })
     .join(', ')
 
 /** Best first: the later epoch, then the longer log. An epoch that could not be read counts as the earliest. */
 export const rankCandidates = (candidates: readonly ElectionCandidate[]): readonly ElectionCandidate[] =>
-  [...candidates].sort((a, b) => (b.epoch ?? -1) - (a.epoch ?? -1) || (b.end ?? -1) - (a.end ?? -1) || a.broker - b.broker)
+  [...candidates].sort(
+    (a, b) => (b.epoch ?? -1) - (a.epoch ?? -1) || (b.end ?? -1) - (a.end ?? -1) || a.broker - b.broker,
+  )
 
-const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean => (a.epoch ?? -1) === (b.epoch ?? -1) && a.end === b.end
+const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean =>
+  (a.epoch ?? -1) === (b.epoch ?? -1) && a.end === b.end
 
 /**
- * An empty log next to one with records proves nothing: that replica never had records, or came back on another disk. If all logs are
- * empty, a broker whose disk has no records at all counts as one on another disk.
+ * An empty log next to one with records proves nothing: that replica never had records, or came back on another disk.
+ * If all logs are empty, a broker whose disk has no records at all counts as one on another disk.
  */
 const countInformativeLogs = ({ logs }: Survey, seen: readonly ElectionCandidate[]): number => {
   const most = Math.max(0, ...seen.map(({ end }) => end ?? 0))
@@ -104,9 +118,9 @@ const countInformativeLogs = ({ logs }: Survey, seen: readonly ElectionCandidate
 }
 
 /**
- * A record acknowledged with acks=all was on at least min.insync.replicas replicas. If fewer replicas than that are unread, one of the read
- * ones has the record. The best of them then has every acknowledged record, because logs of one epoch are prefixes of each other, and a
- * later epoch begins with everything that was committed before.
+ * A record acknowledged with acks=all was on at least min.insync.replicas replicas. If fewer replicas than that are
+ * unread, one of the read ones has the record. The best of them then has every acknowledged record, because logs of one
+ * epoch are prefixes of each other, and a later epoch begins with everything that was committed before.
  */
 const estimateAcknowledgedLoss = (
   { now, table, row, before }: LeaderlessFacts,
@@ -117,9 +131,12 @@ const estimateAcknowledgedLoss = (
   const committed = before?.highWatermark ?? 0
   const minIsr = getEffectiveMinIsr(table, row)
   const unreadable = row.replicas.length - countInformativeLogs(now, seen)
-  // A missing committed record contradicts that: min.insync.replicas was lower once, or a replica lost unflushed records.
+  // A missing committed record contradicts that: min.insync.replicas was lower once, or a replica lost unflushed
+  // records.
   const bounded = sure && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
-  return bounded ? { atLeast: 0, atMost: 0 } : { atLeast: end === null ? 0 : Math.max(0, committed - end), atMost: null }
+  return bounded
+    ? { atLeast: 0, atMost: 0 }
+    : { atLeast: end === null ? 0 : Math.max(0, committed - end), atMost: null }
 }
 
 export const listLiveReplicas = (now: Survey, { replicas }: PartitionRow): readonly number[] =>
@@ -137,7 +154,10 @@ type LeaderlessFacts = {
   readonly given: readonly number[]
 }
 
-/** Brokers that are not live and whose disks may have the most records: an election before they are back would lose those. */
+/**
+ * Brokers that are not live and whose disks may have the most records: an election before they are back would lose
+ * those.
+ */
 const listAbsentReplicas = ({ now, row, given }: LeaderlessFacts, live: readonly number[]): readonly number[] =>
   row.replicas.filter((id) => !live.includes(id) && !isDataProvenLost(now, id, given) && !given.includes(id))
 
@@ -149,7 +169,11 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   if (lastKnownIsr === null) return nobody('its last known ISR could not be read: until then no broker may be elected')
   if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, given))) {
     const reason = findCrashedLastLeader(row) === null ? ' without loss' : ': it was the last leader'
-    return { can: 'wait', name, because: `only ${describeMissingBrokers(now, lastKnownIsr, given)} may lead this partition${reason}` }
+    return {
+      can: 'wait',
+      name,
+      because: `only ${describeMissingBrokers(now, lastKnownIsr, given)} may lead this partition${reason}`,
+    }
   }
   const live = listLiveReplicas(now, row)
   const first = live[0]
@@ -157,16 +181,30 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   const away = listAbsentReplicas(facts, live)
   if (away.length > 0) {
     const text = describeMissingBrokers(now, away, given)
-    return nobody(`the log end offset of ${text} could not be read, and it may have the most records: bring it back first, or name it with --gone`)
+    return nobody(
+      `the log end offset of ${text} could not be read, and it may have the most records: ` +
+        'bring it back first, or name it with --gone',
+    )
   }
   const seen = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
-  const unreadable = live.filter((id) => !seen.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)))
+  const unreadable = live.filter(
+    (id) => !seen.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)),
+  )
   const isProjected = (id: number): boolean => findBrokerById(now, id)?.registered.by === 'projected'
-  if (unreadable.length > 0 && unreadable.every(isProjected)) return planUncleanElection(facts, { broker: first, end: null, epoch: null }, [], lastKnownIsr)
+  if (unreadable.length > 0 && unreadable.every(isProjected))
+    return planUncleanElection(facts, { broker: first, end: null, epoch: null }, [], lastKnownIsr)
   if (unreadable.length > 0)
-    return nobody(`the log end offset or last epoch of broker ${unreadable.join(', ')} could not be read: it may have the most records`)
+    return nobody(
+      `the log end offset or last epoch of broker ${unreadable.join(', ')} could not be read: ` +
+        'it may have the most records',
+    )
   const best = seen[0] as ElectionCandidate
-  return planUncleanElection(facts, seen.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best, seen, lastKnownIsr)
+  return planUncleanElection(
+    facts,
+    seen.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best,
+    seen,
+    lastKnownIsr,
+  )
 }
 
 const planUncleanElection = (
@@ -176,9 +214,15 @@ const planUncleanElection = (
   lastKnownIsr: readonly number[],
 ): LeaderlessVerdict => {
   const { now, row, ends, before } = facts
-  const highest = Math.max(0, ...[before, ends].flatMap((logs) => (logs === undefined ? [] : [logs.highWatermark ?? 0, ...logs.local.map(({ end }) => end)])))
+  const highest = Math.max(
+    0,
+    ...[before, ends].flatMap((logs) =>
+      logs === undefined ? [] : [logs.highWatermark ?? 0, ...logs.local.map(({ end }) => end)],
+    ),
+  )
   const others = seen.filter(({ broker }) => broker !== candidate.broker)
-  // The epoch is that of the record with the latest timestamp. If the clocks of producers differ, the real epoch may be later.
+  // The epoch is that of the record with the latest timestamp. If the clocks of producers differ, the real epoch may be
+  // later.
   const longer = others.filter(({ end }) => (end ?? 0) > (candidate.end ?? 0)).map(({ broker }) => broker)
   const election: UncleanElection = {
     topic: row.topic,
@@ -187,7 +231,10 @@ const planUncleanElection = (
     leaderEpoch: row.leaderEpoch,
     candidate,
     assigned: row.replicas,
-    reordered: listLiveReplicas(now, row)[0] === candidate.broker ? null : [candidate.broker, ...row.replicas.filter((id) => id !== candidate.broker)],
+    reordered:
+      listLiveReplicas(now, row)[0] === candidate.broker
+        ? null
+        : [candidate.broker, ...row.replicas.filter((id) => id !== candidate.broker)],
     others,
     longer,
     record: lastKnownIsr,
@@ -198,8 +245,8 @@ const planUncleanElection = (
 }
 
 /**
- * Judges every partition without a leader. `before`: log end offsets when the run began; `given`: brokers that were given up. Also empty
- * if the partitions could not be read: check `partitions.known` first.
+ * Judges every partition without a leader. `before`: log end offsets when the run began; `given`: brokers that were
+ * given up. Also empty if the partitions could not be read: check `partitions.known` first.
  */
 export const assessLeaderless = (
   now: Survey,

@@ -9,8 +9,9 @@ import type { Survey } from '../../model/survey.ts'
 import { joinTruncated } from '../findings.ts'
 import { getKraftView, getZooKeeperView } from '../survey-views.ts'
 
-// Whether the quorum still knows its cluster. Controllers on new disks are formatted with the old cluster id and elect a leader, so neither the id
-// nor a majority proves it. The brokers then have the last copies of the metadata, and a broker that starts gives its copy up.
+// Whether the quorum still knows its cluster. Controllers on new disks are formatted with the old cluster id and elect
+// a leader, so neither the id nor a majority proves it. The brokers then have the last copies of the metadata, and a
+// broker that starts gives its copy up.
 
 /** Brokers that are registered and answer. */
 export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
@@ -18,32 +19,48 @@ export const listServingBrokers = ({ brokers }: Survey): readonly number[] =>
     .filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
     .map(({ id }) => id)
 
-/** Serving brokers that kdr has not seen to fetch the metadata log from its leader. Empty with ZooKeeper, where a registration is the proof. */
+/**
+ * Serving brokers that kdr has not seen to fetch the metadata log from its leader. Empty with ZooKeeper, where a
+ * registration is the proof.
+ */
 const listDetachedBrokers = (now: Survey): readonly number[] => {
   const view = getKraftView(now)
   return view === null ? [] : listServingBrokers(now).filter((id) => !isFollowingLeader(view, id))
 }
 
-/** The last line of a broker whose metadata log is longer than that of a leader with the same or a later epoch (KafkaMetadataLog.truncateTo). */
+/**
+ * The last line of a broker whose metadata log is longer than that of a leader with the same or a later epoch
+ * (KafkaMetadataLog.truncateTo).
+ */
 const TRUNCATION_PATTERN = /requested truncation to offset \d+, which is below the current high watermark/
 
 const findTopicTrace = ({ name, volumes, signals }: ClusterNode): string | null => {
   const folder = volumes.find(({ partitionFolder }) => partitionFolder !== undefined)?.partitionFolder
   if (folder !== undefined) return `the disk of ${name} has ${folder}`
-  return signals.known && signals.value.some(({ line }) => TRUNCATION_PATTERN.test(line)) ? `${name} exited because its metadata log is longer` : null
+  return signals.known && signals.value.some(({ line }) => TRUNCATION_PATTERN.test(line))
+    ? `${name} exited because its metadata log is longer`
+    : null
 }
 
-/** What shows that a cluster without topics had some. A stopped broker may have a topic that was deleted since, so it counts only while none serves. */
+/**
+ * What shows that a cluster without topics had some. A stopped broker may have a topic that was deleted since, so it
+ * counts only while none serves.
+ */
 const findLostTopicsSign = (now: Survey): string | null => {
   const { partitions } = now
   if (!partitions.known || partitions.value.topics.some(({ name }) => !isProbeTopic(name))) return null
   const isServed = listServingBrokers(now).length > 0
-  const brokers = filterNodesByRole(now.members, 'broker').filter(({ state }) => !isServed || isKnownAs(state, 'running'))
+  const brokers = filterNodesByRole(now.members, 'broker').filter(
+    ({ state }) => !isServed || isKnownAs(state, 'running'),
+  )
   const [trace] = brokers.flatMap((node) => findTopicTrace(node) ?? [])
   return trace === undefined ? null : `there is no topic, but ${trace}`
 }
 
-/** Serving brokers remove the folders of a deleted topic a moment after Metadata drops it. Only a folder that they have set aside is proof. */
+/**
+ * Serving brokers remove the folders of a deleted topic a moment after Metadata drops it. Only a folder that they have
+ * set aside is proof.
+ */
 const findLostTopicsProof = (now: Survey): string | null => {
   const trace = findLostTopicsSign(now)
   return listServingBrokers(now).length === 0 || trace?.endsWith('-stray') === true ? trace : null
@@ -52,7 +69,11 @@ const findLostTopicsProof = (now: Survey): string | null => {
 /** Why the cluster is not known to be healthy, although its quorum has a leader; null: nothing speaks against it. */
 export const findMetadataDoubt = (now: Survey): string | null => {
   const detached = listDetachedBrokers(now)
-  if (detached.length > 0) return `whether the controllers know broker ${joinTruncated(detached)}: it serves, but does not fetch from their leader`
+  if (detached.length > 0)
+    return (
+      `whether the controllers know broker ${joinTruncated(detached)}: ` +
+      'it serves, but does not fetch from their leader'
+    )
   const trace = findLostTopicsSign(now)
   return trace === null ? null : `whether the quorum has lost the metadata of this cluster: ${trace}`
 }
@@ -62,63 +83,95 @@ export const findMetadataLossProof = (now: Survey): string | null => {
   if (!now.coordination.known || !isKnownTrue(now.coordination.value.quorum)) return null
   const { kind, forgot } = now.coordination.value
   const proof = forgot ?? findLostTopicsProof(now)
-  return proof === null ? null : `${kind === 'kraft' ? 'the controllers have' : 'ZooKeeper has'} lost the metadata of this cluster: ${proof}`
+  return proof === null
+    ? null
+    : `${kind === 'kraft' ? 'the controllers have' : 'ZooKeeper has'} lost the metadata of this cluster: ${proof}`
 }
 
-/** Why kdr cannot tell whether the controllers know this cluster: brokers answer, and none follows them. null: one does, or their log shows it. */
+/**
+ * Why kdr cannot tell whether the controllers know this cluster: brokers answer, and none follows them. null: one does,
+ * or their log shows it.
+ */
 export const findUnfollowedQuorum = (now: Survey): string | null => {
   const detached = getKraftView(now)?.detached
-  return detached === undefined ? null : `broker ${joinTruncated(detached)} serves, but no broker fetches from the leader of the controllers`
+  return detached === undefined
+    ? null
+    : `broker ${joinTruncated(detached)} serves, but no broker fetches from the leader of the controllers`
 }
 
 export const NO_BROKER_RESTART_WARNINGS = [
-  'do not restart or start any broker: it would give up its copy of the metadata, and then set its partitions aside or delete them',
+  'do not restart or start any broker: ' +
+    'it would give up its copy of the metadata, and then set its partitions aside or delete them',
   'do not let the platform or an operator restart brokers either: pause automatic restarts first',
 ] as const
 
-const KRAFT_METADATA_ADVICE = `restart no broker. Stop every controller at once: when their epoch reaches the old one, the brokers exit. Copy ${METADATA_LOG_DIR} of every broker to a safe place, and back up the cluster if brokers still serve (kdr backup create). Attach the old disks of the controllers, or else replace ${METADATA_LOG_DIR} of each controller with the longest copy. Then run kdr recover zookeeper. If the brokers have started again since, their copies are empty too: keep the partition folders (also *-stray), and restore a backup`
+const KRAFT_METADATA_ADVICE =
+  'restart no broker. Stop every controller at once: when their epoch reaches the old one, the brokers exit. ' +
+  `Copy ${METADATA_LOG_DIR} of every broker to a safe place, and back up the cluster if brokers still serve (kdr ` +
+  `backup create). Attach the old disks of the controllers, or else replace ${METADATA_LOG_DIR} of each controller ` +
+  'with the longest copy. Then run kdr recover zookeeper. If the brokers have started again since, ' +
+  'their copies are empty too: keep the partition folders (also *-stray), and restore a backup'
 const ZOOKEEPER_METADATA_ADVICE =
-  'restart no broker. Back up the cluster if brokers still serve (kdr backup create). Stop every ZooKeeper server. Attach their old disks and run kdr recover zookeeper, or else move version-2 aside on each and run kdr recover zookeeper --snapshot <copy>. If there is no copy, keep the disks of the brokers, and restore a backup into a new cluster'
+  'restart no broker. Back up the cluster if brokers still serve (kdr backup create). Stop every ZooKeeper server. ' +
+  'Attach their old disks and run kdr recover zookeeper, ' +
+  'or else move version-2 aside on each and run kdr recover zookeeper --snapshot <copy>. ' +
+  'If there is no copy, keep the disks of the brokers, and restore a backup into a new cluster'
 
 /** The repair by hand. */
-export const getMetadataLossAdvice = (now: Survey): string => (getKraftView(now) === null ? ZOOKEEPER_METADATA_ADVICE : KRAFT_METADATA_ADVICE)
+export const getMetadataLossAdvice = (now: Survey): string =>
+  getKraftView(now) === null ? ZOOKEEPER_METADATA_ADVICE : KRAFT_METADATA_ADVICE
 
-// Whether the quorum is still the one to which the brokers' disks belong: brokers that join another quorum lose their topics.
+// Whether the quorum is still the one to which the brokers' disks belong: brokers that join another quorum lose their
+// topics.
 
 const NO_EDIT_WARNING = 'do not edit meta.properties or restart brokers'
 
 /** For brokers that still have their disks, while the metadata of their cluster is lost for good. */
 export const REBUILD_ON_NEW_DISKS_ADVICE =
-  'this is a complete loss: set the old broker disks aside, give every node a new, empty disk, then restore a backup with kdr recover complete-loss'
+  'this is a complete loss: set the old broker disks aside, give every node a new, empty disk, ' +
+  'then restore a backup with kdr recover complete-loss'
 
-const FOREIGN_ZOOKEEPER_ADVICE = `${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node, run kdr recover zookeeper --snapshot <copy>: it stops and empties the nodes that have no data of this cluster. If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
-const FOREIGN_KRAFT_ADVICE = `${NO_EDIT_WARNING}. Attach and mount the disks of the controllers. If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+const FOREIGN_ZOOKEEPER_ADVICE =
+  `${NO_EDIT_WARNING}. If you have a copy of the data of one ZooKeeper node, ` +
+  'run kdr recover zookeeper --snapshot <copy>: it stops and empties the nodes that have no data of this cluster. ' +
+  `If there is no copy, ${REBUILD_ON_NEW_DISKS_ADVICE}`
+const FOREIGN_KRAFT_ADVICE =
+  `${NO_EDIT_WARNING}. Attach and mount the disks of the controllers. ` +
+  `If most of them are lost for good, ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 export const usesKraft = (now: Survey): boolean => getKraftView(now) !== null
 
 /** What to do if the quorum or a disk belongs to another cluster. */
 export const getClusterMismatchAdvice = (now: Survey): string => {
-  if (findClusterIdMismatch(now, null) === null && findMetadataLossProof(now) !== null) return getMetadataLossAdvice(now)
+  if (findClusterIdMismatch(now, null) === null && findMetadataLossProof(now) !== null)
+    return getMetadataLossAdvice(now)
   return usesKraft(now) ? FOREIGN_KRAFT_ADVICE : FOREIGN_ZOOKEEPER_ADVICE
 }
 
 /** The cluster ids on the disks of brokers and controllers. */
 const listDiskClusterIds = ({ members: nodes }: Survey): readonly { readonly name: string; readonly id: string }[] =>
   (nodes.known ? nodes.value.filter(({ roles }) => !roles.includes('zookeeper')) : []).flatMap(({ name, volumes }) =>
-    volumes.flatMap(({ clusterId }) => (clusterId.known && clusterId.value !== null ? [{ name, id: clusterId.value }] : [])),
+    volumes.flatMap(({ clusterId }) =>
+      clusterId.known && clusterId.value !== null ? [{ name, id: clusterId.value }] : [],
+    ),
   )
 
 /** Why the disks do not all belong to this cluster; null: no disk contradicts. */
 export const findForeignDisk = (now: Survey, own: string): string | null => {
   const other = listDiskClusterIds(now).find(({ id }) => id !== own)
-  return other === undefined ? null : `the disk of ${other.name} belongs to cluster ${other.id}, but this cluster is ${own}`
+  return other === undefined
+    ? null
+    : `the disk of ${other.name} belongs to cluster ${other.id}, but this cluster is ${own}`
 }
 
 /** What the ensemble has instead, as text; null: it has this cluster, or it could not be read. */
 const describeForeignEnsemble = (now: Survey, own: string): string | null => {
   const view = getZooKeeperView(now)
   if (view === null || !view.clusterId.known || view.clusterId.value === own) return null
-  const has = view.clusterId.value === null ? 'has no cluster.id: its metadata is empty' : `has cluster.id ${view.clusterId.value}`
+  const has =
+    view.clusterId.value === null
+      ? 'has no cluster.id: its metadata is empty'
+      : `has cluster.id ${view.clusterId.value}`
   return `ZooKeeper ${has}, but this cluster is ${own}`
 }
 
@@ -127,11 +180,17 @@ const findClusterIdMismatch = (now: Survey, expected: string | null): string | n
   if (own === null) return null
   const problem = describeForeignEnsemble(now, own) ?? findForeignDisk(now, own)
   if (problem !== null) return problem
-  return now.clusterId.known && now.clusterId.value !== own ? `the current cluster.id is ${now.clusterId.value}, but this cluster is ${own}` : null
+  return now.clusterId.known && now.clusterId.value !== own
+    ? `the current cluster.id is ${now.clusterId.value}, but this cluster is ${own}`
+    : null
 }
 
-/** Why this is not the quorum to which the brokers' disks belong; null: nothing contradicts. `expected`: the cluster.id when the run began. */
-export const findClusterMismatch = (now: Survey, expected: string | null): string | null => findClusterIdMismatch(now, expected) ?? findMetadataLossProof(now)
+/**
+ * Why this is not the quorum to which the brokers' disks belong; null: nothing contradicts. `expected`: the cluster.id
+ * when the run began.
+ */
+export const findClusterMismatch = (now: Survey, expected: string | null): string | null =>
+  findClusterIdMismatch(now, expected) ?? findMetadataLossProof(now)
 
 export interface ForeignEnsemble {
   /** The cluster.id on the brokers' disks. */
@@ -140,8 +199,8 @@ export interface ForeignEnsemble {
 }
 
 /**
- * A ZooKeeper ensemble that serves without data of this cluster, for example after a start on new disks. Both its own answer (it has
- * quorum) and every readable broker disk show it. null: it has the data, or too little is known.
+ * A ZooKeeper ensemble that serves without data of this cluster, for example after a start on new disks. Both its own
+ * answer (it has quorum) and every readable broker disk show it. null: it has the data, or too little is known.
  */
 export const findForeignEnsemble = (now: Survey): ForeignEnsemble | null => {
   const own = listDiskClusterIds(now)[0]?.id
@@ -150,8 +209,8 @@ export const findForeignEnsemble = (now: Survey): ForeignEnsemble | null => {
   return because === null || findForeignDisk(now, own) !== null ? null : { own, because }
 }
 
-// Volume claims that an old scale-down of the quorum left behind. They are not nodes of the quorum: if kdr started them, the quorum
-// would not know them, and if kdr counted them, the majority would look larger than it is.
+// Volume claims that an old scale-down of the quorum left behind. They are not nodes of the quorum: if kdr started
+// them, the quorum would not know them, and if kdr counted them, the majority would look larger than it is.
 
 /** The number of votes, from the quorum itself or else from the configuration of its nodes; null: not known. */
 const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): number | null => {
@@ -162,10 +221,15 @@ const countVotes = (view: ZooKeeperView | KraftView, nodes: Survey['members']): 
 
 export const getWorkloadName = ({ workload }: ClusterNode): string | null => valueOr(workload, null)?.name ?? null
 
-/** Kubernetes scales a StatefulSet down from the highest ordinal, so the lowest ones have the votes. With several StatefulSets this is not known. */
+/**
+ * Kubernetes scales a StatefulSet down from the highest ordinal, so the lowest ones have the votes. With several
+ * StatefulSets this is not known.
+ */
 const listAboveOrdinals = (left: readonly ClusterNode[], missingVotes: number): readonly ClusterNode[] => {
   const statefulSets = new Set(left.map(getWorkloadName))
-  return statefulSets.size > 1 || statefulSets.has(null) ? [] : [...left].sort((a, b) => parsePodOrdinal(a.name) - parsePodOrdinal(b.name)).slice(missingVotes)
+  return statefulSets.size > 1 || statefulSets.has(null)
+    ? []
+    : [...left].sort((a, b) => parsePodOrdinal(a.name) - parsePodOrdinal(b.name)).slice(missingVotes)
 }
 
 /** Names of these nodes; empty while the number of votes is not known. */

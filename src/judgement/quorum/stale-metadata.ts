@@ -18,7 +18,10 @@ interface SnapshotPartition {
 export interface ZooKeeperMetadata {
   readonly clusterId: string | null
   /** Topics by name. */
-  readonly topics: ReadonlyMap<string, { readonly id: string | null; readonly partitions: ReadonlyMap<number, SnapshotPartition> }>
+  readonly topics: ReadonlyMap<
+    string,
+    { readonly id: string | null; readonly partitions: ReadonlyMap<number, SnapshotPartition> }
+  >
   /** The last producer id of the newest allocated block; null: none was allocated. */
   readonly producerIds: bigint | null
 }
@@ -39,10 +42,15 @@ export const parseZooKeeperMetadata = (data: ReadonlyMap<string, Buffer>): ZooKe
     const name = TOPIC_PATH_PATTERN.exec(path)?.[1]
     if (name === undefined) return []
     const { partitions, topic_id: id } = parseZnodeJson(own)
-    const rows = Object.entries((partitions ?? {}) as Record<string, unknown>).map(([index, replicas]): [number, SnapshotPartition] => {
-      const { isr, leader_epoch: epoch } = parseZnodeJson(data.get(`${path}/partitions/${index}/state`))
-      return [Number(index), { replicas: toNumbers(replicas), isr: toNumbers(isr), leaderEpoch: typeof epoch === 'number' ? epoch : -1 }]
-    })
+    const rows = Object.entries((partitions ?? {}) as Record<string, unknown>).map(
+      ([index, replicas]): [number, SnapshotPartition] => {
+        const { isr, leader_epoch: epoch } = parseZnodeJson(data.get(`${path}/partitions/${index}/state`))
+        return [
+          Number(index),
+          { replicas: toNumbers(replicas), isr: toNumbers(isr), leaderEpoch: typeof epoch === 'number' ? epoch : -1 },
+        ]
+      },
+    )
     return [[name, { id: typeof id === 'string' ? id : null, partitions: new Map(rows) }] as const]
   })
   const clusterId = parseZnodeJson(data.get('/cluster/id'))['id']
@@ -95,9 +103,14 @@ const groupByPartition = (disks: ReplicasByBroker): ReadonlyMap<string, Partitio
 }
 
 /** One line for all partitions with the same problem, with some of their names. */
-const describeProblem = (names: readonly string[], what: string): string | null => (names.length === 0 ? null : `${joinTruncated(names)}: ${what}`)
+const describeProblem = (names: readonly string[], what: string): string | null =>
+  names.length === 0 ? null : `${joinTruncated(names)}: ${what}`
 
-const listStalenessProblems = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<string, PartitionOnDisks>, disks: ReplicasByBroker): readonly string[] => {
+const listStalenessProblems = (
+  metadata: ZooKeeperMetadata,
+  copies: ReadonlyMap<string, PartitionOnDisks>,
+  disks: ReplicasByBroker,
+): readonly string[] => {
   const lacking: string[] = []
   const other: string[] = []
   const older: string[] = []
@@ -108,16 +121,23 @@ const listStalenessProblems = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<
     else if (topicId !== null && recorded?.id !== null && recorded?.id !== topicId) other.push(name)
     else if (row.leaderEpoch < epoch) older.push(name)
   }
-  const highest = [...disks.values()].flat().reduce<bigint>((most, { producerId }) => (producerId !== null && producerId > most ? producerId : most), -1n)
+  const highest = [...disks.values()]
+    .flat()
+    .reduce<bigint>((most, { producerId }) => (producerId !== null && producerId > most ? producerId : most), -1n)
   return compact([
     describeProblem(lacking, 'the snapshot does not have this partition: no broker would serve it'),
-    describeProblem(other, 'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)'),
+    describeProblem(
+      other,
+      'the topic was recreated after the snapshot, with another id: brokers would refuse it (INCONSISTENT_TOPIC_ID)',
+    ),
     describeProblem(
       older,
-      'leaders were elected after the snapshot: its leader epochs are lower than those on the disks, and followers could not align their logs (KIP-101)',
+      'leaders were elected after the snapshot: ' +
+        'its leader epochs are lower than those on the disks, and followers could not align their logs (KIP-101)',
     ),
     highest > (metadata.producerIds ?? -1n) &&
-      `producer id ${highest} was allocated after the snapshot. If it is allocated again, brokers may drop new records as duplicates (KIP-98)`,
+      `producer id ${highest} was allocated after the snapshot. ` +
+        'If it is allocated again, brokers may drop new records as duplicates (KIP-98)',
   ])
 }
 
@@ -130,7 +150,10 @@ interface SnapshotElection {
 }
 
 /** A follower in sync always has the high watermark, and a checkpoint is never ahead of it. */
-const predictElections = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<string, PartitionOnDisks>): readonly SnapshotElection[] =>
+const predictElections = (
+  metadata: ZooKeeperMetadata,
+  copies: ReadonlyMap<string, PartitionOnDisks>,
+): readonly SnapshotElection[] =>
   [...copies].flatMap(([name, { topic, partition, committed, ends }]) => {
     const isr = metadata.topics.get(topic)?.partitions.get(partition)?.isr ?? []
     const reaches = (broker: number) => (ends.get(broker) ?? 0) >= committed
@@ -140,15 +163,27 @@ const predictElections = (metadata: ZooKeeperMetadata, copies: ReadonlyMap<strin
 /** Whether the platform can start this broker next, after those that it has started. */
 export type StartConstraint = (started: readonly number[], next: number) => boolean
 
-/** A broker that lacks records waits until a complete replica leads. Of the others, first the one for which most partitions wait, then the one in sync most often. */
-const buildOrderFrom = (first: number | null, brokers: readonly number[], elections: readonly SnapshotElection[], canStartNext: StartConstraint) => {
+/**
+ * A broker that lacks records waits until a complete replica leads. Of the others, first the one for which most
+ * partitions wait, then the one in sync most often.
+ */
+const buildOrderFrom = (
+  first: number | null,
+  brokers: readonly number[],
+  elections: readonly SnapshotElection[],
+  canStartNext: StartConstraint,
+) => {
   const order: number[] = []
-  const waits = (broker: number) => elections.some(({ fit, behind }) => behind.includes(broker) && !fit.some((id) => order.includes(id)))
-  const unlocks = (broker: number) => elections.filter(({ fit }) => fit.includes(broker) && !fit.some((id) => order.includes(id))).length
+  const waits = (broker: number) =>
+    elections.some(({ fit, behind }) => behind.includes(broker) && !fit.some((id) => order.includes(id)))
+  const unlocks = (broker: number) =>
+    elections.filter(({ fit }) => fit.includes(broker) && !fit.some((id) => order.includes(id))).length
   const fits = (broker: number) => elections.filter(({ fit }) => fit.includes(broker)).length
   for (let left = [...brokers].sort((a, b) => a - b); left.length > 0; ) {
     const [next] = left
-      .filter((broker) => !waits(broker) && canStartNext(order, broker) && (order.length > 0 || broker === (first ?? broker)))
+      .filter(
+        (broker) => !waits(broker) && canStartNext(order, broker) && (order.length > 0 || broker === (first ?? broker)),
+      )
       .sort((a, b) => unlocks(b) - unlocks(a) || fits(b) - fits(a))
     if (next === undefined) return order
     order.push(next)
@@ -159,8 +194,15 @@ const buildOrderFrom = (first: number | null, brokers: readonly number[], electi
 
 const allowAnyOrder: StartConstraint = () => true
 
-/** The first broker decides which ones can follow: if the best one leads to no complete order, another one may. Returns all brokers, or as many as can be ordered. */
-const findStartOrder = (brokers: readonly number[], elections: readonly SnapshotElection[], canStartNext: StartConstraint): readonly number[] => {
+/**
+ * The first broker decides which ones can follow: if the best one leads to no complete order, another one may. Returns
+ * all brokers, or as many as can be ordered.
+ */
+const findStartOrder = (
+  brokers: readonly number[],
+  elections: readonly SnapshotElection[],
+  canStartNext: StartConstraint,
+): readonly number[] => {
   const best = buildOrderFrom(null, brokers, elections, canStartNext)
   if (best.length === brokers.length || canStartNext === allowAnyOrder) return best
   for (const first of brokers) {
@@ -171,7 +213,11 @@ const findStartOrder = (brokers: readonly number[], elections: readonly Snapshot
 }
 
 /** Pure. Source of the risks: kafka-operations.md §1.4 (4c), KIP-101, KIP-98, KIP-516. */
-export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: ReplicasByBroker, canStartNext = allowAnyOrder): SnapshotRestorePlan => {
+export const planSnapshotRestore = (
+  metadata: ZooKeeperMetadata,
+  disks: ReplicasByBroker,
+  canStartNext = allowAnyOrder,
+): SnapshotRestorePlan => {
   const copies = groupByPartition(disks)
   const elections = predictElections(metadata, copies)
   const brokers = [...disks.keys()]
@@ -179,15 +225,23 @@ export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: Replicas
   const order = findStartOrder(brokers, elections, canStartNext)
   const left = brokers.filter((broker) => !safe.includes(broker))
   const hasOrdinalGap = left.length === 0 && order.length < brokers.length
-  const withoutFitReplica = elections.filter(({ fit, behind }) => fit.length === 0 && behind.length > 0).map(({ name }) => name)
+  const withoutFitReplica = elections
+    .filter(({ fit, behind }) => fit.length === 0 && behind.length > 0)
+    .map(({ name }) => name)
   const crossed = left.length > 0 && withoutFitReplica.length === 0
   const topics = new Set([...copies.values()].map(({ topic }) => topic))
   return {
     problems: compact([
       ...listStalenessProblems(metadata, copies, disks),
-      describeProblem(withoutFitReplica, 'no replica that the snapshot would elect has the records that were committed since'),
-      hasOrdinalGap && `the only safe start order is broker ${safe.join(', then ')}, but a StatefulSet can only start an unbroken range of ordinals`,
-      crossed && `broker ${joinTruncated(left)}: each one lacks records that another one has, so every start order loses some`,
+      describeProblem(
+        withoutFitReplica,
+        'no replica that the snapshot would elect has the records that were committed since',
+      ),
+      hasOrdinalGap &&
+        `the only safe start order is broker ${safe.join(', then ')}, ` +
+          'but a StatefulSet can only start an unbroken range of ordinals',
+      crossed &&
+        `broker ${joinTruncated(left)}: each one lacks records that another one has, so every start order loses some`,
     ]),
     order,
     late: brokers.filter((broker) => elections.some(({ behind }) => behind.includes(broker))),
@@ -195,15 +249,22 @@ export const planSnapshotRestore = (metadata: ZooKeeperMetadata, disks: Replicas
   }
 }
 
-// The pods that a StatefulSet can create next: its ordinals are an unbroken range, given by its first ordinal and its replicas (KEP-3335).
+// The pods that a StatefulSet can create next: its ordinals are an unbroken range, given by its first ordinal and its
+// replicas (KEP-3335).
 
-const findPodOrdinal = (now: Survey, broker: number): { readonly statefulSet: string; readonly ordinal: number } | null => {
+const findPodOrdinal = (
+  now: Survey,
+  broker: number,
+): { readonly statefulSet: string; readonly ordinal: number } | null => {
   const node = findBrokerNode(now, broker)
   if (node?.workload.known !== true || node.workload.value?.kind !== 'StatefulSet') return null
   return { statefulSet: node.workload.value.name, ordinal: parsePodOrdinal(node.name) }
 }
 
-/** A StatefulSet without pods may begin at any ordinal, and then grows at both ends. Brokers without a StatefulSet can start in any order. */
+/**
+ * A StatefulSet without pods may begin at any ordinal, and then grows at both ends. Brokers without a StatefulSet can
+ * start in any order.
+ */
 export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
   const ordinals = new Map(listSurveyedBrokerIds(now).map((id) => [id, findPodOrdinal(now, id)]))
   return (started, next) => {
@@ -213,24 +274,41 @@ export const buildOrdinalConstraint = (now: Survey): StartConstraint => {
       const pod = ordinals.get(id) ?? null
       return pod?.statefulSet === own.statefulSet ? [pod.ordinal] : []
     })
-    return startedOrdinals.length === 0 || startedOrdinals.includes(own.ordinal - 1) || startedOrdinals.includes(own.ordinal + 1)
+    return (
+      startedOrdinals.length === 0 ||
+      startedOrdinals.includes(own.ordinal - 1) ||
+      startedOrdinals.includes(own.ordinal + 1)
+    )
   }
 }
 
-// Whether the metadata that came back is as recent as what the brokers last knew. A node that had fallen behind before the others lost
-// their disks brings back older metadata. A replica that it elects may lack records.
+// Whether the metadata that came back is as recent as what the brokers last knew. A node that had fallen behind before
+// the others lost their disks brings back older metadata. A replica that it elects may lack records.
 
 /** The highest leader epoch known to brokers or their logs, by partition name. */
 export const getHighestLeaderEpochs = (ends: ReadonlyMap<string, LogEndOffsets>): Readonly<Record<string, number>> =>
-  Object.fromEntries([...ends].map(([name, { leaderEpoch, local }]) => [name, Math.max(leaderEpoch, ...local.map(({ epoch }) => epoch ?? -1))]))
+  Object.fromEntries(
+    [...ends].map(([name, { leaderEpoch, local }]) => [
+      name,
+      Math.max(leaderEpoch, ...local.map(({ epoch }) => epoch ?? -1)),
+    ]),
+  )
 
-/** Partitions that have elected a leader since. The comparison is then too late to show whether their metadata was old. */
-export const listRaisedEpochs = (before: Readonly<Record<string, number>>, storedEpochs: ReadonlyMap<string, number>): readonly string[] =>
+/**
+ * Partitions that have elected a leader since. The comparison is then too late to show whether their metadata was old.
+ */
+export const listRaisedEpochs = (
+  before: Readonly<Record<string, number>>,
+  storedEpochs: ReadonlyMap<string, number>,
+): readonly string[] =>
   Object.entries(before).flatMap(([name, epoch]) => ((storedEpochs.get(name) ?? -1) > epoch ? [name] : []))
 
 /**
- * Partitions whose metadata is older than what the brokers knew, or missing. A leader epoch only rises (KIP-101). A new election can hide
- * that it was one behind, so kdr compares as soon as a node serves the metadata.
+ * Partitions whose metadata is older than what the brokers knew, or missing. A leader epoch only rises (KIP-101). A new
+ * election can hide that it was one behind, so kdr compares as soon as a node serves the metadata.
  */
-export const listStaleEpochs = (before: Readonly<Record<string, number>>, storedEpochs: ReadonlyMap<string, number>): readonly string[] =>
+export const listStaleEpochs = (
+  before: Readonly<Record<string, number>>,
+  storedEpochs: ReadonlyMap<string, number>,
+): readonly string[] =>
   Object.entries(before).flatMap(([name, epoch]) => ((storedEpochs.get(name) ?? -1) < epoch ? [name] : []))

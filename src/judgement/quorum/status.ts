@@ -6,10 +6,31 @@ import { shellQuote } from '../../model/escaping.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import { type ClusterNode, filterNodesByRole, type NodeState } from '../../model/node.ts'
-import { isEnsembleInSync, isVoterActive, type KraftView, MAX_VOTER_SILENCE_MS, type ZooKeeperView } from '../../model/quorum.ts'
+import {
+  isEnsembleInSync,
+  isVoterActive,
+  type KraftView,
+  MAX_VOTER_SILENCE_MS,
+  type ZooKeeperView,
+} from '../../model/quorum.ts'
 import type { Survey } from '../../model/survey.ts'
-import { type CheckOutcome, failCheck, type HealthCheck, joinNames, joinTruncated, passCheck, unknownCheck } from '../findings.ts'
-import { type ForeignEnsemble, findClusterMismatch, findForeignEnsemble, getClusterMismatchAdvice, getWorkloadName, listScaledAwayVoters } from './identity.ts'
+import {
+  type CheckOutcome,
+  failCheck,
+  type HealthCheck,
+  joinNames,
+  joinTruncated,
+  passCheck,
+  unknownCheck,
+} from '../findings.ts'
+import {
+  type ForeignEnsemble,
+  findClusterMismatch,
+  findForeignEnsemble,
+  getClusterMismatchAdvice,
+  getWorkloadName,
+  listScaledAwayVoters,
+} from './identity.ts'
 
 /** `unknown`: the disk could not be read, which does not mean empty. */
 type QuorumDiskState = 'intact' | 'unknown' | 'blank'
@@ -39,12 +60,17 @@ export interface QuorumStatus {
   readonly synced: boolean
 }
 
-export const getQuorumRole = ({ kind }: Pick<QuorumStatus, 'kind'>): 'zookeeper' | 'controller' => (kind === 'zookeeper' ? 'zookeeper' : 'controller')
-export const formatQuorumName = ({ kind }: Pick<QuorumStatus, 'kind'>): string => (kind === 'zookeeper' ? 'ZooKeeper ensemble' : 'KRaft controller quorum')
+export const getQuorumRole = ({ kind }: Pick<QuorumStatus, 'kind'>): 'zookeeper' | 'controller' =>
+  kind === 'zookeeper' ? 'zookeeper' : 'controller'
+export const formatQuorumName = ({ kind }: Pick<QuorumStatus, 'kind'>): string =>
+  kind === 'zookeeper' ? 'ZooKeeper ensemble' : 'KRaft controller quorum'
 
 const isCombined = ({ roles }: ClusterNode): boolean => roles.includes('controller') && roles.includes('broker')
 
-/** If the platform knows which directory has the metadata log, that directory decides. The others belong to a broker, or are only formatted. */
+/**
+ * If the platform knows which directory has the metadata log, that directory decides. The others belong to a broker, or
+ * are only formatted.
+ */
 const getMetadataDirState = ({ volumes }: ClusterNode): QuorumDiskState | null => {
   const reported = volumes.flatMap(({ metadata }) => (metadata === undefined ? [] : [metadata]))
   return reported.length === 0 ? null : reported.includes(true) ? 'intact' : 'blank'
@@ -57,7 +83,8 @@ const getQuorumDiskState = (node: ClusterNode): QuorumDiskState => {
   if (states.length === 0 || states.includes('unknown')) return 'unknown'
   if (states.every((state) => state === 'intact')) return 'intact'
   if (!states.includes('intact')) return 'blank'
-  // The controller's log is in one of its directories, and one of them is intact. For other nodes one of several disks is lost: neither complete nor empty.
+  // The controller's log is in one of its directories, and one of them is intact. For other nodes one of several disks
+  // is lost: neither complete nor empty.
   return node.roles.includes('controller') && !isCombined(node) ? 'intact' : 'unknown'
 }
 
@@ -85,11 +112,18 @@ const isObserver = (view: ZooKeeperView | KraftView, { name, id }: ClusterNode):
     const mode = view.servers.find(({ member: node }) => node === name)?.mode
     return mode?.known === true && mode.value === 'observer'
   }
-  return id.known && isVoteless(view, id.value) && view.voters.known && !view.voters.value.some((voter) => voter.id === id.value)
+  return (
+    id.known &&
+    isVoteless(view, id.value) &&
+    view.voters.known &&
+    !view.voters.value.some((voter) => voter.id === id.value)
+  )
 }
 
 const isVoteless = ({ observers = [] }: KraftView, id: number): boolean =>
-  observers.some((observer) => observer.id === id && observer.lastFetchAgo !== null && observer.lastFetchAgo <= MAX_VOTER_SILENCE_MS)
+  observers.some(
+    (observer) => observer.id === id && observer.lastFetchAgo !== null && observer.lastFetchAgo <= MAX_VOTER_SILENCE_MS,
+  )
 
 const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): QuorumNode => {
   const serves = view.kind === 'zookeeper' ? isZooKeeperServing(view, node) : isControllerServing(view, node)
@@ -108,7 +142,12 @@ const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): Quoru
 /** The majority from the ensemble's configuration, if known: observers that are down look like voting nodes. */
 const computeMajority = (view: ZooKeeperView | KraftView, nodeCount: number): number => {
   if (view.kind === 'zookeeper' && view.majority?.known === true) return view.majority.value
-  const voters = view.kind === 'kraft' && view.voters.known ? view.voters.value.length : view.kind === 'zookeeper' ? view.servers.length : 0
+  const voters =
+    view.kind === 'kraft' && view.voters.known
+      ? view.voters.value.length
+      : view.kind === 'zookeeper'
+        ? view.servers.length
+        : 0
   return Math.floor(Math.max(nodeCount, voters) / 2) + 1
 }
 
@@ -119,12 +158,20 @@ export const getQuorumStatus = (now: Survey): Known<QuorumStatus> => {
   const view = now.coordination.value
   const role = getQuorumRole({ kind: view.kind })
   const left = listScaledAwayVoters(now)
-  const own = now.members.value.filter((node) => node.roles.includes(role) && !isObserver(view, node) && !left.has(node.name))
+  const own = now.members.value.filter(
+    (node) => node.roles.includes(role) && !isObserver(view, node) && !left.has(node.name),
+  )
   if (own.length === 0) return unknown(`the platform has no node with the role ${role}`, now.members.by)
-  const nodes = own.map((node) => toQuorumNode(view, node)).sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
+  const nodes = own
+    .map((node) => toQuorumNode(view, node))
+    .sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))
   const held = valueOr(view.quorum, null)
-  const synced = view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null)
-  return known({ kind: view.kind, held, members: nodes, majority: computeMajority(view, nodes.length), synced }, `${now.coordination.by}, ${now.members.by}`)
+  const synced =
+    view.kind === 'zookeeper' ? isKnownTrue(isEnsembleInSync(view)) : nodes.every(({ serves }) => serves !== null)
+  return known(
+    { kind: view.kind, held, members: nodes, majority: computeMajority(view, nodes.length), synced },
+    `${now.coordination.by}, ${now.members.by}`,
+  )
 }
 
 /** The node is back: it serves, or it waits for other nodes that are not up yet. */
@@ -151,11 +198,18 @@ const checkAllServe = ({ members: nodes, held, synced }: QuorumStatus): CheckOut
 export const checkQuorumHealth = (now: Survey): readonly HealthCheck[] => {
   const status = getQuorumStatus(now)
   const outcome = status.known ? checkAllServe(status.value) : unknownCheck(status.why)
-  return [{ id: 'quorum-members', title: 'Every node of the quorum serves, in sync with one leader', ...outcome, source: status.by }]
+  return [
+    {
+      id: 'quorum-members',
+      title: 'Every node of the quorum serves, in sync with one leader',
+      ...outcome,
+      source: status.by,
+    },
+  ]
 }
 
-// Decides which recovery a metadata quorum needs, by the disks that still have the cluster's metadata: a majority of empty nodes elects
-// one of its own, and all metadata is lost.
+// Decides which recovery a metadata quorum needs, by the disks that still have the cluster's metadata: a majority of
+// empty nodes elects one of its own, and all metadata is lost.
 
 export type QuorumRecoveryCase = 'held' | '4a' | '4b' | '4c' | 'kraft' | 'kraft-lost'
 
@@ -165,13 +219,19 @@ interface QuorumFailure {
   readonly because: string
   /** Nodes to repair, in a safe order: those with their data first. */
   readonly broken: readonly QuorumNode[]
-  /** The ensemble serves but has no data of this cluster. The value is the cluster.id on the brokers' disks. Set only if a copy can replace the data. */
+  /**
+   * The ensemble serves but has no data of this cluster. The value is the cluster.id on the brokers' disks. Set only if
+   * a copy can replace the data.
+   */
   readonly foreign?: string
 }
 
 const DISK_START_ORDER: readonly QuorumDiskState[] = ['intact', 'unknown', 'blank']
 
-/** Later data first, as in an election (FastLeaderElection.totalOrderPredicate); 0 if they do not differ or are not known. */
+/**
+ * Later data first, as in an election (FastLeaderElection.totalOrderPredicate); 0 if they do not differ or are not
+ * known.
+ */
 const compareZxids = (a: QuorumNode, b: QuorumNode): number => Number((b.zxid ?? -1n) - (a.zxid ?? -1n))
 
 /** First the nodes that have data, then those that may have some, then the empty ones. */
@@ -194,68 +254,111 @@ const describeDisks = (nodes: readonly QuorumNode[]): string => {
   const of = (disk: QuorumDiskState) => nodes.filter((node) => node.disk === disk)
   const [intact, blank, unreadable] = [of('intact'), of('blank'), of('unknown')]
   const text = compact([
-    (intact.length > 0 || unreadable.length === 0) && `${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`,
+    (intact.length > 0 || unreadable.length === 0) &&
+      `${intact.length} of ${nodes.length} nodes have their data${formatZxids(intact)}`,
     blank.length > 0 && `the disk of ${joinNames(blank)} is empty`,
     unreadable.length > 0 && `the disk of ${joinNames(unreadable)} could not be read yet`,
   ])
   return text.join(', ')
 }
 
-const classifyLostQuorum = ({ kind, members: nodes, majority }: QuorumStatus): Omit<QuorumFailure, 'kind' | 'broken'> => {
+const classifyLostQuorum = ({
+  kind,
+  members: nodes,
+  majority,
+}: QuorumStatus): Omit<QuorumFailure, 'kind' | 'broken'> => {
   const blank = nodes.filter(({ disk }) => disk === 'blank')
   if (kind === 'kraft') {
     const enough = nodes.length - blank.length >= majority
     return { case: enough ? 'kraft' : 'kraft-lost', because: `the controller quorum is lost; ${describeDisks(nodes)}` }
   }
-  if (blank.length === nodes.length) return { case: '4c', because: 'the ZooKeeper quorum is lost, and no node has its data' }
-  return { case: blank.length >= majority ? '4b' : '4a', because: `the ZooKeeper quorum is lost; ${describeDisks(nodes)}` }
+  if (blank.length === nodes.length)
+    return { case: '4c', because: 'the ZooKeeper quorum is lost, and no node has its data' }
+  return {
+    case: blank.length >= majority ? '4b' : '4a',
+    because: `the ZooKeeper quorum is lost; ${describeDisks(nodes)}`,
+  }
 }
 
 /** A platform that restarts every stopped node would start it empty. */
-const classifyForeignEnsemble = (now: Survey, quorum: QuorumStatus, { own, because }: ForeignEnsemble): StepResolution<QuorumFailure> => {
+const classifyForeignEnsemble = (
+  now: Survey,
+  quorum: QuorumStatus,
+  { own, because }: ForeignEnsemble,
+): StepResolution<QuorumFailure> => {
   const revived = filterNodesByRole(now.members, 'zookeeper').filter(({ revives }) => revives === 'always')
   const broken = quorum.members.map((node): QuorumNode => ({ ...node, disk: 'blank' }))
   if (revived.length === 0) return { target: { kind: 'zookeeper', case: '4c', because, broken, foreign: own } }
   const statefulSets = unique(compact(revived.map(getWorkloadName)))
   return {
     blocked: `${because}: ${joinNames(quorum.members)} must not run while kdr replaces the data with a copy`,
-    hint: `stop ZooKeeper (${statefulSets.map((set) => `kubectl scale statefulset ${shellQuote(set)} --replicas=0`).join(' && ') || 'with the tools of its platform'}), move version-2 aside on each of its volumes so that the disk is empty, then run this again`,
+    hint:
+      'stop ZooKeeper ' +
+      `(${statefulSets.map((set) => `kubectl scale statefulset ${shellQuote(set)} --replicas=0`).join(' && ') || 'with the tools of its platform'}), ` +
+      'move version-2 aside on each of its volumes so that the disk is empty, then run this again',
   }
 }
 
 /** There is a quorum and only brokers are down: their own recoveries decide what may start. */
 const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): StepResolution<never> => {
   const nodes = valueOr(now.members, [])
-  const ids = broken.flatMap(({ name }) => nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])))
+  const ids = broken.flatMap(({ name }) =>
+    nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])),
+  )
   const one = broken.length === 1
   return {
     blocked: `there is a quorum without ${joinNames(broken)}, which ${one ? 'is' : 'are'} both broker and controller`,
-    hint: one && ids[0] !== undefined ? `kdr recover single-broker --broker ${ids[0]}` : one ? 'kdr diagnose' : 'kdr recover multi-broker',
+    hint:
+      one && ids[0] !== undefined
+        ? `kdr recover single-broker --broker ${ids[0]}`
+        : one
+          ? 'kdr diagnose'
+          : 'kdr recover multi-broker',
   }
 }
 
-/** The recovery that the quorum needs, or why none can begin; `copy`: there is a copy to restore from. Source of the cases: kafka-operations.md §1.4. */
+/**
+ * The recovery that the quorum needs, or why none can begin; `copy`: there is a copy to restore from. Source of the
+ * cases: kafka-operations.md §1.4.
+ */
 export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution<QuorumFailure> => {
   const status = getQuorumStatus(now)
   if (!status.known) return { unknown: `the quorum could not be read: ${status.why}`, hint: 'kdr doctor' }
   const quorum = status.value
   const view = valueOr(now.coordination, null)
   if (view?.kind === 'zookeeper' && isKnownTrue(view.migrating))
-    return { blocked: 'the cluster is being migrated from ZooKeeper to KRaft', hint: 'finish or roll back the migration first' }
+    return {
+      blocked: 'the cluster is being migrated from ZooKeeper to KRaft',
+      hint: 'finish or roll back the migration first',
+    }
   const foreign = copy ? findForeignEnsemble(now) : null
   if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
   const mismatch = findClusterMismatch(now, null)
   if (mismatch !== null) return { blocked: `${mismatch}: kdr changes nothing`, hint: getClusterMismatchAdvice(now) }
-  if (quorum.held === null) return { unknown: `kdr cannot tell whether there is a quorum: ${view === null || view.quorum.known ? '' : view.quorum.why}` }
+  if (quorum.held === null)
+    return {
+      unknown: `kdr cannot tell whether there is a quorum: ${view === null || view.quorum.known ? '' : view.quorum.why}`,
+    }
   const unreadable = quorum.members.filter(({ serves, state }) => serves === null && state !== 'running')
-  if (unreadable.length > 0) return { unknown: `kdr cannot tell whether ${joinNames(unreadable)} runs`, hint: 'try again in a few seconds' }
+  if (unreadable.length > 0)
+    return { unknown: `kdr cannot tell whether ${joinNames(unreadable)} runs`, hint: 'try again in a few seconds' }
   const broken = sortForStart(quorum.members.filter(({ serves }) => serves !== true))
   if (!quorum.held) return { target: { kind: quorum.kind, ...classifyLostQuorum(quorum), broken } }
   if (broken.length === 0)
-    return { blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`, hint: 'kdr diagnose' }
+    return {
+      blocked: `the ${formatQuorumName(quorum)} has quorum and every node serves: there is nothing to recover`,
+      hint: 'kdr diagnose',
+    }
   if (broken.every(({ serves }) => serves === null))
     return { unknown: `kdr cannot tell whether ${joinNames(broken)} serves`, hint: 'try again in a few seconds' }
   const own = broken.filter(({ combined, voteless }) => combined !== true || voteless === true)
   if (own.length === 0) return deferToBrokerRecovery(now, broken)
-  return { target: { kind: quorum.kind, case: 'held', because: `there is a quorum, but ${joinNames(own)} does not serve`, broken: own } }
+  return {
+    target: {
+      kind: quorum.kind,
+      case: 'held',
+      because: `there is a quorum, but ${joinNames(own)} does not serve`,
+      broken: own,
+    },
+  }
 }

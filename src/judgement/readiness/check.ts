@@ -1,5 +1,5 @@
-// The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as PASS. `null`
-// leaves the check out where it does not apply.
+// The parts of every readiness check: what it may look at, and its answer. UNKNOWN needs a reason and never counts as
+// PASS. `null` leaves the check out where it does not apply.
 import { omitUndefined, unique } from '../../collections.ts'
 import { claimGoodNews, type Evidence, type GoodNews } from '../../model/evidence.ts'
 import type { Known } from '../../model/known.ts'
@@ -44,7 +44,11 @@ export interface BackupFacts {
   /** The store also has backups with another cluster id. */
   readonly ofOthers?: boolean
   /** The newest verification of one of its backups; null: none. */
-  readonly verified: { readonly name: string; readonly at: Instant; readonly outcome: 'intact' | 'incomplete' | 'corrupt' } | null
+  readonly verified: {
+    readonly name: string
+    readonly at: Instant
+    readonly outcome: 'intact' | 'incomplete' | 'corrupt'
+  } | null
 }
 
 export interface DrillFacts {
@@ -96,10 +100,18 @@ export interface ReadinessCheck {
 }
 
 /** `otherwise`: the answer if nothing was examined. By default the check does not apply. */
-export const passReadiness = (examined: Evidence | null, evidence: string, otherwise: ReadinessAnswer = null): ReadinessAnswer =>
-  examined === null ? otherwise : { result: claimGoodNews('PASS', examined), evidence }
+export const passReadiness = (
+  examined: Evidence | null,
+  evidence: string,
+  otherwise: ReadinessAnswer = null,
+): ReadinessAnswer => (examined === null ? otherwise : { result: claimGoodNews('PASS', examined), evidence })
 
-export const failReadiness = (evidence: string, fix: string, commands: readonly string[] = [], severity?: ReadinessSeverity): ReadinessAnswer => ({
+export const failReadiness = (
+  evidence: string,
+  fix: string,
+  commands: readonly string[] = [],
+  severity?: ReadinessSeverity,
+): ReadinessAnswer => ({
   result: 'FAIL',
   evidence,
   fix,
@@ -108,7 +120,11 @@ export const failReadiness = (evidence: string, fix: string, commands: readonly 
 })
 
 /** `fix`: how to make it visible. */
-export const unknownReadiness = (why: string, fix = SEE_DOCTOR_HINT, severity?: ReadinessSeverity): ReadinessAnswer => ({
+export const unknownReadiness = (
+  why: string,
+  fix = SEE_DOCTOR_HINT,
+  severity?: ReadinessSeverity,
+): ReadinessAnswer => ({
   result: 'UNKNOWN',
   evidence: why,
   fix,

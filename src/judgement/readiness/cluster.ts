@@ -1,17 +1,33 @@
-// Readiness of Kafka itself: health, free disk space, the settings of existing and new topics, certificates and versions.
+// Readiness of Kafka itself: health, free disk space, the settings of existing and new topics, certificates and
+// versions.
 import { compact } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isKnownTrue, type Known, mapKnown, valueOr } from '../../model/known.ts'
-import { getEffectiveMinIsr, isProbeTopic, type PartitionRow, type PartitionTable, type TopicInfo } from '../../model/partitions.ts'
+import {
+  getEffectiveMinIsr,
+  isProbeTopic,
+  type PartitionRow,
+  type PartitionTable,
+  type TopicInfo,
+} from '../../model/partitions.ts'
 import { listSurveyedBrokerIds } from '../../model/survey.ts'
 import { days, formatInstant, parseInstant, plural } from '../../units.ts'
 import { joinIds, joinTruncated, joinTruncatedBy, listNames } from '../findings.ts'
 import { placeReplica } from '../plans/reassignment.ts'
 import { listServingBrokers } from '../quorum/identity.ts'
 import { isMeasured, listLogDirSizes, listTopicNames } from '../survey-views.ts'
-import { failReadiness, passReadiness, type ReadinessAnswer, type ReadinessCheck, type ReadinessFacts, SEE_DOCTOR_HINT, unknownReadiness } from './check.ts'
+import {
+  failReadiness,
+  passReadiness,
+  type ReadinessAnswer,
+  type ReadinessCheck,
+  type ReadinessFacts,
+  SEE_DOCTOR_HINT,
+  unknownReadiness,
+} from './check.ts'
 
-// Topics whose records a single failure would lose or block: too few replicas, a min ISR that protects nothing, unclean elections.
+// Topics whose records a single failure would lose or block: too few replicas, a min ISR that protects nothing, unclean
+// elections.
 
 /** Topics in which the services beside Kafka keep their state, as their images and charts name them. */
 const SERVICE_TOPIC_PATTERN = /^_schemas$|connect[-_.](?:cluster[-_.])?(?:configs?|offsets?|status(?:es)?)$/i
@@ -23,18 +39,37 @@ const isInternal = ({ name, internal }: TopicInfo): boolean => internal || SERVI
 const withPartitionTable =
   (check: (facts: ReadinessFacts, table: PartitionTable) => ReadinessAnswer): ReadinessCheck['evaluate'] =>
   (facts) =>
-    facts.survey.partitions.known ? check(facts, facts.survey.partitions.value) : unknownReadiness(facts.survey.partitions.why)
+    facts.survey.partitions.known
+      ? check(facts, facts.survey.partitions.value)
+      : unknownReadiness(facts.survey.partitions.why)
 
-const listNonProbeTopics = (table: PartitionTable): readonly TopicInfo[] => table.topics.filter(({ name }) => !isProbeTopic(name))
+const listNonProbeTopics = (table: PartitionTable): readonly TopicInfo[] =>
+  table.topics.filter(({ name }) => !isProbeTopic(name))
 
 const formatAlterTopic = ({ commands }: ReadinessFacts, topic: string, setting: string): string =>
-  commands.kafka('kafka-configs', ['--alter', '--entity-type', 'topics', '--entity-name', topic, '--add-config', setting])
+  commands.kafka('kafka-configs', [
+    '--alter',
+    '--entity-type',
+    'topics',
+    '--entity-name',
+    topic,
+    '--add-config',
+    setting,
+  ])
 
 /** A cluster of two brokers cannot have three replicas. */
-const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number => Math.max(2, Math.min(limits.replicas, listSurveyedBrokerIds(survey).length))
+const getRequiredReplicas = ({ survey, limits }: ReadinessFacts): number =>
+  Math.max(2, Math.min(limits.replicas, listSurveyedBrokerIds(survey).length))
 
-/** The replicas that a partition should have: its own, then brokers of other racks, those with the fewest replicas first. */
-const createReplicaAssigner = ({ survey }: ReadinessFacts, table: PartitionTable, required: number): ((row: PartitionRow) => readonly number[]) => {
+/**
+ * The replicas that a partition should have: its own, then brokers of other racks, those with the fewest replicas
+ * first.
+ */
+const createReplicaAssigner = (
+  { survey }: ReadinessFacts,
+  table: PartitionTable,
+  required: number,
+): ((row: PartitionRow) => readonly number[]) => {
   const brokers = valueOr(survey.brokers, [])
   const racks = new Map(brokers.map(({ id, rack }) => [id, rack]))
   const load = new Map(brokers.map(({ id }) => [id, 0]))
@@ -50,23 +85,45 @@ const createReplicaAssigner = ({ survey }: ReadinessFacts, table: PartitionTable
   }
 }
 
-const checkReplicationFactor = (facts: ReadinessFacts, table: PartitionTable, which: (topic: TopicInfo) => boolean): ReadinessAnswer => {
+const checkReplicationFactor = (
+  facts: ReadinessFacts,
+  table: PartitionTable,
+  which: (topic: TopicInfo) => boolean,
+): ReadinessAnswer => {
   const required = getRequiredReplicas(facts)
   const topics = new Set(listNonProbeTopics(table).flatMap((topic) => (which(topic) ? [topic.name] : [])))
-  const short = Array.from(table.rows()).filter(({ topic, replicas }) => topics.has(topic) && replicas.length < required)
-  if (short.length === 0) return passReadiness(toEvidence(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${required} replicas`)
+  const short = Array.from(table.rows()).filter(
+    ({ topic, replicas }) => topics.has(topic) && replicas.length < required,
+  )
+  if (short.length === 0)
+    return passReadiness(toEvidence(topics.size, 'topic'), `${plural(topics.size, 'topic')} with ${required} replicas`)
   const single = short.filter(({ replicas }) => replicas.length < 2)
   const formatTopics = (rows: readonly PartitionRow[]) => joinTruncated(listTopicNames(rows))
   const evidence =
     single.length > 0
-      ? `${plural(single.length, 'partition')} with a single replica, of ${formatTopics(single)}: if that disk is lost, the records are lost`
-      : `${plural(short.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(short)}: during a restart, only one is left`
-  if (listSurveyedBrokerIds(facts.survey).length < 2) return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
+      ? `${plural(single.length, 'partition')} with a single replica, of ${formatTopics(single)}: ` +
+        'if that disk is lost, the records are lost'
+      : `${plural(short.length, 'partition')} with fewer than ${required} replicas, of ${formatTopics(short)}: ` +
+        'during a restart, only one is left'
+  if (listSurveyedBrokerIds(facts.survey).length < 2)
+    return failReadiness(evidence, 'add brokers, then replicas: this cluster has only one broker')
   const assign = createReplicaAssigner(facts, table, required)
-  const partitions = short.slice(0, MAX_ITEMS_PER_COMMAND).map((row) => ({ topic: row.topic, partition: row.partition, replicas: assign(row) }))
-  const command = facts.commands.kafka('kafka-reassign-partitions', ['--execute', '--reassignment-json-file', '/dev/stdin'], { version: 1, partitions })
-  const rest = short.length > MAX_ITEMS_PER_COMMAND ? `; the command has the first ${MAX_ITEMS_PER_COMMAND} partitions` : ''
-  return failReadiness(evidence, `give each partition ${required} replicas${rest}`, [command], single.length > 0 ? 'critical' : 'medium')
+  const partitions = short
+    .slice(0, MAX_ITEMS_PER_COMMAND)
+    .map((row) => ({ topic: row.topic, partition: row.partition, replicas: assign(row) }))
+  const command = facts.commands.kafka(
+    'kafka-reassign-partitions',
+    ['--execute', '--reassignment-json-file', '/dev/stdin'],
+    { version: 1, partitions },
+  )
+  const rest =
+    short.length > MAX_ITEMS_PER_COMMAND ? `; the command has the first ${MAX_ITEMS_PER_COMMAND} partitions` : ''
+  return failReadiness(
+    evidence,
+    `give each partition ${required} replicas${rest}`,
+    [command],
+    single.length > 0 ? 'critical' : 'medium',
+  )
 }
 
 interface TopicSettingRule {
@@ -80,26 +137,35 @@ interface TopicSettingRule {
 
 const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSettingRule) =>
   withPartitionTable((facts, table) => {
-    const asked = listNonProbeTopics(table).flatMap((topic) => compact([isWrong(topic, table)]).map((bad) => ({ name: topic.name, bad })))
+    const asked = listNonProbeTopics(table).flatMap((topic) =>
+      compact([isWrong(topic, table)]).map((bad) => ({ name: topic.name, bad })),
+    )
     const names = listNames(asked.filter(({ bad }) => isKnownTrue(bad)))
-    const rest = names.length > MAX_ITEMS_PER_COMMAND ? `, and of ${names.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
-    const commands = names.slice(0, MAX_ITEMS_PER_COMMAND).map((topic) => formatAlterTopic(facts, topic, `${key}=${value}`))
-    if (names.length > 0) return failReadiness(`${joinTruncated(names)}: ${evidence}`, `set ${key}=${value} of each topic${rest}`, commands)
+    const rest =
+      names.length > MAX_ITEMS_PER_COMMAND ? `, and of ${names.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
+    const commands = names
+      .slice(0, MAX_ITEMS_PER_COMMAND)
+      .map((topic) => formatAlterTopic(facts, topic, `${key}=${value}`))
+    if (names.length > 0)
+      return failReadiness(`${joinTruncated(names)}: ${evidence}`, `set ${key}=${value} of each topic${rest}`, commands)
     const unreadable = asked.find(({ bad }) => !bad.known)
     if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`)
     return passReadiness(toEvidence(asked.length, 'topic'), `${plural(asked.length, 'topic')}${good}`)
   })
 
 /** Only topics with three replicas or more can both survive the loss of a broker and confirm each record by two. */
-const buildMinIsrTest = (wrong: (minIsr: number, replicas: number) => boolean) => (topic: TopicInfo, table: PartitionTable) => {
-  const [row] = table.rowsOf(topic.name)
-  if (row === undefined || row.replicas.length < 3) return null
-  return mapKnown(getEffectiveMinIsr(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
-}
+const buildMinIsrTest =
+  (wrong: (minIsr: number, replicas: number) => boolean) => (topic: TopicInfo, table: PartitionTable) => {
+    const [row] = table.rowsOf(topic.name)
+    if (row === undefined || row.replicas.length < 3) return null
+    return mapKnown(getEffectiveMinIsr(table, row), (minIsr) => wrong(minIsr, row.replicas.length))
+  }
 
 const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): ReadinessAnswer => {
   const services = listNonProbeTopics(table).filter(({ name }) => SERVICE_TOPIC_PATTERN.test(name))
-  const losing = services.filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact')).map(({ name }) => name)
+  const losing = services
+    .filter(({ cleanupPolicy }) => cleanupPolicy.known && !cleanupPolicy.value.includes('compact'))
+    .map(({ name }) => name)
   if (losing.length === 0) return null
   const commands = losing.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy=compact'))
   const evidence = `${joinTruncated(losing)} not compacted: Kafka deletes schemas or connector settings after the retention time`
@@ -117,7 +183,9 @@ export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
     id: 'internal-topics',
     title: 'Internal topics',
     severity: 'critical',
-    evaluate: withPartitionTable((facts, table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isInternal)),
+    evaluate: withPartitionTable(
+      (facts, table) => checkCompaction(facts, table) ?? checkReplicationFactor(facts, table, isInternal),
+    ),
   },
   {
     id: 'min-isr',
@@ -125,7 +193,8 @@ export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
     severity: 'high',
     evaluate: buildTopicSettingCheck({
       isWrong: buildMinIsrTest((minIsr) => minIsr < 2),
-      evidence: 'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
+      evidence:
+        'a record counts as written when one broker has it. If that disk is lost, acknowledged records are lost',
       good: ' with three replicas or more: acknowledged records are on two brokers or more',
       key: 'min.insync.replicas',
       value: '2',
@@ -149,7 +218,8 @@ export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
     severity: 'critical',
     evaluate: buildTopicSettingCheck({
       isWrong: ({ uncleanElection }) => uncleanElection,
-      evidence: 'after a failure, a stale replica may become leader. Kafka then deletes the newer records without a word',
+      evidence:
+        'after a failure, a stale replica may become leader. Kafka then deletes the newer records without a word',
       good: ': off for each',
       key: 'unclean.leader.election.enable',
       value: 'false',
@@ -157,11 +227,25 @@ export const TOPIC_CHECKS: readonly ReadinessCheck[] = [
   },
 ]
 
-const checkCurrentHealth = ({ diagnosis: { verdict, because, next }, survey, kdr }: ReadinessFacts): ReadinessAnswer => {
-  if (verdict === 'healthy') return passReadiness(toEvidence(listServingBrokers(survey).length, 'broker'), because, unknownReadiness('no broker serves'))
+const checkCurrentHealth = ({
+  diagnosis: { verdict, because, next },
+  survey,
+  kdr,
+}: ReadinessFacts): ReadinessAnswer => {
+  if (verdict === 'healthy')
+    return passReadiness(
+      toEvidence(listServingBrokers(survey).length, 'broker'),
+      because,
+      unknownReadiness('no broker serves'),
+    )
   if (verdict === 'unknown') return unknownReadiness(because)
   const fix = next.length > 0 ? 'repair it first' : 'kdr diagnose says what to do'
-  return failReadiness(`not healthy now (${verdict}): ${because}`, fix, [kdr('diagnose')], verdict === 'at-risk' ? 'high' : 'critical')
+  return failReadiness(
+    `not healthy now (${verdict}): ${because}`,
+    fix,
+    [kdr('diagnose')],
+    verdict === 'at-risk' ? 'high' : 'critical',
+  )
 }
 
 const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: ReadinessFacts): ReadinessAnswer => {
@@ -171,7 +255,9 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: Read
       .filter(isMeasured)
       .map((dir) => ({ id: broker.id, ...dir })),
   )
-  const sized = measured.flatMap(({ id, path, usable, total }) => (total === 0 ? [] : [{ id, path, used: 1 - usable / total }]))
+  const sized = measured.flatMap(({ id, path, usable, total }) =>
+    total === 0 ? [] : [{ id, path, used: 1 - usable / total }],
+  )
   const full = sized.filter(({ used }) => used >= diskUsed).sort((a, b) => b.used - a.used)
   const percent = (share: number) => `${Math.round(share * 100)} %`
   if (full.length > 0) {
@@ -180,15 +266,27 @@ const checkDiskSpace = ({ survey: { brokers }, limits: { diskUsed }, kdr }: Read
     return failReadiness(`${disks}: a broker with a full disk stops`, fix, [kdr('recover', 'disk-full', '--dry-run')])
   }
   const [unreadable] = brokers.value.filter(({ logDirs }) => !logDirs.known)
-  if (unreadable?.logDirs.known === false) return unknownReadiness(`the disks of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
+  if (unreadable?.logDirs.known === false)
+    return unknownReadiness(`the disks of broker ${unreadable.id}: ${unreadable.logDirs.why}`)
   // Kafka before 3.3 does not report sizes (KIP-827).
   if (sized.length === 0)
-    return unknownReadiness('the brokers do not report the size of their disks (Kafka 3.3 and later do)', 'watch the disks with the node exporter', 'low')
-  return passReadiness(toEvidence(sized.length, 'log directory'), `${percent(Math.max(...sized.map(({ used }) => used)))} used at the most`)
+    return unknownReadiness(
+      'the brokers do not report the size of their disks (Kafka 3.3 and later do)',
+      'watch the disks with the node exporter',
+      'low',
+    )
+  return passReadiness(
+    toEvidence(sized.length, 'log directory'),
+    `${percent(Math.max(...sized.map(({ used }) => used)))} used at the most`,
+  )
 }
 
 /** The replication factors of a topic that sets none, and of Kafka's internal topics. */
-const REPLICATION_DEFAULT_KEYS = ['default.replication.factor', 'offsets.topic.replication.factor', 'transaction.state.log.replication.factor'] as const
+const REPLICATION_DEFAULT_KEYS = [
+  'default.replication.factor',
+  'offsets.topic.replication.factor',
+  'transaction.state.log.replication.factor',
+] as const
 export const READINESS_BROKER_CONFIGS: readonly string[] = [...REPLICATION_DEFAULT_KEYS, 'min.insync.replicas']
 
 const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
@@ -199,38 +297,55 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
   // Only new topics use these. Existing topics have a check of their own.
   const existing = new Set(survey.partitions.known ? survey.partitions.value.topics.map(({ name }) => name) : [])
   const relevant = REPLICATION_DEFAULT_KEYS.filter(
-    (key) => !(key.startsWith('offsets.') && existing.has('__consumer_offsets')) && !(key.startsWith('transaction.') && existing.has('__transaction_state')),
+    (key) =>
+      !(key.startsWith('offsets.') && existing.has('__consumer_offsets')) &&
+      !(key.startsWith('transaction.') && existing.has('__transaction_state')),
   )
   const low = relevant.filter((key) => asked.some(({ values }) => Number(values.get(key) ?? required) < required))
   if (low.length > 0)
     return failReadiness(
-      `${joinTruncated(low.map((key) => `${key}=${asked.map(({ values }) => values.get(key)).find((value) => Number(value) < required)}`))}: new topics begin with too few replicas`,
+      `${joinTruncated(low.map((key) => `${key}=${asked.map(({ values }) => values.get(key)).find((value) => Number(value) < required)}`))}: ` +
+        'new topics begin with too few replicas',
       `set ${low.map((key) => `${key}=${required}`).join(', ')} of every broker, and restart them one by one`,
     )
   if (unreadable !== undefined) return unknownReadiness(`the settings of broker ${unreadable.id}: ${unreadable.why}`)
   const hidden = relevant.filter((key) => asked.some(({ values }) => (values.get(key) ?? null) === null))
-  if (hidden.length > 0) return unknownReadiness(`the brokers do not report ${joinTruncated(hidden)}`, 'look at their settings by hand', 'low')
+  if (hidden.length > 0)
+    return unknownReadiness(
+      `the brokers do not report ${joinTruncated(hidden)}`,
+      'look at their settings by hand',
+      'low',
+    )
   return passReadiness(toEvidence(asked.length, 'broker'), `new topics get ${required} replicas or more`)
 }
 
 /** Why kdr could not ask some brokers. An expired certificate is one such reason. */
 const listServerErrors = (servers: ReadinessFacts['servers']): readonly string[] => {
   if (servers === null) return []
-  return servers.known ? [...servers.value].flatMap(([id, facts]) => (facts.known ? [] : [`broker ${id}: ${facts.why}`])) : [servers.why]
+  return servers.known
+    ? [...servers.value].flatMap(([id, facts]) => (facts.known ? [] : [`broker ${id}: ${facts.why}`]))
+    : [servers.why]
 }
 
-const checkCertificates = ({ servers, loginUntil, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+const checkCertificates = ({
+  servers,
+  loginUntil,
+  survey: { takenAt: now },
+  limits,
+}: ReadinessFacts): ReadinessAnswer => {
   const seen = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
   if (servers?.known === true)
     for (const [id, facts] of servers.value)
-      if (facts.known && facts.value.certificateUntil !== null) seen.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
+      if (facts.known && facts.value.certificateUntil !== null)
+        seen.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
   const unreadable = listServerErrors(servers)
   const expired = unreadable.find((why) => why.includes('certificate has expired'))
   if (expired !== undefined) return failReadiness(expired, 'renew it, and restart the broker', [], 'critical')
   if (seen.length === 0) return null
   const soon = seen.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
   const [first] = soon
-  if (first === undefined && unreadable.length > 0) return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`)
+  if (first === undefined && unreadable.length > 0)
+    return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`)
   const date = formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)
   if (first === undefined) return passReadiness(toEvidence(seen.length, 'certificate'), `valid until ${date} or later`)
   const gone = first.until <= now
@@ -239,7 +354,10 @@ const checkCertificates = ({ servers, loginUntil, survey: { takenAt: now }, limi
   return failReadiness(evidence, 'renew it, and restart the broker', [], gone ? 'critical' : 'high')
 }
 
-/** The release month of each version that `BrokerServerInfo` can name. The Apache project maintains the last three, for about a year. */
+/**
+ * The release month of each version that `BrokerServerInfo` can name. The Apache project maintains the last three, for
+ * about a year.
+ */
 const RELEASE_MONTHS: Readonly<Record<string, string>> = {
   '2.8': '2021-04',
   '3.0': '2021-09',
@@ -256,18 +374,22 @@ const SUPPORT_PERIOD_MS = days(365)
 const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
   if (servers === null) return null
   if (!servers.known) return unknownReadiness(servers.why, SEE_DOCTOR_HINT, 'low')
-  const seen = [...servers.value].flatMap(([id, facts]) => (facts.known ? [{ id, release: facts.value.release }] : [])).sort((a, b) => a.id - b.id)
+  const seen = [...servers.value]
+    .flatMap(([id, facts]) => (facts.known ? [{ id, release: facts.value.release }] : []))
+    .sort((a, b) => a.id - b.id)
   const old = seen.flatMap(({ id, release }) => {
     const since = RELEASE_MONTHS[release ?? ''] ?? ''
     return release !== null && now - parseInstant(since) > SUPPORT_PERIOD_MS ? [{ id, release, since }] : []
   })
   const [oldest] = [...old].sort((a, b) => (a.since < b.since ? -1 : 1))
   const unreadable = listServerErrors(servers)
-  if (oldest === undefined && unreadable.length > 0) return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
+  if (oldest === undefined && unreadable.length > 0)
+    return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
   if (oldest === undefined) return passReadiness(toEvidence(seen.length, 'broker'), 'released within the last year')
   return failReadiness(
     `broker ${joinIds(old)} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
-    'upgrade the brokers one by one: the Apache project repairs a release for about a year; your vendor may do so for longer',
+    'upgrade the brokers one by one: the Apache project repairs a release for about a year; ' +
+      'your vendor may do so for longer',
   )
 }
 

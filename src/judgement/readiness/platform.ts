@@ -3,7 +3,13 @@
 import { compact, groupBy } from '../../collections.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { isKnownAs, type Known, known, mapKnown, valueOr } from '../../model/known.ts'
-import { type ClusterNode, filterNodesByRole, type NodePrecautions, type NodeRole, type NodeVolume } from '../../model/node.ts'
+import {
+  type ClusterNode,
+  filterNodesByRole,
+  type NodePrecautions,
+  type NodeRole,
+  type NodeVolume,
+} from '../../model/node.ts'
 import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS } from '../../ports/platform.ts'
 import { formatBytes, formatDuration, minutes, plural } from '../../units.ts'
@@ -22,7 +28,8 @@ import {
 } from './check.ts'
 import { MAX_ITEMS_PER_COMMAND } from './cluster.ts'
 
-// What fails with one machine or one zone: brokers on the same machine, replicas in one rack, a quorum that cannot lose a node.
+// What fails with one machine or one zone: brokers on the same machine, replicas in one rack, a quorum that cannot lose
+// a node.
 
 /** Nodes that store data and are not scaled down. */
 const listActiveDataNodes = (survey: Survey): Known<readonly ClusterNode[]> =>
@@ -30,7 +37,8 @@ const listActiveDataNodes = (survey: Survey): Known<readonly ClusterNode[]> =>
 
 const NO_NODE_ANSWER: ReadinessAnswer = unknownReadiness('kdr found no node')
 
-const listPrecautions = ({ precautions }: ReadinessFacts): readonly NodePrecautions[] => (precautions?.known === true ? precautions.value : [])
+const listPrecautions = ({ precautions }: ReadinessFacts): readonly NodePrecautions[] =>
+  precautions?.known === true ? precautions.value : []
 
 type RemedySubject = keyof NodePrecautions['remedies']
 
@@ -43,7 +51,9 @@ const failWithRemedy = (
   fallback: string,
   severity?: ReadinessSeverity,
 ) => {
-  const found = listPrecautions(facts).flatMap(({ member, remedies }) => (names.includes(member) ? (remedies[subject] ?? []) : []))
+  const found = listPrecautions(facts).flatMap(({ member, remedies }) =>
+    names.includes(member) ? (remedies[subject] ?? []) : [],
+  )
   const commands = found.flatMap((remedy) => remedy.commands)
   return failReadiness(evidence, found[0]?.words ?? fallback, commands, severity)
 }
@@ -62,40 +72,64 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
   const [first] = DATA_NODE_ROLES.flatMap((role) => groupBySharedMachine(nodes.value, role))
   if (survey.target.platform === 'docker') {
     const fix = 'keep backups on another machine; for real protection, run each broker on a machine of its own'
-    return first === undefined ? null : failReadiness(`${joinNames(first)} run on the same machine: its loss takes every replica`, fix, [], 'medium')
+    return first === undefined
+      ? null
+      : failReadiness(`${joinNames(first)} run on the same machine: its loss takes every replica`, fix, [], 'medium')
   }
   if (first !== undefined) {
-    const evidence = `${joinNames(first)} run on the same machine, ${first[0]?.node.known ? first[0].node.value : ''}: it takes them down together`
+    const evidence =
+      `${joinNames(first)} run on the same machine, ${first[0]?.node.known ? first[0].node.value : ''}: ` +
+      'it takes them down together'
     return failWithRemedy(facts, 'apart', listNames(first), evidence, 'move one of them to another machine')
   }
-  const withoutAffinity = listPrecautions(facts).flatMap(({ apart, member }) => (apart === undefined || apart === 'always' ? [] : [member]))
+  const withoutAffinity = listPrecautions(facts).flatMap(({ apart, member }) =>
+    apart === undefined || apart === 'always' ? [] : [member],
+  )
   if (withoutAffinity.length > 0) {
-    const evidence = `nothing keeps ${joinTruncated(withoutAffinity)} on different machines: after a failure, Kubernetes may put them on one`
+    const evidence =
+      `nothing keeps ${joinTruncated(withoutAffinity)} on different machines: ` +
+      'after a failure, Kubernetes may put them on one'
     return failWithRemedy(facts, 'apart', withoutAffinity, evidence, 'require anti-affinity by machine', 'medium')
   }
   const unreadable = nodes.value.find(({ node }) => !node.known)
-  if (unreadable?.node.known === false) return unknownReadiness(`the machine of ${unreadable.name}: ${unreadable.node.why}`)
+  if (unreadable?.node.known === false)
+    return unknownReadiness(`the machine of ${unreadable.name}: ${unreadable.node.why}`)
   const placed = nodes.value.filter(({ node }) => node.known && node.value !== null)
   const unscheduled = nodes.value.filter((node) => !placed.includes(node)).map(({ name }) => name)
-  if (unscheduled.length > 0) return unknownReadiness(`${joinTruncated(unscheduled)} is on no machine now`, 'kdr diagnose says why')
-  return passReadiness(toEvidence(placed.length, 'node'), 'each broker, controller and ZooKeeper server has a machine of its own', NO_NODE_ANSWER)
+  if (unscheduled.length > 0)
+    return unknownReadiness(`${joinTruncated(unscheduled)} is on no machine now`, 'kdr diagnose says why')
+  return passReadiness(
+    toEvidence(placed.length, 'node'),
+    'each broker, controller and ZooKeeper server has a machine of its own',
+    NO_NODE_ANSWER,
+  )
 }
 
 const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
   const { brokers, partitions } = facts.survey
   if (!brokers.known) return unknownReadiness(brokers.why)
   const own = new Map(brokers.value.map(({ id, rack }) => [id, rack]))
-  const zones = new Set(listPrecautions(facts).flatMap(({ zone }) => (zone?.known === true && zone.value !== null ? [zone.value] : [])))
+  const zones = new Set(
+    listPrecautions(facts).flatMap(({ zone }) => (zone?.known === true && zone.value !== null ? [zone.value] : [])),
+  )
   const names = new Set(compact([...own.values()]))
   const without = brokers.value.filter(({ rack }) => rack === null).map(({ id }) => id)
   if (without.length > 0 && (zones.size > 1 || names.size > 0))
     return failReadiness(
-      `the machines are in ${plural(Math.max(zones.size, names.size), 'zone')}, but Kafka does not know that of broker ${joinTruncated(without)}: all replicas of a partition may be in one zone`,
-      'set broker.rack of each broker to the zone of its machine, restart the brokers one by one, then reassign the partitions',
+      `the machines are in ${plural(Math.max(zones.size, names.size), 'zone')}, but Kafka does not know that of ` +
+        `broker ${joinTruncated(without)}: all replicas of a partition may be in one zone`,
+      'set broker.rack of each broker to the zone of its machine, restart the brokers one by one, ' +
+        'then reassign the partitions',
     )
   if (names.size === 0 && zones.size === 0) return null
   const [only] = [...names, ...zones]
-  if (names.size < 2) return failReadiness(`every broker is in ${only}: its outage stops the cluster`, 'spread the brokers over three zones', [], 'low')
+  if (names.size < 2)
+    return failReadiness(
+      `every broker is in ${only}: its outage stops the cluster`,
+      'spread the brokers over three zones',
+      [],
+      'low',
+    )
   if (!partitions.known) return unknownReadiness(partitions.why)
   const replicated = Array.from(partitions.value.rows()).filter(({ replicas }) => replicas.length > 1)
   const narrow = replicated.filter(({ replicas }) => new Set(replicas.map((id) => own.get(id))).size < 2)
@@ -113,18 +147,28 @@ const checkRacks = (facts: ReadinessFacts): ReadinessAnswer => {
 const countVoters = ({ coordination }: Survey): Known<number> => {
   if (!coordination.known) return coordination
   const view = coordination.value
-  if (view.kind === 'zookeeper') return view.votes?.known === true ? view.votes : known(view.servers.length, coordination.by)
+  if (view.kind === 'zookeeper')
+    return view.votes?.known === true ? view.votes : known(view.servers.length, coordination.by)
   if (view.voters.known) return known(view.voters.value.length, view.voters.by)
-  return view.expectedVoters.known ? known(view.expectedVoters.value.length, view.expectedVoters.by) : view.expectedVoters
+  return view.expectedVoters.known
+    ? known(view.expectedVoters.value.length, view.expectedVoters.by)
+    : view.expectedVoters
 }
 
 const checkQuorumSize = ({ survey }: ReadinessFacts): ReadinessAnswer => {
   const votes = countVoters(survey)
   if (!votes.known) return unknownReadiness(votes.why)
-  const name = survey.coordination.known && survey.coordination.value.kind === 'zookeeper' ? 'ZooKeeper server' : 'controller'
-  if (votes.value < 3) return failReadiness(`${plural(votes.value, name)}: if one fails, the cluster stops`, `run three ${name}s`)
+  const name =
+    survey.coordination.known && survey.coordination.value.kind === 'zookeeper' ? 'ZooKeeper server' : 'controller'
+  if (votes.value < 3)
+    return failReadiness(`${plural(votes.value, name)}: if one fails, the cluster stops`, `run three ${name}s`)
   if (votes.value % 2 === 0)
-    return failReadiness(`${votes.value} ${name}s survive no more failures than ${votes.value - 1}`, `run ${votes.value - 1} or ${votes.value + 1}`, [], 'low')
+    return failReadiness(
+      `${votes.value} ${name}s survive no more failures than ${votes.value - 1}`,
+      `run ${votes.value - 1} or ${votes.value + 1}`,
+      [],
+      'low',
+    )
   return passReadiness(toEvidence(votes.value, name), `${votes.value} ${name}s: ${(votes.value - 1) / 2} may fail`)
 }
 
@@ -138,7 +182,10 @@ interface NodeSettingRule<T> {
   readonly brokersOnly?: true
   /** undefined: the node has no such setting. */
   readonly read: (node: NodePrecautions) => Known<T> | undefined
-  readonly findProblem: (value: T, node: NodePrecautions) => { readonly evidence: string; readonly severity?: ReadinessSeverity } | null
+  readonly findProblem: (
+    value: T,
+    node: NodePrecautions,
+  ) => { readonly evidence: string; readonly severity?: ReadinessSeverity } | null
   readonly good: string
 }
 
@@ -158,12 +205,21 @@ const buildNodeSettingCheck =
     const [first] = bad
     if (first !== undefined) {
       const same = bad.filter(({ evidence }) => evidence === first.evidence)
-      const others = bad.length > same.length ? `; ${joinNames(bad.filter((each) => !same.includes(each)))} are no better` : ''
+      const others =
+        bad.length > same.length ? `; ${joinNames(bad.filter((each) => !same.includes(each)))} are no better` : ''
       const evidence = `${joinNames(same)}: ${first.evidence}${others}`
-      return failWithRemedy(facts, subject, listNames(bad), evidence, 'change it where the nodes are declared', first.severity)
+      return failWithRemedy(
+        facts,
+        subject,
+        listNames(bad),
+        evidence,
+        'change it where the nodes are declared',
+        first.severity,
+      )
     }
     const unreadable = asked.find(({ setting }) => !setting.known)
-    if (unreadable?.setting.known === false) return unknownReadiness(`${unreadable.node.member}: ${unreadable.setting.why}`, 'look at it by hand', 'low')
+    if (unreadable?.setting.known === false)
+      return unknownReadiness(`${unreadable.node.member}: ${unreadable.setting.why}`, 'look at it by hand', 'low')
     return passReadiness(toEvidence(asked.length, 'node'), good)
   }
 
@@ -186,7 +242,9 @@ const checkLivenessProbes = buildNodeSettingCheck({
   findProblem: (length) => {
     if (length === null || length >= LOG_RECOVERY_MS) return null
     const risk = 'While it recovers its log after a crash, it is killed again and again'
-    return { evidence: `a liveness probe kills a broker that does not serve ${formatDuration(length)} after its start. ${risk}` }
+    return {
+      evidence: `a liveness probe kills a broker that does not serve ${formatDuration(length)} after its start. ${risk}`,
+    }
   },
   good: 'no liveness probe kills a broker that recovers its log',
 })
@@ -197,7 +255,12 @@ const checkDisruptionBudgets = buildNodeSettingCheck({
   findProblem: (budget) => {
     if (budget === null) return { evidence: 'no PodDisruptionBudget: kubectl drain may stop all of them at once' }
     if (budget.atOnce > 1) return { evidence: `${budget.by} lets maintenance stop ${budget.atOnce} of them at once` }
-    return budget.atOnce === 0 ? { evidence: `${budget.by} allows no eviction: kubectl drain never ends, and people force it`, severity: 'medium' } : null
+    return budget.atOnce === 0
+      ? {
+          evidence: `${budget.by} allows no eviction: kubectl drain never ends, and people force it`,
+          severity: 'medium',
+        }
+      : null
   },
   good: 'maintenance stops one node at a time',
 })
@@ -208,7 +271,11 @@ const checkMemoryLimits = buildNodeSettingCheck({
   findProblem: (heap, { memory: limit }) =>
     heap === null || !limit.known || limit.value === null || heap <= MAX_HEAP_SHARE * limit.value
       ? null
-      : { evidence: `a heap of ${formatBytes(heap)} in a limit of ${formatBytes(limit.value)}: under load, the kernel kills the node` },
+      : {
+          evidence:
+            `a heap of ${formatBytes(heap)} in a limit of ${formatBytes(limit.value)}: ` +
+            'under load, the kernel kills the node',
+        },
   good: 'each heap leaves room in its memory limit',
 })
 
@@ -218,19 +285,36 @@ const checkRestartPolicy = (facts: ReadinessFacts): ReadinessAnswer => {
   const nodes = listActiveDataNodes(facts.survey)
   if (platform !== 'docker' && platform !== 'hosts') return null
   if (!nodes.known) return unknownReadiness(nodes.why)
-  const notStartedAtBoot = new Set(listPrecautions(facts).flatMap(({ member: node, boots }) => (boots === false ? [node] : [])))
-  const names = nodes.value.filter(({ name, revives }) => revives === 'never' || notStartedAtBoot.has(name)).map(({ name }) => name)
+  const notStartedAtBoot = new Set(
+    listPrecautions(facts).flatMap(({ member: node, boots }) => (boots === false ? [node] : [])),
+  )
+  const names = nodes.value
+    .filter(({ name, revives }) => revives === 'never' || notStartedAtBoot.has(name))
+    .map(({ name }) => name)
   if (names.length === 0 && facts.precautions?.known === false) return unknownReadiness(facts.precautions.why)
-  if (names.length === 0) return passReadiness(toEvidence(nodes.value.length, 'node'), 'the platform starts each node again', NO_NODE_ANSWER)
-  return failWithRemedy(facts, 'restart', names, `after a crash or a reboot, ${joinTruncated(names)} stay down`, 'let the platform restart them')
+  if (names.length === 0)
+    return passReadiness(toEvidence(nodes.value.length, 'node'), 'the platform starts each node again', NO_NODE_ANSWER)
+  return failWithRemedy(
+    facts,
+    'restart',
+    names,
+    `after a crash or a reboot, ${joinTruncated(names)} stay down`,
+    'let the platform restart them',
+  )
 }
 
-const listNodesWithVolume = (nodes: readonly ClusterNode[], which: (volume: NodeVolume) => boolean): readonly string[] =>
-  nodes.filter(({ volumes }) => volumes.some(which)).map(({ name }) => name)
+const listNodesWithVolume = (
+  nodes: readonly ClusterNode[],
+  which: (volume: NodeVolume) => boolean,
+): readonly string[] => nodes.filter(({ volumes }) => volumes.some(which)).map(({ name }) => name)
 
-/** Images and operators also mount folders for temporary files: only one with Kafka's data counts, or a node without any other. */
+/**
+ * Images and operators also mount folders for temporary files: only one with Kafka's data counts, or a node without any
+ * other.
+ */
 const hasEphemeralData = ({ volumes: all }: ClusterNode): boolean =>
-  all.some(({ backing, state }) => backing === null && isKnownAs(state, 'intact')) || (all.length > 0 && all.every(({ backing }) => backing === null))
+  all.some(({ backing, state }) => backing === null && isKnownAs(state, 'intact')) ||
+  (all.length > 0 && all.every(({ backing }) => backing === null))
 
 const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   const { platform } = facts.survey.target
@@ -239,14 +323,26 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   if (!members.known) return unknownReadiness(members.why)
   const ephemeral = members.value.filter(hasEphemeralData).map(({ name }) => name)
   const [runtime, storage] = platform === 'docker' ? ['container', 'a named volume'] : ['pod', 'a volume claim']
-  if (ephemeral.length > 0) return failReadiness(`the data of ${joinTruncated(ephemeral)} ends with its ${runtime}`, `keep it on ${storage}`, [], 'critical')
+  if (ephemeral.length > 0)
+    return failReadiness(
+      `the data of ${joinTruncated(ephemeral)} ends with its ${runtime}`,
+      `keep it on ${storage}`,
+      [],
+      'critical',
+    )
   const bare = members.value.filter(({ volumes: own }) => own.length === 0).map(({ name }) => name)
   const nodes = toEvidence(members.value.length, 'node')
   const kept = (text: string): ReadinessAnswer =>
-    bare.length > 0 ? unknownReadiness(`kdr cannot see where ${joinTruncated(bare)} stores its data`) : passReadiness(nodes, text, NO_NODE_ANSWER)
+    bare.length > 0
+      ? unknownReadiness(`kdr cannot see where ${joinTruncated(bare)} stores its data`)
+      : passReadiness(nodes, text, NO_NODE_ANSWER)
   if (platform === 'docker') return kept('data is on named volumes')
-  const scaled = members.value.filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenScaled === true).map(({ name }) => name)
-  const deleted = members.value.filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenDeleted === true).map(({ name }) => name)
+  const scaled = members.value
+    .filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenScaled === true)
+    .map(({ name }) => name)
+  const deleted = members.value
+    .filter(({ workload }) => workload.known && workload.value?.deletesClaims.whenDeleted === true)
+    .map(({ name }) => name)
   if (scaled.length + deleted.length > 0) {
     const [when, names] = scaled.length > 0 ? ['scaled down', scaled] : ['deleted', deleted]
     const evidence = `when their StatefulSet is ${when}, Kubernetes deletes the data of ${joinTruncated(names)}`
@@ -254,14 +350,20 @@ const checkDataVolumes = (facts: ReadinessFacts): ReadinessAnswer => {
   }
   const reclaimed = listNodesWithVolume(members.value, ({ backing }) => backing?.reclaim === 'Delete')
   if (reclaimed.length > 0) {
-    const evidence = `the volumes of ${joinTruncated(reclaimed)} have the reclaim policy Delete: if a claim or the namespace is deleted, so is the data`
+    const evidence =
+      `the volumes of ${joinTruncated(reclaimed)} have the reclaim policy Delete: ` +
+      'if a claim or the namespace is deleted, so is the data'
     return failWithRemedy(facts, 'reclaim', reclaimed, evidence, 'set the reclaim policy to Retain', 'medium')
   }
   const unreadable = listNodesWithVolume(members.value, ({ backing }) => backing?.reclaim === null)
   const grant = 'let kdr list persistentvolumes: deploy/rbac-read-only.yaml'
-  if (unreadable.length > 0) return unknownReadiness(`the reclaim policy of the volumes of ${joinTruncated(unreadable)}`, grant, 'medium')
-  const [hidden] = members.value.flatMap(({ workload, owner }) => (workload.known || (owner.known && owner.value !== null) ? [] : [workload]))
-  if (hidden !== undefined) return unknownReadiness(`whether a StatefulSet deletes its volume claims: ${hidden.why}`, SEE_DOCTOR_HINT, 'medium')
+  if (unreadable.length > 0)
+    return unknownReadiness(`the reclaim policy of the volumes of ${joinTruncated(unreadable)}`, grant, 'medium')
+  const [hidden] = members.value.flatMap(({ workload, owner }) =>
+    workload.known || (owner.known && owner.value !== null) ? [] : [workload],
+  )
+  if (hidden !== undefined)
+    return unknownReadiness(`whether a StatefulSet deletes its volume claims: ${hidden.why}`, SEE_DOCTOR_HINT, 'medium')
   return kept('data outlasts pods, claims and StatefulSets')
 }
 

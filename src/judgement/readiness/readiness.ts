@@ -19,21 +19,30 @@ import { PLATFORM_READINESS_CHECKS } from './platform.ts'
 
 /** `3 d 4 h`, `2 h 5 min`: an age that people can compare with a schedule. */
 const formatAge = (age: Millis): string => {
-  const [d, h, min] = [Math.floor(age / days(1)), Math.floor((age % days(1)) / hours(1)), Math.round((age % hours(1)) / minutes(1))]
+  const [d, h, min] = [
+    Math.floor(age / days(1)),
+    Math.floor((age % days(1)) / hours(1)),
+    Math.round((age % hours(1)) / minutes(1)),
+  ]
   if (d > 0) return h === 0 || d > 9 ? `${d} d` : `${d} d ${h} h`
   return compact([h > 0 && `${h} h`, (h === 0 || min > 0) && `${min} min`]).join(' ')
 }
 
-const describeAge = (now: Instant, at: Instant): string => `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
+const describeAge = (now: Instant, at: Instant): string =>
+  `${formatAge(Math.max(0, now - at))} old (${formatInstant(at).slice(0, 16).replace('T', ' ')} UTC)`
 const SET_STORE_HINT = 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix'
 
 const checkLastBackup = ({ backups, survey: { takenAt: now }, limits, kdr }: ReadinessFacts): ReadinessAnswer => {
   if (!backups.known) return unknownReadiness(backups.why, backups.hint ?? SET_STORE_HINT)
   const { last, ofOthers } = backups.value
-  const others = ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
+  const others =
+    ofOthers === true ? '; the store has backups with another cluster id, and a rebuilt cluster has a new one' : ''
   const install = kdr('readiness', 'install')
   if (last === null)
-    return failReadiness(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [kdr('backup', 'create'), install])
+    return failReadiness(`there is no complete backup of this cluster${others}`, 'make one, then schedule them', [
+      kdr('backup', 'create'),
+      install,
+    ])
   const text = `${last.name} is ${describeAge(now, last.at)}`
   if (now - last.at <= limits.backup) return passReadiness(toEvidence(1, 'backup'), text)
   const evidence = `${text}, older than ${formatAge(limits.backup)}: later records exist only in the cluster`
@@ -44,28 +53,59 @@ const checkLastVerification = ({ backups, survey: { takenAt: now }, limits, kdr 
   // Without a store, the check of the backup says so.
   if (!backups.known || (backups.value.last === null && backups.value.verified === null)) return null
   const { verified: found } = backups.value
-  const [create, verify, install] = [kdr('backup', 'create'), kdr('backup', 'verify', 'latest'), kdr('readiness', 'install')]
+  const [create, verify, install] = [
+    kdr('backup', 'create'),
+    kdr('backup', 'verify', 'latest'),
+    kdr('readiness', 'install'),
+  ]
   if (found === null)
-    return failReadiness('no backup of this cluster was ever verified: it may be unreadable', 'verify the last one, then do it every week', [verify, install])
+    return failReadiness(
+      'no backup of this cluster was ever verified: it may be unreadable',
+      'verify the last one, then do it every week',
+      [verify, install],
+    )
   const text = `the last verification, of ${found.name}, is ${describeAge(now, found.at)}`
-  if (found.outcome === 'corrupt') return failReadiness(`${text} and found damage`, 'make a new full backup and verify it', [create, verify], 'critical')
-  if (found.outcome === 'incomplete') return failReadiness(`${text} and found it incomplete`, 'make a complete backup and verify it', [create, verify])
+  if (found.outcome === 'corrupt')
+    return failReadiness(
+      `${text} and found damage`,
+      'make a new full backup and verify it',
+      [create, verify],
+      'critical',
+    )
+  if (found.outcome === 'incomplete')
+    return failReadiness(`${text} and found it incomplete`, 'make a complete backup and verify it', [create, verify])
   if (now - found.at <= limits.verified) return passReadiness(toEvidence(1, 'verification'), text)
   return failReadiness(text, 'verify a backup every week', [verify, install])
 }
 
-const checkDrills = ({ drills: all, drillsUnseen, survey: { takenAt: now }, limits }: ReadinessFacts): ReadinessAnswer => {
+const checkDrills = ({
+  drills: all,
+  drillsUnseen,
+  survey: { takenAt: now },
+  limits,
+}: ReadinessFacts): ReadinessAnswer => {
   const never = all.filter(({ last }) => last === null).map(({ scenario }) => scenario)
-  const old = all.flatMap(({ scenario, last }) => (last !== null && now - last > limits.drill ? [{ scenario, last }] : []))
-  if (never.length + old.length === 0) return passReadiness(toEvidence(all.length, 'drill'), `each scenario within ${formatAge(limits.drill)}`)
+  const old = all.flatMap(({ scenario, last }) =>
+    last !== null && now - last > limits.drill ? [{ scenario, last }] : [],
+  )
+  if (never.length + old.length === 0)
+    return passReadiness(toEvidence(all.length, 'drill'), `each scenario within ${formatAge(limits.drill)}`)
   if (drillsUnseen !== undefined)
-    return unknownReadiness(`kdr cannot see the drills of other machines: ${drillsUnseen}`, 'let kdr read the backup store: drills leave their results there')
+    return unknownReadiness(
+      `kdr cannot see the drills of other machines: ${drillsUnseen}`,
+      'let kdr read the backup store: drills leave their results there',
+    )
   const text = compact([
     never.length > 0 && `no drill is known of ${never.join(', ')}`,
-    old.length > 0 && `too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
+    old.length > 0 &&
+      `too long ago: ${old.map(({ scenario, last }) => `${scenario} (${formatAge(now - last)})`).join(', ')}`,
   ])
   const commands = [...never, ...old.map(({ scenario }) => scenario)].map((scenario) => `kdr drill ${scenario}`)
-  return failReadiness(text.join('; '), 'drill each scenario every month: a drill breaks only a disposable cluster', commands)
+  return failReadiness(
+    text.join('; '),
+    'drill each scenario every month: a drill breaks only a disposable cluster',
+    commands,
+  )
 }
 
 const READINESS_CHECKS: readonly ReadinessCheck[] = [

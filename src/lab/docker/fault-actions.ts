@@ -9,7 +9,11 @@ import { MIB } from '../../units.ts'
 // containers, only the engine's host can reach volumes.
 
 /** Throws `not-wiped`. */
-export const wipeContainerVolumes = async ({ docker, call }: DockerEngine, { id, name, inspected }: DockerContainer, signal: AbortSignal): Promise<void> => {
+export const wipeContainerVolumes = async (
+  { docker, call }: DockerEngine,
+  { id, name, inspected }: DockerContainer,
+  signal: AbortSignal,
+): Promise<void> => {
   const paths = inspected.Mounts.filter(({ Type }) => Type === 'volume').map(({ Destination }) => Destination)
   const wiper = await call(`look into the volumes of ${name}`, signal, (abortSignal) =>
     docker.createContainer({
@@ -24,24 +28,38 @@ export const wipeContainerVolumes = async ({ docker, call }: DockerEngine, { id,
   )
   try {
     await call(`empty the volumes of ${name}`, signal, (abortSignal) => wiper.start({ abortSignal }))
-    const { StatusCode: code } = (await call(`empty the volumes of ${name}`, signal, (abortSignal) => wiper.wait({ abortSignal }))) as { StatusCode: number }
-    if (code !== 0) throw new KdrError(`cannot empty the volumes of ${name}: find ended with exit code ${code}`, { code: 'not-wiped' })
+    const { StatusCode: code } = (await call(`empty the volumes of ${name}`, signal, (abortSignal) =>
+      wiper.wait({ abortSignal }),
+    )) as { StatusCode: number }
+    if (code !== 0)
+      throw new KdrError(`cannot empty the volumes of ${name}: find ended with exit code ${code}`, {
+        code: 'not-wiped',
+      })
   } finally {
     await wiper.remove({ force: true })
   }
 }
 
-// Makes the kernel kill a broker for its memory, as with a limit that is too tight. kdr sets the container's limit just above
-// what the broker uses and starts a second process that needs more. The kernel then kills the largest process of the container.
+// Makes the kernel kill a broker for its memory, as with a limit that is too tight. kdr sets the container's limit just
+// above what the broker uses and starts a second process that needs more. The kernel then kills the largest process of
+// the container.
 
-/** Bytes above the broker's own use: too few for a process that grows without end, enough to survive the change of the limit. */
+/**
+ * Bytes above the broker's own use: too few for a process that grows without end, enough to survive the change of the
+ * limit.
+ */
 const OOM_HEADROOM_BYTES = 48 * MIB
 const MAX_OOM_ATTEMPTS = 5
 const MAX_OOM_POLLS = 50
 
 /** Memory that the kernel cannot drop, in bytes: cgroup v1 calls it rss, v2 anon. */
-const readAnonymousMemory = async ({ docker, call }: DockerEngine, { id, name }: DockerContainer, signal: AbortSignal): Promise<number> => {
-  const requestStats = (abortSignal: AbortSignal) => docker.getContainer(id).stats({ stream: false, abortSignal } as { stream: false })
+const readAnonymousMemory = async (
+  { docker, call }: DockerEngine,
+  { id, name }: DockerContainer,
+  signal: AbortSignal,
+): Promise<number> => {
+  const requestStats = (abortSignal: AbortSignal) =>
+    docker.getContainer(id).stats({ stream: false, abortSignal } as { stream: false })
   const { memory_stats: memory } = await call(`ask for the memory of ${name}`, signal, requestStats)
   const detail = memory.stats as unknown as Readonly<Record<string, number | undefined>>
   return detail['total_rss'] ?? detail['anon'] ?? detail['rss'] ?? memory.usage
@@ -58,21 +76,34 @@ const getLimitsToRestore = ({ inspected }: DockerContainer, total: number) => {
 }
 
 /** `tail` keeps the endless line of /dev/zero in memory until the limit is reached. */
-const startMemoryHog = async ({ docker, call }: DockerEngine, { id, name }: DockerContainer, signal: AbortSignal): Promise<void> => {
+const startMemoryHog = async (
+  { docker, call }: DockerEngine,
+  { id, name }: DockerContainer,
+  signal: AbortSignal,
+): Promise<void> => {
   const exec = await call(`run something in ${name}`, signal, (abortSignal) =>
     docker.getContainer(id).exec({ Cmd: ['tail', '/dev/zero'], AttachStdout: false, AttachStderr: false, abortSignal }),
   )
   await call(`run something in ${name}`, signal, (abortSignal) => exec.start({ Detach: true, abortSignal } as object))
 }
 
-/** Resolves once the engine reports the kill. Restores limits and restart policy; the broker stays down. Throws `not-killed`. */
-export const triggerOomKill = async (engine: DockerEngine, container: DockerContainer, signal: AbortSignal): Promise<void> => {
+/**
+ * Resolves once the engine reports the kill. Restores limits and restart policy; the broker stays down. Throws
+ * `not-killed`.
+ */
+export const triggerOomKill = async (
+  engine: DockerEngine,
+  container: DockerContainer,
+  signal: AbortSignal,
+): Promise<void> => {
   const { docker, call } = engine
   const { id, name } = container
   const handle = docker.getContainer(id)
   const update = (limits: object, callSignal: AbortSignal) =>
     call(`set the limits of ${name}`, callSignal, (abortSignal) => handle.update({ ...limits, abortSignal }))
-  const { MemTotal: total } = (await call('ask the engine for its memory', signal, () => docker.info())) as { MemTotal: number }
+  const { MemTotal: total } = (await call('ask the engine for its memory', signal, () => docker.info())) as {
+    MemTotal: number
+  }
   const before = getLimitsToRestore(container, total)
   const wasOomKilled = async (): Promise<boolean> => {
     const { State } = await call(`look at ${name}`, signal, (abortSignal) => handle.inspect({ abortSignal }))
@@ -86,7 +117,9 @@ export const triggerOomKill = async (engine: DockerEngine, container: DockerCont
       await startMemoryHog(engine, container, signal)
       if (await pollUntilTrue(wasOomKilled, { every: 100, attempts: MAX_OOM_POLLS, signal })) return
     }
-    throw new KdrError(`${name} still runs after ${MAX_OOM_ATTEMPTS} tries to make the kernel kill it for its memory`, { code: 'not-killed' })
+    throw new KdrError(`${name} still runs after ${MAX_OOM_ATTEMPTS} tries to make the kernel kill it for its memory`, {
+      code: 'not-killed',
+    })
   } finally {
     await update(before, AbortSignal.timeout(10_000))
   }

@@ -1,6 +1,12 @@
 // Breaks a Docker lab on purpose: the primitives for containers.
 import type Docker from 'dockerode'
-import { type DockerContainer, hasProcess, inspectContainer, listContainerNetworks, listProjectContainers } from '../../adapters/docker/containers.ts'
+import {
+  type DockerContainer,
+  hasProcess,
+  inspectContainer,
+  listContainerNetworks,
+  listProjectContainers,
+} from '../../adapters/docker/containers.ts'
 import { resolveDataHostPaths } from '../../adapters/docker/data-dirs.ts'
 import type { DockerEngine } from '../../adapters/docker/engine.ts'
 import { pollUntilTrue, systemClock } from '../../adapters/system/clock.ts'
@@ -8,7 +14,13 @@ import { valueOr } from '../../model/known.ts'
 import type { NodeRole } from '../../model/node.ts'
 import { FAULTS_BY_PLATFORM, type FaultInjector } from '../../ports/faults.ts'
 import { canMountTmpfs, fillLabDisks, mountLabDisks, waitForBrokerReturn } from '../disk-faults.ts'
-import { type FaultPlatform, LAB_STOP_GRACE_MS, requireRoleNodes, requireSupportedFault, toFaultCandidate } from '../fault-targets.ts'
+import {
+  type FaultPlatform,
+  LAB_STOP_GRACE_MS,
+  requireRoleNodes,
+  requireSupportedFault,
+  toFaultCandidate,
+} from '../fault-targets.ts'
 import { injectLabFault } from '../inject-fault.ts'
 import { triggerOomKill, wipeContainerVolumes } from './fault-actions.ts'
 import { type DockerLabFile, readDockerLab } from './lab-file.ts'
@@ -20,16 +32,29 @@ const HEALTH_CHECK_DELAY_MS = 250
 
 const isRunning = ({ status }: DockerContainer): boolean => status === 'running'
 
-const createDockerPlatform = (lab: DockerLabFile, stateFile: string, engine: DockerEngine, signal: AbortSignal): FaultPlatform<DockerContainer> => {
+const createDockerPlatform = (
+  lab: DockerLabFile,
+  stateFile: string,
+  engine: DockerEngine,
+  signal: AbortSignal,
+): FaultPlatform<DockerContainer> => {
   const { docker, call } = engine
-  const request = (verb: string, { id, name }: DockerContainer, ask: (handle: Docker.Container, abortSignal: AbortSignal) => Promise<unknown>) =>
-    call(`${verb} ${name}`, signal, (abortSignal) => ask(docker.getContainer(id), abortSignal))
+  const request = (
+    verb: string,
+    { id, name }: DockerContainer,
+    ask: (handle: Docker.Container, abortSignal: AbortSignal) => Promise<unknown>,
+  ) => call(`${verb} ${name}`, signal, (abortSignal) => ask(docker.getContainer(id), abortSignal))
   /** The engine counts `docker kill` as a manual stop, so no restart policy starts the container again. */
-  const kill = (container: DockerContainer) => request('kill', container, (handle, abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal }))
-  const start = (container: DockerContainer) => request('start', container, (handle, abortSignal) => handle.start({ abortSignal }))
-  const stop = (container: DockerContainer) => request('stop', container, (handle, abortSignal) => handle.stop({ t: LAB_STOP_GRACE_MS / 1000, abortSignal }))
-  const killAll = (containers: readonly DockerContainer[]) => Promise.all(containers.filter(hasProcess).map(kill)).then(() => containers)
-  const wipeStopped = (containers: readonly DockerContainer[]) => Promise.all(containers.map((container) => wipeContainerVolumes(engine, container, signal)))
+  const kill = (container: DockerContainer) =>
+    request('kill', container, (handle, abortSignal) => handle.kill({ signal: 'SIGKILL', abortSignal }))
+  const start = (container: DockerContainer) =>
+    request('start', container, (handle, abortSignal) => handle.start({ abortSignal }))
+  const stop = (container: DockerContainer) =>
+    request('stop', container, (handle, abortSignal) => handle.stop({ t: LAB_STOP_GRACE_MS / 1000, abortSignal }))
+  const killAll = (containers: readonly DockerContainer[]) =>
+    Promise.all(containers.filter(hasProcess).map(kill)).then(() => containers)
+  const wipeStopped = (containers: readonly DockerContainer[]) =>
+    Promise.all(containers.map((container) => wipeContainerVolumes(engine, container, signal)))
   const wipe = (container: DockerContainer) => killAll([container]).then(wipeStopped)
   const oom = (container: DockerContainer) => triggerOomKill(engine, container, signal)
 
@@ -37,20 +62,25 @@ const createDockerPlatform = (lab: DockerLabFile, stateFile: string, engine: Doc
     await request('freeze', container, (handle, abortSignal) => handle.kill({ signal: 'SIGSTOP', abortSignal }))
     // The container may answer until every thread has stopped. On a remote engine, kdr cannot see when that is.
     const isFrozen = async () =>
-      (await listDockerLabNodes(stateFile, signal)).some(({ name, state }) => name === container.name && valueOr(state, null) === 'paused')
-    if (engine.endpoint.kind === 'socket') await pollUntilTrue(isFrozen, { every: 100, attempts: MAX_FREEZE_POLLS, signal })
+      (await listDockerLabNodes(stateFile, signal)).some(
+        ({ name, state }) => name === container.name && valueOr(state, null) === 'paused',
+      )
+    if (engine.endpoint.kind === 'socket')
+      await pollUntilTrue(isFrozen, { every: 100, attempts: MAX_FREEZE_POLLS, signal })
   }
 
   const pause = async (container: DockerContainer) => {
     await request('pause', container, (handle, abortSignal) => handle.pause({ abortSignal }))
-    // A health check that was just starting freezes, too. Then `docker inspect` of the container hangs until the check's timeout.
+    // A health check that was just starting freezes, too. Then `docker inspect` of the container hangs until the
+    // check's timeout.
     await systemClock.sleep(HEALTH_CHECK_DELAY_MS, signal)
     await inspectContainer(engine, container.id, signal)
   }
 
   const disconnect = async (container: DockerContainer) => {
     for (const network of listContainerNetworks(container)) {
-      const ask = (abortSignal: AbortSignal) => docker.getNetwork(network).disconnect({ Container: container.id, Force: true, abortSignal } as object)
+      const ask = (abortSignal: AbortSignal) =>
+        docker.getNetwork(network).disconnect({ Container: container.id, Force: true, abortSignal } as object)
       await call(`disconnect ${container.name} from ${network}`, signal, ask)
     }
   }
@@ -65,7 +95,10 @@ const createDockerPlatform = (lab: DockerLabFile, stateFile: string, engine: Doc
     }
   }
 
-  /** The volume gets a file system of its own on this machine, while the container is stopped. Throws `data-unreachable` where it is elsewhere. */
+  /**
+   * The volume gets a file system of its own on this machine, while the container is stopped. Throws `data-unreachable`
+   * where it is elsewhere.
+   */
   const fill = async (container: DockerContainer, address: string) => {
     const { id, name, inspected } = container
     const folders = await resolveDataHostPaths(engine, container, signal)
@@ -73,11 +106,18 @@ const createDockerPlatform = (lab: DockerLabFile, stateFile: string, engine: Doc
     await mountLabDisks(name, folders).finally(() => start(container))
     await waitForBrokerReturn(name, address, signal)
     const setRestartPolicy = (RestartPolicy: object, callSignal: AbortSignal) =>
-      call(`set the restart policy of ${name}`, callSignal, (abortSignal) => docker.getContainer(id).update({ RestartPolicy, abortSignal }))
+      call(`set the restart policy of ${name}`, callSignal, (abortSignal) =>
+        docker.getContainer(id).update({ RestartPolicy, abortSignal }),
+      )
     // The broker stays down: at a restart by its policy, Kafka might delete what the fault has written.
     await setRestartPolicy({ Name: 'no' }, signal)
     try {
-      await fillLabDisks(name, folders, async () => (await inspectContainer(engine, id, signal))?.status !== 'running', signal)
+      await fillLabDisks(
+        name,
+        folders,
+        async () => (await inspectContainer(engine, id, signal))?.status !== 'running',
+        signal,
+      )
     } finally {
       await setRestartPolicy(inspected.HostConfig.RestartPolicy ?? { Name: 'no' }, AbortSignal.timeout(10_000))
     }
@@ -90,9 +130,14 @@ const createDockerPlatform = (lab: DockerLabFile, stateFile: string, engine: Doc
     return requireRoleNodes(found, lab.name, role, lab.mode === 'zookeeper')
   }
 
-  /** Kills all nodes first: one that still ran would write again. Registries have no disk, so only their containers die. Applications run on and fail. */
+  /**
+   * Kills all nodes first: one that still ran would write again. Registries have no disk, so only their containers die.
+   * Applications run on and fail.
+   */
   const loseEverything = async () => {
-    const all = await killAll((await listContainers()).filter(({ roles }) => roles.some((role) => role !== 'service' && role !== 'connect')))
+    const all = await killAll(
+      (await listContainers()).filter(({ roles }) => roles.some((role) => role !== 'service' && role !== 'connect')),
+    )
     await Promise.all(all.filter(({ roles }) => !roles.includes('schema-registry')).map(remove))
     return all
   }
@@ -138,7 +183,9 @@ export const openDockerFaults = (stateFile: string): FaultInjector => {
       requireSupportedFault(fault, 'containers', supported)
       const lab = readDockerLab(stateFile)
       const engine = openLabEngine(lab)
-      const hit = await injectLabFault(createDockerPlatform(lab, stateFile, engine, signal), fault, broker).finally(() => engine.close())
+      const hit = await injectLabFault(createDockerPlatform(lab, stateFile, engine, signal), fault, broker).finally(
+        () => engine.close(),
+      )
       return hit.map(({ name }) => name)
     },
   }

@@ -19,12 +19,24 @@ import type { KafkaRelease } from '../versions.ts'
 const RECIPE_LABEL = 'kdr.recipe'
 
 /** null when the engine has no such image. */
-const readImageLabels = async ({ docker, call }: DockerEngine, image: string, signal: AbortSignal): Promise<Readonly<Record<string, string>> | null> => {
-  const inspecting = call(`look at image ${image}`, signal, (abortSignal) => docker.getImage(image).inspect({ abortSignal } as object))
+const readImageLabels = async (
+  { docker, call }: DockerEngine,
+  image: string,
+  signal: AbortSignal,
+): Promise<Readonly<Record<string, string>> | null> => {
+  const inspecting = call(`look at image ${image}`, signal, (abortSignal) =>
+    docker.getImage(image).inspect({ abortSignal } as object),
+  )
   return inspecting.then(({ Config }) => Config?.Labels ?? {}, onEngineStatus(404))
 }
 
-const importRootFolder = async ({ docker, call }: DockerEngine, root: string, image: string, recipe: string, signal: AbortSignal): Promise<void> => {
+const importRootFolder = async (
+  { docker, call }: DockerEngine,
+  root: string,
+  image: string,
+  recipe: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const [repo, tag] = image.split(':')
   const changes = [
     'ENV LANG=C.UTF-8 PATH=/usr/bin',
@@ -33,8 +45,14 @@ const importRootFolder = async ({ docker, call }: DockerEngine, root: string, im
     'ENTRYPOINT ["/usr/bin/run"]',
     `LABEL ${RECIPE_LABEL}=${recipe}`,
   ]
-  const { child, exit } = await startProgram('tar', ['-C', root, '--owner=0', '--group=0', '--numeric-owner', '-c', '.'], { signal })
-  const response = await call(`import ${image}`, signal, (abortSignal) => docker.importImage(child.stdout, { repo, tag, changes, abortSignal } as object))
+  const { child, exit } = await startProgram(
+    'tar',
+    ['-C', root, '--owner=0', '--group=0', '--numeric-owner', '-c', '.'],
+    { signal },
+  )
+  const response = await call(`import ${image}`, signal, (abortSignal) =>
+    docker.importImage(child.stdout, { repo, tag, changes, abortSignal } as object),
+  )
   await new Promise<void>((resolve, reject) => response.resume().once('end', resolve).once('error', reject))
   if ((await exit).code !== 0) throw new KdrError(`cannot pack the files of ${image}`, { code: 'image-not-built' })
 }
@@ -50,18 +68,29 @@ interface ImageRecipe {
 }
 
 /** Whether the engine has the image, from this very recipe. */
-const isImageCurrent = async (engine: DockerEngine, { image, stamp }: ImageRecipe, signal: AbortSignal): Promise<boolean> =>
-  (await readImageLabels(engine, image, signal))?.[RECIPE_LABEL] === stamp
+const isImageCurrent = async (
+  engine: DockerEngine,
+  { image, stamp }: ImageRecipe,
+  signal: AbortSignal,
+): Promise<boolean> => (await readImageLabels(engine, image, signal))?.[RECIPE_LABEL] === stamp
 
 /** `args` are those of `rootfs`. Throws `image-not-built`. */
-const buildImage = async (engine: DockerEngine, recipe: ImageRecipe, args: (root: string) => readonly string[], { progress, signal }: LabTask) => {
+const buildImage = async (
+  engine: DockerEngine,
+  recipe: ImageRecipe,
+  args: (root: string) => readonly string[],
+  { progress, signal }: LabTask,
+) => {
   const { image, folder, stamp, from } = recipe
   const root = mkdtempSync(join(tmpdir(), 'kdr-image-'))
   try {
     progress(`building ${image} from ${from} (once)`)
     const { code, error, stderr } = await runProgram(join(folder, 'rootfs'), args(root), { signal })
     signal.throwIfAborted()
-    if (code !== 0) throw new KdrError(`building ${image} failed: ${stderr.slice(-400).trim() || (error?.message ?? code)}`, { code: 'image-not-built' })
+    if (code !== 0)
+      throw new KdrError(`building ${image} failed: ${stderr.slice(-400).trim() || (error?.message ?? code)}`, {
+        code: 'image-not-built',
+      })
     await importRootFolder(engine, root, image, stamp, signal)
   } finally {
     rmSync(root, { recursive: true, force: true })
@@ -83,7 +112,8 @@ interface LabImageRequest extends Pick<LabUpOptions, 'kafka' | 'cache' | 'kafkaH
 /** Changes with every file of the recipe, so that kdr rebuilds an image of an earlier kdr. */
 const computeRecipeChecksum = (release: KafkaRelease): string => {
   const hash = createHash('sha256').update(release.version)
-  for (const name of readdirSync(KAFKA_RECIPE_FOLDER).sort()) hash.update(name).update(readFileSync(join(KAFKA_RECIPE_FOLDER, name)))
+  for (const name of readdirSync(KAFKA_RECIPE_FOLDER).sort())
+    hash.update(name).update(readFileSync(join(KAFKA_RECIPE_FOLDER, name)))
   return hash.digest('hex').slice(0, 16)
 }
 
@@ -92,10 +122,18 @@ const imageMissingError = (what: string, hint: string): KdrError => new KdrError
 const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { release, signal } = request
   const stamp = computeRecipeChecksum(release)
-  const recipe = { image: `kdr-lab/kafka:${release.version}`, folder: KAFKA_RECIPE_FOLDER, stamp, from: "this machine's Java and tools" }
+  const recipe = {
+    image: `kdr-lab/kafka:${release.version}`,
+    folder: KAFKA_RECIPE_FOLDER,
+    stamp,
+    from: "this machine's Java and tools",
+  }
   if (await isImageCurrent(engine, recipe, signal)) return recipe.image
-  const hint = `Pull one: docker pull confluentinc/cp-kafka:${CONFLUENT_VERSIONS[request.kafka]}; or name one in KDR_KAFKA_IMAGE`
-  if (process.platform !== 'linux') throw imageMissingError(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
+  const hint =
+    `Pull one: docker pull confluentinc/cp-kafka:${CONFLUENT_VERSIONS[request.kafka]}; ` +
+    'or name one in KDR_KAFKA_IMAGE'
+  if (process.platform !== 'linux')
+    throw imageMissingError(`there is no Kafka ${release.version} image, and kdr can build one only on Linux`, hint)
   await requireJava()
   const jars = await ensureKafkaJars(release, request.cache, request.kafkaHome, request)
   await buildImage(engine, recipe, (root) => [release.version, jars, root], request)
@@ -105,15 +143,30 @@ const ensureKafkaImage = async (engine: DockerEngine, request: LabImageRequest):
 const ensureProgramsImage = async (engine: DockerEngine, request: LabImageRequest): Promise<string> => {
   const { signal } = request
   // The recipe's own script computes a checksum of all files that it uses.
-  const stamp = await runProgramOrThrow(process.execPath, [join(PROGRAMS_RECIPE_FOLDER, 'packages.mjs'), INSTALL_PATHS.root, 'stamp'], { signal })
-  const recipe = { image: 'kdr-lab/schema-registry:1', folder: PROGRAMS_RECIPE_FOLDER, stamp: stamp.trim(), from: "this machine's Node and kdr" }
+  const stamp = await runProgramOrThrow(
+    process.execPath,
+    [join(PROGRAMS_RECIPE_FOLDER, 'packages.mjs'), INSTALL_PATHS.root, 'stamp'],
+    { signal },
+  )
+  const recipe = {
+    image: 'kdr-lab/schema-registry:1',
+    folder: PROGRAMS_RECIPE_FOLDER,
+    stamp: stamp.trim(),
+    from: "this machine's Node and kdr",
+  }
   if (await isImageCurrent(engine, recipe, signal)) return recipe.image
   await buildImage(engine, recipe, (root) => [INSTALL_PATHS.root, root, process.execPath], request)
   return recipe.image
 }
 
-/** Images by the names of the compose files' variables. Throws `image-missing`, `image-not-built`, and what `ensureKafkaJars` throws. */
-export const resolveLabImages = async (engine: DockerEngine, request: LabImageRequest): Promise<Readonly<Record<string, string>>> => {
+/**
+ * Images by the names of the compose files' variables. Throws `image-missing`, `image-not-built`, and what
+ * `ensureKafkaJars` throws.
+ */
+export const resolveLabImages = async (
+  engine: DockerEngine,
+  request: LabImageRequest,
+): Promise<Readonly<Record<string, string>>> => {
   const { release, signal } = request
   const has = async (image: string) => (await readImageLabels(engine, image, signal)) !== null
   const confluentImage = (name: string) => `confluentinc/cp-${name}:${CONFLUENT_VERSIONS[request.kafka]}`
@@ -123,23 +176,38 @@ export const resolveLabImages = async (engine: DockerEngine, request: LabImageRe
     building ??= ensureKafkaImage(engine, request)
     return building
   }
-  const chooseImage = async (variable: string, name: string, fallback: () => Promise<string>): Promise<readonly [string, string]> => {
+  const chooseImage = async (
+    variable: string,
+    name: string,
+    fallback: () => Promise<string>,
+  ): Promise<readonly [string, string]> => {
     const override = process.env[variable]
     if (override) return [variable, override]
     return [variable, (await has(confluentImage(name))) ? confluentImage(name) : await fallback()]
   }
   const ownProgram = (what: string, hint: string): Promise<string> => {
-    if (process.platform !== 'linux') throw imageMissingError(`there is no image of ${what}, and kdr can build one only on Linux`, hint)
+    if (process.platform !== 'linux')
+      throw imageMissingError(`there is no image of ${what}, and kdr can build one only on Linux`, hint)
     return ensureProgramsImage(engine, request)
   }
-  const ownRegistry = () => ownProgram('Schema Registry', `docker pull ${confluentImage('schema-registry')}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`)
+  const ownRegistry = () =>
+    ownProgram(
+      'Schema Registry',
+      `docker pull ${confluentImage('schema-registry')}, or name an image in KDR_SCHEMA_REGISTRY_IMAGE`,
+    )
   const picked = [await chooseImage('KDR_KAFKA_IMAGE', 'kafka', buildKafkaOnce)]
   if (release.mode === 'zookeeper') picked.push(await chooseImage('KDR_ZOOKEEPER_IMAGE', 'zookeeper', buildKafkaOnce))
-  if (request.with.includes('kafka-connect')) picked.push(await chooseImage('KDR_CONNECT_IMAGE', 'kafka-connect', buildKafkaOnce))
-  if (request.with.includes('schema-registry')) picked.push(await chooseImage('KDR_SCHEMA_REGISTRY_IMAGE', 'schema-registry', ownRegistry))
+  if (request.with.includes('kafka-connect'))
+    picked.push(await chooseImage('KDR_CONNECT_IMAGE', 'kafka-connect', buildKafkaOnce))
+  if (request.with.includes('schema-registry'))
+    picked.push(await chooseImage('KDR_SCHEMA_REGISTRY_IMAGE', 'schema-registry', ownRegistry))
   if (request.with.includes('application')) {
     const variable = 'KDR_APPLICATION_IMAGE'
-    picked.push([variable, process.env[variable] || (await ownProgram('the application', `Start the lab without it, or name an image in ${variable}`))])
+    picked.push([
+      variable,
+      process.env[variable] ||
+        (await ownProgram('the application', `Start the lab without it, or name an image in ${variable}`)),
+    ])
   }
   return Object.fromEntries(picked)
 }

@@ -44,7 +44,8 @@ export const toDockerLabLocation = (project: string, { host, certs, context }: D
 
 /** Whether the state file belongs to a Docker lab, even if it is damaged. False when there is no such file. */
 export const isDockerLab = (stateFile: string): boolean =>
-  statSync(stateFile, { throwIfNoEntry: false })?.isFile() === true && readFileSync(stateFile, 'utf8').includes(LAB_FILE_VERSION)
+  statSync(stateFile, { throwIfNoEntry: false })?.isFile() === true &&
+  readFileSync(stateFile, 'utf8').includes(LAB_FILE_VERSION)
 
 /** Throws `state-file-invalid`, exit usage. */
 export const readDockerLab = (stateFile: string): DockerLabFile => {
@@ -52,7 +53,12 @@ export const readDockerLab = (stateFile: string): DockerLabFile => {
     return v.parse(DockerLabFileSchema, JSON.parse(readFileSync(stateFile, 'utf8')))
   } catch (cause) {
     const hint = 'Remove the lab: kdr lab down --name NAME'
-    throw new KdrError(`${stateFile} does not describe a lab in Docker: ${errorMessage(cause)}`, { code: 'state-file-invalid', exit: 'usage', hint, cause })
+    throw new KdrError(`${stateFile} does not describe a lab in Docker: ${errorMessage(cause)}`, {
+      code: 'state-file-invalid',
+      exit: 'usage',
+      hint,
+      cause,
+    })
   }
 }
 

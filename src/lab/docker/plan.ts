@@ -64,7 +64,9 @@ const listComposeServices = (services: readonly LabService[]) =>
 export const listDockerPortOffsets = (release: KafkaRelease, services: readonly LabService[]): readonly number[] => {
   const offsets = getPublishedPorts(0)
   return [
-    ...LAB_NODE_NUMBERS.flatMap((id) => (release.mode === 'zookeeper' ? [offsets.broker(id), offsets.zookeeper(id)] : [offsets.broker(id)])),
+    ...LAB_NODE_NUMBERS.flatMap((id) =>
+      release.mode === 'zookeeper' ? [offsets.broker(id), offsets.zookeeper(id)] : [offsets.broker(id)],
+    ),
     ...listComposeServices(services).map((service) => offsets[service]),
   ]
 }
@@ -90,12 +92,19 @@ const buildBrokerOverride = (release: KafkaRelease) => ({
   },
   mem_limit: '1g',
 })
-const buildControllerOverride = () => ({ environment: { ...KRAFT_SESSION_ENV, KAFKA_HEAP_OPTS: '-Xms48M -Xmx128M' }, mem_limit: '512m' })
-/** A stopped node has no name in DNS. A resolver that asks outside servers for it takes 10 s and delays elections each time. */
+const buildControllerOverride = () => ({
+  environment: { ...KRAFT_SESSION_ENV, KAFKA_HEAP_OPTS: '-Xms48M -Xmx128M' },
+  mem_limit: '512m',
+})
+/**
+ * A stopped node has no name in DNS. A resolver that asks outside servers for it takes 10 s and delays elections each
+ * time.
+ */
 const FAST_DNS_OPTIONS = ['timeout:1', 'attempts:1']
 /**
- * Even that second delays the winner of an election, before it opens its port. A follower tries the port 5 times, by default 100 ms
- * apart. Then the leader waits for it in vain, the JVM forgets the failed lookup meanwhile, and the next election goes the same way.
+ * Even that second delays the winner of an election, before it opens its port. A follower tries the port 5 times, by
+ * default 100 ms apart. Then the leader waits for it in vain, the JVM forgets the failed lookup meanwhile, and the next
+ * election goes the same way.
  */
 const FOLLOWER_RETRY_OPTION = '-Dzookeeper.leaderConnectDelayDuringRetryMs=1000'
 const buildZooKeeperOverride = () => ({
@@ -105,10 +114,18 @@ const buildZooKeeperOverride = () => ({
 })
 
 /** Confluent's image takes the same variables, except the one for min ISR. */
-const REGISTRY_OVERRIDE = { environment: { SCHEMA_REGISTRY_KAFKASTORE_TIMEOUT_MS: 5000, SCHEMA_REGISTRY_HEAP_OPTS: '-Xms64M -Xmx256M' }, mem_limit: '512m' }
+const REGISTRY_OVERRIDE = {
+  environment: { SCHEMA_REGISTRY_KAFKASTORE_TIMEOUT_MS: 5000, SCHEMA_REGISTRY_HEAP_OPTS: '-Xms64M -Xmx256M' },
+  mem_limit: '512m',
+}
 
 /** The fields of a service that the override adds. */
-const buildAddedService = ({ base, bind }: DockerLabInput, prefix: string, service: 'schema-registry-2' | typeof DOCKER_APP_SERVICE, port: number) => ({
+const buildAddedService = (
+  { base, bind }: DockerLabInput,
+  prefix: string,
+  service: 'schema-registry-2' | typeof DOCKER_APP_SERVICE,
+  port: number,
+) => ({
   container_name: `${prefix}${service}`,
   hostname: service,
   networks: ['kafka-network'],
@@ -173,7 +190,9 @@ export const planDockerLab = (input: DockerLabInput): DockerLabPlan => {
       services: {
         ...each((id) => [`${quorum}-${id}`, zookeeper ? buildZooKeeperOverride() : buildControllerOverride()]),
         ...each((id) => [`kafka-${id}`, buildBrokerOverride(release)]),
-        ...(registries ? { 'schema-registry': REGISTRY_OVERRIDE, 'schema-registry-2': buildSecondRegistry(input, prefix) } : {}),
+        ...(registries
+          ? { 'schema-registry': REGISTRY_OVERRIDE, 'schema-registry-2': buildSecondRegistry(input, prefix) }
+          : {}),
         ...(application ? { [DOCKER_APP_SERVICE]: buildApplicationService(input, prefix) } : {}),
       },
     },

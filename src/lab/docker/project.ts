@@ -20,7 +20,10 @@ import { type DockerLabLocation, readDockerLab, toLabProjectName } from './lab-f
 const LIST_NODES_TIMEOUT_MS = seconds(60)
 
 /** Throws `state-file-invalid`, and what the engine refuses. */
-export const listDockerLabNodes = async (stateFile: string, signal = AbortSignal.timeout(LIST_NODES_TIMEOUT_MS)): Promise<readonly ClusterNode[]> => {
+export const listDockerLabNodes = async (
+  stateFile: string,
+  signal = AbortSignal.timeout(LIST_NODES_TIMEOUT_MS),
+): Promise<readonly ClusterNode[]> => {
   const { name, project, host, context, files } = readDockerLab(stateFile)
   const platform = openDocker({ cluster: name, project, host, context, files, env: process.env })
   return platform.members(signal).finally(() => platform.close())
@@ -35,13 +38,23 @@ export const openLabEngine = ({ host, context }: Omit<DockerLabLocation, 'projec
 type ComposeResources = Readonly<Record<'containers' | 'networks' | 'volumes', readonly string[]>>
 
 /** Everything on the engine that carries the project's label. */
-export const listProjectResources = async ({ docker, call }: DockerEngine, project: string, signal: AbortSignal): Promise<ComposeResources> => {
+export const listProjectResources = async (
+  { docker, call }: DockerEngine,
+  project: string,
+  signal: AbortSignal,
+): Promise<ComposeResources> => {
   const filters = { label: [`${COMPOSE_PROJECT_LABEL}=${project}`] }
   const what = `list what belongs to ${project}`
-  const containers = await call(what, signal, (abortSignal) => docker.listContainers({ all: true, filters, abortSignal }))
+  const containers = await call(what, signal, (abortSignal) =>
+    docker.listContainers({ all: true, filters, abortSignal }),
+  )
   const networks = await call(what, signal, (abortSignal) => docker.listNetworks({ filters, abortSignal }))
   const { Volumes: volumes } = await call(what, signal, (abortSignal) => docker.listVolumes({ filters, abortSignal }))
-  return { containers: containers.map(({ Id }) => Id), networks: networks.map(({ Id }) => Id), volumes: (volumes ?? []).map(({ Name }) => Name) }
+  return {
+    containers: containers.map(({ Id }) => Id),
+    networks: networks.map(({ Id }) => Id),
+    volumes: (volumes ?? []).map(({ Name }) => Name),
+  }
 }
 
 /** 404: already removed. 409 and 403: being removed, or still in use by a container that is. */
@@ -57,11 +70,25 @@ export const unmountLabVolume = async (engine: DockerEngine, volume: string, sig
 }
 
 /** Containers first, because they use the rest. By SIGKILL, because the data is thrown away. */
-const removeResources = async (engine: DockerEngine, { containers, networks, volumes }: ComposeResources, signal: AbortSignal): Promise<void> => {
+const removeResources = async (
+  engine: DockerEngine,
+  { containers, networks, volumes }: ComposeResources,
+  signal: AbortSignal,
+): Promise<void> => {
   const { docker, call } = engine
-  const all = (ids: readonly string[], what: string, remove: (id: string, abortSignal: AbortSignal) => Promise<unknown>) =>
-    Promise.all(ids.map((id) => retryRemove(() => call(`remove ${what} ${id}`, signal, (abortSignal) => remove(id, abortSignal)))))
-  await all(containers, 'container', (id, abortSignal) => docker.getContainer(id).remove({ force: true, v: true, abortSignal }))
+  const all = (
+    ids: readonly string[],
+    what: string,
+    remove: (id: string, abortSignal: AbortSignal) => Promise<unknown>,
+  ) =>
+    Promise.all(
+      ids.map((id) =>
+        retryRemove(() => call(`remove ${what} ${id}`, signal, (abortSignal) => remove(id, abortSignal))),
+      ),
+    )
+  await all(containers, 'container', (id, abortSignal) =>
+    docker.getContainer(id).remove({ force: true, v: true, abortSignal }),
+  )
   await all(networks, 'network', (id, abortSignal) => docker.getNetwork(id).remove({ abortSignal }))
   await all(volumes, 'volume', async (id, abortSignal) => {
     await unmountLabVolume(engine, id, abortSignal)
@@ -69,7 +96,10 @@ const removeResources = async (engine: DockerEngine, { containers, networks, vol
   })
 }
 
-/** A busy engine may still create what an interrupted compose asked for, after compose has ended. So kdr polls several times. */
+/**
+ * A busy engine may still create what an interrupted compose asked for, after compose has ended. So kdr polls several
+ * times.
+ */
 const QUIET_PERIOD = { polls: 6, every: 500 } as const
 
 const removeProject = async (location: DockerLabLocation): Promise<void> => {
@@ -82,7 +112,9 @@ const removeProject = async (location: DockerLabLocation): Promise<void> => {
     await removeResources(engine, resources, signal)
     return emptyPolls > QUIET_PERIOD.polls
   }
-  await pollUntilTrue(isQuiet, { every: () => (emptyPolls === 0 ? 0 : QUIET_PERIOD.every), signal }).finally(() => engine.close())
+  await pollUntilTrue(isQuiet, { every: () => (emptyPolls === 0 ? 0 : QUIET_PERIOD.every), signal }).finally(() =>
+    engine.close(),
+  )
 }
 
 /** If the file is damaged, the folder's name still gives the project. */
@@ -94,12 +126,19 @@ const readLabLocation = (folder: string): DockerLabLocation => {
   }
 }
 
-/** Removes containers, networks, volumes, folder and ports of a lab. Throws `docker-unreachable` and then keeps the folder. */
+/**
+ * Removes containers, networks, volumes, folder and ports of a lab. Throws `docker-unreachable` and then keeps the
+ * folder.
+ */
 export const removeDockerLab = async (folder: string): Promise<void> => {
   await removeProject(readLabLocation(folder)).catch((cause: unknown) => {
     if (!hasCode(cause, 'docker-unreachable')) throw cause
     const hint = `start the engine and try again. If the engine is gone for good, the lab is, too: remove ${folder}`
-    throw new KdrError(`${basename(folder)} cannot be taken down: ${errorMessage(cause)}`, { code: 'docker-unreachable', hint, cause })
+    throw new KdrError(`${basename(folder)} cannot be taken down: ${errorMessage(cause)}`, {
+      code: 'docker-unreachable',
+      hint,
+      cause,
+    })
   })
   rmSync(folder, { recursive: true, force: true })
   releaseLabPorts(folder)

@@ -28,7 +28,14 @@ import {
 } from '../setup-claims.ts'
 import { KAFKA_RELEASES } from '../versions.ts'
 import { resolveLabImages } from './images.ts'
-import { DOCKER_APP_SERVICE, type DockerLabFile, readDockerLab, toDockerLabLocation, toLabProjectName, writeDockerLab } from './lab-file.ts'
+import {
+  DOCKER_APP_SERVICE,
+  type DockerLabFile,
+  readDockerLab,
+  toDockerLabLocation,
+  toLabProjectName,
+  writeDockerLab,
+} from './lab-file.ts'
 import { type DockerLabPlan, listDockerPortOffsets, planDockerLab } from './plan.ts'
 import { listProjectResources, openLabEngine, removeDockerLab } from './project.ts'
 
@@ -36,8 +43,12 @@ import { listProjectResources, openLabEngine, removeDockerLab } from './project.
 const requireCompose = async (): Promise<readonly string[]> => {
   const found = await findComposeCommand(process.env)
   if (found !== null) return found
-  const hint = 'Install it (the docker-compose-plugin package, or Docker Desktop), or name the command in KDR_DOCKER_COMPOSE'
-  throw new KdrError('a Docker lab needs docker compose, and there is no such command', { code: 'compose-missing', hint })
+  const hint =
+    'Install it (the docker-compose-plugin package, or Docker Desktop), or name the command in KDR_DOCKER_COMPOSE'
+  throw new KdrError('a Docker lab needs docker compose, and there is no such command', {
+    code: 'compose-missing',
+    hint,
+  })
 }
 
 interface DockerLabStartup {
@@ -49,16 +60,25 @@ interface DockerLabStartup {
 }
 
 /** Returns standard output. Throws `compose-failed` with compose's last lines, or the signal's reason. */
-const runCompose = async ({ lab, compose, engine, task: { signal } }: DockerLabStartup, args: readonly string[], variables: ProgramEnv = {}) => {
+const runCompose = async (
+  { lab, compose, engine, task: { signal } }: DockerLabStartup,
+  args: readonly string[],
+  variables: ProgramEnv = {},
+) => {
   const [program = '', ...first] = compose
   signal.throwIfAborted()
   const env = { ...buildComposeEnv(process.env, engine.endpoint), ...variables }
-  const { code, error, stdout, stderr } = await runProgram(program, [...first, '-p', lab.project, ...args], { env, signal })
+  const { code, error, stdout, stderr } = await runProgram(program, [...first, '-p', lab.project, ...args], {
+    env,
+    signal,
+  })
   signal.throwIfAborted()
   if (code === 0) return stdout.toString('utf8')
   const lines = stderr.split('\n').map((line) => line.trim())
   const reasons = lines.filter((line) => line !== '' && !/^(?:Container|Network|Volume) \S+ +\w+$/.test(line))
-  throw new KdrError(`docker compose failed: ${reasons.slice(-3).join('; ') || (error?.message ?? code)}`, { code: 'compose-failed' })
+  throw new KdrError(`docker compose failed: ${reasons.slice(-3).join('; ') || (error?.message ?? code)}`, {
+    code: 'compose-failed',
+  })
 }
 
 /** Writes one file with every value filled in, so that later commands need no variables. */
@@ -66,12 +86,24 @@ const writeComposeFile = async (startup: DockerLabStartup, folder: string): Prom
   const { lab, plan } = startup
   const override = join(folder, 'override.json')
   writeFileSync(override, JSON.stringify(plan.override, null, 2))
-  const args = ['-f', join(INSTALL_PATHS.deploy, plan.shipped), '-f', override, 'config', ...plan.quorum, ...plan.brokers, ...plan.services]
+  const args = [
+    '-f',
+    join(INSTALL_PATHS.deploy, plan.shipped),
+    '-f',
+    override,
+    'config',
+    ...plan.quorum,
+    ...plan.brokers,
+    ...plan.services,
+  ]
   const text = await runCompose(startup, args, plan.variables)
   writeFileSync(lab.files[0] ?? '', `# Lab ${lab.name}: docker compose -f docker-compose.yml ps\n${text}`)
 }
 
-/** Starts one kind after the other and does its own checks: the file's health checks are slow, and give up on a busy machine. */
+/**
+ * Starts one kind after the other and does its own checks: the file's health checks are slow, and give up on a busy
+ * machine.
+ */
 const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
   const { lab, plan, engine } = startup
   const { progress, signal } = startup.task
@@ -92,7 +124,8 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
     progress(`${plan.brokers[at]} serves after ${elapsed()}`)
   }
   if (plan.services.length > 0) await start(plan.services)
-  for (const [at, address] of plan.registries.entries()) await waitFor(plan.services[at], () => isRegistryServing(address))
+  for (const [at, address] of plan.registries.entries())
+    await waitFor(plan.services[at], () => isRegistryServing(address))
   if (plan.registries.length > 0) progress(`Schema Registry serves after ${elapsed()}`)
   const { application } = plan
   if (application === null) return
@@ -103,8 +136,14 @@ const startLabContainers = async (startup: DockerLabStartup): Promise<void> => {
 const requireEngine = async (engine: DockerEngine, signal: AbortSignal): Promise<void> => {
   await engine.info(signal).catch((cause: unknown) => {
     signal.throwIfAborted()
-    const hint = 'Start Docker, or name an engine in DOCKER_HOST; a lab of processes needs no Docker: kdr lab up --platform process'
-    throw new KdrError(`a Docker lab needs a Docker engine: ${errorMessage(cause)}`, { code: 'docker-missing', hint, cause })
+    const hint =
+      'Start Docker, or name an engine in DOCKER_HOST; a lab of processes needs no Docker: ' +
+      'kdr lab up --platform process'
+    throw new KdrError(`a Docker lab needs a Docker engine: ${errorMessage(cause)}`, {
+      code: 'docker-missing',
+      hint,
+      cause,
+    })
   })
 }
 
@@ -112,8 +151,14 @@ const requireEngine = async (engine: DockerEngine, signal: AbortSignal): Promise
 const requireFreeProject = async (engine: DockerEngine, project: string, signal: AbortSignal): Promise<void> => {
   const { containers, volumes } = await listProjectResources(engine, project, signal)
   if (containers.length + volumes.length === 0) return
-  const hint = `Choose another name. Or, if you do not need that project and its data, remove it: docker compose -p ${project} down --volumes`
-  throw usageError(`the engine at ${engine.endpoint.host} already has a compose project ${project}, which is not one of your labs`, hint, 'lab-exists')
+  const hint =
+    'Choose another name. Or, if you do not need that project and its data, remove it: ' +
+    `docker compose -p ${project} down --volumes`
+  throw usageError(
+    `the engine at ${engine.endpoint.host} already has a compose project ${project}, which is not one of your labs`,
+    hint,
+    'lab-exists',
+  )
 }
 
 /** The address on which ports are published, and the one to dial: loopback, or a remote engine's own. */
@@ -141,7 +186,15 @@ export const startDockerLab = async (options: LabUpOptions): Promise<void> => {
     await requireFreeProject(engine, project, signal)
     const images = await resolveLabImages(engine, { ...options, release, with: services })
     const base = await claimLabPorts(folder, listDockerPortOffsets(release, services))
-    const plan = planDockerLab({ name, release, clusterId: generateClusterId(), images, base, ...getPublishAddresses(engine.endpoint), with: services })
+    const plan = planDockerLab({
+      name,
+      release,
+      clusterId: generateClusterId(),
+      images,
+      base,
+      ...getPublishAddresses(engine.endpoint),
+      with: services,
+    })
     const { bootstrap, zookeeper, application } = plan
     const files = [join(folder, 'docker-compose.yml')]
     const lab = {

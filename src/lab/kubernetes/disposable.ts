@@ -6,26 +6,48 @@ import { errorMessage, KdrError } from '../../errors.ts'
 export const DISPOSABLE_LABEL = 'kdr.dev/disposable'
 
 export const readNamespaceMetadata = async ({ core, call }: KubeClient, name: string, signal: AbortSignal) =>
-  (await call(signal, { verb: 'get', resource: 'namespaces', name }, (options) => core.readNamespace({ name }, options))).metadata
+  (
+    await call(signal, { verb: 'get', resource: 'namespaces', name }, (options) =>
+      core.readNamespace({ name }, options),
+    )
+  ).metadata
 
 /** Needs the label or the annotation on the namespace itself. Throws `not-disposable` (exit refused). */
-export const requireDisposableNamespace = async ({ client, name }: { readonly client: KubeClient; readonly name: string }, signal: AbortSignal) => {
+export const requireDisposableNamespace = async (
+  { client, name }: { readonly client: KubeClient; readonly name: string },
+  signal: AbortSignal,
+) => {
   const { namespace } = client
   const metadata = await readNamespaceMetadata(client, namespace, signal)
   if (metadata?.labels?.[DISPOSABLE_LABEL] === 'true' || metadata?.annotations?.[DISPOSABLE_LABEL] === 'true') return
   const hint = `only if everything in it may be lost: kubectl label namespace ${namespace} ${DISPOSABLE_LABEL}=true`
-  throw refusedChangeError(`${name} is not marked disposable: namespace ${namespace} has no label ${DISPOSABLE_LABEL}=true`, hint, 'not-disposable')
+  throw refusedChangeError(
+    `${name} is not marked disposable: namespace ${namespace} has no label ${DISPOSABLE_LABEL}=true`,
+    hint,
+    'not-disposable',
+  )
 }
 
-/** Needs the label on the namespace `default`; an unreadable label counts as missing. Throws `not-disposable`, exit refused. */
+/**
+ * Needs the label on the namespace `default`; an unreadable label counts as missing. Throws `not-disposable`, exit
+ * refused.
+ */
 export const requireDisposableCluster = async (client: KubeClient, signal: AbortSignal): Promise<void> => {
   const { context } = client
-  const hint = `only if everything in that cluster may be lost: kubectl --context ${context} label namespace default ${DISPOSABLE_LABEL}=true`
+  const hint =
+    'only if everything in that cluster may be lost: ' +
+    `kubectl --context ${context} label namespace default ${DISPOSABLE_LABEL}=true`
   const refusal = (why: string, cause?: unknown) =>
-    new KdrError(`context ${context} is not marked disposable: ${why}`, { code: 'not-disposable', exit: 'refused', hint, cause })
+    new KdrError(`context ${context} is not marked disposable: ${why}`, {
+      code: 'not-disposable',
+      exit: 'refused',
+      hint,
+      cause,
+    })
   const metadata = await readNamespaceMetadata(client, 'default', signal).catch((error: unknown) => {
     signal.throwIfAborted()
     throw refusal(errorMessage(error), error)
   })
-  if (metadata?.labels?.[DISPOSABLE_LABEL] !== 'true') throw refusal(`its namespace default has no label ${DISPOSABLE_LABEL}=true`)
+  if (metadata?.labels?.[DISPOSABLE_LABEL] !== 'true')
+    throw refusal(`its namespace default has no label ${DISPOSABLE_LABEL}=true`)
 }

@@ -1,4 +1,5 @@
-// Kills, stops and wipes the pods of nodes, and scales workloads back up after a fault. faults.ts says which fault uses which.
+// Kills, stops and wipes the pods of nodes, and scales workloads back up after a fault. faults.ts says which fault uses
+// which.
 import type { V1DeleteOptions, V1Deployment, V1StatefulSet } from '@kubernetes/client-node'
 import type { KubeClient } from '../../adapters/kubernetes/client.ts'
 import { getSpecVersion } from '../../adapters/kubernetes/objects.ts'
@@ -23,30 +24,41 @@ export interface KubeFaultContext {
 }
 
 /** Without a timeout: only the signal ends the wait. */
-const waitUntil = ({ signal }: KubeFaultContext, condition: () => Promise<boolean>) => pollUntilTrue(condition, { every: FAULT_POLL_INTERVAL_MS, signal })
+const waitUntil = ({ signal }: KubeFaultContext, condition: () => Promise<boolean>) =>
+  pollUntilTrue(condition, { every: FAULT_POLL_INTERVAL_MS, signal })
 
 export const readLabPod = ({ client, signal }: KubeFaultContext, name: string) => readPod(client, name, signal)
 
 const readPodUid = async (cluster: KubeFaultContext, name: string) => (await readLabPod(cluster, name))?.metadata?.uid
 
-export const waitForPodGone = (cluster: KubeFaultContext, name: string) => waitUntil(cluster, async () => (await readLabPod(cluster, name)) === null)
+export const waitForPodGone = (cluster: KubeFaultContext, name: string) =>
+  waitUntil(cluster, async () => (await readLabPod(cluster, name)) === null)
 
-const waitForPodReplaced = (cluster: KubeFaultContext, name: string, uid: string) => waitUntil(cluster, async () => (await readPodUid(cluster, name)) !== uid)
+const waitForPodReplaced = (cluster: KubeFaultContext, name: string, uid: string) =>
+  waitUntil(cluster, async () => (await readPodUid(cluster, name)) !== uid)
 
 /** 1 s is the shortest grace that waits for the kubelet. With 0, the old and the new pod may run on one disk. */
 export const KILL_POD_OPTIONS = { gracePeriodSeconds: 1 }
 
-export const deleteLabPod = ({ client: { core, call, namespace }, signal }: KubeFaultContext, name: string, body?: V1DeleteOptions) =>
-  call(signal, { verb: 'delete', resource: 'pods', name }, (options) => core.deleteNamespacedPod({ name, namespace, ...(body && { body }) }, options))
+export const deleteLabPod = (
+  { client: { core, call, namespace }, signal }: KubeFaultContext,
+  name: string,
+  body?: V1DeleteOptions,
+) =>
+  call(signal, { verb: 'delete', resource: 'pods', name }, (options) =>
+    core.deleteNamespacedPod({ name, namespace, ...(body && { body }) }, options),
+  )
 
 export const deleteLabClaim = ({ client: { core, call, namespace }, signal }: KubeFaultContext, name: string) =>
   call(signal, { verb: 'delete', resource: 'persistentvolumeclaims', name }, (options) =>
     core.deleteNamespacedPersistentVolumeClaim({ name, namespace }, options),
   )
 
-const listBackings = (nodes: readonly ClusterNode[]) => nodes.flatMap(({ volumes }) => volumes.flatMap(({ backing }) => backing ?? []))
+const listBackings = (nodes: readonly ClusterNode[]) =>
+  nodes.flatMap(({ volumes }) => volumes.flatMap(({ backing }) => backing ?? []))
 
-export const listNodeClaims = (nodes: readonly ClusterNode[]): readonly string[] => unique(listBackings(nodes).map(({ claim }) => claim))
+export const listNodeClaims = (nodes: readonly ClusterNode[]): readonly string[] =>
+  unique(listBackings(nodes).map(({ claim }) => claim))
 
 export const requireNodeStatefulSet = ({ name, workload }: ClusterNode): NodeWorkload => {
   if (workload.known && workload.value?.kind === 'StatefulSet') return workload.value
@@ -64,10 +76,15 @@ export const killLabPod = async (cluster: KubeFaultContext, { name }: ClusterNod
 export const wipePodClaims = async (cluster: KubeFaultContext, node: ClusterNode): Promise<void> => {
   const { core, call, namespace } = cluster.client
   const claims = listNodeClaims([node])
-  if (claims.length === 0) throw nothingToBreakError(`${node.name} has no volume claim: its disk is deleted with its pod anyway`)
+  if (claims.length === 0)
+    throw nothingToBreakError(`${node.name} has no volume claim: its disk is deleted with its pod anyway`)
   const readUid = async (name: string) => {
     const request = { verb: 'get', resource: 'persistentvolumeclaims', name }
-    return (await call(cluster.signal, request, (options) => core.readNamespacedPersistentVolumeClaim({ name, namespace }, options))).metadata?.uid
+    return (
+      await call(cluster.signal, request, (options) =>
+        core.readNamespacedPersistentVolumeClaim({ name, namespace }, options),
+      )
+    ).metadata?.uid
   }
   const oldUids = await Promise.all(claims.map(readUid))
   for (const name of claims) await deleteLabClaim(cluster, name)
@@ -81,7 +98,9 @@ export const scaleDownLastPod = async (cluster: KubeFaultContext, node: ClusterN
   const statefulSet = requireNodeStatefulSet(node)
   const uid = await readPodUid(cluster, node.name)
   if (node.name !== `${statefulSet.name}-${statefulSet.replicas - 1}`)
-    throw nothingToBreakError(`${node.name} is not the last one of StatefulSet ${statefulSet.name}: Kubernetes would start it again`)
+    throw nothingToBreakError(
+      `${node.name} is not the last one of StatefulSet ${statefulSet.name}: Kubernetes would start it again`,
+    )
   cluster.scaled.set(statefulSet.name, statefulSet)
   await scaleKubeWorkload(cluster.client, statefulSet, statefulSet.replicas - 1, cluster.signal)
   if (uid !== undefined) await waitForPodReplaced(cluster, node.name, uid)
@@ -90,35 +109,51 @@ export const scaleDownLastPod = async (cluster: KubeFaultContext, node: ClusterN
 type WorkloadName = Pick<NodeWorkload, 'kind' | 'name'>
 
 const readWorkload = ({ client: { apps, call, namespace }, signal }: KubeFaultContext, { kind, name }: WorkloadName) =>
-  call<V1StatefulSet | V1Deployment>(signal, { verb: 'get', resource: getWorkloadResource({ kind, name }), name }, (options) =>
-    kind === 'Deployment' ? apps.readNamespacedDeployment({ name, namespace }, options) : apps.readNamespacedStatefulSet({ name, namespace }, options),
+  call<V1StatefulSet | V1Deployment>(
+    signal,
+    { verb: 'get', resource: getWorkloadResource({ kind, name }), name },
+    (options) =>
+      kind === 'Deployment'
+        ? apps.readNamespacedDeployment({ name, namespace }, options)
+        : apps.readNamespacedStatefulSet({ name, namespace }, options),
   )
 
 /** Ignores the workload's version: this is a fault, not a recovery. */
-export const scaleLabWorkload = async (cluster: KubeFaultContext, { kind, name }: WorkloadName, replicas: number): Promise<void> => {
+export const scaleLabWorkload = async (
+  cluster: KubeFaultContext,
+  { kind, name }: WorkloadName,
+  replicas: number,
+): Promise<void> => {
   const { metadata, spec } = await readWorkload(cluster, { kind, name })
-  if (spec?.replicas !== replicas) await scaleKubeWorkload(cluster.client, { kind, name, version: getSpecVersion(metadata) }, replicas, cluster.signal)
+  if (spec?.replicas !== replicas)
+    await scaleKubeWorkload(cluster.client, { kind, name, version: getSpecVersion(metadata) }, replicas, cluster.signal)
 }
 
 /** Resolves when every pod is ready. */
 export const restoreScaledWorkloads = async (cluster: KubeFaultContext): Promise<void> => {
   for (const workload of cluster.scaled.values()) await scaleLabWorkload(cluster, workload, workload.replicas)
   for (const workload of cluster.scaled.values())
-    await waitUntil(cluster, async () => ((await readWorkload(cluster, workload)).status?.readyReplicas ?? 0) >= workload.replicas)
+    await waitUntil(
+      cluster,
+      async () => ((await readWorkload(cluster, workload)).status?.readyReplicas ?? 0) >= workload.replicas,
+    )
 }
 
 const deleteClaimAndVolume = async (cluster: KubeFaultContext, { claim, volume }: VolumeBacking): Promise<void> => {
   const { core, call } = cluster.client
-  const deleteUntilGone = (remove: () => Promise<unknown>) => waitUntil(cluster, () => remove().then(() => false, onCode(true, 'not-found')))
+  const deleteUntilGone = (remove: () => Promise<unknown>) =>
+    waitUntil(cluster, () => remove().then(() => false, onCode(true, 'not-found')))
   await deleteUntilGone(() => deleteLabClaim(cluster, claim))
   if (volume === null) return
   const request = { verb: 'delete', resource: 'persistentvolumes', name: volume, namespace: null }
-  await deleteUntilGone(() => call(cluster.signal, request, (options) => core.deletePersistentVolume({ name: volume }, options)))
+  await deleteUntilGone(() =>
+    call(cluster.signal, request, (options) => core.deletePersistentVolume({ name: volume }, options)),
+  )
 }
 
 /**
- * Scales the StatefulSets to 0, so that Kubernetes recreates nothing, and resolves when their pods, claims and volumes are gone.
- * It also kills the registries' pods; those come back and find no Kafka.
+ * Scales the StatefulSets to 0, so that Kubernetes recreates nothing, and resolves when their pods, claims and volumes
+ * are gone. It also kills the registries' pods; those come back and find no Kafka.
  */
 export const destroyKubeCluster = async (cluster: KubeFaultContext): Promise<readonly ClusterNode[]> => {
   cluster.scaled.clear()
@@ -127,9 +162,12 @@ export const destroyKubeCluster = async (cluster: KubeFaultContext): Promise<rea
   const workloads = compact(nodes.map(({ workload }) => valueOr(workload, null)))
   const statefulSets = new Map(workloads.filter(({ kind }) => kind === 'StatefulSet').map((each) => [each.name, each]))
   if (statefulSets.size === 0) throw nothingToBreakError('no StatefulSet runs this cluster')
-  for (const statefulSet of statefulSets.values()) if (statefulSet.replicas > 0) await scaleKubeWorkload(cluster.client, statefulSet, 0, cluster.signal)
+  for (const statefulSet of statefulSets.values())
+    if (statefulSet.replicas > 0) await scaleKubeWorkload(cluster.client, statefulSet, 0, cluster.signal)
   const hit = [...nodes, ...all.filter(({ roles }) => roles.includes('schema-registry'))]
-  await Promise.all(hit.map(({ name }) => deleteLabPod(cluster, name, KILL_POD_OPTIONS).catch(onCode(null, 'not-found'))))
+  await Promise.all(
+    hit.map(({ name }) => deleteLabPod(cluster, name, KILL_POD_OPTIONS).catch(onCode(null, 'not-found'))),
+  )
   for (const { name } of nodes) await waitForPodGone(cluster, name)
   await Promise.all(listBackings(nodes).map((backing) => deleteClaimAndVolume(cluster, backing)))
   return hit

@@ -1,4 +1,5 @@
-// Breaks a disposable Kubernetes cluster on purpose, only through its API, and only in a namespace that is marked disposable.
+// Breaks a disposable Kubernetes cluster on purpose, only through its API, and only in a namespace that is marked
+// disposable.
 import { openKubeClient } from '../../adapters/kubernetes/client.ts'
 import { type KubernetesSettings, openKubernetes } from '../../adapters/kubernetes/open-kubernetes.ts'
 import { scaleKubeWorkload } from '../../adapters/kubernetes/workload-writes.ts'
@@ -32,7 +33,8 @@ import {
 import { fillPodDisk } from './fill-disk.ts'
 import { injectScaleToZero } from './scale-to-zero.ts'
 
-const filterByOnlyRole = (nodes: readonly ClusterNode[], role: NodeRole) => nodes.filter(({ roles }) => roles.length === 1 && roles[0] === role)
+const filterByOnlyRole = (nodes: readonly ClusterNode[], role: NodeRole) =>
+  nodes.filter(({ roles }) => roles.length === 1 && roles[0] === role)
 
 /** The Deployments of these pods by name, with their replicas. */
 const getDeploymentReplicas = (registries: readonly ClusterNode[]): ReadonlyMap<string, number> =>
@@ -45,12 +47,18 @@ const getDeploymentReplicas = (registries: readonly ClusterNode[]): ReadonlyMap<
 
 const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNode> => {
   const { client, scaled, signal } = cluster
-  const listBrokers = async () => (await cluster.listNodes()).filter(({ roles }) => roles.includes('broker')).map((node) => toFaultCandidate(node, node))
+  const listBrokers = async () =>
+    (await cluster.listNodes())
+      .filter(({ roles }) => roles.includes('broker'))
+      .map((node) => toFaultCandidate(node, node))
   const listRegistries = async () => {
     const registries = (await cluster.listNodes()).filter(({ roles }) => roles.includes('schema-registry'))
     return requireRoleNodes(registries, cluster.name, 'schema-registry', false)
   }
-  const getKafkaAccess = async () => ({ bootstrap: (await listBrokers()).flatMap(({ address }) => address || []), dial: cluster.dial })
+  const getKafkaAccess = async () => ({
+    bootstrap: (await listBrokers()).flatMap(({ address }) => address || []),
+    dial: cluster.dial,
+  })
   const wipeStopped = async (nodes: readonly ClusterNode[]) => {
     scaled.clear()
     for (const claim of listNodeClaims(nodes)) await deleteLabClaim(cluster, claim)
@@ -80,18 +88,24 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
         scaled.set(statefulSet.name, statefulSet)
         await scaleKubeWorkload(client, statefulSet, 0, signal)
       }
-      await Promise.all(nodes.filter(({ state }) => valueOr(state, null) !== 'stopped').map(({ name }) => waitForPodGone(cluster, name)))
+      await Promise.all(
+        nodes
+          .filter(({ state }) => valueOr(state, null) !== 'stopped')
+          .map(({ name }) => waitForPodGone(cluster, name)),
+      )
       return nodes
     },
     stopRegistries: async () => {
       const registries = await listRegistries()
-      for (const name of getDeploymentReplicas(registries).keys()) await scaleLabWorkload(cluster, { kind: 'Deployment', name }, 0)
+      for (const name of getDeploymentReplicas(registries).keys())
+        await scaleLabWorkload(cluster, { kind: 'Deployment', name }, 0)
       for (const { name } of registries) await waitForPodGone(cluster, name)
       return registries
     },
     wipeStopped,
     startRegistries: async (registries) => {
-      for (const [name, replicas] of getDeploymentReplicas(registries)) await scaleLabWorkload(cluster, { kind: 'Deployment', name }, replicas)
+      for (const [name, replicas] of getDeploymentReplicas(registries))
+        await scaleLabWorkload(cluster, { kind: 'Deployment', name }, replicas)
     },
     getKafkaAccess,
     // Only the last pod of a StatefulSet stays down, so the first two scale it down instead of killing it.
@@ -105,11 +119,18 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
       'schemas-leaderless': async (requestedId) => {
         await listRegistries()
         const last = requestedId ?? Math.max(...(await listBrokers()).map(({ id }) => id))
-        return injectLabFault(platform, 'stop-broker', await shrinkSchemasToOneReplica(await getKafkaAccess(), last, signal))
+        return injectLabFault(
+          platform,
+          'stop-broker',
+          await shrinkSchemasToOneReplica(await getKafkaAccess(), last, signal),
+        )
       },
       'scale-to-zero': async (broker) => {
         const all = await listBrokers()
-        return injectScaleToZero(cluster, chooseFaultTargets(cluster.name, all, { count: all.length, broker, from: ['running'] }))
+        return injectScaleToZero(
+          cluster,
+          chooseFaultTargets(cluster.name, all, { count: all.length, broker, from: ['running'] }),
+        )
       },
       'lose-everything': () => destroyKubeCluster(cluster),
     },
@@ -124,8 +145,17 @@ const createKubePlatform = (cluster: KubeFaultContext): FaultPlatform<ClusterNod
  */
 export const openKubernetesFaults = (settings: KubernetesSettings): FaultInjector => {
   const reader = openKubernetes(settings)
-  const cluster = { name: settings.cluster, client: openKubeClient(settings), scaled: new Map<string, NodeWorkload>(), dial: reader.dial }
-  const withSignal = (signal: AbortSignal): KubeFaultContext => ({ ...cluster, signal, listNodes: () => reader.members(signal) })
+  const cluster = {
+    name: settings.cluster,
+    client: openKubeClient(settings),
+    scaled: new Map<string, NodeWorkload>(),
+    dial: reader.dial,
+  }
+  const withSignal = (signal: AbortSignal): KubeFaultContext => ({
+    ...cluster,
+    signal,
+    listNodes: () => reader.members(signal),
+  })
   const supported = FAULTS_BY_PLATFORM.kubernetes
   return {
     supported,

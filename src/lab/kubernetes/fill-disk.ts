@@ -25,8 +25,8 @@ import {
   waitForPodGone,
 } from './fault-actions.ts'
 
-// A small disk in memory on one Kubernetes node, made only through the API: an emptyDir of limited size in a pod of its own. The disk
-// exists as long as that pod.
+// A small disk in memory on one Kubernetes node, made only through the API: an emptyDir of limited size in a pod of its
+// own. The disk exists as long as that pod.
 
 const DISK_CONTAINER = 'disk'
 
@@ -43,7 +43,12 @@ interface MemoryDisk {
   run(script: string): Promise<string>
 }
 
-const buildDiskPod = (name: string, { node, image }: DiskPodPlacement, script: string, volumes: readonly V1Volume[]): V1Pod => ({
+const buildDiskPod = (
+  name: string,
+  { node, image }: DiskPodPlacement,
+  script: string,
+  volumes: readonly V1Volume[],
+): V1Pod => ({
   metadata: { name },
   spec: {
     nodeName: node,
@@ -74,28 +79,51 @@ const runPod = async (cluster: KubeFaultContext, body: V1Pod, phase: string): Pr
   const { core, call, namespace } = cluster.client
   const name = body.metadata?.name ?? ''
   await deletePodIfExists(cluster, name)
-  const pod = await call(cluster.signal, { verb: 'create', resource: 'pods', name }, (options) => core.createNamespacedPod({ namespace, body }, options))
-  await waitForFaultEffect(`pod ${name} as ${phase}`, async () => (await readLabPod(cluster, name))?.status?.phase === phase, cluster.signal)
+  const pod = await call(cluster.signal, { verb: 'create', resource: 'pods', name }, (options) =>
+    core.createNamespacedPod({ namespace, body }, options),
+  )
+  await waitForFaultEffect(
+    `pod ${name} as ${phase}`,
+    async () => (await readLabPod(cluster, name))?.status?.phase === phase,
+    cluster.signal,
+  )
   return pod
 }
 
 /** Throws `not-broken`. */
-const createMemoryDisk = async (cluster: KubeFaultContext, name: string, placement: DiskPodPlacement, mebibytes: number): Promise<MemoryDisk> => {
+const createMemoryDisk = async (
+  cluster: KubeFaultContext,
+  name: string,
+  placement: DiskPodPlacement,
+  mebibytes: number,
+): Promise<MemoryDisk> => {
   const volumes = [{ name: 'disk', emptyDir: { medium: 'Memory', sizeLimit: `${mebibytes}Mi` } }]
   const pod = await runPod(cluster, buildDiskPod(name, placement, 'exec sleep 1000000', volumes), 'Running')
   return {
     bytes: mebibytes * MIB,
     path: `/var/lib/kubelet/pods/${pod.metadata?.uid}/volumes/kubernetes.io~empty-dir/disk`,
     run: async (script) => {
-      const { code, stdout, stderr } = await execInPodRaw(cluster.client, name, DISK_CONTAINER, ['sh', '-c', script], cluster.signal)
-      if (code !== 0) throw new KdrError(`cannot write to the disk of ${name}: ${stderr.trim()}`, { code: 'not-broken' })
+      const { code, stdout, stderr } = await execInPodRaw(
+        cluster.client,
+        name,
+        DISK_CONTAINER,
+        ['sh', '-c', script],
+        cluster.signal,
+      )
+      if (code !== 0)
+        throw new KdrError(`cannot write to the disk of ${name}: ${stderr.trim()}`, { code: 'not-broken' })
       return stdout.toString('utf8')
     },
   }
 }
 
 /** Copies everything on a volume claim to the disk. No other pod may use the claim. Throws `not-broken`. */
-const copyClaimToDisk = async (cluster: KubeFaultContext, disk: MemoryDisk, claim: string, placement: DiskPodPlacement): Promise<void> => {
+const copyClaimToDisk = async (
+  cluster: KubeFaultContext,
+  disk: MemoryDisk,
+  claim: string,
+  placement: DiskPodPlacement,
+): Promise<void> => {
   const name = `kdr-copy-${claim}`
   const volumes = [
     { name: 'old', persistentVolumeClaim: { claimName: claim } },
@@ -105,32 +133,52 @@ const copyClaimToDisk = async (cluster: KubeFaultContext, disk: MemoryDisk, clai
   await deletePodIfExists(cluster, name)
 }
 
-// Binds the broker's volume claim to that disk, with a StorageClass that allows expansion. kdr itself acts as the driver of that class: when the claim requests
-// more, it frees the space that the fault has filled.
+// Binds the broker's volume claim to that disk, with a StorageClass that allows expansion. kdr itself acts as the
+// driver of that class: when the claim requests more, it frees the space that the fault has filled.
 
 const RESIZE_POLL_MS = 1000
 const LAB_PROVISIONER = 'kdr.dev/lab'
 
 const readHostnameLabel = async ({ core, call }: KubeClient, name: string, signal: AbortSignal): Promise<string> => {
-  const { metadata } = await call(signal, { verb: 'get', resource: 'nodes', name, namespace: null }, (options) => core.readNode({ name }, options))
+  const { metadata } = await call(signal, { verb: 'get', resource: 'nodes', name, namespace: null }, (options) =>
+    core.readNode({ name }, options),
+  )
   return metadata?.labels?.['kubernetes.io/hostname'] ?? name
 }
 
 /** Replaces the claim by one of the same name whose volume is the disk. No pod may use it. Throws `not-broken`. */
-const rebindClaimToDisk = async (cluster: KubeFaultContext, old: V1PersistentVolumeClaim, disk: MemoryDisk, node: string): Promise<void> => {
+const rebindClaimToDisk = async (
+  cluster: KubeFaultContext,
+  old: V1PersistentVolumeClaim,
+  disk: MemoryDisk,
+  node: string,
+): Promise<void> => {
   const { client, signal } = cluster
   const { namespace } = client
-  const createIfMissing = (object: KubeManifest & KubeJsonObject) => createKubeObject(client, object, signal).catch(onCode(null, 'conflict'))
+  const createIfMissing = (object: KubeManifest & KubeJsonObject) =>
+    createKubeObject(client, object, signal).catch(onCode(null, 'conflict'))
   const { name = '', labels } = old.metadata ?? {}
   const [storage, accessModes] = [String(disk.bytes), old.spec?.accessModes ?? ['ReadWriteOnce']]
   const [storageClassName, volumeName] = [`kdr-lab-${namespace}`, `kdr-lab-${namespace}-${name}-${Date.now()}`]
   // Kubernetes deletes these objects together with the namespace.
-  const ownerReferences = [{ apiVersion: 'v1', kind: 'Namespace', name: namespace, uid: (await readNamespaceMetadata(client, namespace, signal))?.uid ?? '' }]
+  const ownerReferences = [
+    {
+      apiVersion: 'v1',
+      kind: 'Namespace',
+      name: namespace,
+      uid: (await readNamespaceMetadata(client, namespace, signal))?.uid ?? '',
+    },
+  ]
   const host = await readHostnameLabel(client, node, signal)
   const meta = (objectName: string) => ({ name: objectName, ownerReferences })
   const terms = [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: [host] }] }]
   const driver = { provisioner: LAB_PROVISIONER, allowVolumeExpansion: true }
-  await createIfMissing({ apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: meta(storageClassName), ...driver })
+  await createIfMissing({
+    apiVersion: 'storage.k8s.io/v1',
+    kind: 'StorageClass',
+    metadata: meta(storageClassName),
+    ...driver,
+  })
   const spec = {
     capacity: { storage },
     accessModes,
@@ -147,18 +195,38 @@ const rebindClaimToDisk = async (cluster: KubeFaultContext, old: V1PersistentVol
   const isGone = () => readVolumeClaim(client, name, signal).then(() => false, onCode(true, 'not-found'))
   await waitForFaultEffect(`the end of volume claim ${name}`, isGone, signal)
   const claim = { accessModes, storageClassName, volumeName, resources: { requests: { storage } } }
-  await createIfMissing({ apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name, namespace, ...(labels && { labels }) }, spec: claim })
-  await waitForFaultEffect(`the volume of claim ${name}`, async () => (await readVolumeClaim(client, name, signal)).status?.phase === 'Bound', signal)
+  await createIfMissing({
+    apiVersion: 'v1',
+    kind: 'PersistentVolumeClaim',
+    metadata: { name, namespace, ...(labels && { labels }) },
+    spec: claim,
+  })
+  await waitForFaultEffect(
+    `the volume of claim ${name}`,
+    async () => (await readVolumeClaim(client, name, signal)).status?.phase === 'Bound',
+    signal,
+  )
 }
 
 /** Its timers do not keep kdr running. */
-const BACKGROUND_CLOCK = { ...systemClock, sleep: (duration: Millis, signal?: AbortSignal) => sleep(duration, undefined, { signal, ref: false }) }
+const BACKGROUND_CLOCK = {
+  ...systemClock,
+  sleep: (duration: Millis, signal?: AbortSignal) => sleep(duration, undefined, { signal, ref: false }),
+}
 
 /** Grows the claim once, as soon as it requests more. `free` frees the disk space. */
-const serveOneClaimResize = async ({ client, signal }: KubeFaultContext, name: string, free: () => Promise<unknown>): Promise<void> => {
+const serveOneClaimResize = async (
+  { client, signal }: KubeFaultContext,
+  name: string,
+  free: () => Promise<unknown>,
+): Promise<void> => {
   const { core, call, namespace } = client
   const until = (claim: V1PersistentVolumeClaim) => getClaimSize(claim).wanted > getClaimSize(claim).bytes
-  const claim = await poll(BACKGROUND_CLOCK, () => readVolumeClaim(client, name, signal), { until, every: RESIZE_POLL_MS, signal })
+  const claim = await poll(BACKGROUND_CLOCK, () => readVolumeClaim(client, name, signal), {
+    until,
+    every: RESIZE_POLL_MS,
+    signal,
+  })
   await free()
   const volume = claim.spec?.volumeName ?? ''
   const capacity = (path: string) => [{ op: 'replace', path, value: String(getClaimSize(claim).wanted) }]
@@ -166,7 +234,10 @@ const serveOneClaimResize = async ({ client, signal }: KubeFaultContext, name: s
     core.patchPersistentVolume({ name: volume, body: capacity('/spec/capacity/storage') }, options),
   )
   await call(signal, { verb: 'patch', resource: 'persistentvolumeclaims/status', name }, (options) =>
-    core.patchNamespacedPersistentVolumeClaimStatus({ name, namespace, body: capacity('/status/capacity/storage') }, options),
+    core.patchNamespacedPersistentVolumeClaimStatus(
+      { name, namespace, body: capacity('/status/capacity/storage') },
+      options,
+    ),
   )
 }
 
@@ -177,30 +248,52 @@ const FILL_SCRIPT = `for i in 1 2; do cat /dev/zero >> ${FILLER_FILE}; done 2> /
 
 const isReady = (pod: V1Pod | null): boolean => pod !== null && isPodReady(pod)
 const hasExited = (pod: V1Pod | null): boolean =>
-  !isReady(pod) && (pod?.status?.containerStatuses ?? []).some(({ restartCount, state }) => restartCount > 0 || state?.terminated !== undefined)
+  !isReady(pod) &&
+  (pod?.status?.containerStatuses ?? []).some(
+    ({ restartCount, state }) => restartCount > 0 || state?.terminated !== undefined,
+  )
 
-/** Only for the last pod of a StatefulSet: the others do not stay stopped meanwhile. Throws `not-broken`, `nothing-to-break`. */
+/**
+ * Only for the last pod of a StatefulSet: the others do not stay stopped meanwhile. Throws `not-broken`,
+ * `nothing-to-break`.
+ */
 export const fillPodDisk = async (cluster: KubeFaultContext, broker: ClusterNode): Promise<void> => {
   const { client, signal } = cluster
   const { name, volumes } = broker
   const pod = await readPod(client, name, signal)
   const [container, node] = [pod === null ? undefined : getMainContainer(pod), pod?.spec?.nodeName]
-  const [volume, ...others] = volumes.flatMap(({ path, backing }) => (backing === null ? [] : [{ path, claim: backing.claim }]))
+  const [volume, ...others] = volumes.flatMap(({ path, backing }) =>
+    backing === null ? [] : [{ path, claim: backing.claim }],
+  )
   if (container === undefined || node === undefined) throw nothingToBreakError(`${name} does not run`)
-  if (volume === undefined || others.length > 0) throw nothingToBreakError(`${name} has ${volumes.length} volume claims: this fault needs one`)
+  if (volume === undefined || others.length > 0)
+    throw nothingToBreakError(`${name} has ${volumes.length} volume claims: this fault needs one`)
   const { stdout } = await execInPodRaw(client, name, container.name, ['du', '-sk', volume.path], signal)
   const placement = { node, image: container.image ?? '' }
   const claim = await readVolumeClaim(client, volume.claim, signal)
   const statefulSet = requireNodeStatefulSet(broker)
   await scaleDownLastPod(cluster, broker)
   // Twice the data and 64 MiB: enough to start and to write for a moment.
-  const disk = await createMemoryDisk(cluster, `kdr-disk-${name}`, placement, Math.ceil(Number.parseInt(stdout.toString('utf8'), 10) / KIB) * 2 + 64)
+  const disk = await createMemoryDisk(
+    cluster,
+    `kdr-disk-${name}`,
+    placement,
+    Math.ceil(Number.parseInt(stdout.toString('utf8'), 10) / KIB) * 2 + 64,
+  )
   await copyClaimToDisk(cluster, disk, volume.claim, placement)
   await rebindClaimToDisk(cluster, claim, disk, node)
   await scaleLabWorkload(cluster, statefulSet, statefulSet.replicas)
   cluster.scaled.delete(statefulSet.name)
-  await waitForFaultEffect(`the return of ${name} on its own disk`, () => readLabPod(cluster, name).then(isReady), signal)
+  await waitForFaultEffect(
+    `the return of ${name} on its own disk`,
+    () => readLabPod(cluster, name).then(isReady),
+    signal,
+  )
   await disk.run(FILL_SCRIPT)
-  await waitForFaultEffect(`the end of ${name} on its full disk`, () => readLabPod(cluster, name).then(hasExited), signal)
+  await waitForFaultEffect(
+    `the end of ${name} on its full disk`,
+    () => readLabPod(cluster, name).then(hasExited),
+    signal,
+  )
   serveOneClaimResize(cluster, volume.claim, () => disk.run(`rm ${FILLER_FILE}`)).catch(() => undefined)
 }

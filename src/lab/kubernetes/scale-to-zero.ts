@@ -8,18 +8,34 @@ import type { ClusterNode } from '../../model/node.ts'
 import { seconds } from '../../units.ts'
 import { FAULT_TIMEOUT_MS, type FaultCandidate, nothingToBreakError, requireFaultEffect } from '../fault-targets.ts'
 import { withLabCluster } from '../inject-fault.ts'
-import { deleteLabPod, KILL_POD_OPTIONS, type KubeFaultContext, readLabPod, requireNodeStatefulSet } from './fault-actions.ts'
+import {
+  deleteLabPod,
+  KILL_POD_OPTIONS,
+  type KubeFaultContext,
+  readLabPod,
+  requireNodeStatefulSet,
+} from './fault-actions.ts'
 
 const HOLD_FINALIZER = 'kdr.dev/held'
 
-const setHoldFinalizer = async ({ client }: KubeFaultContext, name: string, held: boolean, signal: AbortSignal): Promise<void> => {
+const setHoldFinalizer = async (
+  { client }: KubeFaultContext,
+  name: string,
+  held: boolean,
+  signal: AbortSignal,
+): Promise<void> => {
   const { core, namespace } = client
   const pod = await readPod(client, name, signal)
   if (pod === null) return
   const current = pod.metadata?.finalizers ?? []
-  const body = { metadata: { finalizers: held ? [...current, HOLD_FINALIZER] : current.filter((each) => each !== HOLD_FINALIZER) } }
+  const body = {
+    metadata: { finalizers: held ? [...current, HOLD_FINALIZER] : current.filter((each) => each !== HOLD_FINALIZER) },
+  }
   await client.call(signal, { verb: 'patch', resource: 'pods', name }, (options) =>
-    core.patchNamespacedPod({ name, namespace, body }, setHeaderOptions('Content-Type', PatchStrategy.MergePatch, options)),
+    core.patchNamespacedPod(
+      { name, namespace, body },
+      setHeaderOptions('Content-Type', PatchStrategy.MergePatch, options),
+    ),
   )
 }
 
@@ -29,17 +45,31 @@ const waitUntil = ({ signal }: KubeFaultContext, what: string, condition: () => 
 /** Gets the ISRs of all partitions that have a replica on the broker, and the number of brokers in Metadata. */
 type MetadataCondition = (isrs: readonly (readonly number[])[], brokers: number) => boolean
 
-const waitForMetadata = (cluster: KubeFaultContext, { address, id }: FaultCandidate<ClusterNode>, what: string, condition: MetadataCondition) => {
+const waitForMetadata = (
+  cluster: KubeFaultContext,
+  { address, id }: FaultCandidate<ClusterNode>,
+  what: string,
+  condition: MetadataCondition,
+) => {
   const isMet = async (kafka: ClusterClient) => {
     const { answer } = await kafka.metadata(null, cluster.signal).catch(() => ({ answer: null }))
     if (answer === null) return false
-    const isrs = answer.topics.flatMap(({ partitions }) => partitions).flatMap(({ replicas, isr }) => (replicas.includes(id) ? [isr] : []))
+    const isrs = answer.topics
+      .flatMap(({ partitions }) => partitions)
+      .flatMap(({ replicas, isr }) => (replicas.includes(id) ? [isr] : []))
     return condition(isrs, answer.brokers.length)
   }
-  return withLabCluster({ bootstrap: [address], dial: cluster.dial }, (kafka) => waitUntil(cluster, `broker ${id} ${what}`, () => isMet(kafka)), seconds(5))
+  return withLabCluster(
+    { bootstrap: [address], dial: cluster.dial },
+    (kafka) => waitUntil(cluster, `broker ${id} ${what}`, () => isMet(kafka)),
+    seconds(5),
+  )
 }
 
-/** Kills the other brokers, waits until `last` leads everything with ISRs of one, then scales the StatefulSet to 0. Resolves when no pod of it is left. */
+/**
+ * Kills the other brokers, waits until `last` leads everything with ISRs of one, then scales the StatefulSet to 0.
+ * Resolves when no pod of it is left.
+ */
 export const injectScaleToZero = async (
   cluster: KubeFaultContext,
   [last, ...others]: readonly FaultCandidate<ClusterNode>[],
@@ -49,14 +79,16 @@ export const injectScaleToZero = async (
   const statefulSet = requireNodeStatefulSet(last.target)
   cluster.scaled.set(statefulSet.name, statefulSet)
   if (last.address === '') throw nothingToBreakError(`${last.target.name} has no known address`)
-  const waitUntilGone = (name: string) => waitUntil(cluster, `${name} is gone`, async () => (await readLabPod(cluster, name)) === null)
+  const waitUntilGone = (name: string) =>
+    waitUntil(cluster, `${name} is gone`, async () => (await readLabPod(cluster, name)) === null)
   // Otherwise another one would keep the last copy of some partition, and this one could never get it.
   await waitForMetadata(cluster, last, 'has everything', (isrs) => isrs.every((ids) => ids.includes(last.id)))
   const names = others.map(({ target }) => target.name)
   try {
     for (const name of names) await setHoldFinalizer(cluster, name, true, signal)
     for (const name of names) await deleteLabPod(cluster, name, KILL_POD_OPTIONS)
-    const isAlone: MetadataCondition = (isrs, brokers) => brokers === 1 && isrs.every((ids) => ids.join() === String(last.id))
+    const isAlone: MetadataCondition = (isrs, brokers) =>
+      brokers === 1 && isrs.every((ids) => ids.join() === String(last.id))
     await waitForMetadata(cluster, last, 'has the last copy of everything', isAlone)
     await scaleKubeWorkload(client, statefulSet, 0, signal)
     await deleteLabPod(cluster, last.target.name, KILL_POD_OPTIONS)

@@ -27,14 +27,17 @@ const KUBE_APP_NAME = 'app1'
 interface LabManifestRequest {
   readonly kafka: LabVersion
   readonly namespace: string
-  /** These replace the images of deploy/: each for the server in its name, an image with another name for all of Kafka. */
+  /**
+   * These replace the images of deploy/: each for the server in its name, an image with another name for all of Kafka.
+   */
   readonly images: readonly string[]
   readonly services: readonly LabService[]
 }
 
 type LabWorkloadManifest = V1StatefulSet | V1Deployment
 
-const isNamed = (value: unknown): value is { readonly name: string } => isPlainObject(value) && typeof value['name'] === 'string'
+const isNamed = (value: unknown): value is { readonly name: string } =>
+  isPlainObject(value) && typeof value['name'] === 'string'
 
 /** Merges like `kubectl patch`: lists of named items by name; everything else is replaced. */
 const mergePatch = (base: unknown, patch: unknown): unknown => {
@@ -43,13 +46,21 @@ const mergePatch = (base: unknown, patch: unknown): unknown => {
     return [...changed, ...patch.filter(({ name }) => base.every((each) => each.name !== name))]
   }
   if (!isPlainObject(base) || !isPlainObject(patch)) return patch
-  return { ...base, ...Object.fromEntries(Object.entries(patch).map(([key, value]) => [key, key in base ? mergePatch(base[key], value) : value])) }
+  return {
+    ...base,
+    ...Object.fromEntries(
+      Object.entries(patch).map(([key, value]) => [key, key in base ? mergePatch(base[key], value) : value]),
+    ),
+  }
 }
 
 const readShippedManifests = (file: string): readonly KubernetesObject[] =>
   parseKubectlYaml(readFileSync(join(INSTALL_PATHS.deploy, file))) as readonly KubernetesObject[]
 
-const applyPatches = (objects: readonly KubernetesObject[], patches: readonly KubernetesObject[]): readonly KubernetesObject[] =>
+const applyPatches = (
+  objects: readonly KubernetesObject[],
+  patches: readonly KubernetesObject[],
+): readonly KubernetesObject[] =>
   objects.map((object) => {
     const patch = patches.find(({ kind, metadata }) => kind === object.kind && metadata?.name === object.metadata?.name)
     return patch === undefined ? object : (mergePatch(object, patch) as KubernetesObject)
@@ -64,10 +75,13 @@ const SERVER_IMAGE_PATTERN = /(?:kafka|zookeeper|schema-registry|application)$/
  * image with another name contains all of Kafka.
  */
 const chooseImage = (container: V1Container, { images, kafka }: LabManifestRequest): string => {
-  if (container.name === 'application') return images.find((image) => getImageName(image).endsWith('application')) ?? container.image ?? ''
+  if (container.name === 'application')
+    return images.find((image) => getImageName(image).endsWith('application')) ?? container.image ?? ''
   const server = container.name === 'controller' ? 'kafka' : container.name
   const any =
-    server === 'schema-registry' ? undefined : images.find((image) => getImageName(image) === 'kafka' || !SERVER_IMAGE_PATTERN.test(getImageName(image)))
+    server === 'schema-registry'
+      ? undefined
+      : images.find((image) => getImageName(image) === 'kafka' || !SERVER_IMAGE_PATTERN.test(getImageName(image)))
   const given = images.find((image) => getImageName(image).endsWith(server)) ?? any
   if (given !== undefined) return given
   // deploy/ names the newest KRaft version.
@@ -86,7 +100,10 @@ const adaptWorkload = (workload: LabWorkloadManifest, request: LabManifestReques
     affinity: { podAntiAffinity: { preferredDuringSchedulingIgnoredDuringExecution: preferred } },
     containers: pod.containers.map((container) => ({ ...container, image: chooseImage(container, request) })),
   }
-  return { ...workload, spec: { ...workload.spec, template: { ...workload.spec.template, spec } } } as LabWorkloadManifest
+  return {
+    ...workload,
+    spec: { ...workload.spec, template: { ...workload.spec.template, spec } },
+  } as LabWorkloadManifest
 }
 
 /** All manifests except the namespace itself. */
@@ -94,15 +111,24 @@ export const buildLabManifests = (request: LabManifestRequest): readonly Kuberne
   const { kafka, namespace, services } = request
   const zookeeper = KAFKA_RELEASES[kafka].mode === 'zookeeper'
   const files = compact([
-    [zookeeper ? 'kafka-production-deployment.yaml' : 'kafka-production-deployment-kraft.yaml', zookeeper ? 'zookeeper.yaml' : 'kraft.yaml'],
+    [
+      zookeeper ? 'kafka-production-deployment.yaml' : 'kafka-production-deployment-kraft.yaml',
+      zookeeper ? 'zookeeper.yaml' : 'kraft.yaml',
+    ],
     services.includes('schema-registry') && ['schema-registry.yaml', 'schema-registry.yaml'],
   ])
-  const objects = files.flatMap(([file = '', patch = '']) => applyPatches(readShippedManifests(file), readShippedManifests(join('small', patch))))
+  const objects = files.flatMap(([file = '', patch = '']) =>
+    applyPatches(readShippedManifests(file), readShippedManifests(join('small', patch))),
+  )
   const application = services.includes('application') ? readShippedManifests(join('small', 'application.yaml')) : []
   return [...objects, ...application]
     .filter(({ kind }) => kind !== 'Namespace')
     .map((object) => ({ ...object, metadata: { ...object.metadata, namespace } }))
-    .map((object) => (object.kind === 'StatefulSet' || object.kind === 'Deployment' ? adaptWorkload(object as LabWorkloadManifest, request) : object))
+    .map((object) =>
+      object.kind === 'StatefulSet' || object.kind === 'Deployment'
+        ? adaptWorkload(object as LabWorkloadManifest, request)
+        : object,
+    )
 }
 
 /** A busy machine takes half of this, because a StatefulSet creates one pod after the other. */
@@ -130,11 +156,19 @@ const applyObject = (client: KubeClient, object: KubernetesObject, signal: Abort
 const OTHER_IMAGE_HINT = 'name an image that this cluster has or can pull: --image <image>'
 
 /** `reported`: workloads that were already reported as ready. */
-const waitForWorkloads = async (client: KubeClient, reported: Set<string>, { progress, signal }: LabTask): Promise<void> => {
+const waitForWorkloads = async (
+  client: KubeClient,
+  reported: Set<string>,
+  { progress, signal }: LabTask,
+): Promise<void> => {
   const { apps, core, call, namespace } = client
   const listPending = async (): Promise<readonly string[]> => {
-    const sets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) => apps.listNamespacedStatefulSet({ namespace }, options))
-    const deployments = await call(signal, { verb: 'list', resource: 'deployments.apps' }, (options) => apps.listNamespacedDeployment({ namespace }, options))
+    const sets = await call(signal, { verb: 'list', resource: 'statefulsets.apps' }, (options) =>
+      apps.listNamespacedStatefulSet({ namespace }, options),
+    )
+    const deployments = await call(signal, { verb: 'list', resource: 'deployments.apps' }, (options) =>
+      apps.listNamespacedDeployment({ namespace }, options),
+    )
     const pending = [...sets.items, ...deployments.items].flatMap(({ metadata: { name = '' } = {}, spec, status }) => {
       if ((status?.readyReplicas ?? 0) < (spec?.replicas ?? 1)) return [name]
       if (!reported.has(name)) progress(`${name} is ready`)
@@ -142,34 +176,61 @@ const waitForWorkloads = async (client: KubeClient, reported: Set<string>, { pro
       return []
     })
     if (pending.length === 0) return pending
-    const pods = await call(signal, { verb: 'list', resource: 'pods' }, (options) => core.listNamespacedPod({ namespace }, options))
+    const pods = await call(signal, { verb: 'list', resource: 'pods' }, (options) =>
+      core.listNamespacedPod({ namespace }, options),
+    )
     for (const pod of pods.items) {
       const failure = await findPodStartFailure(client, pod, signal)
-      if (failure?.code === 'image-missing') throw new KdrError(failure.message, { code: failure.code, hint: OTHER_IMAGE_HINT })
+      if (failure?.code === 'image-missing')
+        throw new KdrError(failure.message, { code: failure.code, hint: OTHER_IMAGE_HINT })
       if (failure !== null) throw failure
     }
     return pending
   }
-  const pending = await poll(systemClock, listPending, { until: ({ length }) => length === 0, every: POLL_INTERVAL_MS, timeout: READY_TIMEOUT_MS, signal })
+  const pending = await poll(systemClock, listPending, {
+    until: ({ length }) => length === 0,
+    every: POLL_INTERVAL_MS,
+    timeout: READY_TIMEOUT_MS,
+    signal,
+  })
   if (pending.length === 0) return
-  const hint = `kubectl --context ${client.context} -n ${namespace} describe pods shows why; --keep keeps the namespace for that`
-  throw new KdrError(`${pending.join(', ')} not ready ${formatDuration(READY_TIMEOUT_MS)} after the start`, { code: 'start-failed', hint })
+  const hint =
+    `kubectl --context ${client.context} -n ${namespace} describe pods shows why; ` +
+    '--keep keeps the namespace for that'
+  throw new KdrError(`${pending.join(', ')} not ready ${formatDuration(READY_TIMEOUT_MS)} after the start`, {
+    code: 'start-failed',
+    hint,
+  })
 }
 
 const deleteLabNamespace = async ({ core, call, context }: KubeClient, namespace: string): Promise<void> => {
   const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
   const request = { verb: 'delete', resource: 'namespaces', name: namespace }
-  const isGone = () => call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options)).then(() => false, onCode(true, 'not-found'))
+  const isGone = () =>
+    call(signal, request, (options) => core.deleteNamespace({ name: namespace }, options)).then(
+      () => false,
+      onCode(true, 'not-found'),
+    )
   await pollUntilTrue(isGone, { every: POLL_INTERVAL_MS, signal }).catch((cause: unknown) => {
     const hint = `kubectl --context ${context} delete namespace ${namespace}`
-    throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(cause)}`, { code: 'lab-not-removed', hint, cause })
+    throw new KdrError(`cannot remove namespace ${namespace}: ${errorMessage(cause)}`, {
+      code: 'lab-not-removed',
+      hint,
+      cause,
+    })
   })
 }
 
-const isApplication = ({ kind, metadata }: KubernetesObject): boolean => kind === 'Deployment' && metadata?.name === KUBE_APP_NAME
+const isApplication = ({ kind, metadata }: KubernetesObject): boolean =>
+  kind === 'Deployment' && metadata?.name === KUBE_APP_NAME
 
 /** kdr builds this image and publishes it nowhere. Without it, the drill continues without the application. */
-const startApplication = async (client: KubeClient, application: KubernetesObject, reported: Set<string>, options: NamespaceLabOptions): Promise<boolean> => {
+const startApplication = async (
+  client: KubeClient,
+  application: KubernetesObject,
+  reported: Set<string>,
+  options: NamespaceLabOptions,
+): Promise<boolean> => {
   const { apps, call, namespace } = client
   const { progress, signal } = options
   try {
@@ -180,7 +241,9 @@ const startApplication = async (client: KubeClient, application: KubernetesObjec
     if (!hasCode(error, 'image-missing')) throw error
     progress(`this drill runs without an application: ${errorMessage(error)}`)
     const request = { verb: 'delete', resource: 'deployments.apps', name: KUBE_APP_NAME }
-    await call(signal, request, (options) => apps.deleteNamespacedDeployment({ name: KUBE_APP_NAME, namespace }, options))
+    await call(signal, request, (options) =>
+      apps.deleteNamespacedDeployment({ name: KUBE_APP_NAME, namespace }, options),
+    )
     return false
   }
 }

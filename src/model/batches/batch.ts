@@ -4,8 +4,9 @@ import { createRequire } from 'node:module'
 import { KdrError } from '../../errors.ts'
 import { MAX_INSTANT } from '../../units.ts'
 
-// CRC-32C, the checksum of record batches, and CRC-32, that of gzip members. In JavaScript they would take longer than everything else that
-// kdr does to a batch, and zlib takes twice as long as this native library, which is loaded on first use.
+// CRC-32C, the checksum of record batches, and CRC-32, that of gzip members. In JavaScript they would take longer than
+// everything else that kdr does to a batch, and zlib takes twice as long as this native library, which is loaded on
+// first use.
 
 type NativeCrc = Readonly<Record<'crc32' | 'crc32c', (bytes: Uint8Array, before?: number) => number>>
 
@@ -40,13 +41,14 @@ const multiplyPolynomials = (a: number, b: number): number => {
 const shiftPowers: number[] = [POLYNOMIAL_ONE >>> 8]
 
 const getShiftPower = (index: number): number => {
-  for (let last = shiftPowers.at(-1) as number; shiftPowers.length <= index; shiftPowers.push(last)) last = multiplyPolynomials(last, last)
+  for (let last = shiftPowers.at(-1) as number; shiftPowers.length <= index; shiftPowers.push(last))
+    last = multiplyPolynomials(last, last)
   return shiftPowers[index] as number
 }
 
 /**
- * The change of a checksum when a part of the data changes: needs both versions of that part and the number of unchanged bytes after it.
- * Checksums are linear, so those bytes need not be read.
+ * The change of a checksum when a part of the data changes: needs both versions of that part and the number of
+ * unchanged bytes after it. Checksums are linear, so those bytes need not be read.
  */
 export const computeCrcDelta = (before: Uint8Array, after: Uint8Array, following: number): number => {
   let change = crc32c(before) ^ crc32c(after)
@@ -75,7 +77,13 @@ export const BATCH_FIELD_OFFSET = {
 } as const
 
 /** Bits of the attributes. */
-export const BATCH_ATTRIBUTE = { codec: 0x07, logAppendTime: 0x08, transactional: 0x10, control: 0x20, deleteHorizon: 0x40 } as const
+export const BATCH_ATTRIBUTE = {
+  codec: 0x07,
+  logAppendTime: 0x08,
+  transactional: 0x10,
+  control: 0x20,
+  deleteHorizon: 0x40,
+} as const
 
 export const BATCH_MAGIC = 2
 /** Base offset and length. The length counts the bytes after them. */
@@ -103,7 +111,8 @@ export const corruptBatchError = (what: string, offset: bigint, cause?: unknown)
   new KdrError(`the record batch at offset ${offset} is damaged: ${what}`, { code: 'corrupt-batch', cause })
 
 /** Cheaper than reading a bigint first, which a backup would do for every batch. */
-const readTimestamp = (bytes: Buffer, at: number): number => bytes.readInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4)
+const readTimestamp = (bytes: Buffer, at: number): number =>
+  bytes.readInt32BE(at) * 2 ** 32 + bytes.readUInt32BE(at + 4)
 
 const toBatchView = (bytes: Buffer, baseOffset: bigint, producerId: bigint): BatchView => {
   const attributes = bytes.readInt16BE(BATCH_FIELD_OFFSET.attributes)
@@ -125,7 +134,10 @@ const toBatchView = (bytes: Buffer, baseOffset: bigint, producerId: bigint): Bat
   }
 }
 
-/** Whole batches in order, without a check of their checksums. An incomplete last batch is omitted. Errors: `corrupt-batch`, `old-message-format`. */
+/**
+ * Whole batches in order, without a check of their checksums. An incomplete last batch is omitted. Errors:
+ * `corrupt-batch`, `old-message-format`.
+ */
 export function* walkBatches(bytes: Buffer): Generator<BatchView> {
   // A Buffer computes each bigint from two halves, which takes several times as long.
   const longs = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -134,19 +146,25 @@ export function* walkBatches(bytes: Buffer): Generator<BatchView> {
     const length = bytes.readInt32BE(at + BATCH_FIELD_OFFSET.length)
     const magic = bytes.readInt8(at + BATCH_FIELD_OFFSET.magic)
     if (magic === 0 || magic === 1)
-      throw new KdrError(`offset ${offset} is stored in the message format of Kafka 0.10 or older`, { code: 'old-message-format' })
+      throw new KdrError(`offset ${offset} is stored in the message format of Kafka 0.10 or older`, {
+        code: 'old-message-format',
+      })
     if (magic !== BATCH_MAGIC) throw corruptBatchError(`the magic byte is ${magic}`, offset)
     const end = at + LOG_OVERHEAD_BYTES + length
     if (end < at + BATCH_FIELD_OFFSET.records) throw corruptBatchError('the length is impossible', offset)
     if (end > bytes.length) return
     const batch = toBatchView(bytes.subarray(at, end), offset, longs.getBigInt64(at + BATCH_FIELD_OFFSET.producerId))
-    if (batch.count < 0 || batch.lastOffset < batch.baseOffset) throw corruptBatchError('the number of records is impossible', offset)
+    if (batch.count < 0 || batch.lastOffset < batch.baseOffset)
+      throw corruptBatchError('the number of records is impossible', offset)
     yield batch
     at = end
   }
 }
 
-/** The length of all whole batches, from their length fields. An impossible length includes all the rest, so that the reader of the batches reports it. */
+/**
+ * The length of all whole batches, from their length fields. An impossible length includes all the rest, so that the
+ * reader of the batches reports it.
+ */
 export const measureCompleteBatches = (bytes: Buffer): number => {
   let at = 0
   while (at + LOG_OVERHEAD_BYTES <= bytes.length) {
@@ -158,15 +176,30 @@ export const measureCompleteBatches = (bytes: Buffer): number => {
   return at
 }
 
-/** Whether the checksum of a whole batch matches its bytes. It does not cover base offset, length, leader epoch and magic. */
+/**
+ * Whether the checksum of a whole batch matches its bytes. It does not cover base offset, length, leader epoch and
+ * magic.
+ */
 export const hasValidBatchCrc = (bytes: Buffer): boolean =>
-  bytes.length >= BATCH_FIELD_OFFSET.records && crc32c(bytes.subarray(BATCH_FIELD_OFFSET.attributes)) === bytes.readUInt32BE(BATCH_FIELD_OFFSET.crc)
+  bytes.length >= BATCH_FIELD_OFFSET.records &&
+  crc32c(bytes.subarray(BATCH_FIELD_OFFSET.attributes)) === bytes.readUInt32BE(BATCH_FIELD_OFFSET.crc)
 
-/** The times of a batch from its header: that of the first record, and the latest. Negative means none. Times after the last valid date count as that date. */
-export const getBatchTimeRange = ({ logAppendTime, firstTimestamp, maxTimestamp }: BatchView): { readonly min: number; readonly max: number } => ({
+/**
+ * The times of a batch from its header: that of the first record, and the latest. Negative means none. Times after the
+ * last valid date count as that date.
+ */
+export const getBatchTimeRange = ({
+  logAppendTime,
+  firstTimestamp,
+  maxTimestamp,
+}: BatchView): { readonly min: number; readonly max: number } => ({
   min: Math.min(MAX_INSTANT, logAppendTime ? maxTimestamp : firstTimestamp),
   max: Math.min(MAX_INSTANT, maxTimestamp),
 })
 
-/** The batch has offsets without a record. Kafka accepts no such batch from a producer, so kdr writes it with new offsets. */
-export const hasOffsetGaps = (batch: BatchView): boolean => BigInt(batch.count) !== batch.lastOffset - batch.baseOffset + 1n
+/**
+ * The batch has offsets without a record. Kafka accepts no such batch from a producer, so kdr writes it with new
+ * offsets.
+ */
+export const hasOffsetGaps = (batch: BatchView): boolean =>
+  BigInt(batch.count) !== batch.lastOffset - batch.baseOffset + 1n

@@ -18,7 +18,8 @@ const readSnappyLength = (block: Buffer): number => {
     if (byte === undefined) throw new RangeError('a block is incomplete')
     length += (byte & 0x7f) * 2 ** (7 * at)
     if (byte >= 0x80) continue
-    if (length > block.length * MAX_SNAPPY_RATIO) throw new RangeError(`a block of ${block.length} bytes claims to contain ${length}`)
+    if (length > block.length * MAX_SNAPPY_RATIO)
+      throw new RangeError(`a block of ${block.length} bytes claims to contain ${length}`)
     return length
   }
   throw new RangeError('a block has no valid length')
@@ -32,9 +33,13 @@ const LZ4_FLAG = { contentSize: 0x08, contentSum: 0x04, dictionary: 0x01, blockS
 /** A block with this bit in its length is not compressed. */
 const LZ4_UNCOMPRESSED_BIT = 0x80000000
 
-const computeLz4HeaderBytes = (flags: number): number => 7 + ((flags & LZ4_FLAG.contentSize) === 0 ? 0 : 8) + ((flags & LZ4_FLAG.dictionary) === 0 ? 0 : 4)
+const computeLz4HeaderBytes = (flags: number): number =>
+  7 + ((flags & LZ4_FLAG.contentSize) === 0 ? 0 : 8) + ((flags & LZ4_FLAG.dictionary) === 0 ? 0 : 4)
 
-/** The largest possible content of an LZ4 frame, from the lengths of its blocks and the frame's limit for each. Throws RangeError. */
+/**
+ * The largest possible content of an LZ4 frame, from the lengths of its blocks and the frame's limit for each. Throws
+ * RangeError.
+ */
 const computeLz4MaxSize = (frame: Buffer): number => {
   if (frame.length < 7 || frame.readUInt32LE(0) !== LZ4_MAGIC) throw new RangeError('this is not an LZ4 frame')
   const flags = frame.readUInt8(4)
@@ -59,11 +64,13 @@ const viewUncompressedLz4 = (frame: Buffer): Buffer | null => {
   const from = computeLz4HeaderBytes(flags) + 4
   const size = from <= frame.length ? frame.readUInt32LE(from - 4) : 0
   const to = from + (size % LZ4_UNCOMPRESSED_BIT)
-  return size >= LZ4_UNCOMPRESSED_BIT && to + 4 === frame.length && frame.readUInt32LE(to) === 0 ? frame.subarray(from, to) : null
+  return size >= LZ4_UNCOMPRESSED_BIT && to + 4 === frame.length && frame.readUInt32LE(to) === 0
+    ? frame.subarray(from, to)
+    : null
 }
 
-// Zstandard for Node before 22.15, which has none: fzstd decompresses in pieces, so that kdr can stop at a limit. fzstd allocates any window size
-// that a frame asks for and moves all of it with every block, so kdr checks the frame first.
+// Zstandard for Node before 22.15, which has none: fzstd decompresses in pieces, so that kdr can stop at a limit. fzstd
+// allocates any window size that a frame asks for and moves all of it with every block, so kdr checks the frame first.
 
 const requireModule = createRequire(import.meta.url)
 
@@ -74,7 +81,9 @@ const MAX_ZSTD_WINDOW_BYTES = 2 ** 27
 const zstdFrameError = (what: string): Error => new Error(`the zstd frame ${what}`)
 
 /** RFC 8878, 3.1.1.1: flags, window descriptor, id of a dictionary, size of the content. */
-const parseZstdHeader = (frame: Buffer): { readonly window: number; readonly end: number; readonly summed: boolean } => {
+const parseZstdHeader = (
+  frame: Buffer,
+): { readonly window: number; readonly end: number; readonly summed: boolean } => {
   if (frame.length < 6) throw zstdFrameError('is incomplete')
   if (frame.readUInt32LE(0) !== ZSTD_MAGIC) throw zstdFrameError('has no valid header')
   const flags = frame.readUInt8(4)
@@ -83,7 +92,8 @@ const parseZstdHeader = (frame: Buffer): { readonly window: number; readonly end
   const sizeBytes = [single ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
   const sizeAt = (single ? 5 : 6) + idBytes
   if (sizeAt + sizeBytes > frame.length) throw zstdFrameError('is incomplete')
-  const size = sizeBytes === 8 ? Number(frame.readBigUInt64LE(sizeAt)) : sizeBytes === 0 ? 0 : frame.readUIntLE(sizeAt, sizeBytes)
+  const size =
+    sizeBytes === 8 ? Number(frame.readBigUInt64LE(sizeAt)) : sizeBytes === 0 ? 0 : frame.readUIntLE(sizeAt, sizeBytes)
   const exponent = frame.readUInt8(5)
   return { window: single ? size : 2 ** (10 + (exponent >> 3)), end: sizeAt + sizeBytes, summed: (flags & 4) !== 0 }
 }
@@ -105,7 +115,8 @@ const findZstdFrameEnd = (frame: Buffer, from: number, summed: boolean): number 
 export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
   const { window, end, summed } = parseZstdHeader(content)
   if (window > MAX_ZSTD_WINDOW_BYTES) throw zstdFrameError(`asks for a window of ${window} bytes`)
-  if (findZstdFrameEnd(content, end, summed) !== content.length) throw zstdFrameError('does not end at the end of the data')
+  if (findZstdFrameEnd(content, end, summed) !== content.length)
+    throw zstdFrameError('does not end at the end of the data')
   const { Decompress } = requireModule('fzstd') as typeof import('fzstd')
   const parts: Uint8Array[] = []
   let length = 0
@@ -119,8 +130,8 @@ export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
 }
 
 /**
- * The limit for the records of one batch. Producers apply batch.size and max.request.size (16 KiB and 1 MiB by default) before compression, so
- * a batch exceeds them by one record at most.
+ * The limit for the records of one batch. Producers apply batch.size and max.request.size (16 KiB and 1 MiB by default)
+ * before compression, so a batch exceeds them by one record at most.
  */
 export const MAX_UNCOMPRESSED_BYTES = 256 * MIB
 
@@ -141,13 +152,17 @@ const XERIAL_HEADER_BYTES = 16
 /** The block size of snappy-java. */
 const XERIAL_BLOCK_BYTES = 32 * KIB
 
-/** Java clients write frames of snappy-java: a header with two version numbers, then blocks with their lengths. Other clients write one raw block. */
+/**
+ * Java clients write frames of snappy-java: a header with two version numbers, then blocks with their lengths. Other
+ * clients write one raw block.
+ */
 const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
   if (!data.subarray(0, XERIAL_MAGIC.length).equals(XERIAL_MAGIC)) return [data]
   const blocks: Buffer[] = []
   for (let at = XERIAL_HEADER_BYTES; at < data.length; ) {
     const length = data.readInt32BE(at)
-    if (length <= 0 || at + 4 + length > data.length) throw new RangeError(`a block claims ${length} bytes, but only ${data.length - at - 4} are left`)
+    if (length <= 0 || at + 4 + length > data.length)
+      throw new RangeError(`a block claims ${length} bytes, but only ${data.length - at - 4} are left`)
     blocks.push(data.subarray(at + 4, at + 4 + length))
     at += 4 + length
   }
@@ -155,7 +170,8 @@ const splitSnappyBlocks = (data: Buffer): readonly Buffer[] => {
 }
 
 const checkClaimedSize = (claimed: number): void => {
-  if (claimed > MAX_UNCOMPRESSED_BYTES) throw new RangeError(`the content is larger than ${MAX_UNCOMPRESSED_BYTES} bytes`)
+  if (claimed > MAX_UNCOMPRESSED_BYTES)
+    throw new RangeError(`the content is larger than ${MAX_UNCOMPRESSED_BYTES} bytes`)
 }
 
 const encodeInt32 = (value: number): Buffer => {
@@ -179,7 +195,9 @@ const loadSnappy = (): BatchCodec => {
     decompress: (data) => {
       const blocks = splitSnappyBlocks(data)
       checkClaimedSize(sumBy(blocks, readSnappyLength))
-      return blocks.length === 1 ? snappy.uncompressSync(blocks[0] as Buffer) : Buffer.concat(blocks.map((block) => snappy.uncompressSync(block)))
+      return blocks.length === 1
+        ? snappy.uncompressSync(blocks[0] as Buffer)
+        : Buffer.concat(blocks.map((block) => snappy.uncompressSync(block)))
     },
     compress: (data) => wrapXerial(data, (block) => snappy.compressSync(block)),
   }
@@ -198,14 +216,21 @@ const ZLIB_LIMITS = { maxOutputLength: MAX_UNCOMPRESSED_BYTES }
 
 const loadZstd = (): BatchCodec => {
   // Part of node:zlib since 22.15 and 23.8.
-  const zlib = requireModule('node:zlib') as { zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer; zstdCompressSync?: BufferTransform }
+  const zlib = requireModule('node:zlib') as {
+    zstdDecompressSync?: (data: Buffer, options: typeof ZLIB_LIMITS) => Buffer
+    zstdCompressSync?: BufferTransform
+  }
   const { zstdDecompressSync, zstdCompressSync } = zlib
-  if (zstdDecompressSync === undefined) return { decompress: (data) => decompressZstdInJs(data, MAX_UNCOMPRESSED_BYTES), compress: null }
+  if (zstdDecompressSync === undefined)
+    return { decompress: (data) => decompressZstdInJs(data, MAX_UNCOMPRESSED_BYTES), compress: null }
   return { decompress: (data) => zstdDecompressSync(data, ZLIB_LIMITS), compress: zstdCompressSync ?? null }
 }
 
 const CODEC_LOADERS: Readonly<Record<number, { readonly name: string; readonly load: () => BatchCodec }>> = {
-  [CODEC_GZIP]: { name: 'gzip', load: () => ({ decompress: (data) => gunzipSync(data, ZLIB_LIMITS), compress: (data) => gzipSync(data) }) },
+  [CODEC_GZIP]: {
+    name: 'gzip',
+    load: () => ({ decompress: (data) => gunzipSync(data, ZLIB_LIMITS), compress: (data) => gzipSync(data) }),
+  },
   2: { name: 'snappy', load: loadSnappy },
   [CODEC_LZ4]: { name: 'lz4', load: loadLz4 },
   [CODEC_ZSTD]: { name: 'zstd', load: loadZstd },
@@ -215,7 +240,10 @@ const loadedCodecs = new Map<number, BatchCodec>()
 
 const getCodec = (number: number): BatchCodec & { readonly name: string } => {
   const entry = CODEC_LOADERS[number]
-  if (entry === undefined) throw new KdrError(`a record batch is compressed with codec ${number}, which kdr does not support`, { code: 'codec-unknown' })
+  if (entry === undefined)
+    throw new KdrError(`a record batch is compressed with codec ${number}, which kdr does not support`, {
+      code: 'codec-unknown',
+    })
   const codec = loadedCodecs.get(number) ?? entry.load()
   loadedCodecs.set(number, codec)
   return { ...codec, name: entry.name }
@@ -234,7 +262,10 @@ export const decompressRecords = (codec: number, data: Buffer): Buffer => {
   try {
     return run(data)
   } catch (error) {
-    throw new KdrError(`a record batch compressed with ${name} could not be read: ${errorMessage(error)}`, { code: 'corrupt-batch', cause: error })
+    throw new KdrError(`a record batch compressed with ${name} could not be read: ${errorMessage(error)}`, {
+      code: 'corrupt-batch',
+      cause: error,
+    })
   }
 }
 
@@ -246,5 +277,9 @@ export const compressRecords = (codec: number, data: Buffer): Buffer => {
   if (codec === 0) return data
   const { compress: run, name } = getCodec(codec)
   if (run !== null) return run(data)
-  throw new KdrError(`this version of Node.js cannot compress with ${name}`, { code: 'codec-unavailable', exit: 'usage', hint: 'Use Node.js 22.15 or later.' })
+  throw new KdrError(`this version of Node.js cannot compress with ${name}`, {
+    code: 'codec-unavailable',
+    exit: 'usage',
+    hint: 'Use Node.js 22.15 or later.',
+  })
 }

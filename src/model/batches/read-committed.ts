@@ -16,7 +16,9 @@ const isAbortMarker = (marker: BatchView): boolean => {
   return key != null && key.length >= 4 && key.readInt16BE(2) === ABORT_MARKER_TYPE
 }
 
-/** Tracks aborted transactions in the same way as Kafka's consumer: from the first offset of one to its abort marker. */
+/**
+ * Tracks aborted transactions in the same way as Kafka's consumer: from the first offset of one to its abort marker.
+ */
 export const createCommittedFilter = (aborted: readonly AbortedRange[]): ((batch: BatchView) => boolean) => {
   const waiting = [...aborted].sort((a, b) => (a.firstOffset < b.firstOffset ? -1 : 1))
   const open = new Set<bigint>()
@@ -43,11 +45,15 @@ export interface CommittedBatches {
 }
 
 /**
- * Batches with records at `from` or later, without control batches, aborted and empty ones. The first may begin before `from`. `next` is the
- * offset after every complete batch, visible or not. `holed`: some offsets before it have no record, because compaction removed it. Stops
- * before a marker that cannot be read.
+ * Batches with records at `from` or later, without control batches, aborted and empty ones. The first may begin before
+ * `from`. `next` is the offset after every complete batch, visible or not. `holed`: some offsets before it have no
+ * record, because compaction removed it. Stops before a marker that cannot be read.
  */
-export const selectCommittedBatches = (validBatches: Iterable<BatchView>, aborted: readonly AbortedRange[], from: bigint): CommittedBatches => {
+export const selectCommittedBatches = (
+  validBatches: Iterable<BatchView>,
+  aborted: readonly AbortedRange[],
+  from: bigint,
+): CommittedBatches => {
   const isCommitted = createCommittedFilter(aborted)
   const batches: BatchView[] = []
   let next = from

@@ -5,8 +5,8 @@ import { KIB } from '../../units.ts'
 import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, BATCH_MAGIC, type BatchView, corruptBatchError, crc32c } from './batch.ts'
 import { compressRecords, decompressRecords } from './compression.ts'
 
-// Zigzag varints in records, without BigInt where a number is exact, because every record has about six of them. The format is that of
-// org.apache.kafka.common.utils.ByteUtils.
+// Zigzag varints in records, without BigInt where a number is exact, because every record has about six of them. The
+// format is that of org.apache.kafka.common.utils.ByteUtils.
 
 export const INT32_LIMIT = 0x80000000
 /** Seven bytes of a varint are 49 bits, which a number holds exactly. */
@@ -98,7 +98,8 @@ export const sizeOfVarint = (value: Long): number => {
   return length
 }
 
-const sizeOfVarBytes = (bytes: Buffer | null): number => (bytes === null ? 1 : sizeOfVarint(bytes.length) + bytes.length)
+const sizeOfVarBytes = (bytes: Buffer | null): number =>
+  bytes === null ? 1 : sizeOfVarint(bytes.length) + bytes.length
 
 export class RecordWriter {
   #bytes: Buffer
@@ -166,14 +167,18 @@ export interface DecodedRecord {
 
 const NO_HEADERS: readonly DecodedHeader[] = []
 
-/** The limit for records and headers of one batch: each takes a few bytes, but a hundred times as much in memory. A batch of 1 MiB has at most a tenth of this. */
+/**
+ * The limit for records and headers of one batch: each takes a few bytes, but a hundred times as much in memory. A
+ * batch of 1 MiB has at most a tenth of this.
+ */
 const MAX_RECORDS_AND_HEADERS = 1 << 20
 
 const readHeaders = (reader: RecordReader): readonly DecodedHeader[] => {
   const count = reader.number()
   if (count === 0) return NO_HEADERS
   if (count < 0) throw new RangeError('a negative number of headers')
-  if (count > MAX_RECORDS_AND_HEADERS) throw new RangeError(`a record has ${count} headers, but kdr reads at most ${MAX_RECORDS_AND_HEADERS}`)
+  if (count > MAX_RECORDS_AND_HEADERS)
+    throw new RangeError(`a record has ${count} headers, but kdr reads at most ${MAX_RECORDS_AND_HEADERS}`)
   const headers: DecodedHeader[] = []
   for (let at = 0; at < count; at += 1) {
     const key = reader.bytes()
@@ -185,7 +190,8 @@ const readHeaders = (reader: RecordReader): readonly DecodedHeader[] => {
 
 /** `first` approximates the value at `at`. If it is not exact, the value at `at` counts. */
 const computeTimestamp = (batch: BatchView, at: number, first: number, delta: Long): Long => {
-  if (typeof delta === 'number' && Number.isSafeInteger(first) && Number.isSafeInteger(first + delta)) return first + delta
+  if (typeof delta === 'number' && Number.isSafeInteger(first) && Number.isSafeInteger(first + delta))
+    return first + delta
   return toLong(batch.bytes.readBigInt64BE(at) + BigInt(delta))
 }
 
@@ -213,7 +219,8 @@ export const decodeRecords = (batch: BatchView): DecodedRecord[] => {
     for (let at = 0, decodedCount = 0; at < batch.count; at += 1) {
       const record = readRecord(reader, batch)
       decodedCount += 1 + record.headers.length
-      if (decodedCount > MAX_RECORDS_AND_HEADERS) throw new RangeError(`the batch has more than ${MAX_RECORDS_AND_HEADERS} records and headers`)
+      if (decodedCount > MAX_RECORDS_AND_HEADERS)
+        throw new RangeError(`the batch has more than ${MAX_RECORDS_AND_HEADERS} records and headers`)
       records.push(record)
     }
   } catch (error) {
@@ -226,14 +233,32 @@ export const decodeRecords = (batch: BatchView): DecodedRecord[] => {
 
 /** Without the length field before it. */
 const sizeOfRecordBody = (record: DecodedRecord, timestampDelta: Long, offsetDelta: number): number => {
-  let length = 1 + sizeOfVarint(timestampDelta) + sizeOfVarint(offsetDelta) + sizeOfVarBytes(record.key) + sizeOfVarBytes(record.value)
+  let length =
+    1 +
+    sizeOfVarint(timestampDelta) +
+    sizeOfVarint(offsetDelta) +
+    sizeOfVarBytes(record.key) +
+    sizeOfVarBytes(record.value)
   length += sizeOfVarint(record.headers.length)
   for (const header of record.headers) length += sizeOfVarBytes(header.key) + sizeOfVarBytes(header.value)
   return length
 }
 
-const writeRecord = (writer: RecordWriter, record: DecodedRecord, length: number, timestampDelta: Long, offsetDelta: number): void => {
-  writer.number(length).zero().number(timestampDelta).number(offsetDelta).bytes(record.key).bytes(record.value).number(record.headers.length)
+const writeRecord = (
+  writer: RecordWriter,
+  record: DecodedRecord,
+  length: number,
+  timestampDelta: Long,
+  offsetDelta: number,
+): void => {
+  writer
+    .number(length)
+    .zero()
+    .number(timestampDelta)
+    .number(offsetDelta)
+    .bytes(record.key)
+    .bytes(record.value)
+    .number(record.headers.length)
   for (const header of record.headers) writer.bytes(header.key).bytes(header.value)
 }
 
@@ -255,7 +280,10 @@ export const buildRecordBatch = ({ payload, ...header }: BatchHeader & { readonl
 }
 
 /** Completes a batch that has its records: without a producer id, with consecutive offsets and a correct checksum. */
-export const writeBatchHeader = (batch: Buffer, { codec, count, firstTimestamp, maxTimestamp }: BatchHeader): Buffer => {
+export const writeBatchHeader = (
+  batch: Buffer,
+  { codec, count, firstTimestamp, maxTimestamp }: BatchHeader,
+): Buffer => {
   batch.writeBigInt64BE(0n, BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt32BE(batch.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
   batch.writeInt32BE(-1, BATCH_FIELD_OFFSET.leaderEpoch)
@@ -286,7 +314,11 @@ const subtractLongs = (a: Long, b: Long): Long => {
 }
 
 /** As many records from `from` on as fit, at least one. */
-const encodeNextBatch = (records: readonly DecodedRecord[], from: number, options: { readonly codec: number; readonly maxBytes: number }): EncodedBatch => {
+const encodeNextBatch = (
+  records: readonly DecodedRecord[],
+  from: number,
+  options: { readonly codec: number; readonly maxBytes: number },
+): EncodedBatch => {
   const first = records[from] as DecodedRecord
   const writer = new RecordWriter()
   let maxTimestamp = first.timestamp
@@ -295,17 +327,30 @@ const encodeNextBatch = (records: readonly DecodedRecord[], from: number, option
     const record = records[to] as DecodedRecord
     const timestampDelta = subtractLongs(record.timestamp, first.timestamp)
     const length = sizeOfRecordBody(record, timestampDelta, to - from)
-    if (to > from && BATCH_FIELD_OFFSET.records + writer.length + sizeOfVarint(length) + length > options.maxBytes) break
+    if (to > from && BATCH_FIELD_OFFSET.records + writer.length + sizeOfVarint(length) + length > options.maxBytes)
+      break
     writeRecord(writer, record, length, timestampDelta, to - from)
     if (record.timestamp > maxTimestamp) maxTimestamp = record.timestamp
   }
   const count = to - from
-  const batch = buildRecordBatch({ codec: options.codec, count, firstTimestamp: first.timestamp, maxTimestamp, payload: writer.finish() })
+  const batch = buildRecordBatch({
+    codec: options.codec,
+    count,
+    firstTimestamp: first.timestamp,
+    maxTimestamp,
+    payload: writer.finish(),
+  })
   return { batch, count, baseOffset: first.offset, lastOffset: (records[to - 1] as DecodedRecord).offset }
 }
 
-/** Batches with create time, none larger than `maxBytes` unless a single record is. Errors: `codec-unknown`, `codec-unavailable` (zstd before Node 22.15). */
-export const encodeBatches = (records: readonly DecodedRecord[], options: { readonly codec: number; readonly maxBytes: number }): EncodedBatch[] => {
+/**
+ * Batches with create time, none larger than `maxBytes` unless a single record is. Errors: `codec-unknown`,
+ * `codec-unavailable` (zstd before Node 22.15).
+ */
+export const encodeBatches = (
+  records: readonly DecodedRecord[],
+  options: { readonly codec: number; readonly maxBytes: number },
+): EncodedBatch[] => {
   const batches: EncodedBatch[] = []
   for (let at = 0; at < records.length; ) {
     const encoded = encodeNextBatch(records, at, options)

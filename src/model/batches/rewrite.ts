@@ -1,11 +1,25 @@
 // Prepares batches for a restore: patches a stored batch for Produce, merges small batches, and builds filler batches.
 import type { KdrError } from '../../errors.ts'
-import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, type BatchView, computeCrcDelta, corruptBatchError, hasOffsetGaps } from './batch.ts'
+import {
+  BATCH_ATTRIBUTE,
+  BATCH_FIELD_OFFSET,
+  type BatchView,
+  computeCrcDelta,
+  corruptBatchError,
+  hasOffsetGaps,
+} from './batch.ts'
 import { CODEC_GZIP, CODEC_ZSTD, canCompressWith, viewIfUncompressed } from './compression.ts'
-import { buildRecordBatch, decodeRecords, INT32_LIMIT, RecordWriter, sizeOfVarint, writeBatchHeader } from './records.ts'
+import {
+  buildRecordBatch,
+  decodeRecords,
+  INT32_LIMIT,
+  RecordWriter,
+  sizeOfVarint,
+  writeBatchHeader,
+} from './records.ts'
 
-// Changes a stored batch so that Kafka accepts it from a producer, without touching its records. The checksum is adjusted and not computed
-// again, so the target still detects damage that happened on the way from the source's disk.
+// Changes a stored batch so that Kafka accepts it from a producer, without touching its records. The checksum is
+// adjusted and not computed again, so the target still detects damage that happened on the way from the source's disk.
 
 /** Kafka rejects any other base offset (INVALID_RECORD). */
 const PRODUCE_BASE_OFFSET = 0n
@@ -13,34 +27,50 @@ const NO_LEADER_EPOCH = -1
 /** The part under the checksum that changes: from the attributes to the base sequence. */
 const PATCHED_RANGE = { from: BATCH_FIELD_OFFSET.attributes, to: BATCH_FIELD_OFFSET.count }
 
-/** Changes the batch in place. Not for batches with gaps or log append time: Kafka would refuse them or store wrong values, so those are written again. */
-export const patchForProduce = (batch: Buffer, producer: { readonly id: bigint; readonly epoch: number }, sequence: number): void => {
+/**
+ * Changes the batch in place. Not for batches with gaps or log append time: Kafka would refuse them or store wrong
+ * values, so those are written again.
+ */
+export const patchForProduce = (
+  batch: Buffer,
+  producer: { readonly id: bigint; readonly epoch: number },
+  sequence: number,
+): void => {
   const patched = batch.subarray(PATCHED_RANGE.from, PATCHED_RANGE.to)
   const before = Buffer.from(patched)
   batch.writeBigInt64BE(PRODUCE_BASE_OFFSET, BATCH_FIELD_OFFSET.baseOffset)
   batch.writeInt32BE(NO_LEADER_EPOCH, BATCH_FIELD_OFFSET.leaderEpoch)
   // Record times stay correct without the delete horizon: they are relative to the first timestamp in both cases.
-  const attributes = batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) & ~(BATCH_ATTRIBUTE.transactional | BATCH_ATTRIBUTE.deleteHorizon)
+  const attributes =
+    batch.readInt16BE(BATCH_FIELD_OFFSET.attributes) & ~(BATCH_ATTRIBUTE.transactional | BATCH_ATTRIBUTE.deleteHorizon)
   batch.writeInt16BE(attributes, BATCH_FIELD_OFFSET.attributes)
   batch.writeBigInt64BE(producer.id, BATCH_FIELD_OFFSET.producerId)
   batch.writeInt16BE(producer.epoch, BATCH_FIELD_OFFSET.producerEpoch)
   batch.writeInt32BE(sequence, BATCH_FIELD_OFFSET.baseSequence)
-  const crc = batch.readUInt32BE(BATCH_FIELD_OFFSET.crc) ^ computeCrcDelta(before, patched, batch.length - PATCHED_RANGE.to)
+  const crc =
+    batch.readUInt32BE(BATCH_FIELD_OFFSET.crc) ^ computeCrcDelta(before, patched, batch.length - PATCHED_RANGE.to)
   batch.writeUInt32BE(crc >>> 0, BATCH_FIELD_OFFSET.crc)
 }
 
-// Joins several uncompressed batches into one. A request has one batch per partition, so many small batches cost more in requests than this
-// does. Records are copied as they are; only the deltas before key and value are written again.
+// Joins several uncompressed batches into one. A request has one batch per partition, so many small batches cost more
+// in requests than this does. Records are copied as they are; only the deltas before key and value are written again.
 
-/** The most by which the two deltas and the length of a record can grow together: from 1 byte to 5 bytes each (ByteUtils). */
+/**
+ * The most by which the two deltas and the length of a record can grow together: from 1 byte to 5 bytes each
+ * (ByteUtils).
+ */
 const MAX_RECORD_GROWTH_BYTES = 16
 /** The timestamps are so far apart that a delta needs more than 32 bits: such a batch is not joined with others. */
 const DELTA_OVERFLOW = -1
 
 /** The records; null if they are compressed. */
-const viewUncompressedRecords = ({ codec, bytes }: BatchView): Buffer | null => viewIfUncompressed(codec, bytes.subarray(BATCH_FIELD_OFFSET.records))
+const viewUncompressedRecords = ({ codec, bytes }: BatchView): Buffer | null =>
+  viewIfUncompressed(codec, bytes.subarray(BATCH_FIELD_OFFSET.records))
 
-/** Whether the records can be copied as they are: uncompressed, without gaps, with create time, and with timestamps that a number holds exactly. */
+/**
+ * Whether the records can be copied as they are: uncompressed, without gaps, with create time, and with timestamps that
+ * a number holds exactly.
+ */
 export const isMergeableBatch = (batch: BatchView): boolean =>
   Number.isSafeInteger(batch.firstTimestamp) &&
   Number.isSafeInteger(batch.maxTimestamp) &&
@@ -49,7 +79,8 @@ export const isMergeableBatch = (batch: BatchView): boolean =>
   !hasOffsetGaps(batch) &&
   viewUncompressedRecords(batch) !== null
 
-const recordLengthError = (baseOffset: bigint): KdrError => corruptBatchError('the length of a record does not match its content', baseOffset)
+const recordLengthError = (baseOffset: bigint): KdrError =>
+  corruptBatchError('the length of a record does not match its content', baseOffset)
 const recordOrderError = (baseOffset: bigint): KdrError => corruptBatchError('the records are not in order', baseOffset)
 
 /** Writes one batch into `memory` from mergeable ones, as many as fit. It keeps nothing outside that memory. */
@@ -75,7 +106,8 @@ export class BatchMerger {
   add(batch: BatchView): boolean {
     const { count } = batch
     const records = viewUncompressedRecords(batch)
-    if (records === null || this.#writeAt + records.length + count * MAX_RECORD_GROWTH_BYTES > this.#memory.length) return false
+    if (records === null || this.#writeAt + records.length + count * MAX_RECORD_GROWTH_BYTES > this.#memory.length)
+      return false
     if (this.#count === 0) this.#firstTimestamp = batch.firstTimestamp
     const shift = batch.firstTimestamp - this.#firstTimestamp
     const before = { at: this.#writeAt, count: this.#count }
@@ -88,7 +120,8 @@ export class BatchMerger {
         return before.count === 0 ? this.#copyWholeBatch(batch, records) : false
       }
     }
-    if (from !== records.length) throw corruptBatchError('the length of the records does not match the batch', batch.baseOffset)
+    if (from !== records.length)
+      throw corruptBatchError('the length of the records does not match the batch', batch.baseOffset)
     this.#maxTimestamp = before.count === 0 ? batch.maxTimestamp : Math.max(this.#maxTimestamp, batch.maxTimestamp)
     return true
   }
@@ -97,7 +130,8 @@ export class BatchMerger {
   #copyWholeBatch(batch: BatchView, records: Buffer): boolean {
     const { baseOffset, count, maxTimestamp } = batch
     // Not all of its records have been checked yet.
-    if (!decodeRecords(batch).every(({ offset }, at) => offset === baseOffset + BigInt(at))) throw recordOrderError(baseOffset)
+    if (!decodeRecords(batch).every(({ offset }, at) => offset === baseOffset + BigInt(at)))
+      throw recordOrderError(baseOffset)
     records.copy(this.#memory, BATCH_FIELD_OFFSET.records)
     this.#writeAt = BATCH_FIELD_OFFSET.records + records.length
     this.#count = count
@@ -105,7 +139,10 @@ export class BatchMerger {
     return true
   }
 
-  /** Copies the record at `from`: length, attributes, timestamp delta, offset delta, then the unchanged rest. Returns the position of the next record. */
+  /**
+   * Copies the record at `from`: length, attributes, timestamp delta, offset delta, then the unchanged rest. Returns
+   * the position of the next record.
+   */
   #copyRecord({ baseOffset }: BatchView, bytes: Buffer, index: number, from: number, shift: number): number {
     const length = this.#readVarint(bytes, from)
     if (Number.isNaN(length)) throw recordLengthError(baseOffset)
@@ -115,7 +152,8 @@ export class BatchMerger {
     if (!(timestampDelta >= -INT32_LIMIT && timestampDelta < INT32_LIMIT)) return DELTA_OVERFLOW
     if (this.#readVarint(bytes, this.#readAt) !== index) throw recordOrderError(baseOffset)
     const rest = this.#readAt
-    if (!(length >= 0 && end <= bytes.length && this.#findRecordEnd(bytes, rest) === end)) throw recordLengthError(baseOffset)
+    if (!(length >= 0 && end <= bytes.length && this.#findRecordEnd(bytes, rest) === end))
+      throw recordLengthError(baseOffset)
     const deltas = sizeOfVarint32(timestampDelta) + sizeOfVarint32(this.#count)
     this.#writeVarint(1 + deltas + end - rest)
     this.#memory[this.#writeAt] = bytes[body] as number
@@ -133,7 +171,8 @@ export class BatchMerger {
     const headers = this.#readVarint(bytes, this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, from, -1), -1))
     if (!(headers >= 0)) return Number.NaN
     let at = this.#readAt
-    for (let left = headers; left > 0 && at <= bytes.length; left -= 1) at = this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, at, 0), -1)
+    for (let left = headers; left > 0 && at <= bytes.length; left -= 1)
+      at = this.#skipVarBytes(bytes, this.#skipVarBytes(bytes, at, 0), -1)
     return at
   }
 
@@ -168,7 +207,12 @@ export class BatchMerger {
 
   /** The finished batch, without a producer id and with a correct checksum, as a view of the memory. */
   finish(): Buffer {
-    const header = { codec: 0, count: this.#count, firstTimestamp: this.#firstTimestamp, maxTimestamp: this.#maxTimestamp }
+    const header = {
+      codec: 0,
+      count: this.#count,
+      firstTimestamp: this.#firstTimestamp,
+      maxTimestamp: this.#maxTimestamp,
+    }
     return writeBatchHeader(this.#memory.subarray(0, this.#writeAt), header)
   }
 }
@@ -181,8 +225,8 @@ const sizeOfVarint32 = (value: number): number => {
   return rest < 0x10000000 ? 4 : 5
 }
 
-// Empty records. kdr fills a new topic with them up to the offset where its records begin, and deletes them before it loads the records, so that
-// every record gets its old offset.
+// Empty records. kdr fills a new topic with them up to the offset where its records begin, and deletes them before it
+// loads the records, so that every record gets its old offset.
 
 /** Timestamp limits do not apply to records without a timestamp. */
 const NO_TIMESTAMP = -1
@@ -197,5 +241,11 @@ export const buildFillerBatch = (count: number): Buffer => {
     writer.number(length).zero().zero().number(delta).bytes(null).bytes(null).zero()
   }
   const codec = canCompressWith(CODEC_ZSTD) ? CODEC_ZSTD : CODEC_GZIP
-  return buildRecordBatch({ codec, count, firstTimestamp: NO_TIMESTAMP, maxTimestamp: NO_TIMESTAMP, payload: writer.finish() })
+  return buildRecordBatch({
+    codec,
+    count,
+    firstTimestamp: NO_TIMESTAMP,
+    maxTimestamp: NO_TIMESTAMP,
+    payload: writer.finish(),
+  })
 }

@@ -12,22 +12,39 @@ const allDisksLostRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'complete-loss',
   everything: true,
-  doNot: ['do not mix old broker disks with a new metadata quorum', 'do not create topics again before the backup is chosen and checked'],
+  doNot: [
+    'do not mix old broker disks with a new metadata quorum',
+    'do not create topics again before the backup is chosen and checked',
+  ],
   evaluate: ({ survey, status }) => {
     if (!survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.why}`)
     const nodes = filterNodesByRole(survey.members, 'broker')
     const serving = [...status].filter(([, seen]) => seen.status === 'up').map(([id]) => id)
-    if (serving.length > 0) return ruleExcluded('complete-loss', `${serving.length} brokers serve (${joinTruncated(serving)})`, survey.members.by)
+    if (serving.length > 0)
+      return ruleExcluded(
+        'complete-loss',
+        `${serving.length} brokers serve (${joinTruncated(serving)})`,
+        survey.members.by,
+      )
     const volumes = nodes.flatMap((node) => node.volumes.map((volume) => ({ ...volume, member: node.name })))
     const intact = volumes.filter((volume) => isKnownAs(volume.state, 'intact'))
     if (intact.length > 0)
-      return ruleExcluded('complete-loss', `${joinTruncated(intact.map((volume) => volume.member))} has its data`, intact[0]?.state.by ?? '')
+      return ruleExcluded(
+        'complete-loss',
+        `${joinTruncated(intact.map((volume) => volume.member))} has its data`,
+        intact[0]?.state.by ?? '',
+      )
     const uninspected = nodes.filter(hasUninspectedDisks)
-    const bound = `the volume claims of ${joinNames(uninspected)} are Bound; a recovery looks at their data before it starts a broker`
+    const bound =
+      `the volume claims of ${joinNames(uninspected)} are Bound; ` +
+      'a recovery looks at their data before it starts a broker'
     if (uninspected.length > 0) return ruleExcluded('complete-loss', bound, survey.members.by)
     const isLost = (node: ClusterNode) => node.volumes.length > 0 && node.volumes.every((volume) => volume.state.known)
-    if (nodes.length === 0 || !nodes.every(isLost)) return ruleUnknown('whether the volumes of the brokers still have their data')
-    return ruleMatches('complete-loss', 'the volumes of all brokers are lost or empty', survey.members.by, [...status.keys()])
+    if (nodes.length === 0 || !nodes.every(isLost))
+      return ruleUnknown('whether the volumes of the brokers still have their data')
+    return ruleMatches('complete-loss', 'the volumes of all brokers are lost or empty', survey.members.by, [
+      ...status.keys(),
+    ])
   },
 }
 
@@ -35,7 +52,11 @@ export const completeLossScenario: Scenario = {
   id: 'complete-loss',
   title: 'Complete cluster loss',
   verdict: 'complete-loss',
-  symptoms: ['All Kafka brokers destroyed', 'ZooKeeper ensemble or controller quorum also down', 'Complete data loss scenario'],
+  symptoms: [
+    'All Kafka brokers destroyed',
+    'ZooKeeper ensemble or controller quorum also down',
+    'Complete data loss scenario',
+  ],
   objectives: { rto: hours(4), rpoRecords: 0, rpoWindow: hours(1) },
   flags: {
     gone: 'nodes whose disks are lost for good, by id, name or data directory',
@@ -48,7 +69,14 @@ export const completeLossScenario: Scenario = {
   need: () => 'everything',
   rebuilds: true,
   aspects: ['schemas', 'contents', 'rights', 'applications', 'volumes', 'deployment'],
-  about: ({ rebuild }) => ({ applications: rebuild?.applications.map(({ name }) => name) ?? [], deployment: rebuild?.deployment ?? [] }),
-  drill: { faults: { 'lose-everything': { prepares: 'backups' } }, usual: 'lose-everything', services: ['application'] },
+  about: ({ rebuild }) => ({
+    applications: rebuild?.applications.map(({ name }) => name) ?? [],
+    deployment: rebuild?.deployment ?? [],
+  }),
+  drill: {
+    faults: { 'lose-everything': { prepares: 'backups' } },
+    usual: 'lose-everything',
+    services: ['application'],
+  },
   steps: async (sources) => (await import('./steps.ts')).buildCompleteLossSteps(sources),
 }

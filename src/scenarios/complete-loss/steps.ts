@@ -1,5 +1,6 @@
-// Runbook page 3: everything is lost, disks included. This list differs from the runbook: kdr proves the loss for every volume,
-// verifies the backup before it creates anything, and starts the applications only when the cluster has its data again.
+// Runbook page 3: everything is lost, disks included. This list differs from the runbook: kdr proves the loss for every
+// volume, verifies the backup before it creates anything, and starts the applications only when the cluster has its
+// data again.
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../backup/restore/options.ts'
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
@@ -15,10 +16,26 @@ import {
 import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createUnknownLossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
-import { describeStartedApplication, discoverApplications, hasApplicationRole, startApplications, stopApplications } from '../../steps/rebuild/applications.ts'
-import { acceptLossSinceBackup, checkBackupCoverage, checkCompleteLoss, createPriorRestoreCheck } from '../../steps/rebuild/complete-loss.ts'
+import {
+  describeStartedApplication,
+  discoverApplications,
+  hasApplicationRole,
+  startApplications,
+  stopApplications,
+} from '../../steps/rebuild/applications.ts'
+import {
+  acceptLossSinceBackup,
+  checkBackupCoverage,
+  checkCompleteLoss,
+  createPriorRestoreCheck,
+} from '../../steps/rebuild/complete-loss.ts'
 import { applyDeployment, recordNewBrokers, waitForNewBrokers, waitForNewQuorum } from '../../steps/rebuild/deploy.ts'
-import { listUnrestoredSettings, listUnrestoredUsers, restoreBrokerSettings, restoreScramUsers } from '../../steps/rebuild/users-and-configs.ts'
+import {
+  listUnrestoredSettings,
+  listUnrestoredUsers,
+  restoreBrokerSettings,
+  restoreScramUsers,
+} from '../../steps/rebuild/users-and-configs.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { commitGroupOffsets, repairGroupOffsets, translateGroupOffsets } from '../../steps/restore/consumer-groups.ts'
 import { cacheChainOpener } from '../../steps/restore/context.ts'
@@ -34,8 +51,13 @@ import type { RecoveryOptions, ScenarioSources } from '../scenario.ts'
 /** For a page that is printed without a backup. */
 const NO_BACKUP: RestoreOptions = { ...DEFAULT_RESTORE_OPTIONS, store: '', name: '', topics: [] }
 
-/** `archives` has the key of encrypted archives, `passwordOf` the passwords of SCRAM users: no journal may have them. */
-export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources): ((options: RecoveryOptions) => readonly RunbookPart[]) => {
+/**
+ * `archives` has the key of encrypted archives, `passwordOf` the passwords of SCRAM users: no journal may have them.
+ */
+export const buildCompleteLossSteps = ({
+  archives,
+  passwordOf,
+}: ScenarioSources): ((options: RecoveryOptions) => readonly RunbookPart[]) => {
   // A plan and its run read the archives only once.
   const opening = cacheChainOpener(archives)
   return ({ gone, rebuild, thresholds, stability }: RecoveryOptions): readonly RunbookPart[] => {
@@ -44,7 +66,11 @@ export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources
     const order = rebuild?.applications ?? []
     const health = new Map(order.map((each) => [each.name, each.health]))
     const open = opening(options.name)
-    const lost = checkCompleteLoss(declared, rebuild?.backup ?? null, createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null))
+    const lost = checkCompleteLoss(
+      declared,
+      rebuild?.backup ?? null,
+      createPriorRestoreCheck(options, open, rebuild?.backupOf ?? null),
+    )
     const chosen = chooseBackupChain(options, open)
     const coverage = checkBackupCoverage(options, open)
     const applications = discoverApplications(order.map(({ name }) => name))
@@ -62,7 +88,12 @@ export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources
       loss: createUnknownLossMeter('records written after the backup cannot be counted', 'backup'),
     }
     return [
-      buildLookPhase(lost.step, chosen.step, coverage.step, acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime })),
+      buildLookPhase(
+        lost.step,
+        chosen.step,
+        coverage.step,
+        acceptLossSinceBackup({ lost, chosen, coverage, toTime: options.toTime }),
+      ),
       phase(
         'infrastructure',
         'Rebuild the cluster',
@@ -91,12 +122,16 @@ export const buildCompleteLossSteps = ({ archives, passwordOf }: ScenarioSources
         compareRestoredRecords(from),
         restoreTopicConfigs(
           from,
-          'Compaction, limits and retention apply again. A topic with records beyond its retention keeps them until you agree to their loss.',
+          'Compaction, limits and retention apply again. ' +
+            'A topic with records beyond its retention keeps them until you agree to their loss.',
         ),
         groups.step,
         commitGroupOffsets(groups),
         verifyRestoredTopics(from, (now) => describeStartedApplication(now, applications)),
-        reportRestore(from, groups, (saved, now) => [...listUnrestoredUsers(saved, now), ...listUnrestoredSettings(saved, now)]),
+        reportRestore(from, groups, (saved, now) => [
+          ...listUnrestoredUsers(saved, now),
+          ...listUnrestoredSettings(saved, now),
+        ]),
         expireOldRecords(from),
       ),
       phase(

@@ -1,6 +1,11 @@
 // The disk of one broker is full, or nearly: kdr frees disk space in safe ways, and starts the broker if it is down.
 import { describeFullDisk, getDiskSpaceStatus } from '../../judgement/brokers/classify-failure.ts'
-import { type DiagnosisRule, KEEP_SEGMENTS_WARNING, RULE_NOT_APPLICABLE, ruleMatches } from '../../judgement/diagnosis/rules.ts'
+import {
+  type DiagnosisRule,
+  KEEP_SEGMENTS_WARNING,
+  RULE_NOT_APPLICABLE,
+  ruleMatches,
+} from '../../judgement/diagnosis/rules.ts'
 import { joinTruncatedBy } from '../../judgement/findings.ts'
 import { known } from '../../model/known.ts'
 import { findBrokerNode, listSurveyedBrokerIds } from '../../model/survey.ts'
@@ -21,7 +26,9 @@ const diskFullRule: DiagnosisRule = {
     const simple = answer.holds === true && answer.scenario === undefined && answer.advice === undefined
     if (!simple || broker === undefined) return RULE_NOT_APPLICABLE
     const { room, because } = getDiskSpaceStatus(facts.survey, broker)
-    return room === 'enough' ? RULE_NOT_APPLICABLE : { ...answer, because: `${answer.because}. Its disk is full: ${because}` }
+    return room === 'enough'
+      ? RULE_NOT_APPLICABLE
+      : { ...answer, because: `${answer.because}. Its disk is full: ${because}` }
   },
 }
 
@@ -30,13 +37,20 @@ const diskNearlyFullRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'at-risk',
   serves: true,
-  doNot: ['do not restart a broker whose disk is full before it has room: it could not start again', KEEP_SEGMENTS_WARNING],
+  doNot: [
+    'do not restart a broker whose disk is full before it has room: it could not start again',
+    KEEP_SEGMENTS_WARNING,
+  ],
   evaluate: ({ survey, ids, status }) => {
     // While a broker is down, its own rule names the cause.
     if ([...status.values()].some((seen) => seen.status !== 'up')) return RULE_NOT_APPLICABLE
     const full = ids.filter((id) => describeFullDisk(survey, id) !== null)
     if (full.length === 0) return RULE_NOT_APPLICABLE
-    const text = joinTruncatedBy(full, (id) => `the disk of broker ${id} is nearly full: ${describeFullDisk(survey, id)}`, 3)
+    const text = joinTruncatedBy(
+      full,
+      (id) => `the disk of broker ${id} is nearly full: ${describeFullDisk(survey, id)}`,
+      3,
+    )
     return ruleMatches('at-risk', `every broker serves, but ${text}`, survey.members.by, full)
   },
 }
@@ -45,7 +59,11 @@ export const diskFullScenario: Scenario = {
   id: 'disk-full',
   title: 'Disk full on one broker',
   verdict: 'single-broker',
-  symptoms: ['One Kafka broker is down, or serves without one of its log directories', 'Its log says: No space left on device', 'It exits at every start'],
+  symptoms: [
+    'One Kafka broker is down, or serves without one of its log directories',
+    'Its log says: No space left on device',
+    'It exits at every start',
+  ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
   flags: { broker: 'the broker whose disk is full, if kdr cannot tell' },
   diagnosis: [diskFullRule, diskNearlyFullRule],
@@ -55,7 +73,10 @@ export const diskFullScenario: Scenario = {
     const node = id === undefined ? undefined : findBrokerNode(now, id)
     if (lost === null || node === undefined) return null
     const volumes = node.volumes.map((volume) => ({ ...volume, usableBytes: known(0, 'projected') }))
-    return { survey: projectNode(lost.survey, node.name, { volumes }), words: `as if the disk of broker ${id} were full` }
+    return {
+      survey: projectNode(lost.survey, node.name, { volumes }),
+      words: `as if the disk of broker ${id} were full`,
+    }
   },
   need: () => 'recover',
   aspects: ['throttles'],

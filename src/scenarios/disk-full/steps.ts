@@ -1,5 +1,5 @@
-// kdr first frees disk space in safe ways. Then the broker starts and is verified as in single-broker. A serving broker is restarted only if its disk needs
-// that.
+// kdr first frees disk space in safe ways. Then the broker starts and is verified as in single-broker. A serving broker
+// is restarted only if its disk needs that.
 import { type Decision, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { describeFullDisk } from '../../judgement/brokers/classify-failure.ts'
 import { listServingWithFullDisk } from '../../judgement/plans/reassignment.ts'
@@ -16,8 +16,8 @@ import { buildLookPhase, prepareBrokerRecovery } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
 /**
- * The same step, but it fails as soon as the disk is full again: from other programs, or from the records that the broker copies. Waiting does not help then,
- * and a resumed run frees space again.
+ * The same step, but it fails as soon as the disk is full again: from other programs, or from the records that the
+ * broker copies. Waiting does not help then, and a resumed run frees space again.
  */
 const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
   ...step,
@@ -25,13 +25,20 @@ const failWhenDiskFull = (step: Step, from: Decision<FailedBroker>): Step => ({
     const progress = step.done(now, target)
     const full = progress.state === 'done' ? null : describeFullDisk(now, from.value().broker)
     if (full === null) return progress
-    return { ...progress, fatalReason: `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again` }
+    return {
+      ...progress,
+      fatalReason: `the disk is full again: ${full}. Find out what fills it; the resumed run then makes room again`,
+    }
   },
 })
 
 export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPart[] => {
   const { diskUsed } = options.thresholds
-  const failed = identifyFailedBroker({ ...options, leaveHealthy: true, serving: (now) => listServingWithFullDisk(now, diskUsed) })
+  const failed = identifyFailedBroker({
+    ...options,
+    leaveHealthy: true,
+    serving: (now) => listServingWithFullDisk(now, diskUsed),
+  })
   const { from, looks, verify } = prepareBrokerRecovery(failed, options)
   const measured = measureBrokerDisk({ ...from, diskUsed })
   const full = { ...from, measured, diskUsed }
@@ -40,7 +47,14 @@ export const buildDiskFullSteps = (options: RecoveryOptions): readonly RunbookPa
   const restarted = { ...failed, value: () => ({ ...failed.value(), healthy: freeSpace.needsRestart() }) }
   return [
     buildLookPhase(...looks, measured.step),
-    phase('room', 'Make room on the disk', stopBrokerForCleanup(full), clearing.step, growBrokerVolume(full), freeSpace.step),
+    phase(
+      'room',
+      'Make room on the disk',
+      stopBrokerForCleanup(full),
+      clearing.step,
+      growBrokerVolume(full),
+      freeSpace.step,
+    ),
     phase(
       'restore',
       'Bring the broker back',

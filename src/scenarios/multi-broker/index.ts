@@ -28,19 +28,32 @@ const describeBrokersDown = (down: readonly number[], { ids, nodeless }: Diagnos
 const severalBrokersDownRule: DiagnosisRule = {
   layer: 'brokers',
   verdict: 'multi-broker',
-  doNot: ['do not stop the surviving brokers: they may hold the last in-sync replicas', 'do not allow unclean leader election: a stale replica would win'],
+  doNot: [
+    'do not stop the surviving brokers: they may hold the last in-sync replicas',
+    'do not allow unclean leader election: a stale replica would win',
+  ],
   evaluate: (facts) => {
     const { down, unknown, unmatched } = groupBrokersNotUp(facts)
     const total = facts.ids.length
     const unidentified = listUnidentifiedDeadNodes(facts, down)
     if (unidentified.length > 0 && down.length + unidentified.length >= 2) {
-      const text = `${[...down.map((id) => `broker ${id}`), ...unidentified].join(', ')} do not run, and no broker is up to tell which disks ${joinTruncated(unidentified)} have`
+      const text =
+        `${[...down.map((id) => `broker ${id}`), ...unidentified].join(', ')} do not run, ` +
+        `and no broker is up to tell which disks ${joinTruncated(unidentified)} have`
       return ruleMatches('multi-broker', text, facts.survey.members.by, down)
     }
     if (down.length === 0 && facts.nodeless.length >= 2) return diagnoseNodelessBrokers('multi-broker', facts)
     if (down.length >= 1 && down.length + facts.nodeless.length >= 2)
-      return { holds: true, because: describeBrokersDown(down, facts), evidence: listBrokerEvidence(facts, 'multi-broker', down), brokers: down }
-    if (down.length + unknown.length + unmatched.length >= 2 || (down.length === 0 && unknown.length + unmatched.length > 0))
+      return {
+        holds: true,
+        because: describeBrokersDown(down, facts),
+        evidence: listBrokerEvidence(facts, 'multi-broker', down),
+        brokers: down,
+      }
+    if (
+      down.length + unknown.length + unmatched.length >= 2 ||
+      (down.length === 0 && unknown.length + unmatched.length > 0)
+    )
       return ruleUnknown(describeUnknownBrokers(facts))
     return ruleExcluded('multi-broker', `${total - down.length} of ${total} brokers are up`, facts.survey.brokers.by)
   },
@@ -57,7 +70,12 @@ export const multiBrokerScenario: Scenario = {
   example: (now) => projectBrokersLost(now, (ids) => ids.slice(-(Math.floor(ids.length / 2) + 1))),
   need: () => 'recreate',
   drill: {
-    faults: { 'kill-two': { undoneOn: 'kubernetes' }, 'isr-apart': {}, 'lose-isr': { loses: true }, 'scale-to-zero': {} },
+    faults: {
+      'kill-two': { undoneOn: 'kubernetes' },
+      'isr-apart': {},
+      'lose-isr': { loses: true },
+      'scale-to-zero': {},
+    },
     usual: 'kill-two',
     revived: 'scale-to-zero',
   },

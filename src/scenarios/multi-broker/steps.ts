@@ -1,13 +1,18 @@
-// Runbook page 2: several brokers are lost. This list follows Kafka's rules where the runbook does not: survivors stay up, and the
-// dead brokers start in the order that their partitions need. Only replicas of the last known ISR are elected, unless all of them
-// provably lost their disks and the operator types the loss.
+// Runbook page 2: several brokers are lost. This list follows Kafka's rules where the runbook does not: survivors stay
+// up, and the dead brokers start in the order that their partitions need. Only replicas of the last known ISR are
+// elected, unless all of them provably lost their disks and the operator types the loss.
 import { choose, phase, type RunbookPart } from '../../engine/step.ts'
 import { takeOutageSnapshot } from '../../steps/brokers/evidence.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
 import { identifyOutage } from '../../steps/brokers/outage.ts'
 import { allowParallelPodStart, checkPodOrder, restoreOrderedPodStart } from '../../steps/brokers/pod-order.ts'
 import { planBrokerStarts, requireBrokersBack, reviveEachBroker } from '../../steps/brokers/revive.ts'
-import { checkLogEndsKept, createLossMeter, describeStaleLeaderRisk, describeUnboundedLoss } from '../../steps/checks/loss-meter.ts'
+import {
+  checkLogEndsKept,
+  createLossMeter,
+  describeStaleLeaderRisk,
+  describeUnboundedLoss,
+} from '../../steps/checks/loss-meter.ts'
 import { recordPriorProblems } from '../../steps/checks/verify-recovery.ts'
 import {
   checkHangingTransactions,
@@ -16,10 +21,20 @@ import {
   judgeLeaderlessPartitions,
   requirePartitionLeaders,
 } from '../../steps/partitions/leaderless.ts'
-import { cancelStuckMoves, excludeGoneBrokers, moveReplicas, planReplicaMoves, waitForRunningMoves } from '../../steps/partitions/reassign.ts'
+import {
+  cancelStuckMoves,
+  excludeGoneBrokers,
+  moveReplicas,
+  planReplicaMoves,
+  waitForRunningMoves,
+} from '../../steps/partitions/reassign.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
 import { removeReplicationThrottle, setReplicationThrottle } from '../../steps/partitions/throttle.ts'
-import { disableUncleanElection, recordUncleanTopics, reportRemainingOverrides } from '../../steps/partitions/unclean-election.ts'
+import {
+  disableUncleanElection,
+  recordUncleanTopics,
+  reportRemainingOverrides,
+} from '../../steps/partitions/unclean-election.ts'
 import { waitForLiveReplicas } from '../../steps/partitions/wait-for-isr.ts'
 import { buildLookPhase, buildVerifyPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
@@ -66,7 +81,12 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
       revived.each,
       waitForLiveReplicas(outage, 'await-replicas', priorProblems),
     ),
-    phase('lost', 'Decide about partitions that no broker can lead without loss', judged.step, electEachWithLoss(judged, electionInputs)),
+    phase(
+      'lost',
+      'Decide about partitions that no broker can lead without loss',
+      judged.step,
+      electEachWithLoss(judged, electionInputs),
+    ),
     phase(
       'rest',
       'Bring back the other brokers',
@@ -88,7 +108,13 @@ export const buildMultiBrokerSteps = ({ thresholds, stability, gone }: RecoveryO
         {
           id: 'moved',
           when: 'a broker will not come back (--gone)',
-          parts: [cancelStuckMoves(outage), moves.step, setReplicationThrottle(moves), moveReplicas(moves), waitForRunningMoves(gone)],
+          parts: [
+            cancelStuckMoves(outage),
+            moves.step,
+            setReplicationThrottle(moves),
+            moveReplicas(moves),
+            waitForRunningMoves(gone),
+          ],
         },
       ],
     }),

@@ -16,7 +16,11 @@ export const schemaRegistryScenario: Scenario = {
   id: 'schema-registry',
   title: 'Schema Registry failure',
   verdict: 'schema-registry',
-  symptoms: ['Schema Registry unavailable', 'Avro serialization or deserialization failures', 'Applications unable to process events'],
+  symptoms: [
+    'Schema Registry unavailable',
+    'Avro serialization or deserialization failures',
+    'Applications unable to process events',
+  ],
   objectives: { rto: minutes(20), rpoRecords: 0 },
   flags: { schemas: 'the file that kdr schemas export wrote' },
   diagnosis: [registryFailureRule],
@@ -24,8 +28,8 @@ export const schemaRegistryScenario: Scenario = {
   need: () => 'roll',
   aspects: ['schemas'],
   drill: {
-    // Only a manifest shows that an empty registry has lost schemas. While the topic has no leader, Kafka needs the repair, and the
-    // registry's own recovery must not change it.
+    // Only a manifest shows that an empty registry has lost schemas. While the topic has no leader, Kafka needs the
+    // repair, and the registry's own recovery must not change it.
     faults: {
       'stop-registry': {},
       'kill-registry': {},

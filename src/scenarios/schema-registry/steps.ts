@@ -1,5 +1,6 @@
-// Runbook page 5: the Schema Registry fails. This list follows the registry's source code where the runbook does not: kdr checks
-// dependencies first, restarts only where that helps, and never registers schemas with new ids, because old records have old ids.
+// Runbook page 5: the Schema Registry fails. This list follows the registry's source code where the runbook does not:
+// kdr checks dependencies first, restarts only where that helps, and never registers schemas with new ids, because old
+// records have old ids.
 import { phase, type RunbookPart } from '../../engine/step.ts'
 import { checkRegistryHealth } from '../../judgement/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
@@ -7,11 +8,21 @@ import { sendCanaryRecords } from '../../steps/checks/canary.ts'
 import { createLossMeter } from '../../steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../steps/checks/verify-recovery.ts'
 import { createReplicaDisks } from '../../steps/partitions/replica-disks.ts'
-import { captureRegistryEvidence, checkSchemaLoss, chooseSchemaRestore, identifyRegistryFailure } from '../../steps/registry/assess.ts'
+import {
+  captureRegistryEvidence,
+  checkSchemaLoss,
+  chooseSchemaRestore,
+  identifyRegistryFailure,
+} from '../../steps/registry/assess.ts'
 import { importSchemaManifest, leaveImportMode } from '../../steps/registry/import.ts'
 import { probeSchemaRegistry } from '../../steps/registry/probe.ts'
 import { replaySchemaManifest } from '../../steps/registry/replay.ts'
-import { checkAdvertisedUrls, checkRegistryDependencies, rollRegistryInstances, waitForRegistry } from '../../steps/registry/restart.ts'
+import {
+  checkAdvertisedUrls,
+  checkRegistryDependencies,
+  rollRegistryInstances,
+  waitForRegistry,
+} from '../../steps/registry/restart.ts'
 import { buildLookPhase } from '../phases.ts'
 import type { RecoveryOptions } from '../scenario.ts'
 
@@ -45,7 +56,11 @@ export const buildSchemaRegistrySteps = (options: RecoveryOptions): readonly Run
       chooseSchemaRestore(loss, {
         none: [rollRegistryInstances('restart-registry', from)],
         replay: replaySchemaManifest(from),
-        import: [rollRegistryInstances('restart-for-import', from), waitForRegistry('await-for-import'), ...importSchemaManifest(from)],
+        import: [
+          rollRegistryInstances('restart-for-import', from),
+          waitForRegistry('await-for-import'),
+          ...importSchemaManifest(from),
+        ],
       }),
       waitForRegistry('await-registry'),
       leaveImportMode(from, loss),

@@ -29,17 +29,27 @@ export const oneBrokerDownRule: DiagnosisRule = {
     if (unknown.length + unmatched.length > 0) return ruleUnknown(describeUnknownBrokers(facts))
     if (broker === undefined && facts.nodeless.length > 0) return diagnoseNodelessBrokers('single-broker', facts)
     if (broker === undefined) return ruleExcluded('single-broker', 'every broker is up', facts.survey.brokers.by)
-    if (down.length > 1) return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
+    if (down.length > 1)
+      return ruleExcluded('single-broker', `${down.length} brokers are not up`, facts.survey.brokers.by)
     const leaderless = listPartitionRows(facts.survey).filter((row) => row.leader < 0)
     const escalated = leaderless.length > 0
     const names = escalated
-      ? `. ${plural(leaderless.length, 'partition has', 'partitions have')} no leader (${joinTruncated(leaderless.map(formatPartition))}): only this broker is in the last known ISR`
+      ? `. ${plural(leaderless.length, 'partition has', 'partitions have')} no leader ` +
+        `(${joinTruncated(leaderless.map(formatPartition))}): only this broker is in the last known ISR`
       : ''
     const because = `${facts.status.get(broker)?.because ?? `broker ${broker} is not up`}${names}`
     const more = escalated ? [evidenceFor('single-broker', names.slice(2), facts.survey.partitions.by)] : []
-    const answer = { holds: true, because, evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more], brokers: [broker] }
-    // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares the disks first.
-    return leaderless.some((row) => findCrashedLastLeader(row) !== null) ? { ...answer, scenario: 'multi-broker' } : answer
+    const answer = {
+      holds: true,
+      because,
+      evidence: [...listBrokerEvidence(facts, 'single-broker', [broker]), ...more],
+      brokers: [broker],
+    }
+    // The controller elects this broker at once, even if it lacks unflushed records. The multi-broker recovery compares
+    // the disks first.
+    return leaderless.some((row) => findCrashedLastLeader(row) !== null)
+      ? { ...answer, scenario: 'multi-broker' }
+      : answer
   },
 }
 

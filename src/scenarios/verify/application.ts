@@ -4,7 +4,14 @@ import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildDiagnosisFacts, toCheckOutcome } from '../../judgement/diagnosis/rules.ts'
 import { applicationFailureRule } from '../../judgement/diagnosis/table.ts'
-import { failCheck, type GradedCheck, isFailedOrUnknown, joinTruncated, passCheck, unknownCheck } from '../../judgement/findings.ts'
+import {
+  failCheck,
+  type GradedCheck,
+  isFailedOrUnknown,
+  joinTruncated,
+  passCheck,
+  unknownCheck,
+} from '../../judgement/findings.ts'
 import { checkConsumerLag, computeGroupLags, type LagSample } from '../../judgement/performance.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { unknown, valueOr } from '../../model/known.ts'
@@ -16,7 +23,15 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { type ApplicationProblems, TEST_EVENT_KEY } from '../../steps/checks/applications.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { minutes, plural, seconds } from '../../units.ts'
-import { buildVerifyStep, mergeVerifyChecks, skipVerifyCheck, toVerifyChecks, type VerifyChecks, type VerifyOptions, type VerifyPartReport } from './report.ts'
+import {
+  buildVerifyStep,
+  mergeVerifyChecks,
+  skipVerifyCheck,
+  toVerifyChecks,
+  type VerifyChecks,
+  type VerifyOptions,
+  type VerifyPartReport,
+} from './report.ts'
 import type { KafkaMetadataReader } from './system.ts'
 
 const LAG_SAMPLE_COUNT = 3
@@ -36,34 +51,62 @@ export const selectApplications =
   (now: Survey): readonly ApplicationToVerify[] => {
     const seen = valueOr(now.applications, [])
     if (applications.length === 0) return seen.filter(({ role }) => role === 'application')
-    return applications.map(({ name }) => ({ name, role: seen.find((each) => each.name === name)?.role ?? 'application' }))
+    return applications.map(({ name }) => ({
+      name,
+      role: seen.find((each) => each.name === name)?.role ?? 'application',
+    }))
   }
 
-const sampleLag = async (world: ReadWorld, { thresholds }: VerifyOptions): Promise<readonly LagSample[] | { readonly why: string }> => {
+const sampleLag = async (
+  world: ReadWorld,
+  { thresholds }: VerifyOptions,
+): Promise<readonly LagSample[] | { readonly why: string }> => {
   const ignored = thresholds.ignoreGroups.map(topicGlobToRegExp)
   const samples: LagSample[] = []
   // All samples share the attempts.
   let attempts = MAX_ATTEMPTS
   const takeSample = async () => {
     const options = { every: RETRY_INTERVAL_MS, attempts, onWait: () => attempts-- }
-    const { progress, takenAt: at } = await poll(world.clock, () => world.survey(['progress']), { ...options, until: (now) => now.progress.known })
-    if (progress.known) samples.push({ at, groups: progress.value.filter(({ group }) => !ignored.some((pattern) => pattern.test(group))) })
+    const { progress, takenAt: at } = await poll(world.clock, () => world.survey(['progress']), {
+      ...options,
+      until: (now) => now.progress.known,
+    })
+    if (progress.known)
+      samples.push({
+        at,
+        groups: progress.value.filter(({ group }) => !ignored.some((pattern) => pattern.test(group))),
+      })
     return progress
   }
   const total = LAG_SAMPLE_COUNT
   const onWait = () =>
-    world.reportProgress({ detail: `sample ${samples.length} of ${total} of consumer lag`, measure: { done: samples.length, total, unit: 'samples' } })
-  const last = await poll(world.clock, takeSample, { until: ({ known }) => !known, attempts: total, every: thresholds.lagInterval, onWait })
+    world.reportProgress({
+      detail: `sample ${samples.length} of ${total} of consumer lag`,
+      measure: { done: samples.length, total, unit: 'samples' },
+    })
+  const last = await poll(world.clock, takeSample, {
+    until: ({ known }) => !known,
+    attempts: total,
+    every: thresholds.lagInterval,
+    onWait,
+  })
   return last.known ? samples : last
 }
 
 /** Without a health URL, kdr knows only what the platform says. */
 const describeMissingHealthUrls = (names: readonly string[], { applications }: VerifyOptions): string => {
   const without = names.filter((name) => !applications.some((each) => each.name === name && each.health.length > 0))
-  return without.length === 0 ? '' : `; only the platform was asked about ${joinTruncated(without)}: no health URL is configured`
+  return without.length === 0
+    ? ''
+    : `; only the platform was asked about ${joinTruncated(without)}: no health URL is configured`
 }
 
-const checkApplicationHealth = (now: Survey, options: VerifyOptions, troubles: ApplicationProblems, why: string | undefined): VerifyChecks => {
+const checkApplicationHealth = (
+  now: Survey,
+  options: VerifyOptions,
+  troubles: ApplicationProblems,
+  why: string | undefined,
+): VerifyChecks => {
   const names = selectApplications(options)(now).map(({ name }) => name)
   const row = { id: 'applications', title: 'Every application is ready and healthy', source: 'health URLs, platform' }
   if (names.length === 0) {
@@ -81,26 +124,47 @@ const checkApplicationHealth = (now: Survey, options: VerifyOptions, troubles: A
 const checkServices = (now: Survey): VerifyChecks => {
   if (filterNodesByRole(now.members, 'service').length === 0) return toVerifyChecks()
   const outcome = toCheckOutcome(applicationFailureRule.evaluate(buildDiagnosisFacts(now, {})))
-  return toVerifyChecks({ id: 'services', title: 'No service beside Kafka has failed', ...outcome, source: now.members.by })
+  return toVerifyChecks({
+    id: 'services',
+    title: 'No service beside Kafka has failed',
+    ...outcome,
+    source: now.members.by,
+  })
 }
 
-const checkTestEvent = ({ event: configured }: VerifyOptions, troubles: ApplicationProblems, why: string | undefined): VerifyChecks => {
+const checkTestEvent = (
+  { event: configured }: VerifyOptions,
+  troubles: ApplicationProblems,
+  why: string | undefined,
+): VerifyChecks => {
   if (configured === null) return skipVerifyCheck('Test event', 'not configured: set event')
   const trouble = troubles.get(TEST_EVENT_KEY)
   const row = { id: 'event', title: 'A test event arrives in its topic', source: configured.topic }
   if (trouble !== undefined) return toVerifyChecks({ ...row, ...failCheck(trouble) })
-  return toVerifyChecks({ ...row, ...(why === undefined ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`) : unknownCheck(why)) })
+  return toVerifyChecks({
+    ...row,
+    ...(why === undefined ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`) : unknownCheck(why)),
+  })
 }
 
-/** Brokers silently leave out the offsets of topics that the principal may not describe. A failure that kdr has seen stays one. */
-const downgradeIfTopicsHidden = async (kafka: KafkaMetadataReader, { clock }: ReadWorld, checks: readonly GradedCheck[]): Promise<readonly GradedCheck[]> => {
+/**
+ * Brokers silently leave out the offsets of topics that the principal may not describe. A failure that kdr has seen
+ * stays one.
+ */
+const downgradeIfTopicsHidden = async (
+  kafka: KafkaMetadataReader,
+  { clock }: ReadWorld,
+  checks: readonly GradedCheck[],
+): Promise<readonly GradedCheck[]> => {
   const complete = await kafka.metadata(clock.deadline(METADATA_TIMEOUT_MS)).then(
     (view) => view.complete,
     (error: unknown) => unknown(errorMessage(error), 'Metadata'),
   )
   if (complete.known) return checks
   const hidden = unknownCheck(`the offsets of topics that may be hidden: ${complete.why}`)
-  return checks.map((check) => (check.id === 'group-state' || isFailedOrUnknown(check) ? check : { ...check, ...hidden }))
+  return checks.map((check) =>
+    check.id === 'group-state' || isFailedOrUnknown(check) ? check : { ...check, ...hidden },
+  )
 }
 
 export const verifyApplications = (
@@ -112,7 +176,10 @@ export const verifyApplications = (
   buildVerifyStep('application', options, {
     title: 'Check applications and consumer lag',
     why: 'A healthy cluster is of no use while consumers stand still.',
-    budget: { expected: options.thresholds.lagInterval * (LAG_SAMPLE_COUNT - 1), deadline: options.thresholds.lagInterval * LAG_SAMPLE_COUNT + minutes(5) },
+    budget: {
+      expected: options.thresholds.lagInterval * (LAG_SAMPLE_COUNT - 1),
+      deadline: options.thresholds.lagInterval * LAG_SAMPLE_COUNT + minutes(5),
+    },
     judge: async (world) => {
       const now = await world.survey(['members', 'applications'])
       const samples = await sampleLag(world, options)

@@ -1,4 +1,5 @@
-// The name of a verification among the runs, and its parts. The command tree and commands that list runs need no more of it.
+// The name of a verification among the runs, and its parts. The command tree and commands that list runs need no more
+// of it.
 
 export const VERIFY_RUNBOOK_ID = 'verify'
 

@@ -1,4 +1,5 @@
-// The checks of the performance: a bounded load against a baseline, and the metrics of Prometheus against those of last week.
+// The checks of the performance: a bounded load against a baseline, and the metrics of Prometheus against those of last
+// week.
 import type { Decision } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { checkLoadTest, checkMetricTrends, type LoadTestResult, type MetricTrend } from '../../judgement/performance.ts'
@@ -12,13 +13,21 @@ import { buildVerifyStep, type VerifyOptions, type VerifyPartReport } from './re
 /** The hour around the same time of last week. */
 const LAST_WEEK_RANGE = '[1h:5m] offset 167h30m'
 
-/** The first name with a value counts. An empty `topic` selects the sum of all topics, where an exporter also has one for each. */
+/**
+ * The first name with a value counts. An empty `topic` selects the sum of all topics, where an exporter also has one
+ * for each.
+ */
 const buildPromQuery = (metric: MetricTrend['metric'], selector: string): string => {
-  const of = (name: string, ...labels: readonly string[]): string => `${name}{${[...labels, selector].filter((each) => each !== '').join(',')}}`
-  if (metric === 'group-lag') return `sum(${of('kafka_consumergroup_lag')}) or sum(${of('kafka_consumergroup_group_lag')})`
+  const of = (name: string, ...labels: readonly string[]): string =>
+    `${name}{${[...labels, selector].filter((each) => each !== '').join(',')}}`
+  if (metric === 'group-lag')
+    return `sum(${of('kafka_consumergroup_lag')}) or sum(${of('kafka_consumergroup_group_lag')})`
   if (metric === 'produce-time') {
     const labels = ['request="Produce"', 'quantile="0.99"'] as const
-    return `max(${of('kafka_network_requestmetrics_totaltimems', ...labels)}) or max(${of('kafka_network_RequestMetrics_99thPercentile', 'name="TotalTimeMs"', labels[0])})`
+    return (
+      `max(${of('kafka_network_requestmetrics_totaltimems', ...labels)}) or ` +
+      `max(${of('kafka_network_RequestMetrics_99thPercentile', 'name="TotalTimeMs"', labels[0])})`
+    )
   }
   const counter = of('kafka_server_brokertopicmetrics_bytesin_total', 'topic=""')
   const gauge = of('kafka_server_BrokerTopicMetrics_OneMinuteRate', 'name="BytesInPerSec"', 'topic=""')
@@ -30,20 +39,28 @@ const TREND_METRICS = ['bytes-in', 'produce-time', 'group-lag'] as const
 /** The commands to run the same queries by hand, by the id of the check. */
 export const listTrendCommands = ({ url, selector }: MetricsReader): ReadonlyMap<string, readonly string[]> => {
   const queries = TREND_METRICS.map(
-    (metric) => [metric, [`promtool query instant ${shellQuote(url)} ${shellQuote(buildPromQuery(metric, selector))}`]] as const,
+    (metric) =>
+      [metric, [`promtool query instant ${shellQuote(url)} ${shellQuote(buildPromQuery(metric, selector))}`]] as const,
   )
   return new Map<string, readonly string[]>([...queries, ['last-week', [`curl -i ${shellQuote(`${url}/-/ready`)}`]]])
 }
 
 /** The speed of the cluster now and in the same hour of last week. Exporters give the same value different names. */
-export const readMetricTrends = async (metrics: MetricsReader, signal: AbortSignal): Promise<Known<readonly MetricTrend[]>> => {
+export const readMetricTrends = async (
+  metrics: MetricsReader,
+  signal: AbortSignal,
+): Promise<Known<readonly MetricTrend[]>> => {
   const by = 'Prometheus'
   try {
     const trends: MetricTrend[] = []
     for (const metric of TREND_METRICS) {
       const expression = buildPromQuery(metric, metrics.selector)
       const now = await metrics.value(expression, signal)
-      trends.push({ metric, now, lastWeek: now === null ? null : await metrics.value(`avg_over_time((${expression})${LAST_WEEK_RANGE})`, signal) })
+      trends.push({
+        metric,
+        now,
+        lastWeek: now === null ? null : await metrics.value(`avg_over_time((${expression})${LAST_WEEK_RANGE})`, signal),
+      })
     }
     return known(trends, by)
   } catch (error) {
@@ -71,9 +88,15 @@ export const verifyPerformance = (
     budget: { expected: seconds(3), deadline: minutes(3) },
     judge: async (world) => {
       const { thresholds, baseline } = options
-      const missing = options.load === null ? undefined : unknown<LoadTestResult>(unable.get('send-load') ?? 'no load was sent', 'load test')
+      const missing =
+        options.load === null
+          ? undefined
+          : unknown<LoadTestResult>(unable.get('send-load') ?? 'no load was sent', 'load test')
       const load = measured.load ?? missing
-      const trends = metrics === null ? [] : checkMetricTrends(await readMetricTrends(metrics, world.clock.deadline(PROMETHEUS_TIMEOUT_MS)), thresholds)
+      const trends =
+        metrics === null
+          ? []
+          : checkMetricTrends(await readMetricTrends(metrics, world.clock.deadline(PROMETHEUS_TIMEOUT_MS)), thresholds)
       return {
         now: await world.survey([]),
         checks: [...checkLoadTest(load, baseline?.load ?? null, thresholds), ...trends],

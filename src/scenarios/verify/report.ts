@@ -1,6 +1,12 @@
 // The options of a verification and the report of each of its parts. The journal has both.
 import { type Decision, decide } from '../../engine/step.ts'
-import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS, describeChecksWithGrade, type GradedCheck, type HealthThresholds } from '../../judgement/findings.ts'
+import {
+  computeOverallGrade,
+  DEFAULT_HEALTH_THRESHOLDS,
+  describeChecksWithGrade,
+  type GradedCheck,
+  type HealthThresholds,
+} from '../../judgement/findings.ts'
 import type { GroupLag, LoadTestResult, SpeedThresholds } from '../../judgement/performance.ts'
 import { getRegistryView } from '../../judgement/schema-registry.ts'
 import { shellQuote } from '../../model/escaping.ts'
@@ -95,8 +101,10 @@ const kafkaToolCheck =
 const formatCurl = (url: string): string => `curl -i ${shellQuote(url)}`
 
 const listNodesCheck: ManualCheck = ({ commands }) => [commands.list()]
-const describeTopicsCheck = (...which: readonly string[]): ManualCheck => kafkaToolCheck('kafka-topics', '--describe', ...which)
-const registryCheck: ManualCheck = ({ now }) => (getRegistryView(now)?.instances ?? []).map(({ url }) => formatCurl(`${url}/subjects`))
+const describeTopicsCheck = (...which: readonly string[]): ManualCheck =>
+  kafkaToolCheck('kafka-topics', '--describe', ...which)
+const registryCheck: ManualCheck = ({ now }) =>
+  (getRegistryView(now)?.instances ?? []).map(({ url }) => formatCurl(`${url}/subjects`))
 const quorumCheck: ManualCheck = ({ now, commands }) =>
   now.coordination.known && now.coordination.value.kind === 'kraft'
     ? [commands.kafka('kafka-metadata-quorum', ['describe', '--status'])]
@@ -116,7 +124,13 @@ const canaryCheck = withTestTopic((commands) =>
 const groupsCheck = kafkaToolCheck('kafka-consumer-groups', '--describe', '--all-groups')
 const PERF_TEST_ARGS = ['--num-records', '100000', '--record-size', '1024', '--throughput', '-1']
 const loadCheck = withTestTopic((commands) =>
-  commands.kafka('kafka-producer-perf-test', ['--topic', MANUAL_TEST_TOPIC, ...PERF_TEST_ARGS, '--producer-props', 'acks=all']),
+  commands.kafka('kafka-producer-perf-test', [
+    '--topic',
+    MANUAL_TEST_TOPIC,
+    ...PERF_TEST_ARGS,
+    '--producer-props',
+    'acks=all',
+  ]),
 )
 
 const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
@@ -136,7 +150,9 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   canary: canaryCheck,
   'canary-time': canaryCheck,
   'registry-answers': registryCheck,
-  'registry-dependencies': ({ now, commands }) => [commands.kafka('kafka-topics', ['--describe', '--topic', getRegistryView(now)?.topic ?? '_schemas'])],
+  'registry-dependencies': ({ now, commands }) => [
+    commands.kafka('kafka-topics', ['--describe', '--topic', getRegistryView(now)?.topic ?? '_schemas']),
+  ],
   'registry-schemas': registryCheck,
   'registry-proof': registryCheck,
   connect: ({ now }) =>
@@ -144,7 +160,8 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
       formatCurl(`${node.startsWith('http') ? node : `http://${node}:8083`}/connectors?expand=status`),
     ),
   applications: ({ options }) => options.applications.flatMap(({ health }) => health).map(formatCurl),
-  event: ({ options: { event } }) => (event === null ? [] : [`curl -i -H 'content-type: application/json' -d '{"id":"test-1"}' ${shellQuote(event.url)}`]),
+  event: ({ options: { event } }) =>
+    event === null ? [] : [`curl -i -H 'content-type: application/json' -d '{"id":"test-1"}' ${shellQuote(event.url)}`],
   'group-offsets': groupsCheck,
   'group-state': kafkaToolCheck('kafka-consumer-groups', '--list', '--state'),
   lag: groupsCheck,
@@ -153,9 +170,11 @@ const MANUAL_CHECKS: Readonly<Record<string, ManualCheck>> = {
   latency: loadCheck,
 }
 
-export const listManualCommands = (id: string, input: ManualCheckInput): readonly string[] => MANUAL_CHECKS[id]?.(input) ?? []
+export const listManualCommands = (id: string, input: ManualCheckInput): readonly string[] =>
+  MANUAL_CHECKS[id]?.(input) ?? []
 
-// A part of the verification as a decision: the journal has its checks with their evidence, and the command line prints them from there.
+// A part of the verification as a decision: the journal has its checks with their evidence, and the command line prints
+// them from there.
 
 export interface VerifyChecks {
   readonly checks: readonly GradedCheck[]
@@ -163,7 +182,10 @@ export interface VerifyChecks {
 }
 
 export const toVerifyChecks = (...checks: readonly GradedCheck[]): VerifyChecks => ({ checks, notChecked: [] })
-export const skipVerifyCheck = (what: string, why: string): VerifyChecks => ({ checks: [], notChecked: [{ what, why }] })
+export const skipVerifyCheck = (what: string, why: string): VerifyChecks => ({
+  checks: [],
+  notChecked: [{ what, why }],
+})
 export const mergeVerifyChecks = (...parts: readonly VerifyChecks[]): VerifyChecks => ({
   checks: parts.flatMap(({ checks }) => checks),
   notChecked: parts.flatMap(({ notChecked }) => notChecked),
@@ -179,7 +201,9 @@ interface VerifyStepSpec {
   readonly title: string
   readonly why: string
   readonly budget: { readonly expected: Millis; readonly deadline: Millis }
-  readonly judge: (world: ReadWorld) => Promise<VerifyPartFindings & Partial<Pick<VerifyPartReport, 'inventory' | 'groups' | 'load'>>>
+  readonly judge: (
+    world: ReadWorld,
+  ) => Promise<VerifyPartFindings & Partial<Pick<VerifyPartReport, 'inventory' | 'groups' | 'load'>>>
 }
 
 export const summarizeChecks = (checks: readonly GradedCheck[]): string => {
@@ -192,7 +216,11 @@ export const summarizeChecks = (checks: readonly GradedCheck[]): string => {
 /** The id of the step that has the report of this part. */
 export const getVerifyStepId = (part: VerifyPart): string => `judge-${part}`
 
-export const buildVerifyStep = (part: VerifyPart, options: VerifyOptions, { title, why, budget, judge }: VerifyStepSpec): Decision<VerifyPartReport> =>
+export const buildVerifyStep = (
+  part: VerifyPart,
+  options: VerifyOptions,
+  { title, why, budget, judge }: VerifyStepSpec,
+): Decision<VerifyPartReport> =>
   decide<VerifyPartReport>({
     id: getVerifyStepId(part),
     title,
@@ -201,7 +229,10 @@ export const buildVerifyStep = (part: VerifyPart, options: VerifyOptions, { titl
     resolve: async (world) => {
       const { now, checks, notChecked, manualCommands, inventory = null, groups = [], load = null } = await judge(world)
       const input = { now, commands: world.platform.commands, options }
-      const reported = checks.map((check) => ({ ...check, commands: manualCommands?.get(check.id) ?? listManualCommands(check.id, input) }))
+      const reported = checks.map((check) => ({
+        ...check,
+        commands: manualCommands?.get(check.id) ?? listManualCommands(check.id, input),
+      }))
       return { target: { part, checks: reported, notChecked, inventory, groups, load } }
     },
     preview: () => title.toLowerCase(),

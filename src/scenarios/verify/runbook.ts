@@ -1,5 +1,5 @@
-// Verifies a cluster after a recovery or on any other day: system, applications and performance. It uses the probes and checks of every
-// recovery. Unlike a recovery it never stops at a failure, so that one run shows them all.
+// Verifies a cluster after a recovery or on any other day: system, applications and performance. It uses the probes and
+// checks of every recovery. Unlike a recovery it never stops at a failure, so that one run shows them all.
 import { inspect, phase, type Runbook, type Step } from '../../engine/step.ts'
 import { KdrError } from '../../errors.ts'
 import { computeOverallGrade, describeChecksWithGrade, type GradedCheck } from '../../judgement/findings.ts'
@@ -17,7 +17,10 @@ import { summarizeChecks, type VerifyOptions } from './report.ts'
 import { type KafkaMetadataReader, verifySystem } from './system.ts'
 
 /** `metrics` null: no Prometheus is configured. */
-export const buildVerifyRunbook = (metrics: MetricsReader | null, kafka: KafkaMetadataReader): Runbook<VerifyOptions> => ({
+export const buildVerifyRunbook = (
+  metrics: MetricsReader | null,
+  kafka: KafkaMetadataReader,
+): Runbook<VerifyOptions> => ({
   id: VERIFY_RUNBOOK_ID,
   title: 'Verify the cluster',
   verdict: 'healthy',
@@ -79,8 +82,11 @@ const requireAllPassed = (checks: () => readonly GradedCheck[]): Step =>
     resolve: async () => {
       const all = checks()
       const grade = computeOverallGrade(all)
-      if (grade === 'FAIL') throw new KdrError(describeChecksWithGrade(all, grade), { code: 'not-healthy', hint: DIAGNOSE_HINT })
-      return grade === 'UNKNOWN' ? { unknown: describeChecksWithGrade(all, grade), hint: DIAGNOSE_HINT } : { target: { checks: all.length } }
+      if (grade === 'FAIL')
+        throw new KdrError(describeChecksWithGrade(all, grade), { code: 'not-healthy', hint: DIAGNOSE_HINT })
+      return grade === 'UNKNOWN'
+        ? { unknown: describeChecksWithGrade(all, grade), hint: DIAGNOSE_HINT }
+        : { target: { checks: all.length } }
     },
     preview: () => 'check the results',
     summary: () => summarizeChecks(checks()),

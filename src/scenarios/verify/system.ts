@@ -20,10 +20,18 @@ import { didCanaryPassBroker } from '../../steps/checks/canary.ts'
 import type { ProbeFailures } from '../../steps/checks/verify-probes.ts'
 import { loadSchemaManifest } from '../../steps/registry/assess.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildVerifyStep, mergeVerifyChecks, skipVerifyCheck, toVerifyChecks, type VerifyChecks, type VerifyOptions, type VerifyPartReport } from './report.ts'
+import {
+  buildVerifyStep,
+  mergeVerifyChecks,
+  skipVerifyCheck,
+  toVerifyChecks,
+  type VerifyChecks,
+  type VerifyOptions,
+  type VerifyPartReport,
+} from './report.ts'
 
-// A cluster with ZooKeeper of which kdr reaches only the brokers. They answer from memory even if the quorum is lost, so their answers count only with a proof:
-// a topic cannot be created without a quorum and a controller.
+// A cluster with ZooKeeper of which kdr reaches only the brokers. They answer from memory even if the quorum is lost,
+// so their answers count only with a proof: a topic cannot be created without a quorum and a controller.
 
 export type KafkaMetadataReader = Pick<KafkaReader, 'metadata' | 'quorum'>
 
@@ -52,7 +60,9 @@ const inferQuorumFromCanary = async (now: Survey, kafka: KafkaMetadataReader, si
       migrating: unknown('no ZooKeeper server is configured', 'configuration'),
     }),
     partitions: view.complete.known ? proven(view.partitions) : unknown(view.complete.why, view.complete.by),
-    brokers: mapKnown(brokers, (all) => all.map((broker) => ({ ...broker, registered: proven(ids.includes(broker.id)) }))),
+    brokers: mapKnown(brokers, (all) =>
+      all.map((broker) => ({ ...broker, registered: proven(ids.includes(broker.id)) })),
+    ),
   }
 }
 
@@ -62,11 +72,15 @@ const withUnknownReason = (check: HealthCheck, why: string | undefined): HealthC
 
 /** Without the permission to write, kdr has tested nothing: the brokers may be well. */
 const downgradeIfUnauthorized = (check: HealthCheck): HealthCheck =>
-  check.result === 'FAIL' && /AUTHORIZATION_FAILED/.test(check.detail) ? { ...check, result: 'UNKNOWN', detail: `not known: ${check.detail}` } : check
+  check.result === 'FAIL' && /AUTHORIZATION_FAILED/.test(check.detail)
+    ? { ...check, result: 'UNKNOWN', detail: `not known: ${check.detail}` }
+    : check
 
 const TOPIC_KEPT_NOTE = 'the topic of kdr stays, because these brokers do not delete topics'
 const withLeftoverNote = ({ canary }: Survey, check: HealthCheck): HealthCheck =>
-  check.id === 'canary' && canary.known && canary.value.left === true ? { ...check, detail: `${check.detail}; ${TOPIC_KEPT_NOTE}` } : check
+  check.id === 'canary' && canary.known && canary.value.left === true
+    ? { ...check, detail: `${check.detail}; ${TOPIC_KEPT_NOTE}` }
+    : check
 
 /** Every broker must pass a record, also one that did not count as live when the canary was sent. */
 const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
@@ -79,14 +93,26 @@ const requireEveryBroker = (now: Survey, check: HealthCheck): HealthCheck => {
 const requireEveryVoter = (now: Survey, check: HealthCheck): HealthCheck => {
   const quorum = getQuorumStatus(now)
   if (check.id !== 'quorum' || check.result !== 'PASS' || !quorum.known) return check
-  const idle = quorum.value.members.filter(({ state, serves }) => state === 'running' && serves === false).map(({ name }) => name)
-  return idle.length === 0 ? check : { ...check, result: 'FAIL', detail: `${joinTruncated(idle)} runs, but takes no part in the quorum` }
+  const idle = quorum.value.members
+    .filter(({ state, serves }) => state === 'running' && serves === false)
+    .map(({ name }) => name)
+  return idle.length === 0
+    ? check
+    : { ...check, result: 'FAIL', detail: `${joinTruncated(idle)} runs, but takes no part in the quorum` }
 }
 
-const checkRegistryService = (now: Survey, expected: readonly SchemaKey[], unable: ProbeFailures, platform: boolean): VerifyChecks => {
+const checkRegistryService = (
+  now: Survey,
+  expected: readonly SchemaKey[],
+  unable: ProbeFailures,
+  platform: boolean,
+): VerifyChecks => {
   const view = getRegistryView(now)
   if (now.registry.known && view === null)
-    return skipVerifyCheck('Schema Registry', platform ? 'the cluster has none' : 'not configured: set schemaRegistry.urls')
+    return skipVerifyCheck(
+      'Schema Registry',
+      platform ? 'the cluster has none' : 'not configured: set schemaRegistry.urls',
+    )
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
   const checks = checkRegistryHealth(now, current).map((check) =>
     check.id === 'registry-proof' ? withUnknownReason(check, unable.get('probe-registry')) : check,
@@ -100,7 +126,9 @@ const checkRegistryService = (now: Survey, expected: readonly SchemaKey[], unabl
 
 /** Every worker lists all connectors of its group. null: none could tell. */
 const listConnectorNames = ({ connect: seen }: Survey): readonly string[] | null => {
-  const reported = (seen.known ? (seen.value ?? []) : []).flatMap(({ connectors }) => (connectors.known ? [connectors.value] : []))
+  const reported = (seen.known ? (seen.value ?? []) : []).flatMap(({ connectors }) =>
+    connectors.known ? [connectors.value] : [],
+  )
   return reported.length === 0 ? null : unique(reported.flat().map(({ name }) => name)).sort()
 }
 
@@ -114,40 +142,66 @@ const checkConnectService = (now: Survey, platform: boolean, expected: readonly 
   const answer = connectFailureRule.evaluate(buildDiagnosisFacts(now, {}))
   const present = listConnectorNames(now)
   const missing = present === null ? [] : expected.filter((name) => !present.includes(name))
-  const outcome = answer.holds === false && missing.length > 0 ? failCheck(`the baseline also has ${joinTruncated(missing)}`) : toCheckOutcome(answer)
-  return toVerifyChecks({ id: 'connect', title: 'Every connector and every task runs', source: answer.evidence[0]?.source ?? 'Connect', ...outcome })
+  const outcome =
+    answer.holds === false && missing.length > 0
+      ? failCheck(`the baseline also has ${joinTruncated(missing)}`)
+      : toCheckOutcome(answer)
+  return toVerifyChecks({
+    id: 'connect',
+    title: 'Every connector and every task runs',
+    source: answer.evidence[0]?.source ?? 'Connect',
+    ...outcome,
+  })
 }
 
 /** `expected`: schemas that the registry must have. */
-const checkSystem = (now: Survey, { thresholds, platform, baseline }: VerifyOptions, expected: readonly SchemaKey[], unable: ProbeFailures): VerifyChecks => {
+const checkSystem = (
+  now: Survey,
+  { thresholds, platform, baseline }: VerifyOptions,
+  expected: readonly SchemaKey[],
+  unable: ProbeFailures,
+): VerifyChecks => {
   const nodes = platform
     ? toVerifyChecks(...checkNodeHealth(now, thresholds.uptime))
     : skipVerifyCheck('Nodes', 'kdr reaches only Kafka here: set platform in the configuration')
   const kafka = checkClusterHealth(now, thresholds).map((check) =>
     check.id.startsWith('canary')
-      ? withLeftoverNote(now, downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, unable.get('canary')))))
+      ? withLeftoverNote(
+          now,
+          downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, unable.get('canary')))),
+        )
       : requireEveryVoter(now, check),
   )
-  const services = [checkRegistryService(now, expected, unable, platform), checkConnectService(now, platform, baseline?.connectors ?? [])]
+  const services = [
+    checkRegistryService(now, expected, unable, platform),
+    checkConnectService(now, platform, baseline?.connectors ?? []),
+  ]
   return mergeVerifyChecks(nodes, toVerifyChecks(...kafka), ...services)
 }
 
-// Takes the survey that the system is judged by. Right after a probe, its topic is still being deleted, and a busy broker may answer late: so
-// only problems that last count.
+// Takes the survey that the system is judged by. Right after a probe, its topic is still being deleted, and a busy
+// broker may answer late: so only problems that last count.
 
 const MAX_ATTEMPTS = 3
 const RETRY_INTERVAL_MS = seconds(2)
 const QUORUM_PROOF_TIMEOUT_MS = seconds(20)
 
 /** The schemas of the operator's manifest, or those that an earlier verification has kept. */
-const loadExpectedSchemas = async (world: ReadWorld, { schemas, baseline }: VerifyOptions): Promise<readonly SchemaKey[]> => {
+const loadExpectedSchemas = async (
+  world: ReadWorld,
+  { schemas, baseline }: VerifyOptions,
+): Promise<readonly SchemaKey[]> => {
   if (schemas === null) return baseline?.schemas ?? []
   const manifest = await loadSchemaManifest(world, schemas)
   if ('blocked' in manifest) throw new KdrError(manifest.blocked, { code: 'bad-manifest', exit: 'usage' })
   return manifest.versions.map(toSchemaKey)
 }
 
-export const verifySystem = (options: VerifyOptions, kafka: KafkaMetadataReader, unable: ProbeFailures): Decision<VerifyPartReport> =>
+export const verifySystem = (
+  options: VerifyOptions,
+  kafka: KafkaMetadataReader,
+  unable: ProbeFailures,
+): Decision<VerifyPartReport> =>
   buildVerifyStep('system', options, {
     title: 'Check nodes, quorum, partitions, disks and services',
     why: 'Every pod can be ready while partitions lack replicas, tasks have failed, or a disk is almost full.',
@@ -156,11 +210,22 @@ export const verifySystem = (options: VerifyOptions, kafka: KafkaMetadataReader,
       const expected = await loadExpectedSchemas(world, options)
       const judgeOnce = async () => {
         const survey = await world.survey([...STANDARD_ASPECTS, 'schemas'])
-        const now = options.platform ? survey : await inferQuorumFromCanary(survey, kafka, world.clock.deadline(QUORUM_PROOF_TIMEOUT_MS)).catch(() => survey)
+        const now = options.platform
+          ? survey
+          : await inferQuorumFromCanary(survey, kafka, world.clock.deadline(QUORUM_PROOF_TIMEOUT_MS)).catch(
+              () => survey,
+            )
         const stored = getRegistryView(now)?.stored
-        const inventory = { schemas: stored?.known === true ? stored.value.keys : null, connectors: listConnectorNames(now) }
+        const inventory = {
+          schemas: stored?.known === true ? stored.value.keys : null,
+          connectors: listConnectorNames(now),
+        }
         return { now, ...checkSystem(now, options, expected, unable), inventory }
       }
-      return poll(world.clock, judgeOnce, { until: ({ checks }) => !checks.some(isFailedOrUnknown), every: RETRY_INTERVAL_MS, attempts: MAX_ATTEMPTS })
+      return poll(world.clock, judgeOnce, {
+        until: ({ checks }) => !checks.some(isFailedOrUnknown),
+        every: RETRY_INTERVAL_MS,
+        attempts: MAX_ATTEMPTS,
+      })
     },
   })

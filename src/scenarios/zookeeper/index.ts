@@ -42,7 +42,10 @@ const QUORUM_WARNINGS = [
   'do not trust the metadata that brokers report: it comes from a frozen cache',
 ]
 
-/** The current cluster.id differs from the one on the brokers' disks or in the last snapshot: the metadata was lost and recreated (4c). */
+/**
+ * The current cluster.id differs from the one on the brokers' disks or in the last snapshot: the metadata was lost and
+ * recreated (4c).
+ */
 const clusterIdChangedRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
@@ -57,7 +60,9 @@ const clusterIdChangedRule: DiagnosisRule = {
     if (!anyUp && areAllDisksUninspected(filterNodesByRole(survey.members, 'broker')))
       return ruleExcluded(verdict, 'no broker is up, and kdr has not looked at their disks yet', survey.members.by)
     const volumes = filterNodesByRole(survey.members, 'broker').flatMap((node) => node.volumes)
-    const stored = volumes.flatMap((volume) => (volume.clusterId.known && volume.clusterId.value !== null ? [volume.clusterId] : []))
+    const stored = volumes.flatMap((volume) =>
+      volume.clusterId.known && volume.clusterId.value !== null ? [volume.clusterId] : [],
+    )
     if (!current.known) {
       // No broker is up to report the current cluster.id, so nothing contradicts the disks.
       if (!anyUp && stored.length > 0 && areAllDown(status))
@@ -68,14 +73,24 @@ const clusterIdChangedRule: DiagnosisRule = {
     const lost = (because: string, by: string): RuleResult => ({ ...ruleMatches(verdict, because, by), final: true })
     if (current.value === null) {
       if (onDisk === undefined) return ruleUnknown("the cluster.id on the brokers' disks: ZooKeeper has none")
-      return lost(`ZooKeeper has no cluster.id, but the brokers' disks belong to ${onDisk.value}: the metadata is lost`, current.by)
+      return lost(
+        `ZooKeeper has no cluster.id, but the brokers' disks belong to ${onDisk.value}: the metadata is lost`,
+        current.by,
+      )
     }
     const expected = context.expectedClusterId ?? null
-    if (expected !== null && expected !== current.value) return lost(`cluster.id is ${current.value}, but it was ${expected}`, current.by)
+    if (expected !== null && expected !== current.value)
+      return lost(`cluster.id is ${current.value}, but it was ${expected}`, current.by)
     if (stored.some((id) => id.value === current.value))
       return ruleExcluded(verdict, `cluster.id ${current.value} is the one on the brokers' disks`, current.by)
-    if (anyUp && survey.clusterId.known) return ruleExcluded(verdict, `brokers serve with cluster.id ${current.value}, and the quorum has no other`, current.by)
-    if (onDisk !== undefined) return lost(`cluster.id is ${current.value}, but the brokers' disks belong to ${onDisk.value}`, onDisk.by)
+    if (anyUp && survey.clusterId.known)
+      return ruleExcluded(
+        verdict,
+        `brokers serve with cluster.id ${current.value}, and the quorum has no other`,
+        current.by,
+      )
+    if (onDisk !== undefined)
+      return lost(`cluster.id is ${current.value}, but the brokers' disks belong to ${onDisk.value}`, onDisk.by)
     return ruleUnknown("the cluster.id on the brokers' disks")
   },
 }
@@ -87,13 +102,19 @@ const metadataLostRule: DiagnosisRule = {
   doNot: NO_BROKER_RESTART_WARNINGS,
   evaluate: ({ survey }) => {
     const lossProof = findMetadataLossProof(survey)
-    if (lossProof !== null) return { ...ruleMatches('zookeeper', lossProof, survey.coordination.by), advice: getMetadataLossAdvice(survey) }
+    if (lossProof !== null)
+      return { ...ruleMatches('zookeeper', lossProof, survey.coordination.by), advice: getMetadataLossAdvice(survey) }
     const unproven = findUnfollowedQuorum(survey)
-    return unproven === null ? RULE_NOT_APPLICABLE : ruleUnknown(`whether the controllers know this cluster: ${unproven}`)
+    return unproven === null
+      ? RULE_NOT_APPLICABLE
+      : ruleUnknown(`whether the controllers know this cluster: ${unproven}`)
   },
 }
 
-/** `healthy` needs proof that the quorum knows every broker that serves. A broker that is cut off from the controllers still answers. */
+/**
+ * `healthy` needs proof that the quorum knows every broker that serves. A broker that is cut off from the controllers
+ * still answers.
+ */
 const brokerDetachedRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'at-risk',
@@ -104,7 +125,11 @@ const brokerDetachedRule: DiagnosisRule = {
     if (doubt !== null) return ruleUnknown(doubt)
     const { length } = listServingBrokers(survey)
     const isEmpty = survey.partitions.known && survey.partitions.value.size === 0
-    const open = isEmpty ? { open: 'whether topics were lost: the cluster has none. A survey or a backup from before shows it: kdr assess' } : {}
+    const open = isEmpty
+      ? {
+          open: 'whether topics were lost: the cluster has none. A survey or a backup from before shows it: kdr assess',
+        }
+      : {}
     if (length === 0) return RULE_NOT_APPLICABLE
     const because = `the quorum knows the ${length === 1 ? 'broker that serves' : `${length} brokers that serve`}`
     return { ...ruleExcluded('zookeeper', because, survey.coordination.by), ...open }
@@ -116,7 +141,10 @@ const areAllDown = (status: DiagnosisFacts['status']): boolean =>
 
 const isRunning = (node: ClusterNode): boolean | null => (node.state.known ? node.state.value === 'running' : null)
 
-/** The metadata quorum (ZooKeeper or KRaft) is lost. The brokers' answers do not count: without a quorum they come from a frozen cache. */
+/**
+ * The metadata quorum (ZooKeeper or KRaft) is lost. The brokers' answers do not count: without a quorum they come from
+ * a frozen cache.
+ */
 const quorumLostRule: DiagnosisRule = {
   layer: 'quorum',
   verdict: 'zookeeper',
@@ -128,17 +156,35 @@ const quorumLostRule: DiagnosisRule = {
     if (isKnownTrue(view.quorum)) return ruleExcluded('zookeeper', `there is a ${what}`, view.quorum.by)
     if (view.quorum.known) {
       const nodes = filterNodesByRole(survey.members, getQuorumRole(view))
-      const intact = nodes.filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact'))).map(({ name }) => name)
+      const intact = nodes
+        .filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
+        .map(({ name }) => name)
       const blank =
-        nodes.length > 0 && nodes.every((node) => node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'))
-      const data = blank ? ', and all its data is gone' : intact.length > 0 ? `; the data of ${joinTruncated(intact)} is intact` : ''
+        nodes.length > 0 &&
+        nodes.every(
+          (node) =>
+            node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
+        )
+      const data = blank
+        ? ', and all its data is gone'
+        : intact.length > 0
+          ? `; the data of ${joinTruncated(intact)} is intact`
+          : ''
       return { ...ruleMatches('zookeeper', `the ${what} is lost${data}`, view.quorum.by), final: blank }
     }
     // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
     const controllers = filterNodesByRole(survey.members, 'controller')
     const running = controllers.filter((node) => isRunning(node) === true).length
-    if (view.kind === 'kraft' && (areAllDown(status) || (status.size === 0 && absent.length > 0)) && running > controllers.length / 2)
-      return ruleExcluded('zookeeper', `${running} of ${controllers.length} controllers run; no broker is up to report their quorum`, survey.members.by)
+    if (
+      view.kind === 'kraft' &&
+      (areAllDown(status) || (status.size === 0 && absent.length > 0)) &&
+      running > controllers.length / 2
+    )
+      return ruleExcluded(
+        'zookeeper',
+        `${running} of ${controllers.length} controllers run; no broker is up to report their quorum`,
+        survey.members.by,
+      )
     return ruleUnknown(`the ${what}: ${view.quorum.why}`)
   },
 }
@@ -159,9 +205,15 @@ const quorumNodeDownRule: DiagnosisRule = {
       const unreadable = servers.filter((server) => !server.mode.known)
       const down = servers.filter((server) => isKnownAs(server.mode, 'not-serving'))
       if (down.length > 0)
-        return ruleMatches('at-risk', `there is a quorum, but ${joinTruncated(down.map((server) => server.member))} does not serve`, survey.coordination.by)
+        return ruleMatches(
+          'at-risk',
+          `there is a quorum, but ${joinTruncated(down.map((server) => server.member))} does not serve`,
+          survey.coordination.by,
+        )
       if (unreadable.length > 0 || servers.length === 0)
-        return ruleUnknown(`whether ${joinTruncated(unreadable.map((server) => server.member)) || 'every ZooKeeper server'} serves`)
+        return ruleUnknown(
+          `whether ${joinTruncated(unreadable.map((server) => server.member)) || 'every ZooKeeper server'} serves`,
+        )
       return ruleExcluded('at-risk', `all ${servers.length} ZooKeeper servers serve`, survey.coordination.by)
     }
     return diagnoseControllers(survey, view)
@@ -175,17 +227,33 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   const left = listScaledAwayVoters(survey)
   const controllers = all.filter((node) => !node.roles.includes('broker') && !left.has(node.name))
   const down = controllers.filter((node) => isRunning(node) === false)
-  if (down.length > 0) return ruleMatches('at-risk', `there is a controller quorum, but ${joinNames(down)} does not run`, survey.members.by)
+  if (down.length > 0)
+    return ruleMatches(
+      'at-risk',
+      `there is a controller quorum, but ${joinNames(down)} does not run`,
+      survey.members.by,
+    )
   const unreadable = controllers.filter((node) => isRunning(node) === null)
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinNames(unreadable)} runs`)
   if (!view.voters.known) return ruleUnknown(`the voters: ${view.voters.why}`)
-  const combined = new Set(listKnownValues(all.filter((node) => node.roles.includes('broker') && isRunning(node) !== true).map(({ id }) => id)))
-  const voters = view.voters.value.filter(({ id }) => !combined.has(id)).map((voter) => ({ id: voter.id, lives: isVoterActive(view, voter) }))
+  const combined = new Set(
+    listKnownValues(
+      all.filter((node) => node.roles.includes('broker') && isRunning(node) !== true).map(({ id }) => id),
+    ),
+  )
+  const voters = view.voters.value
+    .filter(({ id }) => !combined.has(id))
+    .map((voter) => ({ id: voter.id, lives: isVoterActive(view, voter) }))
   const silent = voters.filter(({ lives }) => lives === false)
   if (silent.length > 0)
-    return ruleMatches('at-risk', `there is a controller quorum, but voter ${joinIds(silent)} does not fetch from the leader`, view.voters.by)
+    return ruleMatches(
+      'at-risk',
+      `there is a controller quorum, but voter ${joinIds(silent)} does not fetch from the leader`,
+      view.voters.by,
+    )
   const undecided = voters.filter(({ lives }) => lives === null)
-  if (undecided.length > 0) return ruleUnknown(`whether voter ${joinIds(undecided)} takes part: the leader was elected a moment ago`)
+  if (undecided.length > 0)
+    return ruleUnknown(`whether voter ${joinIds(undecided)} takes part: the leader was elected a moment ago`)
   return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)
 }
 
@@ -199,7 +267,11 @@ export const zookeeperScenario: Scenario = {
     'A restarted broker does not come back',
   ],
   objectives: { rto: minutes(30), rpoRecords: 0 },
-  flags: { snapshot: "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: folders or .tar.gz files, separated by commas" },
+  flags: {
+    snapshot:
+      "a copy of one ZooKeeper server's data, if every ZooKeeper disk is empty: " +
+      'folders or .tar.gz files, separated by commas',
+  },
   diagnosis: [clusterIdChangedRule, metadataLostRule, quorumLostRule, quorumNodeDownRule, brokerDetachedRule],
   example: (now) => projectQuorumLost(now),
   need: ({ snapshot }) => (snapshot === null ? 'recover' : 'restore'),

@@ -1,6 +1,6 @@
-// Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other than in the
-// runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes with data start before
-// empty ones, and empty ones start one at a time.
+// Runbook page 4: the ZooKeeper ensemble (in KRaft clusters the controller quorum) is lost, or has lost a node. Other
+// than in the runbook, the brokers keep running, except when a copy must replace data that every disk has lost. Nodes
+// with data start before empty ones, and empty ones start one at a time.
 import { choose, forEach, phase, type RunbookPart, type Step } from '../../engine/step.ts'
 import { checkQuorumHealth } from '../../judgement/quorum/status.ts'
 import { inspectBrokerDisks } from '../../steps/brokers/inspect-disks.ts'
@@ -28,7 +28,13 @@ import {
 } from '../../steps/quorum/failed-quorum.ts'
 import { repairQuorumNode, waitForQuorum } from '../../steps/quorum/repair-node.ts'
 import { inspectStoppedDisks, scaleDownStatefulSets } from '../../steps/quorum/scale-down.ts'
-import { chooseSnapshotNode, compareSnapshotWithDisks, installZkSnapshot, readZkSnapshot, type ZkSnapshotFiles } from '../../steps/quorum/snapshot.ts'
+import {
+  chooseSnapshotNode,
+  compareSnapshotWithDisks,
+  installZkSnapshot,
+  readZkSnapshot,
+  type ZkSnapshotFiles,
+} from '../../steps/quorum/snapshot.ts'
 import { planClusterStop, stopEachBroker, stopEmptyZooKeepers } from '../../steps/quorum/stop-cluster.ts'
 import { emptyForeignNodes, repairExitedNodes } from '../../steps/quorum/unusable-data.ts'
 import { transferOrphanedVotes } from '../../steps/quorum/votes.ts'
@@ -37,7 +43,13 @@ import type { RecoveryOptions } from '../scenario.ts'
 
 type NodeSelector = typeof listEmptyQuorumNodes
 
-const repairEachNode = (id: string, title: string, from: QuorumStepInputs, select: NodeSelector, after: readonly RunbookPart[] = []): RunbookPart =>
+const repairEachNode = (
+  id: string,
+  title: string,
+  from: QuorumStepInputs,
+  select: NodeSelector,
+  after: readonly RunbookPart[] = [],
+): RunbookPart =>
   forEach({
     id,
     title,
@@ -50,15 +62,31 @@ const repairEachNode = (id: string, title: string, from: QuorumStepInputs, selec
   })
 
 const repairAllNodes = (id: string, from: QuorumStepInputs): readonly RunbookPart[] => [
-  repairEachNode(`${id}-with-data`, 'each node with its data: reconnect, stop what is frozen, start, wait', from, listSurvivingNodes),
-  repairEachNode(`${id}-empty`, 'each node with an empty disk, one at a time: start, wait until it is in sync', from, listEmptyQuorumNodes),
+  repairEachNode(
+    `${id}-with-data`,
+    'each node with its data: reconnect, stop what is frozen, start, wait',
+    from,
+    listSurvivingNodes,
+  ),
+  repairEachNode(
+    `${id}-empty`,
+    'each node with an empty disk, one at a time: start, wait until it is in sync',
+    from,
+    listEmptyQuorumNodes,
+  ),
 ]
 
 type SnapshotDecision = ReturnType<typeof compareSnapshotWithDisks>
 
-const restoreFromSnapshot = (from: QuorumStepInputs, snapshot: ZkSnapshotFiles | null, plan: SnapshotDecision): readonly RunbookPart[] => {
-  const selectSnapshotNode: NodeSelector = (quorum) => listEmptyQuorumNodes(quorum).filter((node) => node === chooseSnapshotNode(from))
-  const selectFollowers: NodeSelector = (quorum) => listEmptyQuorumNodes(quorum).filter((node) => node !== chooseSnapshotNode(from))
+const restoreFromSnapshot = (
+  from: QuorumStepInputs,
+  snapshot: ZkSnapshotFiles | null,
+  plan: SnapshotDecision,
+): readonly RunbookPart[] => {
+  const selectSnapshotNode: NodeSelector = (quorum) =>
+    listEmptyQuorumNodes(quorum).filter((node) => node === chooseSnapshotNode(from))
+  const selectFollowers: NodeSelector = (quorum) =>
+    listEmptyQuorumNodes(quorum).filter((node) => node !== chooseSnapshotNode(from))
   const found = planClusterStop()
   return [
     readZkSnapshot(snapshot, from).step,
@@ -72,12 +100,27 @@ const restoreFromSnapshot = (from: QuorumStepInputs, snapshot: ZkSnapshotFiles |
     from.disks.record('compare-stopped-replicas').step,
     plan.step,
     installZkSnapshot(from, snapshot, plan),
-    repairEachNode('restore-first', 'the ZooKeeper node that has the snapshot: start it, wait', from, selectSnapshotNode),
-    repairEachNode('restore-others', 'each other ZooKeeper node, one at a time: start, wait until it is in sync', from, selectFollowers),
+    repairEachNode(
+      'restore-first',
+      'the ZooKeeper node that has the snapshot: start it, wait',
+      from,
+      selectSnapshotNode,
+    ),
+    repairEachNode(
+      'restore-others',
+      'each other ZooKeeper node, one at a time: start, wait until it is in sync',
+      from,
+      selectFollowers,
+    ),
   ]
 }
 
-const repairQuorum = (from: QuorumStepInputs, epochs: Record<'record' | 'compare', Step>, snapshot: ZkSnapshotFiles | null, plan: SnapshotDecision) => {
+const repairQuorum = (
+  from: QuorumStepInputs,
+  epochs: Record<'record' | 'compare', Step>,
+  snapshot: ZkSnapshotFiles | null,
+  plan: SnapshotDecision,
+) => {
   const survivor = copySurvivorData(from)
   const running = copyRunningSurvivorData(survivor)
   return choose({
@@ -92,16 +135,31 @@ const repairQuorum = (from: QuorumStepInputs, epochs: Record<'record' | 'compare
     },
     branches: [
       { id: 'held', when: 'there is a quorum, and one of its nodes is down', parts: repairAllNodes('held', from) },
-      { id: '4a', when: 'ZooKeeper has lost its quorum, and a majority of its nodes may have their data', parts: repairAllNodes('4a', from) },
+      {
+        id: '4a',
+        when: 'ZooKeeper has lost its quorum, and a majority of its nodes may have their data',
+        parts: repairAllNodes('4a', from),
+      },
       {
         id: '4b',
         when: 'a majority of the ZooKeeper nodes has empty disks, and one has its data',
         parts: [
           survivor.step,
           epochs.record,
-          repairEachNode('4b-survivors', 'each node with its data: reconnect, stop what is frozen, start, wait', from, listSurvivingNodes),
+          repairEachNode(
+            '4b-survivors',
+            'each node with its data: reconnect, stop what is frozen, start, wait',
+            from,
+            listSurvivingNodes,
+          ),
           running,
-          repairEachNode('4b-empty', 'each empty node, one at a time: start, wait until it is in sync', from, listEmptyQuorumNodes, [epochs.compare]),
+          repairEachNode(
+            '4b-empty',
+            'each empty node, one at a time: start, wait until it is in sync',
+            from,
+            listEmptyQuorumNodes,
+            [epochs.compare],
+          ),
         ],
       },
       {
@@ -109,9 +167,21 @@ const repairQuorum = (from: QuorumStepInputs, epochs: Record<'record' | 'compare
         when: 'no ZooKeeper node has its data, and --snapshot names a copy (only in this case kdr stops the brokers)',
         parts: restoreFromSnapshot(from, snapshot, plan),
       },
-      { id: '4c', when: 'no ZooKeeper node has its data, and there is no copy', parts: [handOverLostQuorum('hand-over-zookeeper', from)] },
-      { id: 'kraft', when: 'the KRaft controller quorum is lost, and a majority of the controllers may have its log', parts: repairAllNodes('kraft', from) },
-      { id: 'kraft-lost', when: 'a majority of the KRaft controllers has lost its disk', parts: [handOverLostQuorum('hand-over-controllers', from)] },
+      {
+        id: '4c',
+        when: 'no ZooKeeper node has its data, and there is no copy',
+        parts: [handOverLostQuorum('hand-over-zookeeper', from)],
+      },
+      {
+        id: 'kraft',
+        when: 'the KRaft controller quorum is lost, and a majority of the controllers may have its log',
+        parts: repairAllNodes('kraft', from),
+      },
+      {
+        id: 'kraft-lost',
+        when: 'a majority of the KRaft controllers has lost its disk',
+        parts: [handOverLostQuorum('hand-over-controllers', from)],
+      },
     ],
   })
 }
@@ -127,7 +197,11 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
     return [...survivors, ...dead.map(({ broker }) => broker)].sort((a, b) => a - b)
   }
   // Only with a quorum can kdr see what else is wrong, so this is recorded once the quorum is back.
-  const priorProblems = recordPriorProblems({ through: brokers, restarted: () => outage.value().dead.map(({ broker }) => broker), before: () => null })
+  const priorProblems = recordPriorProblems({
+    through: brokers,
+    restarted: () => outage.value().dead.map(({ broker }) => broker),
+    before: () => null,
+  })
   const kept = recordLeaderEpochs()
   const compared = compareLeaderEpochs(kept)
   // The data of a single surviving node is known to be complete only after the comparison.
@@ -135,7 +209,10 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
   const repairing = repairQuorum(from, { record: kept.step, compare: compared.step }, snapshot, plan)
   const again = disks.record('compare-replicas')
   const revived = reviveDeadBrokers(outage, priorProblems, disks)
-  const doubt = () => (quorum.value().case === '4b' ? describeStaleLeaderRisk(compared.valueOrNull()?.inDoubt ?? ['every partition']) : null)
+  const doubt = () =>
+    quorum.value().case === '4b'
+      ? describeStaleLeaderRisk(compared.valueOrNull()?.inDoubt ?? ['every partition'])
+      : null
   const proof = {
     through: brokers,
     before: () => null,
@@ -146,7 +223,14 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
   }
   return [
     buildLookPhase(quorum.step, captureQuorumEvidence(from).step, recorded.step),
-    phase('restore', 'Bring the quorum back; the brokers stay up', repairing, repairExitedNodes(from), ...transferOrphanedVotes(from), waitForQuorum(from)),
+    phase(
+      'restore',
+      'Bring the quorum back; the brokers stay up',
+      repairing,
+      repairExitedNodes(from),
+      ...transferOrphanedVotes(from),
+      waitForQuorum(from),
+    ),
     phase(
       'brokers',
       'Bring the brokers back',
@@ -160,6 +244,12 @@ export const buildZooKeeperSteps = ({ thresholds, stability, snapshot }: Recover
       again.step,
       revived.each,
     ),
-    phase('verify', 'Verify', sendCanaryRecords(proof), verifyRecovery(proof), checkStability({ ...proof, interval: stability })),
+    phase(
+      'verify',
+      'Verify',
+      sendCanaryRecords(proof),
+      verifyRecovery(proof),
+      checkStability({ ...proof, interval: stability }),
+    ),
   ]
 }

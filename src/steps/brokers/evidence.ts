@@ -32,13 +32,20 @@ interface EvidenceStepSpec extends Pick<ReadStepSpec<SavedEvidence>, 'id' | 'why
 }
 
 /** A decision, so that a resumed run keeps the first evidence instead of overwriting it. */
-export const buildEvidenceStep = ({ sentence, listNodes, save, verb = 'saved', ...spec }: EvidenceStepSpec): Decision<SavedEvidence> =>
+export const buildEvidenceStep = ({
+  sentence,
+  listNodes,
+  save,
+  verb = 'saved',
+  ...spec
+}: EvidenceStepSpec): Decision<SavedEvidence> =>
   decide<SavedEvidence>({
     ...spec,
     title: 'Capture evidence',
     resolve: async (world) => ({ target: await (save?.(world) ?? saveNodeEvidence(world, listNodes())) }),
     preview: (_, commands) => ({ sentence, commands: listNodes().map((node) => commands.logs(node)) }),
-    summary: ({ files, missing }) => `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
+    summary: ({ files, missing }) =>
+      `${verb} ${files.join(', ')}${missing.length > 0 ? `; not available: ${missing.join(', ')}` : ''}`,
   })
 
 export const captureBrokerEvidence = ({ from }: FailedBrokerInputs): Decision<SavedEvidence> =>
@@ -51,13 +58,16 @@ export const captureBrokerEvidence = ({ from }: FailedBrokerInputs): Decision<Sa
     verb: 'kept',
   })
 
-const toJsonText = (evidence: unknown): string => `${JSON.stringify(evidence, (_, value: unknown) => (typeof value === 'bigint' ? `${value}` : value), 1)}\n`
+const toJsonText = (evidence: unknown): string =>
+  `${JSON.stringify(evidence, (_, value: unknown) => (typeof value === 'bigint' ? `${value}` : value), 1)}\n`
 
 /** Saves the survey and the logs of these nodes, of this incarnation and the one before it. */
 export const saveNodeEvidence = async (world: ReadWorld, nodes: readonly string[]): Promise<SavedEvidence> => {
   const files: string[] = []
   const missing: string[] = []
-  const requests = nodes.flatMap((member) => [false, true].map((previous) => ({ member, previous, tail: EVIDENCE_LOG_LINES })))
+  const requests = nodes.flatMap((member) =>
+    [false, true].map((previous) => ({ member, previous, tail: EVIDENCE_LOG_LINES })),
+  )
   for (const { name, lines, why } of await readNodeLogs(world, requests)) {
     if (why !== null) missing.push(`${name} (${why})`)
     else if (lines.length === 0) missing.push(`${name} (empty)`)
@@ -73,7 +83,10 @@ interface NodeLogRequest {
   readonly tail: number
 }
 
-/** A dead disk or a node that is off may be why the broker died. All logs together get one time limit, so that the run goes on. */
+/**
+ * A dead disk or a node that is off may be why the broker died. All logs together get one time limit, so that the run
+ * goes on.
+ */
 const readNodeLogs = ({ clock, platform }: ReadWorld, requests: readonly NodeLogRequest[]) => {
   const timeout = clock.deadline(seconds(30))
   return mapConcurrently(requests, 16, async ({ member, ...options }) => {
@@ -94,7 +107,16 @@ const toJsonSurvey = (survey: Survey): unknown => {
   const interesting = rows.filter(({ leader, isr, replicas }) => leader < 0 || isr.length < replicas.length)
   const kept = (interesting.length > 0 ? interesting : rows).slice(0, MAX_SAVED_ROWS)
   const listed = kept.map((row) => ({ name: formatPartition(row), ...row }))
-  return { ...rest, partitions: { by: partitions.by, topics: partitions.value.topics.length, count: rows.length, notInSync: interesting.length, rows: listed } }
+  return {
+    ...rest,
+    partitions: {
+      by: partitions.by,
+      topics: partitions.value.topics.length,
+      count: rows.length,
+      notInSync: interesting.length,
+      rows: listed,
+    },
+  }
 }
 
 /** Stops the run when a restart cannot help or would do harm, and says what to do instead. */
@@ -111,12 +133,15 @@ export const classifyBrokerFailure = ({ from }: FailedBrokerInputs): Step =>
       // A restart brings the broker back; the message also says how to prevent the failure.
       return { target: { kind, because: instead === null ? because : `${because}; ${instead}` } }
     },
-    preview: ({ kind }, commands) => ({ sentence: `the failure looks like: ${kind}`, commands: [commands.logs(from.value().member)] }),
+    preview: ({ kind }, commands) => ({
+      sentence: `the failure looks like: ${kind}`,
+      commands: [commands.logs(from.value().member)],
+    }),
     summary: ({ kind, because }) => `${kind}: ${because}`,
   })
 
-// For an outage of several brokers: a snapshot of leaders, last known ISRs, log end offsets, disks, and other programs that manage them.
-// Losses are measured against this snapshot.
+// For an outage of several brokers: a snapshot of leaders, last known ISRs, log end offsets, disks, and other programs
+// that manage them. Losses are measured against this snapshot.
 
 export interface OutageSnapshot {
   readonly files: readonly string[]
@@ -129,7 +154,9 @@ export interface OutageSnapshot {
 const SNAPSHOT_LOG_LINES = 2000
 
 const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
-  Object.fromEntries([...valueOr(logs, [])].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0))
+  Object.fromEntries(
+    [...valueOr(logs, [])].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0),
+  )
 
 /** Settings and programs that would delete data or undo the recovery. */
 const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
@@ -137,10 +164,12 @@ const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
     compact([
       workload.known &&
         workload.value?.deletesClaims.whenScaled === true &&
-        `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: set persistentVolumeClaimRetentionPolicy.whenScaled to Retain`,
+        `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: ` +
+          'set persistentVolumeClaimRetentionPolicy.whenScaled to Retain',
       owner.known &&
         owner.value !== null &&
-        `${owner.value.name} manages these nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`,
+        `${owner.value.name} manages these ` +
+          `nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`,
     ]),
   )
   return unique(text)
@@ -150,7 +179,16 @@ const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends']): string =>
   const rows = listPartitionRows(now).map((row) => ({ name: formatPartition(row), ...row }))
   const { members, brokers, coordination } = now
   const reassigning = mapKnown(now.reassigning, (all) => all.map(formatPartition))
-  return toJsonText({ takenAt: now.takenAt, partitionsBy: now.partitions.by, partitions: rows, ends, members, brokers, coordination, reassigning })
+  return toJsonText({
+    takenAt: now.takenAt,
+    partitionsBy: now.partitions.by,
+    partitions: rows,
+    ends,
+    members,
+    brokers,
+    coordination,
+    reassigning,
+  })
 }
 
 const captureSnapshot = async (world: ReadWorld, outage: BrokerOutage): Promise<OutageSnapshot> => {
@@ -177,5 +215,8 @@ export const takeOutageSnapshot = (outage: Decision<BrokerOutage>): Decision<Out
       commands: [commands.kafka('kafka-topics', ['--describe']), commands.kafka('kafka-get-offsets', ['--time', '-1'])],
     }),
     summary: ({ files, ends, warnings }) =>
-      [`saved ${files.join(', ')}; log end offsets of ${plural(Object.keys(ends).length, 'partition')}`, ...warnings].join('; '),
+      [
+        `saved ${files.join(', ')}; log end offsets of ${plural(Object.keys(ends).length, 'partition')}`,
+        ...warnings,
+      ].join('; '),
   })

@@ -1,5 +1,5 @@
-// Decides once, from a survey, which broker a single-broker recovery is about. Later steps get the decision with what they need
-// to tell the new incarnation from the failed one.
+// Decides once, from a survey, which broker a single-broker recovery is about. Later steps get the decision with what
+// they need to tell the new incarnation from the failed one.
 import { describeRefusal } from '../../engine/approval.ts'
 import type { Decision, StepResolution } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -41,13 +41,18 @@ export interface FailedBrokerCriteria {
 }
 
 /** The broker that the operator named, or the only one that is not up. kdr never guesses. */
-const resolveFailedBroker = (now: Survey, diagnosis: Diagnosis, { broker: requested, serving }: FailedBrokerCriteria): StepResolution<FailedBroker> => {
+const resolveFailedBroker = (
+  now: Survey,
+  diagnosis: Diagnosis,
+  { broker: requested, serving }: FailedBrokerCriteria,
+): StepResolution<FailedBroker> => {
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
   const coordination = findCoordinationProblem(now)
   if (coordination !== null) return coordination
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
   const ids = now.brokers.value.map((broker) => broker.id)
-  if (requested !== null && !ids.includes(requested)) return { blocked: `there is no broker ${requested}: the brokers are ${ids.join(', ')}` }
+  if (requested !== null && !ids.includes(requested))
+    return { blocked: `there is no broker ${requested}: the brokers are ${ids.join(', ')}` }
   const notUp = ids.map((id) => ({ id, ...getBrokerStatus(now, id) })).filter(({ status }) => status !== 'up')
   // A broker without a node cannot be started. It does not stop the recovery of another one.
   const runnable = notUp.filter(({ id }) => !isBrokerWithoutNode(now, id))
@@ -57,25 +62,41 @@ const resolveFailedBroker = (now: Survey, diagnosis: Diagnosis, { broker: reques
   if (requested !== null) return toFailedBroker(now, requested, diagnosis.verdict)
   const hint = 'try again in a few seconds, or name the broker with --broker'
   const unreadable = down.find(({ status }) => status === 'unknown')
-  if (unreadable !== undefined) return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint }
+  if (unreadable !== undefined)
+    return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint }
   const unmatched = listUnmatchedBrokerNodes(now)
-  if (unmatched.length > 0) return { unknown: `kdr cannot tell which broker runs in ${unmatched.join(', ')}: it may be the one that is down`, hint }
+  if (unmatched.length > 0)
+    return {
+      unknown: `kdr cannot tell which broker runs in ${unmatched.join(', ')}: it may be the one that is down`,
+      hint,
+    }
   const candidates = down.length > 0 ? down.map(({ id }) => id) : (serving?.(now) ?? [])
   const [first, second] = candidates
   if (first === undefined) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
   if (second === undefined) return toFailedBroker(now, first, diagnosis.verdict)
-  if (down.length === 0) return { blocked: `brokers ${candidates.join(' and ')} need it: name one of them`, hint: `--broker ${first}` }
-  return { blocked: `brokers ${candidates.join(' and ')} are down: single-broker recovers one broker only`, hint: formatNextCommand(diagnosis) }
+  if (down.length === 0)
+    return { blocked: `brokers ${candidates.join(' and ')} need it: name one of them`, hint: `--broker ${first}` }
+  return {
+    blocked: `brokers ${candidates.join(' and ')} are down: single-broker recovers one broker only`,
+    hint: formatNextCommand(diagnosis),
+  }
 }
 
 export const formatNextCommand = ({ next }: Diagnosis): string => `kdr ${next.join(' ') || 'diagnose'}`
 
-/** Without a quorum, registrations, ISRs and leaders may be stale. During a migration to KRaft neither quorum knows everything. */
+/**
+ * Without a quorum, registrations, ISRs and leaders may be stale. During a migration to KRaft neither quorum knows
+ * everything.
+ */
 export const findCoordinationProblem = (now: Survey): StepResolution<never> | null => {
-  if (!now.coordination.known) return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: 'kdr doctor' }
+  if (!now.coordination.known)
+    return { unknown: `the quorum could not be read: ${now.coordination.why}`, hint: 'kdr doctor' }
   const { value: view } = now.coordination
   if (view.kind === 'zookeeper' && isKnownTrue(view.migrating))
-    return { blocked: 'the cluster is being migrated from ZooKeeper to KRaft', hint: 'finish or roll back the migration first' }
+    return {
+      blocked: 'the cluster is being migrated from ZooKeeper to KRaft',
+      hint: 'finish or roll back the migration first',
+    }
   if (!isKnownFalse(view.quorum)) return null
   const refusal = hasQuorumGuard().check(now, undefined)
   return refusal === null ? null : { blocked: describeRefusal(refusal), hint: refusal.instead ?? 'kdr diagnose' }
@@ -97,15 +118,32 @@ export const describeBrokerMove = (now: Survey, { broker, member }: FailedBroker
 const toFailedBroker = (now: Survey, broker: number, verdict: string): StepResolution<FailedBroker> => {
   const node = findBrokerNode(now, broker)
   if (node === undefined && isBrokerWithoutNode(now, broker))
-    return { blocked: `no node runs broker ${broker} any more, but topics still have replicas on it`, hint: `kdr recover multi-broker --gone ${broker}` }
-  if (node === undefined) return { unknown: `kdr cannot see which node runs broker ${broker}${describeUnreadableWorkload(now)}`, hint: 'kdr doctor' }
+    return {
+      blocked: `no node runs broker ${broker} any more, but topics still have replicas on it`,
+      hint: `kdr recover multi-broker --gone ${broker}`,
+    }
+  if (node === undefined)
+    return {
+      unknown: `kdr cannot see which node runs broker ${broker}${describeUnreadableWorkload(now)}`,
+      hint: 'kdr doctor',
+    }
   if (!node.uid.known) {
     const { kind, because, instead } = classifyFailure(now, broker)
     const text = kind === 'node' ? because : `kdr cannot see which incarnation of ${node.name} runs: ${node.uid.why}`
     return { unknown: text, ...(instead === null ? {} : { hint: instead }) }
   }
   const { status, because } = getBrokerStatus(now, broker)
-  return { target: { broker, member: node.name, uid: node.uid.value, restarts: valueOr(node.restarts, 0), because, healthy: status === 'up', verdict } }
+  return {
+    target: {
+      broker,
+      member: node.name,
+      uid: node.uid.value,
+      restarts: valueOr(node.restarts, 0),
+      because,
+      healthy: status === 'up',
+      verdict,
+    },
+  }
 }
 
 /** The same for all brokers of an outage. */
@@ -125,17 +163,22 @@ export const identifyFailedBroker = (criteria: FailedBrokerCriteria): FailedBrok
   decideIncident<FailedBroker>({
     id: 'check-status',
     title: 'Check cluster status',
-    why: 'kdr asks the platform and the cluster which broker is down. Restarting the wrong broker would take down a second one.',
+    why:
+      'kdr asks the platform and the cluster which broker is down. ' +
+      'Restarting the wrong broker would take down a second one.',
     budget: { expected: seconds(3), deadline: minutes(1) },
     judge: (now, world) => {
       const found = resolveFailedBroker(now, world.diagnose(now), criteria)
-      return criteria.leaveHealthy === true && 'target' in found ? { target: { ...found.target, healthy: false } } : found
+      return criteria.leaveHealthy === true && 'target' in found
+        ? { target: { ...found.target, healthy: false } }
+        : found
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `the node of broker ${broker} is ${member}`,
       commands: [commands.list(), formatUnderReplicatedCommand(commands)],
     }),
-    summary: ({ because, healthy }) => `${because}${healthy ? '; it looks up, so check whether it needs a recovery at all' : ''}`,
+    summary: ({ because, healthy }) =>
+      `${because}${healthy ? '; it looks up, so check whether it needs a recovery at all' : ''}`,
   })
 
 /** A new incarnation runs, not the failed one. */

@@ -7,7 +7,13 @@ import { errorMessage, hasCode } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { checkDiskBeforeStart } from '../../judgement/guards/partitions.ts'
 import { type ClusterNode, filterNodesByRole, hasUninspectedDisks } from '../../model/node.ts'
-import { findBrokerNode, findNodeByName, listSurveyedBrokerIds, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import {
+  findBrokerNode,
+  findNodeByName,
+  listSurveyedBrokerIds,
+  listUnmatchedBrokerNodes,
+  type Survey,
+} from '../../model/survey.ts'
 import { mapConcurrently } from '../../ports/async.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectDisksInspected } from '../../survey/projection.ts'
@@ -29,7 +35,10 @@ interface ClaimInspection {
   readonly replicas: boolean
 }
 
-/** Calls `onFailure` when a claim cannot be read. If that throws, kdr starts no further inspection and cancels the running ones. */
+/**
+ * Calls `onFailure` when a claim cannot be read. If that throws, kdr starts no further inspection and cancels the
+ * running ones.
+ */
 export const inspectVolumeClaims = async (
   { reportProgress, clock, change }: Pick<WriteWorld, 'reportProgress' | 'clock' | 'change'>,
   nodes: readonly ClaimInspection[],
@@ -42,7 +51,11 @@ export const inspectVolumeClaims = async (
     if (cancel.signal.aborted) return
     reportProgress({ detail: `looking at ${name}`, measure: { done, total: nodes.length, unit: 'disks' } })
     try {
-      await change.platform.inspect({ name, uid: null }, { replicas }, clock.deadline(INSPECTION_TIMEOUT_MS, AbortSignal.any([signal, cancel.signal])))
+      await change.platform.inspect(
+        { name, uid: null },
+        { replicas },
+        clock.deadline(INSPECTION_TIMEOUT_MS, AbortSignal.any([signal, cancel.signal])),
+      )
     } catch (error) {
       if (signal.aborted || cancel.signal.aborted) return
       // The node has a pod by now, which shows the disk.
@@ -64,7 +77,9 @@ export const inspectVolumeClaims = async (
 }
 
 export const previewInspection = ({ members }: { readonly members: readonly string[] }) => ({
-  sentence: `look at the disks of ${joinTruncated(members)}: for each, kdr starts a pod that mounts its volume claims read-only, then deletes it`,
+  sentence:
+    `look at the disks of ${joinTruncated(members)}: ` +
+    'for each, kdr starts a pod that mounts its volume claims read-only, then deletes it',
   changes: members.map((name) => `pod kdr-look-${name}, for a few seconds`),
 })
 
@@ -93,13 +108,20 @@ const listUninspectedBrokers = (now: Survey): readonly ClusterNode[] =>
 const selectLastReplicaNode = (now: Survey, { broker }: FailedBroker): readonly ClusterNode[] => {
   const node = findBrokerNode(now, broker)
   if (node === undefined || !hasUninspectedDisks(node) || isAutoRestarting(node)) return []
-  return checkDiskBeforeStart(now, { broker }) !== null || selectDisksToList(now, [broker]).includes(broker) ? [node] : []
+  return checkDiskBeforeStart(now, { broker }) !== null || selectDisksToList(now, [broker]).includes(broker)
+    ? [node]
+    : []
 }
 
 const describeDisk = (node: ClusterNode | undefined, failure: string | undefined): string => {
   if (node === undefined) return 'not listed'
   const [volume] = node.volumes
-  const state = volume === undefined ? 'no volume' : volume.state.known ? volume.state.value : `NOT READ (${failure ?? volume.state.why})`
+  const state =
+    volume === undefined
+      ? 'no volume'
+      : volume.state.known
+        ? volume.state.value
+        : `NOT READ (${failure ?? volume.state.why})`
   return `${node.name}: ${state}${node.id.known ? `, broker ${node.id.value}` : ''}`
 }
 
@@ -110,27 +132,41 @@ const needsReplicaListing = (now: Survey): boolean => {
 
 /** One slow answer must not decide the diagnosis. */
 const surveyUntilDiagnosed = (world: ReadWorld): Promise<Survey> =>
-  surveyUntil(world, (now) => world.diagnose(now).verdict !== 'unknown', { aspects: OUTAGE_ASPECTS, every: seconds(2), attempts: 6 })
+  surveyUntil(world, (now) => world.diagnose(now).verdict !== 'unknown', {
+    aspects: OUTAGE_ASPECTS,
+    every: seconds(2),
+    attempts: 6,
+  })
 
-/** `single`: only the disk of this broker, and only if that decides about its start. If it cannot be read, the guard of the start decides. */
+/**
+ * `single`: only the disk of this broker, and only if that decides about its start. If it cannot be read, the guard of
+ * the start decides.
+ */
 export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
   const failures = new Map<string, string>()
   return act<InspectBrokerDisksTarget>({
     id: 'look-at-disks',
     title: 'Look at the disks of brokers that do not run',
-    why: 'No running pod shows these disks. kdr mounts each volume claim read-only, to see whose disk it is and that it has its data.',
+    why:
+      'No running pod shows these disks. ' +
+      'kdr mounts each volume claim read-only, to see whose disk it is and that it has its data.',
     effect: 'probe',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(15), deadline: minutes(30) },
     guards: [],
     resolve: async (world) => {
       const now = await (single === undefined ? surveyUntilDiagnosed(world) : world.survey())
-      if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
+      if (!now.members.known)
+        return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
       const { verdict } = world.diagnose(now)
       if (single === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
         return { nothing: `kdr starts no broker here while the diagnosis is ${verdict}` }
-      const members = (single === undefined ? listUninspectedBrokers(now) : selectLastReplicaNode(now, single.from.value())).map(({ name }) => name)
-      return members.length === 0 ? { nothing: 'kdr has already seen every disk that it needs' } : { target: { members, replicas: needsReplicaListing(now) } }
+      const members = (
+        single === undefined ? listUninspectedBrokers(now) : selectLastReplicaNode(now, single.from.value())
+      ).map(({ name }) => name)
+      return members.length === 0
+        ? { nothing: 'kdr has already seen every disk that it needs' }
+        : { target: { members, replicas: needsReplicaListing(now) } }
     },
     preview: previewInspection,
     // A disk that cannot be read does not stop the other inspections: the guard refuses the start of its broker later.
@@ -138,7 +174,8 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
       const inspections = members.map((name) => ({ name, replicas }))
       // A disk whose replicas cannot be listed may still say whose it is.
       const left: ClaimInspection[] = replicas ? [] : inspections
-      if (replicas) await inspectVolumeClaims(world, inspections, signal, (name) => left.push({ name, replicas: false }))
+      if (replicas)
+        await inspectVolumeClaims(world, inspections, signal, (name) => left.push({ name, replicas: false }))
       await inspectVolumeClaims(world, left, signal, (name, error) => failures.set(name, errorMessage(error)))
       if (single === undefined && failures.size === members.length) throw new Error([...failures.values()][0])
     },
@@ -150,7 +187,10 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
         return node !== undefined && hasUninspectedDisks(node) && !failures.has(name)
       })
       const detail = members.map((name) => describeDisk(findNodeByName(now, name), failures.get(name))).join('; ')
-      return { state: left.length === 0 && (single !== undefined || failures.size < members.length) ? 'done' : 'not-started', detail }
+      return {
+        state: left.length === 0 && (single !== undefined || failures.size < members.length) ? 'done' : 'not-started',
+        detail,
+      }
     },
   })
 }

@@ -5,7 +5,14 @@ import type { Decision, StepResolution } from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { computeSessionExpiryWait } from '../../judgement/plans/start-order.ts'
-import { type Diagnosis, listPartitionRows, listUnmatchedBrokerNodes, STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import {
+  type Diagnosis,
+  listPartitionRows,
+  listUnmatchedBrokerNodes,
+  STANDARD_ASPECTS,
+  type Survey,
+  type SurveyAspect,
+} from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { type Millis, minutes, seconds } from '../../units.ts'
 import { decideIncident, type IncidentDecision, surveyUntil } from '../polling.ts'
@@ -20,7 +27,10 @@ export interface BrokerOutage {
   readonly unrun: readonly number[]
 }
 
-/** Brokers by what the recovery does with them. Those without a node did not run before the outage, so they need not run after it. */
+/**
+ * Brokers by what the recovery does with them. Those without a node did not run before the outage, so they need not run
+ * after it.
+ */
 type BrokersByFate = Readonly<Record<'dead' | 'survivors' | 'unrun', readonly number[]>>
 
 const RETRY_HINT = 'try again in a few seconds; kdr doctor shows what kdr cannot reach'
@@ -30,22 +40,37 @@ const classifyBrokers = (now: Survey, gone: readonly number[]): StepResolution<B
   const ids = now.brokers.value.map(({ id }) => id)
   const nonexistent = gone.filter((id) => !ids.includes(id))
   if (nonexistent.length > 0)
-    return { blocked: `there is no broker ${joinTruncated(nonexistent)}: the brokers are ${joinTruncated(ids, 20)}`, hint: 'kdr diagnose' }
+    return {
+      blocked: `there is no broker ${joinTruncated(nonexistent)}: the brokers are ${joinTruncated(ids, 20)}`,
+      hint: 'kdr diagnose',
+    }
   const unrun = ids.filter((id) => isBrokerWithoutNode(now, id))
   const statuses = ids.filter((id) => !unrun.includes(id)).map((id) => ({ id, ...getBrokerStatus(now, id) }))
   const unreadable = statuses.find(({ status }) => status === 'unknown')
-  if (unreadable !== undefined) return { unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`, hint: RETRY_HINT }
+  if (unreadable !== undefined)
+    return {
+      unknown: `kdr cannot tell whether broker ${unreadable.id} is down: ${unreadable.because}`,
+      hint: RETRY_HINT,
+    }
   const unmatched = listUnmatchedBrokerNodes(now)
-  if (unmatched.length > 0) return { unknown: `kdr cannot tell which broker runs in ${joinTruncated(unmatched)}`, hint: RETRY_HINT }
+  if (unmatched.length > 0)
+    return { unknown: `kdr cannot tell which broker runs in ${joinTruncated(unmatched)}`, hint: RETRY_HINT }
   const dead = statuses.filter(({ status }) => status !== 'up').map(({ id }) => id)
   const alive = gone.filter((id) => !dead.includes(id) && !unrun.includes(id))
   if (alive.length > 0)
-    return { blocked: `broker ${joinTruncated(alive)} is not down: --gone is only for brokers that will not come back`, hint: 'kdr diagnose' }
+    return {
+      blocked: `broker ${joinTruncated(alive)} is not down: --gone is only for brokers that will not come back`,
+      hint: 'kdr diagnose',
+    }
   return { target: { dead, unrun, survivors: statuses.flatMap(({ id }) => (dead.includes(id) ? [] : [id])) } }
 }
 
 /** `unknown` when kdr could not read enough; `blocked`, with the right command, when it is another kind of outage. */
-const resolveBrokerOutage = (now: Survey, diagnosis: Diagnosis, gone: readonly number[]): StepResolution<BrokerOutage> => {
+const resolveBrokerOutage = (
+  now: Survey,
+  diagnosis: Diagnosis,
+  gone: readonly number[],
+): StepResolution<BrokerOutage> => {
   if (!now.members.known) return { unknown: `the platform could not be read: ${now.members.why}`, hint: 'kdr doctor' }
   if (diagnosis.verdict === 'zookeeper' || diagnosis.verdict === 'complete-loss')
     return { blocked: `${diagnosis.verdict}: ${diagnosis.because}`, hint: formatNextCommand(diagnosis) }
@@ -59,18 +84,27 @@ const resolveBrokerOutage = (now: Survey, diagnosis: Diagnosis, gone: readonly n
 const formatGoneCommand = (ids: readonly number[]): string => `kdr recover multi-broker --gone ${ids.join(',')}`
 
 /** Why this is not an outage of several brokers; null when it is one. */
-const explainNotMultiBroker = (now: Survey, { dead, unrun }: BrokersByFate, gone: readonly number[]): StepResolution<never> | null => {
+const explainNotMultiBroker = (
+  now: Survey,
+  { dead, unrun }: BrokersByFate,
+  gone: readonly number[],
+): StepResolution<never> | null => {
   if (gone.length > 0) return null
   if (dead.length === 0 && unrun.length > 0)
     return {
-      blocked: `no node runs broker ${joinTruncated(unrun)} any more, but topics still have replicas on it; every other broker is up`,
+      blocked:
+        `no node runs broker ${joinTruncated(unrun)} any more, but topics still have replicas on it; ` +
+        'every other broker is up',
       hint: formatGoneCommand(unrun),
     }
   if (dead.length === 0) return { blocked: 'no broker is down: there is nothing to recover', hint: 'kdr diagnose' }
   const leaderless = listPartitionRows(now).some(({ leader }) => leader < 0)
   // One dead broker and one without a node are two, and this recovery handles both.
   return dead.length === 1 && unrun.length === 0 && !leaderless
-    ? { blocked: `only broker ${dead[0]} is down, and every partition has a leader`, hint: `kdr recover single-broker --broker ${dead[0]}` }
+    ? {
+        blocked: `only broker ${dead[0]} is down, and every partition has a leader`,
+        hint: `kdr recover single-broker --broker ${dead[0]}`,
+      }
     : null
 }
 
@@ -80,7 +114,9 @@ const describeOutage = ({ dead, survivors, gone, unrun }: BrokerOutage): string 
     `down: ${dead.map(({ because }) => because).join('; ') || 'none'}`,
     `surviving: ${survivors.join(', ') || 'none'}`,
     gone.length > 0 && `given up: ${gone.join(', ')}`,
-    left.length > 0 && `no node runs broker ${joinTruncated(left)} any more, but topics still have replicas on it: ${formatGoneCommand(left)} moves them`,
+    left.length > 0 &&
+      `no node runs broker ${joinTruncated(left)} any more, but topics still have replicas on it: ` +
+        `${formatGoneCommand(left)} moves them`,
   ]).join('; ')
 }
 
@@ -94,18 +130,33 @@ export const selectDeadBroker = (outage: Decision<BrokerOutage>, broker: number)
     if (found === undefined) throw new Error(`broker ${broker} is not one of the dead brokers`)
     return found
   }
-  return { step: outage.step, value: () => find(outage.value()), valueOrNull: () => (outage.valueOrNull() === null ? null : find(outage.value())) }
+  return {
+    step: outage.step,
+    value: () => find(outage.value()),
+    valueOrNull: () => (outage.valueOrNull() === null ? null : find(outage.value())),
+  }
 }
 
 /** ZooKeeper sessions outlive the last broker for some time. Until they end, kdr cannot read the last known ISRs. */
 const surveyAfterSessionExpiry = (world: ReadWorld): Promise<Survey> => {
   const start = world.clock.monotonic()
   const isOver = (now: Survey): boolean => {
-    const allDown = now.brokers.known && now.brokers.value.every(({ id }) => ['down', 'hung'].includes(getBrokerStatus(now, id).status))
-    return now.partitions.known || !allDown || !hasQuorum(now) || world.clock.monotonic() - start >= computeSessionExpiryWait(now)
+    const allDown =
+      now.brokers.known &&
+      now.brokers.value.every(({ id }) => ['down', 'hung'].includes(getBrokerStatus(now, id).status))
+    return (
+      now.partitions.known ||
+      !allDown ||
+      !hasQuorum(now) ||
+      world.clock.monotonic() - start >= computeSessionExpiryWait(now)
+    )
   }
   const onWait = (now: Survey, waited: Millis): void => {
-    const measure = { done: Math.round(waited / 1000), total: Math.round(computeSessionExpiryWait(now) / 1000), unit: 's' }
+    const measure = {
+      done: Math.round(waited / 1000),
+      total: Math.round(computeSessionExpiryWait(now) / 1000),
+      unit: 's',
+    }
     world.reportProgress({ detail: 'waiting for the ZooKeeper sessions of the last brokers to end', measure })
   }
   return surveyUntil(world, isOver, { aspects: OUTAGE_ASPECTS, onWait })

@@ -32,17 +32,31 @@ interface PodOrderCheck {
 
 /** The node has no pod: the pod waits for lower ordinals, or the StatefulSet was scaled down. */
 const hasNoPod = ({ state, uid, waiting }: ClusterNode): boolean =>
-  isKnownAs(state, 'stopped') && isKnownAs(uid, null) && ['ScaledDown', 'NotCreated'].includes(valueOr(waiting, null)?.reason ?? '')
+  isKnownAs(state, 'stopped') &&
+  isKnownAs(uid, null) &&
+  ['ScaledDown', 'NotCreated'].includes(valueOr(waiting, null)?.reason ?? '')
 
 /** Partitions that only this broker can lead. */
 const listPartitionsAwaiting = (now: Survey, broker: number): readonly string[] =>
-  listPartitionRows(now).flatMap((row) => (row.leader < 0 && listElectableReplicas(row)?.join() === String(broker) ? [formatPartition(row)] : []))
+  listPartitionRows(now).flatMap((row) =>
+    row.leader < 0 && listElectableReplicas(row)?.join() === String(broker) ? [formatPartition(row)] : [],
+  )
 
-const describeBlockedPod = (now: Survey, node: ClusterNode, broker: number, blockers: readonly ClusterNode[]): string => {
+const describeBlockedPod = (
+  now: Survey,
+  node: ClusterNode,
+  broker: number,
+  blockers: readonly ClusterNode[],
+): string => {
   const only = listPartitionsAwaiting(now, broker)
   const needed = only.length === 0 ? '' : `; only this broker is in the last known ISR of ${joinTruncated(only)}`
-  const states = blockers.map(({ name, state, waiting }) => `${name} (${valueOr(waiting, null)?.reason ?? valueOr(state, 'state not known')})`)
-  return `${node.name} (broker ${broker}) waits until ${joinTruncated(states)} ${states.length === 1 ? 'is' : 'are'} ready (podManagementPolicy OrderedReady)${needed}`
+  const states = blockers.map(
+    ({ name, state, waiting }) => `${name} (${valueOr(waiting, null)?.reason ?? valueOr(state, 'state not known')})`,
+  )
+  return (
+    `${node.name} (broker ${broker}) waits until ${joinTruncated(states)} ${states.length === 1 ? 'is' : 'are'} ` +
+    `ready (podManagementPolicy OrderedReady)${needed}`
+  )
 }
 
 const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): readonly BlockedStatefulSet[] => {
@@ -60,7 +74,8 @@ const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): reado
   return [...sets.values()]
 }
 
-const listBlockedNodes = (blocked: readonly BlockedStatefulSet[]): readonly string[] => blocked.flatMap(({ members }) => members.map(({ member }) => member))
+const listBlockedNodes = (blocked: readonly BlockedStatefulSet[]): readonly string[] =>
+  blocked.flatMap(({ members }) => members.map(({ member }) => member))
 
 /** With them, the message can name the partitions that wait for a blocked broker. */
 const hasLastKnownIsrs = (now: Survey): boolean =>
@@ -72,18 +87,26 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
   decide<PodOrderCheck>({
     id: 'check-order',
     title: 'Check whether a stuck pod with a lower ordinal blocks the others',
-    why: 'With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every lower one is ready. A broken pod blocks the rest.',
+    why:
+      'With podManagementPolicy OrderedReady a StatefulSet creates a pod only when every lower one is ready. ' +
+      'A broken pod blocks the rest.',
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
       const { dead, gone } = outage.value()
       const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
-      return { target: { blocked: findBlockedStatefulSets(await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 }), brokers) } }
+      return {
+        target: {
+          blocked: findBlockedStatefulSets(await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 }), brokers),
+        },
+      }
     },
     preview: ({ blocked }) => ({
-      sentence: blocked.length === 0 ? NO_POD_WAITS : `lower ordinals block ${joinTruncated(listBlockedNodes(blocked))}`,
+      sentence:
+        blocked.length === 0 ? NO_POD_WAITS : `lower ordinals block ${joinTruncated(listBlockedNodes(blocked))}`,
       changes: blocked.flatMap(({ because }) => because),
     }),
-    summary: ({ blocked }) => (blocked.length === 0 ? NO_POD_WAITS : blocked.flatMap(({ because }) => because).join('; ')),
+    summary: ({ blocked }) =>
+      blocked.length === 0 ? NO_POD_WAITS : blocked.flatMap(({ because }) => because).join('; '),
   })
 
 interface RecreateSetsTarget {
@@ -102,12 +125,16 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => 
   name: 'G2',
   check: (now, target): GuardRefusal | null => {
     for (const name of listMissingPods(now, target)) {
-      const found = checkBrokerStartOnNode(now, name) ?? recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
+      const found =
+        checkBrokerStartOnNode(now, name) ??
+        recordLossGuard(disks.facts, () => listBrokersOnNodes(now, [name])).check(now, target)
       if (found !== null)
         return {
           ...found,
           because: `${name} would start at once: ${found.because}`,
-          instead: `kubectl scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, then start the recovery again: kdr then starts one pod at a time`,
+          instead:
+            `kubectl scale statefulset ${getNodeStatefulSet(findNodeByName(now, name))?.name} --replicas=0, ` +
+            'then start the recovery again: kdr then starts one pod at a time',
         }
     }
     return null
@@ -116,7 +143,9 @@ const missingPodsFitGuard = (disks: ReplicaDisks): Guard<RecreateSetsTarget> => 
 
 const buildRecreateTarget = (now: Survey, { blocked }: PodOrderCheck, ordered: boolean): RecreateSetsTarget => {
   const own = blocked.flatMap(({ set, members }) => {
-    const found = members.map(({ member }) => getNodeStatefulSet(findNodeByName(now, member))).find((each) => each?.name === set && each.ordered === ordered)
+    const found = members
+      .map(({ member }) => getNodeStatefulSet(findNodeByName(now, member)))
+      .find((each) => each?.name === set && each.ordered === ordered)
     return found == null ? [] : [{ name: found.name, version: found.version, replicas: found.replicas }]
   })
   return { sets: own, members: listBlockedNodes(blocked.filter(({ set }) => own.some(({ name }) => name === set))) }
@@ -127,7 +156,11 @@ interface PolicyChangeSpec extends Pick<Step, 'id' | 'title' | 'why'> {
   readonly nothing: string
 }
 
-const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDisks, { policy, nothing, ...spec }: PolicyChangeSpec): Step =>
+const buildPolicyChangeStep = (
+  order: Decision<PodOrderCheck>,
+  disks: ReplicaDisks,
+  { policy, nothing, ...spec }: PolicyChangeSpec,
+): Step =>
   act<RecreateSetsTarget>({
     ...spec,
     effect: 'delete',
@@ -145,8 +178,13 @@ const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDis
       return { target }
     },
     preview: ({ sets }) => ({
-      sentence: `delete StatefulSet ${joinTruncated(sets.map(({ name }) => name))} without its pods and volume claims, and create it again with podManagementPolicy ${policy}`,
-      changes: ['pods and volume claims stay: the new StatefulSet adopts them', 'kdr first saves the manifest in the folder of the run'],
+      sentence:
+        `delete StatefulSet ${joinTruncated(sets.map(({ name }) => name))} without its pods and volume claims, ` +
+        `and create it again with podManagementPolicy ${policy}`,
+      changes: [
+        'pods and volume claims stay: the new StatefulSet adopts them',
+        'kdr first saves the manifest in the folder of the run',
+      ],
       commands: sets.flatMap(({ name }) => [
         `kubectl get statefulset ${name} -o yaml > ${name}.yaml  # then set podManagementPolicy: ${policy} in it`,
         `kubectl delete statefulset ${name} --cascade=orphan`,
@@ -161,18 +199,23 @@ const buildPolicyChangeStep = (order: Decision<PodOrderCheck>, disks: ReplicaDis
         await workloads.recreate({ name, version }, { podManagementPolicy: policy, replicas }, save, signal)
       }
     },
-    expect: (now, { sets }) => sets.reduce((after, { name }) => projectPodOrdering(after, name, policy === 'OrderedReady'), now),
+    expect: (now, { sets }) =>
+      sets.reduce((after, { name }) => projectPodOrdering(after, name, policy === 'OrderedReady'), now),
     done: (now, { sets, members }) => {
       const seen = members.map((name) => getNodeStatefulSet(findNodeByName(now, name)))
       const [missing] = sets.filter(({ name }) => !seen.some((set) => set?.name === name))
       if (missing !== undefined)
         return {
           state: 'unknown',
-          detail: `StatefulSet ${missing.name} could not be read; if it no longer exists, create it from ${spec.id}-${missing.name}.json in the folder of the run`,
+          detail:
+            `StatefulSet ${missing.name} could not be read; ` +
+            `if it no longer exists, create it from ${spec.id}-${missing.name}.json in the folder of the run`,
         }
       const unchanged = seen.some((set) => set?.ordered === (policy === 'Parallel'))
       const isOrdered = unchanged ? policy === 'Parallel' : policy === 'OrderedReady'
-      const detail = sets.map(({ name }) => `StatefulSet ${name} creates its pods ${isOrdered ? 'in order' : 'in any order'}`).join('; ')
+      const detail = sets
+        .map(({ name }) => `StatefulSet ${name} creates its pods ${isOrdered ? 'in order' : 'in any order'}`)
+        .join('; ')
       return { state: unchanged ? 'not-started' : 'done', detail }
     },
   })
@@ -181,7 +224,9 @@ export const allowParallelPodStart = (order: Decision<PodOrderCheck>, disks: Rep
   buildPolicyChangeStep(order, disks, {
     id: 'free-ordinals',
     title: 'Let the StatefulSet start its pods in any order',
-    why: 'With podManagementPolicy Parallel the broker that has the data can start first. The policy cannot be changed in place.',
+    why:
+      'With podManagementPolicy Parallel the broker that has the data can start first. ' +
+      'The policy cannot be changed in place.',
     policy: 'Parallel',
     nothing: 'the StatefulSet already starts its pods in any order',
   })

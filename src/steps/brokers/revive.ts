@@ -1,6 +1,14 @@
-// Brings dead brokers back in place, in the order that their partitions need: the plan of that order, and the steps for each
-// broker.
-import { type Decision, decide, type ForEachPart, forEach, inspect, type RunbookPart, type Step } from '../../engine/step.ts'
+// Brings dead brokers back in place, in the order that their partitions need: the plan of that order, and the steps for
+// each broker.
+import {
+  type Decision,
+  decide,
+  type ForEachPart,
+  forEach,
+  inspect,
+  type RunbookPart,
+  type Step,
+} from '../../engine/step.ts'
 import { getBrokerStatus } from '../../judgement/brokers/status.ts'
 import { deadBrokerStopGuards, outageStartGuards } from '../../judgement/guards/start-stop.ts'
 import { compareOfflinePartitions } from '../../judgement/loss/compare-replicas.ts'
@@ -11,7 +19,11 @@ import { minutes, seconds } from '../../units.ts'
 import { isBrokerUp } from '../nodes.ts'
 import { electBeforeBrokerStart } from '../partitions/elect-replica.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
-import { disableUncleanElection, recordUncleanTopics, type UncleanElectionTopics } from '../partitions/unclean-election.ts'
+import {
+  disableUncleanElection,
+  recordUncleanTopics,
+  type UncleanElectionTopics,
+} from '../partitions/unclean-election.ts'
 import { type BrokerOutage, selectDeadBroker } from './outage.ts'
 import { getLastLogSignal, reconnectBroker, startFailedBroker, waitForBrokerRejoin } from './start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from './stop.ts'
@@ -24,16 +36,24 @@ const describeStartOrder = ({ order, held }: BrokerStartOrder): readonly string[
 ]
 
 /** `plan-starts` is the first plan. `plan-rest` follows after elections, when brokers on empty disks may start too. */
-export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-starts' | 'plan-rest', disks: ReplicaDisks): Decision<BrokerStartOrder> =>
+export const planBrokerStarts = (
+  outage: Decision<BrokerOutage>,
+  id: 'plan-starts' | 'plan-rest',
+  disks: ReplicaDisks,
+): Decision<BrokerStartOrder> =>
   decide<BrokerStartOrder>({
     id,
     title: id === 'plan-starts' ? 'Plan the start order of the brokers' : 'Plan which other brokers can start now',
-    why: 'Only a live broker of the last known ISR may lead. The broker that most partitions wait for starts first, brokers on empty disks last.',
+    why:
+      'Only a live broker of the last known ISR may lead. ' +
+      'The broker that most partitions wait for starts first, brokers on empty disks last.',
     budget: { expected: seconds(3), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await world.survey()
       const { dead, gone } = outage.value()
-      const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
+      const brokers = dead
+        .map(({ broker }) => broker)
+        .filter((broker) => !gone.includes(broker) && !isBrokerUp(now, broker))
       await disks.refresh(world, now, brokers)
       const compared = now.partitions.known ? compareOfflinePartitions(now, disks.facts(), brokers) : []
       return { target: planStartOrder(now, brokers, id === 'plan-starts' ? 'held' : 'too', compared) }
@@ -41,13 +61,20 @@ export const planBrokerStarts = (outage: Decision<BrokerOutage>, id: 'plan-start
     // Journals of older runs have no `atRisk`.
     migrate: (journalled) => ({ atRisk: [], ...journalled }),
     preview: (plan) => ({
-      sentence: plan.order.length === 0 ? 'start no broker' : `start ${plan.order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
+      sentence:
+        plan.order.length === 0
+          ? 'start no broker'
+          : `start ${plan.order.map(({ broker }) => `broker ${broker}`).join(', then ')}`,
       changes: describeStartOrder(plan),
     }),
     summary: (plan) => describeStartOrder(plan).join('; ') || 'no broker is left to start',
   })
 
-const buildReviveSteps = (outage: Decision<BrokerOutage>, broker: number, disks: ReplicaDisks): readonly RunbookPart[] => {
+const buildReviveSteps = (
+  outage: Decision<BrokerOutage>,
+  broker: number,
+  disks: ReplicaDisks,
+): readonly RunbookPart[] => {
   const from = selectDeadBroker(outage, broker)
   const guards = outageStartGuards()
   return [
@@ -94,10 +121,17 @@ export const reviveEachBroker = (
 }
 
 /** The brokers that are not back, with the reason from the plan or their state now. */
-const listMissingBrokers = (now: Survey, { dead, gone }: BrokerOutage, { held }: BrokerStartOrder): readonly PlannedBrokerStart[] =>
+const listMissingBrokers = (
+  now: Survey,
+  { dead, gone }: BrokerOutage,
+  { held }: BrokerStartOrder,
+): readonly PlannedBrokerStart[] =>
   dead
     .filter(({ broker }) => !gone.includes(broker) && !isBrokerUp(now, broker))
-    .map(({ broker }) => held.find((each) => each.broker === broker) ?? { broker, because: describeBrokerState(now, broker) })
+    .map(
+      ({ broker }) =>
+        held.find((each) => each.broker === broker) ?? { broker, because: describeBrokerState(now, broker) },
+    )
 
 const describeBrokerState = (now: Survey, broker: number): string => {
   const { because } = getBrokerStatus(now, broker)
@@ -121,13 +155,21 @@ export const requireBrokersBack = (outage: Decision<BrokerOutage>, plan: Decisio
       if (isProjected(now)) return { target: { brokers } }
       return {
         blocked: `not back yet: ${brokers.join('; ')}`,
-        hint: `repair it and resume the run; if it will never come back, start a new run with --gone ${left.map(({ broker }) => broker).join(',')}`,
+        hint:
+          'repair it and resume the run; ' +
+          `if it will never come back, start a new run with --gone ${left.map(({ broker }) => broker).join(',')}`,
       }
     },
     preview: ({ brokers }) => `repair first: ${brokers.join('; ')}`,
-    expect: (now) => listMissingBrokers(now, outage.value(), plan.value()).reduce((after, { broker }) => projectBrokerBack(after, broker), now),
+    expect: (now) =>
+      listMissingBrokers(now, outage.value(), plan.value()).reduce(
+        (after, { broker }) => projectBrokerBack(after, broker),
+        now,
+      ),
     done: (now) => {
       const left = listMissingBrokers(now, outage.value(), plan.value())
-      return left.length === 0 ? { state: 'done', detail: 'every broker is back' } : { state: 'under-way', detail: left.map(describeStart).join('; ') }
+      return left.length === 0
+        ? { state: 'done', detail: 'every broker is back' }
+        : { state: 'under-way', detail: left.map(describeStart).join('; ') }
     },
   })

@@ -22,19 +22,32 @@ import {
   unknownNodeState,
   withNodeRunning,
 } from '../nodes.ts'
-import { describeBrokerMove, type FailedBroker, type FailedBrokerInputs, hasNewIncarnation, isBrokerRegistered } from './failed-broker.ts'
+import {
+  describeBrokerMove,
+  type FailedBroker,
+  type FailedBrokerInputs,
+  hasNewIncarnation,
+  isBrokerRegistered,
+} from './failed-broker.ts'
 import type { BrokerStartInputs } from './stop.ts'
 
 /** After this many exits of a new pod kdr stops waiting for it. */
 const MAX_EXITS = 3
 
-export const getLastLogSignal = (node: ClusterNode | undefined): string | undefined => node && valueOr(node.signals, []).at(-1)?.line
+export const getLastLogSignal = (node: ClusterNode | undefined): string | undefined =>
+  node && valueOr(node.signals, []).at(-1)?.line
 
-/** After a crash a broker first recovers its logs, which may take hours. This is its newest log line about that: it changes while recovery goes on. */
+/**
+ * After a crash a broker first recovers its logs, which may take hours. This is its newest log line about that: it
+ * changes while recovery goes on.
+ */
 export const findLogRecoverySign = ({ signals }: ClusterNode): { readonly activity?: string } =>
   omitUndefined({ activity: valueOr(signals, []).findLast(({ kind }) => kind === 'log-recovery')?.line })
 
-/** The broker runs, is registered and answers. The old registration lasts until its session ends, so kdr also needs an answer. */
+/**
+ * The broker runs, is registered and answers. The old registration lasts until its session ends, so kdr also needs an
+ * answer.
+ */
 export const checkBrokerRejoined = (now: Survey, { broker, member: name, restarts }: FailedBroker): StepProgress => {
   const node = findNodeByName(now, name)
   if (node === undefined || !node.state.known) return { state: 'unknown', detail: `${name} could not be read` }
@@ -52,19 +65,36 @@ export const checkBrokerRejoined = (now: Survey, { broker, member: name, restart
       : { state: 'not-started', detail, fatalReason: `${name} exited again: ${classifyFailure(now, broker).because}` }
   }
   const recovery = findLogRecoverySign(node)
-  if (!now.brokers.known) return { state: 'under-way', detail: `${name} runs; its registration could not be read: ${now.brokers.why}`, ...recovery }
+  if (!now.brokers.known)
+    return {
+      state: 'under-way',
+      detail: `${name} runs; its registration could not be read: ${now.brokers.why}`,
+      ...recovery,
+    }
   const reachable = findBrokerById(now, broker)?.reachable
   if (isBrokerRegistered(now, broker))
     return reachable !== undefined && isKnownTrue(reachable)
       ? { state: 'done', detail: `broker ${broker} is registered again` }
-      : { state: 'under-way', detail: `${name} runs; broker ${broker} is registered (perhaps by its old session) and does not answer yet`, ...recovery }
-  const detail = recovery.activity === undefined ? `${name} runs and is not registered yet` : `${name} is recovering its logs: ${recovery.activity}`
+      : {
+          state: 'under-way',
+          detail: `${name} runs; broker ${broker} is registered (perhaps by its old session) and does not answer yet`,
+          ...recovery,
+        }
+  const detail =
+    recovery.activity === undefined
+      ? `${name} runs and is not registered yet`
+      : `${name} is recovering its logs: ${recovery.activity}`
   return { state: 'under-way', detail, ...recovery }
 }
 
-/** Stops waiting where waiting cannot help, or where the broker needs a repair: the other brokers must not wait for it. */
+/**
+ * Stops waiting where waiting cannot help, or where the broker needs a repair: the other brokers must not wait for it.
+ */
 const skipIfHopeless = (now: Survey, { broker, member: name }: FailedBroker, progress: StepProgress): StepProgress => {
-  const failure = progress.state === 'under-way' && getNodeState(findNodeByName(now, name)) === 'stopped' ? classifyFailure(now, broker) : null
+  const failure =
+    progress.state === 'under-way' && getNodeState(findNodeByName(now, name)) === 'stopped'
+      ? classifyFailure(now, broker)
+      : null
   const why = progress.fatalReason ?? (failure?.restart === 'no' ? `${name} exited: ${failure.because}` : null)
   return why === null ? progress : { state: 'done', detail: `${why}; NOT BACK, the recovery continues without it` }
 }
@@ -72,7 +102,10 @@ const skipIfHopeless = (now: Survey, { broker, member: name }: FailedBroker, pro
 /** The survey as it will be when the broker runs, is registered and leads the partitions that waited for it. */
 const withBrokerRejoined = (now: Survey, { broker, member }: Pick<FailedBroker, 'broker' | 'member'>): Survey => {
   const yes = known(true, 'projected')
-  return projectBrokerLeading(broker, projectBroker(withNodeRunning(now, member), broker, { registered: yes, reachable: yes }))
+  return projectBrokerLeading(
+    broker,
+    projectBroker(withNodeRunning(now, member), broker, { registered: yes, reachable: yes }),
+  )
 }
 
 interface ContinueOnFailureOption {
@@ -89,18 +122,23 @@ export const waitForBrokerRejoin = ({ from, continueOnFailure }: FailedBrokerInp
     budget: { expected: minutes(1), deadline: minutes(15) },
     resolve: async (world) => {
       const { broker } = from.value()
-      return checkBrokerRejoined(await world.survey(), from.value()).state === 'done' ? { nothing: `broker ${broker} is registered` } : { target: from.value() }
+      return checkBrokerRejoined(await world.survey(), from.value()).state === 'done'
+        ? { nothing: `broker ${broker} is registered` }
+        : { target: from.value() }
     },
     preview: ({ broker, member }, commands) => ({
       sentence: `wait until ${member} runs and broker ${broker} is registered again`,
       commands: [commands.list()],
     }),
     expect: withBrokerRejoined,
-    done: (now, failed) => (continueOnFailure === true ? skipIfHopeless(now, failed, checkBrokerRejoined(now, failed)) : checkBrokerRejoined(now, failed)),
+    done: (now, failed) =>
+      continueOnFailure === true
+        ? skipIfHopeless(now, failed, checkBrokerRejoined(now, failed))
+        : checkBrokerRejoined(now, failed),
   })
 
-// Some causes of a broker's death cannot be measured. The gate before the start then asks whether the cause was repaired. One
-// answer is good for one start.
+// Some causes of a broker's death cannot be measured. The gate before the start then asks whether the cause was
+// repaired. One answer is good for one start.
 
 /** The log line that the broker died of, and how to repair its cause. */
 interface RepairQuestion {
@@ -108,11 +146,16 @@ interface RepairQuestion {
   readonly repair: string
 }
 
-/** The timestamp, in Log4j's layout or a chart's own, and the level after it. It differs with every death of the same cause. */
-const LOG_TIMESTAMP_PATTERN = /^\[?\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?\]?\s*(?:\[?(?:FATAL|ERROR|WARN|INFO)\]?\s+)?/
+/**
+ * The timestamp, in Log4j's layout or a chart's own, and the level after it. It differs with every death of the same
+ * cause.
+ */
+const LOG_TIMESTAMP_PATTERN =
+  /^\[?\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[+-]\d\d:?\d\d)?\]?\s*(?:\[?(?:FATAL|ERROR|WARN|INFO)\]?\s+)?/
 /** The message in a JSON log line: the timestamp is in another field. */
 const JSON_MESSAGE_PATTERN = /"(?:message|msg)"\s*:\s*"((?:[^"\\]|\\.)+)/
-const stripTimestamp = (line: string): string => (JSON_MESSAGE_PATTERN.exec(line)?.[1] ?? line).replace(LOG_TIMESTAMP_PATTERN, '')
+const stripTimestamp = (line: string): string =>
+  (JSON_MESSAGE_PATTERN.exec(line)?.[1] ?? line).replace(LOG_TIMESTAMP_PATTERN, '')
 
 /** null: the gate has nothing to ask before this start. */
 export const findRepairQuestion = (now: Survey, broker: number): RepairQuestion | null => {
@@ -122,7 +165,8 @@ export const findRepairQuestion = (now: Survey, broker: number): RepairQuestion 
 
 const formatRepairQuestion = ({ line, repair }: RepairQuestion): readonly string[] => [
   `it died of: ${line}`,
-  `kdr cannot see whether the cause was repaired. Approve the start only if it was: otherwise the broker dies again. To repair it: ${repair}`,
+  'kdr cannot see whether the cause was repaired. Approve the start only if it was: ' +
+    `otherwise the broker dies again. To repair it: ${repair}`,
 ]
 
 /** What the operator confirmed in this process, by the decision that the run is about. */
@@ -133,7 +177,8 @@ const recordConfirmedRepair = ({ step }: Decision<unknown>, broker: number, { li
 }
 
 /** kdr already started the broker on that answer, and it died of the same line. */
-const hasDiedOfSameCause = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): boolean => confirmedRepairs.get(step)?.get(broker) === line
+const hasDiedOfSameCause = ({ step }: Decision<unknown>, broker: number, { line }: RepairQuestion): boolean =>
+  confirmedRepairs.get(step)?.get(broker) === line
 
 interface StartBrokerTarget extends NodeTarget {
   readonly broker: number
@@ -154,7 +199,12 @@ const DISK_LABELS: Readonly<Record<StartBrokerTarget['disk'], string>> = {
   unknown: 'a disk that kdr could not read',
 }
 
-export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), continueOnFailure }: BrokerStartInputs & ContinueOnFailureOption): Step => {
+export const startFailedBroker = ({
+  from,
+  disks,
+  guards = brokerStartGuards(),
+  continueOnFailure,
+}: BrokerStartInputs & ContinueOnFailureOption): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the broker. */
   let tried = false
   return buildStartStep<StartBrokerTarget>({
@@ -177,15 +227,22 @@ export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), c
         if (continueOnFailure === true && question !== null && hasDiedOfSameCause(from, broker, question))
           return { nothing: `NOT BACK: this run already started ${name}, and it died again: ${question.line}` }
         await disks.refresh(world, now, listCoStartedBrokers(now, broker))
-        return checkForeignFolders(now, disks.facts(), broker) ?? { target: { broker, member: name, uid: null, disk: classifyStartDisk(node), question } }
+        return (
+          checkForeignFolders(now, disks.facts(), broker) ?? {
+            target: { broker, member: name, uid: null, disk: classifyStartDisk(node), question },
+          }
+        )
       }
       if (isBrokerUp(now, broker)) return { nothing: `${name} runs and serves` }
-      if (hasNewIncarnation(now, from.value()) || classifyFailure(now, broker).restart === 'wait') return { nothing: `${name} runs` }
+      if (hasNewIncarnation(now, from.value()) || classifyFailure(now, broker).restart === 'wait')
+        return { nothing: `${name} runs` }
       return { blocked: `${name} is ${state}: stop it first, then start it` }
     },
     raiseEffect: ({ disk }) => (disk === 'intact' ? 'restart' : 'change'),
     describe: ({ broker, member, disk, question }) => ({
-      sentence: `start ${member} (broker ${broker}) on ${DISK_LABELS[disk]}${question === null ? '' : ': was it repaired?'}`,
+      sentence:
+        `start ${member} (broker ${broker}) on ` +
+        `${DISK_LABELS[disk]}${question === null ? '' : ': was it repaired?'}`,
       changes: [
         ...(question === null ? [] : formatRepairQuestion(question)),
         disk === 'blank'
@@ -200,7 +257,9 @@ export const startFailedBroker = ({ from, disks, guards = brokerStartGuards(), c
     },
     expect: withBrokerRejoined,
     done: (now) =>
-      tried && continueOnFailure === true ? skipIfHopeless(now, from.value(), checkBrokerRejoined(now, from.value())) : checkBrokerRejoined(now, from.value()),
+      tried && continueOnFailure === true
+        ? skipIfHopeless(now, from.value(), checkBrokerRejoined(now, from.value()))
+        : checkBrokerRejoined(now, from.value()),
   })
 }
 
@@ -208,7 +267,9 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
   buildReconnectStep<NodeTarget & { readonly broker: number; readonly status: string }>({
     id: 'reconnect-broker',
     title: 'Reconnect the broker to its network',
-    why: 'A broker that was cut off has its data. Back on its network it registers again. A restart would only make the outage longer.',
+    why:
+      'A broker that was cut off has its data. Back on its network it registers again. ' +
+      'A restart would only make the outage longer.',
     aspects: ['members', 'signals', 'brokers', 'coordination'],
     budget: { expected: seconds(20), deadline: minutes(5) },
     guards: [...guards, recordLossAtStartGuard(disks.facts)],
@@ -218,7 +279,8 @@ export const reconnectBroker = ({ from, disks, guards = brokerStartGuards() }: B
       const moved = describeBrokerMove(now, from.value())
       if (moved !== null) return { blocked: moved, hint: 'kdr diagnose' }
       const node = findNodeByName(now, name)
-      if (node === undefined || !node.waiting.known || !node.uid.known) return { unknown: `kdr cannot see whether ${name} is on its network` }
+      if (node === undefined || !node.waiting.known || !node.uid.known)
+        return { unknown: `kdr cannot see whether ${name} is on its network` }
       if (node.waiting.value?.reason !== 'NoNetwork') return { nothing: `${name} is connected to its network` }
       await disks.refresh(world, now, [broker])
       return { target: { broker, member: name, uid: node.uid.value, status: getBrokerStatus(now, broker).status } }

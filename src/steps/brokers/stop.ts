@@ -1,4 +1,5 @@
-// Stops the failed broker, and waits until its old registration has expired. An earlier step decided which broker that is.
+// Stops the failed broker, and waits until its old registration has expired. An earlier step decided which broker that
+// is.
 import { compact } from '../../collections.ts'
 import { type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
@@ -38,11 +39,17 @@ const restartPossibleGuard: Guard<{ readonly broker: number }> = {
   },
 }
 
-export const stopFailedBroker = ({ from, disks, guards = [...brokerStopGuards(), restartPossibleGuard] }: BrokerStartInputs): Step =>
+export const stopFailedBroker = ({
+  from,
+  disks,
+  guards = [...brokerStopGuards(), restartPossibleGuard],
+}: BrokerStartInputs): Step =>
   buildStopStep<StopBrokerTarget>({
     id: 'stop-remains',
     title: 'Stop the remains of the failed broker',
-    why: 'A frozen or half-dead broker must stop before a new one starts on the same disk. A graceful stop takes up to 120 s.',
+    why:
+      'A frozen or half-dead broker must stop before a new one starts on the same disk. ' +
+      'A graceful stop takes up to 120 s.',
     aspects: ['members'],
     // A pod's own terminationGracePeriodSeconds may be longer than 120 s.
     budget: { expected: seconds(30), deadline: minutes(10) },
@@ -61,7 +68,11 @@ export const stopFailedBroker = ({ from, disks, guards = [...brokerStopGuards(),
       if (status === 'up' && !healthy) return { nothing: `kdr leaves it running, because it serves again: ${because}` }
       const failure = classifyFailure(now, broker)
       if (failure.restart === 'wait') return { nothing: `kdr leaves it running: ${failure.because}` }
-      if (failure.restart === 'no') return { blocked: `${failure.kind}: ${failure.because}`, ...(failure.instead === null ? {} : { hint: failure.instead }) }
+      if (failure.restart === 'no')
+        return {
+          blocked: `${failure.kind}: ${failure.because}`,
+          ...(failure.instead === null ? {} : { hint: failure.instead }),
+        }
       const revives = observed.node.revives === 'always'
       if (revives) await disks.refresh(world, now, [broker])
       return { target: { broker, member: name, uid: observed.uid, status, revives } }
@@ -69,24 +80,37 @@ export const stopFailedBroker = ({ from, disks, guards = [...brokerStopGuards(),
     describe: ({ broker, member, status, revives }) => ({
       sentence: `stop ${member} (broker ${broker})${revives ? '; the platform then starts it again' : ''}`,
       changes: compact([
-        revives ? `the platform starts ${member} again on the same disk` : `${member} stays stopped until kdr starts it`,
-        status === 'up' && `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
+        revives
+          ? `the platform starts ${member} again on the same disk`
+          : `${member} stays stopped until kdr starts it`,
+        status === 'up' &&
+          `broker ${broker} answers and is registered: it looks healthy, so check whether it needs this recovery`,
       ]),
     }),
     expect: (now, { broker, member, revives }) =>
-      projectBroker(withNodeStopped(now, member, revives ? 'pending' : 'stopped'), broker, { reachable: known(false, 'projected') }),
+      projectBroker(withNodeStopped(now, member, revives ? 'pending' : 'stopped'), broker, {
+        reachable: known(false, 'projected'),
+      }),
     done: (now, { member, uid }) => {
       const observed = observeNode(now, member)
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
-      if (observed.state === 'stopped' || observed.uid !== uid) return { state: 'done', detail: `${member} no longer runs` }
-      if (valueOr(observed.node.waiting, null)?.reason === 'Terminating') return { state: 'under-way', detail: `${member} is shutting down` }
+      if (observed.state === 'stopped' || observed.uid !== uid)
+        return { state: 'done', detail: `${member} no longer runs` }
+      if (valueOr(observed.node.waiting, null)?.reason === 'Terminating')
+        return { state: 'under-way', detail: `${member} is shutting down` }
       return { state: 'not-started', detail: `${member} still runs` }
     },
   })
 
-/** KRaft: the broker itself retries after DUPLICATE_BROKER_REGISTRATION until its old session is fenced (BrokerLifecycleManager). kdr need not wait. */
+/**
+ * KRaft: the broker itself retries after DUPLICATE_BROKER_REGISTRATION until its old session is fenced
+ * (BrokerLifecycleManager). kdr need not wait.
+ */
 const retriesRegistrationItself = (now: Survey, broker: number): boolean =>
-  now.coordination.known && now.coordination.value.kind === 'kraft' && hasQuorum(now) && findBrokerById(now, broker)?.registered.known === false
+  now.coordination.known &&
+  now.coordination.value.kind === 'kraft' &&
+  hasQuorum(now) &&
+  findBrokerById(now, broker)?.registered.known === false
 
 interface RegistrationExpiryTarget {
   readonly broker: number
@@ -94,7 +118,10 @@ interface RegistrationExpiryTarget {
   readonly session: Millis
 }
 
-/** In ZooKeeper mode the broker's ephemeral node outlives the process by its session. A start before that exits with NODEEXISTS. */
+/**
+ * In ZooKeeper mode the broker's ephemeral node outlives the process by its session. A start before that exits with
+ * NODEEXISTS.
+ */
 export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
   inspect<RegistrationExpiryTarget>({
     id: 'await-expiry',
@@ -105,9 +132,14 @@ export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
     resolve: async (world) => {
       const now = await world.survey()
       if (hasNewIncarnation(now, from.value())) return { nothing: 'the broker already runs again' }
-      if (getNodeState(findNodeByName(now, from.value().member)) === 'running') return { nothing: 'the broker runs, so the registration is its own' }
+      if (getNodeState(findNodeByName(now, from.value().member)) === 'running')
+        return { nothing: 'the broker runs, so the registration is its own' }
       if (retriesRegistrationItself(now, from.value().broker))
-        return { nothing: 'no broker answers to show registrations; with KRaft the starting broker itself waits for the old one to expire' }
+        return {
+          nothing:
+            'no broker answers to show registrations; ' +
+            'with KRaft the starting broker itself waits for the old one to expire',
+        }
       return { target: { broker: from.value().broker, session: computeSessionExpiryWait(now) } }
     },
     minTimeout: ({ session }) => session,
@@ -120,14 +152,21 @@ export const waitForRegistrationExpiry = ({ from }: FailedBrokerInputs): Step =>
       const gone = checkRegistrationGone(now, broker)
       const taken = findNodeByName(now, from.value().member)?.addressTaken
       if (gone.state !== 'done' || taken === undefined) return gone
-      return { state: 'under-way', detail: `${gone.detail}; for ${formatDuration(taken)}, Kafka may still take it for another broker that had its address` }
+      return {
+        state: 'under-way',
+        detail:
+          `${gone.detail}; for ${formatDuration(taken)}, ` +
+          'Kafka may still take it for another broker that had its address',
+      }
     },
   })
 
 const checkRegistrationGone = (now: Survey, broker: number): StepProgress => {
   if (!now.brokers.known) return { state: 'unknown', detail: `the registrations could not be read: ${now.brokers.why}` }
   const registered = findBrokerById(now, broker)?.registered
-  if (registered === undefined || isKnownFalse(registered)) return { state: 'done', detail: `broker ${broker} is not registered` }
-  if (!registered.known) return { state: 'unknown', detail: `kdr cannot tell whether broker ${broker} is registered: ${registered.why}` }
+  if (registered === undefined || isKnownFalse(registered))
+    return { state: 'done', detail: `broker ${broker} is not registered` }
+  if (!registered.known)
+    return { state: 'unknown', detail: `kdr cannot tell whether broker ${broker} is registered: ${registered.why}` }
   return { state: 'under-way', detail: `broker ${broker} is still registered (${registered.by})` }
 }

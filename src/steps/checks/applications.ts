@@ -26,7 +26,10 @@ interface ApplicationNamesTarget {
 
 type ApplicationNameAndRole = Pick<KafkaApplication, 'name' | 'role'>
 
-export const listExpectedApplications = ({ applications, missing }: FoundApplications): readonly ApplicationNameAndRole[] => [
+export const listExpectedApplications = ({
+  applications,
+  missing,
+}: FoundApplications): readonly ApplicationNameAndRole[] => [
   ...applications,
   ...missing.map((name) => ({ name, role: 'application' as const })),
 ]
@@ -51,13 +54,19 @@ export const checkApplicationHealth = (
     preview: ({ names }) => `ask ${joinTruncated(names, 10)}`,
     act: async (world, { names }, signal) => {
       const selected = listApplications(await world.survey(['applications'])).filter(({ name }) => names.includes(name))
-      for (const { name, role } of selected) recordProblem(problems, name, await findApplicationProblem(world, name, role, healthUrls, signal))
+      for (const { name, role } of selected)
+        recordProblem(problems, name, await findApplicationProblem(world, name, role, healthUrls, signal))
       checked = true
     },
     expect: (now) => now,
     done: (_, { names }) =>
       checked
-        ? { state: 'done', detail: `${names.filter((name) => !problems.has(name)).length} of ${plural(names.length, 'application')} ready and healthy` }
+        ? {
+            state: 'done',
+            detail:
+              `${names.filter((name) => !problems.has(name)).length} of ` +
+              `${plural(names.length, 'application')} ready and healthy`,
+          }
         : { state: 'not-started', detail: 'no application was asked' },
   })
 }
@@ -70,7 +79,8 @@ export const requireApplicationsBack = (found: Decision<FoundApplications>, prob
     why: 'This step names each application that is not back, with the reason. The others do not wait for it.',
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async () => {
-      if (problems.size === 0) return { target: { names: listExpectedApplications(found.value()).map(({ name }) => name) } }
+      if (problems.size === 0)
+        return { target: { names: listExpectedApplications(found.value()).map(({ name }) => name) } }
       const text = Array.from(problems, ([name, problem]) => `${name}: ${problem}`).join('; ')
       return {
         blocked: `INCOMPLETE: the cluster has its data again, but these applications are not back: ${text}`,
@@ -78,7 +88,8 @@ export const requireApplicationsBack = (found: Decision<FoundApplications>, prob
       }
     },
     preview: () => 'check that every application is back',
-    summary: ({ names }) => (names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back`),
+    summary: ({ names }) =>
+      names.length === 0 ? 'no application is known' : `${plural(names.length, 'application')} back`,
   })
 
 // Sends one event through an application and finds it in Kafka by its id. This proves that events are processed again.
@@ -93,38 +104,66 @@ const ARRIVAL_TIMEOUT_MS = seconds(30)
 const FETCH_LIMITS = { maxBytes: MIB, maxWait: 500 }
 const PARALLEL_FETCHES = 16
 
-const readTopicOffsets = async (world: WriteWorld, ask: 'high-watermark' | 'last-stable', topic: string, signal: AbortSignal) => {
+const readTopicOffsets = async (
+  world: WriteWorld,
+  ask: 'high-watermark' | 'last-stable',
+  topic: string,
+  signal: AbortSignal,
+) => {
   const { partitions } = await world.kafka.metadata(signal)
   const at = Array.from(partitions.rowsOf(topic), ({ partition }) => ({ topic, partition }))
   return world.kafka.offsets({ ask }, at, signal)
 }
 
 /**
- * Continues to read each partition from `next`. It fetches only partitions with new records: a broker answers the fetches of a
- * connection one after another, and waits for records at every empty partition. `unread`: why a partition could not be read.
+ * Continues to read each partition from `next`. It fetches only partitions with new records: a broker answers the
+ * fetches of a connection one after another, and waits for records at every empty partition. `unread`: why a partition
+ * could not be read.
  */
-const searchForEvent = async (world: WriteWorld, { topic, id }: TestEventTarget, next: Map<number, bigint>, signal: AbortSignal) => {
+const searchForEvent = async (
+  world: WriteWorld,
+  { topic, id }: TestEventTarget,
+  next: Map<number, bigint>,
+  signal: AbortSignal,
+) => {
   const ends = await readTopicOffsets(world, 'last-stable', topic, signal)
-  const results = await mapConcurrently(ends, PARALLEL_FETCHES, async ({ partition, offset: end }): Promise<boolean | string> => {
-    const from = next.get(partition) ?? 0n
-    if (!end.known) return `${formatPartition({ topic, partition })}: ${end.why}`
-    if (end.value <= from) return false
-    const page = await world.kafka.fetch({ topic, partition }, from, FETCH_LIMITS, signal).catch(unlessAborted(signal, errorMessage))
-    if (typeof page === 'string') return page
-    next.set(partition, page.next)
-    return page.records.some(({ key, value }) => value?.includes(id) === true || key?.includes(id) === true)
-  })
+  const results = await mapConcurrently(
+    ends,
+    PARALLEL_FETCHES,
+    async ({ partition, offset: end }): Promise<boolean | string> => {
+      const from = next.get(partition) ?? 0n
+      if (!end.known) return `${formatPartition({ topic, partition })}: ${end.why}`
+      if (end.value <= from) return false
+      const page = await world.kafka
+        .fetch({ topic, partition }, from, FETCH_LIMITS, signal)
+        .catch(unlessAborted(signal, errorMessage))
+      if (typeof page === 'string') return page
+      next.set(partition, page.next)
+      return page.records.some(({ key, value }) => value?.includes(id) === true || key?.includes(id) === true)
+    },
+  )
   return { found: results.includes(true), unread: results.find((result) => typeof result === 'string') ?? null }
 }
 
 /** Why the event did not arrive; null: it did. */
-const sendAndFindEvent = async (world: WriteWorld, sent: TestEventTarget, signal: AbortSignal): Promise<string | null> => {
+const sendAndFindEvent = async (
+  world: WriteWorld,
+  sent: TestEventTarget,
+  signal: AbortSignal,
+): Promise<string | null> => {
   const before = await readTopicOffsets(world, 'high-watermark', sent.topic, signal)
-  const next = new Map(before.flatMap(({ partition, offset }) => (offset.known ? [[partition, offset.value] as const] : [])))
+  const next = new Map(
+    before.flatMap(({ partition, offset }) => (offset.known ? [[partition, offset.value] as const] : [])),
+  )
   const status = await world.change.services.send(sent.url, { id: sent.id, test: 'recovery', sentBy: 'kdr' }, signal)
   if (status < 200 || status > 299) return `${sent.url} answers HTTP ${status}`
   const search = () => searchForEvent(world, sent, next, signal)
-  const { found, unread } = await poll(world.clock, search, { until: (result) => result.found, every: seconds(1), timeout: ARRIVAL_TIMEOUT_MS, signal })
+  const { found, unread } = await poll(world.clock, search, {
+    until: (result) => result.found,
+    every: seconds(1),
+    timeout: ARRIVAL_TIMEOUT_MS,
+    signal,
+  })
   if (found) return null
   const accepted = `${sent.url} accepted the event, but ${sent.topic}`
   return unread === null ? `${accepted} does not have it` : `${accepted} could not be read completely: ${unread}`
@@ -139,7 +178,10 @@ export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problem
     effect: 'probe',
     guards: [],
     budget: { expected: seconds(5), deadline: minutes(2) },
-    resolve: async (world) => (event === null ? { nothing: 'no test event is configured' } : { target: { ...event, id: `kdr-${world.clock.randomHex(8)}` } }),
+    resolve: async (world) =>
+      event === null
+        ? { nothing: 'no test event is configured' }
+        : { target: { ...event, id: `kdr-${world.clock.randomHex(8)}` } },
     preview: ({ url, topic, id }) => ({
       sentence: `send an event with the id ${id} to ${url}, and look for it in ${topic}`,
       changes: ['one more event in the topic'],
@@ -150,6 +192,7 @@ export const sendTestEvent = (event: Omit<TestEventTarget, 'id'> | null, problem
       result = problem ?? `${sent.topic} has the event ${sent.id}`
     },
     expect: (now) => now,
-    done: () => (result === null ? { state: 'not-started', detail: 'no event was sent' } : { state: 'done', detail: result }),
+    done: () =>
+      result === null ? { state: 'not-started', detail: 'no event was sent' } : { state: 'done', detail: result },
   })
 }

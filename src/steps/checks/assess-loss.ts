@@ -1,5 +1,5 @@
-// Finds what a cluster has lost since a survey or a backup, or compared with another cluster. It first reads more details where
-// the judgement needs them.
+// Finds what a cluster has lost since a survey or a backup, or compared with another cluster. It first reads more
+// details where the judgement needs them.
 import { RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
 import type { RunEvent } from '../../engine/events.ts'
 import { decodeJournalValue } from '../../engine/journal-values.ts'
@@ -19,7 +19,11 @@ export interface LossAssessmentInputs {
 }
 
 /** Throws `no-broker-answered`. */
-export const assessLosses = async (kafka: KafkaReader, inputs: LossAssessmentInputs, signal: AbortSignal): Promise<LossAssessment> => {
+export const assessLosses = async (
+  kafka: KafkaReader,
+  inputs: LossAssessmentInputs,
+  signal: AbortSignal,
+): Promise<LossAssessment> => {
   const { against, now } = inputs
   const traces = against.kind === 'cluster' ? new Map() : await readDivergencePoints(kafka, against.survey, now, signal)
   return assessLoss({ ...inputs, traces })
@@ -27,7 +31,8 @@ export const assessLosses = async (kafka: KafkaReader, inputs: LossAssessmentInp
 
 /** A restore report in a journal. An older kdr wrote fewer fields. */
 interface JournalledRestoreReport extends Pick<RestoreReport, 'name'>, Partial<Pick<RestoreReport, 'backedUpAt'>> {
-  readonly partitions: readonly (Pick<RestoredPartition, 'topic' | 'partition' | 'base' | 'records'> & Partial<RestoredPartition>)[]
+  readonly partitions: readonly (Pick<RestoredPartition, 'topic' | 'partition' | 'base' | 'records'> &
+    Partial<RestoredPartition>)[]
 }
 
 const isRestoreReport = (value: unknown): value is JournalledRestoreReport =>
@@ -36,15 +41,25 @@ const isRestoreReport = (value: unknown): value is JournalledRestoreReport =>
 const toRestoredRows = (report: JournalledRestoreReport, restoredAt: Instant): readonly RestoredPartitionReport[] => {
   const backedUpAt = parseInstant(report.backedUpAt ?? '')
   if (Number.isNaN(backedUpAt)) return []
-  return report.partitions.flatMap(({ topic, partition, base, records, topicId, sourceTopicId, through, lacking = 0, until = -1 }) => {
-    if (topicId == null || sourceTopicId == null || through === undefined) return []
-    const extent = { through: BigInt(through), lacking, end: BigInt(base) + BigInt(records), until: until < 0 ? null : until }
-    return [{ topic, partition, topicId, sourceTopicId, ...extent, backup: report.name, backedUpAt, restoredAt }]
-  })
+  return report.partitions.flatMap(
+    ({ topic, partition, base, records, topicId, sourceTopicId, through, lacking = 0, until = -1 }) => {
+      if (topicId == null || sourceTopicId == null || through === undefined) return []
+      const extent = {
+        through: BigInt(through),
+        lacking,
+        end: BigInt(base) + BigInt(records),
+        until: until < 0 ? null : until,
+      }
+      return [{ topic, partition, topicId, sourceTopicId, ...extent, backup: report.name, backedUpAt, restoredAt }]
+    },
+  )
 }
 
 /** The restores reported in these events of a run that began at `restoredAt`. */
-export const findRestoresInEvents = (events: readonly RunEvent[], restoredAt: Instant): readonly RestoredPartitionReport[] =>
+export const findRestoresInEvents = (
+  events: readonly RunEvent[],
+  restoredAt: Instant,
+): readonly RestoredPartitionReport[] =>
   events.flatMap((event) => {
     if (event.type !== 'step.settled' || event.step !== RESTORE_REPORT_STEP_ID) return []
     const target: unknown = decodeJournalValue(event.target)

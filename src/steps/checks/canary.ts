@@ -26,8 +26,8 @@ const RECORDS_PER_PARTITION = 5
 const PARALLEL_PARTITIONS = 16
 
 /**
- * How long kdr waits for the next record. Leaders may have just moved, and followers may use a broker's old address: a pod comes back with
- * another one, and the JVM caches the old one for 30 s (InetAddress).
+ * How long kdr waits for the next record. Leaders may have just moved, and followers may use a broker's old address: a
+ * pod comes back with another one, and the JVM caches the old one for 30 s (InetAddress).
  */
 const STALL_TIMEOUT_MS = seconds(45)
 
@@ -43,7 +43,8 @@ const countPending = (pending: readonly PendingCanaryRecords[]): number => sumBy
 export const assignCanaryReplicas = (brokers: readonly number[]): CanaryTarget['assignments'] =>
   brokers.map((_, first) => [...brokers.slice(first), ...brokers.slice(0, first)].slice(0, 3))
 
-export const computeP99 = (latencies: readonly Millis[]): Millis => latencies.toSorted((a, b) => a - b)[Math.ceil(latencies.length * 0.99) - 1] ?? 0
+export const computeP99 = (latencies: readonly Millis[]): Millis =>
+  latencies.toSorted((a, b) => a - b)[Math.ceil(latencies.length * 0.99) - 1] ?? 0
 
 /** Counts the records that came back, and detects when no response has arrived for too long. */
 class CanaryProgress {
@@ -66,7 +67,10 @@ class CanaryProgress {
     this.markAlive()
     this.#done += records
     const [done, total] = [this.#done, this.#total]
-    this.#world.reportProgress({ detail: `${done} of ${total} canary records came back`, measure: { done, total, unit: 'records' } })
+    this.#world.reportProgress({
+      detail: `${done} of ${total} canary records came back`,
+      measure: { done, total, unit: 'records' },
+    })
   }
 
   get isStalled(): boolean {
@@ -80,21 +84,33 @@ class CanaryProgress {
 }
 
 /** Records that the last round still waited for count as records of this one. */
-const sendRound = async (world: ActWorld, { topic, assignments }: CanaryTarget, pending: readonly PendingCanaryRecords[], signal: AbortSignal) => {
+const sendRound = async (
+  world: ActWorld,
+  { topic, assignments }: CanaryTarget,
+  pending: readonly PendingCanaryRecords[],
+  signal: AbortSignal,
+) => {
   const sent = assignments.length * RECORDS_PER_PARTITION + countPending(pending)
   const progress = new CanaryProgress(world, sent)
   const latencies: Millis[] = []
   let problem: string | null = null
-  const receivedCounts = await mapConcurrently([...pending.entries()], PARALLEL_PARTITIONS, ([partition, partitionPending]) =>
-    roundTripPartition(world, { topic, partition }, partitionPending, latencies, progress, signal).catch((error: unknown) => {
-      problem ??= errorMessage(error)
-      return 0
-    }),
+  const receivedCounts = await mapConcurrently(
+    [...pending.entries()],
+    PARALLEL_PARTITIONS,
+    ([partition, partitionPending]) =>
+      roundTripPartition(world, { topic, partition }, partitionPending, latencies, progress, signal).catch(
+        (error: unknown) => {
+          problem ??= errorMessage(error)
+          return 0
+        },
+      ),
   )
   return {
     sent,
     received: sumBy(receivedCounts, (records) => records),
-    ledBy: assignments.flatMap(([leader = -1], partition) => (receivedCounts[partition] !== 0 && pending[partition]?.ids.size === 0 ? [leader] : [])),
+    ledBy: assignments.flatMap(([leader = -1], partition) =>
+      receivedCounts[partition] !== 0 && pending[partition]?.ids.size === 0 ? [leader] : [],
+    ),
     p99: Math.round(computeP99(latencies)),
     problem,
   }
@@ -110,7 +126,10 @@ const roundTripPartition = async (
   signal: AbortSignal,
 ): Promise<number> => {
   const { clock, change, kafka, run } = world
-  const ids = Array.from({ length: RECORDS_PER_PARTITION }, (_, index) => `${run}-${at.partition}-${index}-${clock.randomHex(4)}`)
+  const ids = Array.from(
+    { length: RECORDS_PER_PARTITION },
+    (_, index) => `${run}-${at.partition}-${index}-${clock.randomHex(4)}`,
+  )
   const missing = pending.ids
   const expected = missing.size + ids.length
   if (missing.size === 0) pending.from = null
@@ -128,7 +147,11 @@ const roundTripPartition = async (
   let next = pending.from ?? 0n
   while (missing.size > 0 && !progress.isStalled) {
     const from = next
-    const page = await progress.retry(seconds(0.5), () => kafka.fetch(at, from, { maxBytes: MIB, maxWait: 500 }, signal), signal)
+    const page = await progress.retry(
+      seconds(0.5),
+      () => kafka.fetch(at, from, { maxBytes: MIB, maxWait: 500 }, signal),
+      signal,
+    )
     const received = page.records.filter(({ value }) => missing.delete(value?.toString() ?? '')).length
     if (received > 0) progress.add(received)
     else await clock.sleep(seconds(0.1), signal)
@@ -138,7 +161,10 @@ const roundTripPartition = async (
 }
 
 export const CANARY_TOPIC_PREFIX = '__kdr_canary_'
-/** A verification takes no lock, so other runs may have canaries too. Its topic names therefore carry their creation time in seconds. */
+/**
+ * A verification takes no lock, so other runs may have canaries too. Its topic names therefore carry their creation
+ * time in seconds.
+ */
 const TIMED_TOPIC_PATTERN = /^__kdr_canary_at(\d+)_/
 /** No verification takes so long. */
 const ABANDONED_TOPIC_AGE_MS = hours(1)
@@ -152,7 +178,12 @@ export const generateCanaryTopicName = (clock: Clock, concurrent: boolean): stri
   `${CANARY_TOPIC_PREFIX}${concurrent ? `at${Math.floor(clock.now() / 1000)}_` : ''}${clock.randomHex(6)}`
 
 /** Stops after a round whose 99th percentile is below `p99Limit`. */
-const runCanary = async (world: ActWorld, target: CanaryTarget, p99Limit: Millis, signal: AbortSignal): Promise<CanaryResult> => {
+const runCanary = async (
+  world: ActWorld,
+  target: CanaryTarget,
+  p99Limit: Millis,
+  signal: AbortSignal,
+): Promise<CanaryResult> => {
   const { topic, assignments } = target
   const pending = assignments.map((): PendingCanaryRecords => ({ ids: new Set(), from: null }))
   let round: Pick<CanaryResult, 'sent' | 'received' | 'ledBy' | 'p99' | 'problem'> = {
@@ -170,7 +201,8 @@ const runCanary = async (world: ActWorld, target: CanaryTarget, p99Limit: Millis
     round = await sendRound(world, target, pending, signal)
     rounds += 1
     slowUntil = Math.min(slowUntil, world.clock.monotonic() + SLOW_RETRY_WINDOW_MS)
-    if (countPending(pending) === 0) return round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= slowUntil
+    if (countPending(pending) === 0)
+      return round.problem !== null || round.p99 < p99Limit || world.clock.monotonic() >= slowUntil
     // Missing records get one more round.
     const isLast = waited
     waited = true
@@ -188,18 +220,34 @@ const runCanary = async (world: ActWorld, target: CanaryTarget, p99Limit: Millis
       if (!left) round = { ...round, problem: round.problem ?? `${topic} could not be deleted: ${errorMessage(error)}` }
     })
   }
-  return { at: world.clock.now(), ...round, lost: round.sent - round.received, rounds, ...(waited ? { waited } : {}), ...(left ? { left } : {}) }
+  return {
+    at: world.clock.now(),
+    ...round,
+    lost: round.sent - round.received,
+    rounds,
+    ...(waited ? { waited } : {}),
+    ...(left ? { left } : {}),
+  }
 }
 
 /** delete.topic.enable=false: a topic that stays does not mean that a broker has failed. */
 const isDeletionDisabled = (error: unknown): boolean => hasCode(error, 'kafka-topic-deletion-disabled')
 
-export const createProbeTopic = ({ change }: WriteWorld, { topic, assignments }: CanaryTarget, signal: AbortSignal): Promise<void> =>
-  change.probe.createTopic(topic, assignments, { 'min.insync.replicas': String(Math.min(CANARY_MIN_ISR, assignments[0]?.length ?? 1)) }, signal)
+export const createProbeTopic = (
+  { change }: WriteWorld,
+  { topic, assignments }: CanaryTarget,
+  signal: AbortSignal,
+): Promise<void> =>
+  change.probe.createTopic(
+    topic,
+    assignments,
+    { 'min.insync.replicas': String(Math.min(CANARY_MIN_ISR, assignments[0]?.length ?? 1)) },
+    signal,
+  )
 
 /**
- * After the ZooKeeper quorum was lost, a controller whose session ended answers UNKNOWN_SERVER_ERROR until it has a new one
- * (KeeperException, ZkAdminManager.createTopics). kdr then deletes what exists of the topic and tries again.
+ * After the ZooKeeper quorum was lost, a controller whose session ended answers UNKNOWN_SERVER_ERROR until it has a new
+ * one (KeeperException, ZkAdminManager.createTopics). kdr then deletes what exists of the topic and tries again.
  */
 const createCanaryTopic = (world: ActWorld, target: CanaryTarget, signal: AbortSignal): Promise<void> => {
   const createOnce = () =>
@@ -210,7 +258,10 @@ const createCanaryTopic = (world: ActWorld, target: CanaryTarget, signal: AbortS
   return new CanaryProgress(world, 0).retry(RETRY_INTERVAL_MS, createOnce, signal)
 }
 
-/** Deletes canary topics that a killed run of kdr left. `concurrent`: only those that are too old to belong to a live run. */
+/**
+ * Deletes canary topics that a killed run of kdr left. `concurrent`: only those that are too old to belong to a live
+ * run.
+ */
 const deleteAbandonedCanaries = async (world: WriteWorld, concurrent: boolean, signal: AbortSignal): Promise<void> => {
   // The step has just taken a survey. In a large cluster another list of all topics takes seconds.
   const { partitions } = await world.survey([])
@@ -243,11 +294,18 @@ interface CanaryStepOptions {
   readonly concurrent?: boolean
 }
 
-export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurrent = false }: CanaryStepOptions): Step =>
+export const sendCanaryRecords = ({
+  through,
+  thresholds,
+  id = 'canary',
+  concurrent = false,
+}: CanaryStepOptions): Step =>
   act<CanaryTarget>({
     id,
     title: 'Send canary records through the brokers and read them back',
-    why: 'A broker can be registered and in sync, and still not serve clients. Records that come back prove that it does.',
+    why:
+      'A broker can be registered and in sync, and still not serve clients. ' +
+      'Records that come back prove that it does.',
     effect: 'probe',
     budget: { expected: seconds(5), deadline: minutes(4), scalesWithCluster: true },
     guards: [],
@@ -255,36 +313,55 @@ export const sendCanaryRecords = ({ through, thresholds, id = 'canary', concurre
       const now = await world.survey()
       if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
       const required = through()
-      const lost = now.brokers.value.find(({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised))
-      if (lost !== undefined) return { blocked: `broker ${lost.id} advertises ${lost.endpoint}, where it does not answer`, hint: ADVERTISED_HINT }
+      const lost = now.brokers.value.find(
+        ({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised),
+      )
+      if (lost !== undefined)
+        return {
+          blocked: `broker ${lost.id} advertises ${lost.endpoint}, where it does not answer`,
+          hint: ADVERTISED_HINT,
+        }
       // If ZooKeeper cannot be read, creating the topic proves more than any list of registrations.
       const isLive = ({ registered }: SurveyedBroker) => isKnownTrue(registered) || (concurrent && !registered.known)
-      const live = now.brokers.value.filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker))).map(({ id }) => id)
+      const live = now.brokers.value
+        .filter((broker) => isLive(broker) && (required.includes(broker.id) || isReachableByClients(broker)))
+        .map(({ id }) => id)
       const missing = required.filter((id) => !live.includes(id))
       if (missing.length > 0) return { unknown: `broker ${joinTruncated(missing)} is not registered` }
       if (live.length === 0) return { unknown: 'no broker is registered' }
-      return { target: { topic: generateCanaryTopicName(world.clock, concurrent), assignments: assignCanaryReplicas(live) } }
+      return {
+        target: { topic: generateCanaryTopicName(world.clock, concurrent), assignments: assignCanaryReplicas(live) },
+      }
     },
     preview: ({ topic, assignments }) => ({
-      sentence: `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, read them back, then delete the topic`,
+      sentence:
+        `create ${topic} with ${assignments.length} partitions, send ${RECORDS_PER_PARTITION} records to each, ` +
+        'read them back, then delete the topic',
       changes: ['kdr changes only its own topic, and deletes it at the end'],
     }),
-    act: async (world, target, signal) => ({ canary: known(await runCanary(world, target, thresholds.roundTripP99, signal), `canary ${target.topic}`) }),
+    act: async (world, target, signal) => ({
+      canary: known(await runCanary(world, target, thresholds.roundTripP99, signal), `canary ${target.topic}`),
+    }),
     expect: (now) => now,
     done: (now, { topic }) => {
-      if (!now.canary.known || now.canary.by !== `canary ${topic}`) return { state: 'not-started', detail: 'no canary record was sent' }
+      if (!now.canary.known || now.canary.by !== `canary ${topic}`)
+        return { state: 'not-started', detail: 'no canary record was sent' }
       const { sent, received, p99, lost, problem, left, waited, rounds = 1 } = now.canary.value
       const p99Limit = thresholds.roundTripP99
       const detail = compact([
-        `${received} of ${sent} canary records came back, p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
+        `${received} of ${sent} canary records came back, ` +
+          `p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
         p99 >= p99Limit && `slower than ${formatDuration(p99Limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`,
         waited === true && lost === 0 && 'some could be read only after a second wait',
         left === true && `topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`,
       ]).join('; ')
       // A retry sends the canary again, because a failed result cannot verify anything.
-      return lost > 0 || problem !== null ? { state: 'not-started', detail, fatalReason: detail } : { state: 'done', detail }
+      return lost > 0 || problem !== null
+        ? { state: 'not-started', detail, fatalReason: detail }
+        : { state: 'done', detail }
     },
   })
 
 /** Whether the last canary passed through a partition that this broker leads. */
-export const didCanaryPassBroker = (now: Survey, broker: number): boolean => now.canary.known && now.canary.value.ledBy.includes(broker)
+export const didCanaryPassBroker = (now: Survey, broker: number): boolean =>
+  now.canary.known && now.canary.value.ledBy.includes(broker)

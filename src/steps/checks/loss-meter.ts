@@ -34,15 +34,18 @@ interface ScenarioLossHints {
   /** Why more may be lost than the logs show. */
   readonly doubt?: () => string | null
   /**
-   * Partitions whose leader may have started without their records, by force. A ZooKeeper controller keeps the epoch of a leader that it never
-   * saw dead, and new records of that epoch would hide the loss.
+   * Partitions whose leader may have started without their records, by force. A ZooKeeper controller keeps the epoch of
+   * a leader that it never saw dead, and new records of that epoch would hide the loss.
    */
   readonly atRisk?: () => readonly string[]
   /** Topics that had unclean election on at some time of the run. */
   readonly uncleanSeen?: () => readonly string[]
 }
 
-export const createLossMeter = (disks: ReplicaDisks, { doubt = () => null, atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {}): LossMeter => {
+export const createLossMeter = (
+  disks: ReplicaDisks,
+  { doubt = () => null, atRisk = () => [], uncleanSeen = () => [] }: ScenarioLossHints = {},
+): LossMeter => {
   let after: LeaderEpochEnds = new Map()
   return {
     read: async (world) => {
@@ -51,7 +54,9 @@ export const createLossMeter = (disks: ReplicaDisks, { doubt = () => null, atRis
       const now = await surveyWithPartitions(world)
       const led = isProjected(now) ? [] : listPartitionRows(now).filter(({ leader }) => leader >= 0)
       const queries = led.flatMap(({ topic, partition }) =>
-        baselines.flatMap(({ ends }) => ends[formatPartition({ topic, partition })]?.marks ?? []).map(({ epoch }) => ({ topic, partition, epoch })),
+        baselines
+          .flatMap(({ ends }) => ends[formatPartition({ topic, partition })]?.marks ?? [])
+          .map(({ epoch }) => ({ topic, partition, epoch })),
       )
       after = await readLeaderEpochEnds(world, queries, MAX_EPOCH_ATTEMPTS)
     },
@@ -64,25 +69,35 @@ export const createLossMeter = (disks: ReplicaDisks, { doubt = () => null, atRis
       })
       const why = doubt() ?? (measured.known && measured.value === 0 ? describeStaleLeaderRisk(atRisk()) : null)
       if (why === null) return measured
-      return unknown(measured.known && measured.value > 0 ? `the logs lack ${measured.value} acknowledged records; ${why}` : why, measured.by)
+      return unknown(
+        measured.known && measured.value > 0 ? `the logs lack ${measured.value} acknowledged records; ${why}` : why,
+        measured.by,
+      )
     },
   }
 }
 
 /** For a loss that no log shows. */
-export const createUnknownLossMeter = (why: string, by: string): LossMeter => ({ read: async () => {}, judge: () => unknown(why, by) })
+export const createUnknownLossMeter = (why: string, by: string): LossMeter => ({
+  read: async () => {},
+  judge: () => unknown(why, by),
+})
 
-// After a lost majority of brokers: no log may end before its committed offset, and no more records may be lost than the operator accepted.
+// After a lost majority of brokers: no log may end before its committed offset, and no more records may be lost than
+// the operator accepted.
 
 const hasTopicOfPartition = ({ partitions }: Survey, name: string): boolean =>
   partitions.known && partitions.value.topic(name.slice(0, name.lastIndexOf('-'))) !== undefined
 
-/** Compares log end offsets with the snapshot: a committed offset may go back only by a loss that the operator typed. */
+/**
+ * Compares log end offsets with the snapshot: a committed offset may go back only by a loss that the operator typed.
+ */
 export const checkLogEndsKept =
   (snapshot: Decision<OutageSnapshot>, judged: Decision<LeaderlessVerdicts>) =>
   (now: Survey): readonly HealthCheck[] => {
     const check = { id: 'log-ends', title: 'No log end offset is below the committed offset' }
-    if (!now.logs.known) return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${now.logs.why}`, source: now.logs.by }]
+    if (!now.logs.known)
+      return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${now.logs.why}`, source: now.logs.by }]
     const accepted = new Map((judged.valueOrNull()?.elections ?? []).map((election) => [election.name, election]))
     const wrong: string[] = []
     const unreadable: string[] = []
@@ -98,18 +113,25 @@ export const checkLogEndsKept =
       else compared += 1
     }
     if (wrong.length > 0) return [{ ...check, result: 'FAIL', detail: joinTruncated(wrong), source: now.logs.by }]
-    if (unreadable.length > 0) return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${joinTruncated(unreadable)}`, source: now.logs.by }]
+    if (unreadable.length > 0)
+      return [{ ...check, result: 'UNKNOWN', detail: `not seen: ${joinTruncated(unreadable)}`, source: now.logs.by }]
     // If no partition had a leader then, the loss is measured against the disks alone.
     if (compared === 0) return []
     const text = `${plural(compared, 'partition')} compared with the snapshot`
     return [{ ...check, ...passCheck(toEvidence(compared, 'partition'), text), source: now.logs.by }]
   }
 
-/** An election after lost disks has no upper limit for its loss, unless min.insync.replicas gives one. null: all have one. */
+/**
+ * An election after lost disks has no upper limit for its loss, unless min.insync.replicas gives one. null: all have
+ * one.
+ */
 export const describeUnboundedLoss = (judged: Decision<LeaderlessVerdicts>): string | null => {
   const elections = judged.valueOrNull()?.elections ?? []
   const unbounded = elections.filter(({ acknowledged }) => acknowledged.atMost === null)
   if (unbounded.length === 0) return null
   const least = sumBy(elections, ({ acknowledged }) => acknowledged.atLeast)
-  return `at least ${least} acknowledged records, possibly more, of ${joinTruncated(unbounded.map(({ name }) => name))}: the operator accepted this loss`
+  return (
+    `at least ${least} acknowledged records, possibly more, ` +
+    `of ${joinTruncated(unbounded.map(({ name }) => name))}: the operator accepted this loss`
+  )
 }

@@ -8,7 +8,13 @@ import { isKnownTrue, type Known, known, unknown } from '../../model/known.ts'
 import type { SurveyedBroker } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { formatBytes, formatDuration, KIB, MIB, type Millis, minutes, seconds } from '../../units.ts'
-import { assignCanaryReplicas, type CanaryTarget, computeP99, createProbeTopic, generateCanaryTopicName } from './canary.ts'
+import {
+  assignCanaryReplicas,
+  type CanaryTarget,
+  computeP99,
+  createProbeTopic,
+  generateCanaryTopicName,
+} from './canary.ts'
 
 /** The test ends at whichever limit comes first. */
 export interface LoadTestLimits {
@@ -27,11 +33,22 @@ const MIN_FREE_SPACE_FACTOR = 10
 /** Brokers whose disks the load could fill. */
 const listBrokersLowOnSpace = (brokers: readonly SurveyedBroker[], bytes: number): readonly number[] =>
   brokers.flatMap(({ id, logDirs }) =>
-    logDirs.known && logDirs.value.some(({ usableBytes }) => usableBytes !== null && usableBytes < bytes * MIN_FREE_SPACE_FACTOR) ? [id] : [],
+    logDirs.known &&
+    logDirs.value.some(({ usableBytes }) => usableBytes !== null && usableBytes < bytes * MIN_FREE_SPACE_FACTOR)
+      ? [id]
+      : [],
   )
 
-/** Writes to all partitions at once, to each one batch after another. The first batch of each opens connections, and does not count. */
-const measureThroughput = async (world: WriteWorld, { topic, assignments }: CanaryTarget, { length, bytes }: LoadTestLimits, signal: AbortSignal) => {
+/**
+ * Writes to all partitions at once, to each one batch after another. The first batch of each opens connections, and
+ * does not count.
+ */
+const measureThroughput = async (
+  world: WriteWorld,
+  { topic, assignments }: CanaryTarget,
+  { length, bytes }: LoadTestLimits,
+  signal: AbortSignal,
+) => {
   const { clock, change } = world
   const value = Buffer.from(clock.randomHex(RECORD_BYTES / 2))
   const batch = Array.from({ length: RECORDS_PER_BATCH }, () => ({ key: null, value }))
@@ -52,7 +69,11 @@ const measureThroughput = async (world: WriteWorld, { topic, assignments }: Cana
     }),
   )
   const took = Math.max(1, clock.monotonic() - start)
-  return { at: clock.now(), bytesPerSecond: Math.round((countBytes() * 1000) / took), p99: Math.round(computeP99(latencies) * 10) / 10 }
+  return {
+    at: clock.now(),
+    bytesPerSecond: Math.round((countBytes() * 1000) / took),
+    p99: Math.round(computeP99(latencies) * 10) / 10,
+  }
 }
 
 /** `onResult` gets the result, or the reason why there is none. */
@@ -68,23 +89,38 @@ export const runLoadTest = (limits: LoadTestLimits, onResult: (load: Known<LoadT
     resolve: async (world) => {
       const { brokers } = await world.survey(['brokers', 'log-dirs'])
       if (!brokers.known) return { unknown: `the brokers could not be read: ${brokers.why}` }
-      const live = brokers.value.filter(({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable))
+      const live = brokers.value.filter(
+        ({ registered, reachable }) => isKnownTrue(registered) && isKnownTrue(reachable),
+      )
       const full = listBrokersLowOnSpace(live, limits.bytes)
-      if (full.length > 0) return { blocked: `the disk of broker ${joinTruncated(full)} has too little room for a load test` }
+      if (full.length > 0)
+        return { blocked: `the disk of broker ${joinTruncated(full)} has too little room for a load test` }
       if (live.length === 0) return { unknown: 'no broker answers' }
-      return { target: { topic: generateCanaryTopicName(world.clock, true), assignments: assignCanaryReplicas(live.map(({ id }) => id)) } }
+      return {
+        target: {
+          topic: generateCanaryTopicName(world.clock, true),
+          assignments: assignCanaryReplicas(live.map(({ id }) => id)),
+        },
+      }
     },
     preview: ({ topic, assignments }) => ({
-      sentence: `create ${topic}, write to it for ${formatDuration(limits.length)}, at most ${formatBytes(limits.bytes)}, then delete it`,
-      changes: [`${assignments.length} partitions take records of kdr; other clients share the brokers with them meanwhile`],
+      sentence:
+        `create ${topic}, write to it for ${formatDuration(limits.length)}, at most ${formatBytes(limits.bytes)}, ` +
+        'then delete it',
+      changes: [
+        `${assignments.length} partitions take records of kdr; other clients share the brokers with them meanwhile`,
+      ],
     }),
     act: async (world, target, signal) => {
       const measuring = createProbeTopic(world, target, signal)
         .then(() => measureThroughput(world, target, limits, signal))
         .catch(unlessAborted(signal, errorMessage))
       // The next canary deletes what is left.
-      const load = await measuring.finally(() => world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined))
-      detail = typeof load === 'string' ? load : `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`
+      const load = await measuring.finally(() =>
+        world.change.probe.deleteTopic(target.topic, signal).catch(() => undefined),
+      )
+      detail =
+        typeof load === 'string' ? load : `${formatBytes(load.bytesPerSecond)}/s, p99 ${formatDuration(load.p99)}`
       onResult(typeof load === 'string' ? unknown(load, LOAD_TEST_SOURCE) : known(load, LOAD_TEST_SOURCE))
     },
     expect: (now) => now,

@@ -3,7 +3,12 @@ import { compact, unique } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { type HealthCheck, type HealthThresholds, isFailedOrUnknown, joinTruncated } from '../../judgement/findings.ts'
 import { checkClusterHealth } from '../../judgement/health.ts'
-import { describePreexisting, findPreexistingProblems, NO_PREEXISTING_PROBLEMS, type PreexistingProblems } from '../../judgement/preexisting.ts'
+import {
+  describePreexisting,
+  findPreexistingProblems,
+  NO_PREEXISTING_PROBLEMS,
+  type PreexistingProblems,
+} from '../../judgement/preexisting.ts'
 import { toEvidence } from '../../model/evidence.ts'
 import { findBrokerById, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import { isProjected } from '../../survey/projection.ts'
@@ -21,7 +26,8 @@ const LEADER_BALANCE_CHECK = 'leader-balance'
 const describeFailedChecks = (checks: readonly HealthCheck[]): readonly string[] =>
   checks.filter(isFailedOrUnknown).map(({ result, title, detail }) => `${title}: ${result}, ${detail}`)
 
-const formatRemarks = (label: string, remarks: readonly string[]): string => (remarks.length === 0 ? '' : `; ${label}: ${remarks.join('; ')}`)
+const formatRemarks = (label: string, remarks: readonly string[]): string =>
+  remarks.length === 0 ? '' : `; ${label}: ${remarks.join('; ')}`
 
 /** What a recovery has to prove. */
 export interface RecoveryCriteria {
@@ -42,11 +48,20 @@ export interface RecoveryCriteria {
 }
 
 /** Runs every check against what the run changed. */
-const createHealthChecker = ({ through, before, priorProblems, thresholds, extraChecks, scope }: Omit<RecoveryCriteria, 'loss'>) => {
+const createHealthChecker = ({
+  through,
+  before,
+  priorProblems,
+  thresholds,
+  extraChecks,
+  scope,
+}: Omit<RecoveryCriteria, 'loss'>) => {
   let found: PreexistingProblems | null = null
   return (now: Survey): readonly HealthCheck[] => {
     const surveyBefore = before()
-    found ??= priorProblems?.valueOrNull() ?? (surveyBefore === null ? NO_PREEXISTING_PROBLEMS : findPreexistingProblems(surveyBefore, through()))
+    found ??=
+      priorProblems?.valueOrNull() ??
+      (surveyBefore === null ? NO_PREEXISTING_PROBLEMS : findPreexistingProblems(surveyBefore, through()))
     return [...checkClusterHealth(scope?.(now) ?? now, thresholds, found), ...(extraChecks?.(now) ?? [])]
   }
 }
@@ -57,7 +72,9 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
   return inspect<{ readonly brokers: readonly number[] }>({
     id: 'verify-recovery',
     title: 'Verify the recovery',
-    why: 'Every broker must be up, and every partition must have a leader and its full ISR. Records must pass through each recovered broker.',
+    why:
+      'Every broker must be up, and every partition must have a leader and its full ISR. ' +
+      'Records must pass through each recovered broker.',
     proves: 'recovery',
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', ...extraAspects],
     budget: { expected: seconds(5), deadline: minutes(5), scalesWithCluster: true },
@@ -66,14 +83,22 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       return { target: { brokers: through() } }
     },
     preview: ({ brokers }, commands) => ({
-      sentence: `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ${brokers.length === 0 ? 'is' : 'are'} healthy`,
-      commands: [formatUnderReplicatedCommand(commands), commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions'])],
+      sentence:
+        `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ` +
+        `${brokers.length === 0 ? 'is' : 'are'} healthy`,
+      commands: [
+        formatUnderReplicatedCommand(commands),
+        commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions']),
+      ],
     }),
-    examined: (now) => toEvidence(checks(now).filter(({ id, result }) => !ADVISORY_CHECKS.has(id) && result === 'PASS').length, 'check'),
+    examined: (now) =>
+      toEvidence(checks(now).filter(({ id, result }) => !ADVISORY_CHECKS.has(id) && result === 'PASS').length, 'check'),
     done: (now, { brokers }) => {
       const progress = summarizeVerification(now, brokers, checks(now))
       const lost = progress.state === 'done' ? loss.judge(now) : null
-      return lost?.known === true ? { ...progress, detail: `${progress.detail}; ${plural(lost.value, 'record')} lost (${lost.by})` } : progress
+      return lost?.known === true
+        ? { ...progress, detail: `${progress.detail}; ${plural(lost.value, 'record')} lost (${lost.by})` }
+        : progress
     },
     loss: loss.judge,
   })
@@ -84,13 +109,23 @@ const summarizeVerification = (now: Survey, brokers: readonly number[], all: rea
   const checks = needed.filter(({ result }) => result !== 'NOT_CHECKED')
   const advisory = describeFailedChecks(all.filter(({ id }) => ADVISORY_CHECKS.has(id) && id !== LEADER_BALANCE_CHECK))
   const silent = brokers.filter((broker) => !didCanaryPassBroker(now, broker))
-  const wrong = compact([...describeFailedChecks(checks), silent.length > 0 && `no canary record came back through broker ${joinTruncated(silent)}`])
+  const wrong = compact([
+    ...describeFailedChecks(checks),
+    silent.length > 0 && `no canary record came back through broker ${joinTruncated(silent)}`,
+  ])
   const measure = { done: checks.length + 1 - wrong.length, total: checks.length + 1, unit: 'checks' }
   if (wrong.length > 0) return { state: 'under-way', detail: wrong.join('; '), measure }
   // Checks that had nothing to examine do not count as passed.
-  const skipped = formatRemarks('not checked', unique(needed.flatMap(({ result, detail }) => (result === 'NOT_CHECKED' ? [detail] : []))))
+  const skipped = formatRemarks(
+    'not checked',
+    unique(needed.flatMap(({ result, detail }) => (result === 'NOT_CHECKED' ? [detail] : []))),
+  )
   const prior = formatRemarks('problems from before the run', unique(checks.flatMap(({ before }) => before ?? [])))
-  return { state: 'done', detail: `${measure.total} checks passed${skipped}${formatRemarks('also', advisory)}${prior}`, measure }
+  return {
+    state: 'done',
+    detail: `${measure.total} checks passed${skipped}${formatRemarks('also', advisory)}${prior}`,
+    measure,
+  }
 }
 
 interface StabilitySample {
@@ -99,7 +134,10 @@ interface StabilitySample {
   readonly brokers: readonly { readonly id: number; readonly incarnation: string | null }[]
 }
 
-/** Compares two samples an interval apart, and every survey between them. The result is reported separately, outside the RTO. */
+/**
+ * Compares two samples an interval apart, and every survey between them. The result is reported separately, outside the
+ * RTO.
+ */
 export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { readonly interval: Millis }): Step => {
   const { through, extraAspects = [], interval } = criteria
   const runChecks = createHealthChecker(criteria)
@@ -111,22 +149,40 @@ export const checkStability = (criteria: Omit<RecoveryCriteria, 'loss'> & { read
     aspects: ['members', 'brokers', 'coordination', 'partitions', 'reassigning', ...extraAspects],
     budget: { expected: interval, deadline: interval + minutes(2), scalesWithCluster: true },
     resolve: async (world) => {
-      const listUnreadable = (now: Survey) => (isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null))
+      const listUnreadable = (now: Survey) =>
+        isProjected(now) ? [] : through().filter((id) => getBrokerIncarnation(now, id) === null)
       // One slow answer must not decide whether a broker was restarted.
       const now = await surveyUntil(world, (each) => listUnreadable(each).length === 0, { attempts: 10 })
       const unreadable = listUnreadable(now)
-      if (unreadable.length > 0) return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: 'kdr doctor' }
-      return { target: { since: now.takenAt, brokers: through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) })) } }
+      if (unreadable.length > 0)
+        return { unknown: `kdr cannot tell when broker ${joinTruncated(unreadable)} started`, hint: 'kdr doctor' }
+      return {
+        target: {
+          since: now.takenAt,
+          brokers: through().map((id) => ({ id, incarnation: getBrokerIncarnation(now, id) })),
+        },
+      }
     },
     preview: () => `watch the cluster for ${formatDuration(interval)}`,
     done: (now, { since, brokers }) => {
       const checks = runChecks(now)
       const wrong = describeFailedChecks(checks.filter(({ id }) => !ADVISORY_CHECKS.has(id))).join('; ')
       const settled = wrong === '' && now.takenAt - since >= interval
-      const skewed = describeFailedChecks(checks.filter(({ id }) => id === LEADER_BALANCE_CHECK)).map((text) => `; also: ${text}`)
-      const detail = settled ? `healthy for ${formatDuration(now.takenAt - since)}${skewed.join('')}` : wrong || 'healthy so far'
-      const restarted = brokers.filter(({ id, incarnation }) => ![null, incarnation].includes(getBrokerIncarnation(now, id))).map(({ id }) => id)
-      if (restarted.length > 0) return { state: 'under-way', detail, fatalReason: `broker ${joinTruncated(restarted)} restarted during the check` }
+      const skewed = describeFailedChecks(checks.filter(({ id }) => id === LEADER_BALANCE_CHECK)).map(
+        (text) => `; also: ${text}`,
+      )
+      const detail = settled
+        ? `healthy for ${formatDuration(now.takenAt - since)}${skewed.join('')}`
+        : wrong || 'healthy so far'
+      const restarted = brokers
+        .filter(({ id, incarnation }) => ![null, incarnation].includes(getBrokerIncarnation(now, id)))
+        .map(({ id }) => id)
+      if (restarted.length > 0)
+        return {
+          state: 'under-way',
+          detail,
+          fatalReason: `broker ${joinTruncated(restarted)} restarted during the check`,
+        }
       return { state: settled ? 'done' : 'under-way', detail }
     },
   })
@@ -137,20 +193,29 @@ const getBrokerIncarnation = (now: Survey, id: number): string | null => {
   return incarnation?.known === true ? incarnation.value.toString() : null
 }
 
-// Problems that existed before the run, and that it does not repair, go into the journal, so that a resumed run is judged correctly too.
+// Problems that existed before the run, and that it does not repair, go into the journal, so that a resumed run is
+// judged correctly too.
 
 type PriorProblemInputs = Pick<RecoveryCriteria, 'through' | 'before'> & {
   /** The brokers among them that the run restarts; all of them if omitted. */
   readonly restarted?: () => readonly number[]
 }
 
-/** Comes right after the step that decides what the run is about. A run that an older kdr began records it when resumed. */
-export const recordPriorProblems = ({ through, before, restarted = through }: PriorProblemInputs): Decision<PreexistingProblems> =>
+/**
+ * Comes right after the step that decides what the run is about. A run that an older kdr began records it when resumed.
+ */
+export const recordPriorProblems = ({
+  through,
+  before,
+  restarted = through,
+}: PriorProblemInputs): Decision<PreexistingProblems> =>
   decide<PreexistingProblems>({
     id: 'note-before',
     title: 'Record what was wrong before',
     why: 'Problems that existed before the run do not make the verification fail.',
     budget: { expected: seconds(3), deadline: minutes(1) },
-    resolve: async (world) => ({ target: findPreexistingProblems(before() ?? (await world.survey()), through(), restarted()) }),
+    resolve: async (world) => ({
+      target: findPreexistingProblems(before() ?? (await world.survey()), through(), restarted()),
+    }),
     summary: (found) => describePreexisting(found) ?? 'no other problem',
   })

@@ -4,7 +4,11 @@
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Guard, type Step } from '../../engine/step.ts'
 import { hasCode, KdrError } from '../../errors.ts'
-import { describeFullDisk, getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
+import {
+  describeFullDisk,
+  getDiskSpaceStatus,
+  isServingWithoutLogDir,
+} from '../../judgement/brokers/classify-failure.ts'
 import { isOutOfService } from '../../judgement/brokers/status.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
@@ -23,11 +27,18 @@ import { type LeftoverDeletion, type MeasuredDiskInputs, readBoundClaims, readNo
 /** Without its uid: a broker that crashes at every start has another one every few seconds. */
 type StopForCleanupTarget = Pick<FailedBroker, 'broker' | 'member'>
 
-const restartPossibleGuard: Guard<StopForCleanupTarget> = { name: 'G2', check: (now, { member }) => checkBrokerStartOnNode(now, member) }
+const restartPossibleGuard: Guard<StopForCleanupTarget> = {
+  name: 'G2',
+  check: (now, { member }) => checkBrokerStartOnNode(now, member),
+}
 
 const MAX_STOP_ATTEMPTS = 10
 
-const stopCurrentIncarnation = async ({ survey, change }: WriteWorld, name: string, signal: AbortSignal): Promise<void> => {
+const stopCurrentIncarnation = async (
+  { survey, change }: WriteWorld,
+  name: string,
+  signal: AbortSignal,
+): Promise<void> => {
   for (let attempt = 1; ; attempt += 1) {
     const uid = findNodeByName(await survey(['members']), name)?.uid
     if (uid?.known !== true) throw new KdrError(`whether ${name} runs was not seen`, { code: 'not-stopped' })
@@ -53,10 +64,12 @@ export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): St
       const now = await world.survey()
       const { broker, member: name } = from.value()
       const node = findNodeByName(now, name)
-      if (node === undefined || !node.state.known) return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
+      if (node === undefined || !node.state.known)
+        return { unknown: `whether ${name} runs was not seen`, hint: 'kdr doctor' }
       if (node.state.value === 'stopped') return { nothing: `${name} does not run` }
       // A broker that its platform restarts at once is never stopped for long enough.
-      const helps = node.revives !== 'always' && (measured.value().leftovers ?? 0) > 0 && describeFullDisk(now, broker) !== null
+      const helps =
+        node.revives !== 'always' && (measured.value().leftovers ?? 0) > 0 && describeFullDisk(now, broker) !== null
       const serves = isBrokerUp(now, broker) && !isServingWithoutLogDir(now, broker)
       return !helps || serves ? { nothing: 'it would make no room' } : { target: { broker, member: name } }
     },
@@ -66,11 +79,14 @@ export const stopBrokerForCleanup = ({ from, measured }: MeasuredDiskInputs): St
       commands: [commands.stop(member, GRACEFUL_STOP_MS)],
     }),
     act: (world, { member }, signal) => stopCurrentIncarnation(world, member, signal),
-    expect: (now, { broker, member }) => projectBroker(withNodeStopped(now, member), broker, { reachable: known(false, 'projected') }),
+    expect: (now, { broker, member }) =>
+      projectBroker(withNodeStopped(now, member), broker, { reachable: known(false, 'projected') }),
     done: (now, { member }) => {
       const state = getNodeState(findNodeByName(now, member))
       if (state === null) return { state: 'unknown', detail: `${member} was not seen` }
-      return state === 'stopped' ? { state: 'done', detail: `${member} no longer runs` } : { state: 'not-started', detail: `${member} still runs` }
+      return state === 'stopped'
+        ? { state: 'done', detail: `${member} no longer runs` }
+        : { state: 'not-started', detail: `${member} still runs` }
     },
   })
 
@@ -88,7 +104,12 @@ const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = {
     if (state === 'stopped' && isOutOfService(now, broker)) return null
     // A broker that crashes at every start will have ended in a moment.
     const refuse = isBrokerUp(now, broker) ? buildRefusal : buildUnknownRefusal
-    return refuse('RUNNING', `${name} is ${state}, and only Kafka itself deletes files of a running broker`, [name], 'kdr diagnose')
+    return refuse(
+      'RUNNING',
+      `${name} is ${state}, and only Kafka itself deletes files of a running broker`,
+      [name],
+      'kdr diagnose',
+    )
   },
 }
 
@@ -98,7 +119,9 @@ const formatLeftoverSize = ({ leftovers }: DeleteLeftoversTarget): string | null
 const withLeftoversDeleted = (now: Survey, { member, leftovers }: DeleteLeftoversTarget): Survey =>
   withVolumesChanged(now, member, (volume) => {
     const freed = leftovers?.find(({ path }) => path === volume.path)?.bytes ?? 0
-    return volume.usableBytes.known ? { ...volume, usableBytes: known(volume.usableBytes.value + freed, 'projected') } : volume
+    return volume.usableBytes.known
+      ? { ...volume, usableBytes: known(volume.usableBytes.value + freed, 'projected') }
+      : volume
   })
 
 /** A broker that its platform starts again and again ends within seconds, each time. */
@@ -116,7 +139,9 @@ export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDel
   const step = act<DeleteLeftoversTarget>({
     id: 'clear-leftovers',
     title: 'Delete what Kafka would delete when it starts',
-    why: 'These files belong to deleted topics and expired records. Kafka deletes them at its start, but without room it cannot start.',
+    why:
+      'These files belong to deleted topics and expired records. ' +
+      'Kafka deletes them at its start, but without room it cannot start.',
     effect: 'delete',
     optional: true,
     // A resumed run offers it again if the disk has filled up again.
@@ -135,18 +160,28 @@ export const deleteBrokerLeftovers = ({ from }: FailedBrokerInputs): LeftoverDel
       const usage = await readNodeDiskUsage(world, name)
       if (usage.known) {
         const { leftovers } = usage.value
-        return leftovers.length === 0 ? { nothing: 'there is nothing that Kafka would delete' } : { target: { broker, member: name, leftovers } }
+        return leftovers.length === 0
+          ? { nothing: 'there is nothing that Kafka would delete' }
+          : { target: { broker, member: name, leftovers } }
       }
-      if (world.platform.disks?.canClearUninspected !== true) return { nothing: `what could be deleted was not seen: ${usage.why}` }
+      if (world.platform.disks?.canClearUninspected !== true)
+        return { nothing: `what could be deleted was not seen: ${usage.why}` }
       // Growing the volumes is simpler than starting a pod that mounts them, and gives more space.
-      if ((await readBoundClaims(world, now, name)).some(({ fixed }) => fixed === null)) return { nothing: 'the volume can grow instead' }
+      if ((await readBoundClaims(world, now, name)).some(({ fixed }) => fixed === null))
+        return { nothing: 'the volume can grow instead' }
       return { target: { broker, member: name, leftovers: null } }
     },
     preview: (target) => ({
-      sentence: `delete ${formatLeftoverSize(target) ?? 'everything'} that Kafka has marked for deletion, on the disk of ${target.member}`,
+      sentence:
+        `delete ${formatLeftoverSize(target) ?? 'everything'} that Kafka has marked for deletion, ` +
+        `on the disk of ${target.member}`,
       changes: compact([
-        ...(target.leftovers ?? []).map(({ path, count, bytes }) => `${formatBytes(bytes)} in ${path} (files and folders: ${count})`),
-        target.leftovers === null && `kdr starts a pod that mounts the volume claims of ${target.member}, then deletes it: only there it sees how much that is`,
+        ...(target.leftovers ?? []).map(
+          ({ path, count, bytes }) => `${formatBytes(bytes)} in ${path} (files and folders: ${count})`,
+        ),
+        target.leftovers === null &&
+          `kdr starts a pod that mounts the volume claims of ${target.member}, then deletes it: ` +
+            'only there it sees how much that is',
         'only files that end in .deleted, and partition folders that end in -delete',
         'no record that a client could read is deleted',
       ]),

@@ -7,7 +7,13 @@ import { act, type Decision, decide, type Guard, isWriteStep, type Step, type Wr
 import { errorMessage, KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
-import { findOverfullDisks, formatReplicaMove, isInSyncElsewhere, needsDiskSpace, planMovesOffFullDisk } from '../../judgement/plans/reassignment.ts'
+import {
+  findOverfullDisks,
+  formatReplicaMove,
+  isInSyncElsewhere,
+  needsDiskSpace,
+  planMovesOffFullDisk,
+} from '../../judgement/plans/reassignment.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
@@ -41,7 +47,8 @@ interface GrowVolumeTarget extends Pick<FailedBroker, 'broker' | 'member'> {
 const GROWTH_FACTOR = 1.5
 
 /** A claim that is being grown already is waited for. */
-const computeGrownSize = ({ bytes, wanted }: VolumeClaimSize): number => (wanted > bytes ? wanted : Math.ceil((bytes * GROWTH_FACTOR) / GIB) * GIB)
+const computeGrownSize = ({ bytes, wanted }: VolumeClaimSize): number =>
+  wanted > bytes ? wanted : Math.ceil((bytes * GROWTH_FACTOR) / GIB) * GIB
 
 /** The claims whose free space is not known, else the fullest one. */
 const selectClaimsToGrow = (now: Survey, name: string): readonly string[] => {
@@ -57,16 +64,23 @@ const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Su
     const growth = claims.find(({ seen }) => seen.claim === volume.backing?.claim)
     if (growth === undefined) return volume
     const before = valueOr(volume.usableBytes, 0)
-    return { ...volume, usableBytes: known(before + growth.to - growth.seen.bytes, 'projected'), totalBytes: known(growth.to, 'projected') }
+    return {
+      ...volume,
+      usableBytes: known(before + growth.to - growth.seen.bytes, 'projected'),
+      totalBytes: known(growth.to, 'projected'),
+    }
   })
 
 const describeStaleTemplate = (set: string): string =>
-  `the template of StatefulSet ${set} keeps the old size: recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)`
+  `the template of StatefulSet ${set} keeps the old size: ` +
+  'recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)'
 
 /** An operator that restarts nodes also sets the size of their volumes, and would set the old one again. */
 const describeSizeOwner = (now: Survey, node: string): string | null => {
   const owner = findNodeByName(now, node)?.owner
-  return owner?.known === true && owner.value?.minds === 'restart' ? `${owner.value.name} sets the size of its volumes: raise it there` : null
+  return owner?.known === true && owner.value?.minds === 'restart'
+    ? `${owner.value.name} sets the size of its volumes: raise it there`
+    : null
 }
 
 export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInputs & DiskStepInputs): Step => {
@@ -88,7 +102,8 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
       const { broker, member } = from.value()
       if (!needsDiskSpace(now, broker, diskUsed)) return { nothing: 'there is room enough' }
       const names = selectClaimsToGrow(now, member)
-      if ((world.platform.disks?.claim ?? null) === null || names.length === 0) return { nothing: 'kdr cannot grow this disk: grow it by hand' }
+      if ((world.platform.disks?.claim ?? null) === null || names.length === 0)
+        return { nothing: 'kdr cannot grow this disk: grow it by hand' }
       try {
         const claims = await readClaimSizes(world, names)
         const done = listGrownClaims(measured.value(), claims)
@@ -103,7 +118,10 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
     },
     preview: ({ claims }) => ({
       sentence: `grow ${claims.map(({ seen, to }) => `${seen.claim} from ${formatBytes(seen.bytes)} to ${formatBytes(to)}`).join(', ')}`,
-      changes: ['the larger volume costs more, and stays as large', ...unique(claims.flatMap(({ seen }) => seen.set ?? [])).map(describeStaleTemplate)],
+      changes: [
+        'the larger volume costs more, and stays as large',
+        ...unique(claims.flatMap(({ seen }) => seen.set ?? [])).map(describeStaleTemplate),
+      ],
       commands: claims.map(({ seen, to }) => {
         const patch = JSON.stringify({ spec: { resources: { requests: { storage: String(to) } } } })
         return `kubectl patch pvc ${shellQuote(seen.claim)} --patch ${shellQuote(patch)}`
@@ -138,22 +156,39 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
     why: 'A disk that stays nearly full fills up again. Only replicas that other brokers have in sync are moved.',
     budget: { expected: minutes(1), deadline: minutes(5) },
     resolve: async (world) => {
-      const now = await world.survey(['members', 'brokers', 'coordination', 'partitions', 'log-dirs', 'reassigning', 'throttles'])
+      const now = await world.survey([
+        'members',
+        'brokers',
+        'coordination',
+        'partitions',
+        'log-dirs',
+        'reassigning',
+        'throttles',
+      ])
       const { broker, member } = from.value()
       if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
       const usage = await readNodeDiskUsage(world, member)
       if (!usage.known || !(now.throttles.known || isProjected(now))) return { target: NO_MOVES }
       const moves = planMovesOffFullDisk(now, broker, usage.value.partitions, diskUsed)
-      if (moves.length === 0) return { target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(usage.value)) } }
+      if (moves.length === 0)
+        return {
+          target: { ...NO_MOVES, expiring: await suggestShorterRetention(world, now, rankTopicsBySize(usage.value)) },
+        }
       return { target: { ...NO_MOVES, moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))) } }
     },
-    preview: ({ moves }) => ({ sentence: `move ${moves.length} partitions`, changes: moves.slice(0, 50).map(formatReplicaMove) }),
+    preview: ({ moves }) => ({
+      sentence: `move ${moves.length} partitions`,
+      changes: moves.slice(0, 50).map(formatReplicaMove),
+    }),
     // The throttles can be read as soon as the broker runs.
     expect: (now) => (now.throttles.known ? now : { ...now, throttles: known([], 'projected') }),
     summary: ({ moves, expiring }) => {
       if (moves.length > 0) return joinTruncatedBy(moves, formatReplicaMove, 20)
       if (expiring === null) return 'nothing is moved: the disk has room, or no broker can take a replica'
-      return `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. These records are lost then, so that is your decision: ${expiring.command}`
+      return (
+        `the disk stays nearly full, and no broker can take a replica: ${expiring.words}. ` +
+        `These records are lost then, so that is your decision: ${expiring.command}`
+      )
     },
   })
 
@@ -162,20 +197,33 @@ const inSyncElsewhereGuard = (plan: Decision<ReplicaMovePlan>, { from }: DiskSte
   name: 'G1',
   check: (now) => {
     const names = plan.value().moves.map(formatPartition)
-    if (!now.partitions.known) return buildUnknownRefusal('G1', `the partitions were not seen: ${now.partitions.why}`, names)
+    if (!now.partitions.known)
+      return buildUnknownRefusal('G1', `the partitions were not seen: ${now.partitions.why}`, names)
     const table = now.partitions.value
     const { broker } = from.value()
     const moving = new Set(names)
-    const rows = Array.from(table.rows()).filter((row) => moving.has(formatPartition(row)) && row.replicas.includes(broker))
+    const rows = Array.from(table.rows()).filter(
+      (row) => moving.has(formatPartition(row)) && row.replicas.includes(broker),
+    )
     const alone = rows.filter((row) => !isInSyncElsewhere(table, row, broker)).map(formatPartition)
     if (alone.length === 0) return null
-    return buildRefusal('G1', 'other brokers no longer have them in sync', alone, 'wait until their replicas are in sync, then resume')
+    return buildRefusal(
+      'G1',
+      'other brokers no longer have them in sync',
+      alone,
+      'wait until their replicas are in sync, then resume',
+    )
   },
 })
 
 /** The broker is recovered without this step: a No at its gate skips it. */
-const makeOptional = (step: Step, overrides: Partial<Pick<WriteStep<unknown>, 'title' | 'why' | 'guards'>> = {}): Step =>
-  isWriteStep(step) ? { ...step, ...overrides, guards: [...step.guards, ...(overrides.guards ?? [])], optional: true } : step
+const makeOptional = (
+  step: Step,
+  overrides: Partial<Pick<WriteStep<unknown>, 'title' | 'why' | 'guards'>> = {},
+): Step =>
+  isWriteStep(step)
+    ? { ...step, ...overrides, guards: [...step.guards, ...(overrides.guards ?? [])], optional: true }
+    : step
 
 export const moveLargestReplicas = (inputs: DiskStepInputs): readonly Step[] => {
   const plan = planLargestMoves(inputs)

@@ -3,7 +3,11 @@
 import { compact, sumBy } from '../../collections.ts'
 import { type Decision, decide, inspect, type Step } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
-import { classifyFailure, getDiskSpaceStatus, isServingWithoutLogDir } from '../../judgement/brokers/classify-failure.ts'
+import {
+  classifyFailure,
+  getDiskSpaceStatus,
+  isServingWithoutLogDir,
+} from '../../judgement/brokers/classify-failure.ts'
 import { joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { needsDiskSpace } from '../../judgement/plans/reassignment.ts'
 import { isDiskFull } from '../../model/disks.ts'
@@ -29,7 +33,11 @@ export interface LeftoverDeletion {
 const USAGE_TIMEOUT_MS = minutes(2)
 
 /** `includeForeign`: also files that are not Kafka's. */
-export const readNodeDiskUsage = async ({ clock, platform: { disks } }: ReadWorld, node: string, includeForeign = false): Promise<Known<BrokerDiskUsage>> => {
+export const readNodeDiskUsage = async (
+  { clock, platform: { disks } }: ReadWorld,
+  node: string,
+  includeForeign = false,
+): Promise<Known<BrokerDiskUsage>> => {
   if (disks === undefined) return unknown('kdr does not reach the disks of this platform', node)
   return callWithin(clock, USAGE_TIMEOUT_MS, (signal) => disks.usage(node, includeForeign, signal)).then(
     (usage) => known(usage, node),
@@ -38,7 +46,10 @@ export const readNodeDiskUsage = async ({ clock, platform: { disks } }: ReadWorl
 }
 
 /** The current sizes of these volume claims. Throws the platform's errors. */
-export const readClaimSizes = async ({ clock, platform }: ReadWorld, names: readonly string[]): Promise<readonly VolumeClaimSize[]> => {
+export const readClaimSizes = async (
+  { clock, platform }: ReadWorld,
+  names: readonly string[],
+): Promise<readonly VolumeClaimSize[]> => {
   const read = platform.disks?.claim ?? null
   if (read === null) return []
   return callWithin(clock, seconds(30), (signal) => Promise.all(names.map((name) => read(name, signal))))
@@ -56,11 +67,13 @@ type TopicSizes = readonly { readonly topic: string; readonly bytes: number }[]
 /** The largest first. `paths`: only on these disks; empty: on all. */
 export const rankTopicsBySize = ({ partitions }: BrokerDiskUsage, paths: readonly string[] = []): TopicSizes => {
   const sizes = new Map<string, number>()
-  for (const { path, topic, bytes } of partitions) if (paths.length === 0 || paths.includes(path)) sizes.set(topic, (sizes.get(topic) ?? 0) + bytes)
+  for (const { path, topic, bytes } of partitions)
+    if (paths.length === 0 || paths.includes(path)) sizes.set(topic, (sizes.get(topic) ?? 0) + bytes)
   return [...sizes].map(([topic, bytes]) => ({ topic, bytes })).sort((one, other) => other.bytes - one.bytes)
 }
 
-// The topic whose records would free most space if they expired sooner. kdr only names it: these records would be lost for good.
+// The topic whose records would free most space if they expired sooner. kdr only names it: these records would be lost
+// for good.
 
 export interface RetentionAdvice {
   readonly words: string
@@ -72,7 +85,9 @@ const RETENTION_KEY = 'retention.ms'
 
 /** The topic's own override; null: it uses the brokers' default, or no broker answered. */
 const readTopicRetention = async ({ backup, clock }: ReadWorld, topic: string): Promise<number | null> => {
-  const overrides = await callWithin(clock, seconds(10), (signal) => backup.topicOverrides([topic], signal)).catch(() => new Map())
+  const overrides = await callWithin(clock, seconds(10), (signal) => backup.topicOverrides([topic], signal)).catch(
+    () => new Map(),
+  )
   const own = overrides.get(topic)
   const value = own?.known === true ? own.value.get(RETENTION_KEY) : undefined
   return value === undefined ? null : Number(value)
@@ -84,16 +99,25 @@ const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
 }
 
 /** `topics`: the largest first. null: no topic has records that expire. */
-export const suggestShorterRetention = async (world: ReadWorld, now: Survey, topics: TopicSizes): Promise<RetentionAdvice | null> => {
+export const suggestShorterRetention = async (
+  world: ReadWorld,
+  now: Survey,
+  topics: TopicSizes,
+): Promise<RetentionAdvice | null> => {
   const largest = topics.find(({ topic }) => hasDeletePolicy(now, topic))
   if (largest === undefined) return null
   const { topic, bytes } = largest
   const retention = await readTopicRetention(world, topic)
-  const kept = retention === null ? 'as long as the brokers say' : retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
+  const kept =
+    retention === null ? 'as long as the brokers say' : retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
   return {
     words: `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}`,
-    command: formatAlterConfigCommand(world.platform.commands, { type: 'topic', name: topic }, { [RETENTION_KEY]: `${shorter}` }),
+    command: formatAlterConfigCommand(
+      world.platform.commands,
+      { type: 'topic', name: topic },
+      { [RETENTION_KEY]: `${shorter}` },
+    ),
   }
 }
 
@@ -128,7 +152,11 @@ export interface DiskMeasurement {
 const MAX_LISTED_TOPICS = 10
 
 const listVolumeSpace = (now: Survey, node: string): readonly MeasuredVolume[] =>
-  listNodeVolumes(now, node).map(({ path, usableBytes, totalBytes }) => ({ path, usable: valueOr(usableBytes, null), total: valueOr(totalBytes, null) }))
+  listNodeVolumes(now, node).map(({ path, usableBytes, totalBytes }) => ({
+    path,
+    usable: valueOr(usableBytes, null),
+    total: valueOr(totalBytes, null),
+  }))
 
 const listFullPaths = (disks: readonly MeasuredVolume[]): readonly string[] =>
   disks.filter(({ usable, total }) => isDiskFull(usable, total)).map(({ path }) => path)
@@ -136,11 +164,16 @@ const listFullPaths = (disks: readonly MeasuredVolume[]): readonly string[] =>
 const countInSyncCopies = ({ partitions }: Survey, broker: number): DiskMeasurement['copies'] => {
   if (!partitions.known) return null
   const hosted = Array.from(partitions.value.rows()).filter(({ replicas }) => replicas.includes(broker))
-  return { hosted: hosted.length, alone: hosted.filter(({ isr }) => isr.every((id) => id === broker)).map(formatPartition) }
+  return {
+    hosted: hosted.length,
+    alone: hosted.filter(({ isr }) => isr.every((id) => id === broker)).map(formatPartition),
+  }
 }
 
 const describeVolume = ({ path, usable, total }: MeasuredVolume): string =>
-  usable === null || total === null ? `how full ${path} is was not seen` : `${path} has ${formatBytes(usable)} of ${formatBytes(total)} free`
+  usable === null || total === null
+    ? `how full ${path} is was not seen`
+    : `${path} has ${formatBytes(usable)} of ${formatBytes(total)} free`
 
 const describeCopies = (copies: DiskMeasurement['copies']): string => {
   if (copies === null) return 'which replicas other brokers have in sync was not seen'
@@ -149,7 +182,8 @@ const describeCopies = (copies: DiskMeasurement['copies']): string => {
   return alone.length === 0 ? text : `${text}, but not ${joinTruncated(alone)}`
 }
 
-const describeSizes = (all: readonly PathSize[]): string => joinTruncatedBy(all, ({ path, bytes }) => `${path} ${formatBytes(bytes)}`, MAX_LISTED_TOPICS)
+const describeSizes = (all: readonly PathSize[]): string =>
+  joinTruncatedBy(all, ({ path, bytes }) => `${path} ${formatBytes(bytes)}`, MAX_LISTED_TOPICS)
 
 const describeMeasurement = (measurement: DiskMeasurement): readonly string[] =>
   compact([
@@ -183,7 +217,10 @@ export const measureBrokerDisk = ({ from, diskUsed }: DiskStepInputs): Decision<
       const now = await world.survey()
       const { broker, member } = from.value()
       if (!needsDiskSpace(now, broker, diskUsed))
-        return { blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`, hint: 'kdr diagnose' }
+        return {
+          blocked: `no full disk was seen on broker ${broker} (${member}): ${classifyFailure(now, broker).because}`,
+          hint: 'kdr diagnose',
+        }
       const result = await readNodeDiskUsage(world, member, true)
       const diskUsage = valueOr(result, null)
       const disks = listVolumeSpace(now, member)
@@ -216,14 +253,23 @@ const MIN_RESERVED_FRACTION = 0.01
 /** ext4 gives the broker what it keeps for root at once, without a restart. */
 const adviseOnReservedSpace = ({ reserved, disks }: DiskMeasurement): readonly string[] =>
   reserved
-    .filter(({ path, bytes }) => bytes > MIN_RESERVED_FRACTION * (disks.find((disk) => disk.path === path)?.total ?? Number.POSITIVE_INFINITY))
+    .filter(
+      ({ path, bytes }) =>
+        bytes > MIN_RESERVED_FRACTION * (disks.find((disk) => disk.path === path)?.total ?? Number.POSITIVE_INFINITY),
+    )
     .map(
       ({ path, bytes }) =>
-        `let the broker use most of the ${formatBytes(bytes)} that ${path} keeps for root: tune2fs -m 1 "$(df --output=source ${shellQuote(path)} | tail -n 1)"`,
+        `let the broker use most of the ${formatBytes(bytes)} that ${path} keeps for root: ` +
+        `tune2fs -m 1 "$(df --output=source ${shellQuote(path)} | tail -n 1)"`,
     )
 
 const adviseOnForeignFiles = ({ others }: DiskMeasurement): readonly string[] =>
-  others.length === 0 ? [] : [`delete or move what is not Kafka's: ${joinTruncated(others.map(({ path, bytes }) => `${path} (${formatBytes(bytes)})`))}`]
+  others.length === 0
+    ? []
+    : [
+        `delete or move what is not Kafka's: ` +
+          `${joinTruncated(others.map(({ path, bytes }) => `${path} (${formatBytes(bytes)})`))}`,
+      ]
 
 /** Names the claims that kdr cannot grow, with the reasons; null: it can grow all. */
 export const describeFixedSizeClaims = (claims: readonly VolumeClaimSize[]): string | null => {
@@ -231,31 +277,50 @@ export const describeFixedSizeClaims = (claims: readonly VolumeClaimSize[]): str
   return fixed.length === 0 ? null : fixed.map((each) => `${each.claim}: ${each.fixed}`).join('; ')
 }
 
-/** What a person can do, without loss first. While a broker is down, it keeps the records of deleted topics on its disk (LogManager: -stray). */
+/**
+ * What a person can do, without loss first. While a broker is down, it keeps the records of deleted topics on its disk
+ * (LogManager: -stray).
+ */
 const describeManualOptions = (measured: DiskMeasurement, claims: readonly VolumeClaimSize[]): string => {
   const { leftovers, expiring } = measured
   const fixed = describeFixedSizeClaims(claims)
   const ways = compact([
     ...adviseOnReservedSpace(measured),
     ...adviseOnForeignFiles(measured),
-    leftovers === null && 'while the broker does not run, delete files that end in .deleted and partition folders that end in -delete',
+    leftovers === null &&
+      'while the broker does not run, delete files that end in .deleted and partition folders that end in -delete',
     `grow the disk${fixed === null ? '' : ` (${fixed})`}, or copy all of its data to a larger one`,
   ])
   const later = expiring === null ? '' : `: ${expiring.words} (${expiring.command})`
-  return `${ways.join('; or ')}. Then run this again. Once the broker runs, delete topics or lower their retention, else the disk fills up again${later}. These records are lost, so that is your decision`
+  return (
+    `${ways.join('; or ')}. Then run this again. Once the broker runs, delete topics or lower their retention, ` +
+    `else the disk fills up again${later}. These records are lost, so that is your decision`
+  )
 }
 
 interface FreeSpaceCheck {
   readonly step: Step
-  /** A broker that serves needs a restart all the same: for its failed directory, or for the file system of a grown volume. */
+  /**
+   * A broker that serves needs a restart all the same: for its failed directory, or for the file system of a grown
+   * volume.
+   */
   readonly needsRestart: () => boolean
 }
 
-/** Claims that are larger than when the run began. If their free space cannot be measured, only the broker's start shows whether that is enough. */
+/**
+ * Claims that are larger than when the run began. If their free space cannot be measured, only the broker's start shows
+ * whether that is enough.
+ */
 export const listGrownClaims = ({ claims }: DiskMeasurement, now: readonly VolumeClaimSize[]): readonly string[] =>
-  now.filter(({ claim, bytes }) => claims.some((before) => before.claim === claim && before.bytes < bytes)).map(({ claim }) => claim)
+  now
+    .filter(({ claim, bytes }) => claims.some((before) => before.claim === claim && before.bytes < bytes))
+    .map(({ claim }) => claim)
 
-export const checkSpaceToStart = ({ from, measured, clearing }: MeasuredDiskInputs & { readonly clearing: LeftoverDeletion }): FreeSpaceCheck => {
+export const checkSpaceToStart = ({
+  from,
+  measured,
+  clearing,
+}: MeasuredDiskInputs & { readonly clearing: LeftoverDeletion }): FreeSpaceCheck => {
   let restarts = false
   const describeSpace = (now: Survey, claims: readonly VolumeClaimSize[]): string | { readonly full: string } => {
     const { broker, member } = from.value()
@@ -263,7 +328,8 @@ export const checkSpaceToStart = ({ from, measured, clearing }: MeasuredDiskInpu
     const grown = listGrownClaims(measured.value(), claims)
     const { room, because } = getDiskSpaceStatus(now, broker)
     // A file system that grows with its pod still looks full.
-    if (room === 'none' && claims.some(({ pending }) => pending)) return `the file system of ${joinTruncated(grown)} grows when ${member} starts`
+    if (room === 'none' && claims.some(({ pending }) => pending))
+      return `the file system of ${joinTruncated(grown)} grows when ${member} starts`
     if (room === 'none') return { full: because }
     if (room === 'enough') return `${member} has room to start`
     if (grown.length > 0) return `${joinTruncated(grown)} has been grown`
@@ -284,7 +350,10 @@ export const checkSpaceToStart = ({ from, measured, clearing }: MeasuredDiskInpu
       restarts = isServingWithoutLogDir(now, broker) || claims.some(({ pending }) => pending)
       const found = describeSpace(now, claims)
       if (typeof found === 'string') return { target: { summary: found } }
-      return { blocked: `kdr found no safe way to make enough room: ${found.full}`, hint: describeManualOptions(measured.value(), claims) }
+      return {
+        blocked: `kdr found no safe way to make enough room: ${found.full}`,
+        hint: describeManualOptions(measured.value(), claims),
+      }
     },
     summary: ({ summary }) => summary,
   })

@@ -37,54 +37,83 @@ export const findPartitionRow = ({ partitions }: Survey, at: TopicPartition): Pa
   partitions.known ? partitions.value.find(at) : undefined
 
 const listReorderings = (choices: readonly ChosenLeader[]): readonly ReplicaOrder[] =>
-  choices.flatMap(({ topic, partition, reordered }) => (reordered === null ? [] : [{ topic, partition, replicas: reordered }]))
+  choices.flatMap(({ topic, partition, reordered }) =>
+    reordered === null ? [] : [{ topic, partition, replicas: reordered }],
+  )
 
 /**
- * A new order of the same replicas takes effect at once, without any ISR (KIP-455; ReplicationControlManager.changePartitionReassignment,
- * KafkaController.isReassignmentComplete).
+ * A new order of the same replicas takes effect at once, without any ISR (KIP-455;
+ * ReplicationControlManager.changePartitionReassignment, KafkaController.isReassignmentComplete).
  */
-const reorderReplicas = async (world: WriteWorld, orders: readonly ReplicaOrder[], signal: AbortSignal): Promise<void> => {
+const reorderReplicas = async (
+  world: WriteWorld,
+  orders: readonly ReplicaOrder[],
+  signal: AbortSignal,
+): Promise<void> => {
   const refused = await world.change.kafka.reassign(orders, signal)
-  if (refused.size > 0) throw new KdrError(`Kafka refused the new replica order of ${describeRefused(refused)}`, { code: 'not-reordered' })
+  if (refused.size > 0)
+    throw new KdrError(`Kafka refused the new replica order of ${describeRefused(refused)}`, { code: 'not-reordered' })
   const hasNewOrder = async (): Promise<boolean> => {
     const { partitions } = await world.kafka.metadata(signal)
     return orders.every((order) => partitions.find(order)?.replicas.join() === order.replicas.join())
   }
   if (await poll(world.clock, hasNewOrder, { until: (yes) => yes, every: seconds(0.2), attempts: 50, signal })) return
   const names = joinTruncatedBy(orders, formatPartition)
-  throw new KdrError(`the replicas of ${names} did not get their new order: kdr has elected no leader`, { code: 'not-reordered' })
+  throw new KdrError(`the replicas of ${names} did not get their new order: kdr has elected no leader`, {
+    code: 'not-reordered',
+  })
 }
 
 /** Throws `not-reordered`, `not-elected`. */
-export const electChosenLeaders = async (world: WriteWorld, choices: readonly ChosenLeader[], signal: AbortSignal): Promise<void> => {
+export const electChosenLeaders = async (
+  world: WriteWorld,
+  choices: readonly ChosenLeader[],
+  signal: AbortSignal,
+): Promise<void> => {
   const orders = listReorderings(choices)
   if (orders.length > 0) await reorderReplicas(world, orders, signal)
   const partitions = choices.map(({ topic, partition }) => ({ topic, partition }))
   const refused = await world.change.kafka.electLeaders('unclean', partitions, signal)
-  if (refused.size > 0) throw new KdrError(`Kafka elected no leader for ${describeRefused(refused)}`, { code: 'not-elected' })
+  if (refused.size > 0)
+    throw new KdrError(`Kafka elected no leader for ${describeRefused(refused)}`, { code: 'not-elected' })
 }
 
-export const formatElectionCommands = (commands: PlatformCommands, choices: readonly ChosenLeader[]): readonly string[] => {
+export const formatElectionCommands = (
+  commands: PlatformCommands,
+  choices: readonly ChosenLeader[],
+): readonly string[] => {
   const orders = listReorderings(choices)
   const [only, ...others] = choices
   return compact([
     orders.length > 0 && formatReassignCommand(commands, orders),
     only !== undefined && others.length === 0
-      ? commands.kafka('kafka-leader-election', ['--election-type', 'unclean', '--topic', only.topic, '--partition', `${only.partition}`])
+      ? commands.kafka('kafka-leader-election', [
+          '--election-type',
+          'unclean',
+          '--topic',
+          only.topic,
+          '--partition',
+          `${only.partition}`,
+        ])
       : formatElectionCommand(commands, 'unclean', choices),
   ])
 }
 
-const hasSameReplicas = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id) => b.includes(id))
+const hasSameReplicas = (a: readonly number[], b: readonly number[]): boolean =>
+  a.length === b.length && a.every((id) => b.includes(id))
 
 const describeOrder = (order: ReplicaOrder): string => `${formatPartition(order)} to [${order.replicas.join(',')}]`
 
 /** `assigned`: the order before the election. A partition that is assigned to other brokers by now is left alone. */
-export const restoreReplicaOrder = (partitions: readonly (TopicPartition & { readonly assigned: readonly number[] })[]): Step =>
+export const restoreReplicaOrder = (
+  partitions: readonly (TopicPartition & { readonly assigned: readonly number[] })[],
+): Step =>
   act<{ readonly orders: readonly ReplicaOrder[] }>({
     id: 'restore-order',
     title: 'Restore the replica order of the partition',
-    why: 'The first replica is the preferred leader. The order was changed only to elect the replica with the most records.',
+    why:
+      'The first replica is the preferred leader. ' +
+      'The order was changed only to elect the replica with the most records.',
     effect: 'change',
     aspects: ['partitions'],
     budget: { expected: seconds(3), deadline: minutes(2) },
@@ -94,7 +123,9 @@ export const restoreReplicaOrder = (partitions: readonly (TopicPartition & { rea
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       const orders = partitions.flatMap(({ topic, partition, assigned }): ReplicaOrder[] => {
         const order = findPartitionRow(now, { topic, partition })?.replicas ?? []
-        return hasSameReplicas(order, assigned) && order.join() !== assigned.join() ? [{ topic, partition, replicas: assigned }] : []
+        return hasSameReplicas(order, assigned) && order.join() !== assigned.join()
+          ? [{ topic, partition, replicas: assigned }]
+          : []
       })
       return orders.length === 0 ? { nothing: 'the replicas already have their own order' } : { target: { orders } }
     },
@@ -105,19 +136,27 @@ export const restoreReplicaOrder = (partitions: readonly (TopicPartition & { rea
     }),
     act: async (world, { orders }, signal) => {
       const refused = await world.change.kafka.reassign(orders, signal)
-      if (refused.size > 0) throw new KdrError(`Kafka refused the replica order of ${describeRefused(refused)}`, { code: 'reassignment-refused' })
+      if (refused.size > 0)
+        throw new KdrError(`Kafka refused the replica order of ${describeRefused(refused)}`, {
+          code: 'reassignment-refused',
+        })
     },
     expect: (now, { orders }) => projectReplicaOrders(now, orders),
     done: (now, { orders }) => {
-      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      if (!now.partitions.known)
+        return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const left = orders.filter((order) => findPartitionRow(now, order)?.replicas.join() !== order.replicas.join())
-      if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left.map(formatPartition))} still has the order of the election` }
+      if (left.length > 0)
+        return {
+          state: 'not-started',
+          detail: `${joinTruncated(left.map(formatPartition))} still has the order of the election`,
+        }
       return { state: 'done', detail: `assigned ${joinTruncated(orders.map(describeOrder), 3)}` }
     },
   })
 
-// Before a broker starts: if Kafka would elect it although it lacks records, kdr first elects a running broker that has them all.
-// The other broker then starts as a follower and copies what it lacks.
+// Before a broker starts: if Kafka would elect it although it lacks records, kdr first elects a running broker that has
+// them all. The other broker then starts as a follower and copies what it lacks.
 
 interface ProtectiveElection extends ChosenLeader {
   readonly name: string
@@ -125,7 +164,10 @@ interface ProtectiveElection extends ChosenLeader {
   /** The leader epoch at the time of the judgement: a later one means that a leader was elected since. */
   readonly leaderEpoch: number
   readonly because: string
-  /** Acknowledged records that the new leader lacks; null: a disk that could not be read, or a folder without the topic's id, may have more. */
+  /**
+   * Acknowledged records that the new leader lacks; null: a disk that could not be read, or a folder without the
+   * topic's id, may have more.
+   */
   readonly lost: number | null
 }
 
@@ -151,8 +193,21 @@ const planProtectiveElections = (now: Survey, disks: ReplicaDisks, broker: numbe
     const { topic, partition, leaderEpoch } = row
     // A folder without the right topic id may be this topic's all the same.
     const furthestEnd = Math.max(...whole.map(({ end }) => end))
-    const isLossUnknown = unread.length > 0 || copies.some(({ broker: id, foreignRecords }) => foreignRecords > furthestEnd && eligible?.includes(id))
-    return [{ topic, partition, name, leader, leaderEpoch, reordered, because: describeIncompleteReplica(name, cause), lost: isLossUnknown ? null : missing }]
+    const isLossUnknown =
+      unread.length > 0 ||
+      copies.some(({ broker: id, foreignRecords }) => foreignRecords > furthestEnd && eligible?.includes(id))
+    return [
+      {
+        topic,
+        partition,
+        name,
+        leader,
+        leaderEpoch,
+        reordered,
+        because: describeIncompleteReplica(name, cause),
+        lost: isLossUnknown ? null : missing,
+      },
+    ]
   })
 }
 
@@ -165,9 +220,20 @@ const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
       const row = findPartitionRow(now, election)
       if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [name])
       if (row.leader >= 0)
-        return buildUnknownRefusal('G2', `broker ${row.leader} still counts as the leader`, [name], 'run this again when its registration has expired')
+        return buildUnknownRefusal(
+          'G2',
+          `broker ${row.leader} still counts as the leader`,
+          [name],
+          'run this again when its registration has expired',
+        )
       const [first] = listLiveReplicas(now, { ...row, replicas: reordered ?? row.replicas })
-      if (first !== leader) return buildRefusal('G2', `the controller would not elect broker ${leader}, which has the records`, [name], 'run this again')
+      if (first !== leader)
+        return buildRefusal(
+          'G2',
+          `the controller would not elect broker ${leader}, which has the records`,
+          [name],
+          'run this again',
+        )
     }
     return null
   },
@@ -179,7 +245,10 @@ const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: n
   const areLeaderless = async (now: Survey): Promise<boolean> => {
     await disks.refresh(world, now, listCoStartedBrokers(now, broker))
     elections = planProtectiveElections(now, disks, broker).filter(({ lost }) => (lost !== 0) === withLoss)
-    return isProjected(now) || (now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1))
+    return (
+      isProjected(now) ||
+      (now.partitions.known && elections.every((election) => findPartitionRow(now, election)?.leader === -1))
+    )
   }
   await surveyUntil(world, areLeaderless, { timeout: minutes(1) })
   return elections.length === 0 ? { nothing: 'no partition needs this election now' } : { target: { elections } }
@@ -188,7 +257,8 @@ const resolveElections = async (world: ReadWorld, disks: ReplicaDisks, broker: n
 const describeLoss = ({ name, lost }: ProtectiveElection): string =>
   lost === null
     ? `${name}: a disk that kdr could not read, or a folder without the id of the topic, may have more records`
-    : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. If a folder was only moved, answer no and put it back`
+    : `${name}: the disks lack at least ${plural(lost, 'acknowledged record')}. ` +
+      'If a folder was only moved, answer no and put it back'
 
 const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
   partitions: elections.map(({ name }) => name),
@@ -199,7 +269,9 @@ const summarizeElectionLoss = ({ elections }: ProtectiveElectionsTarget) => ({
 const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boolean): Step =>
   act<ProtectiveElectionsTarget>({
     id: withLoss ? 'elect-furthest' : 'elect-whole',
-    title: withLoss ? 'Elect the replicas that have the most records, and lose the rest' : 'Elect the replicas that have every record',
+    title: withLoss
+      ? 'Elect the replicas that have the most records, and lose the rest'
+      : 'Elect the replicas that have every record',
     why: 'Kafka would elect a broker that lacks records, and the other replicas would delete theirs.',
     effect: withLoss ? 'lose-data' : 'change',
     aspects: ['partitions'],
@@ -207,32 +279,50 @@ const electFullestReplicas = (disks: ReplicaDisks, broker: number, withLoss: boo
     guards: [
       hasQuorumGuard(),
       stillLeaderlessGuard,
-      noReassignmentGuard(({ elections }) => elections.filter(({ reordered }) => reordered !== null).map(({ name }) => name)),
+      noReassignmentGuard(({ elections }) =>
+        elections.filter(({ reordered }) => reordered !== null).map(({ name }) => name),
+      ),
     ],
     ...(withLoss ? { losses: summarizeElectionLoss } : {}),
     resolve: (world) => resolveElections(world, disks, broker, withLoss),
     preview: ({ elections }, commands) => ({
       sentence: `elect ${joinTruncatedBy(elections, ({ name, leader }) => `broker ${leader} for ${name}`, 3)}`,
-      changes: [joinTruncatedBy(elections, ({ because }) => because), 'the other replicas copy what they lack from the new leader'],
+      changes: [
+        joinTruncatedBy(elections, ({ because }) => because),
+        'the other replicas copy what they lack from the new leader',
+      ],
       commands: formatElectionCommands(commands, elections),
     }),
     act: (world, { elections }, signal) => electChosenLeaders(world, elections, signal),
     expect: (now, { elections }) => projectElectedLeaders(now, elections),
     done: (now, { elections }) => {
-      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      if (!now.partitions.known)
+        return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const left = elections.filter((election) => {
         const row = findPartitionRow(now, election)
         return row !== undefined && (row.leader < 0 || row.leaderEpoch <= election.leaderEpoch)
       })
-      if (left.length > 0) return { state: 'not-started', detail: `no leader yet: ${joinTruncated(left.map(({ name }) => name))}` }
-      return { state: 'done', detail: joinTruncated(elections.map((election) => `broker ${findPartitionRow(now, election)?.leader} leads ${election.name}`)) }
+      if (left.length > 0)
+        return { state: 'not-started', detail: `no leader yet: ${joinTruncated(left.map(({ name }) => name))}` }
+      return {
+        state: 'done',
+        detail: joinTruncated(
+          elections.map((election) => `broker ${findPartitionRow(now, election)?.leader} leads ${election.name}`),
+        ),
+      }
     },
   })
 
 /** The elections before `broker` starts. An intact cluster has none of these steps. */
 export const electBeforeBrokerStart = (disks: ReplicaDisks, broker: number): readonly RunbookPart[] => {
   const endangered = disks.endangered()
-  return endangered.length === 0 ? [] : [electFullestReplicas(disks, broker, false), electFullestReplicas(disks, broker, true), restoreReplicaOrder(endangered)]
+  return endangered.length === 0
+    ? []
+    : [
+        electFullestReplicas(disks, broker, false),
+        electFullestReplicas(disks, broker, true),
+        restoreReplicaOrder(endangered),
+      ]
 }
 
 /** The same for the one broker of a run, once it has stopped and its disk can be read. */

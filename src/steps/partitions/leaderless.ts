@@ -1,9 +1,19 @@
 // Partitions without a leader. kdr judges which broker may lead each: when every broker that can start is back, and
 // again when the rest is back, so that none goes unreported.
 // Where no broker can lead without loss, the operator types the loss, and kdr elects the replica with the most records
-// (KIP-460: a one-time election; the topic's setting stays off). Then it looks for transactions that hang because of it.
+// (KIP-460: a one-time election; the topic's setting stays off). Then it looks for transactions that hang because of
+// it.
 import { compact } from '../../collections.ts'
-import { act, type Decision, decide, type ForEachPart, forEach, type Guard, inspect, type Step } from '../../engine/step.ts'
+import {
+  act,
+  type Decision,
+  decide,
+  type ForEachPart,
+  forEach,
+  type Guard,
+  inspect,
+  type Step,
+} from '../../engine/step.ts'
 import { listHangingTransactions } from '../../judgement/diagnosis/table.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -17,7 +27,13 @@ import {
   type UncleanElection,
 } from '../../judgement/plans/unclean-election.ts'
 import { formatPartition, listElectableReplicas } from '../../model/partitions.ts'
-import { listPartitionRows, listSurveyedBrokerIds, type OpenTransaction, type Survey, type SurveyAspect } from '../../model/survey.ts'
+import {
+  listPartitionRows,
+  listSurveyedBrokerIds,
+  type OpenTransaction,
+  type Survey,
+  type SurveyAspect,
+} from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectElectedLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -56,28 +72,44 @@ const surveyUntilLogsKnown = (world: ReadWorld, inputs: LeaderlessInputs): Promi
   return surveyUntil(world, areLogsKnown, { aspects: LEADERLESS_ASPECTS, attempts: 21 })
 }
 
-const getVerdictName = (verdict: LeaderlessVerdict): string => (verdict.can === 'unclean' ? verdict.election.name : verdict.name)
+const getVerdictName = (verdict: LeaderlessVerdict): string =>
+  verdict.can === 'unclean' ? verdict.election.name : verdict.name
 
 export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<LeaderlessVerdicts> =>
   decide<LeaderlessVerdicts>({
     id: 'judge-leaderless',
     title: 'Judge every partition that still has no leader',
-    why: 'Brokers of the last known ISR lead without loss. A decision is needed only where all of them have lost their disks.',
+    why:
+      'Brokers of the last known ISR lead without loss. ' +
+      'A decision is needed only where all of them have lost their disks.',
     budget: { expected: seconds(5), deadline: minutes(20) },
     resolve: async (world) => {
       const now = await surveyUntilLogsKnown(world, inputs)
       if (!now.partitions.known && isProjected(now)) return { target: { elections: [], stuck: [] } }
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       const all = judgePartitions(now, inputs)
-      return { target: { elections: all.flatMap((each) => (each.can === 'unclean' ? [each.election] : [])), stuck: describeUnelectable(all) } }
+      return {
+        target: {
+          elections: all.flatMap((each) => (each.can === 'unclean' ? [each.election] : [])),
+          stuck: describeUnelectable(all),
+        },
+      }
     },
     preview: ({ elections, stuck }) => {
       const changes = stuck.map((each) => `no broker may be elected for ${each}`)
-      if (elections.length === 0) return { sentence: stuck.length === 0 ? 'every partition has a leader' : 'no broker may be elected', changes }
-      return { sentence: `${elections.length} partitions can get a leader only by losing records: ${joinTruncatedBy(elections, ({ name }) => name)}`, changes }
+      if (elections.length === 0)
+        return { sentence: stuck.length === 0 ? 'every partition has a leader' : 'no broker may be elected', changes }
+      return {
+        sentence:
+          `${elections.length} partitions can get a leader only by losing records: ` +
+          `${joinTruncatedBy(elections, ({ name }) => name)}`,
+        changes,
+      }
     },
     summary: ({ elections, stuck }) =>
-      [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)].join('; ') || 'every partition has a leader',
+      [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)].join(
+        '; ',
+      ) || 'every partition has a leader',
   })
 
 const describeUnelectable = (all: readonly LeaderlessVerdict[]): readonly string[] =>
@@ -87,7 +119,8 @@ const describeCandidateEnd = ({ candidate }: UncleanElection): string =>
   candidate.end === null ? 'its log end offset is read once it is back' : `log end offset ${candidate.end}`
 
 const describeUncleanElection = (election: UncleanElection): string =>
-  `${election.name}: all brokers of the last known ISR (${election.record.join(', ')}) lost their disks; broker ${election.candidate.broker} has the most records (${describeCandidateEnd(election)})`
+  `${election.name}: all brokers of the last known ISR (${election.record.join(', ')}) lost their disks; ` +
+  `broker ${election.candidate.broker} has the most records (${describeCandidateEnd(election)})`
 
 const REQUIRE_LEADER_TEXTS = {
   'demand-led': {
@@ -98,13 +131,19 @@ const REQUIRE_LEADER_TEXTS = {
   'demand-lost': {
     title: 'Check that no partition was lost with the brokers',
     why: 'A partition that had replicas only on lost brokers has no leader, and no replica to copy from.',
-    hint: 'bring back the broker with its disk. If the disk is lost for good, delete the topic and create it again, or restore it from a backup. Then resume',
+    hint:
+      'bring back the broker with its disk. ' +
+      'If the disk is lost for good, delete the topic and create it again, or restore it from a backup. Then resume',
   },
 } as const
 
 /** Partitions without a leader that have no replica on any other broker. */
 const findPartitionsLostWith = (now: Survey, gone: readonly number[]): ReadonlySet<string> =>
-  new Set(listPartitionRows(now).flatMap((row) => (row.leader < 0 && row.replicas.every((each) => gone.includes(each)) ? [formatPartition(row)] : [])))
+  new Set(
+    listPartitionRows(now).flatMap((row) =>
+      row.leader < 0 && row.replicas.every((each) => gone.includes(each)) ? [formatPartition(row)] : [],
+    ),
+  )
 
 /** A run with lost partitions stops before its verification, and so before the election that follows it. */
 export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { outage }: LeaderlessInputs): Step =>
@@ -113,13 +152,18 @@ export const electPreferredIfAnyLost = (judged: Decision<LeaderlessVerdicts>, { 
     title: 'Elect preferred leaders now if a partition is lost',
     getBroker: () => null,
     skipReason: async (world) =>
-      judged.value().stuck.length > 0 && findPartitionsLostWith(await world.survey(['partitions']), outage.value().gone).size > 0
+      judged.value().stuck.length > 0 &&
+      findPartitionsLostWith(await world.survey(['partitions']), outage.value().gone).size > 0
         ? null
         : 'kdr elects them after the verification',
   })
 
 /** Runs when every broker that may come back is back. The recovery does not end while a partition has no leader. */
-export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, inputs: LeaderlessInputs, id: keyof typeof REQUIRE_LEADER_TEXTS): Step =>
+export const requirePartitionLeaders = (
+  judged: Decision<LeaderlessVerdicts>,
+  inputs: LeaderlessInputs,
+  id: keyof typeof REQUIRE_LEADER_TEXTS,
+): Step =>
   inspect<{ readonly stuck: readonly string[] }>({
     id,
     title: REQUIRE_LEADER_TEXTS[id].title,
@@ -132,13 +176,22 @@ export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, in
       if (!now.partitions.known && isProjected(now)) return { nothing: 'kdr reads the leaders once the brokers answer' }
       if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}` }
       const lost = findPartitionsLostWith(now, inputs.outage.value().gone)
-      const all = judgePartitions(now, inputs).filter((each) => lost.has(getVerdictName(each)) === (id === 'demand-lost'))
+      const all = judgePartitions(now, inputs).filter(
+        (each) => lost.has(getVerdictName(each)) === (id === 'demand-lost'),
+      )
       if (all.length === 0) return { nothing: 'all of them have a leader now' }
       const stuck = describeUnelectable(all)
       if (isProjected(now)) return { target: { stuck } }
-      if (stuck.length > 0) return { blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`, hint: REQUIRE_LEADER_TEXTS[id].hint }
+      if (stuck.length > 0)
+        return {
+          blocked: `${stuck.length} partitions have no leader: ${joinTruncated(stuck, 3)}`,
+          hint: REQUIRE_LEADER_TEXTS[id].hint,
+        }
       const names = joinTruncatedBy(all, getVerdictName)
-      return { blocked: `${names} can get a leader only by losing records: decide that in a separate run`, hint: 'kdr recover multi-broker' }
+      return {
+        blocked: `${names} can get a leader only by losing records: decide that in a separate run`,
+        hint: 'kdr recover multi-broker',
+      }
     },
     preview: ({ stuck }) => `these need attention first: ${joinTruncated(stuck, 3)}`,
     done: (now) => {
@@ -148,7 +201,10 @@ export const requirePartitionLeaders = (judged: Decision<LeaderlessVerdicts>, in
     },
   })
 
-/** The judgement still holds: the partition has no leader, the disks of its last known ISR are gone, and the candidate is alive. Cannot be forced. */
+/**
+ * The judgement still holds: the partition has no leader, the disks of its last known ISR are gone, and the candidate
+ * is alive. Cannot be forced.
+ */
 const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
   name: 'G2',
   check: (now, target) => {
@@ -168,7 +224,8 @@ const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
     const [first] = target.reordered === null ? live : live.filter((id) => id === target.candidate.broker)
     if (first === target.candidate.broker) return null
     return refuse(
-      `the controller would now elect ${live[0] === undefined ? 'no broker' : `broker ${live[0]}`}, not broker ${target.candidate.broker}`,
+      `the controller would now elect ${live[0] === undefined ? 'no broker' : `broker ${live[0]}`}, ` +
+        `not broker ${target.candidate.broker}`,
       'start the recovery again: kdr then judges the partition again',
     )
   },
@@ -176,29 +233,41 @@ const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
 
 /** Only a leader knows where an epoch ends. A follower tells only the epoch of its record with the latest timestamp. */
 const describeEpochRisk = (name: string, candidate: number, longer: readonly number[]): string => {
-  const text = `${name}: where kdr cannot read a disk, it finds the last epoch of a log by its latest timestamp. If the clocks of producers disagree, the real epoch may be later`
+  const text =
+    `${name}: where kdr cannot read a disk, it finds the last epoch of a log by its latest timestamp. ` +
+    'If the clocks of producers disagree, the real epoch may be later'
   return longer.length === 0
     ? text
-    : `${text}: broker ${joinTruncated(longer)} has a longer log, which seems to end in an earlier epoch than the log of broker ${candidate}. If that is wrong, its extra records are lost`
+    : `${text}: broker ${joinTruncated(longer)} has a longer log, which seems to end in an earlier epoch than the ` +
+        `log of broker ${candidate}. If that is wrong, its extra records are lost`
 }
 
 const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step =>
   act<UncleanElection>({
     id: 'elect-unclean',
     title: 'Elect a leader outside the last known ISR and lose the records it lacks',
-    why: 'Every broker that could lead without loss has lost its data. The partition has no leader until another broker is elected.',
+    why:
+      'Every broker that could lead without loss has lost its data. ' +
+      'The partition has no leader until another broker is elected.',
     effect: 'lose-data',
     aspects: ['partitions'],
     budget: { expected: seconds(5), deadline: minutes(20) },
-    guards: [hasQuorumGuard(), stillLostGuard(inputs), noReassignmentGuard(({ name, reordered }) => (reordered === null ? [] : [name]))],
+    guards: [
+      hasQuorumGuard(),
+      stillLostGuard(inputs),
+      noReassignmentGuard(({ name, reordered }) => (reordered === null ? [] : [name])),
+    ],
     losses: ({ name, acknowledged, unacknowledged, candidate, record, others, longer }) => ({
       partitions: [name],
       statement: compact([
         `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
-        acknowledged.atMost === null && `${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`,
+        acknowledged.atMost === null &&
+          `${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`,
         others.length > 0 && describeEpochRisk(name, candidate.broker, longer),
         `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
-        `${name}: ${candidate.end === null ? 'counted once broker' : 'counted from the end of the log of broker'} ${candidate.broker}${candidate.end === null ? ' is back' : `: ${candidate.end}`}. This assumes that no replica lost unflushed records and that min.insync.replicas was never lower`,
+        `${name}: ${candidate.end === null ? 'counted once broker' : 'counted from the end of the log of broker'} ` +
+          `${candidate.broker}${candidate.end === null ? ' is back' : `: ${candidate.end}`}. ` +
+          'This assumes that no replica lost unflushed records and that min.insync.replicas was never lower',
       ]),
       challenge: acknowledged.atMost === null ? 'unknown' : `${acknowledged.atMost}`,
     }),
@@ -215,20 +284,32 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       sentence: `elect broker ${target.candidate.broker}, which is not in the last known ISR, as leader of ${target.name}`,
       changes: compact([
         describeUncleanElection(target),
-        ...target.others.map(({ broker, end: last }) => `broker ${broker} (log end offset ${last ?? 'not known'}) follows the new leader`),
+        ...target.others.map(
+          ({ broker, end: last }) => `broker ${broker} (log end offset ${last ?? 'not known'}) follows the new leader`,
+        ),
         target.reordered !== null &&
-          `kdr first changes the replica order to [${target.reordered.join(',')}]: otherwise the controller would elect broker ${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, which has fewer records`,
+          `kdr first changes the replica order to [${target.reordered.join(',')}]: ` +
+            'otherwise the controller would elect broker ' +
+            `${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, ` +
+            'which has fewer records',
       ]),
       commands: formatElectionCommands(commands, [target]),
     }),
     act: (world, target, signal) => electChosenLeaders(world, [target], signal),
     expect: (now, target) => projectElectedLeaders(now, [{ ...target, leader: target.candidate.broker }]),
     done: (now, target) => {
-      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      if (!now.partitions.known)
+        return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const row = findPartitionRow(now, target)
       if (row === undefined) return { state: 'unknown', detail: `${target.name} could not be read` }
-      if (row.leader < 0 || row.leaderEpoch <= target.leaderEpoch) return { state: 'not-started', detail: `${target.name} has no leader` }
-      return { state: 'done', detail: `broker ${row.leader} leads ${target.name}; acknowledged records lost: ${formatRecordRange(target.acknowledged)}` }
+      if (row.leader < 0 || row.leaderEpoch <= target.leaderEpoch)
+        return { state: 'not-started', detail: `${target.name} has no leader` }
+      return {
+        state: 'done',
+        detail:
+          `broker ${row.leader} leads ${target.name}; acknowledged records lost: ` +
+          `${formatRecordRange(target.acknowledged)}`,
+      }
     },
   })
 
@@ -244,8 +325,8 @@ export const electEachWithLoss = (judged: Decision<LeaderlessVerdicts>, inputs: 
       })),
   })
 
-// Finds transactions that will never end after elections that lost records. Readers with read_committed wait for them without any
-// error.
+// Finds transactions that will never end after elections that lost records. Readers with read_committed wait for them
+// without any error.
 
 interface HangingTransactionsTarget {
   readonly hanging: readonly string[]
@@ -257,7 +338,8 @@ const RECHECK_DELAY_MS = seconds(2)
 
 const surveyTransactions = (world: ReadWorld): Promise<Survey> => world.survey(['partitions', 'transactions'])
 
-const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string => `${partition} since offset ${openSince} (producer ${producerId})`
+const describeTransaction = ({ partition, producerId, openSince }: OpenTransaction): string =>
+  `${partition} since offset ${openSince} (producer ${producerId})`
 
 const listHanging = (now: Survey): readonly string[] =>
   listHangingTransactions(now)
@@ -268,7 +350,11 @@ const listHanging = (now: Survey): readonly string[] =>
 const describeUnclearTransactions = (now: Survey): string | null => {
   const [first, ...more] = listHangingTransactions(now).filter(({ hangs }) => hangs === 'unclear')
   if (first === undefined) return null
-  return `kdr cannot tell whether the transaction on ${describeTransaction(first)}${more.length > 0 ? ` and ${more.length} more hang` : ' hangs'}: no coordinator reports it`
+  return (
+    'kdr cannot tell whether the transaction on ' +
+    `${describeTransaction(first)}${more.length > 0 ? ` and ${more.length} more hang` : ' hangs'}: ` +
+    'no coordinator reports it'
+  )
 }
 
 export const checkHangingTransactions = (): Step => {
@@ -284,7 +370,8 @@ export const checkHangingTransactions = (): Step => {
       if (!first.transactions.known) return { target: { hanging: [], blind: first.transactions.why } }
       const suspects = listHanging(first)
       if (suspects.length === 0) return { target: { hanging: [], blind: describeUnclearTransactions(first) } }
-      // Partitions and coordinators answer at the same time. A transaction that ends in between looks like a hanging one.
+      // Partitions and coordinators answer at the same time. A transaction that ends in between looks like a hanging
+      // one.
       await world.clock.sleep(RECHECK_DELAY_MS)
       const again = await surveyTransactions(world)
       if (!again.transactions.known) return { target: { hanging: [], blind: again.transactions.why } }
@@ -294,11 +381,15 @@ export const checkHangingTransactions = (): Step => {
     },
     preview: (_, commands) => ({
       sentence: 'look for transactions that no coordinator will end',
-      commands: brokers.slice(0, 5).map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
+      commands: brokers
+        .slice(0, 5)
+        .map((id) => commands.kafka('kafka-transactions', ['find-hanging', '--broker-id', `${id}`])),
     }),
     summary: ({ hanging, blind: unreadable }) => {
       if (unreadable !== null) return `NOT KNOWN: ${unreadable}; check with kafka-transactions find-hanging`
-      return hanging.length === 0 ? 'no transaction hangs' : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`
+      return hanging.length === 0
+        ? 'no transaction hangs'
+        : `${hanging.length} hanging: ${joinTruncated(hanging)}; end them with kafka-transactions abort`
     },
   })
 }

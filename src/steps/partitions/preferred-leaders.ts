@@ -25,26 +25,47 @@ const LEADER_STALL_TIMEOUT_MS = seconds(45)
 /** How long kdr waits until Metadata names the new leaders of a batch. */
 const METADATA_TIMEOUT_MS = seconds(10)
 
-/** Errors that end the wait, too: the leader answers, but too few replicas are in sync; or the topic was deleted meanwhile. */
+/**
+ * Errors that end the wait, too: the leader answers, but too few replicas are in sync; or the topic was deleted
+ * meanwhile.
+ */
 const ACCEPTED_ERRORS: ReadonlySet<string> = new Set(['OFFSET_NOT_AVAILABLE', 'UNKNOWN_TOPIC_OR_PARTITION'])
 
-/** The old leader answers until it learns of the election, so kdr first waits for Metadata to name the new one. This only sets the pace: it never fails. */
-const waitForLeaderMetadata = async ({ clock, kafka }: WriteWorld, elected: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
+/**
+ * The old leader answers until it learns of the election, so kdr first waits for Metadata to name the new one. This
+ * only sets the pace: it never fails.
+ */
+const waitForLeaderMetadata = async (
+  { clock, kafka }: WriteWorld,
+  elected: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<void> => {
   const names = new Set(elected.map(formatPartition))
   const topics = unique(elected.map(({ topic }) => topic))
   if (names.size === 0) return
   const read = () => kafka.partialMetadata(topics, signal).catch(() => null)
   const isAwaited = (row: PartitionRow) => needsPreferredElection(row) && names.has(formatPartition(row))
-  await poll(clock, read, { until: (seen) => seen?.rows.some(isAwaited) !== true, every: POLL_INTERVAL_MS, timeout: METADATA_TIMEOUT_MS, signal })
+  await poll(clock, read, {
+    until: (seen) => seen?.rows.some(isAwaited) !== true,
+    every: POLL_INTERVAL_MS,
+    timeout: METADATA_TIMEOUT_MS,
+    signal,
+  })
 }
 
 /** Waits until every partition has a leader that answers, whichever that is: an election may have been refused. */
-const waitForLeaderResponses = async ({ clock, kafka }: WriteWorld, batch: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
+const waitForLeaderResponses = async (
+  { clock, kafka }: WriteWorld,
+  batch: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<void> => {
   let pending = batch
   let lastAnswerAt = clock.monotonic()
   const listSilent = async () => {
     const offsets = await kafka.offsets({ ask: 'high-watermark' }, pending, signal)
-    const silent = offsets.flatMap(({ offset, ...at }) => (offset.known || ACCEPTED_ERRORS.has(offset.why) ? [] : [{ ...at, why: offset.why }]))
+    const silent = offsets.flatMap(({ offset, ...at }) =>
+      offset.known || ACCEPTED_ERRORS.has(offset.why) ? [] : [{ ...at, why: offset.why }],
+    )
     if (silent.length < pending.length) lastAnswerAt = clock.monotonic()
     pending = silent
     return silent
@@ -52,15 +73,27 @@ const waitForLeaderResponses = async ({ clock, kafka }: WriteWorld, batch: reado
   const isOver = () => pending.length === 0 || clock.monotonic() - lastAnswerAt > LEADER_STALL_TIMEOUT_MS
   const [first] = await poll(clock, listSilent, { until: isOver, every: POLL_INTERVAL_MS, signal })
   if (first === undefined) return
-  const text = `${plural(pending.length, 'partition')} without a leader that answers, the first is ${formatPartition(first)}: ${first.why}`
+  const text =
+    `${plural(pending.length, 'partition')} without a leader that answers, the first is ${formatPartition(first)}: ` +
+    `${first.why}`
   throw new KdrError(text, { code: 'leader-silent' })
 }
 
-/** Ends when every partition has a leader that answers. Throws `leader-silent`. After the first Ctrl-C it throws the abort reason, between two batches. */
-export const electInBatches = async (world: WriteWorld, partitions: readonly TopicPartition[], signal: AbortSignal): Promise<void> => {
+/**
+ * Ends when every partition has a leader that answers. Throws `leader-silent`. After the first Ctrl-C it throws the
+ * abort reason, between two batches.
+ */
+export const electInBatches = async (
+  world: WriteWorld,
+  partitions: readonly TopicPartition[],
+  signal: AbortSignal,
+): Promise<void> => {
   const total = partitions.length
   const report = (done: number) =>
-    world.reportProgress({ detail: `${done} of ${total} partitions have an elected leader that answers`, measure: { done, total, unit: 'leaders' } })
+    world.reportProgress({
+      detail: `${done} of ${total} partitions have an elected leader that answers`,
+      measure: { done, total, unit: 'leaders' },
+    })
   report(0)
   for (let at = 0; at < total; at += ELECTIONS_PER_BATCH) {
     world.interruptSignal.throwIfAborted()
@@ -80,12 +113,17 @@ interface PreferredElectionTarget {
   readonly partitions: readonly TopicPartition[]
 }
 
-/** Brokers that clients cannot reach at their advertised address, or that kdr could not reach there: their partitions are out of reach too. */
+/**
+ * Brokers that clients cannot reach at their advertised address, or that kdr could not reach there: their partitions
+ * are out of reach too.
+ */
 const listUnreachableBrokers = ({ brokers }: Survey): readonly SurveyedBroker[] =>
   valueOr(brokers, []).filter(({ advertised }) => advertised !== undefined && !isKnownTrue(advertised))
 
-const describePreferred = (broker: number | null): string => (broker === null ? 'the preferred replicas' : `broker ${broker}`)
-const describeLeading = (broker: number | null): string => `${describePreferred(broker)} ${broker === null ? 'lead' : 'leads'}`
+const describePreferred = (broker: number | null): string =>
+  broker === null ? 'the preferred replicas' : `broker ${broker}`
+const describeLeading = (broker: number | null): string =>
+  `${describePreferred(broker)} ${broker === null ? 'lead' : 'leads'}`
 
 interface PreferredElectionOptions {
   /** The broker that gets its partitions back; null: all. */
@@ -97,7 +135,12 @@ interface PreferredElectionOptions {
 }
 
 /** Usually comes after the proof that the cluster serves: only then a broker gets thousands of partitions to lead. */
-export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title = 'Elect preferred leaders', skipReason }: PreferredElectionOptions): Step =>
+export const electPreferredLeaders = ({
+  getBroker,
+  id = 'elect-preferred',
+  title = 'Elect preferred leaders',
+  skipReason,
+}: PreferredElectionOptions): Step =>
   act<PreferredElectionTarget>({
     id,
     title,
@@ -122,13 +165,21 @@ export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title
       if (partitions.length > 0) return { target: { broker, partitions } }
       const [first] = skewed.length === 0 ? [] : unreachable
       if (first === undefined) return { nothing: `${describeLeading(broker)} every partition where that is possible` }
-      return { nothing: `broker ${first.id} does not answer at its advertised address ${first.endpoint}: clients could not reach the partitions it would lead` }
+      return {
+        nothing:
+          `broker ${first.id} does not answer at its advertised address ${first.endpoint}: ` +
+          'clients could not reach the partitions it would lead',
+      }
     },
     preview: ({ broker, partitions }, commands) => ({
-      sentence: `elect ${describePreferred(broker)} as leader of ${partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`}`,
+      sentence:
+        `elect ${describePreferred(broker)} as leader of ` +
+        `${partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`}`,
       changes: compact([
-        partitions.length > 0 && `leaders of ${joinTruncatedBy(partitions, formatPartition, 8)} move; clients follow within seconds`,
-        partitions.length > ELECTIONS_PER_BATCH && `kdr moves ${ELECTIONS_PER_BATCH} at a time; the command moves all at once, and clients wait longer`,
+        partitions.length > 0 &&
+          `leaders of ${joinTruncatedBy(partitions, formatPartition, 8)} move; clients follow within seconds`,
+        partitions.length > ELECTIONS_PER_BATCH &&
+          `kdr moves ${ELECTIONS_PER_BATCH} at a time; the command moves all at once, and clients wait longer`,
       ]),
       commands: [
         partitions.length === 0
@@ -139,7 +190,8 @@ export const electPreferredLeaders = ({ getBroker, id = 'elect-preferred', title
     act: (world, { partitions }, signal) => electInBatches(world, partitions, signal),
     expect: (now, { partitions }) => projectPreferredLeaders(now, partitions),
     done: (now, { broker, partitions }) => {
-      if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+      if (!now.partitions.known)
+        return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
       const table = now.partitions.value
       const left = partitions.filter((each) => {
         const row = table.find(each)

@@ -5,7 +5,12 @@ import { act, type Decision, decide, type Guard, inspect, type Step, type StepPr
 import { KdrError } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated, joinTruncatedBy } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
-import { formatReplicaMove, listRunningMovesAway, planReassignment, type ReplicaMove } from '../../judgement/plans/reassignment.ts'
+import {
+  formatReplicaMove,
+  listRunningMovesAway,
+  planReassignment,
+  type ReplicaMove,
+} from '../../judgement/plans/reassignment.ts'
 import { mapKnown, valueOr } from '../../model/known.ts'
 import { formatPartition, type OngoingReassignment } from '../../model/partitions.ts'
 import { listPartitionRows, type Survey } from '../../model/survey.ts'
@@ -29,7 +34,8 @@ const MOVE_ASPECTS = ['members', 'brokers', 'coordination', 'partitions', 'reass
 const RUNNING_MOVE_ASPECTS = MOVE_ASPECTS.filter((aspect) => aspect !== 'throttles')
 
 /** Empty also if they could not be read. */
-const listMovingPartitions = ({ reassigning }: Survey): ReadonlySet<string> => new Set(valueOr(reassigning, []).map(formatPartition))
+const listMovingPartitions = ({ reassigning }: Survey): ReadonlySet<string> =>
+  new Set(valueOr(reassigning, []).map(formatPartition))
 
 const toAssignment = ({ topic, partition, after }: ReplicaMove) => ({ topic, partition, replicas: after })
 
@@ -49,7 +55,10 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
       // In a dry run the future leaders are a guess, and an earlier step already reported them.
       if (stuck.length > 0 && !isProjected(now)) {
         const reasons = joinTruncatedBy(stuck, ({ name, because }) => `${name}: ${because}`, 3)
-        return { blocked: `${stuck.length} partitions cannot be moved: ${reasons}`, hint: 'add a broker or bring one back, then resume' }
+        return {
+          blocked: `${stuck.length} partitions cannot be moved: ${reasons}`,
+          hint: 'add a broker or bring one back, then resume',
+        }
       }
       return { target: { moves, throttled: planThrottles(now, unique(moves.map(({ topic }) => topic))), lost } }
     },
@@ -58,7 +67,10 @@ export const planReplicaMoves = (outage: Decision<BrokerOutage>): Decision<Repli
       changes: [...moves.slice(0, 50).map(formatReplicaMove), ...describeUnmovable(lost)],
     }),
     summary: ({ moves, lost }) =>
-      [moves.length === 0 ? 'no partition has to move' : joinTruncated(moves.map(formatReplicaMove), 20), ...describeUnmovable(lost)].join('; '),
+      [
+        moves.length === 0 ? 'no partition has to move' : joinTruncated(moves.map(formatReplicaMove), 20),
+        ...describeUnmovable(lost),
+      ].join('; '),
     // An older kdr ended a run before this step when such partitions existed.
     migrate: (journalled) => ({ lost: [], ...journalled }),
   })
@@ -75,7 +87,9 @@ const computeMoveProgress = (now: Survey, { moves }: ReplicaMovePlan) => {
   const isAssigned = (move: ReplicaMove) => (table.find(move)?.replicas ?? []).join() === move.after.join()
   // Neither moving nor moved: Kafka refused the reassignment, or it was cancelled.
   const untouched = idle.filter((move) => !isAssigned(move)).map(formatPartition)
-  const done = idle.filter((move) => isAssigned(move) && move.after.every((id) => table.find(move)?.isr.includes(id))).length
+  const done = idle.filter(
+    (move) => isAssigned(move) && move.after.every((id) => table.find(move)?.isr.includes(id)),
+  ).length
   return { moving: moves.length - idle.length, untouched, done }
 }
 
@@ -85,7 +99,8 @@ export const noReassignmentGuard = <T>(getPartitionNames: (target: T) => readonl
   check: (now, target) => {
     const names = getPartitionNames(target)
     if (names.length === 0) return null
-    if (!now.reassigning.known) return buildUnknownRefusal('MOVING', `running reassignments could not be read: ${now.reassigning.why}`, names)
+    if (!now.reassigning.known)
+      return buildUnknownRefusal('MOVING', `running reassignments could not be read: ${now.reassigning.why}`, names)
     const running = listMovingPartitions(now)
     const moving = names.filter((name) => running.has(name))
     if (moving.length === 0) return null
@@ -108,7 +123,8 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     resolve: async (world) => {
       const now = await world.survey(MOVE_ASPECTS)
       const progress = computeMoveProgress(now, plan.value())
-      if (plan.value().moves.length === 0 || progress?.done === plan.value().moves.length) return { nothing: 'every replica is already on its new broker' }
+      if (plan.value().moves.length === 0 || progress?.done === plan.value().moves.length)
+        return { nothing: 'every replica is already on its new broker' }
       return { target: plan.value() }
     },
     preview: ({ moves }, commands) => ({
@@ -123,19 +139,33 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
     expect: (now, { moves }) => projectReassigned(now, moves),
     done: (now, target) => {
       const progress = computeMoveProgress(now, target)
-      if (progress === null || !now.reassigning.known) return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
+      if (progress === null || !now.reassigning.known)
+        return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
       const measure = { done: progress.done, total: target.moves.length, unit: 'partitions moved' }
-      if (progress.done === target.moves.length) return { state: 'done', detail: `${progress.done} partitions moved`, measure }
+      if (progress.done === target.moves.length)
+        return { state: 'done', detail: `${progress.done} partitions moved`, measure }
       const left = progress.moving === 0 && progress.untouched.length > 0
-      const detail = `${progress.done} of ${target.moves.length} partitions moved${left ? `, ${progress.untouched.length} are not moving` : ''}`
-      const never = left && progress.untouched.every((name) => refused.has(name)) ? { fatalReason: `${detail}; ${describeRefusedMoves(refused)}` } : {}
+      const detail =
+        `${progress.done} of ${target.moves.length} partitions ` +
+        `moved${left ? `, ${progress.untouched.length} are not moving` : ''}`
+      const never =
+        left && progress.untouched.every((name) => refused.has(name))
+          ? { fatalReason: `${detail}; ${describeRefusedMoves(refused)}` }
+          : {}
       const names = new Set(target.moves.map(formatPartition))
-      return { state: left ? 'not-started' : 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)), ...never }
+      return {
+        state: left ? 'not-started' : 'under-way',
+        detail,
+        measure,
+        ...countRecordsToCopy(now, ({ partition }) => names.has(partition)),
+        ...never,
+      }
     },
   })
 }
 
-const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string => `${refused.size} partitions were refused: ${describeRefused(refused)}`
+const describeRefusedMoves = (refused: ReadonlyMap<string, string>): string =>
+  `${refused.size} partitions were refused: ${describeRefused(refused)}`
 
 /** The survey without the brokers that were given up: the rest must be healthy. */
 export const excludeGoneBrokers =
@@ -144,7 +174,9 @@ export const excludeGoneBrokers =
     const gone = outage.valueOrNull()?.gone ?? []
     if (gone.length === 0) return now
     const brokers = valueOr(now.brokers, [])
-    const names = new Set(brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])))
+    const names = new Set(
+      brokers.flatMap(({ id, member }) => (gone.includes(id) && member.known ? [member.value] : [])),
+    )
     return {
       ...now,
       brokers: mapKnown(now.brokers, (all) => all.filter(({ id }) => !gone.includes(id))),
@@ -152,18 +184,22 @@ export const excludeGoneBrokers =
     }
   }
 
-// Waits for the operator's own reassignments that move replicas off a lost broker. They restore what was lost, so kdr does not
-// replace them.
+// Waits for the operator's own reassignments that move replicas off a lost broker. They restore what was lost, so kdr
+// does not replace them.
 
 const checkMovesEnded = (now: Survey, moves: readonly ReplicaMove[], gone: readonly number[]): StepProgress => {
-  if (!now.reassigning.known || !now.partitions.known) return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
+  if (!now.reassigning.known || !now.partitions.known)
+    return { state: 'unknown', detail: 'the partitions or their reassignments could not be read' }
   const running = listMovingPartitions(now)
   const names = new Set(moves.map(formatPartition))
   const left = moves.filter((move) => running.has(formatPartition(move))).length
   const measure = { done: moves.length - left, total: moves.length, unit: 'partitions moved' }
   const detail = `${measure.done} of ${moves.length} reassignments have ended`
-  if (left > 0) return { state: 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
-  const cancelled = listPartitionRows(now).filter((row) => names.has(formatPartition(row)) && row.replicas.some((id) => gone.includes(id)))
+  if (left > 0)
+    return { state: 'under-way', detail, measure, ...countRecordsToCopy(now, ({ partition }) => names.has(partition)) }
+  const cancelled = listPartitionRows(now).filter(
+    (row) => names.has(formatPartition(row)) && row.replicas.some((id) => gone.includes(id)),
+  )
   if (cancelled.length === 0) return { state: 'done', detail, measure }
   const text = `${joinTruncatedBy(cancelled, formatPartition)} did not move: its reassignment was cancelled`
   return { state: 'not-started', detail: text, fatalReason: `${text}; start a new run with --gone ${gone.join(',')}` }
@@ -188,12 +224,18 @@ export const waitForRunningMoves = (gone: readonly number[]): Step =>
     done: (now, { moves }) => checkMovesEnded(now, moves, gone),
   })
 
-// Cancels reassignments that wait for a broker which will not come back. They never end, and block every other reassignment.
+// Cancels reassignments that wait for a broker which will not come back. They never end, and block every other
+// reassignment.
 
-/** Running reassignments with a replica on a lost broker. Those that move it off that broker are left running, because they heal. */
+/**
+ * Running reassignments with a replica on a lost broker. Those that move it off that broker are left running, because
+ * they heal.
+ */
 const listStuckReassignments = (now: Survey, gone: readonly number[]): readonly OngoingReassignment[] => {
   const leaving = new Set(listRunningMovesAway(now, gone).map(formatPartition))
-  return valueOr(now.reassigning, []).filter((each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)))
+  return valueOr(now.reassigning, []).filter(
+    (each) => each.replicas.some((id) => gone.includes(id)) && !leaving.has(formatPartition(each)),
+  )
 }
 
 /** `lost` is the earlier step that found the lost brokers. */
@@ -210,11 +252,16 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
       const { gone } = lost.value()
       if (gone.length === 0) return { nothing: 'no broker is given up' }
       const now = await world.survey(RUNNING_MOVE_ASPECTS)
-      if (!now.reassigning.known && isProjected(now)) return { nothing: 'kdr reads the reassignments once a broker answers' }
-      if (!now.reassigning.known) return { unknown: `running reassignments could not be read: ${now.reassigning.why}`, hint: 'kdr doctor' }
-      if (!now.partitions.known) return { unknown: `the partitions could not be read: ${now.partitions.why}`, hint: 'kdr doctor' }
+      if (!now.reassigning.known && isProjected(now))
+        return { nothing: 'kdr reads the reassignments once a broker answers' }
+      if (!now.reassigning.known)
+        return { unknown: `running reassignments could not be read: ${now.reassigning.why}`, hint: 'kdr doctor' }
+      if (!now.partitions.known)
+        return { unknown: `the partitions could not be read: ${now.partitions.why}`, hint: 'kdr doctor' }
       const partitions = listStuckReassignments(now, gone).map(({ topic, partition }) => ({ topic, partition }))
-      return partitions.length === 0 ? { nothing: 'no reassignment waits for a lost broker' } : { target: { partitions } }
+      return partitions.length === 0
+        ? { nothing: 'no reassignment waits for a lost broker' }
+        : { target: { partitions } }
     },
     preview: ({ partitions }, commands) => {
       const cancellations = partitions.map((each) => ({ ...each, replicas: [] }))
@@ -226,15 +273,22 @@ export const cancelStuckMoves = (lost: Pick<Decision<{ readonly gone: readonly n
     },
     act: async (world, { partitions }, signal) => {
       const cancellations = partitions.map((each) => ({ ...each, replicas: null }))
-      const errors = [...(await world.change.kafka.reassign(cancellations, signal))].filter(([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS')
+      const errors = [...(await world.change.kafka.reassign(cancellations, signal))].filter(
+        ([, error]) => error !== 'NO_REASSIGNMENT_IN_PROGRESS',
+      )
       if (errors.length > 0)
-        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${describeRefused(errors)}`, { code: 'reassignment-refused' })
+        throw new KdrError(`${errors.length} reassignments could not be cancelled: ${describeRefused(errors)}`, {
+          code: 'reassignment-refused',
+        })
     },
     expect: (now, { partitions }) => projectCancelledMoves(now, partitions),
     done: (now, { partitions }) => {
-      if (!now.reassigning.known) return { state: 'unknown', detail: `running reassignments could not be read: ${now.reassigning.why}` }
+      if (!now.reassigning.known)
+        return { state: 'unknown', detail: `running reassignments could not be read: ${now.reassigning.why}` }
       const running = listMovingPartitions(now)
       const left = partitions.filter((each) => running.has(formatPartition(each))).length
-      return left === 0 ? { state: 'done', detail: `${partitions.length} cancelled` } : { state: 'not-started', detail: `${left} are still running` }
+      return left === 0
+        ? { state: 'done', detail: `${partitions.length} cancelled` }
+        : { state: 'not-started', detail: `${left} are still running` }
     },
   })

@@ -1,5 +1,6 @@
-// Reads the replicas on the disks of brokers, once for each disk. The guards of every start judge by these listings, and the loss of the run
-// is measured against the baselines that are taken from them. A resumed run lists again: the operator may have repaired a disk.
+// Reads the replicas on the disks of brokers, once for each disk. The guards of every start judge by these listings,
+// and the loss of the run is measured against the baselines that are taken from them. A resumed run lists again: the
+// operator may have repaired a disk.
 import { compact, unique } from '../../collections.ts'
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
@@ -30,7 +31,13 @@ import {
 import { isKnownFalse, isKnownTrue, type Known, known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode } from '../../model/node.ts'
 import { formatPartition, type PartitionRow } from '../../model/partitions.ts'
-import { findBrokerById, findBrokerNode, listPartitionRows, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
+import {
+  findBrokerById,
+  findBrokerNode,
+  listPartitionRows,
+  listSurveyedBrokerIds,
+  type Survey,
+} from '../../model/survey.ts'
 import { mapConcurrently, raceAbort } from '../../ports/async.ts'
 import type { TopicPartition } from '../../ports/kafka.ts'
 import { poll } from '../../ports/retry.ts'
@@ -86,8 +93,15 @@ export interface ReplicaDisks {
 
 type EpochEndQuery = TopicPartition & { readonly epoch: number }
 
-/** Asks the leaders where these epochs end. A leader that has just been elected may not answer yet, so unanswered queries are retried. */
-export const readLeaderEpochEnds = async ({ kafka, clock }: ReadWorld, queries: readonly EpochEndQuery[], attempts: number): Promise<LeaderEpochEnds> => {
+/**
+ * Asks the leaders where these epochs end. A leader that has just been elected may not answer yet, so unanswered
+ * queries are retried.
+ */
+export const readLeaderEpochEnds = async (
+  { kafka, clock }: ReadWorld,
+  queries: readonly EpochEndQuery[],
+  attempts: number,
+): Promise<LeaderEpochEnds> => {
   const found = new Map<string, LeaderEpochEnd>()
   const keyOf = (query: EpochEndQuery): string => toEpochKey(formatPartition(query), query.epoch)
   let left = queries
@@ -95,9 +109,12 @@ export const readLeaderEpochEnds = async ({ kafka, clock }: ReadWorld, queries: 
     for (let answered = true; answered && left.length > 0; ) {
       // One request has one epoch for each partition.
       const round = new Map(left.map((query) => [formatPartition(query), query]))
-      for (const answer of await callWithin(clock, EPOCH_TIMEOUT_MS, (signal) => kafka.endOfEpoch([...round.values()], signal)).catch(() => [])) {
+      for (const answer of await callWithin(clock, EPOCH_TIMEOUT_MS, (signal) =>
+        kafka.endOfEpoch([...round.values()], signal),
+      ).catch(() => [])) {
         const query = round.get(formatPartition(answer))
-        if (query !== undefined && answer.endOffset.known) found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
+        if (query !== undefined && answer.endOffset.known)
+          found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
       }
       answered = [...round.values()].every((query) => found.has(keyOf(query)))
       left = left.filter((query) => !found.has(keyOf(query)))
@@ -108,10 +125,15 @@ export const readLeaderEpochEnds = async ({ kafka, clock }: ReadWorld, queries: 
 }
 
 /** The only replica in sync may have come back without its records. A stopped broker may then have the last copy. */
-const reliesOnSingleReplica = ({ isr, replicas }: PartitionRow, inSync: readonly number[], restarting: readonly number[]): boolean =>
-  inSync.length === 1 && replicas.some((id) => restarting.includes(id) && !isr.includes(id))
+const reliesOnSingleReplica = (
+  { isr, replicas }: PartitionRow,
+  inSync: readonly number[],
+  restarting: readonly number[],
+): boolean => inSync.length === 1 && replicas.some((id) => restarting.includes(id) && !isr.includes(id))
 
-/** Without a quorum, a node that is also a controller must start before the ISR is known, and a pod starts by itself. */
+/**
+ * Without a quorum, a node that is also a controller must start before the ISR is known, and a pod starts by itself.
+ */
 const startsBeforeIsrKnown = (now: Survey, broker: number): boolean => {
   const node = findBrokerNode(now, broker)
   const serves = isKnownTrue(findBrokerById(now, broker)?.reachable ?? unknown('no such broker', 'survey'))
@@ -127,21 +149,30 @@ export const selectDisksToList = (now: Survey, restarting: readonly number[], al
   for (const row of now.partitions.value.rows()) {
     const running = inSync(row)
     if (running.length === 0) for (const id of row.replicas) selected.add(id)
-    else if (reliesOnSingleReplica(row, running, restarting)) for (const id of row.replicas) if (restarting.includes(id)) selected.add(id)
+    else if (reliesOnSingleReplica(row, running, restarting))
+      for (const id of row.replicas) if (restarting.includes(id)) selected.add(id)
   }
   return ids.filter((id) => selected.has(id))
 }
 
 /** Changes whenever the node starts. */
-const getIncarnationKey = ({ uid, restarts }: ClusterNode): string => `${uid.known ? uid.value : '?'}/${restarts.known ? restarts.value : '?'}`
+const getIncarnationKey = ({ uid, restarts }: ClusterNode): string =>
+  `${uid.known ? uid.value : '?'}/${restarts.known ? restarts.value : '?'}`
 
-const isEmptyDisk = ({ volumes }: ClusterNode): boolean => volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
+const isEmptyDisk = ({ volumes }: ClusterNode): boolean =>
+  volumes.length > 0 && volumes.every(({ state }) => state.known && state.value !== 'intact')
 
-const listDisk = async ({ platform, clock }: ReadWorld, now: Survey, node: ClusterNode | undefined): Promise<Known<DiskListing>> => {
+const listDisk = async (
+  { platform, clock }: ReadWorld,
+  now: Survey,
+  node: ClusterNode | undefined,
+): Promise<Known<DiskListing>> => {
   if (node === undefined) return unknown('kdr cannot see which node runs the broker', 'survey')
   const by = `the disks of ${node.name}`
   if (isEmptyDisk(node)) return known(buildDiskListing([]), by)
-  const timeout = clock.deadline(LISTING_TIMEOUT_MS + LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0))
+  const timeout = clock.deadline(
+    LISTING_TIMEOUT_MS + LISTING_MS_PER_PARTITION * (now.partitions.known ? now.partitions.value.size : 0),
+  )
   try {
     const found = await raceAbort(platform.replicas(node.name, timeout), timeout)
     // An empty folder in place of a disk that is not mounted can be listed too.
@@ -153,11 +184,21 @@ const listDisk = async ({ platform, clock }: ReadWorld, now: Survey, node: Clust
   }
 }
 
-const summarizeComparison = (compared: readonly ReplicaComparison[], { disks }: ReplicaFacts, partitions: number | null): string => {
+const summarizeComparison = (
+  compared: readonly ReplicaComparison[],
+  { disks }: ReplicaFacts,
+  partitions: number | null,
+): string => {
   if (compared.length === 0 && disks.size === 0)
-    return partitions === null ? 'no disk needs to be read yet' : `every partition has a running replica in sync (${partitions} checked)`
-  const behind = compared.flatMap(({ name, behind: all }) => all.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)))
-  const missing = compared.flatMap(({ name, missing: records }) => (records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : []))
+    return partitions === null
+      ? 'no disk needs to be read yet'
+      : `every partition has a running replica in sync (${partitions} checked)`
+  const behind = compared.flatMap(({ name, behind: all }) =>
+    all.filter(({ harmful }) => harmful).map((one) => describeIncompleteReplica(name, one)),
+  )
+  const missing = compared.flatMap(({ name, missing: records }) =>
+    records > 0 ? [`${name}: ${plural(records, 'acknowledged record')} on no disk`] : [],
+  )
   const unread = [...disks].flatMap(([broker, listing]) => (listing.known ? [] : [`broker ${broker} (${listing.why})`]))
   const read = compared.filter((one) => one.unread.length === 0).length
   return compact([
@@ -170,14 +211,21 @@ const summarizeComparison = (compared: readonly ReplicaComparison[], { disks }: 
 /** A damaged copy weighs more than any number of stale ones. */
 const orderLateNodes = (now: Survey, compared: readonly ReplicaComparison[]): readonly string[] => {
   const lacking = compared.flatMap(({ behind }) => behind.filter(({ lost, harmful }) => lost || harmful))
-  const count = (broker: number, harmful: boolean): number => lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length
+  const count = (broker: number, harmful: boolean): number =>
+    lacking.filter((each) => each.copy.broker === broker && each.harmful === harmful).length
   return unique(lacking.map(({ copy }) => copy.broker))
     .sort((a, b) => count(a, true) - count(b, true) || count(a, false) - count(b, false))
     .flatMap((broker) => findBrokerNode(now, broker)?.name ?? [])
 }
 
-/** `failed`: the brokers that the run starts or restarts, as far as it has decided that, with the incarnations that failed. */
-export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'broker' | 'uid'>[], gone: readonly number[] = []): ReplicaDisks => {
+/**
+ * `failed`: the brokers that the run starts or restarts, as far as it has decided that, with the incarnations that
+ * failed.
+ */
+export const createReplicaDisks = (
+  failed: () => readonly Pick<FailedBroker, 'broker' | 'uid'>[],
+  gone: readonly number[] = [],
+): ReplicaDisks => {
   const disks = new Map<number, Known<DiskListing>>()
   const listedAt = new Map<number, string>()
   const leaderEnds = new Map<number, ReadonlyMap<string, number>>()
@@ -185,21 +233,42 @@ export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'br
   /** From listings after the journalled baselines: of a broker that died again, or in a resumed run. */
   const later: RecordLossBaseline[] = []
   const recorded = (): readonly RecordedBaseline[] => decisions.flatMap((decision) => decision.valueOrNull() ?? [])
-  const facts = (): ReplicaFacts => ({ disks, leaderEnds, gone, uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)) })
+  const facts = (): ReplicaFacts => ({
+    disks,
+    leaderEnds,
+    gone,
+    uncleanTopics: new Set(recorded().flatMap(({ uncleanTopics }) => uncleanTopics)),
+  })
 
-  /** A log without a leader does not change, so a listing holds while its broker runs. It is taken again once the broker has stopped. Returns how many were taken. */
-  const listDisks = async (world: ReadWorld, now: Survey, brokers: readonly number[], retryBrokers: readonly number[]): Promise<number> => {
+  /**
+   * A log without a leader does not change, so a listing holds while its broker runs. It is taken again once the broker
+   * has stopped. Returns how many were taken.
+   */
+  const listDisks = async (
+    world: ReadWorld,
+    now: Survey,
+    brokers: readonly number[],
+    retryBrokers: readonly number[],
+  ): Promise<number> => {
     const isStale = (broker: number): boolean => {
       const node = findBrokerNode(now, broker)
       if (!disks.has(broker) || (retryBrokers.includes(broker) && disks.get(broker)?.known !== true)) return true
-      return node !== undefined && getNodeState(node) === 'stopped' && !isProjected(now) && listedAt.get(broker) !== getIncarnationKey(node)
+      return (
+        node !== undefined &&
+        getNodeState(node) === 'stopped' &&
+        !isProjected(now) &&
+        listedAt.get(broker) !== getIncarnationKey(node)
+      )
     }
     for (const broker of listedAt.keys()) if (!isOutOfService(now, broker) && !isProjected(now)) listedAt.delete(broker)
     const selected = brokers.filter(isStale)
     let done = 0
     await mapConcurrently(selected, PARALLEL_LISTINGS, async (broker) => {
       const node = findBrokerNode(now, broker)
-      world.reportProgress({ detail: `reading the replicas of broker ${broker}`, measure: { done, total: selected.length, unit: 'disks' } })
+      world.reportProgress({
+        detail: `reading the replicas of broker ${broker}`,
+        measure: { done, total: selected.length, unit: 'disks' },
+      })
       disks.set(broker, await listDisk(world, now, node))
       if (node !== undefined) listedAt.set(broker, getIncarnationKey(node))
       done += 1
@@ -213,7 +282,12 @@ export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'br
     if (listing?.known !== true || !now.partitions.known || isProjected(now)) return
     const table = now.partitions.value
     const queries = listHostedPartitions(table, broker).flatMap(({ topic, partition, leader }) => {
-      const own = getReplicaCopy(broker, listing.value, { topic, partition, topicId: table.topic(topic)?.id ?? null }, false)
+      const own = getReplicaCopy(
+        broker,
+        listing.value,
+        { topic, partition, topicId: table.topic(topic)?.id ?? null },
+        false,
+      )
       const epoch = getLastRecordEpoch(own)
       return leader < 0 || isOutOfService(now, leader) || epoch === null ? [] : [{ topic, partition, epoch }]
     })
@@ -224,17 +298,22 @@ export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'br
     })
     leaderEnds.set(broker, new Map(answers))
     // The disk of a leader that does not answer tells the same.
-    const silent = queries.filter((query) => !ends.has(toEpochKey(formatPartition(query), query.epoch))).flatMap((at) => table.find(at)?.leader ?? [])
+    const silent = queries
+      .filter((query) => !ends.has(toEpochKey(formatPartition(query), query.epoch)))
+      .flatMap((at) => table.find(at)?.leader ?? [])
     await listDisks(world, now, unique(silent), [])
   }
 
   const takeBaseline = async (world: ReadWorld, id: keyof typeof STEP_TITLES): Promise<RecordedBaseline> => {
     const now = await surveyWithPartitions(world)
     const restarting = failed().map(({ broker }) => broker)
-    // A broker that has started again may already have led, and made others delete records: its disk no longer shows the time before.
+    // A broker that has started again may already have led, and made others delete records: its disk no longer shows
+    // the time before.
     const restarted = failed().flatMap(({ broker, uid }) => {
       const current = findBrokerNode(now, broker)?.uid
-      return current?.known === true && current.value !== null && current.value !== uid && !isOutOfService(now, broker) ? [broker] : []
+      return current?.known === true && current.value !== null && current.value !== uid && !isOutOfService(now, broker)
+        ? [broker]
+        : []
     })
     const selected = selectDisksToList(now, restarting, id === 'compare-stopped-replicas')
     await listDisks(world, now, selected, id === 'compare-stopped-replicas' ? selected : restarting)
@@ -247,7 +326,8 @@ export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'br
     const singleReplica = listPartitionRows(now)
       .filter((row) => reliesOnSingleReplica(row, inSync(row), restarting))
       .map((row) => compareReplicas(now, currentFacts, row))
-    const isHarmfulAndFit = ({ harmful, copy }: ReplicaComparison['behind'][number]) => harmful && getDiskFitness(findBrokerNode(now, copy.broker)).fit
+    const isHarmfulAndFit = ({ harmful, copy }: ReplicaComparison['behind'][number]) =>
+      harmful && getDiskFitness(findBrokerNode(now, copy.broker)).fit
     const hasTable = recorded().some((earlier) => earlier.inSync !== null)
     return {
       processes: listRunningProcesses(now, restarted),
@@ -276,17 +356,28 @@ export const createReplicaDisks = (failed: () => readonly Pick<FailedBroker, 'br
     refresh: async (world, now, brokers) => {
       // After a recovery without a replica in sync, the leader may lack what a later broker has.
       const compared = recorded().some(({ ends }) => Object.keys(ends).length > 0)
-      const listed = await listDisks(world, now, unique([...selectDisksToList(now, brokers), ...(compared ? brokers : [])]), brokers)
+      const listed = await listDisks(
+        world,
+        now,
+        unique([...selectDisksToList(now, brokers), ...(compared ? brokers : [])]),
+        brokers,
+      )
       const exposed = listed > 0 && now.partitions.known ? compareOfflinePartitions(now, facts(), brokers) : []
       if (exposed.length > 0)
-        later.push({ processes: [], inSync: null, ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one)])) })
+        later.push({
+          processes: [],
+          inSync: null,
+          ends: Object.fromEntries(exposed.map((one) => [one.name, buildPartitionBaseline(one)])),
+        })
       for (const broker of brokers) await queryLeaders(world, now, broker)
     },
     record: (id) => {
       const decision = decide<RecordedBaseline>({
         id,
         title: STEP_TITLES[id],
-        why: 'Kafka elects a broker without a look at its disk. The other replicas then delete the records that it lacks.',
+        why:
+          'Kafka elects a broker without a look at its disk. ' +
+          'The other replicas then delete the records that it lacks.',
         budget: { expected: seconds(5), deadline: minutes(20) },
         resolve: async (world) => ({ target: await takeBaseline(world, id) }),
         summary: ({ summary }) => summary,
@@ -308,6 +399,13 @@ export const surveyWithPartitions = (world: ReadWorld): Promise<Survey> => {
 const listRunningProcesses = (now: Survey, except: readonly number[]): RecordLossBaseline['processes'] =>
   valueOr(now.brokers, []).flatMap(({ id, reachable }) => {
     const node = findBrokerNode(now, id)
-    if (node === undefined || !node.uid.known || node.uid.value === null || except.includes(id) || isKnownFalse(reachable)) return []
+    if (
+      node === undefined ||
+      !node.uid.known ||
+      node.uid.value === null ||
+      except.includes(id) ||
+      isKnownFalse(reachable)
+    )
+      return []
     return [{ member: node.name, uid: node.uid.value }]
   })

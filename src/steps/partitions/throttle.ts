@@ -1,5 +1,5 @@
-// Throttles replication while replicas move (KIP-73). kdr keeps throttles that the operator has set, removes its own at the end, and
-// restores the old values. After a crash a later run of kdr does that.
+// Throttles replication while replicas move (KIP-73). kdr keeps throttles that the operator has set, removes its own at
+// the end, and restores the old values. After a crash a later run of kdr does that.
 import { act, type Decision, type Step, type StepProgress, type WriteStepSpec } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { hasQuorumGuard } from '../../judgement/guards/start-stop.ts'
@@ -10,8 +10,8 @@ import { formatBytes, minutes, seconds } from '../../units.ts'
 import { formatAlterConfigCommand } from './tool-commands.ts'
 
 /**
- * Bytes per second and broker: enough for 3 TB a day, and on a gigabit link enough is left for clients. It is not a round number,
- * so that a later run recognises the throttle of an earlier one.
+ * Bytes per second and broker: enough for 3 TB a day, and on a gigabit link enough is left for clients. It is not a
+ * round number, so that a later run recognises the throttle of an earlier one.
  */
 const THROTTLE_BYTES_PER_SECOND = '40000007'
 const ALL_REPLICAS = '*'
@@ -45,11 +45,18 @@ const getThrottleValues = (all: readonly ReplicationThrottle[], { type, name }: 
 const isSetByKdr = ({ type, before }: PlannedThrottle, key: string, value: string | undefined): boolean =>
   type === 'broker' ? value === THROTTLE_BYTES_PER_SECOND : value === ALL_REPLICAS && before[key] !== ALL_REPLICAS
 
-/** Throttles of a run that never finished: it left its rate on brokers. Without such a rate, no replica list is from kdr. */
+/**
+ * Throttles of a run that never finished: it left its rate on brokers. Without such a rate, no replica list is from
+ * kdr.
+ */
 const findAbandonedThrottles = (all: readonly ReplicationThrottle[]): readonly PlannedThrottle[] => {
-  const any = all.some((each) => each.type === 'broker' && Object.values(each.values).includes(THROTTLE_BYTES_PER_SECOND))
+  const any = all.some(
+    (each) => each.type === 'broker' && Object.values(each.values).includes(THROTTLE_BYTES_PER_SECOND),
+  )
   const found = any ? all.map(({ type, name }): PlannedThrottle => ({ type, name, before: {} })) : []
-  return found.filter((each) => getThrottleKeys(each).some((key) => isSetByKdr(each, key, getThrottleValues(all, each)[key])))
+  return found.filter((each) =>
+    getThrottleKeys(each).some((key) => isSetByKdr(each, key, getThrottleValues(all, each)[key])),
+  )
 }
 
 /** Every live broker and these topics. Requires known `throttles`. */
@@ -57,10 +64,15 @@ export const planThrottles = (now: Survey, topics: readonly string[]): readonly 
   const all = valueOr(now.throttles, [])
   const old = findAbandonedThrottles(all)
   const brokers = valueOr(now.brokers, []).filter(({ registered }) => isKnownTrue(registered))
-  const resources = [...brokers.map(({ id }) => ({ type: 'broker' as const, name: String(id) })), ...topics.map((name) => ({ type: 'topic' as const, name }))]
+  const resources = [
+    ...brokers.map(({ id }) => ({ type: 'broker' as const, name: String(id) })),
+    ...topics.map((name) => ({ type: 'topic' as const, name })),
+  ]
   return resources.map(({ type, name }) => {
     const left = old.find((each) => each.type === type && each.name === name)
-    const values = Object.entries(getThrottleValues(all, { type, name })).filter(([key, value]) => left === undefined || !isSetByKdr(left, key, value))
+    const values = Object.entries(getThrottleValues(all, { type, name })).filter(
+      ([key, value]) => left === undefined || !isSetByKdr(left, key, value),
+    )
     return { type, name, before: Object.fromEntries(values) }
   })
 }
@@ -70,21 +82,35 @@ const getDesiredValue = ({ type, before }: PlannedThrottle, key: string): string
   type === 'broker' ? (before[key] ?? THROTTLE_BYTES_PER_SECOND) : ALL_REPLICAS
 
 /** Settings that are not set yet, by key. */
-const computeMissingConfigs = (all: readonly ReplicationThrottle[], each: PlannedThrottle): Readonly<Record<string, string>> =>
+const computeMissingConfigs = (
+  all: readonly ReplicationThrottle[],
+  each: PlannedThrottle,
+): Readonly<Record<string, string>> =>
   Object.fromEntries(
-    getThrottleKeys(each).flatMap((key) => (getThrottleValues(all, each)[key] === getDesiredValue(each, key) ? [] : [[key, getDesiredValue(each, key)]])),
+    getThrottleKeys(each).flatMap((key) =>
+      getThrottleValues(all, each)[key] === getDesiredValue(each, key) ? [] : [[key, getDesiredValue(each, key)]],
+    ),
   )
-const computeRevertConfigs = (all: readonly ReplicationThrottle[], each: PlannedThrottle): Readonly<Record<string, string | null>> =>
+const computeRevertConfigs = (
+  all: readonly ReplicationThrottle[],
+  each: PlannedThrottle,
+): Readonly<Record<string, string | null>> =>
   Object.fromEntries(
-    getThrottleKeys(each).flatMap((key) => (isSetByKdr(each, key, getThrottleValues(all, each)[key]) ? [[key, each.before[key] ?? null]] : [])),
+    getThrottleKeys(each).flatMap((key) =>
+      isSetByKdr(each, key, getThrottleValues(all, each)[key]) ? [[key, each.before[key] ?? null]] : [],
+    ),
   )
 
 const hasEntries = (changes: object): boolean => Object.keys(changes).length > 0
 const formatResource = ({ type, name }: ThrottledResource): string => `${type} ${name}`
 
-interface ThrottleStepSpec extends Pick<WriteStepSpec<ThrottleStepTarget>, 'id' | 'title' | 'why' | 'resolve' | 'preview'> {
+interface ThrottleStepSpec
+  extends Pick<WriteStepSpec<ThrottleStepTarget>, 'id' | 'title' | 'why' | 'resolve' | 'preview'> {
   readonly computeChanges: typeof computeRevertConfigs
-  /** `left` of `total` resources still need their changes. After a crash half-way only kdr makes the rest, so it offers the step again. */
+  /**
+   * `left` of `total` resources still need their changes. After a crash half-way only kdr makes the rest, so it offers
+   * the step again.
+   */
   readonly done: (left: number, total: number) => StepProgress
 }
 
@@ -106,7 +132,10 @@ const buildThrottleStep = ({ computeChanges, done, ...spec }: ThrottleStepSpec):
     expect: (now) => now,
     done: ({ throttles }, { throttled }) => {
       if (!throttles.known) return { state: 'unknown', detail: 'the throttles could not be read' }
-      return done(throttled.filter((each) => hasEntries(computeChanges(throttles.value, each))).length, throttled.length)
+      return done(
+        throttled.filter((each) => hasEntries(computeChanges(throttles.value, each))).length,
+        throttled.length,
+      )
     },
   })
 
@@ -115,11 +144,16 @@ export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step 
     id: 'lay-throttle',
     title: 'Throttle replication before replicas move',
     why: 'Without a throttle, copying takes the disks and the network that clients need.',
-    resolve: async () => (plan.value().moves.length === 0 ? { nothing: 'no replicas move' } : { target: { throttled: plan.value().throttled } }),
+    resolve: async () =>
+      plan.value().moves.length === 0
+        ? { nothing: 'no replicas move' }
+        : { target: { throttled: plan.value().throttled } },
     preview: ({ throttled }, commands) => {
       const own = throttled.filter(({ type, before }) => type === 'broker' && hasEntries(before))
       return {
-        sentence: `throttle replication to ${formatBytes(Number(THROTTLE_BYTES_PER_SECOND))}/s on ${throttled.filter(({ type }) => type === 'broker').length} brokers`,
+        sentence:
+          `throttle replication to ${formatBytes(Number(THROTTLE_BYTES_PER_SECOND))}/s on ` +
+          `${throttled.filter(({ type }) => type === 'broker').length} brokers`,
         changes: [
           `on ${joinTruncated(throttled.map(formatResource))}, until every replica has moved`,
           ...own.map((each) => `${formatResource(each)} keeps its own rate (${Object.values(each.before).join(', ')})`),
@@ -139,9 +173,13 @@ export const setReplicationThrottle = (plan: Decision<ThrottledMovePlan>): Step 
     },
   })
 
-/** This run's throttles and those of unfinished runs are removed. kdr names throttles that others have set and keeps them. */
+/**
+ * This run's throttles and those of unfinished runs are removed. kdr names throttles that others have set and keeps
+ * them.
+ */
 const describeNothingToRemove = (all: readonly ReplicationThrottle[], own: boolean): string => {
-  const others = all.length === 0 ? '' : `; ${joinTruncated(all.map(formatResource))}: kdr keeps throttles that it did not set`
+  const others =
+    all.length === 0 ? '' : `; ${joinTruncated(all.map(formatResource))}: kdr keeps throttles that it did not set`
   return `${own ? 'no throttle of this run is left' : 'this run set no throttle'}${others}`
 }
 
@@ -155,18 +193,27 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
       const own = plan.valueOrNull()?.throttled ?? []
       const now = await world.survey(['brokers', 'partitions', 'throttles'])
       if (!now.throttles.known) {
-        if (own.length === 0) return { nothing: `this run set no throttle; kdr cannot tell whether an earlier run left one: ${now.throttles.why}` }
+        if (own.length === 0)
+          return {
+            nothing: `this run set no throttle; kdr cannot tell whether an earlier run left one: ${now.throttles.why}`,
+          }
         return { unknown: `kdr cannot tell whether a throttle is left: ${now.throttles.why}` }
       }
       const all = now.throttles.value
-      const old = findAbandonedThrottles(all).filter((each) => !own.some(({ type, name }) => type === each.type && name === each.name))
+      const old = findAbandonedThrottles(all).filter(
+        (each) => !own.some(({ type, name }) => type === each.type && name === each.name),
+      )
       const throttled = [...own, ...old].filter((each) => hasEntries(computeRevertConfigs(all, each)))
-      return throttled.length === 0 ? { nothing: describeNothingToRemove(all, own.length > 0) } : { target: { throttled: sortBrokersLast(throttled) } }
+      return throttled.length === 0
+        ? { nothing: describeNothingToRemove(all, own.length > 0) }
+        : { target: { throttled: sortBrokersLast(throttled) } }
     },
     preview: ({ throttled }, commands) => ({
       sentence: `remove kdr's replication throttle from ${joinTruncated(throttled.map(formatResource))}`,
       changes: throttled.flatMap((each) =>
-        hasEntries(each.before) ? [`${formatResource(each)} gets its old value back: ${Object.values(each.before).join(', ')}`] : [],
+        hasEntries(each.before)
+          ? [`${formatResource(each)} gets its old value back: ${Object.values(each.before).join(', ')}`]
+          : [],
       ),
       commands: throttled.slice(0, 4).map((each) => {
         const applied = Object.fromEntries(getThrottleKeys(each).map((key) => [key, getDesiredValue(each, key)]))
@@ -174,7 +221,10 @@ export const removeReplicationThrottle = (plan: Decision<ThrottledMovePlan>): St
       }),
     }),
     computeChanges: computeRevertConfigs,
-    done: (left) => (left === 0 ? { state: 'done', detail: "kdr's throttles are removed" } : { state: 'not-started', detail: `${left} throttles are left` }),
+    done: (left) =>
+      left === 0
+        ? { state: 'done', detail: "kdr's throttles are removed" }
+        : { state: 'not-started', detail: `${left} throttles are left` },
   })
 
 /** The rates on brokers come last: while one is left, a later run knows that the replica lists are kdr's. */

@@ -18,13 +18,17 @@ const CHECKED_LATER = 'kdr checks this once a broker answers'
 const isAnyBrokerUp = (now: Survey): boolean => listSurveyedBrokerIds(now).some((id) => isBrokerUp(now, id))
 
 /** In KRaft the controllers accept the change without any broker (KIP-919), and the setting was read from them. */
-const canAlterWithoutBroker = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'kraft'
+const canAlterWithoutBroker = ({ coordination }: Survey): boolean =>
+  coordination.known && coordination.value.kind === 'kraft'
 
 export const listUncleanTopics = ({ partitions }: Survey): readonly string[] =>
-  partitions.known ? partitions.value.topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name) : []
+  partitions.known
+    ? partitions.value.topics.filter(({ uncleanElection }) => isKnownTrue(uncleanElection)).map(({ name }) => name)
+    : []
 
 /** undefined: the topic was not seen. */
-const findUncleanSetting = ({ partitions }: Survey, topic: string): Known<boolean> | undefined => valueOr(partitions, null)?.topic(topic)?.uncleanElection
+const findUncleanSetting = ({ partitions }: Survey, topic: string): Known<boolean> | undefined =>
+  valueOr(partitions, null)?.topic(topic)?.uncleanElection
 
 export interface UncleanElectionTopics {
   readonly on: readonly string[]
@@ -50,7 +54,9 @@ export const disableUncleanElection = (): Step =>
   act<{ readonly topics: readonly string[] }>({
     id: 'disable-unclean',
     title: 'Switch unclean election off',
-    why: 'While it is on, the first broker that starts may be elected although it lacks records. The others then delete those records.',
+    why:
+      'While it is on, the first broker that starts may be elected although it lacks records. ' +
+      'The others then delete those records.',
     effect: 'change',
     aspects: ['partitions'],
     // One request for each topic. If unclean election is the default of the brokers, that means every topic.
@@ -62,32 +68,51 @@ export const disableUncleanElection = (): Step =>
       if (topics.length > 0 && (isAnyBrokerUp(now) || canAlterWithoutBroker(now))) return { target: { topics } }
       if (!isAnyBrokerUp(now)) return { nothing: 'no broker answers yet: kdr checks again before each start' }
       if (!now.partitions.known && isProjected(now)) return { nothing: CHECKED_LATER }
-      if (!now.partitions.known) return { unknown: `kdr cannot tell whether unclean election is on: ${now.partitions.why}` }
-      const unreadable = now.partitions.value.topics.filter(({ uncleanElection }) => !uncleanElection.known).map(({ name }) => name)
+      if (!now.partitions.known)
+        return { unknown: `kdr cannot tell whether unclean election is on: ${now.partitions.why}` }
+      const unreadable = now.partitions.value.topics
+        .filter(({ uncleanElection }) => !uncleanElection.known)
+        .map(({ name }) => name)
       if (unreadable.length > 0 && isProjected(now)) return { nothing: CHECKED_LATER }
-      if (unreadable.length > 0) return { unknown: `kdr cannot tell whether unclean election is on for ${joinTruncated(unreadable)}` }
+      if (unreadable.length > 0)
+        return { unknown: `kdr cannot tell whether unclean election is on for ${joinTruncated(unreadable)}` }
       return { nothing: `unclean election is off for all ${now.partitions.value.topics.length} topics` }
     },
     preview: ({ topics }, commands) => ({
       sentence: `set ${UNCLEAN_ELECTION_KEY}=false on ${topics.length} topics: ${joinTruncated(topics)}`,
-      changes: ['unclean election stays off; to go back to the old setting, delete or change the override on each topic'],
+      changes: [
+        'unclean election stays off; to go back to the old setting, delete or change the override on each topic',
+      ],
       commands: topics
         .slice(0, 5)
-        .map((topic) => commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--add-config', `${UNCLEAN_ELECTION_KEY}=false`])),
+        .map((topic) =>
+          commands.kafka('kafka-configs', [
+            '--alter',
+            '--topic',
+            topic,
+            '--add-config',
+            `${UNCLEAN_ELECTION_KEY}=false`,
+          ]),
+        ),
     }),
     act: async (world, { topics }, signal) => {
-      for (const name of topics) await world.change.kafka.alterConfigs({ type: 'topic', name }, { [UNCLEAN_ELECTION_KEY]: 'false' }, signal)
+      for (const name of topics)
+        await world.change.kafka.alterConfigs({ type: 'topic', name }, { [UNCLEAN_ELECTION_KEY]: 'false' }, signal)
     },
     expect: projectUncleanOff,
     done: (now, { topics }) => {
-      if (!now.partitions.known) return { state: 'unknown', detail: `the topics could not be read: ${now.partitions.why}` }
+      if (!now.partitions.known)
+        return { state: 'unknown', detail: `the topics could not be read: ${now.partitions.why}` }
       const left = topics.filter((name) => {
         const unclean = findUncleanSetting(now, name)
         return unclean !== undefined && !isKnownFalse(unclean)
       })
       if (left.length === 0) return { state: 'done', detail: `off for ${joinTruncated(topics)}` }
       // After a crash half-way only kdr switches the rest off, so it offers the step again.
-      return { state: 'not-started', detail: `unclean election is still on, or could not be read, for ${joinTruncated(left)}` }
+      return {
+        state: 'not-started',
+        detail: `unclean election is still on, or could not be read, for ${joinTruncated(left)}`,
+      }
     },
   })
 
@@ -98,7 +123,9 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
   inspect<{ readonly topics: readonly string[] }>({
     id: 'name-overrides',
     title: 'List the settings that stay changed',
-    why: 'kdr switched unclean election off for the recovery. It does not switch it on again, because unclean elections lose records.',
+    why:
+      'kdr switched unclean election off for the recovery. ' +
+      'It does not switch it on again, because unclean elections lose records.',
     budget: { expected: seconds(2), deadline: minutes(1) },
     resolve: async (world) => {
       const now = await world.survey()
@@ -111,8 +138,13 @@ export const reportRemainingOverrides = (switched: () => readonly string[]): Ste
     },
     preview: ({ topics }, commands) => ({
       sentence: `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}`,
-      commands: topics.slice(0, 5).map((topic) => commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--delete-config', UNCLEAN_ELECTION_KEY])),
+      commands: topics
+        .slice(0, 5)
+        .map((topic) =>
+          commands.kafka('kafka-configs', ['--alter', '--topic', topic, '--delete-config', UNCLEAN_ELECTION_KEY]),
+        ),
     }),
     summary: ({ topics }) =>
-      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to go back to the old setting: kafka-configs --alter --topic <topic> --delete-config ${UNCLEAN_ELECTION_KEY}`,
+      `${UNCLEAN_ELECTION_KEY}=false stays on ${joinTruncated(topics)}; to go back to the old setting: ` +
+      `kafka-configs --alter --topic <topic> --delete-config ${UNCLEAN_ELECTION_KEY}`,
   })

@@ -2,9 +2,19 @@
 import { unique } from '../../collections.ts'
 import { type Decision, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { classifyFailure } from '../../judgement/brokers/classify-failure.ts'
-import { describeLogDirRepair, findMissingMetadataReason, formatFailedLogDirs, getBrokerStatus } from '../../judgement/brokers/status.ts'
+import {
+  describeLogDirRepair,
+  findMissingMetadataReason,
+  formatFailedLogDirs,
+  getBrokerStatus,
+} from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { buildIsNoWorseThanBefore, NO_PREEXISTING_PROBLEMS, type PreexistingProblems, waitsForOtherBrokers } from '../../judgement/preexisting.ts'
+import {
+  buildIsNoWorseThanBefore,
+  NO_PREEXISTING_PROBLEMS,
+  type PreexistingProblems,
+  waitsForOtherBrokers,
+} from '../../judgement/preexisting.ts'
 import { isKnownFalse, isKnownTrue, valueOr } from '../../model/known.ts'
 import { listElectableReplicas, type PartitionRow } from '../../model/partitions.ts'
 import { findBrokerById, findNodeByName, listSurveyedBrokerIds, type Survey } from '../../model/survey.ts'
@@ -41,7 +51,11 @@ export const waitForLiveReplicas = (
       sentence: 'wait until every partition that can have a leader has one, and its live replicas are in sync',
       commands: [formatUnderReplicatedCommand(commands)],
     }),
-    expect: (now) => listSurveyedBrokerIds(now).reduce((after, broker) => (isBrokerRegistered(now, broker) ? projectBrokerBack(after, broker) : after), now),
+    expect: (now) =>
+      listSurveyedBrokerIds(now).reduce(
+        (after, broker) => (isBrokerRegistered(now, broker) ? projectBrokerBack(after, broker) : after),
+        now,
+      ),
     done: (now) => {
       wasBrokenBefore ??= buildIsNoWorseThanBefore(priorProblems.valueOrNull() ?? NO_PREEXISTING_PROBLEMS)
       return checkReplicasCaughtUp(now, wasBrokenBefore)
@@ -50,20 +64,34 @@ export const waitForLiveReplicas = (
 }
 
 const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow) => boolean): StepProgress => {
-  if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
-  const silent = valueOr(now.brokers, []).filter(({ registered, reachable }) => isKnownTrue(registered) && !isKnownTrue(reachable))
-  if (silent.length > 0) return { state: 'under-way', detail: `broker ${joinTruncated(silent.map(({ id }) => id))} is registered and does not answer yet` }
+  if (!now.partitions.known)
+    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  const silent = valueOr(now.brokers, []).filter(
+    ({ registered, reachable }) => isKnownTrue(registered) && !isKnownTrue(reachable),
+  )
+  if (silent.length > 0)
+    return {
+      state: 'under-way',
+      detail: `broker ${joinTruncated(silent.map(({ id }) => id))} is registered and does not answer yet`,
+    }
   const rows = [...now.partitions.value.rows()]
-  const waited = rows.map((row) => (wasBrokenBefore(row) ? [] : listAwaitedBrokers(now, row))).filter((ids) => ids.length > 0)
+  const waited = rows
+    .map((row) => (wasBrokenBefore(row) ? [] : listAwaitedBrokers(now, row)))
+    .filter((ids) => ids.length > 0)
   const waiting = waited.length
   const leaderless = rows.filter(({ leader }) => leader < 0).length
   const measure = { done: rows.length - waiting, total: rows.length, unit: 'partitions' }
-  const detail = `${rows.length - waiting} of ${rows.length} partitions have their leader and every live replica in sync${leaderless > 0 ? `, ${leaderless} without a leader` : ''}`
+  const detail =
+    `${rows.length - waiting} of ${rows.length} partitions have their leader and every live replica in ` +
+    `sync${leaderless > 0 ? `, ${leaderless} without a leader` : ''}`
   if (waiting === 0) return { state: 'done', detail, measure }
   return checkCopying(now, unique(waited.flat()), { detail, measure }, () => true)
 }
 
-/** These brokers are not in sync yet. Waiting cannot help if one lacks metadata, or if each has a failed disk: it needs a restart to use that again. */
+/**
+ * These brokers are not in sync yet. Waiting cannot help if one lacks metadata, or if each has a failed disk: it needs
+ * a restart to use that again.
+ */
 const checkCopying = (
   now: Survey,
   brokers: readonly number[],
@@ -83,15 +111,30 @@ const checkBrokerInSync = (now: Survey, { broker, member }: FailedBroker): StepP
   if (state === 'pending') {
     const { restart, because, instead } = classifyFailure(now, broker)
     // The broker cannot start before an operator has repaired it.
-    if (restart === 'no') return { state: 'under-way', detail: because, fatalReason: `${because}${instead === null ? '' : `; ${instead}`}` }
+    if (restart === 'no')
+      return { state: 'under-way', detail: because, fatalReason: `${because}${instead === null ? '' : `; ${instead}`}` }
   }
   const registered = findBrokerById(now, broker)?.registered
-  if (state !== null && state !== 'running' && node?.revives === 'never' && registered !== undefined && isKnownFalse(registered))
-    return { state: 'under-way', detail: `${member} is ${state}`, fatalReason: `broker ${broker} is down again: ${getBrokerStatus(now, broker).because}` }
-  if (!now.partitions.known) return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
+  if (
+    state !== null &&
+    state !== 'running' &&
+    node?.revives === 'never' &&
+    registered !== undefined &&
+    isKnownFalse(registered)
+  )
+    return {
+      state: 'under-way',
+      detail: `${member} is ${state}`,
+      fatalReason: `broker ${broker} is down again: ${getBrokerStatus(now, broker).because}`,
+    }
+  if (!now.partitions.known)
+    return { state: 'unknown', detail: `the partitions could not be read: ${now.partitions.why}` }
   const all = Array.from(now.partitions.value.rows()).filter(({ replicas }) => replicas.includes(broker))
   const hosted = all.filter((row) => !waitsForOtherBrokers(row, [broker]))
-  const waiting = all.length > hosted.length ? `; ${all.length - hosted.length} more wait for another broker, which was the last one in sync` : ''
+  const waiting =
+    all.length > hosted.length
+      ? `; ${all.length - hosted.length} more wait for another broker, which was the last one in sync`
+      : ''
   const back = hosted.filter(({ isr, leader }) => isr.includes(broker) && leader >= 0).length
   const measure = { done: back, total: hosted.length, unit: 'partitions in ISR' }
   const detail = `${back} of ${hosted.length} partitions have broker ${broker} in their ISR${waiting}`

@@ -1,6 +1,15 @@
 // The brokers once the quorum is back: checks that the quorum belongs to their cluster, waits until running brokers
 // have registered again, and starts the others.
-import { type Decision, decide, forEach, inspect, type RunbookPart, type Step, type StepProgress, type StepResolution } from '../../engine/step.ts'
+import {
+  type Decision,
+  decide,
+  forEach,
+  inspect,
+  type RunbookPart,
+  type Step,
+  type StepProgress,
+  type StepResolution,
+} from '../../engine/step.ts'
 import { getBrokerStatus, hasQuorum, isBrokerWithoutNode } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { listCoStartedBrokers, recordLossAtStartGuard } from '../../judgement/guards/replicas.ts'
@@ -10,14 +19,29 @@ import type { PreexistingProblems } from '../../judgement/preexisting.ts'
 import { findClusterMismatch, getClusterMismatchAdvice } from '../../judgement/quorum/identity.ts'
 import type { SnapshotRestorePlan } from '../../judgement/quorum/stale-metadata.ts'
 import { isKnownFalse, known, valueOr } from '../../model/known.ts'
-import { findBrokerById, findBrokerNode, listPartitionRows, listSurveyedBrokerIds, listUnmatchedBrokerNodes, type Survey } from '../../model/survey.ts'
+import {
+  findBrokerById,
+  findBrokerNode,
+  listPartitionRows,
+  listSurveyedBrokerIds,
+  listUnmatchedBrokerNodes,
+  type Survey,
+} from '../../model/survey.ts'
 import { isProjected, projectBroker, projectBrokerBack, projectBrokerDown } from '../../survey/projection.ts'
 import { formatDuration, type Instant, type Millis, minutes, seconds } from '../../units.ts'
 import { type FailedBroker, toFailedBrokers } from '../brokers/failed-broker.ts'
 import type { BrokerOutage } from '../brokers/outage.ts'
 import { type BrokerRevival, planBrokerStarts, reviveEachBroker } from '../brokers/revive.ts'
 import { findLogRecoverySign } from '../brokers/start.ts'
-import { buildStartStep, getNodeState, isAutoRestarting, isBrokerUp, observeNode, unknownNodeState, withNodeRunning } from '../nodes.ts'
+import {
+  buildStartStep,
+  getNodeState,
+  isAutoRestarting,
+  isBrokerUp,
+  observeNode,
+  unknownNodeState,
+  withNodeRunning,
+} from '../nodes.ts'
 import type { ReplicaDisks } from '../partitions/replica-disks.ts'
 import { waitForLiveReplicas } from '../partitions/wait-for-isr.ts'
 import { surveyUntil } from '../polling.ts'
@@ -44,11 +68,17 @@ export const checkQuorumClusterId = ({ from }: QuorumStepInputs): Step =>
       const problem = findClusterMismatch(now, clusterId)
       if (problem !== null) return { state: 'not-started', detail: problem, fatalReason: problem }
       const view = valueOr(now.coordination, null)
-      if (view?.kind === 'zookeeper' && !view.clusterId.known) return { state: 'under-way', detail: `/cluster/id was not read: ${view.clusterId.why}` }
+      if (view?.kind === 'zookeeper' && !view.clusterId.known)
+        return { state: 'under-way', detail: `/cluster/id was not read: ${view.clusterId.why}` }
       if (now.clusterId.known) return { state: 'done', detail: `cluster.id ${now.clusterId.value}` }
-      // After a power cut no broker runs to report the id, and a hung one does not either. A controller refuses to start on the disk of another cluster.
-      const silent = now.brokers.known && now.brokers.value.every(({ id }) => staysDown(now, id) || getBrokerStatus(now, id).status === 'hung')
-      return silent ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' } : { state: 'under-way', detail: now.clusterId.why }
+      // After a power cut no broker runs to report the id, and a hung one does not either. A controller refuses to
+      // start on the disk of another cluster.
+      const silent =
+        now.brokers.known &&
+        now.brokers.value.every(({ id }) => staysDown(now, id) || getBrokerStatus(now, id).status === 'hung')
+      return silent
+        ? { state: 'done', detail: 'no broker answers, and no disk belongs to another cluster' }
+        : { state: 'under-way', detail: now.clusterId.why }
     },
   })
 
@@ -70,15 +100,24 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   // Being registered is not enough: after a broker dies, its registration lasts until its session ends.
   const out = brokers.filter((id) => !isBrokerUp(now, id))
   const measure = { done: brokers.length - out.length, total: brokers.length, unit: 'brokers' }
-  if (out.length === 0) return { state: 'done', detail: `all ${brokers.length} brokers are registered and answer`, measure }
+  if (out.length === 0)
+    return { state: 'done', detail: `all ${brokers.length} brokers are registered and answer`, measure }
   const expected = out.filter((id) => !staysDown(now, id))
-  if (expected.length === 0) return { state: 'done', detail: `broker ${joinTruncated(out)} does not run: a later step handles it`, measure }
+  if (expected.length === 0)
+    return { state: 'done', detail: `broker ${joinTruncated(out)} does not run: a later step handles it`, measure }
   const text = `broker ${joinTruncated(expected)} is not back`
   const unreadable = expected.filter((id) => getBrokerStatus(now, id).status === 'unknown')
   if (now.takenAt - since < session) return { state: 'under-way', detail: `${text} yet`, measure }
   const [first] = unreadable
-  if (first === undefined) return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
-  return { state: 'unknown', detail: `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ${getBrokerStatus(now, first).because}`, measure }
+  if (first === undefined)
+    return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
+  return {
+    state: 'unknown',
+    detail:
+      `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ` +
+      `${getBrokerStatus(now, first).because}`,
+    measure,
+  }
 }
 
 export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
@@ -100,13 +139,17 @@ export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
     expect: (now, { brokers }) =>
       brokers.reduce((survey, id) => {
         // Replica lists may still name a broker that no node runs.
-        const back = known(findBrokerNode(now, id) !== undefined || listUnmatchedBrokerNodes(now).length > 0, 'projected')
+        const back = known(
+          findBrokerNode(now, id) !== undefined || listUnmatchedBrokerNodes(now).length > 0,
+          'projected',
+        )
         return projectBroker(survey, id, { registered: back, reachable: back, advertised: back })
       }, now),
     done: checkReregistered,
   })
 
-// Brokers that kdr has stopped start in the order of the comparison, each when the one before serves: the first one that is up may become leader.
+// Brokers that kdr has stopped start in the order of the comparison, each when the one before serves: the first one
+// that is up may become leader.
 
 type StoppedBrokerOrder = Pick<SnapshotRestorePlan, 'order'>
 
@@ -120,7 +163,9 @@ export const waitForSnapshotSessions = (plan: Decision<StoppedBrokerOrder>): Ste
     budget: { expected: seconds(20), deadline: minutes(3) },
     resolve: async (world) => {
       const brokers = plan.valueOrNull()?.order ?? []
-      return brokers.length === 0 ? { nothing: 'no broker was stopped' } : { target: { brokers, session: computeSessionExpiryWait(await world.survey()) } }
+      return brokers.length === 0
+        ? { nothing: 'no broker was stopped' }
+        : { target: { brokers, session: computeSessionExpiryWait(await world.survey()) } }
     },
     minTimeout: ({ session }) => session,
     preview: ({ brokers }) => `wait until broker ${joinTruncated(brokers)} is no longer registered`,
@@ -156,7 +201,10 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
       await disks.refresh(world, now, listCoStartedBrokers(now, broker))
       return { target: { broker, member: node.name } }
     },
-    describe: ({ member }) => ({ sentence: `start ${member} (broker ${broker})`, changes: [`broker ${broker} registers again`] }),
+    describe: ({ member }) => ({
+      sentence: `start ${member} (broker ${broker})`,
+      changes: [`broker ${broker} registers again`],
+    }),
     onStart: () => disks.expire([broker]),
     expect: (now, { member }) => projectBrokerBack(withNodeRunning(now, member), broker),
     done: (now, { member }) => {
@@ -164,7 +212,11 @@ const startStoppedBroker = (broker: number, disks: ReplicaDisks): Step =>
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
       if (observed.state === 'stopped') {
         if (isAutoRestarting(observed.node)) return { state: 'under-way', detail: `the platform is starting ${member}` }
-        return { state: 'not-started', detail: `${member} does not run`, fatalReason: `${member} does not run: its log says why` }
+        return {
+          state: 'not-started',
+          detail: `${member} does not run`,
+          fatalReason: `${member} does not run: its log says why`,
+        }
       }
       const { status, because } = getBrokerStatus(now, broker)
       if (status !== 'up') return { state: 'under-way', detail: because, ...findLogRecoverySign(observed.node) }
@@ -180,21 +232,28 @@ export const startBrokersInOrder = (plan: Decision<StoppedBrokerOrder>, disks: R
     id: 'start-brokers',
     title: 'each stopped broker, in the order of the comparison: start it, wait until it serves',
     items: () =>
-      (plan.valueOrNull()?.order ?? []).map((broker) => ({ key: String(broker), title: `broker ${broker}`, parts: [startStoppedBroker(broker, disks)] })),
+      (plan.valueOrNull()?.order ?? []).map((broker) => ({
+        key: String(broker),
+        title: `broker ${broker}`,
+        parts: [startStoppedBroker(broker, disks)],
+      })),
   })
 
-// Starts brokers that are down although the quorum is back: a power cut takes both. They start as in a multi-broker recovery,
-// in the order that their partitions need.
+// Starts brokers that are down although the quorum is back: a power cut takes both. They start as in a multi-broker
+// recovery, in the order that their partitions need.
 
 /** How long ZooKeeper sessions may outlive the last broker. Until they end, the last known ISRs cannot be read. */
 const SESSION_EXPIRY_TIMEOUT_MS = seconds(40)
 
-const listBrokersNotUp = (now: Survey): readonly number[] => listSurveyedBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
+const listBrokersNotUp = (now: Survey): readonly number[] =>
+  listSurveyedBrokerIds(now).filter((id) => !isBrokerWithoutNode(now, id) && !isBrokerUp(now, id))
 
 const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
   if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}`, hint: 'kdr doctor' }
   // A running broker whose status is unknown is not restarted: the verification checks it again.
-  const down = listBrokersNotUp(now).filter((id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running')
+  const down = listBrokersNotUp(now).filter(
+    (id) => getBrokerStatus(now, id).status !== 'unknown' || getNodeState(findBrokerNode(now, id)) !== 'running',
+  )
   const dead = toFailedBrokers(now, down)
   if (!('target' in dead)) return dead
   const unrun = listSurveyedBrokerIds(now).filter((id) => isBrokerWithoutNode(now, id))
@@ -203,7 +262,8 @@ const resolveDeadBrokers = (now: Survey): StepResolution<BrokerOutage> => {
 }
 
 const isSettled = (now: Survey): boolean =>
-  !hasQuorum(now) || (now.partitions.known && listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown'))
+  !hasQuorum(now) ||
+  (now.partitions.known && listBrokersNotUp(now).every((id) => getBrokerStatus(now, id).status !== 'unknown'))
 
 /** A decision, so that a resumed run continues with the same brokers. */
 export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
@@ -213,15 +273,23 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
     why: 'A power cut takes down brokers and quorum at once. kdr starts only brokers that are still down.',
     aspects: ['members', 'brokers', 'coordination', 'partitions'],
     budget: { expected: seconds(3), deadline: minutes(2) },
-    resolve: async (world) => resolveDeadBrokers(await surveyUntil(world, isSettled, { timeout: SESSION_EXPIRY_TIMEOUT_MS })),
-    summary: ({ dead }) => (dead.length === 0 ? 'every broker is back' : `down: ${dead.map(({ broker, because }) => `${broker} (${because})`).join('; ')}`),
+    resolve: async (world) =>
+      resolveDeadBrokers(await surveyUntil(world, isSettled, { timeout: SESSION_EXPIRY_TIMEOUT_MS })),
+    summary: ({ dead }) =>
+      dead.length === 0
+        ? 'every broker is back'
+        : `down: ${dead.map(({ broker, because }) => `${broker} (${because})`).join('; ')}`,
   })
 
 /** Why each broker is not back: the reason from the plan, or its state now. */
 const describeMissingBrokers = (now: Survey, { dead }: BrokerOutage, { held }: BrokerStartOrder): readonly string[] =>
   dead
     .filter(({ broker }) => !isBrokerUp(now, broker))
-    .map(({ broker }) => `broker ${broker}: ${held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because}`)
+    .map(
+      ({ broker }) =>
+        `broker ${broker}: ` +
+        `${held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because}`,
+    )
 
 const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
   inspect<{ readonly left: readonly string[] }>({
@@ -238,14 +306,18 @@ const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<B
       const ids = outage.value().dead.flatMap(({ broker }) => (isBrokerUp(now, broker) ? [] : [broker]))
       return {
         blocked: `the quorum is back, but not every broker: ${left.join('; ')}`,
-        hint: `repair it and resume the run; if it will never come back: kdr recover multi-broker --gone ${ids.join(',')}`,
+        hint:
+          'repair it and resume the run; if it will never come back: ' +
+          `kdr recover multi-broker --gone ${ids.join(',')}`,
       }
     },
     preview: ({ left }) => `repair first: ${left.join('; ')}`,
     expect: (now) => outage.value().dead.reduce((after, { broker }) => projectBrokerBack(after, broker), now),
     done: (now) => {
       const left = describeMissingBrokers(now, outage.value(), plan.value())
-      return left.length === 0 ? { state: 'done', detail: 'every broker is back' } : { state: 'under-way', detail: joinTruncated(left) }
+      return left.length === 0
+        ? { state: 'done', detail: 'every broker is back' }
+        : { state: 'under-way', detail: joinTruncated(left) }
     },
   })
 
@@ -255,7 +327,11 @@ interface DeadBrokerRevival extends BrokerRevival {
 }
 
 /** Brokers whose disks lost their data start last, when the others lead. */
-export const reviveDeadBrokers = (outage: Decision<BrokerOutage>, priorProblems: Decision<PreexistingProblems>, disks: ReplicaDisks): DeadBrokerRevival => {
+export const reviveDeadBrokers = (
+  outage: Decision<BrokerOutage>,
+  priorProblems: Decision<PreexistingProblems>,
+  disks: ReplicaDisks,
+): DeadBrokerRevival => {
   const starts = planBrokerStarts(outage, 'plan-starts', disks)
   const rest = planBrokerStarts(outage, 'plan-rest', disks)
   const revived = reviveEachBroker(outage, starts, 'revive', disks)
@@ -272,7 +348,14 @@ export const reviveDeadBrokers = (outage: Decision<BrokerOutage>, priorProblems:
   const each = forEach({
     id: 'dead-brokers',
     title: 'the brokers that are down: start them in the order that their partitions need',
-    items: () => ((outage.valueOrNull()?.dead ?? []).length === 0 ? [] : [{ key: 'brokers', title: 'the brokers that are down', parts }]),
+    items: () =>
+      (outage.valueOrNull()?.dead ?? []).length === 0
+        ? []
+        : [{ key: 'brokers', title: 'the brokers that are down', parts }],
   })
-  return { each, atRisk: () => rest.valueOrNull()?.atRisk ?? [], uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()] }
+  return {
+    each,
+    atRisk: () => rest.valueOrNull()?.atRisk ?? [],
+    uncleanSeen: () => [...revived.uncleanSeen(), ...others.uncleanSeen()],
+  }
 }

@@ -1,5 +1,5 @@
-// Checks how recent the surviving node's metadata is. While the quorum is lost, kdr records the leader epochs that the brokers
-// know. As soon as a quorum serves the metadata, kdr compares them.
+// Checks how recent the surviving node's metadata is. While the quorum is lost, kdr records the leader epochs that the
+// brokers know. As soon as a quorum serves the metadata, kdr compares them.
 import { type Decision, decide } from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -33,8 +33,15 @@ export const recordLeaderEpochs = (): Decision<RecordedEpochs> =>
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: async (world) => {
       // A slow broker is asked again.
-      const { logs } = await surveyUntil(world, (now) => now.logs.known, { aspects: EPOCH_ASPECTS, timeout: RETRY_TIMEOUT_MS })
-      return { target: logs.known ? { epochs: getHighestLeaderEpochs(logs.value), unseen: null } : { epochs: {}, unseen: logs.why } }
+      const { logs } = await surveyUntil(world, (now) => now.logs.known, {
+        aspects: EPOCH_ASPECTS,
+        timeout: RETRY_TIMEOUT_MS,
+      })
+      return {
+        target: logs.known
+          ? { epochs: getHighestLeaderEpochs(logs.value), unseen: null }
+          : { epochs: {}, unseen: logs.why },
+      }
     },
     preview: () => 'record the leader epochs that the brokers know',
     summary: ({ epochs, unseen: unreadable }) =>
@@ -53,17 +60,29 @@ export interface EpochComparison {
 const MAX_DOUBTED_PARTITIONS = 20
 const PARALLEL_ZNODE_READS = 32
 
-const readZooKeeperEpochs = async ({ coordination, clock }: ReadWorld, names: readonly string[]): Promise<ReadonlyMap<string, number>> => {
+const readZooKeeperEpochs = async (
+  { coordination, clock }: ReadWorld,
+  names: readonly string[],
+): Promise<ReadonlyMap<string, number>> => {
   if (coordination === null) throw new Error('there is no ZooKeeper')
   const readEpoch = async (name: string, signal: AbortSignal): Promise<readonly [string, number]> => {
     const at = name.lastIndexOf('-')
-    const node = await coordination.get(`/brokers/topics/${name.slice(0, at)}/partitions/${name.slice(at + 1)}/state`, signal)
+    const node = await coordination.get(
+      `/brokers/topics/${name.slice(0, at)}/partitions/${name.slice(at + 1)}/state`,
+      signal,
+    )
     return [name, (node === null ? null : parsePartitionState(node.data))?.leaderEpoch ?? -1]
   }
-  return new Map(await callWithin(clock, minutes(1), (signal) => mapConcurrently(names, PARALLEL_ZNODE_READS, (name) => readEpoch(name, signal))))
+  return new Map(
+    await callWithin(clock, minutes(1), (signal) =>
+      mapConcurrently(names, PARALLEL_ZNODE_READS, (name) => readEpoch(name, signal)),
+    ),
+  )
 }
 
-/** The time to find a quorum and ask it. After that, for example in a resumed run, elections may have raised the epochs. */
+/**
+ * The time to find a quorum and ask it. After that, for example in a resumed run, elections may have raised the epochs.
+ */
 const COMPARISON_WINDOW_MS = minutes(2)
 
 /** When the last node started that completes a majority; null: not known. */
@@ -73,17 +92,38 @@ const findQuorumStartTime = ({ members }: Survey): Instant | null => {
   return starts[Math.floor(all.length / 2)] ?? null
 }
 
-const compareWithZooKeeper = async (world: ReadWorld, { epochs, unseen: unreadable }: RecordedEpochs, late: boolean): Promise<EpochComparison> => {
-  const doubtAll = (why: string): EpochComparison => ({ inDoubt: ['every partition'], because: `kdr cannot tell how recent the metadata is: ${why}` })
+const compareWithZooKeeper = async (
+  world: ReadWorld,
+  { epochs, unseen: unreadable }: RecordedEpochs,
+  late: boolean,
+): Promise<EpochComparison> => {
+  const doubtAll = (why: string): EpochComparison => ({
+    inDoubt: ['every partition'],
+    because: `kdr cannot tell how recent the metadata is: ${why}`,
+  })
   if (unreadable !== null) return doubtAll(`the leader epochs of the brokers could not be read: ${unreadable}`)
   const names = Object.keys(epochs)
-  const current = await retry(world.clock, () => readZooKeeperEpochs(world, names), { every: seconds(1), timeout: RETRY_TIMEOUT_MS }).catch(errorMessage)
+  const current = await retry(world.clock, () => readZooKeeperEpochs(world, names), {
+    every: seconds(1),
+    timeout: RETRY_TIMEOUT_MS,
+  }).catch(errorMessage)
   if (typeof current === 'string') return doubtAll(current)
-  const doubt = (partitions: readonly string[], because: string) => ({ inDoubt: partitions.slice(0, MAX_DOUBTED_PARTITIONS), because })
+  const doubt = (partitions: readonly string[], because: string) => ({
+    inDoubt: partitions.slice(0, MAX_DOUBTED_PARTITIONS),
+    because,
+  })
   const old = listStaleEpochs(epochs, current)
-  if (old.length > 0) return doubt(old, `the surviving node had old metadata: for ${joinTruncated(old)} the brokers knew a later leader epoch`)
+  if (old.length > 0)
+    return doubt(
+      old,
+      `the surviving node had old metadata: for ${joinTruncated(old)} the brokers knew a later leader epoch`,
+    )
   const hidden = late ? listRaisedEpochs(epochs, current) : []
-  if (hidden.length === 0) return { inDoubt: [], because: `the metadata of ${plural(names.length, 'partition')} is as recent as what the brokers knew` }
+  if (hidden.length === 0)
+    return {
+      inDoubt: [],
+      because: `the metadata of ${plural(names.length, 'partition')} is as recent as what the brokers knew`,
+    }
   const elected = `${joinTruncated(hidden)} elected leaders since the quorum came back`
   return doubt(hidden, `the comparison came too late: ${elected}, and that metadata may have been old`)
 }
@@ -93,15 +133,24 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
   const compared: Decision<EpochComparison> = decide<EpochComparison>({
     id: 'compare-epochs',
     title: 'Compare the leader epochs with those that the brokers knew',
-    why: 'A leader elected by older metadata may lack acknowledged records. kdr then names the partitions and does not report a loss of 0.',
+    why:
+      'A leader elected by older metadata may lack acknowledged records. ' +
+      'kdr then names the partitions and does not report a loss of 0.',
     budget: { expected: seconds(3), deadline: minutes(3) },
     resolve: async (world) => {
       if (compared.valueOrNull() !== null) return { nothing: 'already compared' }
       const now = await world.survey()
       const quorum = getQuorumStatus(now)
-      if (isProjected(now) || !quorum.known || quorum.value.held !== true) return { nothing: 'kdr compares the epochs once there is a quorum' }
+      if (isProjected(now) || !quorum.known || quorum.value.held !== true)
+        return { nothing: 'kdr compares the epochs once there is a quorum' }
       const since = findQuorumStartTime(now)
-      return { target: await compareWithZooKeeper(world, recorded.value(), since === null || now.takenAt - since > COMPARISON_WINDOW_MS) }
+      return {
+        target: await compareWithZooKeeper(
+          world,
+          recorded.value(),
+          since === null || now.takenAt - since > COMPARISON_WINDOW_MS,
+        ),
+      }
     },
     preview: () => 'compare the leader epochs of the quorum with those of the brokers',
     summary: ({ because }) => because,

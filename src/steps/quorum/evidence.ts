@@ -1,5 +1,5 @@
-// Saves evidence of a broken quorum before any start: the logs of its nodes, their answers, and for an empty majority the data of the
-// surviving node, which may be the only copy of the cluster's metadata.
+// Saves evidence of a broken quorum before any start: the logs of its nodes, their answers, and for an empty majority
+// the data of the surviving node, which may be the only copy of the cluster's metadata.
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { errorMessage, hasCode, KdrError } from '../../errors.ts'
 import { getQuorumRole } from '../../judgement/quorum/status.ts'
@@ -20,12 +20,17 @@ const saveFourLetterWords = async (world: ReadWorld, addresses: readonly string[
   if (coordination === null || addresses.length === 0) return []
   const timeout = world.clock.deadline(seconds(15))
   const answers = await Promise.all(
-    FOUR_LETTER_WORDS.map((word) => raceAbort(coordination.fourLetterWord(word, addresses, timeout), timeout).catch(() => new Map())),
+    FOUR_LETTER_WORDS.map((word) =>
+      raceAbort(coordination.fourLetterWord(word, addresses, timeout), timeout).catch(() => new Map()),
+    ),
   )
   const text = addresses.flatMap((address) =>
     FOUR_LETTER_WORDS.flatMap((word, at) => {
       const answer = answers[at]?.get(address)
-      return [`# ${word} of ${address}`, answer?.known === true ? answer.value : `not available: ${answer?.why ?? 'no answer'}`]
+      return [
+        `# ${word} of ${address}`,
+        answer?.known === true ? answer.value : `not available: ${answer?.why ?? 'no answer'}`,
+      ]
     }),
   )
   return [world.saveEvidence('zookeeper-words.txt', `${text.join('\n')}\n`)]
@@ -34,7 +39,9 @@ const saveFourLetterWords = async (world: ReadWorld, addresses: readonly string[
 export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<SavedEvidence> =>
   buildEvidenceStep({
     id: 'capture-evidence',
-    why: 'A restart overwrites the logs that explain the failure. kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
+    why:
+      'A restart overwrites the logs that explain the failure. ' +
+      'kdr saves the logs of the quorum and of dead brokers, and the cluster state.',
     budget: { expected: seconds(10), deadline: minutes(3) },
     sentence: 'save logs, answers and metadata in the folder of the run',
     listNodes: () => from.value().broken.map(({ name }) => name),
@@ -43,7 +50,9 @@ export const captureQuorumEvidence = ({ from }: QuorumStepInputs): Decision<Save
       const role = getQuorumRole(from.value())
       const nodes = filterNodesByRole(members, role)
       // This run starts dead brokers later, which overwrites their logs.
-      const dead = filterNodesByRole(members, 'broker').filter(({ roles, state }) => !roles.includes(role) && state.known && state.value !== 'running')
+      const dead = filterNodesByRole(members, 'broker').filter(
+        ({ roles, state }) => !roles.includes(role) && state.known && state.value !== 'running',
+      )
       const names = [...nodes, ...dead].map(({ name }) => name)
       const saved = await saveNodeEvidence(world, names)
       const addresses = role === 'zookeeper' ? nodes.flatMap((node) => node.addresses.slice(0, 1)) : []
@@ -69,13 +78,18 @@ const copyNodeData = async (world: ReadWorld, node: string): Promise<readonly st
 }
 
 const COPY_REASON =
-  'The surviving node may have the only copy of the cluster metadata. kdr copies it before any risk. The copy has password hashes: keep it safe.'
+  'The surviving node may have the only copy of the cluster metadata. kdr copies it before any risk. ' +
+  'The copy has password hashes: keep it safe.'
 const COPY_FIRST_HINT = 'kdr starts no empty node before the surviving node has been copied'
 
-const describeCopyFailure = (node: string, error: unknown): string => `the data of ${node} could not be copied: ${errorMessage(error)}`
+const describeCopyFailure = (node: string, error: unknown): string =>
+  `the data of ${node} could not be copied: ${errorMessage(error)}`
 
 /** A disk that can be read only while its node runs is copied later, when that node runs alone. */
-const copyReadableNodes = async (world: ReadWorld, nodes: readonly string[]): Promise<StepResolution<SurvivorCopies>> => {
+const copyReadableNodes = async (
+  world: ReadWorld,
+  nodes: readonly string[],
+): Promise<StepResolution<SurvivorCopies>> => {
   const files: string[] = []
   const left: string[] = []
   for (const node of nodes) {
@@ -83,14 +97,16 @@ const copyReadableNodes = async (world: ReadWorld, nodes: readonly string[]): Pr
       files.push(...(await copyNodeData(world, node)))
     } catch (error) {
       const runs = getNodeState(findNodeByName(await world.survey(), node)) === 'running'
-      if (runs || !hasCode(error, 'data-unreachable')) return { blocked: describeCopyFailure(node, error), hint: COPY_FIRST_HINT }
+      if (runs || !hasCode(error, 'data-unreachable'))
+        return { blocked: describeCopyFailure(node, error), hint: COPY_FIRST_HINT }
       left.push(node)
     }
   }
   return { target: { files, left } }
 }
 
-const previewCopy = (nodes: readonly string[]): string => `copy the data of ${nodes.join(', ')} into the folder of the run`
+const previewCopy = (nodes: readonly string[]): string =>
+  `copy the data of ${nodes.join(', ')} into the folder of the run`
 
 export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorCopies> => {
   const nodes = () => listSurvivingNodes(from.value())
@@ -99,7 +115,8 @@ export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorC
     title: 'Copy the data of the surviving node',
     why: COPY_REASON,
     budget: { expected: seconds(10), deadline: COPY_TIMEOUT_MS },
-    resolve: async (world) => (nodes().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyReadableNodes(world, nodes())),
+    resolve: async (world) =>
+      nodes().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyReadableNodes(world, nodes()),
     preview: () => previewCopy(nodes()),
     summary: ({ files, left }) =>
       `saved ${files.join(', ') || 'nothing yet'}${left.length > 0 ? `; ${left.join(', ')} can be read only while it runs: kdr copies it then` : ''}`,

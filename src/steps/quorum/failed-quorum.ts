@@ -64,8 +64,10 @@ const resolveFailedQuorum = (now: Survey, hasSnapshot: boolean): StepResolution<
 export const QUORUM_ASPECTS: readonly SurveyAspect[] = ['members', 'coordination']
 
 /** A quorum that has just lost a node elects a leader, and does not answer during that time. */
-export const resolveFromQuorumSurvey = <T>(world: ReadWorld, resolve: (now: Survey) => StepResolution<T>): Promise<StepResolution<T>> =>
-  retryWhileUnknown(world, resolve, { aspects: QUORUM_ASPECTS })
+export const resolveFromQuorumSurvey = <T>(
+  world: ReadWorld,
+  resolve: (now: Survey) => StepResolution<T>,
+): Promise<StepResolution<T>> => retryWhileUnknown(world, resolve, { aspects: QUORUM_ASPECTS })
 
 /** Journals of older runs do not have these fields. */
 const upgradeJournalledQuorum = ({ broken, ...old }: Readonly<Record<string, unknown>>) => ({
@@ -79,7 +81,9 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
   decide<FailedQuorum>({
     id: 'check-quorum',
     title: 'Check the quorum and the disks of its nodes',
-    why: 'Without a quorum, brokers answer from a frozen cache. The remaining data decides which nodes may start, and in which order.',
+    why:
+      'Without a quorum, brokers answer from a frozen cache. ' +
+      'The remaining data decides which nodes may start, and in which order.',
     budget: { expected: seconds(5), deadline: minutes(1) },
     resolve: (world) => retryWhileUnknown(world, (now) => resolveFailedQuorum(now, hasSnapshot)),
     migrate: upgradeJournalledQuorum,
@@ -87,23 +91,34 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
     summary: (quorum) => `${formatQuorumName(quorum)}: ${quorum.because}`,
   })
 
-// When the data of the quorum is lost for good, no node can start. This step says who takes over, with what, and what not to do
-// until then.
+// When the data of the quorum is lost for good, no node can start. This step says who takes over, with what, and what
+// not to do until then.
 
 const COMPLETE_LOSS_HINT = `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
 const ZOOKEEPER_HAND_OVER = {
-  blocked: 'the data of every ZooKeeper node is gone: empty nodes would create metadata without topics and users, with another cluster.id',
-  hint: `keep the brokers running: they still serve the partitions that they lead. If you have a copy of a node's data, run this again with --snapshot <file or folder>. kdr then stops the brokers and compares their log end offsets, because an older copy has stale ISRs; ${COMPLETE_LOSS_HINT}`,
+  blocked:
+    'the data of every ZooKeeper node is gone: ' +
+    'empty nodes would create metadata without topics and users, with another cluster.id',
+  hint:
+    'keep the brokers running: they still serve the partitions that they lead. ' +
+    `If you have a copy of a node's data, run this again with --snapshot <file or folder>. kdr then stops the ` +
+    `brokers and compares their log end offsets, because an older copy has stale ISRs; ${COMPLETE_LOSS_HINT}`,
 }
 
 const KRAFT_HAND_OVER = {
   blocked:
-    'a majority of the controllers has lost its disks. If they were formatted again, they would elect each other and forget every topic (apache/kafka#12597), so kdr formats nothing',
-  hint: `restore the disks of a majority. On a dynamic quorum (KIP-853) you can also force a standalone quorum on the controller with the LONGEST log; this cannot be undone, and kdr does not do it; ${COMPLETE_LOSS_HINT}`,
+    'a majority of the controllers has lost its disks. If they were formatted again, ' +
+    'they would elect each other and forget every topic (apache/kafka#12597), so kdr formats nothing',
+  hint:
+    'restore the disks of a majority. On a dynamic quorum (KIP-853) you can also force a standalone quorum on the ' +
+    `controller with the LONGEST log; this cannot be undone, and kdr does not do it; ${COMPLETE_LOSS_HINT}`,
 }
 
-export const handOverLostQuorum = (id: 'hand-over-zookeeper' | 'hand-over-controllers', { from }: QuorumStepInputs): Step =>
+export const handOverLostQuorum = (
+  id: 'hand-over-zookeeper' | 'hand-over-controllers',
+  { from }: QuorumStepInputs,
+): Step =>
   inspect<{ readonly blocked: string }>({
     id,
     title: 'Hand over: the data of the quorum is gone',

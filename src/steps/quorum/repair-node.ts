@@ -6,7 +6,12 @@ import { inspect, type RunbookPart, type Step, type StepProgress, type StepResol
 import { BROKER_STARTUP_MS } from '../../judgement/brokers/status.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { recordLossGuard } from '../../judgement/guards/replicas.ts'
-import { listCoStartedPods, type QuorumGuardTarget, quorumStartGuards, quorumStopGuards } from '../../judgement/guards/start-stop.ts'
+import {
+  listCoStartedPods,
+  type QuorumGuardTarget,
+  quorumStartGuards,
+  quorumStopGuards,
+} from '../../judgement/guards/start-stop.ts'
 import { listScaledAwayVoters } from '../../judgement/quorum/identity.ts'
 import { formatQuorumName, getQuorumStatus, isQuorumNodeBack } from '../../judgement/quorum/status.ts'
 import { listBrokersOnNodes } from '../../judgement/survey-views.ts'
@@ -16,7 +21,16 @@ import type { Survey } from '../../model/survey.ts'
 import { GRACEFUL_STOP_MS, type PlatformCommands } from '../../ports/platform.ts'
 import { projectQuorumNodeUp } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildReconnectStep, buildStartStep, buildStopStep, getNodeState, isAutoRestarting, type NodeTarget, observeNode, unknownNodeState } from '../nodes.ts'
+import {
+  buildReconnectStep,
+  buildStartStep,
+  buildStopStep,
+  getNodeState,
+  isAutoRestarting,
+  type NodeTarget,
+  observeNode,
+  unknownNodeState,
+} from '../nodes.ts'
 import { QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
 import { findVoters } from './votes.ts'
 
@@ -28,41 +42,65 @@ interface QuorumNodeTarget extends QuorumGuardTarget, NodeTarget {
   readonly besides: readonly string[]
 }
 
-export const findQuorumNode = (now: Survey, name: string) => valueOr(getQuorumStatus(now), null)?.members.find((node) => node.name === name)
+export const findQuorumNode = (now: Survey, name: string) =>
+  valueOr(getQuorumStatus(now), null)?.members.find((node) => node.name === name)
 
-export const toQuorumNodeTarget = (now: Survey, { from, member }: QuorumNodeInputs, uid: string | null): QuorumNodeTarget => {
+export const toQuorumNodeTarget = (
+  now: Survey,
+  { from, member }: QuorumNodeInputs,
+  uid: string | null,
+): QuorumNodeTarget => {
   const disk = findQuorumNode(now, member)?.disk ?? 'unknown'
   return { member, clusterId: from.value().clusterId, uid, disk, besides: listCoStartedPods(now, member) }
 }
 
-/** A combined node that lacks records could be elected as soon as there is a quorum. If the others are a majority, it starts later, when the ISRs are known. */
-export const startsLaterAsBroker = (now: Survey, { disks, member }: Pick<QuorumNodeInputs, 'disks' | 'member'>): boolean => {
+/**
+ * A combined node that lacks records could be elected as soon as there is a quorum. If the others are a majority, it
+ * starts later, when the ISRs are known.
+ */
+export const startsLaterAsBroker = (
+  now: Survey,
+  { disks, member }: Pick<QuorumNodeInputs, 'disks' | 'member'>,
+): boolean => {
   const quorum = getQuorumStatus(now)
-  if (!quorum.known || !disks.lateNodes().includes(member) || observeNode(now, member)?.state !== 'stopped') return false
-  return quorum.value.members.filter(({ state, disk }) => state === 'running' && disk === 'intact').length >= quorum.value.majority
+  if (!quorum.known || !disks.lateNodes().includes(member) || observeNode(now, member)?.state !== 'stopped')
+    return false
+  return (
+    quorum.value.members.filter(({ state, disk }) => state === 'running' && disk === 'intact').length >=
+    quorum.value.majority
+  )
 }
 
 /**
- * kdr starts every node that has its data before it waits for one of them. It may not know how many a majority needs. And the earlier
- * all replicas of combined nodes are up, the fewer leaders are elected without them.
+ * kdr starts every node that has its data before it waits for one of them. It may not know how many a majority needs.
+ * And the earlier all replicas of combined nodes are up, the fewer leaders are elected without them.
  */
 const checkNodeStarted = (now: Survey, { from, disks, member }: QuorumNodeInputs): StepProgress => {
   const observed = observeNode(now, member)
   const quorum = getQuorumStatus(now)
   const left = (from.valueOrNull()?.broken ?? []).filter(
-    ({ name, disk }) => disk === 'intact' && observeNode(now, name)?.state === 'stopped' && !startsLaterAsBroker(now, { disks, member: name }),
+    ({ name, disk }) =>
+      disk === 'intact' &&
+      observeNode(now, name)?.state === 'stopped' &&
+      !startsLaterAsBroker(now, { disks, member: name }),
   )
-  if (observed?.state !== 'running' || left.length === 0 || !quorum.known || quorum.value.held === true) return checkNodeInQuorum(now, member)
-  return { state: 'done', detail: `${member} runs; kdr starts ${joinTruncated(left.map(({ name }) => name))} next, then waits for all of them` }
+  if (observed?.state !== 'running' || left.length === 0 || !quorum.known || quorum.value.held === true)
+    return checkNodeInQuorum(now, member)
+  return {
+    state: 'done',
+    detail: `${member} runs; kdr starts ${joinTruncated(left.map(({ name }) => name))} next, then waits for all of them`,
+  }
 }
 
 /** For a volume claim that an old scale-down left behind. */
-const describeVotelessNode = (name: string): string => `${name} has no vote: an old scale-down left its volume claim behind`
+const describeVotelessNode = (name: string): string =>
+  `${name} has no vote: an old scale-down left its volume claim behind`
 
 const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   const observed = observeNode(now, name)
   const quorum = getQuorumStatus(now)
-  if (observed === null || !quorum.known) return { state: 'unknown', detail: quorum.known ? `${name} could not be read` : quorum.why }
+  if (observed === null || !quorum.known)
+    return { state: 'unknown', detail: quorum.known ? `${name} could not be read` : quorum.why }
   if (listScaledAwayVoters(now).has(name)) return { state: 'done', detail: describeVotelessNode(name) }
   if (observed.state === 'stopped' && !isAutoRestarting(observed.node)) {
     const exit = valueOr(observed.node.lastExit, null)
@@ -73,23 +111,36 @@ const checkNodeInQuorum = (now: Survey, name: string): StepProgress => {
   if (isQuorumNodeBack(quorum.value, name)) {
     if (held === true) return { state: 'done', detail: `${name} takes part` }
     const running = members.filter(({ state }) => state === 'running').length
-    return { state: 'done', detail: `${name} runs and waits for the other nodes: ${running} of ${members.length} run, a majority is ${majority}` }
+    return {
+      state: 'done',
+      detail:
+        `${name} runs and waits for the other nodes: ` +
+        `${running} of ${members.length} run, a majority is ${majority}`,
+    }
   }
   const own = members.find((node) => node.name === name)
-  if (own === undefined && observed.state === 'running') return { state: 'done', detail: `${name} serves without a vote` }
+  if (own === undefined && observed.state === 'running')
+    return { state: 'done', detail: `${name} serves without a vote` }
   if (own?.serves === true) return { state: 'under-way', detail: `${name} takes part but is not in sync yet` }
   return { state: 'under-way', detail: `${name} is ${observed.state} and does not serve yet` }
 }
 
-/** The disk is empty and not formatted for any cluster. A controller exits on such a disk (kafka.server.KafkaRaftServer). */
-const isUnformatted = ({ volumes }: ClusterNode): boolean => !volumes.some(({ clusterId }) => clusterId.known && clusterId.value !== null)
+/**
+ * The disk is empty and not formatted for any cluster. A controller exits on such a disk
+ * (kafka.server.KafkaRaftServer).
+ */
+const isUnformatted = ({ volumes }: ClusterNode): boolean =>
+  !volumes.some(({ clusterId }) => clusterId.known && clusterId.value !== null)
 
 /**
- * A dynamic quorum (KIP-853) refuses a controller that was formatted like a static one. With --standalone, which Kafka then suggests,
- * the controller would start a quorum of its own. Judged by the controllers' configuration files, else by the voters' disks.
+ * A dynamic quorum (KIP-853) refuses a controller that was formatted like a static one. With --standalone, which Kafka
+ * then suggests, the controller would start a quorum of its own. Judged by the controllers' configuration files, else
+ * by the voters' disks.
  */
 const isDynamicQuorum = (now: Survey): boolean => {
-  const files = filterNodesByRole(now.members, 'controller').flatMap(({ configured }) => (configured?.known === true ? [configured.value] : []))
+  const files = filterNodesByRole(now.members, 'controller').flatMap(({ configured }) =>
+    configured?.known === true ? [configured.value] : [],
+  )
   if (files.length > 0) return files.every((file) => file['controller.quorum.voters'] === undefined)
   return findVoters(now)?.voters.some(({ directoryId }) => directoryId !== undefined) === true
 }
@@ -100,9 +151,14 @@ const DISK_LABELS: Readonly<Record<QuorumNodeTarget['disk'], string>> = {
   blank: 'an EMPTY disk',
 }
 
-const describeDeferredStart = (node: string): string => `${node} lacks records of other brokers: it starts once the others have a quorum`
+const describeDeferredStart = (node: string): string =>
+  `${node} lacks records of other brokers: it starts once the others have a quorum`
 
-const resolveNodeStart = (now: Survey, inputs: QuorumNodeInputs, commands: PlatformCommands): StepResolution<QuorumNodeTarget> => {
+const resolveNodeStart = (
+  now: Survey,
+  inputs: QuorumNodeInputs,
+  commands: PlatformCommands,
+): StepResolution<QuorumNodeTarget> => {
   const { member, from } = inputs
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
@@ -116,15 +172,24 @@ const resolveNodeStart = (now: Survey, inputs: QuorumNodeInputs, commands: Platf
   if (format === null) return { target }
   const [refusal] = quorumStartGuards<QuorumNodeTarget>().flatMap((guard) => guard.check(now, target) ?? [])
   if (refusal !== undefined || valueOr(getQuorumStatus(now), null)?.held !== true)
-    return { blocked: refusal?.because ?? `${member} has an empty disk, and no majority has the committed log yet: do not format the disk` }
+    return {
+      blocked:
+        refusal?.because ??
+        `${member} has an empty disk, and no majority has the committed log yet: do not format the disk`,
+    }
   return {
-    blocked: `${member} has an empty disk, which must be formatted first. A majority has the committed log, so this is safe now`,
+    blocked:
+      `${member} has an empty disk, which must be formatted first. ` +
+      'A majority has the committed log, so this is safe now',
     hint: `${format}${isDynamicQuorum(now) ? ' --no-initial-controllers' : ''}; then run this again`,
   }
 }
 
 /** `start-member-again`: after the cause of its exit was repaired. */
-export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | 'start-member-again' = 'start-member'): Step => {
+export const startQuorumNode = (
+  inputs: QuorumNodeInputs,
+  id: 'start-member' | 'start-member-again' = 'start-member',
+): Step => {
   /** Whether this process has tried a start. Before a resume, the operator may have repaired the node. */
   let tried = false
   /** The brokers on this node and on those that start with it. */
@@ -141,7 +206,9 @@ export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | '
     ],
     raiseEffect: ({ disk }) => (disk === 'blank' ? 'change' : 'restart'),
     resolve: async (world) => {
-      const resolution = await resolveFromQuorumSurvey(world, (now) => resolveNodeStart(now, inputs, world.platform.commands))
+      const resolution = await resolveFromQuorumSurvey(world, (now) =>
+        resolveNodeStart(now, inputs, world.platform.commands),
+      )
       if ('target' in resolution && inputs.from.value().broken.some(({ combined }) => combined)) {
         const now = await world.survey()
         brokers = listBrokersOnNodes(now, [inputs.member, ...resolution.target.besides])
@@ -152,7 +219,9 @@ export const startQuorumNode = (inputs: QuorumNodeInputs, id: 'start-member' | '
     describe: ({ member, disk, besides }) => ({
       sentence: `start ${member} on ${DISK_LABELS[disk]}`,
       changes: compact([
-        disk === 'blank' ? `${member} has no data and copies everything from the other nodes` : `${member} keeps its data and joins the other nodes`,
+        disk === 'blank'
+          ? `${member} has no data and copies everything from the other nodes`
+          : `${member} keeps its data and joins the other nodes`,
         besides.length > 0 && `${besides.join(', ')} starts too: the StatefulSet starts lower ordinals first`,
       ]),
     }),
@@ -182,9 +251,14 @@ export const waitForQuorumNode = (inputs: QuorumNodeInputs): Step => {
       if (startsLaterAsBroker(now, inputs)) return { nothing: describeDeferredStart(member) }
       const { state, fatalReason } = checkNodeStarted(now, inputs)
       if (state === 'done') return { nothing: `${member} runs` }
-      return fatalReason === undefined ? { target: { member } } : { nothing: `${fatalReason}: kdr finds out why once the others run` }
+      return fatalReason === undefined
+        ? { target: { member } }
+        : { nothing: `${fatalReason}: kdr finds out why once the others run` }
     },
-    preview: (_, commands) => ({ sentence: `wait until ${member} serves or waits for the other nodes`, commands: [commands.list()] }),
+    preview: (_, commands) => ({
+      sentence: `wait until ${member} serves or waits for the other nodes`,
+      commands: [commands.list()],
+    }),
     expect: (now) => projectQuorumNodeUp(now, member),
     done: (now) => checkNodeStarted(now, inputs),
   })
@@ -202,10 +276,14 @@ const reconnectQuorumNode = (inputs: QuorumNodeInputs): Step =>
       resolveFromQuorumSurvey(world, (now) => {
         const observed = observeNode(now, inputs.member)
         if (observed === null || !observed.node.waiting.known) return unknownNodeState(inputs.member)
-        if (observed.node.waiting.value?.reason !== 'NoNetwork') return { nothing: `${inputs.member} is connected to its network` }
+        if (observed.node.waiting.value?.reason !== 'NoNetwork')
+          return { nothing: `${inputs.member} is connected to its network` }
         return { target: toQuorumNodeTarget(now, inputs, observed.uid) }
       }),
-    describe: ({ member }) => ({ sentence: `connect ${member} to the network of the other nodes`, changes: [`${member} reaches the other nodes again`] }),
+    describe: ({ member }) => ({
+      sentence: `connect ${member} to the network of the other nodes`,
+      changes: [`${member} reaches the other nodes again`],
+    }),
     expect: (now, { member }) => projectQuorumNodeUp(now, member),
     done: (now, { member }) => checkNodeInQuorum(now, member),
   })
@@ -217,7 +295,12 @@ const isStuck = (now: Survey, node: ClusterNode): boolean => {
   if (!quorum.known || quorum.value.held !== true || getNodeState(node) !== 'running') return false
   const startedAt = valueOr(node.startedAt, null)
   const isStarting = startedAt === null || now.takenAt - startedAt < BROKER_STARTUP_MS
-  return !isStarting && quorum.value.members.some(({ name, serves, voteless }) => name === node.name && serves === false && voteless !== true)
+  return (
+    !isStarting &&
+    quorum.value.members.some(
+      ({ name, serves, voteless }) => name === node.name && serves === false && voteless !== true,
+    )
+  )
 }
 
 const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
@@ -233,9 +316,14 @@ const stopStuckNode = (inputs: QuorumNodeInputs): Step =>
       resolveFromQuorumSurvey(world, (now) => {
         const observed = observeNode(now, inputs.member)
         if (observed === null) return unknownNodeState(inputs.member)
-        return isStuck(now, observed.node) ? { target: toQuorumNodeTarget(now, inputs, observed.uid) } : { nothing: `${inputs.member} is ${observed.state}` }
+        return isStuck(now, observed.node)
+          ? { target: toQuorumNodeTarget(now, inputs, observed.uid) }
+          : { nothing: `${inputs.member} is ${observed.state}` }
       }),
-    describe: ({ member }) => ({ sentence: `stop ${member}, which takes no part in the quorum`, changes: [`${member} stays stopped until kdr starts it`] }),
+    describe: ({ member }) => ({
+      sentence: `stop ${member}, which takes no part in the quorum`,
+      changes: [`${member} stays stopped until kdr starts it`],
+    }),
     done: (now, { member, uid }) => {
       const observed = observeNode(now, member)
       if (observed === null) return { state: 'unknown', detail: `${member} could not be read` }
@@ -269,9 +357,16 @@ export const waitForQuorum = ({ from, disks }: QuorumStepInputs): Step =>
       const quorum = getQuorumStatus(now)
       if (!quorum.known) return { state: 'unknown', detail: quorum.why }
       // An empty combined node starts later, as a broker.
-      const later = new Set((from.valueOrNull()?.broken ?? []).flatMap(({ name, disk, combined }) => (combined && disk === 'blank' ? [name] : [])))
+      const later = new Set(
+        (from.valueOrNull()?.broken ?? []).flatMap(({ name, disk, combined }) =>
+          combined && disk === 'blank' ? [name] : [],
+        ),
+      )
       const out = quorum.value.members
-        .filter(({ serves, name }) => serves !== true && !later.has(name) && !startsLaterAsBroker(now, { disks, member: name }))
+        .filter(
+          ({ serves, name }) =>
+            serves !== true && !later.has(name) && !startsLaterAsBroker(now, { disks, member: name }),
+        )
         .map(({ name }) => name)
       if (quorum.value.held !== true) return { state: 'under-way', detail: 'no majority has a leader yet' }
       return out.length > 0 || !quorum.value.synced

@@ -1,5 +1,6 @@
-// StatefulSets start every stopped pod again. kdr therefore scales those of the brokers and of ZooKeeper to 0 and inspects their disks,
-// which no pod mounts then. Later steps start the nodes one by one, which scales the StatefulSets up again.
+// StatefulSets start every stopped pod again. kdr therefore scales those of the brokers and of ZooKeeper to 0 and
+// inspects their disks, which no pod mounts then. Later steps start the nodes one by one, which scales the StatefulSets
+// up again.
 import { act, type Decision, type Step, type StepResolution } from '../../engine/step.ts'
 import { onCode } from '../../errors.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
@@ -51,9 +52,12 @@ const resolveScaleDown = (now: Survey, { sets: found }: ClusterStopPlan): StepRe
   })
   const sets = found.flatMap(({ name }) => {
     const set = findNamedStatefulSet(now, name)
-    return set === null || set.replicas === 0 ? [] : [{ kind: set.kind, name, version: set.version, replicas: set.replicas }]
+    return set === null || set.replicas === 0
+      ? []
+      : [{ kind: set.kind, name, version: set.version, replicas: set.replicas }]
   })
-  if (sets.length === 0 && running.length === 0) return { nothing: `${joinTruncated(found.map(({ name }) => name))} is already scaled to 0` }
+  if (sets.length === 0 && running.length === 0)
+    return { nothing: `${joinTruncated(found.map(({ name }) => name))} is already scaled to 0` }
   const back = describeRestoredData(now)
   if (back !== null) return { nothing: back }
   const doubt = describeUnreadableDisk(now)
@@ -65,17 +69,29 @@ const projectScaledDown = (node: ClusterNode): Partial<ClusterNode> => ({
   uid: known(null, 'projected'),
   waiting: known({ reason: 'ScaledDown', message: 'its StatefulSet has 0 replicas' }, 'projected'),
   revives: 'never',
-  workload: node.workload.known && node.workload.value !== null ? known({ ...node.workload.value, replicas: 0 }, 'projected') : node.workload,
-  volumes: node.volumes.map((volume) => (volume.backing?.phase === 'Bound' ? { ...volume, state: unknown('no pod mounts it', 'projected') } : volume)),
+  workload:
+    node.workload.known && node.workload.value !== null
+      ? known({ ...node.workload.value, replicas: 0 }, 'projected')
+      : node.workload,
+  volumes: node.volumes.map((volume) =>
+    volume.backing?.phase === 'Bound' ? { ...volume, state: unknown('no pod mounts it', 'projected') } : volume,
+  ),
 })
 
-const withNodesChanged = (now: Survey, names: readonly string[], change: (node: ClusterNode) => Partial<ClusterNode>): Survey =>
+const withNodesChanged = (
+  now: Survey,
+  names: readonly string[],
+  change: (node: ClusterNode) => Partial<ClusterNode>,
+): Survey =>
   names.reduce((after, name) => {
     const node = findNodeByName(after, name)
     return node === undefined ? after : projectNode(after, name, change(node))
   }, now)
 
-/** The brokers stop first: a running empty ZooKeeper node does no harm, and shows a resumed run that the snapshot is not in place yet. */
+/**
+ * The brokers stop first: a running empty ZooKeeper node does no harm, and shows a resumed run that the snapshot is not
+ * in place yet.
+ */
 export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
   act<ScaleDownTarget>({
     id: 'stop-sets',
@@ -88,9 +104,12 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
     challenge: ({ sets, running }) => (sets.length > 0 ? sets : running).map(({ name }) => name).join(','),
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveScaleDown(now, found.value())),
     preview: ({ sets, running }) => ({
-      sentence: `scale ${sets.map(({ kind, name, replicas }) => `${kind} ${name} from ${replicas} to 0`).join(' and ') || 'no StatefulSet'}, and stop ${joinTruncated(running.map(({ name }) => name)) || 'no pod'}`,
+      sentence:
+        `scale ${sets.map(({ kind, name, replicas }) => `${kind} ${name} from ${replicas} to 0`).join(' and ') || 'no StatefulSet'}, ` +
+        `and stop ${joinTruncated(running.map(({ name }) => name)) || 'no pod'}`,
       changes: [
-        'all partitions are down until the brokers start again. Without ZooKeeper the brokers cannot shut down cleanly, so they recover their logs at the next start',
+        'all partitions are down until the brokers start again. ' +
+          'Without ZooKeeper the brokers cannot shut down cleanly, so they recover their logs at the next start',
         'volume claims stay. kdr starts the same number of pods again, one by one',
       ],
       commands: sets.map(({ name }) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`),
@@ -100,16 +119,22 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
       if (platform.workloads === null) throw new Error('this platform has no StatefulSets')
       for (const set of sets) await platform.workloads.scale(set, 0, signal)
       // The StatefulSet may have changed the pod first. The next survey shows the result.
-      for (const pod of running) await platform.stop(pod, FORCED_STOP, signal).catch(onCode(undefined, 'member-changed'))
+      for (const pod of running)
+        await platform.stop(pod, FORCED_STOP, signal).catch(onCode(undefined, 'member-changed'))
     },
     expect: (now, { members }) => {
-      const brokers = valueOr(now.brokers, []).flatMap(({ id, member }) => (member.known && members.includes(member.value) ? [id] : []))
+      const brokers = valueOr(now.brokers, []).flatMap(({ id, member }) =>
+        member.known && members.includes(member.value) ? [id] : [],
+      )
       return brokers.reduce(projectBrokerDown, withNodesChanged(now, members, projectScaledDown))
     },
     done: (now, { sets, members }) => {
       if (!now.members.known) return { state: 'unknown', detail: `the platform could not be read: ${now.members.why}` }
-      const notScaled = sets.filter(({ name }) => findNamedStatefulSet(now, name)?.replicas !== 0).map(({ name }) => name)
-      if (notScaled.length > 0) return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
+      const notScaled = sets
+        .filter(({ name }) => findNamedStatefulSet(now, name)?.replicas !== 0)
+        .map(({ name }) => name)
+      if (notScaled.length > 0)
+        return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
       const left = members.filter((name) => observeNode(now, name)?.state !== 'stopped')
       if (left.length === 0) return { state: 'done', detail: `${joinTruncated(members)} no longer runs` }
       const measure = { done: members.length - left.length, total: members.length, unit: 'members' }
@@ -122,7 +147,10 @@ const needsInspection = (node: ClusterNode | undefined): node is ClusterNode =>
   node !== undefined && hasUninspectedDisks(node) && !isAutoRestarting(node) && isBrokerOrZooKeeper(node)
 
 const projectInspected = ({ roles, volumes }: ClusterNode): Partial<ClusterNode> => ({
-  volumes: volumes.map((volume) => ({ ...volume, state: known(roles.includes('broker') ? 'intact' : 'blank', 'projected') })),
+  volumes: volumes.map((volume) => ({
+    ...volume,
+    state: known(roles.includes('broker') ? 'intact' : 'blank', 'projected'),
+  })),
 })
 
 /** A probe, so that a resumed run inspects again: the results exist only in this process. */
@@ -130,7 +158,9 @@ export const inspectStoppedDisks = (found: Decision<ClusterStopPlan>): Step =>
   act<{ readonly members: readonly string[] }>({
     id: 'look-at-stopped',
     title: 'Look at the volume claims that no pod uses now',
-    why: 'kdr mounts each volume claim read-only. It reads which node the disk belongs to, its log end offsets, and whether ZooKeeper data is left.',
+    why:
+      'kdr mounts each volume claim read-only. ' +
+      'It reads which node the disk belongs to, its log end offsets, and whether ZooKeeper data is left.',
     effect: 'probe',
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: seconds(30), deadline: minutes(30) },

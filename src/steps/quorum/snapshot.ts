@@ -40,7 +40,10 @@ interface ZkSnapshotSummary {
 }
 
 /** Reads the copy again and refuses it if it has changed. Throws `file-unreadable`, `bad-snapshot`. */
-const loadSnapshot = async (world: Pick<ReadWorld, 'files'>, { paths, sha256 }: ZkSnapshotFiles): Promise<readonly ZooKeeperFile[]> => {
+const loadSnapshot = async (
+  world: Pick<ReadWorld, 'files'>,
+  { paths, sha256 }: ZkSnapshotFiles,
+): Promise<readonly ZooKeeperFile[]> => {
   const { files, sha256: now } = await world.files.readZooKeeperFiles(paths)
   if (now === sha256) return files
   throw new KdrError(`${paths.join(', ')} has changed since this run began`, {
@@ -50,43 +53,73 @@ const loadSnapshot = async (world: Pick<ReadWorld, 'files'>, { paths, sha256 }: 
   })
 }
 
-/** An ensemble may serve several clusters, each in its own chroot. `own` is the cluster that kdr restores; null: the only one. */
+/**
+ * An ensemble may serve several clusters, each in its own chroot. `own` is the cluster that kdr restores; null: the
+ * only one.
+ */
 const readClusterRecord = async (world: ReadWorld, snapshot: ZkSnapshotFiles, own: string | null) => {
   const tree = replayZooKeeperFiles(await loadSnapshot(world, snapshot))
   const clusters = findKafkaChroots(tree.data)
   const mine = clusters.find(({ clusterId }) => clusterId === own) ?? clusters[0]
-  const others = clusters.filter((each) => each !== mine).map(({ chroot, clusterId }) => `${clusterId} below ${chroot || '/'}`)
+  const others = clusters
+    .filter((each) => each !== mine)
+    .map(({ chroot, clusterId }) => `${clusterId} below ${chroot || '/'}`)
   return { tree, others, record: parseZooKeeperMetadata(selectChroot(tree.data, mine?.chroot ?? '')) }
 }
 
 /** A dry run that does not know the case yet also reaches this. */
-const NO_SNAPSHOT_GIVEN = { blocked: 'no copy to restore from was given', hint: 'give the copy of one node: --snapshot <file or folder>' } as const
+const NO_SNAPSHOT_GIVEN = {
+  blocked: 'no copy to restore from was given',
+  hint: 'give the copy of one node: --snapshot <file or folder>',
+} as const
 
 const describeSnapshot = ({ zxid, at, topics }: ZkSnapshotSummary): string =>
-  `${topics} topics, as of zxid ${zxid}${at === null ? '' : `, ${formatInstant(at)}`}; later changes to configurations, ACLs, quotas and SCRAM users are lost`
+  `${topics} topics, as of zxid ${zxid}${at === null ? '' : `, ${formatInstant(at)}`}; ` +
+  'later changes to configurations, ACLs, quotas and SCRAM users are lost'
 
-export const readZkSnapshot = (snapshot: ZkSnapshotFiles | null, { from }: QuorumStepInputs): Decision<ZkSnapshotSummary> =>
+export const readZkSnapshot = (
+  snapshot: ZkSnapshotFiles | null,
+  { from }: QuorumStepInputs,
+): Decision<ZkSnapshotSummary> =>
   decide<ZkSnapshotSummary>({
     id: 'read-snapshot',
     title: 'Read the snapshot',
-    why: 'Topics, users and settings that the snapshot lacks are lost. A snapshot of another cluster would do more harm than no snapshot.',
+    why:
+      'Topics, users and settings that the snapshot lacks are lost. ' +
+      'A snapshot of another cluster would do more harm than no snapshot.',
     budget: { expected: seconds(5), deadline: minutes(5) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { clusterId, foreign } = from.value()
       const { tree, record, others } = await readClusterRecord(world, snapshot, clusterId)
-      if (record.clusterId === null) return { blocked: 'the snapshot has no cluster.id: it is not from a Kafka cluster, or the cluster never started' }
+      if (record.clusterId === null)
+        return {
+          blocked: 'the snapshot has no cluster.id: it is not from a Kafka cluster, or the cluster never started',
+        }
       const own = clusterId ?? record.clusterId
       const findProblem = foreign ? findForeignDisk : findClusterMismatch
       const problem =
-        record.clusterId === own ? findProblem(await world.survey(), own) : `the snapshot is from cluster ${record.clusterId}, but this is cluster ${own}`
+        record.clusterId === own
+          ? findProblem(await world.survey(), own)
+          : `the snapshot is from cluster ${record.clusterId}, but this is cluster ${own}`
       if (problem !== null) return { blocked: problem, hint: 'find a copy of this cluster; never edit meta.properties' }
       if (others.length > 0)
         return {
-          blocked: `the snapshot also has the metadata of other clusters, which would go back to an old state too: ${joinTruncated(others)}`,
-          hint: 'stop the brokers of those clusters too, and put the copy on one ZooKeeper node by hand: kdr restores only ensembles of a single cluster',
+          blocked:
+            'the snapshot also has the metadata of other clusters, which would go back to an old state too: ' +
+            `${joinTruncated(others)}`,
+          hint:
+            'stop the brokers of those clusters too, and put the copy on one ZooKeeper node by hand: ' +
+            'kdr restores only ensembles of a single cluster',
         }
-      return { target: { clusterId: record.clusterId, zxid: `0x${tree.zxid.toString(16)}`, at: tree.at, topics: record.topics.size } }
+      return {
+        target: {
+          clusterId: record.clusterId,
+          zxid: `0x${tree.zxid.toString(16)}`,
+          at: tree.at,
+          topics: record.topics.size,
+        },
+      }
     },
     preview: (target) => `use ${snapshot?.paths.join(', ')}: ${describeSnapshot(target)}`,
     summary: (target) => describeSnapshot(target),
@@ -98,8 +131,10 @@ interface SnapshotComparison extends Omit<SnapshotRestorePlan, 'problems'> {
 
 const DISK_READ_TIMEOUT_MS = minutes(5)
 
-const formatReplicaLine = (broker: number, { topic, partition, end, highWatermark, epoch, topicId }: ReplicaOnDisk): string =>
-  [`${topic}-${partition}`, broker, end, highWatermark ?? '-', epoch ?? '-', topicId ?? '-'].join('\t')
+const formatReplicaLine = (
+  broker: number,
+  { topic, partition, end, highWatermark, epoch, topicId }: ReplicaOnDisk,
+): string => [`${topic}-${partition}`, broker, end, highWatermark ?? '-', epoch ?? '-', topicId ?? '-'].join('\t')
 
 /** The disks of every broker that should exist. */
 const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]) => {
@@ -112,7 +147,9 @@ const readBrokerDisks = async (world: ReadWorld, expected: readonly number[]) =>
   const lines: string[] = []
   for (const { id, member } of brokers.value) {
     if (!member.known) return { unknown: `kdr cannot see which node runs broker ${id}: ${member.why}` }
-    const listed = await callWithin(world.clock, DISK_READ_TIMEOUT_MS, (signal) => world.platform.replicas(member.value, signal))
+    const listed = await callWithin(world.clock, DISK_READ_TIMEOUT_MS, (signal) =>
+      world.platform.replicas(member.value, signal),
+    )
     const found = listed.filter((replica) => replica.missing !== true)
     disks.set(id, found)
     lines.push(...found.map((replica) => formatReplicaLine(id, replica)))
@@ -132,7 +169,9 @@ const compareWithDisks = async (
     if (!hasCode(error, 'data-unreachable')) throw error
     return {
       blocked: `kdr cannot compare the disks of the brokers with the snapshot: ${errorMessage(error)}`,
-      hint: 'an older snapshot has older ISRs, which could elect a broker that lacks records: acknowledged records would be lost',
+      hint:
+        'an older snapshot has older ISRs, which could elect a broker that lacks records: ' +
+        'acknowledged records would be lost',
     }
   })
   if (!('target' in read)) return read
@@ -140,7 +179,10 @@ const compareWithDisks = async (
   const { problems, ...judged } = planSnapshotRestore(record, disks, mayFollow)
   const file = world.saveEvidence(name, `${[TSV_HEADER, ...lines].join('\n')}\n`)
   if (problems.length === 0) return { target: { ...judged, file } }
-  return { blocked: `the snapshot is older than the disks: ${problems.join('; ')}`, hint: `find a later copy; ${file} lists the log end offsets on the disks` }
+  return {
+    blocked: `the snapshot is older than the disks: ${problems.join('; ')}`,
+    hint: `find a later copy; ${file} lists the log end offsets on the disks`,
+  }
 }
 
 const describeComparison = ({ order, late, revived, file }: SnapshotComparison): string =>
@@ -148,10 +190,14 @@ const describeComparison = ({ order, late, revived, file }: SnapshotComparison):
     `the snapshot is as recent as the disks (${file})`,
     `brokers start in this order: ${order.join(', ')}`,
     late.length > 0 && `broker ${joinTruncated(late)} lacks some records and starts after the brokers that have them`,
-    revived.length > 0 && `no disk has records of ${joinTruncated(revived)} (deleted since, or never written): it comes back empty`,
+    revived.length > 0 &&
+      `no disk has records of ${joinTruncated(revived)} (deleted since, or never written): it comes back empty`,
   ]).join('; ')
 
-/** The first comparison runs while the brokers still serve, so that an unsuitable snapshot is found before anything stops. */
+/**
+ * The first comparison runs while the brokers still serve, so that an unsuitable snapshot is found before anything
+ * stops.
+ */
 export const compareSnapshotWithDisks = (
   id: 'compare-disks' | 'compare-stopped',
   snapshot: ZkSnapshotFiles | null,
@@ -159,13 +205,23 @@ export const compareSnapshotWithDisks = (
 ): Decision<SnapshotComparison> =>
   decide<SnapshotComparison>({
     id,
-    title: id === 'compare-disks' ? 'Compare the snapshot with the disks of the running brokers' : 'Compare the snapshot with the disks of the stopped brokers',
-    why: 'An older snapshot has older ISRs. They could elect a broker that lacks records, and these records would be lost.',
+    title:
+      id === 'compare-disks'
+        ? 'Compare the snapshot with the disks of the running brokers'
+        : 'Compare the snapshot with the disks of the stopped brokers',
+    why:
+      'An older snapshot has older ISRs. ' +
+      'They could elect a broker that lacks records, and these records would be lost.',
     budget: { expected: seconds(10), deadline: minutes(30) },
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { record } = await readClusterRecord(world, snapshot, from.value().clusterId)
-      return compareWithDisks(world, record, from.value().brokers, `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`)
+      return compareWithDisks(
+        world,
+        record,
+        from.value().brokers,
+        `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`,
+      )
     },
     summary: describeComparison,
   })
@@ -199,7 +255,12 @@ const allDisksBlankGuard: Guard<unknown> = {
     const because = `${joinTruncated(names)} may still have its own data, which is better than any copy`
     return left.every(({ disk }) => disk === 'unknown')
       ? buildUnknownRefusal('G2', because, names)
-      : buildRefusal('G2', because, names, 'run kdr recover zookeeper without --snapshot: it starts the node with its own data')
+      : buildRefusal(
+          'G2',
+          because,
+          names,
+          'run kdr recover zookeeper without --snapshot: it starts the node with its own data',
+        )
   },
 }
 
@@ -213,11 +274,17 @@ const classifyDisk = (now: Survey, name: string): 'intact' | 'blank' | 'unknown'
 export const chooseSnapshotNode = ({ from }: QuorumStepInputs): string | null =>
   [...(from.valueOrNull()?.broken ?? [])].map(({ name }) => name).sort()[0] ?? null
 
-export const installZkSnapshot = (inputs: QuorumStepInputs, snapshot: ZkSnapshotFiles | null, compared: Decision<unknown>): Step =>
+export const installZkSnapshot = (
+  inputs: QuorumStepInputs,
+  snapshot: ZkSnapshotFiles | null,
+  compared: Decision<unknown>,
+): Step =>
   act<{ readonly member: string; readonly files: ZkSnapshotFiles }>({
     id: 'place-snapshot',
     title: 'Put the snapshot on one ZooKeeper node',
-    why: 'The other nodes copy it from there, one at a time. A majority of empty nodes would elect one of them, and the snapshot would be lost.',
+    why:
+      'The other nodes copy it from there, one at a time. ' +
+      'A majority of empty nodes would elect one of them, and the snapshot would be lost.',
     effect: 'change',
     aspects: ['members', 'coordination'],
     budget: { expected: seconds(10), deadline: minutes(10) },
@@ -230,19 +297,28 @@ export const installZkSnapshot = (inputs: QuorumStepInputs, snapshot: ZkSnapshot
         compared.value()
         const state = classifyDisk(now, member)
         if (state === 'intact') return { nothing: `${member} has data on its disk` }
-        return state === 'unknown' ? { unknown: `the disk of ${member} could not be read` } : { target: { member, files: snapshot } }
+        return state === 'unknown'
+          ? { unknown: `the disk of ${member} could not be read` }
+          : { target: { member, files: snapshot } }
       }),
     preview: ({ member, files }) => ({
       sentence: `put ${files.paths.join(', ')} on the disk of ${member}`,
       changes: [`${member} has the data of the snapshot`, 'the old version-2 stays as version-2.kept-1'],
     }),
     act: async (world, { member, files }, signal) => {
-      await world.change.platform.installZooKeeperData({ name: member, uid: null }, await loadSnapshot(world, files), signal)
+      await world.change.platform.installZooKeeperData(
+        { name: member, uid: null },
+        await loadSnapshot(world, files),
+        signal,
+      )
     },
-    expect: (now, { member }) => withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('intact', 'projected') })),
+    expect: (now, { member }) =>
+      withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('intact', 'projected') })),
     done: (now, { member }) => {
       const state = classifyDisk(now, member)
       if (state === 'unknown') return { state: 'unknown', detail: `the disk of ${member} could not be read` }
-      return state === 'intact' ? { state: 'done', detail: `${member} has the snapshot` } : { state: 'not-started', detail: `the disk of ${member} is empty` }
+      return state === 'intact'
+        ? { state: 'done', detail: `${member} has the snapshot` }
+        : { state: 'not-started', detail: `the disk of ${member} is empty` }
     },
   })

@@ -1,7 +1,15 @@
 // The only recovery that stops brokers: while kdr replaces the metadata tree, no node may elect a leader or register.
 // Finds what must stop, guards when kdr may stop it at all, and stops the nodes one by one. `brokers.ts` starts the
 // brokers again.
-import { type Decision, decide, forEach, type Guard, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
+import {
+  type Decision,
+  decide,
+  forEach,
+  type Guard,
+  type RunbookPart,
+  type Step,
+  type StepResolution,
+} from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
@@ -14,8 +22,9 @@ import { buildStopStep, getNodeStatefulSet, type NodeTarget, observeNode, unknow
 import type { QuorumStepInputs } from './failed-quorum.ts'
 
 /**
- * A stopping broker first asks ZooKeeper for the controller, and waits for an answer without limit (KafkaServer.shutdown,
- * controlledShutdown). So the platform kills it after this time, and it recovers its logs later. The other brokers save their high watermarks meanwhile.
+ * A stopping broker first asks ZooKeeper for the controller, and waits for an answer without limit
+ * (KafkaServer.shutdown, controlledShutdown). So the platform kills it after this time, and it recovers its logs later.
+ * The other brokers save their high watermarks meanwhile.
  */
 export const FORCED_STOP = { grace: seconds(6), hopeless: true } as const
 
@@ -31,7 +40,9 @@ export const quorumLostGuard = <T>(): Guard<T> => ({
 export const resolveRunningNode = (now: Survey, name: string): StepResolution<NodeTarget> => {
   const observed = observeNode(now, name)
   if (observed === null) return unknownNodeState(name)
-  return observed.state === 'stopped' ? { nothing: `${name} does not run` } : { target: { member: name, uid: observed.uid } }
+  return observed.state === 'stopped'
+    ? { nothing: `${name} does not run` }
+    : { target: { member: name, uid: observed.uid } }
 }
 
 /** A resumed run checks this again. By then the operator may have started the stopped nodes on purpose. */
@@ -45,20 +56,28 @@ interface OriginalStatefulSet extends Pick<NodeWorkload, 'kind' | 'name' | 'repl
   readonly members: readonly string[]
 }
 
-export const isBrokerOrZooKeeper = ({ roles }: ClusterNode): boolean => roles.includes('broker') || roles.includes('zookeeper')
+export const isBrokerOrZooKeeper = ({ roles }: ClusterNode): boolean =>
+  roles.includes('broker') || roles.includes('zookeeper')
 
-/** A node that the platform would start again at once, without a StatefulSet that can be scaled to 0; null: there is none. */
+/**
+ * A node that the platform would start again at once, without a StatefulSet that can be scaled to 0; null: there is
+ * none.
+ */
 const findUnstoppableNode = (nodes: readonly ClusterNode[]): string | null =>
-  nodes.find((node) => isBrokerOrZooKeeper(node) && node.revives === 'always' && getNodeStatefulSet(node) === null)?.name ?? null
+  nodes.find((node) => isBrokerOrZooKeeper(node) && node.revives === 'always' && getNodeStatefulSet(node) === null)
+    ?.name ?? null
 
 export const listStatefulSetNodes = ({ members }: Survey, name: string): readonly ClusterNode[] =>
   valueOr(members, []).filter((node) => getNodeStatefulSet(node)?.name === name)
 
-export const findNamedStatefulSet = (now: Survey, name: string): NodeWorkload | null => getNodeStatefulSet(listStatefulSetNodes(now, name)[0])
+export const findNamedStatefulSet = (now: Survey, name: string): NodeWorkload | null =>
+  getNodeStatefulSet(listStatefulSetNodes(now, name)[0])
 
 /** StatefulSets of brokers and ZooKeeper nodes, those of the brokers first. */
 const listStatefulSetsToStop = (nodes: readonly ClusterNode[]): readonly OriginalStatefulSet[] => {
-  const toStop = nodes.filter(isBrokerOrZooKeeper).sort((a, b) => Number(a.roles.includes('zookeeper')) - Number(b.roles.includes('zookeeper')))
+  const toStop = nodes
+    .filter(isBrokerOrZooKeeper)
+    .sort((a, b) => Number(a.roles.includes('zookeeper')) - Number(b.roles.includes('zookeeper')))
   const found = new Map<string, OriginalStatefulSet>()
   for (const node of toStop) {
     const set = getNodeStatefulSet(node)
@@ -87,7 +106,8 @@ const stopNode = (id: 'stop-empty-member' | 'stop-broker', name: string): Step =
       sentence: `stop ${member}`,
       changes: [
         id === 'stop-broker'
-          ? `partitions that ${member} leads are down until it starts again. Without ZooKeeper it cannot shut down cleanly, so it recovers its logs at the next start`
+          ? `partitions that ${member} leads are down until it starts again. ` +
+            'Without ZooKeeper it cannot shut down cleanly, so it recovers its logs at the next start'
           : `${member} has no data that could be lost`,
       ],
     }),
@@ -103,7 +123,10 @@ export const stopEmptyZooKeepers = ({ from }: QuorumStepInputs): RunbookPart =>
     title: 'each ZooKeeper node that runs on an empty disk: stop it',
     items: (now) =>
       (from.valueOrNull()?.broken ?? [])
-        .filter(({ name }) => observeNode(now, name)?.state !== 'stopped' && getNodeStatefulSet(findNodeByName(now, name)) === null)
+        .filter(
+          ({ name }) =>
+            observeNode(now, name)?.state !== 'stopped' && getNodeStatefulSet(findNodeByName(now, name)) === null,
+        )
         .map(({ name }) => ({ key: name, title: name, parts: [stopNode('stop-empty-member', name)] })),
   })
 
@@ -133,8 +156,12 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
       const revived = findUnstoppableNode(members.value)
       if (revived !== null)
         return {
-          blocked: `the platform starts ${revived} again after every stop, so kdr cannot keep the cluster stopped while it replaces the metadata`,
-          hint: 'stop brokers and ZooKeeper with the tools of the platform, put the copy on the disk of the first ZooKeeper node, start the ZooKeeper nodes one by one, then the brokers',
+          blocked:
+            `the platform starts ${revived} again after every stop, ` +
+            'so kdr cannot keep the cluster stopped while it replaces the metadata',
+          hint:
+            'stop brokers and ZooKeeper with the tools of the platform, put the copy on the disk of the first ' +
+            'ZooKeeper node, start the ZooKeeper nodes one by one, then the brokers',
         }
       const unmatched = brokers.value.find(({ member }) => !member.known)
       if (unmatched !== undefined) return { unknown: `kdr cannot see which node runs broker ${unmatched.id}` }
@@ -142,7 +169,9 @@ export const planClusterStop = (): Decision<ClusterStopPlan> =>
       if (nameless.length > 0) return { unknown: `kdr cannot see which broker runs in ${joinTruncated(nameless)}` }
       const sets = listStatefulSetsToStop(members.value)
       const scaled = new Set(sets.flatMap((set) => set.members))
-      const alone = brokers.value.flatMap(({ id, member }) => (member.known && !scaled.has(member.value) ? [{ broker: id, member: member.value }] : []))
+      const alone = brokers.value.flatMap(({ id, member }) =>
+        member.known && !scaled.has(member.value) ? [{ broker: id, member: member.value }] : [],
+      )
       return { target: { brokers: alone, sets } }
     },
     preview: (found) => `stop ${describeStopPlan(found)}`,

@@ -1,6 +1,14 @@
 // Nodes of the quorum whose data cannot be used. kdr moves that data aside and deletes nothing.
 import { compact } from '../../collections.ts'
-import { act, forEach, type Guard, type RunbookPart, type Step, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
+import {
+  act,
+  forEach,
+  type Guard,
+  type RunbookPart,
+  type Step,
+  type StepResolution,
+  type WriteStepSpec,
+} from '../../engine/step.ts'
 import { errorMessage } from '../../errors.ts'
 import { buildRefusal, buildUnknownRefusal } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
@@ -13,14 +21,29 @@ import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { parseLogSignals } from '../../survey/log-signals.ts'
 import { minutes, seconds } from '../../units.ts'
-import { buildStopStep, isAutoRestarting, listNodeVolumes, type NodeTarget, observeNode, unknownNodeState, withVolumesChanged } from '../nodes.ts'
+import {
+  buildStopStep,
+  isAutoRestarting,
+  listNodeVolumes,
+  type NodeTarget,
+  observeNode,
+  unknownNodeState,
+  withVolumesChanged,
+} from '../nodes.ts'
 import { callWithin, surveyUntil } from '../polling.ts'
 import { listSurvivingNodes, QUORUM_ASPECTS, type QuorumStepInputs, resolveFromQuorumSurvey } from './failed-quorum.ts'
-import { findQuorumNode, type QuorumNodeInputs, startQuorumNode, startsLaterAsBroker, toQuorumNodeTarget, waitForQuorumNode } from './repair-node.ts'
+import {
+  findQuorumNode,
+  type QuorumNodeInputs,
+  startQuorumNode,
+  startsLaterAsBroker,
+  toQuorumNodeTarget,
+  waitForQuorumNode,
+} from './repair-node.ts'
 import { FORCED_STOP, resolveRunningNode } from './stop-cluster.ts'
 
-// Nodes of the quorum that exited after their start: their logs say why. A ZooKeeper with a truncated transaction log (after a full
-// disk, for example) exits at every start. If the others have quorum, the leader sends it all data again.
+// Nodes of the quorum that exited after their start: their logs say why. A ZooKeeper with a truncated transaction log
+// (after a full disk, for example) exits at every start. If the others have quorum, the leader sends it all data again.
 
 interface CorruptDataTarget extends QuorumGuardTarget {
   readonly line: string
@@ -30,7 +53,9 @@ const LOG_TAIL_LINES = 200
 
 /** The log line that best explains the exit; null: kdr recognises none. */
 const readExitSignal = async (world: ReadWorld, node: string): Promise<LogSignal | null> => {
-  const lines = await callWithin(world.clock, seconds(15), (signal) => world.platform.logs(node, { tail: LOG_TAIL_LINES, previous: false }, signal))
+  const lines = await callWithin(world.clock, seconds(15), (signal) =>
+    world.platform.logs(node, { tail: LOG_TAIL_LINES, previous: false }, signal),
+  )
   const signals = parseLogSignals(lines)
   return signals.find(({ kind }) => kind === 'corrupt-data') ?? signals.at(-1) ?? null
 }
@@ -41,11 +66,20 @@ const quorumWithoutNodeGuard: Guard<QuorumGuardTarget> = {
   check: (now, { member }) => {
     const quorum = getQuorumStatus(now)
     if (!quorum.known || quorum.value.held === null)
-      return buildUnknownRefusal('G2', `kdr cannot tell whether the other nodes have quorum: ${quorum.known ? 'no answer' : quorum.why}`, [member])
+      return buildUnknownRefusal(
+        'G2',
+        `kdr cannot tell whether the other nodes have quorum: ${quorum.known ? 'no answer' : quorum.why}`,
+        [member],
+      )
     const { members, majority, held } = quorum.value
     const serving = members.filter(({ name, serves, disk }) => name !== member && serves === true && disk !== 'blank')
     if (held && serving.length >= majority) return null
-    return buildRefusal('G2', `there is no quorum without ${member}: its data may be needed`, [member], 'bring another node of the quorum back first')
+    return buildRefusal(
+      'G2',
+      `there is no quorum without ${member}: its data may be needed`,
+      [member],
+      'bring another node of the quorum back first',
+    )
   },
 }
 
@@ -54,33 +88,51 @@ const ELECTION_TIMEOUT_MS = seconds(60)
 
 const isElectionOver = (now: Survey): boolean => {
   const quorum = valueOr(getQuorumStatus(now), null)
-  return quorum !== null && (quorum.held === true || quorum.members.filter(({ state }) => state === 'running').length < quorum.majority)
+  return (
+    quorum !== null &&
+    (quorum.held === true || quorum.members.filter(({ state }) => state === 'running').length < quorum.majority)
+  )
 }
 
-const resolveExitCause = async (world: ReadWorld, nodeInputs: QuorumNodeInputs): Promise<StepResolution<CorruptDataTarget>> => {
+const resolveExitCause = async (
+  world: ReadWorld,
+  nodeInputs: QuorumNodeInputs,
+): Promise<StepResolution<CorruptDataTarget>> => {
   const now = await surveyUntil(world, isElectionOver, { aspects: QUORUM_ASPECTS, timeout: ELECTION_TIMEOUT_MS })
   const { member } = nodeInputs
   const observed = observeNode(now, member)
   if (observed === null) return unknownNodeState(member)
-  if (observed.state !== 'stopped' || isAutoRestarting(observed.node)) return { nothing: `${member} is ${observed.state}` }
+  if (observed.state !== 'stopped' || isAutoRestarting(observed.node))
+    return { nothing: `${member} is ${observed.state}` }
   const target = toQuorumNodeTarget(now, nodeInputs, null)
   if (target.disk === 'blank') return { nothing: `${member} has no data to move` }
   const exitSignal = await readExitSignal(world, member).catch(errorMessage)
   const logs = world.platform.commands.logs(member)
-  const unexplained = { blocked: `${member} exits at every start, and its log does not say why`, hint: `read its log: ${logs}` }
+  const unexplained = {
+    blocked: `${member} exits at every start, and its log does not say why`,
+    hint: `read its log: ${logs}`,
+  }
   if (exitSignal === null) return unexplained
   if (typeof exitSignal === 'string') return { ...unexplained, blocked: `${unexplained.blocked}: ${exitSignal}` }
   const line = exitSignal.line.trim()
   if (nodeInputs.from.value().kind !== 'zookeeper' || exitSignal.kind !== 'corrupt-data')
-    return { blocked: `${member} exits at every start: ${line}`, hint: `repair the cause that its log shows (${logs}), then resume` }
+    return {
+      blocked: `${member} exits at every start: ${line}`,
+      hint: `repair the cause that its log shows (${logs}), then resume`,
+    }
   const refused = quorumWithoutNodeGuard.check(now, target)
   if (refused !== null)
-    return { blocked: `${member} cannot read its data (${line}), and ${refused.because}`, hint: 'bring back another node of the quorum first, then resume' }
+    return {
+      blocked: `${member} cannot read its data (${line}), and ${refused.because}`,
+      hint: 'bring back another node of the quorum first, then resume',
+    }
   const paths = observed.node.volumes.map(({ path }) => `${path}/version-2`)
   if (observed.node.revives === 'always' && observed.uid !== null)
     return {
       blocked: `${member} cannot read its data: ${line}`,
-      hint: `scale its StatefulSet so that it does not run, move ${paths.join(' and ')} aside on its volume, then start it: the leader sends all data again`,
+      hint:
+        `scale its StatefulSet so that it does not run, move ${paths.join(' and ')} aside on its volume, ` +
+        'then start it: the leader sends all data again',
     }
   return { target: { member, clusterId: target.clusterId, line } }
 }
@@ -90,14 +142,17 @@ const MOVE_DATA_ASIDE_ACTION: Pick<WriteStepSpec<{ readonly member: string }>, '
   act: async (world, { member }, signal) => {
     await world.change.platform.installZooKeeperData({ name: member, uid: null }, [], signal)
   },
-  expect: (now, { member }) => withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('blank', 'projected') })),
+  expect: (now, { member }) =>
+    withVolumesChanged(now, member, (volume) => ({ ...volume, state: known('blank', 'projected') })),
 }
 
 const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
   act<CorruptDataTarget>({
     id: 'set-data-aside',
     title: 'Move the unreadable data of the node aside',
-    why: 'ZooKeeper exits at every start if its transaction log is truncated. The leader sends all data again to a node without data.',
+    why:
+      'ZooKeeper exits at every start if its transaction log is truncated. ' +
+      'The leader sends all data again to a node without data.',
     effect: 'change',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(5) },
@@ -105,12 +160,16 @@ const moveCorruptDataAside = (nodeInputs: QuorumNodeInputs): Step =>
     resolve: (world) => resolveExitCause(world, nodeInputs),
     preview: ({ member, line }) => ({
       sentence: `move version-2 of ${member} aside, because ${member} cannot read it: ${line}`,
-      changes: ['nothing is deleted: the old version-2 stays as version-2.kept-1', `${member} copies all data from the leader when it starts`],
+      changes: [
+        'nothing is deleted: the old version-2 stays as version-2.kept-1',
+        `${member} copies all data from the leader when it starts`,
+      ],
     }),
     ...MOVE_DATA_ASIDE_ACTION,
     done: (now, { member }) => {
       const own = findQuorumNode(now, member)
-      if (own === undefined || own.disk === 'unknown') return { state: 'unknown', detail: `the disk of ${member} was not seen` }
+      if (own === undefined || own.disk === 'unknown')
+        return { state: 'unknown', detail: `the disk of ${member} was not seen` }
       return own.disk === 'blank' || own.state !== 'stopped'
         ? { state: 'done', detail: `the old version-2 of ${member} is kept next to the new one` }
         : { state: 'not-started', detail: `${member} still has the data that it cannot read` }
@@ -122,11 +181,20 @@ const isLateNode = ({ disks }: QuorumStepInputs, node: string): boolean => disks
 
 const hasExited = (now: Survey, inputs: QuorumNodeInputs): boolean => {
   const observed = observeNode(now, inputs.member)
-  return observed?.state === 'stopped' && !isAutoRestarting(observed.node) && !listScaledAwayVoters(now).has(inputs.member) && !startsLaterAsBroker(now, inputs)
+  return (
+    observed?.state === 'stopped' &&
+    !isAutoRestarting(observed.node) &&
+    !listScaledAwayVoters(now).has(inputs.member) &&
+    !startsLaterAsBroker(now, inputs)
+  )
 }
 
 const repairExitedNode = (inputs: QuorumNodeInputs): readonly RunbookPart[] =>
-  compact([!isLateNode(inputs, inputs.member) && moveCorruptDataAside(inputs), startQuorumNode(inputs, 'start-member-again'), waitForQuorumNode(inputs)])
+  compact([
+    !isLateNode(inputs, inputs.member) && moveCorruptDataAside(inputs),
+    startQuorumNode(inputs, 'start-member-again'),
+    waitForQuorumNode(inputs),
+  ])
 
 /** Runs after every node that has its data was started. */
 export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
@@ -140,10 +208,13 @@ export const repairExitedNodes = (inputs: QuorumStepInputs): RunbookPart =>
         .map((member) => ({ key: member, title: member, parts: repairExitedNode({ ...inputs, member }) })),
   })
 
-// ZooKeeper nodes that started on new disks and serve an empty tree or another cluster. kdr stops them and moves their data aside,
-// so that the copy can take its place.
+// ZooKeeper nodes that started on new disks and serve an empty tree or another cluster. kdr stops them and moves their
+// data aside, so that the copy can take its place.
 
-/** CLUSTER: kdr stops only nodes that provably have no data of this cluster. Once the first is stopped, the ensemble no longer serves. */
+/**
+ * CLUSTER: kdr stops only nodes that provably have no data of this cluster. Once the first is stopped, the ensemble no
+ * longer serves.
+ */
 const foreignEnsembleGuard: Guard<NodeTarget> = {
   name: 'CLUSTER',
   check: (now, { member }) => {
@@ -161,7 +232,9 @@ const nodeStoppedGuard: Guard<NodeTarget> = {
   check: (now, { member }) => {
     const observed = observeNode(now, member)
     if (observed === null) return buildUnknownRefusal('CLUSTER', `kdr cannot tell whether ${member} runs`, [member])
-    return observed.state === 'stopped' ? null : buildRefusal('CLUSTER', `${member} is ${observed.state}`, [member], `stop ${member} first`)
+    return observed.state === 'stopped'
+      ? null
+      : buildRefusal('CLUSTER', `${member} is ${observed.state}`, [member], `stop ${member} first`)
   },
 }
 
@@ -192,7 +265,9 @@ const stopForeignNode = (name: string): Step =>
 
 const isDiskBlank = (now: Survey, name: string): boolean | null => {
   const volumes = listNodeVolumes(now, name)
-  return volumes.length === 0 || volumes.some(({ state }) => !state.known) ? null : volumes.every(({ state }) => state.known && state.value !== 'intact')
+  return volumes.length === 0 || volumes.some(({ state }) => !state.known)
+    ? null
+    : volumes.every(({ state }) => state.known && state.value !== 'intact')
 }
 
 const moveForeignDataAside = (name: string): Step =>
@@ -211,12 +286,17 @@ const moveForeignDataAside = (name: string): Step =>
         if (blank === null) return { unknown: `the disk of ${name} could not be read` }
         return blank ? { nothing: `the disk of ${name} is empty` } : { target: { member: name, uid: null } }
       }),
-    preview: ({ member }) => ({ sentence: `empty the disk of ${member}`, changes: ['the old version-2 stays as version-2.kept-1'] }),
+    preview: ({ member }) => ({
+      sentence: `empty the disk of ${member}`,
+      changes: ['the old version-2 stays as version-2.kept-1'],
+    }),
     ...MOVE_DATA_ASIDE_ACTION,
     done: (now, { member }) => {
       const blank = isDiskBlank(now, member)
       if (blank === null) return { state: 'unknown', detail: `the disk of ${member} was not seen` }
-      return blank ? { state: 'done', detail: `the disk of ${member} is empty` } : { state: 'not-started', detail: `${member} still has its data` }
+      return blank
+        ? { state: 'done', detail: `the disk of ${member} is empty` }
+        : { state: 'not-started', detail: `${member} still has its data` }
     },
   })
 
@@ -227,6 +307,10 @@ export const emptyForeignNodes = ({ from }: QuorumStepInputs): RunbookPart =>
     items: () => {
       const quorum = from.valueOrNull()
       const nodes = quorum?.foreign === true ? quorum.broken : []
-      return nodes.map(({ name }) => ({ key: name, title: name, parts: [stopForeignNode(name), moveForeignDataAside(name)] }))
+      return nodes.map(({ name }) => ({
+        key: name,
+        title: name,
+        parts: [stopForeignNode(name), moveForeignDataAside(name)],
+      }))
     },
   })

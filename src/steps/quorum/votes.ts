@@ -1,6 +1,15 @@
-// In a dynamic quorum (KIP-853) a vote belongs to a disk. For a controller that came back on a new disk, kdr removes the vote of the
-// lost disk and adds one for the new disk, once the controller has caught up.
-import { act, type Decision, decide, forEach, type Guard, type RunbookPart, type Step, type StepResolution } from '../../engine/step.ts'
+// In a dynamic quorum (KIP-853) a vote belongs to a disk. For a controller that came back on a new disk, kdr removes
+// the vote of the lost disk and adds one for the new disk, once the controller has caught up.
+import {
+  act,
+  type Decision,
+  decide,
+  forEach,
+  type Guard,
+  type RunbookPart,
+  type Step,
+  type StepResolution,
+} from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
 import { getQuorumStatus } from '../../judgement/quorum/status.ts'
@@ -25,7 +34,11 @@ interface VoteTransfer {
 export const findVoters = ({ coordination }: Survey) => {
   const view = valueOr(coordination, null)
   if (view?.kind !== 'kraft' || !view.voters.known) return null
-  return { voters: view.voters.value, observers: view.observers ?? [], isActive: (voter: QuorumVoter) => isVoterActive(view, voter) }
+  return {
+    voters: view.voters.value,
+    observers: view.observers ?? [],
+    isActive: (voter: QuorumVoter) => isVoterActive(view, voter),
+  }
 }
 
 /** A controller may lag by at most this much when it gets its vote. */
@@ -37,7 +50,8 @@ const findVoteTransfer = (now: Survey, member: string): VoteTransfer | null => {
   const id = findNodeByName(now, member)?.id
   const find = (all: readonly QuorumVoter[]) => all.find((each) => id !== undefined && isKnownAs(id, each.id))
   const [voter, replica] = [find(voters), find(observers)]
-  if (voter?.directoryId === undefined || voter.listeners === undefined || replica?.directoryId === undefined) return null
+  if (voter?.directoryId === undefined || voter.listeners === undefined || replica?.directoryId === undefined)
+    return null
   return { member, id: voter.id, gone: voter.directoryId, fresh: replica.directoryId, listeners: voter.listeners }
 }
 
@@ -49,22 +63,30 @@ const resolveVotes = (now: Survey): StepResolution<{ readonly votes: readonly Vo
   const voteless = quorum.value.members.flatMap(({ name, voteless: without }) => (without === true ? [name] : []))
   if (voteless.length === 0) return { nothing: 'every controller votes with its current disk' }
   const votes = voteless.flatMap((name) => findVoteTransfer(now, name) ?? [])
-  return votes.length === voteless.length ? { target: { votes } } : { unknown: `kdr cannot see which disks have the votes of ${joinTruncated(voteless)}` }
+  return votes.length === voteless.length
+    ? { target: { votes } }
+    : { unknown: `kdr cannot see which disks have the votes of ${joinTruncated(voteless)}` }
 }
 
-/** A decision, so that a resumed run knows of a vote that was removed and not added again. Otherwise the controller looks like one that never voted. */
+/**
+ * A decision, so that a resumed run knows of a vote that was removed and not added again. Otherwise the controller
+ * looks like one that never voted.
+ */
 const findOrphanedVotes = ({ from }: QuorumStepInputs): Decision<{ readonly votes: readonly VoteTransfer[] }> =>
   decide<{ readonly votes: readonly VoteTransfer[] }>({
     id: 'find-moved-votes',
     title: 'Find controllers whose vote belongs to a lost disk',
-    why: 'In a dynamic quorum a vote belongs to a disk. A controller that came back on a new disk follows without a vote.',
+    why:
+      'In a dynamic quorum a vote belongs to a disk. ' +
+      'A controller that came back on a new disk follows without a vote.',
     budget: { expected: seconds(1), deadline: minutes(1) },
     resolve: async (world) => {
       if (from.value().kind === 'zookeeper') return { nothing: 'ZooKeeper has no such votes' }
       const found = await resolveFromQuorumSurvey(world, resolveVotes)
       return 'unknown' in found && found.unknown === NO_QUORUM_YET ? { nothing: NO_QUORUM_YET } : found
     },
-    summary: ({ votes }) => `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote`,
+    summary: ({ votes }) =>
+      `${joinTruncated(votes.map(({ member }) => member))} came back on a new disk, without a vote`,
   })
 
 const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransfer> => {
@@ -72,13 +94,16 @@ const resolveVote = (now: Survey, vote: VoteTransfer): StepResolution<VoteTransf
   if (view === null) return { unknown: `kdr cannot tell whether ${vote.member} has a vote` }
   const voter = view.voters.find(({ id }) => id === vote.id)
   const replica = view.observers.find(({ id }) => id === vote.id)
-  if (voter !== undefined && (replica === undefined || view.isActive(voter) !== false)) return { nothing: `${vote.member} votes with its current disk` }
+  if (voter !== undefined && (replica === undefined || view.isActive(voter) !== false))
+    return { nothing: `${vote.member} votes with its current disk` }
   if (replica?.directoryId === undefined || replica.lastCaughtUpAgo === null || replica.lastCaughtUpAgo > MAX_LAG_MS)
     return { unknown: `${vote.member} has not caught up with the leader yet` }
   return { target: { ...vote, fresh: replica.directoryId } }
 }
 
-/** G5: without this vote the other voters must still be a majority, and each of them must take part. Cannot be forced. */
+/**
+ * G5: without this vote the other voters must still be a majority, and each of them must take part. Cannot be forced.
+ */
 const otherVotersActiveGuard: Guard<VoteTransfer> = {
   name: 'G5',
   check: (now, { member, id, gone }) => {
@@ -89,10 +114,16 @@ const otherVotersActiveGuard: Guard<VoteTransfer> = {
     const instead = 'bring that voter back first: kdr recover zookeeper'
     if (silent.some((voter) => view.isActive(voter) !== null))
       return buildRefusal('G5', `voter ${names} does not take part, so kdr must not move a vote now`, [member], instead)
-    if (silent.length > 0) return buildUnknownRefusal('G5', `kdr cannot tell whether voter ${names} takes part yet`, [member])
+    if (silent.length > 0)
+      return buildUnknownRefusal('G5', `kdr cannot tell whether voter ${names} takes part yet`, [member])
     const own = view.voters.find((voter) => voter.id === id && voter.directoryId === gone)
     if (own === undefined || view.isActive(own) !== true) return null
-    return buildRefusal('G5', `${member} still votes with its old disk`, [member], 'no vote has to move; run kdr diagnose')
+    return buildRefusal(
+      'G5',
+      `${member} still votes with its old disk`,
+      [member],
+      'no vote has to move; run kdr diagnose',
+    )
   },
 }
 
@@ -100,7 +131,9 @@ export const transferVote = (vote: VoteTransfer): Step =>
   act<VoteTransfer>({
     id: 'move-vote',
     title: 'Give the vote of the lost disk to the new one',
-    why: 'In a dynamic quorum a vote belongs to a disk. A controller on a new disk only follows until the old vote is removed and it has its own.',
+    why:
+      'In a dynamic quorum a vote belongs to a disk. ' +
+      'A controller on a new disk only follows until the old vote is removed and it has its own.',
     effect: 'change',
     aspects: QUORUM_ASPECTS,
     budget: { expected: seconds(5), deadline: minutes(3) },
@@ -110,25 +143,45 @@ export const transferVote = (vote: VoteTransfer): Step =>
       sentence: `remove the vote of the old disk of ${member} (${gone}), and add its new disk (${fresh})`,
       changes: ['until the new vote is added, the quorum has one voter fewer; the other voters still have quorum'],
       commands: [
-        commands.kafka('kafka-metadata-quorum', ['remove-controller', '--controller-id', String(id), '--controller-directory-id', gone]),
-        commands.kafka('kafka-metadata-quorum', ['--command-config', `<properties file of ${member}>`, 'add-controller']),
+        commands.kafka('kafka-metadata-quorum', [
+          'remove-controller',
+          '--controller-id',
+          String(id),
+          '--controller-directory-id',
+          gone,
+        ]),
+        commands.kafka('kafka-metadata-quorum', [
+          '--command-config',
+          `<properties file of ${member}>`,
+          'add-controller',
+        ]),
       ],
     }),
     act: async (world, { id, gone, fresh, listeners }, signal) => {
       const { kafka } = world.change
-      if (kafka.removeVoter === undefined || kafka.addVoter === undefined) throw new Error('this Kafka has no dynamic quorum')
+      if (kafka.removeVoter === undefined || kafka.addVoter === undefined)
+        throw new Error('this Kafka has no dynamic quorum')
       const view = findVoters(await world.survey(QUORUM_ASPECTS))
-      if (view === null || view.voters.some((voter) => voter.id === id)) await kafka.removeVoter({ id, directoryId: gone }, signal)
+      if (view === null || view.voters.some((voter) => voter.id === id))
+        await kafka.removeVoter({ id, directoryId: gone }, signal)
       // The controller has no vote until this succeeds, so a temporary error must not end it.
-      await retry(world.clock, () => kafka.addVoter?.({ id, directoryId: fresh, listeners }, signal), { every: seconds(2), attempts: 5, signal })
+      await retry(world.clock, () => kafka.addVoter?.({ id, directoryId: fresh, listeners }, signal), {
+        every: seconds(2),
+        attempts: 5,
+        signal,
+      })
     },
     expect: (now, { member }) => projectQuorumNodeUp(now, member),
     done: (now, { id, member, fresh }) => {
       const votes = findVoters(now)?.voters.filter((voter) => voter.id === id)
       if (votes === undefined) return { state: 'unknown', detail: 'the voters could not be read' }
-      if (votes.some(({ directoryId }) => directoryId === fresh)) return { state: 'done', detail: `${member} votes with its new disk` }
-      if (votes.length > 0) return { state: 'not-started', detail: `the vote still belongs to the old disk of ${member}` }
-      const text = `the old vote of ${member} is removed and the new one is missing: add it with kafka-metadata-quorum --command-config <its properties file> add-controller`
+      if (votes.some(({ directoryId }) => directoryId === fresh))
+        return { state: 'done', detail: `${member} votes with its new disk` }
+      if (votes.length > 0)
+        return { state: 'not-started', detail: `the vote still belongs to the old disk of ${member}` }
+      const text =
+        `the old vote of ${member} is removed and the new one is missing: ` +
+        'add it with kafka-metadata-quorum --command-config <its properties file> add-controller'
       return { state: 'not-started', detail: text, fatalReason: text }
     },
   })
@@ -139,7 +192,12 @@ export const transferOrphanedVotes = (inputs: QuorumStepInputs): readonly Runboo
   const each = forEach({
     id: 'moved-votes',
     title: 'each controller whose vote belongs to a lost disk: give the vote to the new disk',
-    items: () => (found.valueOrNull()?.votes ?? []).map((vote) => ({ key: vote.member, title: vote.member, parts: [transferVote(vote)] })),
+    items: () =>
+      (found.valueOrNull()?.votes ?? []).map((vote) => ({
+        key: vote.member,
+        title: vote.member,
+        parts: [transferVote(vote)],
+      })),
   })
   return [found.step, each]
 }

@@ -34,10 +34,13 @@ const findSurveyedApplication = ({ applications }: Survey, name: string): KafkaA
 const isScaledUp = (now: Survey, name: string): boolean => (findSurveyedApplication(now, name)?.replicas ?? 0) > 0
 
 /** The count that kdr stored when it stopped the application takes precedence. */
-const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | null => held ?? (replicas > 0 ? replicas : null)
+const getOriginalReplicas = ({ held, replicas }: KafkaApplication): number | null =>
+  held ?? (replicas > 0 ? replicas : null)
 
 const describeApplications = ({ applications, missing }: FoundApplications): string => {
-  const text = applications.map(({ name, count }) => (count === null ? `${name} (already scaled to 0, not by kdr)` : `${name} (${count})`))
+  const text = applications.map(({ name, count }) =>
+    count === null ? `${name} (already scaled to 0, not by kdr)` : `${name} (${count})`,
+  )
   const found = text.length === 0 ? 'no application was found' : joinTruncated(text, 10)
   return missing.length === 0 ? found : `${found}; missing: ${joinTruncated(missing)}`
 }
@@ -53,8 +56,13 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
     resolve: async (world) => {
       const { applications } = await world.survey()
       if (!applications.known)
-        return { unknown: `the applications could not be read: ${applications.why}`, hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach' }
-      const all = applications.value.map((each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }))
+        return {
+          unknown: `the applications could not be read: ${applications.why}`,
+          hint: applications.hint ?? 'kdr doctor shows what kdr cannot reach',
+        }
+      const all = applications.value.map(
+        (each): CountedApplication => ({ name: each.name, role: each.role, count: getOriginalReplicas(each) }),
+      )
       const rank = ({ name }: CountedApplication) => (order.includes(name) ? order.indexOf(name) : order.length)
       const missing = order.filter((name) => !all.some((each) => each.name === name))
       return { target: { applications: all.toSorted((a, b) => rank(a) - rank(b)), missing } }
@@ -63,8 +71,13 @@ export const discoverApplications = (order: readonly string[]): Decision<FoundAp
   })
 
 /** Includes applications that the deployment has created since, scaled to 0 until the data is back. */
-const includeNewApplications = ({ applications }: FoundApplications, now: Survey): readonly Pick<CountedApplication, 'name' | 'role'>[] => {
-  const created = valueOr(now.applications, []).filter(({ name, held }) => held !== null && applications.every((each) => each.name !== name))
+const includeNewApplications = (
+  { applications }: FoundApplications,
+  now: Survey,
+): readonly Pick<CountedApplication, 'name' | 'role'>[] => {
+  const created = valueOr(now.applications, []).filter(
+    ({ name, held }) => held !== null && applications.every((each) => each.name !== name),
+  )
   return [...applications, ...created]
 }
 
@@ -74,7 +87,9 @@ export const hasApplicationRole = (found: Decision<FoundApplications>, role: App
 /** Why the records can no longer be compared with the backup; null: no application has started again. */
 export const describeStartedApplication = (now: Survey, found: Decision<FoundApplications>): string | null => {
   const started = found.value().applications.find(({ name }) => isScaledUp(now, name))
-  return started === undefined ? null : `${started.name} runs again and may have written new records; an earlier step has verified the restore`
+  return started === undefined
+    ? null
+    : `${started.name} runs again and may have written new records; an earlier step has verified the restore`
 }
 
 interface StopApplicationsTarget {
@@ -83,27 +98,39 @@ interface StopApplicationsTarget {
 
 type ScaledApplications = readonly Pick<KafkaApplication, 'name' | 'replicas'>[]
 
-const describeReplicas = (applications: ScaledApplications): string => joinTruncatedBy(applications, ({ name, replicas }) => `${name} (${replicas})`, 10)
+const describeReplicas = (applications: ScaledApplications): string =>
+  joinTruncatedBy(applications, ({ name, replicas }) => `${name} (${replicas})`, 10)
 
-/** A tool that manages the applications would scale them up again during the restore. Helm does that only at the next upgrade, so it has no pause. */
+/**
+ * A tool that manages the applications would scale them up again during the restore. Helm does that only at the next
+ * upgrade, so it has no pause.
+ */
 const applicationUnmanagedGuard: Guard<StopApplicationsTarget> = {
   name: 'OWNER',
   check: (now, { applications }) => {
     for (const { name } of applications) {
       const owner = findSurveyedApplication(now, name)?.owner
-      if (owner?.known === false) return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
+      if (owner?.known === false)
+        return buildForcibleUnknown('OWNER', `kdr cannot see which tool manages ${name}: ${owner.why}`, [name])
       if (owner === undefined || owner.value === null || owner.value.pause === null) continue
       const instead = `pause that tool during the recovery: ${owner.value.pause}`
-      return buildForcibleRefusal('OWNER', `${name} is managed by ${owner.value.name}, which would scale it up again`, [name], instead)
+      return buildForcibleRefusal(
+        'OWNER',
+        `${name} is managed by ${owner.value.name}, which would scale it up again`,
+        [name],
+        instead,
+      )
     }
     return null
   },
 }
 
 const checkApplicationsStopped = (now: Survey, { applications }: StopApplicationsTarget): StepProgress => {
-  if (!now.applications.known) return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
+  if (!now.applications.known)
+    return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
   const notScaled = applications.filter(({ name }) => isScaledUp(now, name)).map(({ name }) => name)
-  if (notScaled.length > 0) return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
+  if (notScaled.length > 0)
+    return { state: 'not-started', detail: `${joinTruncated(notScaled)} is not scaled to 0 yet` }
   const running = applications.filter(({ name }) => {
     const ready = findSurveyedApplication(now, name)?.ready
     return ready?.known === true && ready.value > 0
@@ -118,7 +145,9 @@ export const stopApplications = (found: Decision<FoundApplications>, isRestored:
   act<StopApplicationsTarget>({
     id: 'hold-applications',
     title: 'Stop the applications until Kafka has its data again',
-    why: 'Applications that find an empty cluster create its topics with the wrong settings, and write into topics that kdr is restoring.',
+    why:
+      'Applications that find an empty cluster create its topics with the wrong settings, ' +
+      'and write into topics that kdr is restoring.',
     effect: 'stop',
     aspects: ['applications'],
     guards: [applicationUnmanagedGuard],
@@ -142,11 +171,16 @@ export const stopApplications = (found: Decision<FoundApplications>, isRestored:
       for (const application of applications) await builder?.hold(application, signal)
     },
     expect: (now, { applications }) =>
-      applications.reduce((survey, { name, replicas }) => projectApplication(survey, name, { replicas: 0, held: replicas, ready: known(0, 'projected') }), now),
+      applications.reduce(
+        (survey, { name, replicas }) =>
+          projectApplication(survey, name, { replicas: 0, held: replicas, ready: known(0, 'projected') }),
+        now,
+      ),
     done: checkApplicationsStopped,
   })
 
-const isApplicationReady = ({ replicas, ready }: KafkaApplication): boolean => replicas > 0 && ready.known && ready.value >= replicas
+const isApplicationReady = ({ replicas, ready }: KafkaApplication): boolean =>
+  replicas > 0 && ready.known && ready.value >= replicas
 
 /** The health URLs of each application, by its name. */
 export type ApplicationHealthUrls = ReadonlyMap<string, readonly string[]>
@@ -194,7 +228,11 @@ const ROLE_SPECS: Readonly<Record<ApplicationRole, ApplicationRoleSpec>> = {
   },
 }
 
-const checkHealthUrls = async (world: WriteWorld, urls: readonly string[], signal: AbortSignal): Promise<string | null> => {
+const checkHealthUrls = async (
+  world: WriteWorld,
+  urls: readonly string[],
+  signal: AbortSignal,
+): Promise<string | null> => {
   for (const url of urls) {
     const status = await world.change.services.health(url, signal).catch(errorMessage)
     if (typeof status === 'string') return status
@@ -219,26 +257,37 @@ export const findApplicationProblem = async (
     // Some platforms show no applications. An answer at a health URL is better evidence anyway.
     return urls.length === 0 ? `it could not be read: ${now.applications.why}` : checkHealthUrls(world, urls, signal)
   }
-  if (found.replicas === 0) return found.held === null ? 'the number of instances it had is not known' : 'it is still stopped'
+  if (found.replicas === 0)
+    return found.held === null ? 'the number of instances it had is not known' : 'it is still stopped'
   if (!isApplicationReady(found)) return `${valueOr(found.ready, 'an unknown number')} of ${found.replicas} ready`
   // Where each instance is a node of its own (processes), the service is complete only when the last one has started.
-  const waits = valueOr(now.applications, []).some((each) => each.role === role && each.replicas === 0 && each.held !== null)
+  const waits = valueOr(now.applications, []).some(
+    (each) => each.role === role && each.replicas === 0 && each.held !== null,
+  )
   return (waits ? null : ROLE_SPECS[role].findProblem?.(now)) ?? (await checkHealthUrls(world, urls, signal))
 }
 
 const withApplicationStarted = (now: Survey, { name, replicas }: ScaledApplications[number]): Survey =>
   projectApplication(now, name, { replicas, held: null, ready: known(replicas, 'projected') })
 
-export const startApplications = (role: ApplicationRole, found: Decision<FoundApplications>, healthUrls: ApplicationHealthUrls): Step => {
+export const startApplications = (
+  role: ApplicationRole,
+  found: Decision<FoundApplications>,
+  healthUrls: ApplicationHealthUrls,
+): Step => {
   const spec = ROLE_SPECS[role]
   /** Applications that this process gave up. The report names them, and the others do not wait for them. */
   const givenUp = new Set<string>()
   const getReplicas = (now: Survey, name: string): number | null =>
-    findSurveyedApplication(now, name)?.held ?? found.value().applications.find((each) => each.name === name)?.count ?? null
+    findSurveyedApplication(now, name)?.held ??
+    found.value().applications.find((each) => each.name === name)?.count ??
+    null
   const listStopped = (now: Survey) =>
     includeNewApplications(found.value(), now).flatMap(({ name, role: ownRole }) => {
       const replicas = getReplicas(now, name)
-      return ownRole === role && findSurveyedApplication(now, name)?.replicas === 0 && replicas !== null && replicas > 0 ? [{ name, replicas }] : []
+      return ownRole === role && findSurveyedApplication(now, name)?.replicas === 0 && replicas !== null && replicas > 0
+        ? [{ name, replicas }]
+        : []
     })
   const startOne = async (world: WriteWorld, name: string, signal: AbortSignal): Promise<void> => {
     const now = await world.survey(['applications'])
@@ -267,7 +316,10 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
       const applications = listStopped(now)
       return applications.length === 0 ? { nothing: 'no such application is stopped' } : { target: { applications } }
     },
-    preview: ({ applications }) => ({ sentence: `start ${describeReplicas(applications)}`, changes: ['each with its old number of instances'] }),
+    preview: ({ applications }) => ({
+      sentence: `start ${describeReplicas(applications)}`,
+      changes: ['each with its old number of instances'],
+    }),
     act: async (world, { applications }, signal) => {
       for (const [done, { name }] of applications.entries()) {
         world.reportProgress({ detail: name, measure: { done, total: applications.length, unit: 'applications' } })
@@ -283,8 +335,11 @@ export const startApplications = (role: ApplicationRole, found: Decision<FoundAp
       return spec.expect?.(scaled) ?? scaled
     },
     done: (now, { applications }) => {
-      if (!now.applications.known) return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
-      const left = applications.filter(({ name }) => !givenUp.has(name) && (findSurveyedApplication(now, name)?.replicas ?? 1) === 0).map(({ name }) => name)
+      if (!now.applications.known)
+        return { state: 'unknown', detail: `the applications could not be read: ${now.applications.why}` }
+      const left = applications
+        .filter(({ name }) => !givenUp.has(name) && (findSurveyedApplication(now, name)?.replicas ?? 1) === 0)
+        .map(({ name }) => name)
       if (left.length > 0) return { state: 'not-started', detail: `${joinTruncated(left)} is still stopped` }
       const text = givenUp.size === 0 ? '' : `; NOT BACK: ${joinTruncated([...givenUp])}`
       return { state: 'done', detail: `${plural(applications.length - givenUp.size, 'application')} started${text}` }

@@ -6,7 +6,13 @@ import { listTopicsLeftOutOfBackup } from '../../backup/topic-selection.ts'
 import { compact, sumBy } from '../../collections.ts'
 import { act, type Decision, decide, type Step, type StepResolution } from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
-import { classifyCompleteLoss, type DeclaredLosses, describeManualRebuild, isInfrastructureTopic, listDataNodes } from '../../judgement/loss/complete-loss.ts'
+import {
+  classifyCompleteLoss,
+  type DeclaredLosses,
+  describeManualRebuild,
+  isInfrastructureTopic,
+  listDataNodes,
+} from '../../judgement/loss/complete-loss.ts'
 import type { ClusterContents } from '../../model/contents.ts'
 import { shellQuote } from '../../model/escaping.ts'
 import { isKnownAs, isKnownTrue, known, unknown, valueOr } from '../../model/known.ts'
@@ -14,7 +20,16 @@ import type { PlatformKind } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
 import { STANDARD_ASPECTS, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { ReadWorld } from '../../ports/world.ts'
-import { formatDuration, formatInstant, hours, type Instant, minutes, parseInstant, plural, seconds } from '../../units.ts'
+import {
+  formatDuration,
+  formatInstant,
+  hours,
+  type Instant,
+  minutes,
+  parseInstant,
+  plural,
+  seconds,
+} from '../../units.ts'
 import { surveyUntil } from '../polling.ts'
 import { type ChosenBackup, isFullyLoaded, type RestoreContext } from '../restore/context.ts'
 import { resolveRestorePlan } from '../restore/plan.ts'
@@ -26,68 +41,109 @@ interface CompleteLoss {
   readonly before: string
 }
 
-export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [...STANDARD_ASPECTS, 'contents', 'applications', 'volumes', 'deployment']
+export const COMPLETE_LOSS_ASPECTS: readonly SurveyAspect[] = [
+  ...STANDARD_ASPECTS,
+  'contents',
+  'applications',
+  'volumes',
+  'deployment',
+]
 
 /** Nodes that have just started do not report their cluster yet. */
 const STARTUP_GRACE_MS = minutes(1)
 
-/** The start of the oldest node of a rebuilt cluster, which is later than the loss. Nodes that run on a lost disk may be older and do not count. */
+/**
+ * The start of the oldest node of a rebuilt cluster, which is later than the loss. Nodes that run on a lost disk may be
+ * older and do not count.
+ */
 const estimateLossTime = (now: Survey, how: CompleteLoss['how']): Instant => {
-  const built = how === 'lost' ? [] : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
-  return built.reduce((first, { startedAt }) => (startedAt.known && startedAt.value !== null ? Math.min(first, startedAt.value) : first), now.takenAt)
+  const built =
+    how === 'lost'
+      ? []
+      : listDataNodes(now).filter(({ volumes }) => volumes.some(({ state }) => isKnownAs(state, 'intact')))
+  return built.reduce(
+    (first, { startedAt }) => (startedAt.known && startedAt.value !== null ? Math.min(first, startedAt.value) : first),
+    now.takenAt,
+  )
 }
 
 const hasStartingNodes = (now: Survey): boolean =>
-  listDataNodes(now).some(({ state, startedAt }) => isKnownAs(state, 'running') && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS)
+  listDataNodes(now).some(
+    ({ state, startedAt }) =>
+      isKnownAs(state, 'running') && startedAt.known && now.takenAt - (startedAt.value ?? 0) < STARTUP_GRACE_MS,
+  )
 
 /** Whether an earlier run has restored the topics of this cluster. This may read a whole backup. */
 type PriorRestoreCheck = (world: ReadWorld) => Promise<boolean>
 
-const resolveCompleteLoss = async (world: ReadWorld, declared: DeclaredLosses, isRestored: PriorRestoreCheck): Promise<StepResolution<CompleteLoss>> => {
+const resolveCompleteLoss = async (
+  world: ReadWorld,
+  declared: DeclaredLosses,
+  isRestored: PriorRestoreCheck,
+): Promise<StepResolution<CompleteLoss>> => {
   const classify = (now: Survey) => classifyCompleteLoss(now, declared, world.platform.rebuild !== null)
   // Applications stop before the cluster is built, so the deployment files must be there first.
-  const lacksFiles = (now: Survey) => classify(now).state === 'lost' && world.platform.rebuild !== null && !now.deployment.known
+  const lacksFiles = (now: Survey) =>
+    classify(now).state === 'lost' && world.platform.rebuild !== null && !now.deployment.known
   let previous: Survey | null = null
   // The whole survey: if the cluster already exists, a dry run plans the restore with this same survey.
-  const now = await surveyUntil(world, (each) => lacksFiles(each) || classify(each).instead === null || !hasStartingNodes(each), {
-    every: seconds(2),
-    timeout: STARTUP_GRACE_MS,
-    onWait: (each) => {
-      previous = each
+  const now = await surveyUntil(
+    world,
+    (each) => lacksFiles(each) || classify(each).instead === null || !hasStartingNodes(each),
+    {
+      every: seconds(2),
+      timeout: STARTUP_GRACE_MS,
+      onWait: (each) => {
+        previous = each
+      },
     },
-  })
+  )
   const judged = classify(now)
-  const toTarget = (how: CompleteLoss['how'], because: string) => ({ target: { how, because, before: formatInstant(estimateLossTime(now, how)) } })
+  const toTarget = (how: CompleteLoss['how'], because: string) => ({
+    target: { how, because, before: formatInstant(estimateLossTime(now, how)) },
+  })
   if (!now.deployment.known && lacksFiles(now)) {
     const { why, hint = 'name the files of its deployment: --deployment PATH' } = now.deployment
     return { unknown: `${judged.because}, and the deployment files of the cluster could not be read: ${why}`, hint }
   }
   if (judged.instead === null) return toTarget(judged.state, judged.because)
   const { because, instead: hint } = judged
-  if (judged.full === true && (await isRestored(world))) return toTarget('built', 'there is already a cluster with the records of the backup')
+  if (judged.full === true && (await isRestored(world)))
+    return toTarget('built', 'there is already a cluster with the records of the backup')
   // A dry run has only one survey. A second one would show which cluster these nodes belong to.
   if (now === previous) return { unknown: `${because}, and some nodes have only just started`, hint }
   return judged.state === 'kept' ? { blocked: `not everything is lost: ${because}`, hint } : { unknown: because, hint }
 }
 
 /** Where kdr cannot build clusters: the steps for the operator. */
-const explainManualRebuild = (platform: PlatformKind, { how, because }: CompleteLoss, restore: string): StepResolution<CompleteLoss> => ({
+const explainManualRebuild = (
+  platform: PlatformKind,
+  { how, because }: CompleteLoss,
+  restore: string,
+): StepResolution<CompleteLoss> => ({
   blocked: `${because}, and kdr cannot rebuild clusters on this platform`,
   hint: how === 'lost' ? describeManualRebuild(platform, restore) : `restore the backup: ${restore}`,
 })
 
 /** Names the store that this run uses, because the configuration may have another one. */
 const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string): string =>
-  `kdr backup restore ${shellQuote(name)} all --store ${shellQuote(store)}${cluster === '' ? '' : ` --cluster ${shellQuote(cluster)}`}`
+  `kdr backup restore ${shellQuote(name)} all --store ` +
+  `${shellQuote(store)}${cluster === '' ? '' : ` --cluster ${shellQuote(cluster)}`}`
 
 type RebuildBackupRef = Pick<RestoreOptions, 'name' | 'store'>
 
 /** `backup` null: there is no backup to restore from. */
-export const checkCompleteLoss = (declared: DeclaredLosses, backup: RebuildBackupRef | null, isRestored: PriorRestoreCheck): Decision<CompleteLoss> =>
+export const checkCompleteLoss = (
+  declared: DeclaredLosses,
+  backup: RebuildBackupRef | null,
+  isRestored: PriorRestoreCheck,
+): Decision<CompleteLoss> =>
   decide<CompleteLoss>({
     id: 'check-loss',
     title: 'Check that everything is really lost',
-    why: 'A volume that is only released, detached or not mounted still has its data. A new cluster next to it would never get that data back.',
+    why:
+      'A volume that is only released, detached or not mounted still has its data. ' +
+      'A new cluster next to it would never get that data back.',
     budget: { expected: seconds(5), deadline: hours(12) },
     resolve: async (world) => {
       const found = await resolveCompleteLoss(world, declared, isRestored)
@@ -105,20 +161,31 @@ export const checkCompleteLoss = (declared: DeclaredLosses, backup: RebuildBacku
     summary: ({ because }) => because,
   })
 
-// Whether an earlier run has already restored the backup into this cluster and stopped before its end. Such a cluster has the
-// records of the backup and no others, and it is not the cluster that was backed up.
+// Whether an earlier run has already restored the backup into this cluster and stopped before its end. Such a cluster
+// has the records of the backup and no others, and it is not the cluster that was backed up.
 
-/** `sourceClusterId`: the cluster that was backed up; null: not known. The backup is read only if this is another cluster. */
+/**
+ * `sourceClusterId`: the cluster that was backed up; null: not known. The backup is read only if this is another
+ * cluster.
+ */
 export const createPriorRestoreCheck =
   (options: RestoreOptions, open: RestoreContext['open'], sourceClusterId: string | null) =>
   async (world: ReadWorld): Promise<boolean> => {
     const now = await world.survey()
-    if (sourceClusterId === null || !now.clusterId.known || now.clusterId.value === sourceClusterId || !now.contents.known) return false
+    if (
+      sourceClusterId === null ||
+      !now.clusterId.known ||
+      now.clusterId.value === sourceClusterId ||
+      !now.contents.known
+    )
+      return false
     const planned = await resolveRestorePlan(world, options, open, ({ contents }) => contents)
     if (!('target' in planned)) return false
     const { topics, partitions, records } = planned.target
     const restored = new Set(topics.filter(({ was }) => was === 'there').map(({ target }) => target))
-    const others = [...now.contents.value.topics.keys()].filter((name) => !isInfrastructureTopic(name) && !restored.has(name))
+    const others = [...now.contents.value.topics.keys()].filter(
+      (name) => !isInfrastructureTopic(name) && !restored.has(name),
+    )
     return records > 0 && others.length === 0 && partitions.every((plan) => isFullyLoaded(now, plan))
   }
 
@@ -127,7 +194,8 @@ interface TopicPartitionCount {
   readonly partitions: number
 }
 
-const countPartitions = (topics: readonly TopicPartitionCount[]): number => sumBy(topics, ({ partitions }) => partitions)
+const countPartitions = (topics: readonly TopicPartitionCount[]): number =>
+  sumBy(topics, ({ partitions }) => partitions)
 
 interface RebuildCoverage {
   readonly topics: readonly TopicPartitionCount[]
@@ -148,9 +216,12 @@ const EMPTY_CONTENTS: ClusterContents = {
 
 /** A cluster that is not built yet counts as empty. */
 const getFutureContents = ({ contents, brokers }: Survey): Survey['contents'] =>
-  contents.known || valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable)) ? contents : known(EMPTY_CONTENTS, 'projected')
+  contents.known || valueOr(brokers, []).some(({ reachable }) => isKnownTrue(reachable))
+    ? contents
+    : known(EMPTY_CONTENTS, 'projected')
 
-const describeCoverage = ({ topics, records }: RebuildCoverage): string => `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`
+const describeCoverage = ({ topics, records }: RebuildCoverage): string =>
+  `${plural(records, 'record')} of ${plural(countPartitions(topics), 'partition')}`
 
 export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContext['open']): Decision<RebuildCoverage> =>
   decide<RebuildCoverage>({
@@ -165,9 +236,19 @@ export const checkBackupCoverage = (options: RestoreOptions, open: RestoreContex
       const { archives } = await open(world, world.clock.deadline(hours(12)))
       const backup = archives.at(-1)?.manifest
       const now = await world.survey()
-      const whole = now.contents.known && topics.every(({ was }) => was === 'there') && plans.every((plan) => isFullyLoaded(now, plan))
+      const whole =
+        now.contents.known &&
+        topics.every(({ was }) => was === 'there') &&
+        plans.every((plan) => isFullyLoaded(now, plan))
       const leftOut = backup === undefined ? [] : listTopicsLeftOutOfBackup(backup)
-      return { target: { topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })), records, whole, leftOut } }
+      return {
+        target: {
+          topics: topics.map(({ target: topic, partitions }) => ({ topic, partitions })),
+          records,
+          whole,
+          leftOut,
+        },
+      }
     },
     preview: (coverage) => `restore ${describeCoverage(coverage)}`,
     summary: describeCoverage,
@@ -182,12 +263,15 @@ interface AcceptedLossWindow extends Pick<RebuildCoverage, 'topics' | 'leftOut'>
 }
 
 const listLostPartitions = ({ topics, leftOut }: AcceptedLossWindow): readonly string[] => [
-  ...topics.flatMap(({ topic, partitions }) => Array.from({ length: partitions }, (_, partition) => formatPartition({ topic, partition }))),
+  ...topics.flatMap(({ topic, partitions }) =>
+    Array.from({ length: partitions }, (_, partition) => formatPartition({ topic, partition })),
+  ),
   // The number of partitions of such a topic is not known, so partition 0 represents it.
   ...leftOut.map((topic) => formatPartition({ topic, partition: 0 })),
 ]
 
-const computeWindowLength = ({ from, to }: AcceptedLossWindow): number => Math.max(0, parseInstant(to) - parseInstant(from))
+const computeWindowLength = ({ from, to }: AcceptedLossWindow): number =>
+  Math.max(0, parseInstant(to) - parseInstant(from))
 
 interface AcceptLossInputs {
   readonly lost: Decision<CompleteLoss>
@@ -209,9 +293,12 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
       allPartitions: true,
       statement: compact([
         target.lossy !== null && `${chosen.value().name} is LOSSY: ${target.lossy}`,
-        `Records written from ${target.from} to ${target.to} are lost in ${plural(countPartitions(target.topics), 'partition')}: at most ${formatDuration(computeWindowLength(target))}`,
+        `Records written from ${target.from} to ${target.to} are lost in ` +
+          `${plural(countPartitions(target.topics), 'partition')}: ` +
+          `at most ${formatDuration(computeWindowLength(target))}`,
         target.leftOut.length > 0 &&
-          `All records of ${plural(target.leftOut.length, 'topic')} that the backup leaves out are lost: ${target.leftOut.join(', ')}`,
+          `All records of ${plural(target.leftOut.length, 'topic')} that the backup leaves out are lost: ` +
+            `${target.leftOut.join(', ')}`,
       ]),
       challenge: `${Math.ceil(computeWindowLength(target) / minutes(1))} min`,
     }),
@@ -219,10 +306,21 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
       const saved = parseInstant(chosen.value().date)
       const from = formatInstant(toTime === null ? saved : Math.min(saved, toTime))
       const { topics, leftOut } = coverage.value()
-      return { target: { from, to: formatInstant(parseInstant(lost.value().before)), topics, leftOut, lossy: chosen.value().lossy } }
+      return {
+        target: {
+          from,
+          to: formatInstant(parseInstant(lost.value().before)),
+          topics,
+          leftOut,
+          lossy: chosen.value().lossy,
+        },
+      }
     },
     preview: (target) => ({
-      sentence: `restore ${chosen.value().name}${target.lossy === null ? '' : ' (LOSSY)'} and lose the records of the ${formatDuration(computeWindowLength(target))} after it${target.leftOut.length === 0 ? '' : `, and ${plural(target.leftOut.length, 'topic')} that the backup leaves out`}`,
+      sentence:
+        `restore ${chosen.value().name}${target.lossy === null ? '' : ' (LOSSY)'} and lose the records of the ` +
+        `${formatDuration(computeWindowLength(target))} after ` +
+        `it${target.leftOut.length === 0 ? '' : `, and ${plural(target.leftOut.length, 'topic')} that the backup leaves out`}`,
       commands: ['kdr backup list'],
     }),
     // This step only records the decision in the journal.
@@ -232,5 +330,9 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     lossWindow: (_, target) =>
       target.leftOut.length === 0
         ? known(computeWindowLength(target), `the date of ${chosen.value().name}`)
-        : unknown(`${chosen.value().name} leaves out ${plural(target.leftOut.length, 'topic')}: ${joinTruncated(target.leftOut)}`, 'backup'),
+        : unknown(
+            `${chosen.value().name} leaves out ${plural(target.leftOut.length, 'topic')}: ` +
+              `${joinTruncated(target.leftOut)}`,
+            'backup',
+          ),
   })

@@ -1,4 +1,5 @@
-// Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record through each.
+// Rebuilds the cluster from its deployment files and checks the result: an elected quorum, every broker, a record
+// through each.
 import { act, type Decision, decide, type Guard, inspect, type Step, type StepProgress } from '../../engine/step.ts'
 import { buildRefusal, buildUnknownRefusal, joinTruncated } from '../../judgement/findings.ts'
 import { classifyCompleteLoss, type DeclaredLosses, listDataNodes } from '../../judgement/loss/complete-loss.ts'
@@ -17,7 +18,10 @@ interface ApplyDeploymentTarget extends Pick<DeploymentPlan, 'source' | 'digest'
   readonly diff: readonly string[]
 }
 
-/** Old disks must never join a new quorum: brokers would find none of their topics there, and the last copies would be lost. */
+/**
+ * Old disks must never join a new quorum: brokers would find none of their topics there, and the last copies would be
+ * lost.
+ */
 const noOldDataGuard = (declared: DeclaredLosses): Guard<ApplyDeploymentTarget> => ({
   name: 'OLD-DATA',
   check: (now) => {
@@ -35,10 +39,13 @@ const checkClusterBuilt = (now: Survey): StepProgress => {
   const measure = { done: running, total: nodes.length, unit: 'nodes' }
   const detail = `${running} of ${plural(nodes.length, 'node')} run`
   if (nodes.length === 0 || running < nodes.length) return { state: 'not-started', detail, measure }
-  if (!now.deployment.known) return { state: 'unknown', detail: `${detail}; the remaining changes could not be read: ${now.deployment.why}` }
+  if (!now.deployment.known)
+    return { state: 'unknown', detail: `${detail}; the remaining changes could not be read: ${now.deployment.why}` }
   // Running nodes do not prove that their brokers are registered: the platform names what is left.
   const [left] = now.deployment.value.changes
-  return left === undefined ? { state: 'done', detail, measure } : { state: 'not-started', detail: `${detail}; still missing: ${left.what}`, measure }
+  return left === undefined
+    ? { state: 'done', detail, measure }
+    : { state: 'not-started', detail: `${detail}; still missing: ${left.what}`, measure }
 }
 
 const checkBrokersRegistered = (now: Survey): StepProgress => {
@@ -48,9 +55,14 @@ const checkBrokersRegistered = (now: Survey): StepProgress => {
   const unmatched = listUnmatchedBrokerNodes(now)
   const total = ids.length + unmatched.length
   const measure = { done: ids.length - out.length, total, unit: 'brokers' }
-  if (total > 0 && measure.done === total) return { state: 'done', detail: `all ${plural(total, 'broker')} are registered and answer`, measure }
+  if (total > 0 && measure.done === total)
+    return { state: 'done', detail: `all ${plural(total, 'broker')} are registered and answer`, measure }
   const missing = joinTruncated([...out, ...unmatched]) || 'all of them'
-  return { state: 'under-way', detail: `${measure.done} of ${plural(total, 'broker')} registered; not yet: ${missing}`, measure }
+  return {
+    state: 'under-way',
+    detail: `${measure.done} of ${plural(total, 'broker')} registered; not yet: ${missing}`,
+    measure,
+  }
 }
 
 /** The first Ctrl-C ends the wait. A resumed run continues it. */
@@ -73,17 +85,31 @@ export const applyDeployment = (files: readonly string[], declared: DeclaredLoss
     resolve: async (world) => {
       const { deployment } = await world.survey()
       if (!deployment.known)
-        return { unknown: `the changes of the deployment could not be read: ${deployment.why}`, hint: deployment.hint ?? 'name its files: --deployment PATH' }
+        return {
+          unknown: `the changes of the deployment could not be read: ${deployment.why}`,
+          hint: deployment.hint ?? 'name its files: --deployment PATH',
+        }
       const { source, digest, changes, skipped } = deployment.value
       if (changes.length === 0)
-        return { nothing: `the cluster already matches ${source}${skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`}` }
+        return {
+          nothing:
+            'the cluster already matches ' +
+            `${source}${skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`}`,
+        }
       const diff = [...changes.flatMap((change) => change.diff), ...(skipped ?? []).map((each) => `skip ${each}`)]
       return { target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff } }
     },
-    preview: ({ source, changes, diff }) => ({ sentence: `apply ${source}: ${plural(changes.length, 'change')}`, changes: [...changes, ...diff] }),
+    preview: ({ source, changes, diff }) => ({
+      sentence: `apply ${source}: ${plural(changes.length, 'change')}`,
+      changes: [...changes, ...diff],
+    }),
     act: async (world, { digest }, signal) => {
       const lost = [...declared.goneNodes, ...declared.gone.map(String)]
-      await world.change.platform.builder?.deploy(files, { digest, lost, registered: () => pollRegistration(world) }, signal)
+      await world.change.platform.builder?.deploy(
+        files,
+        { digest, lost, registered: () => pollRegistration(world) },
+        signal,
+      )
     },
     expect: projectRebuiltCluster,
     done: checkClusterBuilt,
@@ -107,8 +133,16 @@ export const waitForNewQuorum = (): Step =>
       const measure = { done: members.length - out.length, total: members.length, unit: 'nodes of the quorum' }
       if (held !== true) return { state: 'under-way', detail: 'no majority has a leader yet', measure }
       if (out.length > 0 || !synced)
-        return { state: 'under-way', detail: `a leader is elected; ${joinTruncated(out) || 'a follower'} is not in sync yet`, measure }
-      return { state: 'done', detail: `a leader is elected, and all ${members.length} nodes of the quorum are in sync`, measure }
+        return {
+          state: 'under-way',
+          detail: `a leader is elected; ${joinTruncated(out) || 'a follower'} is not in sync yet`,
+          measure,
+        }
+      return {
+        state: 'done',
+        detail: `a leader is elected, and all ${members.length} nodes of the quorum are in sync`,
+        measure,
+      }
     },
   })
 
@@ -120,7 +154,10 @@ export const waitForNewBrokers = (): Step =>
     aspects: ['members', 'brokers', 'coordination'],
     budget: { expected: minutes(1), deadline: minutes(20) },
     resolve: async (world) => ({ target: { nodes: listDataNodes(await world.survey()).length } }),
-    preview: (_, commands) => ({ sentence: 'wait until every broker is registered and answers', commands: [commands.kafka('kafka-broker-api-versions', [])] }),
+    preview: (_, commands) => ({
+      sentence: 'wait until every broker is registered and answers',
+      commands: [commands.kafka('kafka-broker-api-versions', [])],
+    }),
     done: checkBrokersRegistered,
   })
 

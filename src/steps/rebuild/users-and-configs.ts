@@ -14,7 +14,9 @@ import { plural } from '../../units.ts'
 import { getAccessPart, type RestoreContext, readChosenMetadata } from '../restore/context.ts'
 import { buildCreateMissingStep, type MissingNamesTarget } from '../restore/permissions.ts'
 
-/** The password of a SCRAM user, read only when needed: no journal may have it. Unknown if the configuration has none. */
+/**
+ * The password of a SCRAM user, read only when needed: no journal may have it. Unknown if the configuration has none.
+ */
 export type ScramPasswordLookup = (user: string) => Known<string>
 
 interface RestoreUsersTarget extends MissingNamesTarget {
@@ -24,7 +26,10 @@ interface RestoreUsersTarget extends MissingNamesTarget {
 
 type MissingScramLogin = Omit<ScramLogin, 'password'> & { readonly name: string }
 
-const listMissingLogins = ({ scramUsers }: Pick<BackupMetadata, 'scramUsers'>, existing: ReadonlySet<string>): readonly MissingScramLogin[] =>
+const listMissingLogins = (
+  { scramUsers }: Pick<BackupMetadata, 'scramUsers'>,
+  existing: ReadonlySet<string>,
+): readonly MissingScramLogin[] =>
   scramUsers
     .flatMap(({ user, mechanisms }) => mechanisms.map((each) => ({ user, ...each, name: toScramUserKey(user, each) })))
     .filter(({ name }) => !existing.has(name))
@@ -35,14 +40,20 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
   return buildCreateMissingStep<RestoreUsersTarget>('users', {
     id: 'restore-users',
     title: 'Create the SCRAM users',
-    why: 'Applications cannot log in without them. Their passwords come from the configuration, because Kafka does not reveal them.',
+    why:
+      'Applications cannot log in without them. ' +
+      'Their passwords come from the configuration, because Kafka does not reveal them.',
     resolve: async (world) => {
       const existing = getAccessPart(await world.survey(), 'users')
       if (!existing.known) return { nothing: `SCRAM users could not be read, so kdr creates none: ${existing.why}` }
       const missing = listMissingLogins(await readChosenMetadata(restore, world), existing.value)
       if (missing.length === 0) return { nothing: 'every SCRAM user already exists' }
       const passwords = missing.map(({ user }) => ({ user, password: getPassword(user) }))
-      const without = new Map(passwords.flatMap(({ user, password }) => (password.known ? [] : [[user, `${user}: ${password.why}`] as const])))
+      const without = new Map(
+        passwords.flatMap(({ user, password }) =>
+          password.known ? [] : [[user, `${user}: ${password.why}`] as const],
+        ),
+      )
       const names = missing.filter(({ user }) => !without.has(user)).map(({ name }) => name)
       const text = [...without.values()]
       return names.length === 0 ? { nothing: `NOT CREATED: ${text.join('; ')}` } : { target: { names, without: text } }
@@ -59,7 +70,9 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
         if (!selected.has(name)) continue
         const password = getPassword(login.user)
         const problem = password.known
-          ? await world.change.restore.setScramUser({ ...login, password: password.value }, signal).catch(unlessAborted(signal, errorMessage))
+          ? await world.change.restore
+              .setScramUser({ ...login, password: password.value }, signal)
+              .catch(unlessAborted(signal, errorMessage))
           : password.why
         if (typeof problem === 'string') refused.set(name, `${login.user}: ${problem}`)
       }
@@ -67,7 +80,8 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
     done: (existing, { names, without }) => {
       if (!existing.known) return { state: 'unknown', detail: `SCRAM users could not be read: ${existing.why}` }
       const open = names.filter((name) => !existing.value.has(name) && !refused.has(name))
-      if (open.length > 0) return { state: 'not-started', detail: `${open.length} of ${plural(names.length, 'SCRAM login')} missing` }
+      if (open.length > 0)
+        return { state: 'not-started', detail: `${open.length} of ${plural(names.length, 'SCRAM login')} missing` }
       const problems = [...without, ...refused.values()]
       const text = problems.length === 0 ? '' : `; NOT CREATED: ${joinTruncated(problems, 10)}`
       return { state: 'done', detail: `${plural(names.length - refused.size, 'SCRAM login')} created${text}` }
@@ -83,15 +97,27 @@ export const listUnrestoredUsers = (saved: BackupMetadata, now: Survey): readonl
 }
 
 /** The new deployment sets the listeners. A throttle belongs to an old reassignment. */
-const SKIPPED_SETTING_PATTERN = /^(?:advertised\.)?listeners$|^listener\.security\.protocol\.map$|throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/
+const SKIPPED_SETTING_PATTERN =
+  /^(?:advertised\.)?listeners$|^listener\.security\.protocol\.map$|throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/
 
-/** A `broker` of null means all brokers, and a `value` of null a secret. `name` is the name that the setting has in a survey. */
+/**
+ * A `broker` of null means all brokers, and a `value` of null a secret. `name` is the name that the setting has in a
+ * survey.
+ */
 const listBackedUpSettings = ({ brokerSettings }: BackupMetadata) =>
   (brokerSettings ?? [])
-    .flatMap(({ broker, configs }) => Object.entries(configs).map(([key, value]) => ({ broker, key, value, name: toBrokerSettingKey(broker, key, value) })))
+    .flatMap(({ broker, configs }) =>
+      Object.entries(configs).map(([key, value]) => ({
+        broker,
+        key,
+        value,
+        name: toBrokerSettingKey(broker, key, value),
+      })),
+    )
     .filter(({ key }) => !SKIPPED_SETTING_PATTERN.test(key))
 
-const describeSetting = (key: string, broker: number | null): string => `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
+const describeSetting = (key: string, broker: number | null): string =>
+  `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
 
 export const restoreBrokerSettings = (restore: RestoreContext): Step => {
   /** Settings that Kafka refused in this process. They do not delay the others. */
@@ -104,8 +130,11 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       const saved = await readChosenMetadata(restore, world)
       if (saved.brokerSettings === null) return { nothing: 'the backup has no broker settings: an older kdr made it' }
       const existing = getAccessPart(await world.survey(), 'settings')
-      if (!existing.known) return { nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}` }
-      const names = listBackedUpSettings(saved).flatMap(({ name, value }) => (value === null || existing.value.has(name) ? [] : [name]))
+      if (!existing.known)
+        return { nothing: `the settings of the brokers could not be read, so kdr changes none: ${existing.why}` }
+      const names = listBackedUpSettings(saved).flatMap(({ name, value }) =>
+        value === null || existing.value.has(name) ? [] : [name],
+      )
       return names.length === 0 ? { nothing: 'every setting is already there' } : { target: { names } }
     },
     preview: ({ names }, commands) => ({
@@ -117,16 +146,24 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       refused.clear()
       const selected = new Set(names)
       // One request for each setting, because Kafka refuses a whole request for a single invalid value.
-      for (const { broker, key, value, name } of listBackedUpSettings(await readChosenMetadata(restore, world, signal))) {
+      for (const { broker, key, value, name } of listBackedUpSettings(
+        await readChosenMetadata(restore, world, signal),
+      )) {
         if (value === null || !selected.has(name)) continue
-        const onRefused = unlessAborted(signal, (error) => refused.set(name, `${describeSetting(key, broker)}: ${errorMessage(error)}`))
-        await world.change.kafka.alterConfigs({ type: 'broker', name: String(broker ?? '') }, { [key]: value }, signal).catch(onRefused)
+        const onRefused = unlessAborted(signal, (error) =>
+          refused.set(name, `${describeSetting(key, broker)}: ${errorMessage(error)}`),
+        )
+        await world.change.kafka
+          .alterConfigs({ type: 'broker', name: String(broker ?? '') }, { [key]: value }, signal)
+          .catch(onRefused)
       }
     },
     done: (existing, { names }) => {
-      if (!existing.known) return { state: 'unknown', detail: `the settings of the brokers could not be read: ${existing.why}` }
+      if (!existing.known)
+        return { state: 'unknown', detail: `the settings of the brokers could not be read: ${existing.why}` }
       const open = names.filter((name) => !existing.value.has(name) && !refused.has(name))
-      if (open.length > 0) return { state: 'under-way', detail: `${open.length} of ${plural(names.length, 'setting')} not set yet` }
+      if (open.length > 0)
+        return { state: 'under-way', detail: `${open.length} of ${plural(names.length, 'setting')} not set yet` }
       const text = refused.size === 0 ? '' : `; NOT SET: ${joinTruncated([...refused.values()], 10)}`
       return { state: 'done', detail: `${plural(names.length - refused.size, 'setting')} restored${text}` }
     },
@@ -140,6 +177,7 @@ export const listUnrestoredSettings = (saved: BackupMetadata, now: Survey): read
     .filter(({ name }) => !existing.has(name))
     .map(({ key, broker, value }) => ({
       what: describeSetting(key, broker),
-      why: value === null ? 'Kafka does not reveal secrets: set this one again' : 'it could not be set: the run shows why',
+      why:
+        value === null ? 'Kafka does not reveal secrets: set this one again' : 'it could not be set: the run shows why',
     }))
 }

@@ -6,24 +6,44 @@ import { act, type Decision, type RunbookPart, type Step, type WriteStep } from 
 import { registryDependencyGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
 import { isKnownTrue, known, valueOr } from '../../model/known.ts'
-import { GLOBAL_SUBJECT, getSubjectContext, type SchemaKey, type SchemaManifest, type SettingsBySubject } from '../../model/schema-registry.ts'
+import {
+  GLOBAL_SUBJECT,
+  getSubjectContext,
+  type SchemaKey,
+  type SchemaManifest,
+  type SettingsBySubject,
+} from '../../model/schema-registry.ts'
 import type { Survey } from '../../model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../ports/world.ts'
 import { projectRegistry } from '../../survey/projection.ts'
 import { minutes, seconds } from '../../units.ts'
-import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision, reloadSchemaManifest, type SchemaLoss, withSchemasRestored } from './assess.ts'
+import {
+  loadSchemaManifest,
+  NO_SCHEMA_MANIFEST,
+  type RegistryDecision,
+  reloadSchemaManifest,
+  type SchemaLoss,
+  withSchemasRestored,
+} from './assess.ts'
 
 /** Any instance that answers forwards requests to the leader. */
-const findAnsweringUrl = (now: Survey): string | undefined => getRegistryView(now)?.instances.find(({ reads }) => isKnownTrue(reads))?.url
+const findAnsweringUrl = (now: Survey): string | undefined =>
+  getRegistryView(now)?.instances.find(({ reads }) => isKnownTrue(reads))?.url
 
-const listInstanceModes = (now: Survey): readonly (string | null)[] => (getRegistryView(now)?.instances ?? []).map(({ mode }) => valueOr(mode, null))
+const listInstanceModes = (now: Survey): readonly (string | null)[] =>
+  (getRegistryView(now)?.instances ?? []).map(({ mode }) => valueOr(mode, null))
 
 const withMode = (now: Survey, mode: string): Survey =>
-  projectRegistry(now, (view) => ({ ...view, instances: view.instances.map((instance) => ({ ...instance, mode: known(mode, 'projected') })) }))
+  projectRegistry(now, (view) => ({
+    ...view,
+    instances: view.instances.map((instance) => ({ ...instance, mode: known(mode, 'projected') })),
+  }))
 
 type RegistryModeTarget = { readonly url: string; readonly mode: string }
 
-type RegistryModeStepSpec = Pick<WriteStep<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & { readonly change: string }
+type RegistryModeStepSpec = Pick<WriteStep<RegistryModeTarget>, 'id' | 'title' | 'why' | 'guards' | 'resolve'> & {
+  readonly change: string
+}
 
 const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
   act<RegistryModeTarget>({
@@ -34,13 +54,16 @@ const buildModeStep = ({ change, ...spec }: RegistryModeStepSpec): Step =>
     preview: ({ url, mode }) => ({
       sentence: `set the mode of the registry to ${mode}`,
       changes: [change],
-      commands: [`curl -X PUT -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"mode":"${mode}"}' ${url}/mode`],
+      commands: [
+        `curl -X PUT -H 'Content-Type: application/vnd.schemaregistry.v1+json' --data '{"mode":"${mode}"}' ${url}/mode`,
+      ],
     }),
     act: (world, { url, mode }, signal) => world.change.registry.setMode(url, null, mode, signal),
     expect: (now, { mode }) => withMode(now, mode),
     done: (now, { mode }) => {
       const modes = listInstanceModes(now)
-      if (modes.length === 0 || modes.includes(null)) return { state: 'unknown', detail: 'the mode of the registry could not be read' }
+      if (modes.length === 0 || modes.includes(null))
+        return { state: 'unknown', detail: 'the mode of the registry could not be read' }
       return modes.every((each) => each === mode)
         ? { state: 'done', detail: `the mode is ${mode}` }
         : { state: 'not-started', detail: `the mode is ${modes.join(', ')}` }
@@ -53,7 +76,9 @@ const enterImportMode = (incident: RegistryDecision): Step =>
   buildModeStep({
     id: 'enter-import',
     title: 'Switch the registry to mode IMPORT',
-    why: 'The registry accepts versions with their old ids only in this mode, and enters the mode only while it is empty. kdr never forces it.',
+    why:
+      'The registry accepts versions with their old ids only in this mode, ' +
+      'and enters the mode only while it is empty. kdr never forces it.',
     change: 'clients cannot register schemas until the import is finished',
     guards: [registryDependencyGuard(), unexpectedSchemasGuard(() => incident.value().safe)],
     resolve: async (world) => {
@@ -61,23 +86,35 @@ const enterImportMode = (incident: RegistryDecision): Step =>
       const now = await world.survey()
       const url = findAnsweringUrl(now)
       if (url === undefined) return NO_INSTANCE_ANSWERS
-      return listInstanceModes(now).every((mode) => mode === 'IMPORT') ? { nothing: 'the mode is already IMPORT' } : { target: { url, mode: 'IMPORT' } }
+      return listInstanceModes(now).every((mode) => mode === 'IMPORT')
+        ? { nothing: 'the mode is already IMPORT' }
+        : { target: { url, mode: 'IMPORT' } }
     },
   })
 
 const READWRITE = 'READWRITE'
 
 /** The mode to set at the end: that of the manifest, otherwise the mode before this run. */
-const resolveFinalMode = async (world: ReadWorld, incident: RegistryDecision): Promise<string | { readonly blocked: string }> => {
+const resolveFinalMode = async (
+  world: ReadWorld,
+  incident: RegistryDecision,
+): Promise<string | { readonly blocked: string }> => {
   const manifest = incident.manifest === null ? null : await loadSchemaManifest(world, incident.manifest)
   if (manifest !== null && 'blocked' in manifest) return manifest
   return omitImportModes(manifest?.modes ?? {})[GLOBAL_SUBJECT] ?? incident.value().mode ?? READWRITE
 }
 
-/** Without IMPORT: a manifest that was exported during an import has this mode, but no client could register schemas in it. */
-const omitImportModes = (modes: SettingsBySubject): SettingsBySubject => Object.fromEntries(Object.entries(modes).filter(([, mode]) => mode !== 'IMPORT'))
+/**
+ * Without IMPORT: a manifest that was exported during an import has this mode, but no client could register schemas in
+ * it.
+ */
+const omitImportModes = (modes: SettingsBySubject): SettingsBySubject =>
+  Object.fromEntries(Object.entries(modes).filter(([, mode]) => mode !== 'IMPORT'))
 
-/** Needs only the registry's own topic. The registry must not stay in mode IMPORT, even if another client has registered schemas. */
+/**
+ * Needs only the registry's own topic. The registry must not stay in mode IMPORT, even if another client has registered
+ * schemas.
+ */
 export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<SchemaLoss>, 'valueOrNull'>): Step =>
   buildModeStep({
     id: 'leave-import',
@@ -102,7 +139,10 @@ export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<
     },
   })
 
-const listMissingSettings = (desired: SettingsBySubject, existing: SettingsBySubject): readonly (readonly [string, string])[] =>
+const listMissingSettings = (
+  desired: SettingsBySubject,
+  existing: SettingsBySubject,
+): readonly (readonly [string, string])[] =>
   Object.entries(desired).filter(([subject, value]) => existing[subject] !== value)
 
 /** Without the global mode, which is IMPORT until the end. */
@@ -120,12 +160,19 @@ const computeFinalModes = ({ versions, modes }: SchemaManifest): SettingsBySubje
 })
 
 /** Imports what is still missing, so that an interrupted import continues where it stopped. */
-const importMissing = async (world: WriteWorld, url: string, manifest: SchemaManifest, path: string, signal: AbortSignal): Promise<void> => {
+const importMissing = async (
+  world: WriteWorld,
+  url: string,
+  manifest: SchemaManifest,
+  path: string,
+  signal: AbortSignal,
+): Promise<void> => {
   const { registry } = world.change
   const view = getRegistryView(await world.survey())
   if (view === null || !view.stored.known) throw new Error('the schemas of the registry could not be read')
   const { keys, configs, modes } = view.stored.value
-  const findVersion = (list: readonly SchemaKey[], { subject, version }: SchemaKey) => list.find((key) => key.subject === subject && key.version === version)
+  const findVersion = (list: readonly SchemaKey[], { subject, version }: SchemaKey) =>
+    list.find((key) => key.subject === subject && key.version === version)
   const order = sortSchemasForImport(manifest.versions, path)
   const missing = order.filter((version) => findVersion(keys, version) === undefined)
   // A context that already has all its schemas refuses mode IMPORT (42205).
@@ -134,12 +181,14 @@ const importMissing = async (world: WriteWorld, url: string, manifest: SchemaMan
   for (const version of missing) await registry.importVersion(url, version, signal)
   // Schemas that refer to others are deleted first, because a referenced schema cannot be deleted.
   for (const version of [...order].reverse()) {
-    if (version.deleted && findVersion(keys, version)?.deleted !== true) await registry.deleteVersion(url, version.subject, version.version, signal)
+    if (version.deleted && findVersion(keys, version)?.deleted !== true)
+      await registry.deleteVersion(url, version.subject, version.version, signal)
   }
   for (const [subject, level] of listMissingSettings(manifest.configs, configs))
     await registry.setConfig(url, subject === GLOBAL_SUBJECT ? null : subject, level, signal)
   const currentModes = { ...modes, ...Object.fromEntries(contexts.map((context) => [context, 'IMPORT'])) }
-  for (const [subject, mode] of listMissingModes(computeFinalModes(manifest), currentModes)) await registry.setMode(url, subject, mode, signal)
+  for (const [subject, mode] of listMissingModes(computeFinalModes(manifest), currentModes))
+    await registry.setMode(url, subject, mode, signal)
 }
 
 interface ImportSchemasTarget {
@@ -153,7 +202,9 @@ const importSchemas = (incident: RegistryDecision): Step =>
   act<ImportSchemasTarget>({
     id: 'import-schemas',
     title: 'Register every version with its old id',
-    why: 'Records have the ids of their schemas in them. With new ids, clients would decode them with the wrong schema.',
+    why:
+      'Records have the ids of their schemas in them. ' +
+      'With new ids, clients would decode them with the wrong schema.',
     effect: 'change',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(30), deadline: minutes(15) },
@@ -165,10 +216,19 @@ const importSchemas = (incident: RegistryDecision): Step =>
       const manifest = await loadSchemaManifest(world, incident.manifest)
       if ('blocked' in manifest) return manifest
       sortSchemasForImport(manifest.versions, incident.manifest.path)
-      return { target: { url, schemas: manifest.versions.length, configs: manifest.configs, modes: computeFinalModes(manifest) } }
+      return {
+        target: {
+          url,
+          schemas: manifest.versions.length,
+          configs: manifest.configs,
+          modes: computeFinalModes(manifest),
+        },
+      }
     },
     preview: ({ schemas, url }) => ({
-      sentence: `register ${schemas} versions with their ids at ${url} (referenced schemas first, soft-deleted ones too), then set compatibility levels and modes`,
+      sentence:
+        `register ${schemas} versions with their ids at ${url} (referenced schemas first, soft-deleted ones too), ` +
+        'then set compatibility levels and modes',
       changes: ['every subject, version and id matches the manifest'],
     }),
     act: async (world, { url }, signal) => {
@@ -178,15 +238,24 @@ const importSchemas = (incident: RegistryDecision): Step =>
     expect: (now) => withSchemasRestored(now, incident),
     done: (now, { configs, modes }) => {
       const view = getRegistryView(now)
-      if (view === null || !view.stored.known) return { state: 'unknown', detail: 'the schemas of the registry could not be read' }
+      if (view === null || !view.stored.known)
+        return { state: 'unknown', detail: 'the schemas of the registry could not be read' }
       const { safe } = incident.value()
       const stored = view.stored.value
       const missing = subtractSchemas(safe, stored.keys).length
       const unset = listMissingSettings(configs, stored.configs).length + listMissingModes(modes, stored.modes).length
       const measure = { done: safe.length - missing, total: safe.length, unit: 'versions' }
-      if (missing + unset === 0) return { state: 'done', detail: `all ${safe.length} versions and their settings are registered`, measure }
-      return { state: 'not-started', detail: `${missing} of ${safe.length} versions and ${unset} settings are missing`, measure }
+      if (missing + unset === 0)
+        return { state: 'done', detail: `all ${safe.length} versions and their settings are registered`, measure }
+      return {
+        state: 'not-started',
+        detail: `${missing} of ${safe.length} versions and ${unset} settings are missing`,
+        measure,
+      }
     },
   })
 
-export const importSchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [enterImportMode(incident), importSchemas(incident)]
+export const importSchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [
+  enterImportMode(incident),
+  importSchemas(incident),
+]

@@ -29,7 +29,9 @@ const listTopicsWithSchemas = (now: Survey, subjects: readonly string[]): readon
   const table = now.partitions.value
   return subjects.flatMap((subject) => {
     const [, topic, of] = /^(.+)-(key|value)$/.exec(subject) ?? []
-    return topic !== undefined && (of === 'key' || of === 'value') && table.topic(topic) !== undefined ? [{ topic, of }] : []
+    return topic !== undefined && (of === 'key' || of === 'value') && table.topic(topic) !== undefined
+      ? [{ topic, of }]
+      : []
   })
 }
 
@@ -37,10 +39,20 @@ const parseSchemaId = (bytes: Buffer | null): number | null =>
   bytes !== null && bytes.length >= HEADER_BYTES && bytes[0] === MAGIC_BYTE ? bytes.readInt32BE(1) : null
 
 /** The oldest record of the topic that has a schema id; null: none on the first pages. */
-const fetchOldestWithSchema = async (world: WriteWorld, now: Survey, { topic, of }: TopicWithSchema, signal: AbortSignal): Promise<Buffer | null> => {
-  const rows = now.partitions.known ? Array.from(now.partitions.value.rowsOf(topic)).filter(({ leader }) => leader >= 0) : []
+const fetchOldestWithSchema = async (
+  world: WriteWorld,
+  now: Survey,
+  { topic, of }: TopicWithSchema,
+  signal: AbortSignal,
+): Promise<Buffer | null> => {
+  const rows = now.partitions.known
+    ? Array.from(now.partitions.value.rowsOf(topic)).filter(({ leader }) => leader >= 0)
+    : []
   const at = rows.map(({ partition }) => ({ topic, partition }))
-  const [starts, ends] = await Promise.all([world.kafka.offsets({ ask: 'log-start' }, at, signal), world.kafka.offsets({ ask: 'high-watermark' }, at, signal)])
+  const [starts, ends] = await Promise.all([
+    world.kafka.offsets({ ask: 'log-start' }, at, signal),
+    world.kafka.offsets({ ask: 'high-watermark' }, at, signal),
+  ])
   for (const [index, topicPartition] of at.entries()) {
     const [start, end] = [starts[index]?.offset, ends[index]?.offset]
     if (start?.known !== true || end?.known !== true || start.value >= end.value) continue
@@ -81,14 +93,23 @@ const decodeAvro = async (schemas: readonly string[], data: Buffer): Promise<voi
 type DecodeResult = 'decoded' | 'undecoded' | 'empty'
 
 /** Asks this instance for the schema of the topic's oldest record. Throws if that does not decode. */
-const decodeOldestRecord = async (world: WriteWorld, now: Survey, url: string, topic: TopicWithSchema, signal: AbortSignal): Promise<DecodeResult> => {
+const decodeOldestRecord = async (
+  world: WriteWorld,
+  now: Survey,
+  url: string,
+  topic: TopicWithSchema,
+  signal: AbortSignal,
+): Promise<DecodeResult> => {
   const bytes = await fetchOldestWithSchema(world, now, topic, signal)
   const id = parseSchemaId(bytes)
   if (bytes === null || id === null) return 'empty'
   const text = await world.registry.byId(url, id, signal)
   if (text === null) throw new Error(`the record has schema id ${id}, which ${url} does not know`)
   if (text.type !== 'AVRO') return 'undecoded'
-  const schemas = await collectReferencedSchemas(({ subject, version }) => world.registry.schema(url, subject, version, signal), text)
+  const schemas = await collectReferencedSchemas(
+    ({ subject, version }) => world.registry.schema(url, subject, version, signal),
+    text,
+  )
   await decodeAvro(schemas, bytes.subarray(HEADER_BYTES))
   return 'decoded'
 }
@@ -110,7 +131,11 @@ const COMPATIBLE_SCHEMA = buildAvroRecord(BASE_FIELD, { name: 'note', type: 'str
 const INCOMPATIBLE_SCHEMA = buildAvroRecord({ name: 'run', type: 'long' })
 
 /** Tests one write through the leader, then compatibility on every instance. */
-const probeWrites = async (world: WriteWorld, { subject, urls }: RegistryProbeTarget, signal: AbortSignal): Promise<readonly string[]> => {
+const probeWrites = async (
+  world: WriteWorld,
+  { subject, urls }: RegistryProbeTarget,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
   const { registry } = world.change
   const [first] = urls
   if (first === undefined) return ['no instance answers']
@@ -119,7 +144,9 @@ const probeWrites = async (world: WriteWorld, { subject, urls }: RegistryProbeTa
   const problems = mode === 'IMPORT' ? [`${first} is in mode IMPORT: clients cannot register schemas`] : []
   /** Notes the problem if the request fails, or if its answer is `wrong`. */
   const test = async (problem: string, request: Promise<unknown>, wrong?: boolean): Promise<void> => {
-    const answer = await request.catch(unlessAborted(signal, (error) => problems.push(`${problem}: ${errorMessage(error)}`)))
+    const answer = await request.catch(
+      unlessAborted(signal, (error) => problems.push(`${problem}: ${errorMessage(error)}`)),
+    )
     if (wrong !== undefined && answer === wrong) problems.push(problem)
   }
   const write = async (): Promise<void> => {
@@ -141,17 +168,29 @@ const probeWrites = async (world: WriteWorld, { subject, urls }: RegistryProbeTa
   return problems
 }
 
-const probeDecoding = async (world: WriteWorld, now: Survey, urls: readonly string[], signal: AbortSignal): Promise<RegistryProbeResult> => {
-  const subjects = new Set(getRegistryView(now)?.instances.flatMap(({ held }) => (held.known ? held.value.map(({ subject }) => subject) : [])) ?? [])
+const probeDecoding = async (
+  world: WriteWorld,
+  now: Survey,
+  urls: readonly string[],
+  signal: AbortSignal,
+): Promise<RegistryProbeResult> => {
+  const subjects = new Set(
+    getRegistryView(now)?.instances.flatMap(({ held }) =>
+      held.known ? held.value.map(({ subject }) => subject) : [],
+    ) ?? [],
+  )
   const decoded: string[] = []
   const undecoded: string[] = []
   const withoutRecords: string[] = []
   const problems: string[] = []
   for (const subjectTopic of listTopicsWithSchemas(now, [...subjects].sort())) {
     const toFailure = unlessAborted(signal, (error) => ({ why: errorMessage(error) }))
-    const results = await Promise.all(urls.map((url) => decodeOldestRecord(world, now, url, subjectTopic, signal).catch(toFailure)))
+    const results = await Promise.all(
+      urls.map((url) => decodeOldestRecord(world, now, url, subjectTopic, signal).catch(toFailure)),
+    )
     const failure = results.find((result) => typeof result !== 'string')
-    if (failure !== undefined) problems.push(`a record of ${subjectTopic.topic} (${subjectTopic.of}) does not decode: ${failure.why}`)
+    if (failure !== undefined)
+      problems.push(`a record of ${subjectTopic.topic} (${subjectTopic.of}) does not decode: ${failure.why}`)
     else if (results.includes('empty')) withoutRecords.push(subjectTopic.topic)
     else if (results.includes('undecoded')) undecoded.push(subjectTopic.topic)
     else decoded.push(subjectTopic.topic)
@@ -163,7 +202,9 @@ export const probeSchemaRegistry = (skipReason: () => string | null = () => null
   act<RegistryProbeTarget>({
     id: 'probe-registry',
     title: 'Test that the registry reads, checks and writes schemas',
-    why: 'An answer only proves that a process runs. The registry must also decode a record, refuse a bad schema and accept a write.',
+    why:
+      'An answer only proves that a process runs. ' +
+      'The registry must also decode a record, refuse a bad schema and accept a write.',
     effect: 'probe',
     budget: { expected: seconds(10), deadline: minutes(3) },
     guards: [],
@@ -176,7 +217,9 @@ export const probeSchemaRegistry = (skipReason: () => string | null = () => null
       return { target: { subject: `${CANARY_SUBJECT_PREFIX}${world.clock.randomHex(6)}`, urls } }
     },
     preview: ({ subject, urls }) => ({
-      sentence: `decode one record of each topic that has a schema, then test compatibility and a write on subject ${subject}, at ${urls.join(', ')}`,
+      sentence:
+        'decode one record of each topic that has a schema, ' +
+        `then test compatibility and a write on subject ${subject}, at ${urls.join(', ')}`,
       changes: ['kdr changes only its own subject, and deletes it at the end'],
     }),
     act: async (world, target, signal) => {
@@ -186,12 +229,20 @@ export const probeSchemaRegistry = (skipReason: () => string | null = () => null
     },
     expect: (now) => now,
     done: (now, { subject }) => {
-      if (!now.schemas.known || now.schemas.by !== `probe ${subject}`) return { state: 'not-started', detail: 'kdr has not tested the registry' }
+      if (!now.schemas.known || now.schemas.by !== `probe ${subject}`)
+        return { state: 'not-started', detail: 'kdr has not tested the registry' }
       const { decoded, undecoded, withoutRecords, problems } = now.schemas.value
-      if (problems.length > 0) return { state: 'not-started', detail: joinTruncated(problems, 3), fatalReason: joinTruncated(problems, 3) }
+      if (problems.length > 0)
+        return { state: 'not-started', detail: joinTruncated(problems, 3), fatalReason: joinTruncated(problems, 3) }
       const empty = withoutRecords.length === 0 ? '' : `; without a record: ${joinTruncated(withoutRecords)}`
-      const kinds = undecoded.length === 0 ? '' : `; NOT decoded, only their schema ids were checked (JSON or PROTOBUF): ${joinTruncated(undecoded)}`
-      const records = decoded.length === 0 ? 'not checked whether records decode: kdr has decoded none' : `records of ${decoded.length} topics decode`
+      const kinds =
+        undecoded.length === 0
+          ? ''
+          : `; NOT decoded, only their schema ids were checked (JSON or PROTOBUF): ${joinTruncated(undecoded)}`
+      const records =
+        decoded.length === 0
+          ? 'not checked whether records decode: kdr has decoded none'
+          : `records of ${decoded.length} topics decode`
       return { state: 'done', detail: `${records}; compatibility checks and writes work${kinds}${empty}` }
     },
   })

@@ -1,9 +1,13 @@
-// Replays a manifest: while every registry is stopped, kdr writes the records of the manifest unchanged into `_schemas`. Subjects,
-// versions, ids and deletions come back exactly as they were.
+// Replays a manifest: while every registry is stopped, kdr writes the records of the manifest unchanged into
+// `_schemas`. Subjects, versions, ids and deletions come back exactly as they were.
 import { inChunksBySize } from '../../collections.ts'
 import { act, type ForEachPart, forEach, type RunbookPart, type Step } from '../../engine/step.ts'
 import { unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
-import { registryDependencyGuard, registryStoppedGuard, unexpectedSchemasGuard } from '../../judgement/guards/registry.ts'
+import {
+  registryDependencyGuard,
+  registryStoppedGuard,
+  unexpectedSchemasGuard,
+} from '../../judgement/guards/registry.ts'
 import { getRegistryView, subtractSchemas } from '../../judgement/schema-registry.ts'
 import { filterNodesByRole } from '../../model/node.ts'
 import type { RawSchemaRecord, SchemaKey } from '../../model/schema-registry.ts'
@@ -11,13 +15,24 @@ import { findNodeByName, type Survey } from '../../model/survey.ts'
 import type { RecordInput } from '../../ports/kafka.ts'
 import { KIB, minutes, seconds } from '../../units.ts'
 import { buildStopStep, type NodeTarget } from '../nodes.ts'
-import { loadSchemaManifest, NO_SCHEMA_MANIFEST, type RegistryDecision, reloadSchemaManifest, withSchemasRestored } from './assess.ts'
+import {
+  loadSchemaManifest,
+  NO_SCHEMA_MANIFEST,
+  type RegistryDecision,
+  reloadSchemaManifest,
+  withSchemasRestored,
+} from './assess.ts'
 import { buildInstanceStep, REGISTRY_STOP_GRACE_MS } from './restart.ts'
 
 const listRegistryNodes = ({ members }: Survey, which: 'running' | 'stopped') =>
-  filterNodesByRole(members, 'schema-registry').filter(({ state }) => state.known && (state.value === 'stopped') === (which === 'stopped'))
+  filterNodesByRole(members, 'schema-registry').filter(
+    ({ state }) => state.known && (state.value === 'stopped') === (which === 'stopped'),
+  )
 
-/** Every schema is already in the topic. Registries that run read it, for example after a crash while they were starting. */
+/**
+ * Every schema is already in the topic. Registries that run read it, for example after a crash while they were
+ * starting.
+ */
 const hasAllSchemas = (now: Survey, expected: readonly SchemaKey[]): boolean => {
   const stored = getRegistryView(now)?.stored
   return stored?.known === true && subtractSchemas(expected, stored.value.keys).length === 0
@@ -37,13 +52,20 @@ const stopInstance = (name: string, incident: RegistryDecision): Step =>
       const uid = findNodeByName(now, name)?.uid
       if (uid?.known !== true) return { unknown: `${name} could not be read` }
       if (uid.value === null) return { nothing: `${name} does not run` }
-      return hasAllSchemas(now, incident.value().safe) ? { nothing: 'every schema is already in the topic' } : { target: { member: name, uid: uid.value } }
+      return hasAllSchemas(now, incident.value().safe)
+        ? { nothing: 'every schema is already in the topic' }
+        : { target: { member: name, uid: uid.value } }
     },
-    describe: ({ member }) => ({ sentence: `stop ${member}`, changes: [`clients cannot read schemas from ${member} until it runs again`] }),
+    describe: ({ member }) => ({
+      sentence: `stop ${member}`,
+      changes: [`clients cannot read schemas from ${member} until it runs again`],
+    }),
     done: (now, { member }) => {
       const uid = findNodeByName(now, member)?.uid
       if (uid?.known !== true) return { state: 'unknown', detail: `${member} could not be read` }
-      return uid.value !== null ? { state: 'not-started', detail: `${member} still runs` } : { state: 'done', detail: `${member} no longer runs` }
+      return uid.value !== null
+        ? { state: 'not-started', detail: `${member} still runs` }
+        : { state: 'done', detail: `${member} no longer runs` }
     },
   })
 
@@ -54,7 +76,11 @@ const stopAllInstances = (incident: RegistryDecision): ForEachPart =>
     items: (now) =>
       incident.manifest === null
         ? []
-        : listRegistryNodes(now, 'running').map(({ name }) => ({ key: name, title: name, parts: [stopInstance(name, incident)] })),
+        : listRegistryNodes(now, 'running').map(({ name }) => ({
+            key: name,
+            title: name,
+            parts: [stopInstance(name, incident)],
+          })),
   })
 
 /** For one request, well below max.message.bytes (1 MiB). */
@@ -77,7 +103,9 @@ const replayRecords = (incident: RegistryDecision): Step =>
   act<ReplaySchemasTarget>({
     id: 'replay-schemas',
     title: 'Write the records of the manifest into the topic',
-    why: 'kdr writes the records unchanged, with deletions and settings. Each schema then has the id that records refer to.',
+    why:
+      'kdr writes the records unchanged, with deletions and settings. ' +
+      'Each schema then has the id that records refer to.',
     effect: 'change',
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     budget: { expected: seconds(10), deadline: minutes(10) },
@@ -98,12 +126,14 @@ const replayRecords = (incident: RegistryDecision): Step =>
     act: async (world, { topic }, signal) => {
       if (incident.manifest === null) return
       const records = (await reloadSchemaManifest(world, incident.manifest)).raw?.records.map(toRecordInput) ?? []
-      for (const batch of inChunksBySize(records, estimateRecordBytes, MAX_BATCH_BYTES)) await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
+      for (const batch of inChunksBySize(records, estimateRecordBytes, MAX_BATCH_BYTES))
+        await world.change.kafka.append({ topic, partition: 0 }, batch, signal)
     },
     expect: (now) => withSchemasRestored(now, incident),
     done: (now) => {
       const view = getRegistryView(now)
-      if (view === null || !view.stored.known) return { state: 'unknown', detail: 'the schemas in the topic could not be read' }
+      if (view === null || !view.stored.known)
+        return { state: 'unknown', detail: 'the schemas in the topic could not be read' }
       const { safe } = incident.value()
       const missing = subtractSchemas(safe, view.stored.value.keys).length
       // Writing the same records again changes nothing: the last record of each key counts, and the order is the same.
@@ -123,7 +153,9 @@ const startInstance = (name: string): Step =>
     resolve: async (world) => {
       const uid = findNodeByName(await world.survey(), name)?.uid
       if (uid?.known !== true) return { unknown: `${name} could not be read` }
-      return uid.value === null ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } } : { nothing: `${name} runs` }
+      return uid.value === null
+        ? { target: { member: name, uid: null, revives: false, because: 'it was stopped' } }
+        : { nothing: `${name} runs` }
     },
     describe: () => `start ${name}`,
   })
@@ -131,7 +163,8 @@ const startInstance = (name: string): Step =>
 const START_ALL_INSTANCES: ForEachPart = forEach({
   id: 'start-registries',
   title: 'Every instance',
-  items: (now) => listRegistryNodes(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startInstance(name)] })),
+  items: (now) =>
+    listRegistryNodes(now, 'stopped').map(({ name }) => ({ key: name, title: name, parts: [startInstance(name)] })),
 })
 
 export const replaySchemaManifest = (incident: RegistryDecision): readonly RunbookPart[] => [

@@ -1,8 +1,21 @@
 // Restarts Schema Registry instances: only those that need it, one at a time, each after the previous one serves again.
 // First checks what a registry needs before it can start, and problems that no restart repairs.
-import { act, type ForEachPart, forEach, inspect, type Step, type StepProgress, type WriteStep } from '../../engine/step.ts'
+import {
+  act,
+  type ForEachPart,
+  forEach,
+  inspect,
+  type Step,
+  type StepProgress,
+  type WriteStep,
+} from '../../engine/step.ts'
 import { disruptionBudgetGuard, unmanagedNodeGuard } from '../../judgement/guards/platform.ts'
-import { inMemorySchemasGuard, registryDependencyGuard, registryReadsGuard, uniqueUrlsGuard } from '../../judgement/guards/registry.ts'
+import {
+  inMemorySchemasGuard,
+  registryDependencyGuard,
+  registryReadsGuard,
+  uniqueUrlsGuard,
+} from '../../judgement/guards/registry.ts'
 import {
   findDependencyProblem,
   findRegistryLeaderProblem,
@@ -23,15 +36,20 @@ import type { RegistryDecision } from './assess.ts'
 
 /** The command that repairs Kafka: the diagnosed recovery, or one that shows the topic. */
 const formatRepairCommand = ({ verdict, next }: Diagnosis, topic: string): string =>
-  next.length > 0 && verdict !== 'schema-registry' ? `kdr ${next.join(' ')}` : `kafka-topics --describe --topic ${shellQuote(topic)}`
+  next.length > 0 && verdict !== 'schema-registry'
+    ? `kdr ${next.join(' ')}`
+    : `kafka-topics --describe --topic ${shellQuote(topic)}`
 
-const REGISTRY_DEPENDENCIES = 'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
+const REGISTRY_DEPENDENCIES =
+  'one compacted partition with a leader and a full ISR, and a coordinator for the group of the registry'
 
 export const checkRegistryDependencies = (): Step =>
   inspect<{ readonly topic: string }>({
     id: 'check-dependencies',
     title: 'Check what the registry depends on',
-    why: 'A registry cannot restart without its topic and its group. If the topic is missing, it silently creates an empty one.',
+    why:
+      'A registry cannot restart without its topic and its group. ' +
+      'If the topic is missing, it silently creates an empty one.',
     aspects: ['partitions', 'registry', 'schemas'],
     budget: { expected: seconds(3), deadline: minutes(3) },
     resolve: async (world) => {
@@ -41,7 +59,12 @@ export const checkRegistryDependencies = (): Step =>
       if (problem === null) return { target: { topic } }
       const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), topic)
       if (problem.lacksData) return { unknown: problem.because, hint }
-      return { blocked: `${problem.because}: ${problem.instead === undefined ? 'repair Kafka first, and' : ''} do not restart the registry`, hint }
+      return {
+        blocked:
+          `${problem.because}: ${problem.instead === undefined ? 'repair Kafka first, and' : ''} do not ` +
+          'restart the registry',
+        hint,
+      }
     },
     preview: ({ topic }, commands) => ({
       sentence: `${topic}: ${REGISTRY_DEPENDENCIES}`,
@@ -63,21 +86,30 @@ export const checkAdvertisedUrls = (): Step =>
       const view = getRegistryView(now)
       if (view === null) return { unknown: 'the registry could not be read' }
       const [duplicate] = listDuplicateUrls(now)
-      if (duplicate === undefined) return { target: { urls: view.identities.known ? view.identities.value.map(({ url }) => url) : [] } }
+      if (duplicate === undefined)
+        return { target: { urls: view.identities.known ? view.identities.value.map(({ url }) => url) : [] } }
       return {
-        blocked: `more than one instance advertises ${duplicate}: these instances cannot elect a leader, and a restart does not help`,
-        hint: 'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners (SCHEMA_REGISTRY_LISTENERS), then restart them',
+        blocked:
+          `more than one instance advertises ${duplicate}: ` +
+          'these instances cannot elect a leader, and a restart does not help',
+        hint:
+          'give each instance its own host.name (SCHEMA_REGISTRY_HOST_NAME) or its own port in listeners ' +
+          '(SCHEMA_REGISTRY_LISTENERS), then restart them',
       }
     },
     preview: ({ urls }) => `advertised URLs: ${urls.join(', ') || 'none, because no instance is in the group'}`,
-    expect: (now) => projectRegistry(now, (view) => (view.identities.known ? view : { ...view, identities: known([], 'projected') })),
+    expect: (now) =>
+      projectRegistry(now, (view) => (view.identities.known ? view : { ...view, identities: known([], 'projected') })),
     done: (now) => {
       const view = getRegistryView(now)
       if (view === null) return { state: 'unknown', detail: 'the advertised URLs could not be read: no registry' }
-      if (!view.identities.known) return { state: 'unknown', detail: `the advertised URLs could not be read: ${view.identities.why}` }
+      if (!view.identities.known)
+        return { state: 'unknown', detail: `the advertised URLs could not be read: ${view.identities.why}` }
       const [duplicate] = listDuplicateUrls(now)
       const detail = view.identities.value.map(({ url }) => url).join(', ') || 'no instance is in the group'
-      return duplicate === undefined ? { state: 'done', detail } : { state: 'under-way', detail, fatalReason: `more than one instance advertises ${duplicate}` }
+      return duplicate === undefined
+        ? { state: 'done', detail }
+        : { state: 'under-way', detail, fatalReason: `more than one instance advertises ${duplicate}` }
     },
   })
 
@@ -90,9 +122,11 @@ interface RegistryRestartTarget extends NodeTarget {
 /** A registry stops within seconds, because it has nothing to hand over. */
 export const REGISTRY_STOP_GRACE_MS = seconds(30)
 
-const listSilentUrls = ({ instances }: RegistryView): readonly string[] => instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
+const listSilentUrls = ({ instances }: RegistryView): readonly string[] =>
+  instances.filter(({ reads }) => !isKnownTrue(reads)).map(({ url }) => url)
 
-const findInstance = (view: RegistryView | null, node: string): RegistryInstance | undefined => view?.instances.find((instance) => instance.member === node)
+const findInstance = (view: RegistryView | null, node: string): RegistryInstance | undefined =>
+  view?.instances.find((instance) => instance.member === node)
 
 /** A new incarnation runs and answers. Where new pods get new names, the same number of instances must answer. */
 const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: RegistryRestartTarget): StepProgress => {
@@ -103,31 +137,44 @@ const checkInstanceRestarted = (now: Survey, { member: name, uid, revives }: Reg
       ? { state: 'done', detail: `${name} was replaced; every instance answers` }
       : { state: 'under-way', detail: `${name} is being replaced` }
   }
-  if (node === undefined || !node.state.known || !node.uid.known) return { state: 'unknown', detail: `${name} could not be read` }
+  if (node === undefined || !node.state.known || !node.uid.known)
+    return { state: 'unknown', detail: `${name} could not be read` }
   if (uid !== null && node.uid.value === uid) return { state: 'not-started', detail: `${name} has not restarted yet` }
-  if (node.state.value === 'stopped') return { state: revives ? 'under-way' : 'not-started', detail: `${name} does not run` }
-  if (!isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey'))) return { state: 'under-way', detail: `${name} runs and does not answer yet` }
+  if (node.state.value === 'stopped')
+    return { state: revives ? 'under-way' : 'not-started', detail: `${name} does not run` }
+  if (!isKnownTrue(findInstance(view, name)?.reads ?? known(false, 'survey')))
+    return { state: 'under-way', detail: `${name} runs and does not answer yet` }
   // The next instance may restart only when the advertised URLs can be read again.
-  if (view?.identities.known !== true) return { state: 'under-way', detail: `${name} answers; its group is rebalancing` }
+  if (view?.identities.known !== true)
+    return { state: 'under-way', detail: `${name} answers; its group is rebalancing` }
   return { state: 'done', detail: `${name} answers again` }
 }
 
 /** The registry reads its topic from the beginning. */
-const projectReloadedSchemas = ({ stored }: RegistryView): RegistryInstance['held'] => mapKnown(stored, ({ keys }) => keys)
+const projectReloadedSchemas = ({ stored }: RegistryView): RegistryInstance['held'] =>
+  mapKnown(stored, ({ keys }) => keys)
 
 const withInstanceServing = (now: Survey, name: string): Survey =>
-  projectRegistry(projectNode(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected') }), (view) => ({
-    ...view,
-    instances: view.instances.map((instance) =>
-      instance.member === name ? { ...instance, reads: known(true, 'projected'), held: projectReloadedSchemas(view) } : instance,
-    ),
-    leader: view.leader.known ? known({ url: findInstance(view, name)?.url ?? '', answers: known(true, 'projected') }, 'projected') : view.leader,
-  }))
+  projectRegistry(
+    projectNode(now, name, { state: known('running', 'projected'), uid: known('projected', 'projected') }),
+    (view) => ({
+      ...view,
+      instances: view.instances.map((instance) =>
+        instance.member === name
+          ? { ...instance, reads: known(true, 'projected'), held: projectReloadedSchemas(view) }
+          : instance,
+      ),
+      leader: view.leader.known
+        ? known({ url: findInstance(view, name)?.url ?? '', answers: known(true, 'projected') }, 'projected')
+        : view.leader,
+    }),
+  )
 
 export const withAllInstancesServing = (now: Survey): Survey =>
   (getRegistryView(now)?.instances ?? []).flatMap(({ member }) => member ?? []).reduce(withInstanceServing, now)
 
-interface InstanceStepSpec extends Pick<WriteStep<RegistryRestartTarget>, 'id' | 'title' | 'why' | 'budget' | 'guards' | 'resolve'> {
+interface InstanceStepSpec
+  extends Pick<WriteStep<RegistryRestartTarget>, 'id' | 'title' | 'why' | 'budget' | 'guards' | 'resolve'> {
   readonly describe: (target: RegistryRestartTarget) => string
 }
 
@@ -139,7 +186,8 @@ export const buildInstanceStep = ({ describe, ...spec }: InstanceStepSpec): Step
     aspects: ['members', 'partitions', 'registry', 'schemas'],
     preview: (target, commands) => {
       const { member, uid } = target
-      if (uid === null) return { sentence: describe(target), changes: [`${member} serves again`], commands: [commands.start(member)] }
+      if (uid === null)
+        return { sentence: describe(target), changes: [`${member} serves again`], commands: [commands.start(member)] }
       return {
         sentence: describe(target),
         changes: [`${member} serves no reads for a few seconds`],
@@ -155,8 +203,8 @@ export const buildInstanceStep = ({ describe, ...spec }: InstanceStepSpec): Step
   })
 
 /**
- * An instance refuses mode IMPORT while its memory has schemas that the topic has lost (KafkaSchemaRegistry.setMode). Only schemas of
- * the manifest count: newer ones are not lost.
+ * An instance refuses mode IMPORT while its memory has schemas that the topic has lost (KafkaSchemaRegistry.setMode).
+ * Only schemas of the manifest count: newer ones are not lost.
  */
 const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): readonly RegistryRestartNeed[] => {
   const view = getRegistryView(now)
@@ -165,8 +213,19 @@ const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): reado
   const lost = subtractSchemas(safe, view.stored.value.keys)
   return view.instances.flatMap((instance): readonly RegistryRestartNeed[] => {
     const member = instance.member === null ? undefined : findNodeByName(now, instance.member)
-    if (member === undefined || !instance.held.known || subtractSchemas(lost, instance.held.value).length === lost.length) return []
-    return [{ instance, member, because: `its memory has schemas that ${view.topic} has lost, so it would refuse their import` }]
+    if (
+      member === undefined ||
+      !instance.held.known ||
+      subtractSchemas(lost, instance.held.value).length === lost.length
+    )
+      return []
+    return [
+      {
+        instance,
+        member,
+        because: `its memory has schemas that ${view.topic} has lost, so it would refuse their import`,
+      },
+    ]
   })
 }
 
@@ -196,7 +255,9 @@ const buildRestartStep = (id: string, name: string, incident: RegistryDecision):
       if (!member.uid.known) return { unknown: `kdr cannot tell whether ${name} runs: ${member.uid.why}` }
       // A pod of a Deployment always comes back with another name.
       const renamed = member.workload.known && member.workload.value?.kind === 'Deployment'
-      return { target: { member: name, uid: member.uid.value, revives: member.revives === 'always' || renamed, because } }
+      return {
+        target: { member: name, uid: member.uid.value, revives: member.revives === 'always' || renamed, because },
+      }
     },
     describe: ({ uid, member, because }) => `${uid === null ? 'start' : 'restart'} ${member}: ${because}`,
   })
@@ -207,7 +268,11 @@ export const rollRegistryInstances = (id: string, incident: RegistryDecision): F
     id: `${id}-rolling`,
     title: 'Each instance that does not work, one at a time',
     items: (now) =>
-      listNeededRestarts(now, incident).map(({ member }) => ({ key: member.name, title: member.name, parts: [buildRestartStep(id, member.name, incident)] })),
+      listNeededRestarts(now, incident).map(({ member }) => ({
+        key: member.name,
+        title: member.name,
+        parts: [buildRestartStep(id, member.name, incident)],
+      })),
   })
 
 /** Every instance answers, and one of them leads. */

@@ -17,7 +17,14 @@ import type { ReadWorld } from '../../ports/world.ts'
 import { projectAccessAndGroups } from '../../survey/projection.ts'
 import { hours, minutes, plural, seconds } from '../../units.ts'
 import { formatResetOffsetsCommand } from '../partitions/tool-commands.ts'
-import { getAccessPart, getStoredPartition, openChosenChain, openStoredPartitions, type RestoreContext, restoresData } from './context.ts'
+import {
+  getAccessPart,
+  getStoredPartition,
+  openChosenChain,
+  openStoredPartitions,
+  type RestoreContext,
+  restoresData,
+} from './context.ts'
 
 type GroupOffsets = readonly { readonly group: string; readonly offsets: readonly GroupOffset[] }[]
 
@@ -55,7 +62,8 @@ const findGroupConflict = (
   const [first] = misplaced
   if (first === undefined) return null
   // Offsets for a topic that this run recreated belong to the old topic.
-  const further = (offset: GroupOffset) => !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
+  const further = (offset: GroupOffset) =>
+    !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
   const behind = misplaced.some((offset) => !further(offset))
   if (!INACTIVE_GROUP_STATES.has(existing.state)) {
     const has = committedOffset(first) === undefined ? 'no offset' : `offset ${committedOffset(first)}`
@@ -64,21 +72,37 @@ const findGroupConflict = (
     return { why: behind ? `${why}: stop its consumers and run the same restore again` : why, behind }
   }
   const other = misplaced.find(
-    (offset) => committedOffset(offset) !== undefined && committedOffset(offset) !== expired.get(offset) && !recreated.has(offset.topic),
+    (offset) =>
+      committedOffset(offset) !== undefined &&
+      committedOffset(offset) !== expired.get(offset) &&
+      !recreated.has(offset.topic),
   )
   if (other === undefined) return null
-  const why = `it has committed offset ${committedOffset(other)} for ${formatPartition(other)}, the backup has ${other.offset}`
-  return { why: behind ? `${why}: if the backup is right, set the offset with kafka-consumer-groups --reset-offsets` : why, behind }
+  const why =
+    `it has committed offset ${committedOffset(other)} for ${formatPartition(other)}, ` +
+    `the backup has ${other.offset}`
+  return {
+    why: behind ? `${why}: if the backup is right, set the offset with kafka-consumer-groups --reset-offsets` : why,
+    behind,
+  }
 }
 
-const describeExpiredRange = (group: string, at: GroupOffset, expired: ExpiredGroupOffsets): readonly NotRestoredItem[] => {
+const describeExpiredRange = (
+  group: string,
+  at: GroupOffset,
+  expired: ExpiredGroupOffsets,
+): readonly NotRestoredItem[] => {
   const firstExpired = expired.get(at)
   if (firstExpired === undefined) return []
   const why = `these records have expired since: the group continues at ${at.offset}`
   return [{ what: `group ${group}: ${formatPartition(at)} ${firstExpired} to ${at.offset}`, why }]
 }
 
-const resolveGroupPlan = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal): Promise<StepResolution<GroupRestorePlan>> => {
+const resolveGroupPlan = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  signal: AbortSignal,
+): Promise<StepResolution<GroupRestorePlan>> => {
   if (!restoresData(restore) || !restore.options.groups) return { target: { groups: [], notRestored: [], behind: [] } }
   const existing = getAccessPart(await world.survey(['rights']), 'groups')
   if (!existing.known) return { unknown: `consumer groups could not be read: ${existing.why}` }
@@ -95,20 +119,39 @@ const resolveGroupPlan = async (restore: RestoreContext, world: ReadWorld, signa
   const translateOffsets = ({ offsets }: GroupBackup) => {
     const planned = offsets.flatMap((position) => compact([plans.get(position)]).map((plan) => ({ position, plan })))
     return mapConcurrently(planned, PARALLEL_TRANSLATIONS, async ({ position, plan }): Promise<GroupOffset> => {
-      const { offset, behind } = await translateGroupOffset(plan, getStoredPartition(stored, position), newest, position, restore.options.toTime, signal)
-      const committed = { topic: plan.target, partition: plan.partition, offset, leaderEpoch: -1, metadata: position.metadata }
+      const { offset, behind } = await translateGroupOffset(
+        plan,
+        getStoredPartition(stored, position),
+        newest,
+        position,
+        restore.options.toTime,
+        signal,
+      )
+      const committed = {
+        topic: plan.target,
+        partition: plan.partition,
+        offset,
+        leaderEpoch: -1,
+        metadata: position.metadata,
+      }
       if (behind !== null) expired.set(committed, behind)
       return committed
     })
   }
   const recreated = new Set(topics.filter(({ was }) => was !== 'there').map(({ target }) => target))
   const restored: GroupOffsets[number][] = []
-  const notRestored: NotRestoredItem[] = lost.map((group) => ({ what: `group ${group}`, why: 'the backup lists the group without an offset' }))
+  const notRestored: NotRestoredItem[] = lost.map((group) => ({
+    what: `group ${group}`,
+    why: 'the backup lists the group without an offset',
+  }))
   const behind: string[] = [...lost]
   for (const group of metadata.groups) {
     const what = `group ${group.group}`
     if (group.protocolType === SHARE_GROUP_PROTOCOL)
-      notRestored.push({ what, why: 'it is a share group: Kafka can set its offsets only by time, or to the start or end' })
+      notRestored.push({
+        what,
+        why: 'it is a share group: Kafka can set its offsets only by time, or to the start or end',
+      })
     const offsets = await translateOffsets(group)
     if (offsets.length === 0) continue
     const conflict = findGroupConflict(existing.value.get(group.group), offsets, expired, recreated)
@@ -143,7 +186,8 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
 const listUncommittedGroups = (now: Survey, { groups }: GroupRestorePlan): readonly string[] | null => {
   const existing = getAccessPart(now, 'groups')
   if (!existing.known) return null
-  const lacks = ({ group, offsets }: GroupOffsets[number]) => offsets.some((offset) => existing.value.get(group)?.offsets.get(offset)?.offset !== offset.offset)
+  const lacks = ({ group, offsets }: GroupOffsets[number]) =>
+    offsets.some((offset) => existing.value.get(group)?.offsets.get(offset)?.offset !== offset.offset)
   return groups.filter(lacks).map(({ group }) => group)
 }
 
@@ -158,7 +202,9 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
   act<{ readonly groups: readonly string[] }>({
     id: 'commit-groups',
     title: 'Commit the offsets of the consumer groups',
-    why: 'Consumers then continue where they stopped. kdr also commits the metadata that Kafka Streams stores with an offset.',
+    why:
+      'Consumers then continue where they stopped. ' +
+      'kdr also commits the metadata that Kafka Streams stores with an offset.',
     effect: 'change',
     aspects: ['rights'],
     guards: [],
@@ -202,8 +248,9 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
     },
   })
 
-// Consumer groups with an offset beyond the log end offset would skip all new records up to that offset, without an error.
-// Kafka accepts new offsets only for a group without running consumers. A running group has already moved to the offset where it reads.
+// Consumer groups with an offset beyond the log end offset would skip all new records up to that offset, without an
+// error. Kafka accepts new offsets only for a group without running consumers. A running group has already moved to the
+// offset where it reads.
 
 const findGroupsBeyondLogEnd = (now: Survey): GroupOffsets | null => {
   const groups = getAccessPart(now, 'groups')
@@ -212,7 +259,9 @@ const findGroupsBeyondLogEnd = (now: Survey): GroupOffsets | null => {
   return [...groups.value].flatMap(([group, { state, offsets }]) => {
     const wrong = [...offsets].flatMap(([at, { offset, metadata }]): readonly GroupOffset[] => {
       const extent = contents.topics.get(at.topic)?.partitions[at.partition]
-      return extent?.known !== true || offset <= extent.value.end ? [] : [{ ...at, offset: extent.value.end, leaderEpoch: -1, metadata }]
+      return extent?.known !== true || offset <= extent.value.end
+        ? []
+        : [{ ...at, offset: extent.value.end, leaderEpoch: -1, metadata }]
     })
     return wrong.length === 0 || !INACTIVE_GROUP_STATES.has(state) ? [] : [{ group, offsets: wrong }]
   })
@@ -229,11 +278,14 @@ export const repairGroupOffsets = (): Step =>
     budget: { expected: seconds(10), deadline: minutes(10) },
     resolve: async (world) => {
       const groups = findGroupsBeyondLogEnd(await world.survey())
-      if (groups === null) return { unknown: 'the offsets of consumer groups or partitions could not be read', hint: 'kdr doctor' }
+      if (groups === null)
+        return { unknown: 'the offsets of consumer groups or partitions could not be read', hint: 'kdr doctor' }
       return groups.length === 0 ? { nothing: 'no group is beyond a log end offset' } : { target: { groups } }
     },
     preview: ({ groups }, commands) => ({
-      sentence: `reset ${plural(groups.length, 'group')} to the log end offset: ${joinTruncated(groups.map(({ group }) => group))}`,
+      sentence:
+        `reset ${plural(groups.length, 'group')} to the log end offset: ` +
+        `${joinTruncated(groups.map(({ group }) => group))}`,
       changes: ['they continue with the next new record'],
       commands: groups.slice(0, 5).map((each) => formatResetOffsetsCommand(commands, each)),
     }),
@@ -246,6 +298,9 @@ export const repairGroupOffsets = (): Step =>
       if (left === null) return { state: 'unknown', detail: 'the offsets of consumer groups could not be read' }
       return left.length === 0
         ? { state: 'done', detail: 'no group is beyond a log end offset' }
-        : { state: 'not-started', detail: `${joinTruncated(left.map(({ group }) => group))} is still beyond a log end offset` }
+        : {
+            state: 'not-started',
+            detail: `${joinTruncated(left.map(({ group }) => group))} is still beyond a log end offset`,
+          }
     },
   })

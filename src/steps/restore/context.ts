@@ -49,7 +49,10 @@ export const cacheChainOpener = (source: ArchiveSource): ((name: string) => Rest
     const since = world.clock.monotonic()
     const progress = (done: number, total: number): void => {
       const rate = (done * 1000) / Math.max(1, world.clock.monotonic() - since)
-      world.reportProgress({ detail: `${formatBytes(rate)}/s`, measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' } })
+      world.reportProgress({
+        detail: `${formatBytes(rate)}/s`,
+        measure: { done: Math.floor(done / 1e6), total: Math.ceil(total / 1e6), unit: 'MB' },
+      })
     }
     const opening = source.open(name, progress, signal).catch((error) => {
       opened.delete(name)
@@ -61,8 +64,8 @@ export const cacheChainOpener = (source: ArchiveSource): ((name: string) => Rest
 }
 
 /**
- * Tracks which topics a survey must read for a restore: those of its plan, or before that, those of the opened backup. null as long as neither is known. An
- * archive of the old script may have more topics than its manifest lists.
+ * Tracks which topics a survey must read for a restore: those of its plan, or before that, those of the opened backup.
+ * null as long as neither is known. An archive of the old script may have more topics than its manifest lists.
  */
 export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext['open']) => {
   let topicNames: readonly string[] | null = null
@@ -71,32 +74,48 @@ export const trackRestoreTopics = (options: RestoreOptions, open: RestoreContext
       const chain = await open(...given)
       const last = chain.archives.at(-1)
       // Also the topics of a topic operator, which would undo the restore.
-      if (last !== undefined && chain.lossy === null) topicNames ??= [...listRestoreTargetNames(last.manifest.topics, options), ...STRIMZI_OPERATOR_TOPICS]
+      if (last !== undefined && chain.lossy === null)
+        topicNames ??= [...listRestoreTargetNames(last.manifest.topics, options), ...STRIMZI_OPERATOR_TOPICS]
       return chain
     },
-    topics: (plan: RestorePlan | null): readonly string[] | null => (plan === null ? topicNames : [...indexTopicPlans(plan).keys()]),
+    topics: (plan: RestorePlan | null): readonly string[] | null =>
+      plan === null ? topicNames : [...indexTopicPlans(plan).keys()],
   }
 }
 
 export const hasSameArchives = (chain: Pick<RestoreChain, 'archives'>, archives: ChosenBackup['archives']): boolean =>
-  chain.archives.length === archives.length && chain.archives.every(({ backupManifest }, at) => backupManifest.manifest.sha256 === archives[at]?.sha256)
+  chain.archives.length === archives.length &&
+  chain.archives.every(({ backupManifest }, at) => backupManifest.manifest.sha256 === archives[at]?.sha256)
 
 /** The chosen chain. Throws if the archives have changed since. */
-export const openChosenChain = async ({ open, chosen }: RestoreContext, world: ProgressWorld, signal: AbortSignal): Promise<RestoreChain> => {
+export const openChosenChain = async (
+  { open, chosen }: RestoreContext,
+  world: ProgressWorld,
+  signal: AbortSignal,
+): Promise<RestoreChain> => {
   const chain = await open(world, signal)
   if (hasSameArchives(chain, chosen.value().archives)) return chain
-  throw new KdrError(`${chosen.value().name} has changed since this run began`, { code: 'archive-changed', exit: 'refused' })
+  throw new KdrError(`${chosen.value().name} has changed since this run began`, {
+    code: 'archive-changed',
+    exit: 'refused',
+  })
 }
 
-export const readChosenMetadata = async (restore: RestoreContext, world: ProgressWorld, signal = world.clock.deadline(minutes(10))) => {
+export const readChosenMetadata = async (
+  restore: RestoreContext,
+  world: ProgressWorld,
+  signal = world.clock.deadline(minutes(10)),
+) => {
   const newest = (await openChosenChain(restore, world, signal)).archives.at(-1)
   if (newest === undefined) throw new Error('the chain is empty')
   return newest.metadata(signal)
 }
 
 /** One part of the ACLs, quotas, users, settings and groups, or why none could be read. */
-export const getAccessPart = <Part extends keyof AccessAndGroups>({ rights }: Survey, part: Part): AccessAndGroups[Part] =>
-  rights.known ? rights.value[part] : (rights as AccessAndGroups[Part])
+export const getAccessPart = <Part extends keyof AccessAndGroups>(
+  { rights }: Survey,
+  part: Part,
+): AccessAndGroups[Part] => (rights.known ? rights.value[part] : (rights as AccessAndGroups[Part]))
 
 const topicPlanCache = new WeakMap<RestorePlan, ReadonlyMap<string, TopicRestorePlan>>()
 
@@ -110,19 +129,34 @@ export const indexTopicPlans = (plan: RestorePlan): ReadonlyMap<string, TopicRes
 export type StoredPartitions = ReadonlyPartitionMap<StoredPartition>
 
 /** The last result for each chain: most steps need the same partitions. */
-const storedPartitionCache = new WeakMap<RestoreChain['archives'], { readonly topics: readonly string[]; readonly stored: StoredPartitions }>()
+const storedPartitionCache = new WeakMap<
+  RestoreChain['archives'],
+  { readonly topics: readonly string[]; readonly stored: StoredPartitions }
+>()
 
 /** Stored partitions by source topic and partition. */
-export const indexStoredPartitions = ({ archives }: Pick<RestoreChain, 'archives'>, topics: readonly string[]): StoredPartitions => {
+export const indexStoredPartitions = (
+  { archives }: Pick<RestoreChain, 'archives'>,
+  topics: readonly string[],
+): StoredPartitions => {
   const last = storedPartitionCache.get(archives)
-  if (last !== undefined && last.topics.length === topics.length && topics.every((topic, at) => topic === last.topics[at])) return last.stored
+  if (
+    last !== undefined &&
+    last.topics.length === topics.length &&
+    topics.every((topic, at) => topic === last.topics[at])
+  )
+    return last.stored
   const stored = new PartitionMap(listStoredPartitions(archives, topics).map((partition) => [partition, partition]))
   storedPartitionCache.set(archives, { topics, stored })
   return stored
 }
 
 /** Those of the planned topics, in the chosen chain. */
-export const openStoredPartitions = async (restore: RestoreContext, world: ProgressWorld, signal: AbortSignal): Promise<StoredPartitions> => {
+export const openStoredPartitions = async (
+  restore: RestoreContext,
+  world: ProgressWorld,
+  signal: AbortSignal,
+): Promise<StoredPartitions> => {
   const topics = restore.plan.value().topics.map(({ topic }) => topic)
   return indexStoredPartitions(await openChosenChain(restore, world, signal), topics)
 }
@@ -137,25 +171,43 @@ export const computeCompareConcurrency = (stored: Iterable<StoredPartition>): nu
   return Math.max(1, Math.floor(COMPARE_MEMORY_BYTES / largest))
 }
 
-const NO_RECORDS = { segments: [], largestSegment: 0, records: 0, bytes: 0, largestBatch: 0, maxTimestamp: -1, first: 0n, dense: true, end: 0n, gaps: [] }
+const NO_RECORDS = {
+  segments: [],
+  largestSegment: 0,
+  records: 0,
+  bytes: 0,
+  largestBatch: 0,
+  maxTimestamp: -1,
+  first: 0n,
+  dense: true,
+  end: 0n,
+  gaps: [],
+}
 
 /** A partition that the backup does not list is empty. */
 export const getStoredPartition = (stored: StoredPartitions, at: TopicPartition): StoredPartition =>
   stored.get(at) ?? { topic: at.topic, partition: at.partition, topicId: null, ...NO_RECORDS }
 
-export const findTargetExtent = (now: Survey, { target, partition }: Pick<PartitionRestorePlan, 'target' | 'partition'>): OffsetExtent | null => {
+export const findTargetExtent = (
+  now: Survey,
+  { target, partition }: Pick<PartitionRestorePlan, 'target' | 'partition'>,
+): OffsetExtent | null => {
   const extent = now.contents.known ? now.contents.value.topics.get(target)?.partitions[partition] : undefined
   return extent?.known === true ? extent.value : null
 }
 
-export const getPlannedEndOffset = ({ base, records }: Pick<PartitionRestorePlan, 'base' | 'records'>): bigint => base + BigInt(records)
+export const getPlannedEndOffset = ({ base, records }: Pick<PartitionRestorePlan, 'base' | 'records'>): bigint =>
+  base + BigInt(records)
 
 export const findTopicOverrides = (now: Survey, topic: string): ReadonlyMap<string, string | null> | null => {
   const existing = now.contents.known ? now.contents.value.topics.get(topic) : undefined
   return existing?.overrides.known === true ? existing.overrides.value : null
 }
 
-/** Whether the backup's topic still has to replace this one. False once kdr has created the new topic, which has another id. */
+/**
+ * Whether the backup's topic still has to replace this one. False once kdr has created the new topic, which has another
+ * id.
+ */
 export const needsReplacement = ({ partitions }: Survey, { target, was, replaces }: TopicRestorePlan): boolean => {
   const id = partitions.known ? (partitions.value.topic(target)?.id ?? null) : null
   return was === 'replace' && (replaces === null || id === null || id === replaces)
@@ -173,7 +225,8 @@ export const listLoadOnlyConfigs = ({ load }: Pick<TopicRestorePlan, 'load'>): r
 
 export const TOPICS_UNREADABLE = 'the topics of the cluster could not be read'
 
-// The progress of each partition: whether it begins at the right offset, how many records it lacks, and whether another client has written to it. Pure.
+// The progress of each partition: whether it begins at the right offset, how many records it lacks, and whether another
+// client has written to it. Pure.
 
 export interface RestoreLoadScope {
   readonly partitions: number
@@ -192,11 +245,20 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
     if (unreadable !== null) return buildUnknownRefusal('only-ours', unreadable, [])
     const foreign = plans.filter((plan) => {
       const extent = findTargetExtent(now, plan)
-      return extent !== null && extent.end > getPlannedEndOffset(plan) && !(extent.start === extent.end && extent.end <= plan.base)
+      return (
+        extent !== null &&
+        extent.end > getPlannedEndOffset(plan) &&
+        !(extent.start === extent.end && extent.end <= plan.base)
+      )
     })
     if (foreign.length === 0) return null
     const instead = 'stop the applications that write to it, then restore again with --existing recreate'
-    return buildRefusal('only-ours', 'it has more records than the backup: another client writes to it', foreign.map(formatTargetPartition), instead)
+    return buildRefusal(
+      'only-ours',
+      'it has more records than the backup: another client writes to it',
+      foreign.map(formatTargetPartition),
+      instead,
+    )
   },
 })
 
@@ -204,8 +266,9 @@ export const noForeignRecordsGuard = (restore: RestoreContext): Guard<RestoreLoa
 export const maxBigInt = (a: bigint, b: bigint): bigint => (a < b ? b : a)
 
 /**
- * Whether the partition begins before its first record. This also holds for a full partition: brokers save the log start
- * offset once a minute (log.flush.start.offset.checkpoint.interval.ms). One that dies earlier forgets the deletion, unless another replica has it.
+ * Whether the partition begins before its first record. This also holds for a full partition: brokers save the log
+ * start offset once a minute (log.flush.start.offset.checkpoint.interval.ms). One that dies earlier forgets the
+ * deletion, unless another replica has it.
  */
 export const startsBeforeBase = (now: Survey, plan: PartitionRestorePlan): boolean => {
   const extent = findTargetExtent(now, plan)
@@ -229,11 +292,14 @@ export const sumUnloadedRecords = (now: Survey, plans: readonly PartitionRestore
   sumBy(plans, (plan) => Number(countUnloadedRecords(now, plan)))
 
 /** Without records that an earlier restore loaded and that have expired since. */
-export const sumPlannedRecords = (plans: readonly PartitionRestorePlan[]): number => sumBy(plans, ({ records, gone }) => records - gone)
+export const sumPlannedRecords = (plans: readonly PartitionRestorePlan[]): number =>
+  sumBy(plans, ({ records, gone }) => records - gone)
 
 export const describeUnreadableOffsets = (now: Survey, plans: readonly PartitionRestorePlan[]): string | null => {
   const unreadable = plans.filter((plan) => findTargetExtent(now, plan) === null)
-  return unreadable.length === 0 ? null : `the offsets of ${joinTruncatedBy(unreadable, formatTargetPartition, 3)} could not be read`
+  return unreadable.length === 0
+    ? null
+    : `the offsets of ${joinTruncatedBy(unreadable, formatTargetPartition, 3)} could not be read`
 }
 
 export const toTopicShapes = (plans: readonly TopicRestorePlan[]) =>
@@ -256,7 +322,8 @@ export const withPlannedExtents = (
 }
 
 /** Records that an earlier restore loaded and that have expired since. They do not count as restored. */
-export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[]): number => sumBy(partitions, ({ gone }) => gone)
+export const countExpiredRecords = (partitions: readonly PartitionRestorePlan[]): number =>
+  sumBy(partitions, ({ gone }) => gone)
 
 /** Done when every partition ends at its planned offset. */
 export const checkLoadProgress = (restore: RestoreContext, now: Survey): StepProgress => {
@@ -275,6 +342,10 @@ export const checkLoadProgress = (restore: RestoreContext, now: Survey): StepPro
   const left = sumUnloadedRecords(now, partitions)
   const measure = { done: total - left, total, unit: 'records' }
   return left === 0
-    ? { state: 'done', detail: `${plural(total, 'record')} in place${gone === 0 ? '' : `, ${gone} loaded earlier have expired since`}`, measure }
+    ? {
+        state: 'done',
+        detail: `${plural(total, 'record')} in place${gone === 0 ? '' : `, ${gone} loaded earlier have expired since`}`,
+        measure,
+      }
     : { state: 'not-started', detail: `${total - left} of ${plural(total, 'record')} in place`, measure }
 }

@@ -35,21 +35,38 @@ import {
   toTargetPartition,
   withPlannedExtents,
 } from './context.ts'
-import { buildLoadOptions, LOAD_STEP_TIMEOUT_MS, type LoadSource, loadPlannedPartitions, waitForReplicatedEnds } from './loader.ts'
+import {
+  buildLoadOptions,
+  LOAD_STEP_TIMEOUT_MS,
+  type LoadSource,
+  loadPlannedPartitions,
+  waitForReplicatedEnds,
+} from './loader.ts'
 
 const PARALLEL_FILLER_CHECKS = 8
 
 /** kdr deletes only its own empty records: another client may have written to the topic since kdr created it. */
-const assertOnlyFiller = async (world: WriteWorld, plan: PartitionRestorePlan, { start, end }: OffsetExtent, signal: AbortSignal): Promise<void> => {
+const assertOnlyFiller = async (
+  world: WriteWorld,
+  plan: PartitionRestorePlan,
+  { start, end }: OffsetExtent,
+  signal: AbortSignal,
+): Promise<void> => {
   if (start === end) return
   const last = (end < plan.base ? end : plan.base) - 1n
   for (const offset of new Set([start, last])) {
     const found = await readTargetRecord(world.backup, toTargetPartition(plan), offset, signal)
     if (found !== null && isFillerRecord(found)) continue
-    throw new KdrError(`${formatTargetPartition(plan)} has a record at offset ${offset} that another client wrote: kdr deletes nothing there`, {
-      code: 'foreign-write',
-      hint: 'stop the clients that write to it, then restore with --existing recreate, --topic-prefix or --offsets mapped',
-    })
+    throw new KdrError(
+      `${formatTargetPartition(plan)} has a record at offset ${offset} that another client wrote: ` +
+        'kdr deletes nothing there',
+      {
+        code: 'foreign-write',
+        hint:
+          'stop the clients that write to it, then restore with --existing recreate, ' +
+          '--topic-prefix or --offsets mapped',
+      },
+    )
   }
 }
 
@@ -57,12 +74,23 @@ const advanceToBaseOffsets = async (world: WriteWorld, restore: RestoreContext, 
   const plans = restore.plan.value().partitions.filter(({ how, base }) => how === 'preserved' && base > 0n)
   const { now, leaders } = await waitForReplicatedEnds(world, plans, startsBeforeBase, signal)
   const pending = plans.filter((plan) => startsBeforeBase(now, plan))
-  await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) => assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal))
+  await mapConcurrently(pending, PARALLEL_FILLER_CHECKS, (plan) =>
+    assertOnlyFiller(world, plan, findTargetExtent(now, plan) ?? { start: 0n, end: 0n }, signal),
+  )
   const fills = pending.flatMap((plan): PartitionToLoad[] => {
     const { end } = findTargetExtent(now, plan) ?? { end: plan.base }
     if (end >= plan.base) return []
     const [at, count] = [toTargetPartition(plan), plan.base - end]
-    return [{ ...at, leader: leaders.get(at) ?? -1, next: end, end: plan.base, memory: estimateFillerMemory(count), feed: () => openFillerFeed(count) }]
+    return [
+      {
+        ...at,
+        leader: leaders.get(at) ?? -1,
+        next: end,
+        end: plan.base,
+        memory: estimateFillerMemory(count),
+        feed: () => openFillerFeed(count),
+      },
+    ]
   })
   const total = sumBy(fills, ({ next, end }) => Number(end - next))
   const ports = { clock: world.clock, restore: world.change.restore }
@@ -123,24 +151,35 @@ const loadAllRecords = async (world: WriteWorld, restore: RestoreContext, signal
   const source: LoadSource = { options, stored: await openStoredPartitions(restore, world, signal) }
   const { shards = 1 } = options
   if (options.pods !== undefined) {
-    if (sharing?.loaders === undefined) throw new KdrError('this run began with pods, and cannot go on here', { code: 'no-store', exit: 'usage' })
+    if (sharing?.loaders === undefined)
+      throw new KdrError('this run began with pods, and cannot go on here', { code: 'no-store', exit: 'usage' })
     await coordinateLoaderPods({ world, restore, sharing, source }, sharing.loaders, signal)
   } else if (shards === 1) await loadPlannedPartitions(world, source, plan.partitions, {}, signal)
-  else if (sharing === undefined) throw new KdrError('this run began with several kdr, and cannot go on here', { code: 'no-store', exit: 'usage' })
+  else if (sharing === undefined)
+    throw new KdrError('this run began with several kdr, and cannot go on here', { code: 'no-store', exit: 'usage' })
   else await coordinateShards({ world, restore, sharing, source }, shards, signal)
 }
 
 const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['options']): string => {
-  const rate = bytesPerSecond === null ? 'as fast as the brokers take them' : `at ${formatBytes(bytesPerSecond)} /s at most`
-  if (pods !== undefined) return `${rate}, by ${plural(pods.workers, 'pod')} in the cluster; records that are there already are not loaded again`
-  return shards === 1 ? rate : `${rate}${bytesPerSecond === null ? '' : ' for each kdr'}, in ${shards} shards: this kdr loads the first one`
+  const rate =
+    bytesPerSecond === null ? 'as fast as the brokers take them' : `at ${formatBytes(bytesPerSecond)} /s at most`
+  if (pods !== undefined)
+    return (
+      `${rate}, by ${plural(pods.workers, 'pod')} in the cluster; ` +
+      'records that are there already are not loaded again'
+    )
+  return shards === 1
+    ? rate
+    : `${rate}${bytesPerSecond === null ? '' : ' for each kdr'}, in ${shards} shards: this kdr loads the first one`
 }
 
 export const loadRecords = (restore: RestoreContext): Step =>
   act<RestoreLoadScope>({
     id: 'load-data',
     title: 'Load the records',
-    why: 'kdr loads records unchanged, with their checksums. It compares records that are already there, and does not load them again.',
+    why:
+      'kdr loads records unchanged, with their checksums. ' +
+      'It compares records that are already there, and does not load them again.',
     effect: 'change',
     aspects: ['contents'],
     guards: [noForeignRecordsGuard(restore)],
@@ -150,7 +189,8 @@ export const loadRecords = (restore: RestoreContext): Step =>
       const left = partitions.filter((plan) => countUnloadedRecords(now, plan) > 0n)
       if (left.length === 0) return { nothing: 'every partition already has its records' }
       // Pods may go on while kdr asks: a count of what is left would change, and kdr would ask again.
-      if (restore.options.pods !== undefined) return { target: { partitions: partitions.length, records: sumPlannedRecords(partitions) } }
+      if (restore.options.pods !== undefined)
+        return { target: { partitions: partitions.length, records: sumPlannedRecords(partitions) } }
       return { target: { partitions: left.length, records: sumUnloadedRecords(now, left) } }
     }),
     preview: ({ partitions, records }) => ({
@@ -158,6 +198,10 @@ export const loadRecords = (restore: RestoreContext): Step =>
       changes: [describeLoadRate(restore.options)],
     }),
     act: (world, _, signal) => loadAllRecords(world, restore, signal),
-    expect: (now) => withPlannedExtents(restore, now, (plan, extent) => ({ start: maxBigInt(extent.start, plan.base), end: getPlannedEndOffset(plan) })),
+    expect: (now) =>
+      withPlannedExtents(restore, now, (plan, extent) => ({
+        start: maxBigInt(extent.start, plan.base),
+        end: getPlannedEndOffset(plan),
+      })),
     done: (now) => checkLoadProgress(restore, now),
   })

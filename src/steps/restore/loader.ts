@@ -34,7 +34,10 @@ export const LOAD_STEP_TIMEOUT_MS = days(7)
 const WAIT_REPORT_INTERVAL_MS = seconds(15)
 
 /** The part of the world that loading needs. A worker has no more than this. */
-export type LoadWorld = Pick<WriteWorld, 'clock' | 'kafka' | 'backup' | 'survey' | 'reportProgress' | 'interruptSignal'> & {
+export type LoadWorld = Pick<
+  WriteWorld,
+  'clock' | 'kafka' | 'backup' | 'survey' | 'reportProgress' | 'interruptSignal'
+> & {
   readonly change: Pick<WritePorts, 'restore'>
 }
 
@@ -46,7 +49,11 @@ interface LoadProgressSpec {
 }
 
 /** Reports progress with every answer, and at once when kdr has to wait. */
-export const buildLoadOptions = (world: LoadWorld, bytesPerSecond: number | null, { total, unit, others }: LoadProgressSpec) => {
+export const buildLoadOptions = (
+  world: LoadWorld,
+  bytesPerSecond: number | null,
+  { total, unit, others }: LoadProgressSpec,
+) => {
   let waitingFor: string | null = null
   let reportedAt = 0
   let done = 0
@@ -59,7 +66,11 @@ export const buildLoadOptions = (world: LoadWorld, bytesPerSecond: number | null
       done += records
       bytes += sent
       const took = Math.max(1, world.clock.monotonic() - since) / 1000
-      const detail = compact([`${formatBytes(bytes / took)}/s`, waitingFor !== null && `waiting for ${waitingFor}`, others?.()]).join(', ')
+      const detail = compact([
+        `${formatBytes(bytes / took)}/s`,
+        waitingFor !== null && `waiting for ${waitingFor}`,
+        others?.(),
+      ]).join(', ')
       world.reportProgress({ detail, measure: { done, total, unit } })
     },
     waiting: (text: string | null) => {
@@ -78,10 +89,15 @@ const REPLICA_POLL_INTERVAL_MS = seconds(0.5)
 const REPLICATION_TIMEOUT_MS = minutes(1)
 
 /** The leader of each partition, as far as it is known. */
-const readLeaders = async (world: LoadWorld, plans: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<ReadonlyPartitionMap<number>> => {
+const readLeaders = async (
+  world: LoadWorld,
+  plans: readonly PartitionRestorePlan[],
+  signal: AbortSignal,
+): Promise<ReadonlyPartitionMap<number>> => {
   const { topics } = await world.backup.topics(unique(plans.map(({ target }) => target)), signal)
   const leaders = new PartitionMap<number>()
-  for (const { name, partitions } of topics) for (const { partition, leader } of partitions) leaders.set({ topic: name, partition }, leader)
+  for (const { name, partitions } of topics)
+    for (const { partition, leader } of partitions) leaders.set({ topic: name, partition }, leader)
   return leaders
 }
 
@@ -97,16 +113,23 @@ const describeUnreplicated = (
     const end = ends.get(toTargetPartition(plan))?.offset
     if (leader < 0) return `${formatTargetPartition(plan)} has no leader`
     if (end === undefined || !end.known)
-      return `broker ${leader}, which leads ${formatTargetPartition(plan)}, does not report its log end offset: ${end?.why ?? 'no answer'}`
+      return (
+        `broker ${leader}, which leads ${formatTargetPartition(plan)}, does not report its log end offset: ` +
+        `${end?.why ?? 'no answer'}`
+      )
     if (end.value !== findTargetExtent(now, plan)?.end)
-      return `broker ${leader}, which leads ${formatTargetPartition(plan)}, has records up to ${end.value} that its followers lack`
+      return (
+        `broker ${leader}, which leads ${formatTargetPartition(plan)}, ` +
+        `has records up to ${end.value} that its followers lack`
+      )
   }
   return null
 }
 
 /**
- * The leader and contents of each partition that has work left. kdr does not wait for the other partitions, so their brokers may be down. A leader may hold
- * records of an earlier process of this run that its followers lack: kdr waits until they have them, because it would load them twice otherwise.
+ * The leader and contents of each partition that has work left. kdr does not wait for the other partitions, so their
+ * brokers may be down. A leader may hold records of an earlier process of this run that its followers lack: kdr waits
+ * until they have them, because it would load them twice otherwise.
  */
 export const waitForReplicatedEnds = async (
   world: LoadWorld,
@@ -120,15 +143,30 @@ export const waitForReplicatedEnds = async (
     // A partition that could not be read may have work left.
     const plans = all.filter((plan) => findTargetExtent(now, plan) === null || hasWork(now, plan))
     const leaders = await readLeaders(world, plans, signal)
-    const byLeader = [...groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(([broker]) => broker >= 0)
-    const ends = await Promise.all(byLeader.map(([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)))
-    const why = describeUnreplicated(plans, leaders, new PartitionMap(ends.flat().map((answer) => [answer, answer])), now)
+    const byLeader = [...groupBy(plans.map(toTargetPartition), (at) => leaders.get(at) ?? -1)].filter(
+      ([broker]) => broker >= 0,
+    )
+    const ends = await Promise.all(
+      byLeader.map(([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)),
+    )
+    const why = describeUnreplicated(
+      plans,
+      leaders,
+      new PartitionMap(ends.flat().map((answer) => [answer, answer])),
+      now,
+    )
     if (why !== null && why !== reported) world.reportProgress({ detail: `waiting: ${why}` })
     reported = why
-    if (why !== null && world.interruptSignal.aborted) throw new KdrError('stopped before kdr loaded any records', { code: 'load-stopped', exit: 'stopped' })
+    if (why !== null && world.interruptSignal.aborted)
+      throw new KdrError('stopped before kdr loaded any records', { code: 'load-stopped', exit: 'stopped' })
     return { now, leaders, why }
   }
-  const last = await poll(world.clock, read, { until: ({ why }) => why === null, every: REPLICA_POLL_INTERVAL_MS, timeout: REPLICATION_TIMEOUT_MS, signal })
+  const last = await poll(world.clock, read, {
+    until: ({ why }) => why === null,
+    every: REPLICA_POLL_INTERVAL_MS,
+    timeout: REPLICATION_TIMEOUT_MS,
+    signal,
+  })
   if (last.why === null) return last
   throw new KdrError(`${last.why}; this has not changed for ${formatDuration(REPLICATION_TIMEOUT_MS)}`, {
     code: 'load-stuck',
@@ -146,20 +184,42 @@ export interface LoadSource {
 type SharedLoadOptions = Pick<RecordLoadOptions, 'mayWrite' | 'producer'> & { readonly others?: () => string | null }
 
 /** Records that are already in a partition must be the ones that this backup would load. */
-const verifyLoadedRecords = async (world: LoadWorld, source: LoadSource, plans: readonly PartitionRestorePlan[], now: Survey, signal: AbortSignal) => {
+const verifyLoadedRecords = async (
+  world: LoadWorld,
+  source: LoadSource,
+  plans: readonly PartitionRestorePlan[],
+  now: Survey,
+  signal: AbortSignal,
+) => {
   const { options, stored } = source
   await mapConcurrently(plans, computeCompareConcurrency(stored.values()), async (plan) => {
     const extent = findTargetExtent(now, plan)
     if (extent === null || extent.end <= plan.base) return
     const preserve = plan.how === 'preserved' ? plan.base : null
-    const expected = { stored: getStoredPartition(stored, plan), records: plan.records, preserve, toTime: options.toTime }
-    const seen = await readRestoreCheckpoint(world.backup, toTargetPartition(plan), { start: plan.base, end: extent.end }, expected, true, signal)
+    const expected = {
+      stored: getStoredPartition(stored, plan),
+      records: plan.records,
+      preserve,
+      toTime: options.toTime,
+    }
+    const seen = await readRestoreCheckpoint(
+      world.backup,
+      toTargetPartition(plan),
+      { start: plan.base, end: extent.end },
+      expected,
+      true,
+      signal,
+    )
     if (seen.state === 'partial' || seen.state === 'whole') return
-    throw new KdrError(`${formatTargetPartition(plan)}: ${seen.state === 'foreign' ? seen.because : 'its records are not the ones that kdr loaded before'}`, {
-      code: 'foreign-write',
-      exit: 'refused',
-      hint: 'stop the clients that write to it, then restore with --existing recreate or another --topic-prefix',
-    })
+    throw new KdrError(
+      `${formatTargetPartition(plan)}: ` +
+        `${seen.state === 'foreign' ? seen.because : 'its records are not the ones that kdr loaded before'}`,
+      {
+        code: 'foreign-write',
+        exit: 'refused',
+        hint: 'stop the clients that write to it, then restore with --existing recreate or another --topic-prefix',
+      },
+    )
   })
 }
 
@@ -195,17 +255,25 @@ export const loadPlannedPartitions = async (
     }
   }
   const ports = { clock: world.clock, restore: world.change.restore }
-  const options = { ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, left), unit: 'records', others }), ...shared }
+  const options = {
+    ...buildLoadOptions(world, bytesPerSecond, { total: sumUnloadedRecords(now, left), unit: 'records', others }),
+    ...shared,
+  }
   await loadPartitions(left.filter(isSchemasPartition).map(toLoadPartition), ports, options, signal)
   const rest = left.filter((plan) => !isSchemasPartition(plan))
   await loadPartitions(rest.map(toLoadPartition), ports, options, signal)
 }
 
 /**
- * Pure, so each process computes the same assignment by itself. Without pods, the coordinator loads the schemas alone, before all shards. With pods they are
- * assigned too: the coordinator then loads no record.
+ * Pure, so each process computes the same assignment by itself. Without pods, the coordinator loads the schemas alone,
+ * before all shards. With pods they are assigned too: the coordinator then loads no record.
  */
-export const assignPartitionsToShards = (plans: readonly PartitionRestorePlan[], stored: StoredPartitions, shardCount: number, pods: boolean) => {
+export const assignPartitionsToShards = (
+  plans: readonly PartitionRestorePlan[],
+  stored: StoredPartitions,
+  shardCount: number,
+  pods: boolean,
+) => {
   const shared = plans.filter((plan) => pods || !isSchemasPartition(plan))
   return splitIntoShards(shared, (plan) => stored.get(plan)?.bytes ?? 0, shardCount)
 }

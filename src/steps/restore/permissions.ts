@@ -1,12 +1,25 @@
 // Restores ACLs (those that deny first) and quotas, and checks the permissions that kdr itself needs for a restore.
 // Kafka does not reveal passwords, so no backup has them.
 import type { BackupMetadata } from '../../backup/format/manifest.ts'
-import { buildKafkaAclsArgs, describeAclGrant, findPermissionGaps, groupIntoAclGrants, type RequiredPermission } from '../../backup/restore/permissions.ts'
+import {
+  buildKafkaAclsArgs,
+  describeAclGrant,
+  findPermissionGaps,
+  groupIntoAclGrants,
+  type RequiredPermission,
+} from '../../backup/restore/permissions.ts'
 import type { PartitionRestorePlan, TopicRestorePlan } from '../../backup/restore/plan.ts'
 import { diffTopicConfigs } from '../../backup/restore/topic-configs.ts'
 import { compact, groupBy } from '../../collections.ts'
 import type { NoOptionalFields } from '../../engine/journal-values.ts'
-import { act, inspect, type Step, type StepProgress, type StepResolution, type WriteStepSpec } from '../../engine/step.ts'
+import {
+  act,
+  inspect,
+  type Step,
+  type StepProgress,
+  type StepResolution,
+  type WriteStepSpec,
+} from '../../engine/step.ts'
 import { joinTruncated } from '../../judgement/findings.ts'
 import { type AccessAndGroups, type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Known, mapKnown } from '../../model/known.ts'
@@ -50,20 +63,32 @@ export const buildCreateMissingStep = <T extends MissingNamesTarget>(
     aspects: ['rights'],
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(15) },
-    expect: (now, { names }) => projectAccessAndGroups(now, (all) => ({ ...all, [part]: mapKnown(all[part], (old) => new Set([...old, ...names])) })),
+    expect: (now, { names }) =>
+      projectAccessAndGroups(now, (all) => ({
+        ...all,
+        [part]: mapKnown(all[part], (old) => new Set([...old, ...names])),
+      })),
     done: (now, target) => spec.done(getAccessPart(now, part), target),
   })
 
 /** ACLs name topics by their old names. A restore of selected topics takes only the ACLs of those topics. */
-export const selectAclsToRestore = ({ options, plan }: RestoreContext, acls: readonly AclBinding[]): readonly AclBinding[] => {
+export const selectAclsToRestore = (
+  { options, plan }: RestoreContext,
+  acls: readonly AclBinding[],
+): readonly AclBinding[] => {
   if (options.topicPrefix !== null) return []
   if (options.topics.length === 0) return acls
   const chosen = new Set(plan.value().topics.map(({ topic }) => topic))
-  return acls.filter(({ resourceType, patternType, resourceName }) => resourceType === 'TOPIC' && patternType === 'LITERAL' && chosen.has(resourceName))
+  return acls.filter(
+    ({ resourceType, patternType, resourceName }) =>
+      resourceType === 'TOPIC' && patternType === 'LITERAL' && chosen.has(resourceName),
+  )
 }
 
-export const selectQuotasToRestore = ({ options }: RestoreContext, quotas: readonly ClientQuota[]): readonly ClientQuota[] =>
-  options.topicPrefix === null && options.topics.length === 0 ? quotas : []
+export const selectQuotasToRestore = (
+  { options }: RestoreContext,
+  quotas: readonly ClientQuota[],
+): readonly ClientQuota[] => (options.topicPrefix === null && options.topics.length === 0 ? quotas : [])
 
 /** Kafka refuses ACLs on a cluster without an authorizer. */
 export const hasAuthorizer = (now: Survey): boolean => {
@@ -72,7 +97,8 @@ export const hasAuthorizer = (now: Survey): boolean => {
   return now.contents.value.defaults.value.get('authorizer.class.name') !== ''
 }
 
-const compareDenyFirst = (a: AclBinding, b: AclBinding): number => Number(b.permission === 'DENY') - Number(a.permission === 'DENY')
+const compareDenyFirst = (a: AclBinding, b: AclBinding): number =>
+  Number(b.permission === 'DENY') - Number(a.permission === 'DENY')
 
 export const restoreAcls = (restore: RestoreContext): Step =>
   buildCreateMissingStep<MissingNamesTarget>('acls', {
@@ -98,7 +124,10 @@ export const restoreAcls = (restore: RestoreContext): Step =>
     act: async (world, { names }, signal) => {
       const selected = new Set(names)
       const { acls } = await readChosenMetadata(restore, world, signal)
-      await world.change.restore.createAcls(acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst), signal)
+      await world.change.restore.createAcls(
+        acls.filter((acl) => selected.has(toAclKey(acl))).sort(compareDenyFirst),
+        signal,
+      )
       return undefined
     },
     done: (existing, { names }) => checkAllExist(existing, names, 'ACL'),
@@ -118,7 +147,9 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     why: 'Quotas protect the cluster when all clients come back at once.',
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
-      const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world)).quotas).flatMap(toQuotaKeys)
+      const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world)).quotas).flatMap(
+        toQuotaKeys,
+      )
       if (selected.length === 0) return { nothing: 'the backup has no quotas to restore' }
       const existing = getAccessPart(await world.survey(['rights']), 'quotas')
       if (!existing.known) return { unknown: `quotas could not be read: ${existing.why}` }
@@ -139,8 +170,8 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     done: (existing, { names }) => checkAllExist(existing, names, 'quota'),
   })
 
-// kdr checks its own permissions before it creates anything: a restore that Kafka refuses half-way leaves the cluster half restored.
-// Permissions that the brokers do not report are no reason to refuse.
+// kdr checks its own permissions before it creates anything: a restore that Kafka refuses half-way leaves the cluster
+// half restored. Permissions that the brokers do not report are no reason to refuse.
 
 interface PermissionCheckResult {
   readonly needs: number
@@ -148,20 +179,38 @@ interface PermissionCheckResult {
   readonly unknown: readonly string[]
 }
 
-const topicExists = (now: Survey, { target }: TopicRestorePlan): boolean => now.contents.known && now.contents.value.topics.has(target)
+const topicExists = (now: Survey, { target }: TopicRestorePlan): boolean =>
+  now.contents.known && now.contents.value.topics.has(target)
 
-const needsConfigChange = (current: ReadonlyMap<string, string | null>, desired: Readonly<Record<string, string>>, removable: readonly string[]): boolean =>
-  Object.keys(diffTopicConfigs(current, desired, removable)).length > 0
+const needsConfigChange = (
+  current: ReadonlyMap<string, string | null>,
+  desired: Readonly<Record<string, string>>,
+  removable: readonly string[],
+): boolean => Object.keys(diffTopicConfigs(current, desired, removable)).length > 0
 
-const listTopicNeeds = (restore: RestoreContext, now: Survey, topic: TopicRestorePlan, partitions: readonly PartitionRestorePlan[]) => {
+const listTopicNeeds = (
+  restore: RestoreContext,
+  now: Survey,
+  topic: TopicRestorePlan,
+  partitions: readonly PartitionRestorePlan[],
+) => {
   const existing = topicExists(now, topic)
   const replaced = needsReplacement(now, topic)
   const isUnwritten = (plan: PartitionRestorePlan) => replaced || findTargetExtent(now, plan) === null
-  const loading = partitions.some((plan) => plan.records > 0 && (isUnwritten(plan) || countUnloadedRecords(now, plan) > 0n))
-  const filling = partitions.some((plan) => plan.how === 'preserved' && plan.base > 0n && (isUnwritten(plan) || startsBeforeBase(now, plan)))
-  const current = existing && !replaced ? findTopicOverrides(now, topic.target) : new Map(Object.entries(getInitialTopicConfigs(restore, topic)))
+  const loading = partitions.some(
+    (plan) => plan.records > 0 && (isUnwritten(plan) || countUnloadedRecords(now, plan) > 0n),
+  )
+  const filling = partitions.some(
+    (plan) => plan.how === 'preserved' && plan.base > 0n && (isUnwritten(plan) || startsBeforeBase(now, plan)),
+  )
+  const current =
+    existing && !replaced
+      ? findTopicOverrides(now, topic.target)
+      : new Map(Object.entries(getInitialTopicConfigs(restore, topic)))
   const setting =
-    current === null || needsConfigChange(current, topic.final, listLoadOnlyConfigs(topic)) || (loading && needsConfigChange(current, topic.load, []))
+    current === null ||
+    needsConfigChange(current, topic.final, listLoadOnlyConfigs(topic)) ||
+    (loading && needsConfigChange(current, topic.load, []))
   const need = (operation: string): RequiredPermission => ({ resource: 'TOPIC', name: topic.target, operation })
   return compact([
     need('DESCRIBE'),
@@ -187,9 +236,17 @@ const listGroupsToRestore = (restore: RestoreContext, { groups }: BackupMetadata
 }
 
 const UNREADABLE_PARTS = [
-  { part: 'groups', name: 'consumer groups', hint: 'let kdr describe the groups, or restore without their offsets: --no-groups' },
+  {
+    part: 'groups',
+    name: 'consumer groups',
+    hint: 'let kdr describe the groups, or restore without their offsets: --no-groups',
+  },
   { part: 'acls', name: 'ACLs', hint: 'let kdr describe the cluster, or restore the topics by name: --topic' },
-  { part: 'quotas', name: 'quotas', hint: 'let kdr describe the configs of the cluster, or restore the topics by name: --topic' },
+  {
+    part: 'quotas',
+    name: 'quotas',
+    hint: 'let kdr describe the configs of the cluster, or restore the topics by name: --topic',
+  },
 ] as const
 
 const isAnyMissing = (existing: Known<ReadonlySet<string>>, names: readonly string[]): boolean =>
@@ -199,17 +256,27 @@ const AUTHORIZATION_FAILED_PATTERN = /^(TOPIC|CLUSTER)_AUTHORIZATION_FAILED/
 const TOPIC_EXISTS_PATTERN = /^TOPIC_ALREADY_EXISTS/
 
 /** Topics that the cluster would refuse to create. This also finds limits, policies and invalid names. */
-const validateTopicCreation = async (restore: RestoreContext, world: ReadWorld, now: Survey, signal: AbortSignal): Promise<ReadonlyMap<string, string>> => {
+const validateTopicCreation = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  now: Survey,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string>> => {
   const missing = restore.plan.value().topics.filter((topic) => !topicExists(now, topic))
   return missing.length === 0 ? new Map() : world.backup.validateTopics(toNewTopics(restore, missing), signal)
 }
 
-const resolvePermissions = async (restore: RestoreContext, world: ReadWorld, now: Survey): Promise<StepResolution<PermissionCheckResult>> => {
+const resolvePermissions = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  now: Survey,
+): Promise<StepResolution<PermissionCheckResult>> => {
   const signal = world.clock.deadline(minutes(10))
   // Brokers of a cluster that is not built yet cannot be asked.
   if (isProjected(now)) return { nothing: 'kdr checks the permissions once the brokers answer' }
   const metadata = await readChosenMetadata(restore, world, signal)
-  const acls = restoresMetadata(restore) && hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).map(toAclKey) : []
+  const acls =
+    restoresMetadata(restore) && hasAuthorizer(now) ? selectAclsToRestore(restore, metadata.acls).map(toAclKey) : []
   const quotas = restoresMetadata(restore) ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys) : []
   const groups = listGroupsToRestore(restore, metadata)
   const topics = restore.plan.value().topics.map(({ target }) => target)
@@ -226,13 +293,22 @@ const resolvePermissions = async (restore: RestoreContext, world: ReadWorld, now
   ])
   const judged = findPermissionGaps(permits, needs)
   const reported = new Set(judged.missing.map(({ name, operation }) => `${operation} ${name}`))
-  const uncreated = [...refused].filter(([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reported.has(`CREATE ${name}`))
-  const missing = [...judged.missing, ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' }))]
+  const uncreated = [...refused].filter(
+    ([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reported.has(`CREATE ${name}`),
+  )
+  const missing = [
+    ...judged.missing,
+    ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' })),
+  ]
   if (missing.length > 0) {
     const grants = groupIntoAclGrants(missing)
-    const commands = grants.map((grant) => world.platform.commands.kafka('kafka-acls', buildKafkaAclsArgs(grant, permits.principal ?? 'User:<kdr>')))
+    const commands = grants.map((grant) =>
+      world.platform.commands.kafka('kafka-acls', buildKafkaAclsArgs(grant, permits.principal ?? 'User:<kdr>')),
+    )
     return {
-      blocked: `kdr${permits.principal === null ? '' : ` (${permits.principal})`} lacks permissions that this restore needs: ${grants.map(describeAclGrant).join('; ')}`,
+      blocked:
+        `kdr${permits.principal === null ? '' : ` (${permits.principal})`} lacks permissions that this restore ` +
+        `needs: ${grants.map(describeAclGrant).join('; ')}`,
       hint: `an administrator can grant them with: ${commands.join(' && ')}`,
     }
   }
@@ -246,9 +322,12 @@ const resolvePermissions = async (restore: RestoreContext, world: ReadWorld, now
   if (other !== undefined) return { blocked: `the cluster refuses to create topic ${other[0]}: ${other[1]}` }
   for (const { part, name, hint } of UNREADABLE_PARTS) {
     const existing = getAccessPart(now, part)
-    if ({ groups, acls, quotas }[part].length > 0 && !existing.known) return { unknown: `${name} could not be read: ${existing.why}`, hint }
+    if ({ groups, acls, quotas }[part].length > 0 && !existing.known)
+      return { unknown: `${name} could not be read: ${existing.why}`, hint }
   }
-  return { target: { needs: topics.length + groups.length, unknown: groupIntoAclGrants(judged.unknown).map(describeAclGrant) } }
+  return {
+    target: { needs: topics.length + groups.length, unknown: groupIntoAclGrants(judged.unknown).map(describeAclGrant) },
+  }
 }
 
 /** How long kdr waits for brokers that are too busy to answer, for example just after their start. */
@@ -256,7 +335,9 @@ const BUSY_BROKER_TIMEOUT_MS = seconds(30)
 
 /** Only its id shows whether a topic was already replaced, and only the partitions have the ids. */
 const listPermissionAspects = ({ plan }: RestoreContext): readonly SurveyAspect[] =>
-  plan.valueOrNull()?.topics.some(({ was }) => was === 'replace') === true ? ['partitions', 'contents', 'rights'] : ['contents', 'rights']
+  plan.valueOrNull()?.topics.some(({ was }) => was === 'replace') === true
+    ? ['partitions', 'contents', 'rights']
+    : ['contents', 'rights']
 
 export const checkRestorePermissions = (restore: RestoreContext): Step =>
   inspect<PermissionCheckResult>({
@@ -266,8 +347,14 @@ export const checkRestorePermissions = (restore: RestoreContext): Step =>
     aspects: ['contents', 'rights'],
     budget: { expected: seconds(5), deadline: minutes(10) },
     resolve: (world) =>
-      retryWhileUnknown(world, (now) => resolvePermissions(restore, world, now), { aspects: listPermissionAspects(restore), timeout: BUSY_BROKER_TIMEOUT_MS }),
-    preview: (_, commands) => ({ sentence: 'ask the brokers what kdr may do', commands: [commands.kafka('kafka-acls', ['--list'])] }),
+      retryWhileUnknown(world, (now) => resolvePermissions(restore, world, now), {
+        aspects: listPermissionAspects(restore),
+        timeout: BUSY_BROKER_TIMEOUT_MS,
+      }),
+    preview: (_, commands) => ({
+      sentence: 'ask the brokers what kdr may do',
+      commands: [commands.kafka('kafka-acls', ['--list'])],
+    }),
     summary: ({ needs, unknown }) =>
       unknown.length === 0
         ? `kdr has every permission for ${plural(needs, 'topic and group', 'topics and groups')}`

@@ -4,11 +4,20 @@
 import { corruptArchiveError } from '../../backup/format/errors.ts'
 import { getBackupStatus } from '../../backup/format/manifest.ts'
 import { countRecordsUpTo, describeZstdFallback } from '../../backup/restore/batch-feed.ts'
-import { isSameRecordContent, readBackupRecord, readRestoreCheckpoint, readTargetRecord } from '../../backup/restore/checkpoint.ts'
+import {
+  isSameRecordContent,
+  readBackupRecord,
+  readRestoreCheckpoint,
+  readTargetRecord,
+} from '../../backup/restore/checkpoint.ts'
 import { type BrokerFreeSpace, computeLogDirFreeBytes } from '../../backup/restore/disk-space.ts'
 import type { RestoreOptions } from '../../backup/restore/options.ts'
 import { type PartitionRestoreFacts, planRestore, type RestorePlan } from '../../backup/restore/plan.ts'
-import { computePreservedBaseOffset, findRecreatedInChain, type StoredPartition } from '../../backup/restore/stored-partitions.ts'
+import {
+  computePreservedBaseOffset,
+  findRecreatedInChain,
+  type StoredPartition,
+} from '../../backup/restore/stored-partitions.ts'
 import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { selectTopicsToRestore, type TopicToRestore } from '../../backup/topic-selection.ts'
 import { findMetadataProblems } from '../../backup/verify/check-manifest.ts'
@@ -40,22 +49,38 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
   decide<ChosenBackup>({
     id: 'choose-backup',
     ...(options.pods === undefined
-      ? { title: 'Read the whole backup', why: 'kdr refuses a chain with a missing backup or a damaged byte before it creates anything.' }
-      : { title: 'Read the lists of the backup', why: 'kdr refuses a chain with a missing backup before it creates anything. Pods read the records.' }),
+      ? {
+          title: 'Read the whole backup',
+          why: 'kdr refuses a chain with a missing backup or a damaged byte before it creates anything.',
+        }
+      : {
+          title: 'Read the lists of the backup',
+          why: 'kdr refuses a chain with a missing backup before it creates anything. Pods read the records.',
+        }),
     budget: { expected: seconds(5), deadline: hours(24) },
     resolve: async (world) => {
       const { archives, lossy } = await open(world, world.clock.deadline(hours(24)))
       const newest = archives.at(-1)
       if (newest === undefined) return { blocked: `${options.name} is empty` }
       if (lossy !== null && !options.acceptLossy)
-        return { blocked: `${options.name} is not a complete copy: ${lossy}`, hint: 'to restore what it has, run the command again with --lossy' }
+        return {
+          blocked: `${options.name} is not a complete copy: ${lossy}`,
+          hint: 'to restore what it has, run the command again with --lossy',
+        }
       if (options.toTime !== null && Number.isNaN(options.toTime)) return { blocked: '--to-time is not a valid time' }
-      const broken = archives.flatMap(({ manifest }) => (manifest.status === 'complete' ? [] : manifest.incomplete.map((why) => `${manifest.name}: ${why}`)))
+      const broken = archives.flatMap(({ manifest }) =>
+        manifest.status === 'complete' ? [] : manifest.incomplete.map((why) => `${manifest.name}: ${why}`),
+      )
       return {
         target: {
           name: newest.manifest.name,
-          archives: archives.map(({ backupManifest }) => ({ name: backupManifest.name, sha256: backupManifest.manifest.sha256 })),
-          status: archives.every(({ manifest }) => manifest.status === 'complete') ? getBackupStatus(newest.backupManifest) : 'incomplete',
+          archives: archives.map(({ backupManifest }) => ({
+            name: backupManifest.name,
+            sha256: backupManifest.manifest.sha256,
+          })),
+          status: archives.every(({ manifest }) => manifest.status === 'complete')
+            ? getBackupStatus(newest.backupManifest)
+            : 'incomplete',
           incomplete: broken,
           lossy,
           date: newest.manifest.backup_date,
@@ -67,13 +92,21 @@ export const chooseBackupChain = (options: RestoreOptions, open: RestoreContext[
       commands: [`kdr backup show ${shellQuote(options.name)}`],
     }),
     summary: ({ archives, status, date, incomplete, lossy }) =>
-      compact([`${plural(archives.length, 'archive')}, taken ${date}, ${status}`, ...incomplete.slice(0, 3), lossy !== null && `LOSSY: ${lossy}`]).join('; '),
+      compact([
+        `${plural(archives.length, 'archive')}, taken ${date}, ${status}`,
+        ...incomplete.slice(0, 3),
+        lossy !== null && `LOSSY: ${lossy}`,
+      ]).join('; '),
   })
 
 // How much of a stored partition a restore keeps, and what of it the cluster already has.
 
 /** What a restore up to `toTime` keeps of a partition: the number of records, and whether they have no gaps. */
-const computeTimeCut = async (stored: StoredPartition, toTime: number, signal: AbortSignal): Promise<{ readonly records: number; readonly tail: boolean }> => {
+const computeTimeCut = async (
+  stored: StoredPartition,
+  toTime: number,
+  signal: AbortSignal,
+): Promise<{ readonly records: number; readonly tail: boolean }> => {
   let records = 0
   let cut = false
   let tail = true
@@ -120,25 +153,41 @@ interface TargetInspection {
   readonly signal: AbortSignal
 }
 
-const inspectTargetPartition = async ({ world, options, contents, signal }: TargetInspection, { name, source }: TopicToRestore, stored: StoredPartition) => {
+const inspectTargetPartition = async (
+  { world, options, contents, signal }: TargetInspection,
+  { name, source }: TopicToRestore,
+  stored: StoredPartition,
+) => {
   const { toTime } = options
   const cut = toTime !== null && stored.maxTimestamp > toTime ? await computeTimeCut(stored, toTime, signal) : null
   const records = cut?.records ?? stored.records
-  const preserve = options.offsets === 'auto' && cut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
+  const preserve =
+    options.offsets === 'auto' && cut?.tail !== false ? computePreservedBaseOffset(stored, records) : null
   const existing = contents.topics.get(name)
   const extent = existing?.partitions[stored.partition]
   const expected = { stored, records, preserve }
-  if (existing?.partitions.length !== source.partitions || extent?.known !== true) return { ...expected, checkpoint: null }
+  if (existing?.partitions.length !== source.partitions || extent?.known !== true)
+    return { ...expected, checkpoint: null }
   const loading = existing.overrides.known && hasLoadModeConfigs(existing.overrides.value)
   const at = { topic: name, partition: stored.partition }
-  return { ...expected, checkpoint: await readRestoreCheckpoint(world.backup, at, extent.value, { ...expected, toTime }, loading, signal) }
+  return {
+    ...expected,
+    checkpoint: await readRestoreCheckpoint(world.backup, at, extent.value, { ...expected, toTime }, loading, signal),
+  }
 }
 
-// Topics that an earlier run restored and that applications have written to since. The records of the backup come before the
-// new ones, so the restore leaves these topics as they are.
+// Topics that an earlier run restored and that applications have written to since. The records of the backup come
+// before the new ones, so the restore leaves these topics as they are.
 
-/** Whether the last record of the backup is at its planned offset. A record that has expired since cannot be compared. */
-const classifyPartition = async ({ world, options, signal }: TargetInspection, topic: string, { start, end }: OffsetExtent, seen: PartitionRestoreFacts) => {
+/**
+ * Whether the last record of the backup is at its planned offset. A record that has expired since cannot be compared.
+ */
+const classifyPartition = async (
+  { world, options, signal }: TargetInspection,
+  topic: string,
+  { start, end }: OffsetExtent,
+  seen: PartitionRestoreFacts,
+) => {
   const { stored, records, preserve, checkpoint } = seen
   if (checkpoint?.state === 'whole') return 'whole'
   if (checkpoint?.state === 'purged') return 'past'
@@ -164,7 +213,12 @@ const findTopicsWrittenSince = async (
   for (const { name, source } of selected) {
     const existing = inspection.contents.topics.get(name)
     const seen = partitions.get(source.name) ?? []
-    if (existing === undefined || existing.partitions.length !== seen.length || !existing.overrides.known || hasLoadModeConfigs(existing.overrides.value))
+    if (
+      existing === undefined ||
+      existing.partitions.length !== seen.length ||
+      !existing.overrides.known ||
+      hasLoadModeConfigs(existing.overrides.value)
+    )
       continue
     const all = await Promise.all(
       seen.map((one) => {
@@ -179,10 +233,16 @@ const findTopicsWrittenSince = async (
 
 const listBrokerDisks = ({ brokers }: Survey): readonly BrokerFreeSpace[] | null => {
   if (!brokers.known) return null
-  return brokers.value.map(({ id, logDirs }) => ({ broker: id, freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value) : null }))
+  return brokers.value.map(({ id, logDirs }) => ({
+    broker: id,
+    freeBytes: logDirs.known ? computeLogDirFreeBytes(logDirs.value) : null,
+  }))
 }
 
-const mapReplicasByPartition = (now: Survey, topics: readonly TopicToRestore[]): ReadonlyMap<string, readonly number[]> => {
+const mapReplicasByPartition = (
+  now: Survey,
+  topics: readonly TopicToRestore[],
+): ReadonlyMap<string, readonly number[]> => {
   const names = new Set(topics.map(({ name }) => name))
   const rows = listPartitionRows(now).filter(({ topic }) => names.has(topic))
   return new Map(rows.map((row) => [formatPartition(row), row.replicas]))
@@ -205,7 +265,10 @@ const findEmptySchemaTopics = (now: Survey): ReadonlySet<string> => {
   return new Set(view?.stored.known === true && view.stored.value.keys.length === 0 ? [view.topic] : [])
 }
 
-/** For a cluster that was lost and is rebuilt: the contents that the plan starts from, also while the cluster does not exist yet. */
+/**
+ * For a cluster that was lost and is rebuilt: the contents that the plan starts from, also while the cluster does not
+ * exist yet.
+ */
 type RebuiltContents = (now: Survey) => Survey['contents']
 
 export const resolveRestorePlan = async (
@@ -225,22 +288,29 @@ export const resolveRestorePlan = async (
   if (last === undefined) return { blocked: `${options.name} is empty` }
   const metadata = await last.metadata(signal)
   // An archive of the old script also lists consumer offsets of topics that it did not keep.
-  if (chain.lossy === null) for (const problem of findMetadataProblems(last.manifest, metadata)) throw corruptArchiveError(problem)
+  if (chain.lossy === null)
+    for (const problem of findMetadataProblems(last.manifest, metadata)) throw corruptArchiveError(problem)
   const { topics: chosen, notRestored, unmatchedGlobs } = selectTopicsToRestore(metadata.topics, options)
   if (unmatchedGlobs.length > 0)
-    return { blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`, hint: `kdr backup show ${shellQuote(options.name)}` }
+    return {
+      blocked: `the backup has no topic ${unmatchedGlobs.join(' or ')}`,
+      hint: `kdr backup show ${shellQuote(options.name)}`,
+    }
   const unreadable = describeUnreadableTopic(contents, chosen)
   if (unreadable !== null) return { unknown: unreadable, hint: 'kdr diagnose' }
   const listSources = (topics: readonly TopicToRestore[]) => topics.map(({ source }) => source.name)
   const stored = indexStoredPartitions(chain, listSources(chosen))
   const inspection = { world, options, contents, signal }
-  const all = chosen.flatMap((topic) => Array.from({ length: topic.source.partitions }, (_, partition) => ({ topic, partition })))
+  const all = chosen.flatMap((topic) =>
+    Array.from({ length: topic.source.partitions }, (_, partition) => ({ topic, partition })),
+  )
   const inspected = await mapConcurrently(all, computeCompareConcurrency(stored.values()), ({ topic, partition }) =>
     inspectTargetPartition(inspection, topic, getStoredPartition(stored, { topic: topic.source.name, partition })),
   )
   const partitions = new Map<string, PartitionRestoreFacts[]>(chosen.map(({ source }) => [source.name, []]))
   for (const one of inspected) partitions.get(one.stored.topic)?.push(one)
-  const writtenSince = rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
+  const writtenSince =
+    rebuilt === null ? new Set<string>() : await findTopicsWrittenSince(inspection, chosen, partitions)
   const selected = chosen.filter(({ name }) => !writtenSince.has(name))
   const planned = planRestore({
     options,
@@ -248,7 +318,11 @@ export const resolveRestorePlan = async (
     partitions,
     contents,
     lossy: chain.lossy,
-    ids: new Map(now.partitions.known ? now.partitions.value.topics.flatMap(({ name, id }) => (id === null ? [] : [[name, id]])) : []),
+    ids: new Map(
+      now.partitions.known
+        ? now.partitions.value.topics.flatMap(({ name, id }) => (id === null ? [] : [[name, id]]))
+        : [],
+    ),
     disks: listBrokerDisks(now),
     replicas: mapReplicasByPartition(now, selected),
     now: now.takenAt,
@@ -260,16 +334,23 @@ export const resolveRestorePlan = async (
   const notes = compact([
     ...listTopicOperatorWarnings(now, backedUpTopics),
     ...[...findRecreatedInChain(chain.archives, listSources(selected))].map(
-      ([topic, name]) => `${topic} was deleted and recreated between two backups of the chain: records from before ${name} are not restored`,
+      ([topic, name]) =>
+        `${topic} was deleted and recreated between two backups of the chain: ` +
+        `records from before ${name} are not restored`,
     ),
-    writtenSince.size > 0 && `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
+    writtenSince.size > 0 &&
+      `left unchanged, because clients have written to it since it was restored: ${joinTruncated([...writtenSince])}`,
     ...planned.plan.notes,
     restoresData({ options }) && describeZstdFallback([...stored.values()]),
   ])
   return { target: { ...planned.plan, notRestored: [...notRestored, ...planned.plan.notRestored], notes } }
 }
 
-export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext['open'], rebuilt: RebuiltContents | null = null): Decision<RestorePlan> =>
+export const checkRestoreTarget = (
+  options: RestoreOptions,
+  open: RestoreContext['open'],
+  rebuilt: RebuiltContents | null = null,
+): Decision<RestorePlan> =>
   decide<RestorePlan>({
     id: 'check-target',
     title: 'Check whether the cluster can take the backup',
@@ -277,18 +358,23 @@ export const checkRestoreTarget = (options: RestoreOptions, open: RestoreContext
     aspects: ['contents'],
     budget: { expected: minutes(1), deadline: hours(12) },
     resolve: (world) => resolveRestorePlan(world, options, open, rebuilt),
-    // Journals of kdr 246e94d have no `beyond`: that version restored retention at once. They have no `replaces` either.
+    // Journals of kdr 246e94d have no `beyond`: that version restored retention at once. They have no `replaces`
+    // either.
     migrate: ({ topics, ...journalled }) => ({
       beyond: [],
       ...journalled,
       topics: Array.isArray(topics) ? topics.map((topic: object) => ({ replaces: null, ...topic })) : topics,
     }),
     preview: ({ topics }, commands) => ({
-      sentence: `${plural(topics.length, 'topic')}, ${topics.filter(({ was }) => was === 'missing').length} of them to be created`,
+      sentence:
+        `${plural(topics.length, 'topic')}, ` +
+        `${topics.filter(({ was }) => was === 'missing').length} of them to be created`,
       commands: [commands.kafka('kafka-topics', ['--describe'])],
     }),
     summary: ({ topics, partitions, records, bytes, notes }) => {
-      const data = restoresData({ options }) ? `, ${plural(partitions.length, 'partition')}, ${plural(records, 'record')}, ${formatBytes(bytes)}` : ''
+      const data = restoresData({ options })
+        ? `, ${plural(partitions.length, 'partition')}, ${plural(records, 'record')}, ${formatBytes(bytes)}`
+        : ''
       return [`${plural(topics.length, 'topic')}${data}`, ...notes].join('; ')
     },
   })

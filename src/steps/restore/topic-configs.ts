@@ -45,7 +45,11 @@ const listTopicsBeyondRetention = (plan: RestorePlan): ReadonlySet<string> => {
 }
 
 /** The topic's final settings. kdr keeps retention that an operator has already restored. */
-export const computeFinalConfigs = ({ plan }: RestoreContext, now: Survey, { target, final }: TopicRestorePlan): Readonly<Record<string, string>> => {
+export const computeFinalConfigs = (
+  { plan }: RestoreContext,
+  now: Survey,
+  { target, final }: TopicRestorePlan,
+): Readonly<Record<string, string>> => {
   if (!listTopicsBeyondRetention(plan.value()).has(target)) return final
   const current = findTopicOverrides(now, target)
   const alreadyRestored = current !== null && !hasLoadModeConfigs(current) && !hasUnlimitedRetention(current)
@@ -54,14 +58,26 @@ export const computeFinalConfigs = ({ plan }: RestoreContext, now: Survey, { tar
 
 type TopicConfigChanges = Readonly<Record<string, string | null>>
 
-/** Changes the settings of these topics. Throws `settings-refused` with the refused ones, after it has changed the others. */
-const alterTopicConfigs = async ({ change }: WriteWorld, changesByTopic: ReadonlyMap<string, TopicConfigChanges>, signal: AbortSignal): Promise<void> => {
+/**
+ * Changes the settings of these topics. Throws `settings-refused` with the refused ones, after it has changed the
+ * others.
+ */
+const alterTopicConfigs = async (
+  { change }: WriteWorld,
+  changesByTopic: ReadonlyMap<string, TopicConfigChanges>,
+  signal: AbortSignal,
+): Promise<void> => {
   const refused = await change.restore.alterTopics(changesByTopic, signal)
-  if (refused.size > 0) throw new KdrError(`Kafka refused the settings of ${describeRefused(refused, 3)}`, { code: 'settings-refused' })
+  if (refused.size > 0)
+    throw new KdrError(`Kafka refused the settings of ${describeRefused(refused, 3)}`, { code: 'settings-refused' })
 }
 
 /** A null among the changes: the settings of that topic could not be read. */
-const checkConfigsChanged = (changes: readonly (TopicConfigChanges | null)[], done: string, describeLeft: (left: number) => string): StepProgress => {
+const checkConfigsChanged = (
+  changes: readonly (TopicConfigChanges | null)[],
+  done: string,
+  describeLeft: (left: number) => string,
+): StepProgress => {
   if (changes.includes(null)) return { state: 'unknown', detail: 'the settings of topics could not be read' }
   const left = changes.filter((each) => each !== null && Object.keys(each).length > 0).length
   return left === 0 ? { state: 'done', detail: done } : { state: 'not-started', detail: describeLeft(left) }
@@ -80,7 +96,11 @@ interface TopicConfigStepSpec extends Pick<Step, 'id' | 'title' | 'why'> {
 }
 
 /** The changes of the topics that need some, or why they are not known. */
-const collectConfigChanges = (now: Survey, plans: readonly TopicRestorePlan[], spec: TopicConfigStepSpec): ReadonlyMap<string, TopicConfigChanges> | string => {
+const collectConfigChanges = (
+  now: Survey,
+  plans: readonly TopicRestorePlan[],
+  spec: TopicConfigStepSpec,
+): ReadonlyMap<string, TopicConfigChanges> | string => {
   const changesByTopic = new Map<string, TopicConfigChanges>()
   for (const plan of plans) {
     const changes = computeConfigChanges(now, plan, spec)
@@ -135,7 +155,11 @@ const buildTopicConfigStep = (restore: RestoreContext, spec: TopicConfigStepSpec
       if (skip !== null) return { state: 'done', detail: skip }
       const changes = getTopicPlans(restore, target).map((plan) => computeConfigChanges(now, plan, spec))
       const all = plural(target.topics.length, 'topic')
-      return checkConfigsChanged(changes, `the settings of ${all} are as planned`, (left) => `${left} of ${all} do not have their settings yet`)
+      return checkConfigsChanged(
+        changes,
+        `the settings of ${all} are as planned`,
+        (left) => `${left} of ${all} do not have their settings yet`,
+      )
     },
   })
 
@@ -153,7 +177,9 @@ export const enterLoadMode = (restore: RestoreContext): Step =>
     // Once the final settings are restored, a resumed run does not suspend them again.
     skip: (now) => {
       if (!restoresData(restore)) return 'no data is restored'
-      return checkLoadProgress(restore, now).state === 'done' && listPartitionsBeforeBase(restore, now).length === 0 ? 'every record is already loaded' : null
+      return checkLoadProgress(restore, now).state === 'done' && listPartitionsBeforeBase(restore, now).length === 0
+        ? 'every record is already loaded'
+        : null
     },
   })
 
@@ -169,7 +195,10 @@ export const restoreTopicConfigs = (
     sentence: 'restore the settings',
     change: 'retention, compaction and limits apply as before',
     desired: (plan, now) => computeFinalConfigs(restore, now, plan),
-    previewed: ({ load, final }) => ({ ...(restoresData(restore) ? Object.fromEntries(Object.keys(load).map((key) => [key, null])) : {}), ...final }),
+    previewed: ({ load, final }) => ({
+      ...(restoresData(restore) ? Object.fromEntries(Object.keys(load).map((key) => [key, null])) : {}),
+      ...final,
+    }),
     removable: listLoadOnlyConfigs,
     skip: () => null,
   })
@@ -196,25 +225,40 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
     guards: [],
     budget: { expected: minutes(1), deadline: minutes(10) },
     losses: ({ topics }) => ({
-      partitions: topics.flatMap(({ topic, partitions }) => partitions.map((partition) => formatPartition({ topic, partition }))),
-      statement: topics.map(({ topic, records, by }) => `${topic}: at least ${plural(records, 'record')} beyond its retention, by ${by.join(' and ')}`),
+      partitions: topics.flatMap(({ topic, partitions }) =>
+        partitions.map((partition) => formatPartition({ topic, partition })),
+      ),
+      statement: topics.map(
+        ({ topic, records, by }) =>
+          `${topic}: at least ${plural(records, 'record')} beyond its retention, by ${by.join(' and ')}`,
+      ),
       challenge: `${sumBy(topics, ({ records }) => records)}`,
     }),
     resolve: async (world) => {
       const now = await world.survey()
       const suspended = restore.plan.value().beyond.filter(({ topic }) => isRetentionSuspended(now, topic))
-      return suspended.length === 0 ? { nothing: 'no record is beyond the retention of its topic' } : { target: { topics: suspended } }
+      return suspended.length === 0
+        ? { nothing: 'no record is beyond the retention of its topic' }
+        : { target: { topics: suspended } }
     },
     preview: ({ topics }, commands) => ({
       sentence: `restore the retention of ${joinTruncated(topics.map(({ topic }) => topic))} and let older records expire`,
       changes: ['if you decline, these topics keep every restored record'],
       commands: topics
         .slice(0, 5)
-        .map(({ topic }) => formatAlterConfigCommand(commands, { type: 'topic', name: topic }, { 'retention.ms': null, 'retention.bytes': null })),
+        .map(({ topic }) =>
+          formatAlterConfigCommand(
+            commands,
+            { type: 'topic', name: topic },
+            { 'retention.ms': null, 'retention.bytes': null },
+          ),
+        ),
     }),
     act: async (world, { topics }, signal) => {
       const now = await world.survey(['contents'])
-      const changes = topics.flatMap(({ topic }) => compact([computeRetentionChanges(restore, now, topic)]).map((each) => [topic, each] as const))
+      const changes = topics.flatMap(({ topic }) =>
+        compact([computeRetentionChanges(restore, now, topic)]).map((each) => [topic, each] as const),
+      )
       await alterTopicConfigs(world, new Map(changes), signal)
     },
     expect: (now, { topics }) =>

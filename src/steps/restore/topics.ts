@@ -17,11 +17,16 @@ export interface RestoreTopicsTarget {
   readonly topics: readonly string[]
 }
 
-/** How many topics and partitions kdr creates before it reports progress. Brokers create some hundred replicas a second. */
+/**
+ * How many topics and partitions kdr creates before it reports progress. Brokers create some hundred replicas a second.
+ */
 const TOPICS_PER_BATCH = 500
 const PARTITIONS_PER_BATCH = 2000
 
-export const getTopicPlans = ({ plan }: RestoreContext, { topics }: RestoreTopicsTarget): readonly TopicRestorePlan[] => {
+export const getTopicPlans = (
+  { plan }: RestoreContext,
+  { topics }: RestoreTopicsTarget,
+): readonly TopicRestorePlan[] => {
   const planned = indexTopicPlans(plan.value())
   return topics.flatMap((name) => planned.get(name) ?? [])
 }
@@ -43,16 +48,25 @@ export const withTopicOverrides = (
 const filterExistingTopics = ({ contents }: Survey, topics: readonly string[]): readonly string[] | null =>
   contents.known ? topics.filter((name) => contents.value.topics.has(name)) : null
 
-/** Topics of the plan that another client created meanwhile with other partitions or replicas. Brokers with auto.create.topics.enable do that. */
+/**
+ * Topics of the plan that another client created meanwhile with other partitions or replicas. Brokers with
+ * auto.create.topics.enable do that.
+ */
 export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestorePlan[]): readonly string[] =>
   plans.flatMap(({ target, partitions, replicationFactor }) => {
     const existing = now.contents.known ? now.contents.value.topics.get(target) : undefined
-    if (existing === undefined || (existing.partitions.length === partitions && existing.replicationFactor === replicationFactor)) return []
+    if (
+      existing === undefined ||
+      (existing.partitions.length === partitions && existing.replicationFactor === replicationFactor)
+    )
+      return []
     const actual = `${plural(existing.partitions.length, 'partition')} and replication factor ${existing.replicationFactor}`
     return [`${target} has ${actual}, not ${partitions} and ${replicationFactor}`]
   })
 
-const MISMATCH_HINT = 'another client created it meanwhile (auto.create.topics.enable?): stop that client, then restore with --existing recreate'
+const MISMATCH_HINT =
+  'another client created it meanwhile (auto.create.topics.enable?): ' +
+  'stop that client, then restore with --existing recreate'
 
 const checkTopicsDeleted = (now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
   const left = filterExistingTopics(now, topics)
@@ -89,23 +103,32 @@ export const deleteReplacedTopics = (restore: RestoreContext): Step =>
   })
 
 /** The settings that a topic is created with: the final ones when no data follows. */
-export const getInitialTopicConfigs = (restore: RestoreContext, { load, final }: TopicRestorePlan) => (restoresData(restore) ? load : final)
+export const getInitialTopicConfigs = (restore: RestoreContext, { load, final }: TopicRestorePlan) =>
+  restoresData(restore) ? load : final
 
 export const toNewTopics = (restore: RestoreContext, plans: readonly TopicRestorePlan[]): readonly NewTopic[] =>
-  plans.map((plan) => ({ name: plan.target, ...pick(plan, ['partitions', 'replicationFactor']), configs: getInitialTopicConfigs(restore, plan) }))
+  plans.map((plan) => ({
+    name: plan.target,
+    ...pick(plan, ['partitions', 'replicationFactor']),
+    configs: getInitialTopicConfigs(restore, plan),
+  }))
 
 const checkTopicsCreated = (restore: RestoreContext, now: Survey, { topics }: RestoreTopicsTarget): StepProgress => {
   const existing = filterExistingTopics(now, topics)
   if (existing === null) return { state: 'unknown', detail: TOPICS_UNREADABLE }
   const [mismatch] = describeTopicMismatches(now, getTopicPlans(restore, { topics }))
-  if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: `${mismatch}; ${MISMATCH_HINT}` }
+  if (mismatch !== undefined)
+    return { state: 'not-started', detail: mismatch, fatalReason: `${mismatch}; ${MISMATCH_HINT}` }
   const measure = { done: existing.length, total: topics.length, unit: 'topics' }
   return existing.length === topics.length
     ? { state: 'done', detail: `${plural(topics.length, 'topic')} created`, measure }
     : { state: 'not-started', detail: `${existing.length} of ${plural(topics.length, 'topic')} created`, measure }
 }
 
-const formatCreateCommand = (commands: PlatformCommands, { name, partitions, replicationFactor, configs }: NewTopic): string => {
+const formatCreateCommand = (
+  commands: PlatformCommands,
+  { name, partitions, replicationFactor, configs }: NewTopic,
+): string => {
   const shape = ['--partitions', String(partitions), '--replication-factor', String(replicationFactor)]
   const settings = Object.entries(configs).flatMap(([key, value]) => ['--config', `${key}=${value}`])
   return commands.kafka('kafka-topics', ['--create', '--topic', name, ...shape, ...settings])
@@ -115,7 +138,9 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
   act<RestoreTopicsTarget>({
     id: 'create-topics',
     title: 'Create the topics',
-    why: 'The topics get their old number of partitions. While kdr loads records, Kafka does not expire, compact or refuse them.',
+    why:
+      'The topics get their old number of partitions. ' +
+      'While kdr loads records, Kafka does not expire, compact or refuse them.',
     effect: 'change',
     aspects: ['contents'],
     guards: [],
@@ -133,21 +158,35 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
     },
     preview: ({ topics }, commands) => ({
       sentence: `create ${plural(topics.length, 'topic')}: ${joinTruncated(topics, 10)}`,
-      changes: [restoresData(restore) ? 'they keep every record until loading is finished' : 'they are empty and have their old settings'],
-      commands: toNewTopics(restore, getTopicPlans(restore, { topics }).slice(0, 5)).map((topic) => formatCreateCommand(commands, topic)),
+      changes: [
+        restoresData(restore)
+          ? 'they keep every record until loading is finished'
+          : 'they are empty and have their old settings',
+      ],
+      commands: toNewTopics(restore, getTopicPlans(restore, { topics }).slice(0, 5)).map((topic) =>
+        formatCreateCommand(commands, topic),
+      ),
     }),
     act: async (world, target, signal) => {
       const planned = toNewTopics(restore, getTopicPlans(restore, target))
       let done = 0
-      for (const batch of inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_BATCH, TOPICS_PER_BATCH)) {
+      for (const batch of inChunksBySize(
+        planned,
+        ({ partitions }) => partitions,
+        PARTITIONS_PER_BATCH,
+        TOPICS_PER_BATCH,
+      )) {
         const refused = await world.change.restore.createTopics(batch, signal)
         const first = [...refused].find(([, text]) => !text.includes('TOPIC_ALREADY_EXISTS'))
-        if (first !== undefined) throw new KdrError(`topic ${first[0]} was not created: ${first[1]}`, { code: 'topic-not-created' })
+        if (first !== undefined)
+          throw new KdrError(`topic ${first[0]} was not created: ${first[1]}`, { code: 'topic-not-created' })
         done += batch.length
         world.reportProgress({ detail: 'creating', measure: { done, total: planned.length, unit: 'topics' } })
       }
     },
     expect: (now, target) =>
-      withTopicOverrides(restore, now, target, (plan) => known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected')),
+      withTopicOverrides(restore, now, target, (plan) =>
+        known(new Map(Object.entries(getInitialTopicConfigs(restore, plan))), 'projected'),
+      ),
     done: (now, target) => checkTopicsCreated(restore, now, target),
   })

@@ -5,7 +5,12 @@
 import { type BackupMetadata, GAP_REASON_DELETED, getBackupStatus, isExpiredGap } from '../../backup/format/manifest.ts'
 import { createLazyArray } from '../../backup/format/packed-rows.ts'
 import { isSameRecordContent, readBackupRecord, readTargetRecord } from '../../backup/restore/checkpoint.ts'
-import { type NotRestoredItem, RESTORE_REPORT_STEP_ID, type RestoredPartition, type RestoreReport } from '../../backup/restore/options.ts'
+import {
+  type NotRestoredItem,
+  RESTORE_REPORT_STEP_ID,
+  type RestoredPartition,
+  type RestoreReport,
+} from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
 import type { StoredPartition } from '../../backup/restore/stored-partitions.ts'
 import { diffTopicConfigs, hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
@@ -60,12 +65,25 @@ export const samplePartitionPlans = (partitions: readonly PartitionRestorePlan[]
 }
 
 /** A survey that shows the contents and settings of every partition in `plans`. Throws `not-compared`. */
-const surveyUntilReadable = async (world: CompareWorld, plans: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<Survey> => {
-  const listUnreadable = (now: Survey) => plans.filter((plan) => findTargetExtent(now, plan) === null || findTopicOverrides(now, plan.target) === null)
+const surveyUntilReadable = async (
+  world: CompareWorld,
+  plans: readonly PartitionRestorePlan[],
+  signal: AbortSignal,
+): Promise<Survey> => {
+  const listUnreadable = (now: Survey) =>
+    plans.filter((plan) => findTargetExtent(now, plan) === null || findTopicOverrides(now, plan.target) === null)
   const nameUnreadable = (now: Survey) => joinTruncatedBy(listUnreadable(now), formatTargetPartition, 3)
   const isReadable = (now: Survey) => listUnreadable(now).length === 0
-  const onWait = firstTimeOnly((now: Survey) => world.reportProgress({ detail: `waiting for the offsets and settings of ${nameUnreadable(now)}` }))
-  const last = await surveyUntil(world, isReadable, { aspects: ['contents'], every: seconds(2), attempts: MAX_SURVEY_ATTEMPTS, signal, onWait })
+  const onWait = firstTimeOnly((now: Survey) =>
+    world.reportProgress({ detail: `waiting for the offsets and settings of ${nameUnreadable(now)}` }),
+  )
+  const last = await surveyUntil(world, isReadable, {
+    aspects: ['contents'],
+    every: seconds(2),
+    attempts: MAX_SURVEY_ATTEMPTS,
+    signal,
+    onWait,
+  })
   if (isReadable(last)) return last
   throw new KdrError(`the offsets or settings of ${nameUnreadable(last)} could not be read: kdr has compared nothing`, {
     code: 'not-compared',
@@ -76,12 +94,21 @@ const surveyUntilReadable = async (world: CompareWorld, plans: readonly Partitio
 
 /** Nothing expires in a topic while kdr loads it, so missing first records were deleted by another client. */
 const recordsDeletedError = (plan: PartitionRestorePlan, { start }: OffsetExtent): KdrError =>
-  new KdrError(`${formatTargetPartition(plan)} begins at offset ${start}, not at ${plan.base}: something deleted its first records during the restore`, {
-    code: 'restored-deleted',
-    hint: 'stop the application that deletes records or recreates topics, then restore with --existing recreate or another --topic-prefix',
-  })
+  new KdrError(
+    `${formatTargetPartition(plan)} begins at offset ${start}, not at ${plan.base}: ` +
+      'something deleted its first records during the restore',
+    {
+      code: 'restored-deleted',
+      hint:
+        'stop the application that deletes records or recreates topics, ' +
+        'then restore with --existing recreate or another --topic-prefix',
+    },
+  )
 
-/** The number of partitions in which at least one record could be compared. Throws `restore-differs` (exit 21) and `restored-deleted`. */
+/**
+ * The number of partitions in which at least one record could be compared. Throws `restore-differs` (exit 21) and
+ * `restored-deleted`.
+ */
 export const compareBoundaryRecords = async (
   world: CompareWorld,
   { options, stored }: LoadSource,
@@ -95,7 +122,8 @@ export const compareBoundaryRecords = async (
     const overrides = findTopicOverrides(now, plan.target)
     if (partitionBackup === undefined || extent === null || overrides === null)
       throw new Error(`${formatTargetPartition(plan)} has disappeared from the plan or the survey`)
-    if (hasLoadModeConfigs(overrides) && extent.start > plan.base + BigInt(plan.gone)) throw recordsDeletedError(plan, extent)
+    if (hasLoadModeConfigs(overrides) && extent.start > plan.base + BigInt(plan.gone))
+      throw recordsDeletedError(plan, extent)
     let same = false
     for (const index of new Set([0, plan.records - 1])) {
       const offset = plan.base + BigInt(index)
@@ -106,14 +134,20 @@ export const compareBoundaryRecords = async (
         readTargetRecord(world.backup, toTargetPartition(plan), offset, signal),
       ])
       if (expected === null)
-        throw new KdrError(`the backup has no record ${index} for ${formatTargetPartition(plan)}`, { code: 'archive-corrupt', exit: 'corrupt' })
+        throw new KdrError(`the backup has no record ${index} for ${formatTargetPartition(plan)}`, {
+          code: 'archive-corrupt',
+          exit: 'corrupt',
+        })
       if (found !== null && isSameRecordContent(expected, found)) {
         same = true
         continue
       }
       // Compaction has removed it since the settings were restored, as can happen in a resumed run.
       if (found === null && !hasLoadModeConfigs(overrides)) continue
-      throw new KdrError(`${formatTargetPartition(plan)}: the record at offset ${offset} differs from the backup`, { code: 'restore-differs', exit: 'corrupt' })
+      throw new KdrError(`${formatTargetPartition(plan)}: the record at offset ${offset} differs from the backup`, {
+        code: 'restore-differs',
+        exit: 'corrupt',
+      })
     }
     return same
   })
@@ -121,7 +155,11 @@ export const compareBoundaryRecords = async (
 }
 
 const describeComparison = (compared: number, sampled: number): string => {
-  if (compared === 0) return `nothing to compare: the first and last records of ${plural(sampled, 'partition')} have expired or were compacted`
+  if (compared === 0)
+    return (
+      `nothing to compare: the first and last records of ${plural(sampled, 'partition')} have ` +
+      'expired or were compacted'
+    )
   const rest = compared < sampled ? `; ${sampled - compared} more could not be compared` : ''
   return `first and last records match the backup in ${plural(compared, 'partition')}${rest}`
 }
@@ -147,15 +185,19 @@ export const compareRestoredRecords = (restore: RestoreContext): Step => {
         return
       }
       const stored = await openStoredPartitions(restore, world, signal)
-      compared = describeComparison(await compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal), partitions)
+      compared = describeComparison(
+        await compareBoundaryRecords(world, { options: restore.options, stored }, sample(), signal),
+        partitions,
+      )
     },
     expect: (now) => now,
-    done: () => (compared === null ? { state: 'not-started', detail: 'not compared' } : { state: 'done', detail: compared }),
+    done: () =>
+      compared === null ? { state: 'not-started', detail: 'not compared' } : { state: 'done', detail: compared },
   })
 }
 
-// The report's row for each partition: the offsets of its records now, and up to which offset of the source it has them.
-// `kdr assess` needs the rows to count losses, because offsets of two different logs cannot be subtracted.
+// The report's row for each partition: the offsets of its records now, and up to which offset of the source it has
+// them. `kdr assess` needs the rows to count losses, because offsets of two different logs cannot be subtracted.
 
 /** The number of records that the source had and the target does not have. */
 const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): number =>
@@ -166,7 +208,12 @@ const countLackingRecords = ({ records, gaps }: StoredPartition, kept: number): 
 const computeRestoredUntil = ({ maxTimestamp }: StoredPartition, toTime: Instant | null): Instant =>
   toTime === null ? maxTimestamp : Math.min(maxTimestamp, toTime)
 
-const listRestoredPartitions = async (restore: RestoreContext, world: ReadWorld, now: Survey, signal: AbortSignal): Promise<readonly RestoredPartition[]> => {
+const listRestoredPartitions = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  now: Survey,
+  signal: AbortSignal,
+): Promise<readonly RestoredPartition[]> => {
   const { partitions } = restore.plan.value()
   if (partitions.length === 0) return []
   const stored = await openStoredPartitions(restore, world, signal)
@@ -195,7 +242,10 @@ const listUnreadableConfigs = (restore: RestoreContext, now: Survey): readonly s
 const listMismatchedConfigs = (restore: RestoreContext, now: Survey): readonly string[] =>
   restore.plan.value().topics.flatMap((plan) => {
     const current = findTopicOverrides(now, plan.target)
-    const matches = current !== null && Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listLoadOnlyConfigs(plan))).length === 0
+    const matches =
+      current !== null &&
+      Object.keys(diffTopicConfigs(current, computeFinalConfigs(restore, now, plan), listLoadOnlyConfigs(plan)))
+        .length === 0
     return matches ? [] : [plan.target]
   })
 
@@ -217,25 +267,36 @@ export const verifyRestoredTopics = (restore: RestoreContext, skipReason?: (now:
     done: (now, { topics }) => {
       if (topics === 0) return { state: 'done', detail: 'not checked: the restore has no topic' }
       const loaded = checkLoadProgress(restore, now)
-      if (loaded.state !== 'done') return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
+      if (loaded.state !== 'done')
+        return { ...loaded, state: loaded.state === 'not-started' ? 'under-way' : loaded.state }
       const [returned] = listPartitionsBeforeBase(restore, now)
       if (returned !== undefined) {
-        const detail = `${formatTargetPartition(returned)} begins with empty records again: its broker died before it saved their deletion. Run the same command again to delete them`
+        const detail =
+          `${formatTargetPartition(returned)} begins with empty records again: ` +
+          'its broker died before it saved their deletion. Run the same command again to delete them'
         return { state: 'not-started', detail, fatalReason: detail }
       }
       const [mismatch] = describeTopicMismatches(now, restore.plan.value().topics)
       if (mismatch !== undefined) return { state: 'not-started', detail: mismatch, fatalReason: mismatch }
       const unreadable = listUnreadableConfigs(restore, now)
-      if (unreadable.length > 0) return { state: 'unknown', detail: `the settings of ${joinTruncated(unreadable, 3)} could not be read` }
+      if (unreadable.length > 0)
+        return { state: 'unknown', detail: `the settings of ${joinTruncated(unreadable, 3)} could not be read` }
       const mismatched = listMismatchedConfigs(restore, now)
-      if (mismatched.length > 0) return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
+      if (mismatched.length > 0)
+        return { state: 'under-way', detail: `${mismatched.slice(0, 3).join(', ')} do not have their settings yet` }
       return { state: 'done', detail: `the backup matches ${plural(topics, 'topic')}; ${loaded.detail}` }
     },
   })
 
-const listBackupGaps = async (restore: RestoreContext, world: ReadWorld, signal: AbortSignal): Promise<readonly NotRestoredItem[]> => {
+const listBackupGaps = async (
+  restore: RestoreContext,
+  world: ReadWorld,
+  signal: AbortSignal,
+): Promise<readonly NotRestoredItem[]> => {
   const stored = [...(await openStoredPartitions(restore, world, signal)).values()]
-  return stored.flatMap((partition) => partition.gaps.map(({ from, to, why }) => ({ what: `${formatPartition(partition)} ${from} to ${to}`, why })))
+  return stored.flatMap((partition) =>
+    partition.gaps.map(({ from, to, why }) => ({ what: `${formatPartition(partition)} ${from} to ${to}`, why })),
+  )
 }
 
 /** Lists the metadata that this restore did not bring back, apart from what no restore can. */
@@ -244,7 +305,9 @@ type UnrestoredLister = (metadata: BackupMetadata, now: Survey) => readonly NotR
 const listUnrestoredPasswords: UnrestoredLister = ({ scramUsers }) =>
   scramUsers.map(({ user, mechanisms }) => ({
     what: `user ${user}`,
-    why: `Kafka does not reveal passwords: set the password again (${mechanisms.map(({ mechanism, iterations }) => `${mechanism}, ${iterations} iterations`).join('; ')})`,
+    why:
+      'Kafka does not reveal passwords: set the password again ' +
+      `(${mechanisms.map(({ mechanism, iterations }) => `${mechanism}, ${iterations} iterations`).join('; ')})`,
   }))
 
 const listUnrestoredMetadata = (
@@ -261,7 +324,10 @@ const listUnrestoredMetadata = (
     acls > 0 && { what: plural(acls, 'ACL'), why: hasAuthorizer(now) ? partly : 'this cluster has no authorizer' },
     quotas > 0 && { what: plural(quotas, 'quota'), why: partly },
     ...listUnrestored(metadata, now),
-    schemas && { what: 'schemas', why: 'restore them with kdr recover schema-registry --schemas, or with the topic _schemas' },
+    schemas && {
+      what: 'schemas',
+      why: 'restore them with kdr recover schema-registry --schemas, or with the topic _schemas',
+    },
   ])
 }
 
@@ -271,22 +337,34 @@ const listOmittedRecords = ({ options, chosen }: RestoreContext): readonly NotRe
       what: 'records younger than --to-time',
       why: 'kdr compares the timestamps of the records; the topics may have been in another state at that time',
     },
-    chosen.value().lossy !== null && { what: 'records that the old script did not keep', why: chosen.value().lossy ?? '' },
+    chosen.value().lossy !== null && {
+      what: 'records that the old script did not keep',
+      why: chosen.value().lossy ?? '',
+    },
     ...chosen.value().incomplete.map((why) => ({ what: 'part of the backup', why })),
   ])
 
-export const reportRestore = (restore: RestoreContext, groupPlan: Decision<GroupRestorePlan>, listUnrestored = listUnrestoredPasswords): Step =>
+export const reportRestore = (
+  restore: RestoreContext,
+  groupPlan: Decision<GroupRestorePlan>,
+  listUnrestored = listUnrestoredPasswords,
+): Step =>
   decide<RestoreReport>({
     id: RESTORE_REPORT_STEP_ID,
     title: 'List what was restored and what was not',
-    why: 'A backup cannot bring back passwords, some settings and the offsets of running groups. These need your attention.',
+    why:
+      'A backup cannot bring back passwords, some settings and the offsets of running groups. ' +
+      'These need your attention.',
     budget: { expected: seconds(2), deadline: minutes(10) },
     resolve: async (world) => {
       // The partitions have the ids of the new topics.
       const now = await world.survey(['partitions', 'contents', 'rights'])
       const signal = world.clock.deadline(minutes(10))
       const plan = restore.plan.value()
-      const lacks = restore.chosen.value().status === 'incomplete' || countExpiredRecords(plan.partitions) > 0 || groupPlan.value().behind.length > 0
+      const lacks =
+        restore.chosen.value().status === 'incomplete' ||
+        countExpiredRecords(plan.partitions) > 0 ||
+        groupPlan.value().behind.length > 0
       const report: RestoreReport = {
         schema: 'kdr/restore/1',
         name: restore.chosen.value().name,
@@ -301,7 +379,9 @@ export const reportRestore = (restore: RestoreContext, groupPlan: Decision<Group
         notRestored: [
           ...plan.notRestored,
           ...(restoresData(restore) ? await listBackupGaps(restore, world, signal) : []),
-          ...(restoresMetadata(restore) ? listUnrestoredMetadata(restore, await readChosenMetadata(restore, world, signal), now, listUnrestored) : []),
+          ...(restoresMetadata(restore)
+            ? listUnrestoredMetadata(restore, await readChosenMetadata(restore, world, signal), now, listUnrestored)
+            : []),
           ...groupPlan.value().notRestored,
           ...listOmittedRecords(restore),
         ],
@@ -313,6 +393,8 @@ export const reportRestore = (restore: RestoreContext, groupPlan: Decision<Group
     summary: ({ records, topics, notRestored }) => {
       const restored = `${plural(topics, 'topic')}, ${plural(records, 'record')}`
       const names = notRestored.slice(0, 5).map(({ what }) => what)
-      return names.length === 0 ? restored : `${restored}; not restored: ${names.join(', ')}${notRestored.length > 5 ? ' …' : ''}`
+      return names.length === 0
+        ? restored
+        : `${restored}; not restored: ${names.join(', ')}${notRestored.length > 5 ? ' …' : ''}`
     },
   }).step

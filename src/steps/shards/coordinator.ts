@@ -1,24 +1,31 @@
-// The coordinator of a sharded restore, and the protocol of all its processes. They share only the cluster, whose offsets
-// show the progress, and marker files in the backup store, each written once (backup/restore/shard-markers.ts). The files
-// of one load are named `restores/<cluster>.<run>-<random>.*.json`. With --shard 1/N the coordinator loads shard 1
-// itself. With --in-cluster, pods load all shards, and the coordinator loads nothing.
+// The coordinator of a sharded restore, and the protocol of all its processes. They share only the cluster, whose
+// offsets show the progress, and marker files in the backup store, each written once (backup/restore/shard-markers.ts).
+// The files of one load are named `restores/<cluster>.<run>-<random>.*.json`. With --shard 1/N the coordinator loads
+// shard 1 itself. With --in-cluster, pods load all shards, and the coordinator loads nothing.
 //
-//  1. Before the first change of its run, the coordinator stops the loads of other runs (`stopEarlierLoadsFirst`): it writes
-//     their `over` marker, waits for their writers as in 5, and removes their files.
-//  2. It publishes `plan`: options, archives, partitions and one producer id for all processes. A resumed run keeps its load
-//     if the plan is the same. Then it stops every other load again: of two runs that begin together, one sees the other.
-//  3. It claims its shard. With --shard that is shard 1, after it has loaded `_schemas` as shard 0. With pods it is shard 0.
-//  4. A worker (worker.ts) waits for that claim, checks that plan and archives are the ones it means and that the topics are
-//     in load mode, and claims its own shard. Each process computes the same assignment of partitions from the plan.
-//  5. A claim is the file `shard-<shard>.<n>` with the next free n, and the highest n owns the shard. The new owner waits until
-//     each earlier one has written `shard-<shard>.<n>.left` or is proven gone, for at most 2 min (backup/restore/shard-lease.ts).
-//  6. A process writes records only while it has a lease: every 5 s it reads the markers and the cluster id, which counts for
-//     20 s. It stops at a higher claim (`shard-taken`), and at `over`, a missing plan or another cluster (`load-over`).
+//  1. Before the first change of its run, the coordinator stops the loads of other runs (`stopEarlierLoadsFirst`): it
+//     writes their `over` marker, waits for their writers as in 5, and removes their files.
+//  2. It publishes `plan`: options, archives, partitions and one producer id for all processes. A resumed run keeps its
+//     load if the plan is the same. Then it stops every other load again: of two runs that begin together, one sees the
+//     other.
+//  3. It claims its shard. With --shard that is shard 1, after it has loaded `_schemas` as shard 0. With pods it is
+//     shard 0.
+//  4. A worker (worker.ts) waits for that claim, checks that plan and archives are the ones it means and that the
+//     topics are in load mode, and claims its own shard. Each process computes the same assignment of partitions from
+//     the plan.
+//  5. A claim is the file `shard-<shard>.<n>` with the next free n, and the highest n owns the shard. The new owner
+//     waits until each earlier one has written `shard-<shard>.<n>.left` or is proven gone, for at most 2 min
+//     (backup/restore/shard-lease.ts).
+//  6. A process writes records only while it has a lease: every 5 s it reads the markers and the cluster id, which
+//     counts for 20 s. It stops at a higher claim (`shard-taken`), and at `over`, a missing plan or another cluster
+//     (`load-over`).
 //  7. The owner continues each partition at its log end offset (restore/loader.ts), and then writes `left`.
-//  8. The coordinator watches the offsets (monitors.ts). With --shard it takes over a shard that loads nothing for too long, as
-//     in 5. With pods it waits until each has loaded and compared its shard; a pod that finds no coordinator for 10 min before 4 ends.
-//  9. At the end the coordinator writes `over` and removes the files, unless another process has claimed its shard. After an
-//     error it only writes `over`: --shard workers then wait for the resumed run. Pods go on after Ctrl-C or an unknown outcome.
+//  8. The coordinator watches the offsets (monitors.ts). With --shard it takes over a shard that loads nothing for too
+//     long, as in 5. With pods it waits until each has loaded and compared its shard; a pod that finds no coordinator
+//     for 10 min before 4 ends.
+//  9. At the end the coordinator writes `over` and removes the files, unless another process has claimed its shard.
+//     After an error it only writes `over`: --shard workers then wait for the resumed run. Pods go on after Ctrl-C or
+//     an unknown outcome.
 import {
   acquireRestoreShard,
   type HeldRestoreShard,
@@ -46,11 +53,19 @@ import type { RestoreWorkerPods } from '../../ports/workers.ts'
 import type { WriteWorld } from '../../ports/world.ts'
 import { hours, minutes, plural } from '../../units.ts'
 import { isFullyLoaded, needsReplacement, type RestoreContext, restoresData } from '../restore/context.ts'
-import { assignPartitionsToShards, isSchemasPartition, type LoadSource, type LoadWorld, loadPlannedPartitions } from '../restore/loader.ts'
+import {
+  assignPartitionsToShards,
+  isSchemasPartition,
+  type LoadSource,
+  type LoadWorld,
+  loadPlannedPartitions,
+} from '../restore/loader.ts'
 import { LoaderPodMonitor, WorkerShardMonitor } from './monitors.ts'
 
-export const readClusterId = async ({ backup }: Pick<LoadWorld, 'backup'>, signal: AbortSignal): Promise<string | null> =>
-  (await backup.topics([], signal)).clusterId
+export const readClusterId = async (
+  { backup }: Pick<LoadWorld, 'backup'>,
+  signal: AbortSignal,
+): Promise<string | null> => (await backup.topics([], signal)).clusterId
 
 const buildSharedLoadPorts = (world: LoadWorld, { markers }: ShardedLoadSetup): ShardedLoadPorts => ({
   markers,
@@ -61,7 +76,8 @@ const buildSharedLoadPorts = (world: LoadWorld, { markers }: ShardedLoadSetup): 
 const reportTo = (world: LoadWorld) => (detail: string) => world.reportProgress({ detail })
 
 /** A wait must end with the first Ctrl-C. */
-const withInterrupt = (world: LoadWorld, signal: AbortSignal): AbortSignal => AbortSignal.any([signal, world.interruptSignal])
+const withInterrupt = (world: LoadWorld, signal: AbortSignal): AbortSignal =>
+  AbortSignal.any([signal, world.interruptSignal])
 
 /** Stops the loads that kdr can list. If it may not list them, the operator got a warning before the first change. */
 const stopEarlierLoads = async (world: WriteWorld, sharing: ShardedLoadSetup, signal: AbortSignal): Promise<void> => {
@@ -86,12 +102,20 @@ export const stopEarlierLoadsFirst = (sharing: ShardedLoadSetup | undefined): ((
   let warnedStep: string | null = null
   return (step) => {
     if (sharing === undefined || !isWriteStep(step)) return step
-    const warning = `kdr may not list ${sharing.markers.store.location}, so it cannot stop another kdr that still loads an earlier restore: make sure that none does`
+    const warning =
+      `kdr may not list ${sharing.markers.store.location}, ` +
+      'so it cannot stop another kdr that still loads an earlier restore: make sure that none does'
     return {
       ...step,
       resolve: async (world) => {
         const resolution = await step.resolve(world)
-        if ('target' in resolution && !stopped && warnedStep === null && !(await canListLoads(sharing, world.clock.deadline(minutes(1))))) warnedStep = step.id
+        if (
+          'target' in resolution &&
+          !stopped &&
+          warnedStep === null &&
+          !(await canListLoads(sharing, world.clock.deadline(minutes(1))))
+        )
+          warnedStep = step.id
         return resolution
       },
       preview: (target, commands) => {
@@ -115,20 +139,44 @@ interface Coordinator {
 }
 
 /** The load that this run began before it was killed, if its plan is still the same; else null. */
-const findResumableLoad = async ({ world, restore, sharing: { markers } }: Coordinator, cluster: string, shardCount: number, signal: AbortSignal) => {
+const findResumableLoad = async (
+  { world, restore, sharing: { markers } }: Coordinator,
+  cluster: string,
+  shardCount: number,
+  signal: AbortSignal,
+) => {
   const loads = await listShardedLoads(markers, cluster, signal)
   const load = loads.findLast(({ id, over }) => !over && id.startsWith(buildRunLoadPrefix(cluster, world.run)))
   if (load === undefined) return null
   const read = await readLoadPlan(markers, load, signal).catch(onCode(null, 'shard-unreadable'))
-  return read?.plan.of === shardCount && isSameTarget(read.partitions, restore.plan.value().partitions) ? { load, producer: read.plan.producer } : null
+  return read?.plan.of === shardCount && isSameTarget(read.partitions, restore.plan.value().partitions)
+    ? { load, producer: read.plan.producer }
+    : null
 }
 
-const publishNewLoad = async ({ world, restore, sharing: { markers } }: Coordinator, cluster: string, shardCount: number, signal: AbortSignal) => {
+const publishNewLoad = async (
+  { world, restore, sharing: { markers } }: Coordinator,
+  cluster: string,
+  shardCount: number,
+  signal: AbortSignal,
+) => {
   const { run, clock, change } = world
-  const load: ShardedLoad = { id: `${buildRunLoadPrefix(cluster, run)}${clock.randomHex(3)}`, over: false, claims: new Map() }
+  const load: ShardedLoad = {
+    id: `${buildRunLoadPrefix(cluster, run)}${clock.randomHex(3)}`,
+    over: false,
+    claims: new Map(),
+  }
   const producer = await change.restore.producer(signal)
   const { archives } = restore.chosen.value()
-  const plan: ShardedLoadPlan = { schema: 'kdr/restore-plan/1', run, by: markers.processes.own, of: shardCount, options: restore.options, archives, producer }
+  const plan: ShardedLoadPlan = {
+    schema: 'kdr/restore-plan/1',
+    run,
+    by: markers.processes.own,
+    of: shardCount,
+    options: restore.options,
+    archives,
+    producer,
+  }
   await publishLoadPlan(markers, load.id, plan, restore.plan.value().partitions, signal)
   return { load, producer }
 }
@@ -137,14 +185,20 @@ const publishNewLoad = async ({ world, restore, sharing: { markers } }: Coordina
 const beginSharedLoad = async (coordinator: Coordinator, shardCount: number, signal: AbortSignal) => {
   const { world, sharing } = coordinator
   const cluster = await readClusterId(world, signal)
-  if (cluster === null) throw new KdrError('the brokers do not tell the id of the cluster, which several kdr need', { code: 'not-seen', exit: 'unknown' })
+  if (cluster === null)
+    throw new KdrError('the brokers do not tell the id of the cluster, which several kdr need', {
+      code: 'not-seen',
+      exit: 'unknown',
+    })
   const { load, producer } =
-    (await findResumableLoad(coordinator, cluster, shardCount, signal)) ?? (await publishNewLoad(coordinator, cluster, shardCount, signal))
+    (await findResumableLoad(coordinator, cluster, shardCount, signal)) ??
+    (await publishNewLoad(coordinator, cluster, shardCount, signal))
   const ports = buildSharedLoadPorts(world, sharing)
   const others = (await listShardedLoads(sharing.markers, cluster, signal)).filter(({ id }) => id !== load.id)
   if (others.length > 0) await stopShardedLoads(ports, others, reportTo(world), signal)
   const lease = new LoadWriteLease(load, cluster, ports)
-  const claimShard = (shard: number, isCoordinator = false) => acquireRestoreShard(lease, ports, shard, reportTo(world), signal, isCoordinator)
+  const claimShard = (shard: number, isCoordinator = false) =>
+    acquireRestoreShard(lease, ports, shard, reportTo(world), signal, isCoordinator)
   return { load, producer, lease, claimShard }
 }
 
@@ -152,7 +206,11 @@ const beginSharedLoad = async (coordinator: Coordinator, shardCount: number, sig
 const SCHEMAS_SHARD = 0
 
 /** Polls the workers' progress while the coordinator loads its own shard. A failed poll is retried. */
-const monitorWhile = async (refresh: () => Promise<void>, clock: WriteWorld['clock'], work: () => Promise<void>): Promise<void> => {
+const monitorWhile = async (
+  refresh: () => Promise<void>,
+  clock: WriteWorld['clock'],
+  work: () => Promise<void>,
+): Promise<void> => {
   const finished = new AbortController()
   const monitor = async (): Promise<void> => {
     while (!finished.signal.aborted) {
@@ -200,7 +258,11 @@ const loadAndSupervise = async (context: SupervisionContext, ownClaim: HeldResto
   }
 }
 
-export const coordinateShards = async (coordinator: Coordinator, shardCount: number, signal: AbortSignal): Promise<void> => {
+export const coordinateShards = async (
+  coordinator: Coordinator,
+  shardCount: number,
+  signal: AbortSignal,
+): Promise<void> => {
   const { world, restore, sharing, source } = coordinator
   const { clock } = world
   const { markers, takeoverTimeout } = sharing
@@ -222,7 +284,9 @@ export const coordinateShards = async (coordinator: Coordinator, shardCount: num
     const shared = { producer, others: () => monitor.describeProblems(clock.monotonic()) }
     const loadShare = (shard: number, { mayWrite }: HeldRestoreShard) =>
       loadPlannedPartitions(world, source, shares[shard - 1] ?? [], { ...shared, mayWrite }, signal)
-    await loadAndSupervise({ world, lease, monitor, load: loadShare, claimShard, stopSignal }, ownClaim).finally(ownClaim.release)
+    await loadAndSupervise({ world, lease, monitor, load: loadShare, claimShard, stopSignal }, ownClaim).finally(
+      ownClaim.release,
+    )
   } catch (error) {
     // The workers stop, and wait until this run resumes. Without the end marker, they finish their shards.
     await ownClaim?.end()
@@ -233,7 +297,11 @@ export const coordinateShards = async (coordinator: Coordinator, shardCount: num
   if (await ownClaim.end()) await removeLoadMarkers(markers, load, signal)
 }
 
-export const coordinateLoaderPods = async (coordinator: Coordinator, loaders: RestoreWorkerPods, signal: AbortSignal): Promise<void> => {
+export const coordinateLoaderPods = async (
+  coordinator: Coordinator,
+  loaders: RestoreWorkerPods,
+  signal: AbortSignal,
+): Promise<void> => {
   const { world, restore, sharing, source } = coordinator
   const { clock } = world
   const stopSignal = withInterrupt(world, signal)
@@ -254,9 +322,12 @@ export const coordinateLoaderPods = async (coordinator: Coordinator, loaders: Re
       world.reportProgress(monitor.describeProgress())
       return false
     }
-    await poll(clock, checkPods, { until: (done) => done, every: LEASE_POLL_INTERVAL_MS, signal: stopSignal }).finally(release)
+    await poll(clock, checkPods, { until: (done) => done, every: LEASE_POLL_INTERVAL_MS, signal: stopSignal }).finally(
+      release,
+    )
   } catch (error) {
-    // After Ctrl-C, the pods go on unless the operator deletes them. They also do if only this machine has lost its network.
+    // After Ctrl-C, the pods go on unless the operator deletes them. They also do if only this machine has lost its
+    // network.
     if (!world.interruptSignal.aborted && !hasCode(error, 'outcome-unknown')) await ownClaim?.end()
     throw error
   } finally {
@@ -265,7 +336,8 @@ export const coordinateLoaderPods = async (coordinator: Coordinator, loaders: Re
   if (await ownClaim.end()) await removeLoadMarkers(sharing.markers, load, signal)
 }
 
-// The pods start before the first change: a missing image, Secret or Kubernetes node must not leave a cluster half restored.
+// The pods start before the first change: a missing image, Secret or Kubernetes node must not leave a cluster half
+// restored.
 
 export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerPods): Step => {
   let started = false
@@ -282,7 +354,9 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
       const now = await world.survey(['partitions', 'contents'])
       const plan = restore.plan.value()
       const replaced = new Set(plan.topics.filter((topic) => needsReplacement(now, topic)).map(({ target }) => target))
-      const left = plan.partitions.some((each) => each.records > 0 && (replaced.has(each.target) || !isFullyLoaded(now, each)))
+      const left = plan.partitions.some(
+        (each) => each.records > 0 && (replaced.has(each.target) || !isFullyLoaded(now, each)),
+      )
       return left ? { target: { workers: loaders.workers } } : { nothing: 'every partition already has its records' }
     },
     preview: ({ workers }) => ({
@@ -296,6 +370,8 @@ export const startLoaderPods = (restore: RestoreContext, loaders: RestoreWorkerP
     },
     expect: (now) => now,
     done: (_, { workers }) =>
-      started ? { state: 'done', detail: `${plural(workers, 'pod')} will load the records` } : { state: 'not-started', detail: 'no pod runs' },
+      started
+        ? { state: 'done', detail: `${plural(workers, 'pod')} will load the records` }
+        : { state: 'not-started', detail: 'no pod runs' },
   })
 }

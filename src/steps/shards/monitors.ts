@@ -10,7 +10,13 @@ import type { Clock } from '../../ports/clock.ts'
 import type { RunLock } from '../../ports/run-store.ts'
 import type { ProgressUpdate } from '../../ports/world.ts'
 import { formatBytes, formatDuration, type Millis, minutes, plural, seconds } from '../../units.ts'
-import { countUnloadedRecords, findTargetExtent, formatTargetPartition, sumPlannedRecords, sumUnloadedRecords } from '../restore/context.ts'
+import {
+  countUnloadedRecords,
+  findTargetExtent,
+  formatTargetPartition,
+  sumPlannedRecords,
+  sumUnloadedRecords,
+} from '../restore/context.ts'
 
 const STALL_WARNING_MS: Millis = minutes(1)
 
@@ -25,7 +31,8 @@ const toUnloadedShard = (plans: readonly PartitionRestorePlan[]): ShardProgress 
   return { plans, total, remaining: total }
 }
 
-const computePercentLoaded = ({ total, remaining }: ShardProgress): number => (total === 0 ? 100 : Math.floor((100 * (total - remaining)) / total))
+const computePercentLoaded = ({ total, remaining }: ShardProgress): number =>
+  total === 0 ? 100 : Math.floor((100 * (total - remaining)) / total)
 
 const measureShards = (shards: readonly ShardProgress[]) => ({
   done: sumBy(shards, ({ total, remaining }) => total - remaining),
@@ -50,7 +57,13 @@ export class WorkerShardMonitor {
   constructor(shares: readonly (readonly PartitionRestorePlan[])[], stallTimeout: Millis, at: Millis) {
     this.#shardCount = shares.length
     this.#stallTimeout = stallTimeout
-    this.#workers = shares.slice(1).map((plans, index) => ({ ...toUnloadedShard(plans), shard: index + 2, claimCount: 0, progressedAt: at, unreadable: null }))
+    this.#workers = shares.slice(1).map((plans, index) => ({
+      ...toUnloadedShard(plans),
+      shard: index + 2,
+      claimCount: 0,
+      progressedAt: at,
+      unreadable: null,
+    }))
   }
 
   update(now: Survey, { claims }: ShardedLoad, at: Millis): void {
@@ -59,7 +72,12 @@ export class WorkerShardMonitor {
       // A shard with unreadable offsets counts neither as loaded nor as stalled.
       const unreadable = worker.plans.find((plan) => findTargetExtent(now, plan) === null)
       if (unreadable !== undefined)
-        return { ...worker, claimCount, progressedAt: at, unreadable: { name: formatTargetPartition(unreadable), since: worker.unreadable?.since ?? at } }
+        return {
+          ...worker,
+          claimCount,
+          progressedAt: at,
+          unreadable: { name: formatTargetPartition(unreadable), since: worker.unreadable?.since ?? at },
+        }
       const remaining = sumUnloadedRecords(now, worker.plans)
       const progressedAt = remaining < worker.remaining || claimCount > worker.claimCount ? at : worker.progressedAt
       return { ...worker, claimCount, remaining, unreadable: null, progressedAt }
@@ -88,13 +106,22 @@ export class WorkerShardMonitor {
     const unreadable = this.#workers.flatMap(({ shard, unreadable }) =>
       unreadable === null || at - unreadable.since < STALL_WARNING_MS
         ? []
-        : [`kdr cannot read the offsets of ${unreadable.name}, which shard ${shard} of ${this.#shardCount} loads: run kdr diagnose`],
+        : [
+            `kdr cannot read the offsets of ${unreadable.name}, which shard ${shard} of ${this.#shardCount} loads: ` +
+              'run kdr diagnose',
+          ],
     )
-    const text = this.#listIdle(at, Math.min(STALL_WARNING_MS, this.#stallTimeout)).map(({ shard, claimCount, progressedAt }) => {
-      const state = claimCount === 0 ? 'has not started' : `has loaded nothing for ${formatDuration(at - progressedAt)}`
-      const rest = this.#stallTimeout - (at - progressedAt)
-      return `shard ${shard} of ${this.#shardCount} ${state}, kdr takes it over ${rest > 0 ? `in ${formatDuration(rest)}` : 'next'}`
-    })
+    const text = this.#listIdle(at, Math.min(STALL_WARNING_MS, this.#stallTimeout)).map(
+      ({ shard, claimCount, progressedAt }) => {
+        const state =
+          claimCount === 0 ? 'has not started' : `has loaded nothing for ${formatDuration(at - progressedAt)}`
+        const rest = this.#stallTimeout - (at - progressedAt)
+        return (
+          `shard ${shard} of ${this.#shardCount} ${state}, ` +
+          `kdr takes it over ${rest > 0 ? `in ${formatDuration(rest)}` : 'next'}`
+        )
+      },
+    )
     return [...text, ...unreadable].join('; ') || null
   }
 
@@ -118,7 +145,11 @@ export class LoaderPodMonitor {
   #elapsed: Millis = 0
   #unreadable: string | null = null
 
-  constructor(shares: readonly (readonly PartitionRestorePlan[])[], getBytes: (plan: PartitionRestorePlan) => number, began: Millis) {
+  constructor(
+    shares: readonly (readonly PartitionRestorePlan[])[],
+    getBytes: (plan: PartitionRestorePlan) => number,
+    began: Millis,
+  ) {
     this.#getBytes = getBytes
     this.#began = began
     this.#shares = shares.map(toUnloadedShard)
@@ -142,7 +173,9 @@ export class LoaderPodMonitor {
   #describePods(): string {
     const all = this.#shares.map(computePercentLoaded)
     if (all.length === 1) return ''
-    return all.length <= MAX_LISTED_PODS ? `; pods at ${all.join(', ')} %` : `; ${plural(all.length, 'pod')} at ${Math.min(...all)} to ${Math.max(...all)} %`
+    return all.length <= MAX_LISTED_PODS
+      ? `; pods at ${all.join(', ')} %`
+      : `; ${plural(all.length, 'pod')} at ${Math.min(...all)} to ${Math.max(...all)} %`
   }
 
   describeProgress(): ProgressUpdate {
@@ -150,7 +183,10 @@ export class LoaderPodMonitor {
     if (this.#unreadable !== null) return { detail: `waiting for the offsets of ${this.#unreadable}`, measure }
     if (measure.done === measure.total) return { detail: 'the pods compare the records with the backup', measure }
     const { first, now } = this.#bytes ?? { first: 0, now: 0 }
-    return { detail: `${formatBytes(((first - now) * 1000) / Math.max(1, this.#elapsed))}/s${this.#describePods()}`, measure }
+    return {
+      detail: `${formatBytes(((first - now) * 1000) / Math.max(1, this.#elapsed))}/s${this.#describePods()}`,
+      measure,
+    }
   }
 }
 
@@ -168,12 +204,19 @@ const NO_COORDINATOR_CODE = 'run-unled'
 export const isNoCoordinatorError = (error: unknown): boolean => hasCode(error, NO_COORDINATOR_CODE)
 
 /** Whether a live process holds the lock for this run. Throws if the lock cannot be read. */
-export const hasLiveCoordinator = async (lock: Pick<RunLock, 'inspect'>, target: TargetIdentity, run: string): Promise<boolean> => {
+export const hasLiveCoordinator = async (
+  lock: Pick<RunLock, 'inspect'>,
+  target: TargetIdentity,
+  run: string,
+): Promise<boolean> => {
   const held = await lock.inspect(target)
   return held?.holder.run === run && held.alive === true
 }
 
-/** The returned function reads the lock once a minute, however often it is called. It throws `run-unled` after 10 min without a coordinator. */
+/**
+ * The returned function reads the lock once a minute, however often it is called. It throws `run-unled` after 10 min
+ * without a coordinator.
+ */
 export const createCoordinatorCheck = (
   clock: Pick<Clock, 'monotonic' | 'deadline'>,
   run: string,
@@ -188,12 +231,18 @@ export const createCoordinatorCheck = (
     const timeout = clock.deadline(LOCK_READ_TIMEOUT_MS)
     const isAlive = await raceAbort(isCoordinated(), timeout).catch((error: unknown) => {
       if (!(error instanceof KdrError) && !timeout.aborted) throw error
-      report(`kdr cannot see whether another kdr leads run ${run}: ${timeout.aborted ? 'no answer within 10 s' : errorMessage(error)}`)
+      report(
+        `kdr cannot see whether another kdr leads run ${run}: ` +
+          `${timeout.aborted ? 'no answer within 10 s' : errorMessage(error)}`,
+      )
       return null
     })
     // If the lock cannot be read, the coordinator may be alive.
     if (isAlive !== false) lastAliveAt = now
     else if (now - lastAliveAt >= COORDINATOR_TIMEOUT_MS)
-      throw new KdrError(`no kdr has led run ${run} for ${formatDuration(COORDINATOR_TIMEOUT_MS)}`, { code: NO_COORDINATOR_CODE, exit: 'locked' })
+      throw new KdrError(`no kdr has led run ${run} for ${formatDuration(COORDINATOR_TIMEOUT_MS)}`, {
+        code: NO_COORDINATOR_CODE,
+        exit: 'locked',
+      })
   }
 }

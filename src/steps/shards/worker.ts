@@ -1,8 +1,20 @@
 // A worker of a sharded restore (--shard 2/4, or a pod): steps 4 to 7 of the protocol in coordinator.ts.
 import type { RestoreChain } from '../../backup/restore/options.ts'
 import type { PartitionRestorePlan } from '../../backup/restore/plan.ts'
-import { acquireRestoreShard, isLoadEndedError, LEASE_POLL_INTERVAL_MS, LoadWriteLease, type ShardedLoadPorts } from '../../backup/restore/shard-lease.ts'
-import { hasShardedLoadBegun, listShardedLoads, readLoadPlan, type ShardedLoad, type ShardedLoadPlan } from '../../backup/restore/shard-markers.ts'
+import {
+  acquireRestoreShard,
+  isLoadEndedError,
+  LEASE_POLL_INTERVAL_MS,
+  LoadWriteLease,
+  type ShardedLoadPorts,
+} from '../../backup/restore/shard-lease.ts'
+import {
+  hasShardedLoadBegun,
+  listShardedLoads,
+  readLoadPlan,
+  type ShardedLoad,
+  type ShardedLoadPlan,
+} from '../../backup/restore/shard-markers.ts'
 import { hasLoadModeConfigs } from '../../backup/restore/topic-configs.ts'
 import { unique } from '../../collections.ts'
 import { KdrError, onCode, usageError } from '../../errors.ts'
@@ -20,7 +32,10 @@ export interface RestoreWorkerOptions {
   readonly of: number
   /** The only run to work for, in which case the worker also compares its loaded records; null: any run. */
   readonly run: string | null
-  /** Whether that run has a live coordinator. Throws if that cannot be read. Missing: the worker waits until its timeout. */
+  /**
+   * Whether that run has a live coordinator. Throws if that cannot be read. Missing: the worker waits until its
+   * timeout.
+   */
   readonly hasCoordinator?: () => Promise<boolean>
   /** null: the coordinator's limit. */
   readonly bytesPerSecond: number | null
@@ -49,32 +64,52 @@ interface PublishedLoad {
 }
 
 /** The topics of a restore that was given up long ago have their settings back, and applications may write to them. */
-const areTopicsInLoadMode = async (world: LoadWorld, partitions: readonly PartitionRestorePlan[], signal: AbortSignal): Promise<boolean> => {
+const areTopicsInLoadMode = async (
+  world: LoadWorld,
+  partitions: readonly PartitionRestorePlan[],
+  signal: AbortSignal,
+): Promise<boolean> => {
   const readSettings = async () => {
     const now = await world.survey(['contents'])
     return partitions.flatMap((plan) => (isFullyLoaded(now, plan) ? [] : [findTopicOverrides(now, plan.target)]))
   }
   const onWait = () => world.reportProgress({ detail: 'waiting until kdr can read the settings of the topics' })
-  const settings = await poll(world.clock, readSettings, { until: (all) => !all.includes(null), every: LEASE_POLL_INTERVAL_MS, signal, onWait })
+  const settings = await poll(world.clock, readSettings, {
+    until: (all) => !all.includes(null),
+    every: LEASE_POLL_INTERVAL_MS,
+    signal,
+    onWait,
+  })
   return settings.every((overrides) => overrides !== null && hasLoadModeConfigs(overrides))
 }
 
 /** Why this worker cannot join that restore; null: it can. */
-const explainMismatch = ({ of, run, explainDifference }: RestoreWorkerOptions, plan: ShardedLoadPlan): string | null => {
+const explainMismatch = (
+  { of, run, explainDifference }: RestoreWorkerOptions,
+  plan: ShardedLoadPlan,
+): string | null => {
   // A pod that loses its shard ends its whole Job.
   if (run === null && plan.options.pods !== undefined) return 'pods in the cluster load its records'
   return plan.of === of ? explainDifference(plan) : `it has ${plan.of} shards, not ${of}`
 }
 
 /** Waits for a restore that is allowed to load. Throws `run-unled`. */
-const waitForNextLoad = async (options: RestoreWorkerOptions, cluster: string, handled: ReadonlySet<string>, signal: AbortSignal): Promise<PublishedLoad> => {
+const waitForNextLoad = async (
+  options: RestoreWorkerOptions,
+  cluster: string,
+  handled: ReadonlySet<string>,
+  signal: AbortSignal,
+): Promise<PublishedLoad> => {
   const { ports, shard, of, run, hasCoordinator, report, waitTimeout } = options
   const reported = new Set<string>()
   const reportOnce = (text: string): void => {
     if (!reported.has(text)) report(text)
     reported.add(text)
   }
-  const checkCoordinator = run === null || hasCoordinator === undefined ? null : createCoordinatorCheck(ports.clock, run, hasCoordinator, reportOnce)
+  const checkCoordinator =
+    run === null || hasCoordinator === undefined
+      ? null
+      : createCoordinatorCheck(ports.clock, run, hasCoordinator, reportOnce)
   const findLoad = async (): Promise<PublishedLoad | null> => {
     for (const load of (await listShardedLoads(ports.markers, cluster, signal)).toReversed()) {
       if (load.over || load.claims.size === 0 || handled.has(load.id)) continue
@@ -86,28 +121,48 @@ const waitForNextLoad = async (options: RestoreWorkerOptions, cluster: string, h
       if (why === null) return { load, ...found }
       reportOnce(`run ${found.plan.run} is not the restore that was asked for: ${why}`)
     }
-    reportOnce(`waiting for ${run === null ? `shard 1 of ${of}` : `run ${run}`}, which checks the cluster, asks, and creates the topics`)
+    reportOnce(
+      `waiting for ${run === null ? `shard 1 of ${of}` : `run ${run}`}, which checks the cluster, asks, ` +
+        'and creates the topics',
+    )
     await checkCoordinator?.()
     return null
   }
-  const found = await poll(ports.clock, findLoad, { until: (load) => load !== null, every: LEASE_POLL_INTERVAL_MS, timeout: waitTimeout, signal })
+  const found = await poll(ports.clock, findLoad, {
+    until: (load) => load !== null,
+    every: LEASE_POLL_INTERVAL_MS,
+    timeout: waitTimeout,
+    signal,
+  })
   if (found !== null) return found
-  throw usageError(`no restore into this cluster waits for shard ${shard} of ${of}`, `start shard 1 first: kdr backup restore … --shard 1/${of}`)
+  throw usageError(
+    `no restore into this cluster waits for shard ${shard} of ${of}`,
+    `start shard 1 first: kdr backup restore … --shard 1/${of}`,
+  )
 }
 
 /** With --shard the limit applies to each process. Pods share one limit. */
 const computeWorkerRate = ({ of, options: { bytesPerSecond, pods } }: ShardedLoadPlan): number | null =>
   bytesPerSecond === null || pods === undefined ? bytesPerSecond : Math.ceil(bytesPerSecond / of)
 
-const loadShard = async (options: RestoreWorkerOptions, cluster: string, { load, plan, partitions }: PublishedLoad, signal: AbortSignal) => {
+const loadShard = async (
+  options: RestoreWorkerOptions,
+  cluster: string,
+  { load, plan, partitions }: PublishedLoad,
+  signal: AbortSignal,
+) => {
   const { ports, shard, of, run, report } = options
   const { name, toTime } = plan.options
   const world = options.createWorld(unique(partitions.map(({ target }) => target)))
   const chain = await options.open(name, signal)
   if (!hasSameArchives(chain, plan.archives))
-    throw new KdrError(`${name} is not the backup that run ${plan.run} restores`, { code: 'archive-changed', exit: 'refused' })
+    throw new KdrError(`${name} is not the backup that run ${plan.run} restores`, {
+      code: 'archive-changed',
+      exit: 'refused',
+    })
   const stored = indexStoredPartitions(chain, unique(partitions.map(({ topic }) => topic)))
-  const ownPartitions = assignPartitionsToShards(partitions, stored, of, plan.options.pods !== undefined)[shard - 1] ?? []
+  const ownPartitions =
+    assignPartitionsToShards(partitions, stored, of, plan.options.pods !== undefined)[shard - 1] ?? []
   // The coordinator may have died right after the last record, and a new one may begin another restore.
   const now = await world.survey(['contents'])
   if (run === null && partitions.every((plan) => isFullyLoaded(now, plan))) {
@@ -141,18 +196,30 @@ const loadShard = async (options: RestoreWorkerOptions, cluster: string, { load,
         if (now === null || !ownPartitions.every((plan) => isFullyLoaded(now, plan))) throw error
       })
       .finally(() => claim.release())
-    if (run !== null) await compareBoundaryRecords(world, { options: plan.options, stored }, samplePartitionPlans(ownPartitions), signal)
+    if (run !== null)
+      await compareBoundaryRecords(
+        world,
+        { options: plan.options, stored },
+        samplePartitionPlans(ownPartitions),
+        signal,
+      )
     return { run: plan.run, name, partitions: ownPartitions.length, records }
   } finally {
     lease.close()
   }
 }
 
-/** Throws `shard-taken` (exit 8) if another process claims the shard, `run-unled` (exit 8), and the errors of loading. */
-export const runRestoreWorker = async (options: RestoreWorkerOptions, signal: AbortSignal): Promise<RestoreWorkerResult> => {
+/**
+ * Throws `shard-taken` (exit 8) if another process claims the shard, `run-unled` (exit 8), and the errors of loading.
+ */
+export const runRestoreWorker = async (
+  options: RestoreWorkerOptions,
+  signal: AbortSignal,
+): Promise<RestoreWorkerResult> => {
   const { ports, report } = options
   const cluster = await ports.cluster(signal)
-  if (cluster === null) throw new KdrError('the brokers do not tell the id of the cluster', { code: 'not-seen', exit: 'unknown' })
+  if (cluster === null)
+    throw new KdrError('the brokers do not tell the id of the cluster', { code: 'not-seen', exit: 'unknown' })
   const handled = new Set<string>()
   for (;;) {
     const found = await waitForNextLoad(options, cluster, handled, signal)
@@ -162,7 +229,8 @@ export const runRestoreWorker = async (options: RestoreWorkerOptions, signal: Ab
       if (result !== null) return result
     } catch (error) {
       if (!isLoadEndedError(error)) throw error
-      if (options.run !== null) throw new KdrError(`run ${options.run} has been stopped`, { code: 'load-over', exit: 'locked', cause: error })
+      if (options.run !== null)
+        throw new KdrError(`run ${options.run} has been stopped`, { code: 'load-over', exit: 'locked', cause: error })
       report(`run ${found.plan.run} has stopped; waiting until it goes on`)
     }
   }

@@ -81,12 +81,30 @@ export const openCorpus = async (kafka: LabVersion): Promise<Corpus> => {
   const release = KAFKA_RELEASES[kafka]
   const [java, jars] = await Promise.all([
     requireJava(),
-    ensureKafkaJars(release, KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, { progress: () => {}, signal: new AbortController().signal }),
+    ensureKafkaJars(release, KDR_CACHE_FOLDER, process.env['KAFKA_HOME'] ?? null, {
+      progress: () => {},
+      signal: new AbortController().signal,
+    }),
   ])
   const classes = mkdtempSync(path.join(tmpdir(), 'kdr-corpus-'))
-  await execFileAsync(path.join(path.dirname(java), 'javac'), ['-nowarn', '-cp', path.join(jars, '*'), '-d', classes, CORPUS_SOURCE])
+  await execFileAsync(path.join(path.dirname(java), 'javac'), [
+    '-nowarn',
+    '-cp',
+    path.join(jars, '*'),
+    '-d',
+    classes,
+    CORPUS_SOURCE,
+  ])
   const run: Corpus['run'] = async (command, bootstrap, ...args) => {
-    const argv = [...JVM_FLAGS, '-cp', `${path.join(jars, '*')}:${classes}`, 'Corpus', command, bootstrap.join(), ...args]
+    const argv = [
+      ...JVM_FLAGS,
+      '-cp',
+      `${path.join(jars, '*')}:${classes}`,
+      'Corpus',
+      command,
+      bootstrap.join(),
+      ...args,
+    ]
     return (await execFileAsync(java, argv, { maxBuffer: 1 << 28 })).stdout
   }
   return {
@@ -95,7 +113,9 @@ export const openCorpus = async (kafka: LabVersion): Promise<Corpus> => {
     snapshot: async (bootstrap, prefix = '') => {
       const found = parseRows(await run('look', bootstrap, prefix))
       const stripPrefix = <T extends { readonly topic: string }>(rows: readonly T[]): readonly T[] =>
-        rows.filter(({ topic }) => topic.startsWith(prefix)).map((row) => ({ ...row, topic: row.topic.slice(prefix.length) }))
+        rows
+          .filter(({ topic }) => topic.startsWith(prefix))
+          .map((row) => ({ ...row, topic: row.topic.slice(prefix.length) }))
       return {
         topics: stripPrefix(found.filter((each) => each.is === 'topic')),
         partitions: stripPrefix(found.filter((each) => each.is === 'partition')),

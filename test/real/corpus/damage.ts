@@ -8,7 +8,9 @@ import type { ArchiveManifest } from '../../../src/backup/format/manifest.ts'
 /** Copies these backups into the folder `to`, and returns it. */
 export const copyBackups = (store: string, to: string, names: readonly string[]): string => {
   mkdirSync(to, { recursive: true })
-  for (const name of names) for (const ending of ['.tar.gz', '.manifest.json']) cpSync(path.join(store, name + ending), path.join(to, name + ending))
+  for (const name of names)
+    for (const ending of ['.tar.gz', '.manifest.json'])
+      cpSync(path.join(store, name + ending), path.join(to, name + ending))
   return to
 }
 
@@ -39,9 +41,15 @@ export const swapSegments = (store: string, name: string): readonly [string, str
     .entries.filter((entry) => entry.path.startsWith('data/'))
     .slice(0, 2)
   if (first === undefined || second === undefined) throw new Error(`${name} has no two segments`)
-  const [a, b] = [bytes.subarray(first.offset, first.offset + first.length), bytes.subarray(second.offset, second.offset + second.length)]
+  const [a, b] = [
+    bytes.subarray(first.offset, first.offset + first.length),
+    bytes.subarray(second.offset, second.offset + second.length),
+  ]
   const between = bytes.subarray(first.offset + first.length, second.offset)
-  writeFileSync(file, Buffer.concat([bytes.subarray(0, first.offset), b, between, a, bytes.subarray(second.offset + second.length)]))
+  writeFileSync(
+    file,
+    Buffer.concat([bytes.subarray(0, first.offset), b, between, a, bytes.subarray(second.offset + second.length)]),
+  )
   return [first.path, second.path]
 }
 

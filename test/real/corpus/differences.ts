@@ -2,14 +2,20 @@
 import type { CorpusRecord, CorpusSnapshot, GroupPosition } from './corpus.ts'
 
 interface AllowedDifferences {
-  /** Topics with LogAppendTime. They are restored with the same times as CreateTime, because only a broker may set LogAppendTime. */
+  /**
+   * Topics with LogAppendTime. They are restored with the same times as CreateTime, because only a broker may set
+   * LogAppendTime.
+   */
   readonly stamped: readonly string[]
   /** Topics whose partitions had offsets without a record. All others must keep their exact offsets. */
   readonly mapped: readonly string[]
 }
 
-const formatPartition = ({ topic, partition }: { readonly topic: string; readonly partition: number }): string => `${topic}-${partition}`
-const groupRows = <T extends { readonly topic: string; readonly partition: number }>(rows: readonly T[]): ReadonlyMap<string, readonly T[]> => {
+const formatPartition = ({ topic, partition }: { readonly topic: string; readonly partition: number }): string =>
+  `${topic}-${partition}`
+const groupRows = <T extends { readonly topic: string; readonly partition: number }>(
+  rows: readonly T[],
+): ReadonlyMap<string, readonly T[]> => {
   const found = new Map<string, T[]>()
   for (const row of rows) found.set(formatPartition(row), [...(found.get(formatPartition(row)) ?? []), row])
   return found
@@ -25,10 +31,16 @@ const groupRecords = (rows: readonly CorpusRecord[]): ReadonlyMap<string, readon
 }
 
 /** Everything but the record's partition and offset. */
-const serializeRecord = ({ timestamp, stamped, key, value, headers }: CorpusRecord, ignoreTimestampType: boolean): string =>
-  JSON.stringify([timestamp, ignoreTimestampType ? '' : stamped, key, value, headers])
+const serializeRecord = (
+  { timestamp, stamped, key, value, headers }: CorpusRecord,
+  ignoreTimestampType: boolean,
+): string => JSON.stringify([timestamp, ignoreTimestampType ? '' : stamped, key, value, headers])
 
-const diffRecords = (original: CorpusSnapshot, restored: CorpusSnapshot, { stamped, mapped }: AllowedDifferences): readonly string[] => {
+const diffRecords = (
+  original: CorpusSnapshot,
+  restored: CorpusSnapshot,
+  { stamped, mapped }: AllowedDifferences,
+): readonly string[] => {
   const [before, after] = [groupRecords(original.records), groupRecords(restored.records)]
   return original.partitions.flatMap(({ topic, partition }) => {
     const name = formatPartition({ topic, partition })
@@ -36,9 +48,16 @@ const diffRecords = (original: CorpusSnapshot, restored: CorpusSnapshot, { stamp
     if (old.length !== now.length) return [`${name}: ${old.length} records became ${now.length}`]
     const ignoreTimestampType = stamped.includes(topic)
     for (const [index, record] of old.entries()) {
-      const [expected, actual] = [serializeRecord(record, ignoreTimestampType), serializeRecord(now[index] as CorpusRecord, ignoreTimestampType)]
-      if (expected !== actual) return [`${name}: record ${index} (offset ${record.offset}) was ${expected.slice(0, 300)}, is ${actual.slice(0, 300)}`]
-      if (!mapped.includes(topic) && record.offset !== now[index]?.offset) return [`${name}: offset ${record.offset} became ${now[index]?.offset}`]
+      const [expected, actual] = [
+        serializeRecord(record, ignoreTimestampType),
+        serializeRecord(now[index] as CorpusRecord, ignoreTimestampType),
+      ]
+      if (expected !== actual)
+        return [
+          `${name}: record ${index} (offset ${record.offset}) was ${expected.slice(0, 300)}, is ${actual.slice(0, 300)}`,
+        ]
+      if (!mapped.includes(topic) && record.offset !== now[index]?.offset)
+        return [`${name}: offset ${record.offset} became ${now[index]?.offset}`]
     }
     return []
   })
@@ -49,18 +68,32 @@ const diffTopics = (original: CorpusSnapshot, restored: CorpusSnapshot): readonl
   const lost = original.topics.flatMap((old) => {
     const { is: _, ...expected } = old
     const { is: __, ...actual } = now.get(old.topic) ?? { is: 'topic' }
-    return JSON.stringify(expected) === JSON.stringify(actual) ? [] : [`${old.topic} was ${JSON.stringify(expected)}, is ${JSON.stringify(actual)}`]
+    return JSON.stringify(expected) === JSON.stringify(actual)
+      ? []
+      : [`${old.topic} was ${JSON.stringify(expected)}, is ${JSON.stringify(actual)}`]
   })
   const names = new Set(original.topics.map(({ topic }) => topic))
-  return [...lost, ...restored.topics.filter(({ topic }) => !names.has(topic)).map(({ topic }) => `${topic} exists, but kdr could not`)]
+  return [
+    ...lost,
+    ...restored.topics
+      .filter(({ topic }) => !names.has(topic))
+      .map(({ topic }) => `${topic} exists, but kdr could not`),
+  ]
 }
 
-const countRecordsBefore = (records: readonly CorpusRecord[], offset: number): number => records.filter((record) => record.offset < offset).length
+const countRecordsBefore = (records: readonly CorpusRecord[], offset: number): number =>
+  records.filter((record) => record.offset < offset).length
 
 /** Every group must continue at the record that it would have read next, with the same offset metadata. */
 const diffPositions = (original: CorpusSnapshot, restored: CorpusSnapshot): readonly string[] => {
-  const [before, after, ranges] = [groupRecords(original.records), groupRecords(restored.records), groupRows(restored.partitions)]
-  const now = new Map(restored.positions.map((each): [string, GroupPosition] => [`${each.group} ${formatPartition(each)}`, each]))
+  const [before, after, ranges] = [
+    groupRecords(original.records),
+    groupRecords(restored.records),
+    groupRows(restored.partitions),
+  ]
+  const now = new Map(
+    restored.positions.map((each): [string, GroupPosition] => [`${each.group} ${formatPartition(each)}`, each]),
+  )
   return original.positions.flatMap((old) => {
     const name = `${old.group} ${formatPartition(old)}`
     const actual = now.get(name)
@@ -71,16 +104,24 @@ const diffPositions = (original: CorpusSnapshot, restored: CorpusSnapshot): read
     ]
     const [range] = ranges.get(formatPartition(old)) ?? []
     return [
-      ...(expected === found ? [] : [`${name}: had ${expected} records behind it at ${old.offset}, has ${found} at ${actual.offset}`]),
+      ...(expected === found
+        ? []
+        : [`${name}: had ${expected} records behind it at ${old.offset}, has ${found} at ${actual.offset}`]),
       ...(range !== undefined && actual.offset >= range.start && actual.offset <= range.end
         ? []
         : [`${name}: ${actual.offset} is outside ${JSON.stringify(range)}`]),
-      ...(actual.metadata === old.metadata ? [] : [`${name}: its metadata was ${JSON.stringify(old.metadata)}, is ${JSON.stringify(actual.metadata)}`]),
+      ...(actual.metadata === old.metadata
+        ? []
+        : [`${name}: its metadata was ${JSON.stringify(old.metadata)}, is ${JSON.stringify(actual.metadata)}`]),
     ]
   })
 }
 
-export const diffSnapshots = (original: CorpusSnapshot, restored: CorpusSnapshot, allowed: AllowedDifferences): readonly string[] => [
+export const diffSnapshots = (
+  original: CorpusSnapshot,
+  restored: CorpusSnapshot,
+  allowed: AllowedDifferences,
+): readonly string[] => [
   ...diffTopics(original, restored),
   ...diffRecords(original, restored, allowed),
   ...diffPositions(original, restored),

@@ -43,11 +43,18 @@ items: [{ apiVersion: v1, kind: ConfigMap, metadata: { name: c, namespace: shop 
 it('kubeconfig', () => fuzzParser(Buffer.from(CONFIG), kubeconfig, own, FEW))
 it('manifests', () => fuzzParser(Buffer.from(MANIFESTS), manifests, own, FEW))
 
-it.each(['127.0.0.1:6443', 'kafka:6443'])('a kubeconfig with the server "%s" is refused, and the hint shows a URL', (server) => {
-  const text = CONFIG.replace('https://127.0.0.1:6443', server)
-  expect(() => kubeconfig(text)).toThrow(expect.objectContaining({ code: 'kubeconfig-unreadable', exit: 'usage', hint: 'write it as https://host:port' }))
-})
+it.each(['127.0.0.1:6443', 'kafka:6443'])(
+  'a kubeconfig with the server "%s" is refused, and the hint shows a URL',
+  (server) => {
+    const text = CONFIG.replace('https://127.0.0.1:6443', server)
+    expect(() => kubeconfig(text)).toThrow(
+      expect.objectContaining({ code: 'kubeconfig-unreadable', exit: 'usage', hint: 'write it as https://host:port' }),
+    )
+  },
+)
 
 it('a manifest with an unknown alias is refused', () => {
-  expect(() => manifests(MANIFESTS.replace('{ name: c,', '{ name: *c,'))).toThrow(expect.objectContaining({ code: 'bad-deployment', exit: 'usage' }))
+  expect(() => manifests(MANIFESTS.replace('{ name: c,', '{ name: *c,'))).toThrow(
+    expect.objectContaining({ code: 'bad-deployment', exit: 'usage' }),
+  )
 })

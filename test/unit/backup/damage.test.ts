@@ -1,4 +1,5 @@
-// Damages the bytes of a backup in many ways: kdr backup verify must find all damage, and kdr must not return damaged entries.
+// Damages the bytes of a backup in many ways: kdr backup verify must find all damage, and kdr must not return damaged
+// entries.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { openVerifiedChain } from '../../../src/backup/read/chain.ts'
@@ -73,30 +74,39 @@ describe('an undamaged backup', () => {
 })
 
 describe('damage', () => {
-  it.each(['none', 'gzip'] as const)('of bytes all over an archive with compression %s is found', async (compression) => {
-    const store = createMemoryStore()
-    const { sidecar } = await writeSampleArchive({ store, compression, payload: 100 })
-    const length = store.objects.get(TAR)!.length
-    const { entries } = (await openArchive(store, NAME, null, NO_ABORT)).manifest
-    const untouched = { start: 0, end: entries[0]!.offset }
-    // A restore checks the SHA-256 of the content, not the CRC-32 after it.
-    const isSum = (at: number) => entries.some(({ offset, length: bytes }) => at >= offset + bytes - 8 && at < offset + bytes - 4)
-    for (let at = compression === 'none' ? 0 : 5; at < length; at += 29) {
-      const damaged = changed(store, TAR, flipped(at, 1 << ((at * 5) % 8)))
-      expect(await problemsOf(damaged), `byte ${at}`).not.toEqual([])
-      // A restore does not read the provisional manifest and the end.
-      if (at >= untouched.end && at < sidecar.manifest.offset + sidecar.manifest.length && !isSum(at)) await refusesAsCorrupt(damaged)
-    }
-  })
+  it.each(['none', 'gzip'] as const)(
+    'of bytes all over an archive with compression %s is found',
+    async (compression) => {
+      const store = createMemoryStore()
+      const { sidecar } = await writeSampleArchive({ store, compression, payload: 100 })
+      const length = store.objects.get(TAR)!.length
+      const { entries } = (await openArchive(store, NAME, null, NO_ABORT)).manifest
+      const untouched = { start: 0, end: entries[0]!.offset }
+      // A restore checks the SHA-256 of the content, not the CRC-32 after it.
+      const isSum = (at: number) =>
+        entries.some(({ offset, length: bytes }) => at >= offset + bytes - 8 && at < offset + bytes - 4)
+      for (let at = compression === 'none' ? 0 : 5; at < length; at += 29) {
+        const damaged = changed(store, TAR, flipped(at, 1 << ((at * 5) % 8)))
+        expect(await problemsOf(damaged), `byte ${at}`).not.toEqual([])
+        // A restore does not read the provisional manifest and the end.
+        if (at >= untouched.end && at < sidecar.manifest.offset + sidecar.manifest.length && !isSum(at))
+          await refusesAsCorrupt(damaged)
+      }
+    },
+  )
 
   it('of every bit around the members is found', async () => {
     const store = createMemoryStore()
     await writeSampleArchive({ store })
     const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     // The last member is deflated, the other one is stored.
-    for (const { offset, length } of [manifest.entries.at(-1)!, manifest.entries.find(({ path }) => path.startsWith('data/'))!]) {
+    for (const { offset, length } of [
+      manifest.entries.at(-1)!,
+      manifest.entries.find(({ path }) => path.startsWith('data/'))!,
+    ]) {
       for (const at of [...Array(22).keys(), ...[...Array(9).keys()].map((back) => length - 1 - back)]) {
-        for (let bit = 0; bit < 8; bit += 1) expect(await problemsOf(changed(store, TAR, flipped(offset + at, 1 << bit)))).not.toEqual([])
+        for (let bit = 0; bit < 8; bit += 1)
+          expect(await problemsOf(changed(store, TAR, flipped(offset + at, 1 << bit)))).not.toEqual([])
       }
     }
   })
@@ -129,14 +139,18 @@ describe('damage', () => {
     const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     const entry = manifest.entries.find(({ path }) => path.startsWith('data/orders/0'))!
     const damaged = changed(store, TAR, flipped(entry.offset + 700, 1))
-    expect(await problemsOf(damaged)).toEqual([{ where: `${TAR}: ${entry.path}`, what: 'the CRC-32 of its gzip member is wrong' }])
+    expect(await problemsOf(damaged)).toEqual([
+      { where: `${TAR}: ${entry.path}`, what: 'the CRC-32 of its gzip member is wrong' },
+    ])
     const archive = await openArchive(damaged, NAME, null, NO_ABORT)
     const [partition] = manifest.partitions
     await expect(archive.segment(partition!, partition!.segments[0]!, NO_ABORT)).rejects.toMatchObject({
       code: 'archive-corrupt',
       message: expect.stringContaining(`${TAR}: ${entry.path}: its SHA-256 is `),
     })
-    expect((await archive.segment(partition!, partition!.segments[1]!, NO_ABORT)).bytes.length).toBe(partition!.segments[1]!.bytes)
+    expect((await archive.segment(partition!, partition!.segments[1]!, NO_ABORT)).bytes.length).toBe(
+      partition!.segments[1]!.bytes,
+    )
   })
 
   it('in two places is reported twice', async () => {
@@ -144,8 +158,13 @@ describe('damage', () => {
     await writeSampleArchive({ store })
     const { manifest } = await openArchive(store, NAME, null, NO_ABORT)
     const [first, second] = manifest.entries.filter(({ path }) => path.startsWith('data/'))
-    const damaged = changed(store, TAR, (bytes) => flipped(second!.offset + 700, 1)(flipped(first!.offset + 700, 1)(bytes)))
-    expect((await problemsOf(damaged)).map(({ where }) => where)).toEqual([`${TAR}: ${first!.path}`, `${TAR}: ${second!.path}`])
+    const damaged = changed(store, TAR, (bytes) =>
+      flipped(second!.offset + 700, 1)(flipped(first!.offset + 700, 1)(bytes)),
+    )
+    expect((await problemsOf(damaged)).map(({ where }) => where)).toEqual([
+      `${TAR}: ${first!.path}`,
+      `${TAR}: ${second!.path}`,
+    ])
   })
 })
 
@@ -157,7 +176,10 @@ describe('an archive', () => {
     await fc.assert(
       fc.asyncProperty(fc.nat(length - 1), async (end) => {
         const cut = changed(store, TAR, (bytes) => bytes.subarray(0, end))
-        expect(await problemsOf(cut)).toContainEqual({ where: TAR, what: expect.stringContaining(`it has ${end} bytes`) })
+        expect(await problemsOf(cut)).toContainEqual({
+          where: TAR,
+          what: expect.stringContaining(`it has ${end} bytes`),
+        })
         await refusesAsCorrupt(cut)
       }),
       { numRuns: 40 },
@@ -213,7 +235,11 @@ describe('an archive', () => {
       message: expect.stringContaining('still running'),
     })
     await expect(problemsOf(store)).rejects.toMatchObject({ code: 'no-such-backup' })
-    await expect(openArchive(store, 'full_backup_20200101_000000', null, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-backup' })
-    await expect(openArchive(store, '../../etc/passwd', null, NO_ABORT)).rejects.toMatchObject({ code: 'no-such-backup' })
+    await expect(openArchive(store, 'full_backup_20200101_000000', null, NO_ABORT)).rejects.toMatchObject({
+      code: 'no-such-backup',
+    })
+    await expect(openArchive(store, '../../etc/passwd', null, NO_ABORT)).rejects.toMatchObject({
+      code: 'no-such-backup',
+    })
   })
 })

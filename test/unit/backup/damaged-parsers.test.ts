@@ -1,5 +1,5 @@
-// kdr's own parsers for archives and copies of disks, with damage that no checksum shows: they must return a value or an error
-// with a code, quickly and with little memory.
+// kdr's own parsers for archives and copies of disks, with damage that no checksum shows: they must return a value or
+// an error with a code, quickly and with little memory.
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -42,7 +42,12 @@ const own = (error: unknown): boolean => error instanceof KdrError && error.code
 
 describe("a copy of ZooKeeper's data with right checksums", () => {
   const nodes = { '': '', '/brokers/topics/orders': '{"partitions":{"0":[1,2,3]}}' }
-  it('snapshot', () => fuzzParser(encodeDataTree(nodes), (bytes) => replayZooKeeperFiles([{ name: 'snapshot.0', content: appendChecksum(bytes) }]), own))
+  it('snapshot', () =>
+    fuzzParser(
+      encodeDataTree(nodes),
+      (bytes) => replayZooKeeperFiles([{ name: 'snapshot.0', content: appendChecksum(bytes) }]),
+      own,
+    ))
 
   it('transaction', () => {
     const several = Buffer.concat([
@@ -52,7 +57,14 @@ describe("a copy of ZooKeeper's data with right checksums", () => {
       encodeInt32(1),
       encodeField(encodeCreateTxn('/b', 'y')),
     ])
-    const body = Buffer.concat([encodeInt64(1n), encodeInt32(1), encodeInt64(5n), encodeInt64(1000n), encodeInt32(14), several])
+    const body = Buffer.concat([
+      encodeInt64(1n),
+      encodeInt32(1),
+      encodeInt64(5n),
+      encodeInt64(1000n),
+      encodeInt32(14),
+      several,
+    ])
     const files = (bytes: Buffer) => [
       { name: 'snapshot.0', content: encodeSnapshot(nodes) },
       { name: 'log.1', content: Buffer.concat([encodeFileHeader('ZKLG'), encodeLogEntry(bytes)]) },
@@ -61,7 +73,12 @@ describe("a copy of ZooKeeper's data with right checksums", () => {
   })
 
   it('log with wrong checksums', () => {
-    const log = Buffer.concat([encodeFileHeader('ZKLG'), encodeTxn(1n, 5, encodeSetDataTxn('/a', 'x')), encodeTxn(2n, 2, encodeField('/a')), Buffer.alloc(100)])
+    const log = Buffer.concat([
+      encodeFileHeader('ZKLG'),
+      encodeTxn(1n, 5, encodeSetDataTxn('/a', 'x')),
+      encodeTxn(2n, 2, encodeField('/a')),
+      Buffer.alloc(100),
+    ])
     return fuzzParser(
       log,
       (bytes) =>
@@ -76,13 +93,23 @@ describe("a copy of ZooKeeper's data with right checksums", () => {
 
 describe('an archive of the old script', () => {
   const NAME = 'full_backup_20250102_030405'
-  const text = 'CreateTime:5\tPartition:2\tOffset:7\tkey\tvalue\nmore\nCreateTime:6\tPartition:0\tOffset:1\tnull\tnull\n'
-  const manifest = JSON.stringify({ backup_date: '2025-01-02T03:04:05Z', backup_type: 'full', kafka_brokers: 'k:9092', topics: ['orders'] })
+  const text =
+    'CreateTime:5\tPartition:2\tOffset:7\tkey\tvalue\nmore\nCreateTime:6\tPartition:0\tOffset:1\tnull\tnull\n'
+  const manifest = JSON.stringify({
+    backup_date: '2025-01-02T03:04:05Z',
+    backup_type: 'full',
+    kafka_brokers: 'k:9092',
+    topics: ['orders'],
+  })
   const parts = (changed: Readonly<Record<string, Buffer>>): Readonly<Record<string, Buffer>> => ({
     'backup-manifest.json': Buffer.from(manifest),
     'billing-offsets.txt': Buffer.from('billing orders 0 7 9 2 - - -\n'),
-    'orders/orders-metadata.txt': Buffer.from('Topic: orders\tTopicId: a\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: \n'),
-    'orders/orders-config.txt': Buffer.from('Dynamic configs for topic orders are:\n  retention.ms=1000 sensitive=false synonyms={}\n'),
+    'orders/orders-metadata.txt': Buffer.from(
+      'Topic: orders\tTopicId: a\tPartitionCount: 3\tReplicationFactor: 2\tConfigs: \n',
+    ),
+    'orders/orders-config.txt': Buffer.from(
+      'Dynamic configs for topic orders are:\n  retention.ms=1000 sensitive=false synonyms={}\n',
+    ),
     'orders/orders-data.jsonl.gz': gzipSync(text),
     ...changed,
   })
@@ -99,7 +126,8 @@ describe('an archive of the old script', () => {
     const store = createMemoryStore()
     store.objects.set(`${NAME}.tar.gz`, gzipSync(tar))
     const { archive } = await openLegacyArchive(store, NAME, NO_ABORT)
-    for (const partition of archive.manifest.partitions) for (const segment of partition.segments) await archive.segment(partition, segment, NO_ABORT)
+    for (const partition of archive.manifest.partitions)
+      for (const segment of partition.segments) await archive.segment(partition, segment, NO_ABORT)
     for await (const _ of streamLegacyRecords(store, NAME, 'orders', () => {}, NO_ABORT));
   }
   it('tar', () => fuzzParser(tarOf(parts({})), readAll, own, FEW))
@@ -155,15 +183,29 @@ describe('an archive of kdr with right checksums', () => {
     schemas: null,
   }
   const contents = (changed: Readonly<Record<string, unknown>> = {}) =>
-    Object.entries({ ...texts, ...changed }).map(([name, json]) => ({ path: `metadata/${name}.json`, content: Buffer.from(JSON.stringify(json)) }))
+    Object.entries({ ...texts, ...changed }).map(([name, json]) => ({
+      path: `metadata/${name}.json`,
+      content: Buffer.from(JSON.stringify(json)),
+    }))
 
   /** Runs everything that reads a backup without a cluster. */
-  const readAll = async (change: (manifest: ArchiveManifest) => ArchiveManifest, changed: Readonly<Record<string, unknown>> = {}): Promise<void> => {
-    const forged = forgeArchive([...contents(changed), { path: FORGED_SEGMENT_PATH, content: batch }], (manifest) => change({ ...manifest, partitions }))
+  const readAll = async (
+    change: (manifest: ArchiveManifest) => ArchiveManifest,
+    changed: Readonly<Record<string, unknown>> = {},
+  ): Promise<void> => {
+    const forged = forgeArchive([...contents(changed), { path: FORGED_SEGMENT_PATH, content: batch }], (manifest) =>
+      change({ ...manifest, partitions }),
+    )
     // kdr refuses to write some of these values.
     const store = await forged.catch(() => null)
     if (store === null) return
-    await verifyArchiveFiles(store, makeEmptyManifest('x', { id: '', sequence: 0, parent: null }).name, null, () => {}, NO_ABORT).catch(() => {})
+    await verifyArchiveFiles(
+      store,
+      makeEmptyManifest('x', { id: '', sequence: 0, parent: null }).name,
+      null,
+      () => {},
+      NO_ABORT,
+    ).catch(() => {})
     const archive = await openArchive(store, 'full_backup_20261123_031500', null, NO_ABORT)
     await verifyArchiveRecords(archive, () => {}, NO_ABORT)
     computeCoverage(archive.manifest)
@@ -171,7 +213,27 @@ describe('an archive of kdr with right checksums', () => {
     listStoredPartitions([archive], archive.manifest.topics)
   }
 
-  const ODD = [0, -1, 1, 2 ** 31, 2 ** 53 - 1, 2 ** 53, 1e308, 0.5, '', '0', '-1', '9223372036854775807', 'a', '\u001b[2J', null, true, [], {}, [[]]]
+  const ODD = [
+    0,
+    -1,
+    1,
+    2 ** 31,
+    2 ** 53 - 1,
+    2 ** 53,
+    1e308,
+    0.5,
+    '',
+    '0',
+    '-1',
+    '9223372036854775807',
+    'a',
+    '\u001b[2J',
+    null,
+    true,
+    [],
+    {},
+    [[]],
+  ]
   /** Replaces one value at a time. */
   const withOdd = (json: unknown, place: number, odd: unknown): unknown => {
     let left = place
@@ -179,7 +241,9 @@ describe('an archive of kdr with right checksums', () => {
       left -= 1
       if (left < 0) return left === -1 ? odd : value
       if (Array.isArray(value)) return value.map(walk)
-      return typeof value === 'object' && value !== null ? Object.fromEntries(Object.entries(value).map(([key, each]) => [key, walk(each)])) : value
+      return typeof value === 'object' && value !== null
+        ? Object.fromEntries(Object.entries(value).map(([key, each]) => [key, walk(each)]))
+        : value
     }
     return walk(json)
   }
@@ -196,7 +260,10 @@ describe('an archive of kdr with right checksums', () => {
     )
   }
 
-  it('manifest', () => stands(partitions, (odd) => readAll((manifest) => ({ ...manifest, partitions: odd as ArchiveManifest['partitions'] }))))
+  it('manifest', () =>
+    stands(partitions, (odd) =>
+      readAll((manifest) => ({ ...manifest, partitions: odd as ArchiveManifest['partitions'] })),
+    ))
   it('metadata', () => stands(texts, (odd) => readAll((manifest) => manifest, odd as Record<string, unknown>)))
 })
 
@@ -208,8 +275,16 @@ describe('files beside the archives', () => {
   })
 
   it('saved survey', async () => {
-    const survey = manifestToSavedSurvey({ ...makeEmptyManifest('x', { id: 'c', sequence: 0, parent: null }), partitions: [] }, 'prod')
-    const text = Buffer.from(serializeSavedSurvey({ ...survey, groups: [{ group: 'g', offsets: [{ topic: 'orders', partition: 2, offset: 5n }] }] }))
+    const survey = manifestToSavedSurvey(
+      { ...makeEmptyManifest('x', { id: 'c', sequence: 0, parent: null }), partitions: [] },
+      'prod',
+    )
+    const text = Buffer.from(
+      serializeSavedSurvey({
+        ...survey,
+        groups: [{ group: 'g', offsets: [{ topic: 'orders', partition: 2, offset: 5n }] }],
+      }),
+    )
     await fuzzParser(text, (bytes) => serializeSavedSurvey(decodeSavedSurvey(bytes, 'x')), own)
     await fuzzParser(gzipSync(text), (bytes) => decodeSavedSurvey(bytes, 'x'), own)
   })
@@ -217,5 +292,7 @@ describe('files beside the archives', () => {
 
 it('JSON that would fill the memory is rejected before parsing', () => {
   for (const filler of ['[],', '{},', ' ', '\n'])
-    expect(() => decodeSavedSurvey(Buffer.from(`{"a":[${filler.repeat(1_000_000)}[]]}`), 'x')).toThrow(expect.objectContaining({ code: 'bad-survey' }))
+    expect(() => decodeSavedSurvey(Buffer.from(`{"a":[${filler.repeat(1_000_000)}[]]}`), 'x')).toThrow(
+      expect.objectContaining({ code: 'bad-survey' }),
+    )
 })

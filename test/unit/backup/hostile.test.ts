@@ -26,7 +26,18 @@ const partition = (bytes: number, records: number, batches: number) => ({
   largestBatch: bytes,
   holes: 0,
   gaps: [],
-  segments: [{ path: FORGED_SEGMENT_PATH, baseOffset: '0', lastOffset: '9', records, batches, minTimestamp: 0, maxTimestamp: 0, bytes }],
+  segments: [
+    {
+      path: FORGED_SEGMENT_PATH,
+      baseOffset: '0',
+      lastOffset: '9',
+      records,
+      batches,
+      minTimestamp: 0,
+      maxTimestamp: 0,
+      bytes,
+    },
+  ],
 })
 
 const empty = { ...partition(0, 0, 0), segments: [] }
@@ -76,7 +87,9 @@ describe('a forged archive', () => {
     'metadata/a b.json',
     'x',
   ])('with the path %s is rejected', async (path) => {
-    await expect(openArchive(await forgeArchive([{ path, content: Buffer.from('{}') }]), FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toMatchObject({
+    await expect(
+      openArchive(await forgeArchive([{ path, content: Buffer.from('{}') }]), FORGED_BACKUP_NAME, null, NO_ABORT),
+    ).rejects.toMatchObject({
       code: 'archive-corrupt',
       message: expect.stringContaining('is not a valid path in an archive'),
     })
@@ -88,12 +101,19 @@ describe('a forged archive', () => {
     ['3', 'a device'],
     ['6', 'a pipe'],
   ])('with an entry of type %s is rejected', async (type, words) => {
-    const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, head: typed(type, '/etc/passwd') }], withSegment(batch.length))
-    await expect(readSegment(store)).rejects.toMatchObject({ code: 'archive-corrupt', message: expect.stringContaining(`it is ${words} in the tar`) })
+    const store = await forgeArchive(
+      [{ path: FORGED_SEGMENT_PATH, content: batch, head: typed(type, '/etc/passwd') }],
+      withSegment(batch.length),
+    )
+    await expect(readSegment(store)).rejects.toMatchObject({
+      code: 'archive-corrupt',
+      message: expect.stringContaining(`it is ${words} in the tar`),
+    })
   })
 
   it('with too much data in a member is rejected without inflating all of it', async () => {
-    const bomb = (tar: readonly Buffer[]) => buildDeflatedMember([...tar, Buffer.alloc(64 << 20)]).then((pieces) => Buffer.concat(pieces))
+    const bomb = (tar: readonly Buffer[]) =>
+      buildDeflatedMember([...tar, Buffer.alloc(64 << 20)]).then((pieces) => Buffer.concat(pieces))
     const lying = async (tar: readonly Buffer[]): Promise<Buffer> => {
       const member = await bomb(tar)
       const length = tar.reduce((sum, piece) => sum + piece.length, 0)
@@ -103,7 +123,10 @@ describe('a forged archive', () => {
       return member
     }
     for (const member of [bomb, lying]) {
-      const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, member }], withSegment(batch.length))
+      const store = await forgeArchive(
+        [{ path: FORGED_SEGMENT_PATH, content: batch, member }],
+        withSegment(batch.length),
+      )
       await expect(readSegment(store)).rejects.toMatchObject({ code: 'archive-corrupt' })
     }
     const before = process.memoryUsage().arrayBuffers
@@ -113,11 +136,18 @@ describe('a forged archive', () => {
 
   it('with an impossible size is rejected before kdr allocates the memory', async () => {
     const store = await forgeArchive([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 100 << 20 }])
-    await expect((await openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).entry('metadata/topics.json', NO_ABORT)).rejects.toMatchObject({
+    await expect(
+      (await openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).entry('metadata/topics.json', NO_ABORT),
+    ).rejects.toMatchObject({
       code: 'archive-corrupt',
     })
     await expect(
-      openArchive(await forgeArchive([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 4 * 2 ** 40 }]), FORGED_BACKUP_NAME, null, NO_ABORT),
+      openArchive(
+        await forgeArchive([{ path: 'metadata/topics.json', content: Buffer.from('[]'), bytes: 4 * 2 ** 40 }]),
+        FORGED_BACKUP_NAME,
+        null,
+        NO_ABORT,
+      ),
     ).rejects.toThrow('bytes')
   })
 
@@ -136,7 +166,9 @@ describe('a forged archive', () => {
   it('with a member that kdr did not write is rejected', async () => {
     const foreign = async (tar: readonly Buffer[]) => gzipSync(Buffer.concat(tar))
     await expect(
-      readSegment(await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, member: foreign }], withSegment(batch.length))),
+      readSegment(
+        await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch, member: foreign }], withSegment(batch.length)),
+      ),
     ).rejects.toMatchObject({
       code: 'archive-corrupt',
     })
@@ -145,37 +177,87 @@ describe('a forged archive', () => {
   it.each([
     [
       'entries that overlap',
-      (manifest: ArchiveManifest) => ({ ...manifest, entries: [...manifest.entries, { ...manifest.entries[0]!, path: 'metadata/acls.json' }] }),
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        entries: [...manifest.entries, { ...manifest.entries[0]!, path: 'metadata/acls.json' }],
+      }),
     ],
     ['an entry of no partition', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [] })],
-    ['a part that is not there', (manifest: ArchiveManifest) => ({ ...manifest, entries: manifest.entries.map((entry) => ({ ...entry, part: 2 })) })],
-    ['a segment of another partition', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), partition: 1 }] })],
-    ['a wrong sum of records', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), records: 11 }] })],
-    ['an offset after the end', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), end: '5' }] })],
+    [
+      'a part that is not there',
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        entries: manifest.entries.map((entry) => ({ ...entry, part: 2 })),
+      }),
+    ],
+    [
+      'a segment of another partition',
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        partitions: [{ ...partition(batch.length, 10, 1), partition: 1 }],
+      }),
+    ],
+    [
+      'a wrong sum of records',
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        partitions: [{ ...partition(batch.length, 10, 1), records: 11 }],
+      }),
+    ],
+    [
+      'an offset after the end',
+      (manifest: ArchiveManifest) => ({ ...manifest, partitions: [{ ...partition(batch.length, 10, 1), end: '5' }] }),
+    ],
     [
       'a partition that no topic has',
-      (manifest: ArchiveManifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1), { ...empty, partition: 2 ** 53 - 1 }] }),
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        partitions: [partition(batch.length, 10, 1), { ...empty, partition: 2 ** 53 - 1 }],
+      }),
     ],
-    ['a segment of a gigabyte', (manifest: ArchiveManifest) => ({ ...manifest, entries: manifest.entries.map((entry) => ({ ...entry, bytes: 1 << 30 })) })],
+    [
+      'a segment of a gigabyte',
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        entries: manifest.entries.map((entry) => ({ ...entry, bytes: 1 << 30 })),
+      }),
+    ],
     [
       'a date that is none',
-      (manifest: ArchiveManifest) => ({ ...manifest, finished_at: '2026-99-99T00:00:00Z', partitions: [partition(batch.length, 10, 1)] }),
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        finished_at: '2026-99-99T00:00:00Z',
+        partitions: [partition(batch.length, 10, 1)],
+      }),
     ],
-    ['an unknown field', (manifest: ArchiveManifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1)], surprise: true })],
+    [
+      'an unknown field',
+      (manifest: ArchiveManifest) => ({ ...manifest, partitions: [partition(batch.length, 10, 1)], surprise: true }),
+    ],
     [
       'a provisional manifest at its end',
-      (manifest: ArchiveManifest) => ({ ...manifest, status: 'in-progress' as const, partitions: [partition(batch.length, 10, 1)] }),
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        status: 'in-progress' as const,
+        partitions: [partition(batch.length, 10, 1)],
+      }),
     ],
   ])('with %s is rejected', async (_, change) => {
     const store = await forgeArchive([{ path: FORGED_SEGMENT_PATH, content: batch }], change)
-    await expect(openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
+    await expect(openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toMatchObject({
+      code: 'archive-corrupt',
+      exit: 'corrupt',
+    })
     expect(await verifyArchiveFiles(store, FORGED_BACKUP_NAME, null, () => {}, NO_ABORT)).not.toEqual([])
   })
 
   it('of a later format is reported as such', async () => {
     const store = await forgeArchive([])
     const sidecar = JSON.parse(store.objects.get(`${FORGED_BACKUP_NAME}.manifest.json`)!.toString())
-    store.objects.set(`${FORGED_BACKUP_NAME}.manifest.json`, Buffer.from(JSON.stringify({ ...sidecar, format: 'kdr-archive/2' })))
+    store.objects.set(
+      `${FORGED_BACKUP_NAME}.manifest.json`,
+      Buffer.from(JSON.stringify({ ...sidecar, format: 'kdr-archive/2' })),
+    )
     await expect(openArchive(store, FORGED_BACKUP_NAME, null, NO_ABORT)).rejects.toThrow('kdr-archive/1')
   })
 })
@@ -201,6 +283,8 @@ describe('wrong batches with right digests', () => {
     expect(await problems(two, 10, 2)).toEqual(['the batch at offset 0 is out of order'])
     expect(await problems(batch, 11)).toEqual(['it has 10 records; the manifest says 11'])
     expect(await problems(batch, 10, 2)).toEqual(['it has 1 batches; the manifest says 2'])
-    expect(await problems(makeRawBatch(5n, 10, Buffer.from('x')))).toEqual(['the batch at offset 5 is outside of the segment'])
+    expect(await problems(makeRawBatch(5n, 10, Buffer.from('x')))).toEqual([
+      'the batch at offset 5 is outside of the segment',
+    ])
   })
 })

@@ -18,7 +18,15 @@ import { signal } from '../../simulated/restore-setup.ts'
 
 it('a backup of a cluster without topics is empty, not complete, and does not say that it has no gaps', async () => {
   const { ports, clock } = openSimulation({ topics: [], groups: [] })
-  const options = { type: 'full', topics: [], schemasTopic: '_schemas', compression: 'none', encryption: null, bytesPerSecond: null, rack: null } as const
+  const options = {
+    type: 'full',
+    topics: [],
+    schemasTopic: '_schemas',
+    compression: 'none',
+    encryption: null,
+    bytesPerSecond: null,
+    rack: null,
+  } as const
   const result = await createBackup(
     { ...options, parallel: 1, kdrVersion: '0', holder: 'test' },
     { backup: ports.backup, kafka: ports.kafka, schemas: async () => null, store: createMemoryStore(), clock },
@@ -26,27 +34,44 @@ it('a backup of a cluster without topics is empty, not complete, and does not sa
     signal,
   )
   expect(result).toMatchObject({ status: 'empty', topics: 0 })
-  expect(formatBackupResult(result, 'store', null, 120).join('\n')).toMatch(/EMPTY: the cluster has no topic.*gaps +not checked/s)
+  expect(formatBackupResult(result, 'store', null, 120).join('\n')).toMatch(
+    /EMPTY: the cluster has no topic.*gaps +not checked/s,
+  )
 })
 
 it('a pattern that matches only internal topics is refused', () => {
   const topics = [{ name: '__consumer_offsets', id: null, internal: true, partitions: [] }]
-  expect(() => selectTopicsToBackUp(topics, ['__consumer*'], '_schemas')).toThrow(expect.objectContaining({ code: 'no-such-topic' }))
+  expect(() => selectTopicsToBackUp(topics, ['__consumer*'], '_schemas')).toThrow(
+    expect.objectContaining({ code: 'no-such-topic' }),
+  )
 })
 
 it('an empty backup is not listed as complete, is verified with a warning, and is not taken for a recovery', async () => {
   const sidecar = makeFullManifestFile('full_backup_20261123_031500', '2026-11-23T03:15:00Z', { topics: 0 })
   expect(toBackupListRow(sidecar).status).toBe('empty')
   expect(listRestorableBackups({ backups: [sidecar], damaged: [] }, 'c')).toEqual([])
-  const store = await forgeArchive(buildMetadataEntries({ ...SAMPLE_METADATA, topics: [], groups: [] }), (manifest) => ({
-    ...manifest,
-    status: 'complete',
-    topics: [],
-    topics_count: 0,
-  }))
-  const task = { store, opener: null, level: 'file', share: SINGLE_VERIFY_SHARD, line: { update: () => {} }, signal } as const
-  expect(mergeVerifyFindings([await checkBackupChain(task, await readChainLinks(store, sidecar.name, signal))], 'file').warnings).toMatchObject([
-    { what: expect.stringContaining('no topic') },
+  const store = await forgeArchive(
+    buildMetadataEntries({ ...SAMPLE_METADATA, topics: [], groups: [] }),
+    (manifest) => ({
+      ...manifest,
+      status: 'complete',
+      topics: [],
+      topics_count: 0,
+    }),
+  )
+  const task = {
+    store,
+    opener: null,
+    level: 'file',
+    share: SINGLE_VERIFY_SHARD,
+    line: { update: () => {} },
+    signal,
+  } as const
+  expect(
+    mergeVerifyFindings([await checkBackupChain(task, await readChainLinks(store, sidecar.name, signal))], 'file')
+      .warnings,
+  ).toMatchObject([{ what: expect.stringContaining('no topic') }])
+  expect(await listRebuildCandidates(store, signal)).toMatchObject([
+    { defect: { kind: 'incomplete', why: 'it has no topic' } },
   ])
-  expect(await listRebuildCandidates(store, signal)).toMatchObject([{ defect: { kind: 'incomplete', why: 'it has no topic' } }])
 })

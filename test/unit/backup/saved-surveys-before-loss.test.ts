@@ -1,7 +1,11 @@
 // Finds the last survey before a loss in a few steps. The result must be the same as after reading all surveys.
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import { findLastSurveyBeforeLoss, type LostTopicIdentity, type SavedSurveyFile } from '../../../src/backup/saved-surveys.ts'
+import {
+  findLastSurveyBeforeLoss,
+  type LostTopicIdentity,
+  type SavedSurveyFile,
+} from '../../../src/backup/saved-surveys.ts'
 import { iterateSavedPartitions, type SavedSurvey } from '../../../src/model/saved-survey.ts'
 
 interface Life {
@@ -25,7 +29,13 @@ const surveyAt = (takenAt: number, lives: readonly Life[]): SavedSurvey => {
     complete: true,
     transactions: false,
     topics,
-    columns: { logStart: all(0n), highWatermark: all(BigInt(takenAt)), lastStable: all(BigInt(takenAt)), leaderEpoch: all(0), lastTimestamp: all(null) },
+    columns: {
+      logStart: all(0n),
+      highWatermark: all(BigInt(takenAt)),
+      lastStable: all(BigInt(takenAt)),
+      leaderEpoch: all(0),
+      lastTimestamp: all(null),
+    },
     groups: [],
     missing: [],
   }
@@ -36,26 +46,40 @@ const life = fc.record({ from: fc.nat(COUNT - 1), length: fc.integer({ min: 1, m
 
 it('the result has the last state of every lost topic, from surveys of this cluster only', async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(life, { minLength: 1, maxLength: 4 }), fc.uniqueArray(fc.nat(COUNT - 1)), async (drawn, foreign) => {
-      const lives = drawn.map(({ from, length }) => ({ from, to: Math.min(from + length, COUNT) }))
-      const surveys = Array.from({ length: COUNT }, (_, at) => stored(at))
-      const read = async ({ takenAt }: SavedSurveyFile) => (foreign.includes(takenAt) ? null : surveyAt(takenAt, lives))
-      // A backup has each topic at some time between two surveys.
-      const lost = drawn.map(
-        ({ from, length, backup }, at): LostTopicIdentity => ({
-          name: `t${at}`,
-          id: `id${at}`,
-          seenAt: from + (backup % Math.min(length, COUNT - from)) + 0.5,
-        }),
-      )
-      const found = await findLastSurveyBeforeLoss({ surveys, read }, lost)
-      const last = lives.map(({ from, to }) => surveys.findLast(({ takenAt }) => takenAt >= from && takenAt < to && !foreign.includes(takenAt))?.takenAt ?? -1)
-      expect(found?.survey.takenAt ?? -1).toBe(Math.max(...last))
-      if (found === null) return
-      const ends = new Map(Array.from(iterateSavedPartitions(found.survey), ({ topic, highWatermark }) => [topic.id, Number(highWatermark)]))
-      expect(lives.map((_, at) => ends.get(`id${at}`) ?? -1)).toEqual(last)
-      expect(found.survey.complete).toBe(!last.includes(-1))
-    }),
+    fc.asyncProperty(
+      fc.array(life, { minLength: 1, maxLength: 4 }),
+      fc.uniqueArray(fc.nat(COUNT - 1)),
+      async (drawn, foreign) => {
+        const lives = drawn.map(({ from, length }) => ({ from, to: Math.min(from + length, COUNT) }))
+        const surveys = Array.from({ length: COUNT }, (_, at) => stored(at))
+        const read = async ({ takenAt }: SavedSurveyFile) =>
+          foreign.includes(takenAt) ? null : surveyAt(takenAt, lives)
+        // A backup has each topic at some time between two surveys.
+        const lost = drawn.map(
+          ({ from, length, backup }, at): LostTopicIdentity => ({
+            name: `t${at}`,
+            id: `id${at}`,
+            seenAt: from + (backup % Math.min(length, COUNT - from)) + 0.5,
+          }),
+        )
+        const found = await findLastSurveyBeforeLoss({ surveys, read }, lost)
+        const last = lives.map(
+          ({ from, to }) =>
+            surveys.findLast(({ takenAt }) => takenAt >= from && takenAt < to && !foreign.includes(takenAt))?.takenAt ??
+            -1,
+        )
+        expect(found?.survey.takenAt ?? -1).toBe(Math.max(...last))
+        if (found === null) return
+        const ends = new Map(
+          Array.from(iterateSavedPartitions(found.survey), ({ topic, highWatermark }) => [
+            topic.id,
+            Number(highWatermark),
+          ]),
+        )
+        expect(lives.map((_, at) => ends.get(`id${at}`) ?? -1)).toEqual(last)
+        expect(found.survey.complete).toBe(!last.includes(-1))
+      },
+    ),
     { numRuns: 300 },
   )
 })
@@ -67,6 +91,8 @@ it('kdr reads only a few of many surveys', async () => {
     reads += 1
     return surveyAt(takenAt, [{ from: 2990, to: 2995 }])
   }
-  expect((await findLastSurveyBeforeLoss({ surveys, read }, [{ name: 't0', id: 'id0', seenAt: 2991.5 }]))?.survey.takenAt).toBe(2994)
+  expect(
+    (await findLastSurveyBeforeLoss({ surveys, read }, [{ name: 't0', id: 'id0', seenAt: 2991.5 }]))?.survey.takenAt,
+  ).toBe(2994)
   expect(reads).toBeLessThan(20)
 })

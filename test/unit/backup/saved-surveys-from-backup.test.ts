@@ -6,7 +6,11 @@ import { makeEmptyManifest } from '../../helpers/sample-archive.ts'
 
 const surveyOf = (more: Partial<ArchiveManifest>) =>
   manifestToSavedSurvey(
-    { ...makeEmptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }), status: 'complete', ...more },
+    {
+      ...makeEmptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }),
+      status: 'complete',
+      ...more,
+    },
     'prod',
   )
 
@@ -17,7 +21,10 @@ it('is complete if the backup left out only topics of Kafka and kdr', () => {
 
 it('is incomplete if the backup left out other topics or is itself incomplete', () => {
   const left_out = ['orders', 'people'].map((topic) => ({ topic, why: 'no pattern matches it' }))
-  expect(surveyOf({ left_out })).toMatchObject({ complete: false, missing: ['the backup left out 2 topics, orders first'] })
+  expect(surveyOf({ left_out })).toMatchObject({
+    complete: false,
+    missing: ['the backup left out 2 topics, orders first'],
+  })
   expect(surveyOf({ status: 'incomplete', incomplete: ['orders could not be described'] })).toMatchObject({
     complete: false,
     missing: ['orders could not be described'],

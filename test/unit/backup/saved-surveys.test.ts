@@ -1,4 +1,5 @@
-// Saved surveys beside the backups: small, unchanged after reading, deleted in time, and ignored by listings of backups.
+// Saved surveys beside the backups: small, unchanged after reading, deleted in time, and ignored by listings of
+// backups.
 import { gzipSync } from 'node:zlib'
 import { describe, expect, it } from 'vitest'
 import { readStoreInventory } from '../../../src/backup/prune/inventory.ts'
@@ -52,7 +53,10 @@ const surveyOf = (topics: number, partitions: number, more: Partial<SavedSurvey>
 
 describe('a saved survey', () => {
   it('is the same after reading', () => {
-    const survey = surveyOf(2, 2, { columns: { ...surveyOf(2, 2).columns, highWatermark: [1n, null, 2n ** 62n, 4n] }, transactions: null })
+    const survey = surveyOf(2, 2, {
+      columns: { ...surveyOf(2, 2).columns, highWatermark: [1n, null, 2n ** 62n, 4n] },
+      transactions: null,
+    })
     expect(parseSavedSurvey(serializeSavedSurvey(survey), 'x')).toEqual(survey)
     expect(decodeSavedSurvey(gzipSync(serializeSavedSurvey(survey)), 'x')).toEqual(survey)
   })
@@ -65,8 +69,14 @@ describe('a saved survey', () => {
   it.each([
     ['no JSON', 'nonsense'],
     ['a later version', serializeSavedSurvey(surveyOf(1, 1)).replace('survey/1', 'survey/2')],
-    ['of a time that is none', serializeSavedSurvey(surveyOf(1, 1)).replace(/"takenAt":"[^"]+/, '"takenAt":"2026-01-01T00:00:00+01')],
-    ['a column that is too short', serializeSavedSurvey(surveyOf(1, 2)).replace(/"leaderEpoch":\[0,1\]/, '"leaderEpoch":[0]')],
+    [
+      'of a time that is none',
+      serializeSavedSurvey(surveyOf(1, 1)).replace(/"takenAt":"[^"]+/, '"takenAt":"2026-01-01T00:00:00+01'),
+    ],
+    [
+      'a column that is too short',
+      serializeSavedSurvey(surveyOf(1, 2)).replace(/"leaderEpoch":\[0,1\]/, '"leaderEpoch":[0]'),
+    ],
   ])('that is %s is rejected', (_, text) => {
     expect(() => parseSavedSurvey(text, 'x')).toThrow(expect.objectContaining({ code: 'bad-survey', exit: 'corrupt' }))
   })
@@ -90,7 +100,10 @@ describe('a survey in a store', () => {
     expect(Array.from(iterateSavedPartitions(await readSavedSurvey(store, name, signal)))).toHaveLength(1)
     expect(await scanBackupStore(store, signal)).toEqual({ backups: [], damaged: [], loose: [] })
     expect(await readStoreInventory(store, signal)).toEqual({ backups: [], unreadable: [], loose: [], sharded: [] })
-    await expect(readSavedSurvey(store, 'survey_20260101_000000000_prod', signal)).rejects.toMatchObject({ code: 'no-such-survey', exit: 'noSuchStore' })
+    await expect(readSavedSurvey(store, 'survey_20260101_000000000_prod', signal)).rejects.toMatchObject({
+      code: 'no-such-survey',
+      exit: 'noSuchStore',
+    })
   })
 
   it('stays for 2 days, and the last one of each day for 30 days', () => {
@@ -99,7 +112,9 @@ describe('a survey in a store', () => {
     const gone = new Set(findExpiredSurveys(all, AT))
     const kept = all.filter((survey) => !gone.has(survey))
     expect(kept.filter(({ takenAt }) => takenAt >= AT - hours(48))).toHaveLength(48)
-    expect(kept.filter(({ takenAt }) => takenAt < AT - hours(48)).map(({ takenAt }) => new Date(takenAt).getUTCHours())).toEqual(Array(28).fill(23))
+    expect(
+      kept.filter(({ takenAt }) => takenAt < AT - hours(48)).map(({ takenAt }) => new Date(takenAt).getUTCHours()),
+    ).toEqual(Array(28).fill(23))
   })
 
   it('is ignored if its name has no date, and kdr deletes the others', async () => {
@@ -114,7 +129,8 @@ describe('a survey in a store', () => {
   it('is deleted only for its own cluster', async () => {
     const store = createMemoryStore()
     for (const cluster of ['prod', 'test'])
-      for (const age of [0, hours(900)]) await writeSavedSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - age - minutes(1) }), signal)
+      for (const age of [0, hours(900)])
+        await writeSavedSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - age - minutes(1) }), signal)
     expect(await pruneSavedSurveys(store, 'prod', AT, signal)).toBe(1)
     expect((await listSavedSurveys(store, signal)).map(({ cluster }) => cluster)).toEqual(['test', 'prod', 'test'])
   })
@@ -122,7 +138,8 @@ describe('a survey in a store', () => {
   it('is neither read nor deleted for a cluster with a similar name', async () => {
     const store = createMemoryStore()
     const clusters = ['prod_eu', 'prod-eu', 'prod/eu', 'x'.repeat(101), 'x'.repeat(102)]
-    for (const cluster of clusters) await writeSavedSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - hours(900) }), signal)
+    for (const cluster of clusters)
+      await writeSavedSurvey(store, surveyOf(1, 1, { cluster, takenAt: AT - hours(900) }), signal)
     const surveys = await listSavedSurveys(store, signal)
     expect(new Set(surveys.map(({ cluster }) => cluster)).size).toBe(clusters.length)
     expect(surveys.filter((survey) => canBelongToCluster(survey, 'prod-eu'))).toHaveLength(1)

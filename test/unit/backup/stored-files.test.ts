@@ -1,4 +1,5 @@
-// Every file that a later command relies on: damage gives the same value or a clear error, never a crash or another value.
+// Every file that a later command relies on: damage gives the same value or a clear error, never a crash or another
+// value.
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -22,7 +23,11 @@ import { planShardedBackup } from '../../../src/backup/shards/plan-shards.ts'
 import { backUpShard } from '../../../src/backup/shards/read-shard.ts'
 import { sealBackup } from '../../../src/backup/shards/seal.ts'
 import { SINGLE_VERIFY_SHARD } from '../../../src/backup/verify/results.ts'
-import { agreeOnBackupToVerify, collectVerifyFindings, submitVerifyFindings } from '../../../src/backup/verify/worker-results.ts'
+import {
+  agreeOnBackupToVerify,
+  collectVerifyFindings,
+  submitVerifyFindings,
+} from '../../../src/backup/verify/worker-results.ts'
 import { checkBackupChain, readChainLinks } from '../../../src/cli/commands/backup/verify/chain.ts'
 import { readVerifyBaseline, writeVerifyBaseline } from '../../../src/cli/commands/verify/verify.ts'
 import { KdrError } from '../../../src/errors.ts'
@@ -63,7 +68,13 @@ const copyOf = (store: MemoryStore, changed: Readonly<Record<string, Buffer>> = 
 beforeAll(async () => {
   const simulation = await openSourceCluster()
   planned = createMemoryStore()
-  ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store: planned, clock: simulation.clock }
+  ports = {
+    backup: simulation.ports.backup,
+    kafka: simulation.ports.kafka,
+    schemas: async () => null,
+    store: planned,
+    clock: simulation.clock,
+  }
   name = await planShardedBackup(OPTIONS, ports, { of: 2, lockTimeout: 0 }, QUIET, signal)
   unsealed = copyOf(planned)
   for (const shard of [1, 2]) await backUpShard(OPTIONS, { ...ports, store: unsealed }, { name, shard }, QUIET, signal)
@@ -97,7 +108,9 @@ const refused = (): never => {
 }
 
 const surveyText = async (): Promise<Buffer> =>
-  Buffer.from(serializeSavedSurvey(manifestToSavedSurvey((await openArchive(sealed, name, null, signal)).manifest, 'prod')))
+  Buffer.from(
+    serializeSavedSurvey(manifestToSavedSurvey((await openArchive(sealed, name, null, signal)).manifest, 'prod')),
+  )
 
 /** Files that people open, and may save again in another form. */
 const DOCUMENTS: Readonly<Record<string, () => Promise<StoredFile>>> = {
@@ -107,10 +120,16 @@ const DOCUMENTS: Readonly<Record<string, () => Promise<StoredFile>>> = {
       return listing.damaged.length > 0 ? refused() : listing
     }),
   'a backup manifest before a restore': async () =>
-    inStore(sealed, `${name}.manifest.json`, async (store) => (await openArchive(store, name, null, signal)).backupManifest),
+    inStore(
+      sealed,
+      `${name}.manifest.json`,
+      async (store) => (await openArchive(store, name, null, signal)).backupManifest,
+    ),
   'a saved survey': async () => ({ good: await surveyText(), read: (bytes) => decodeSavedSurvey(bytes, 'survey') }),
   'an export of schemas': async () => {
-    const versions = [{ subject: 'orders-value', version: 1, id: 7, deleted: false, type: 'AVRO', schema: '"string"', references: [] }]
+    const versions = [
+      { subject: 'orders-value', version: 1, id: 7, deleted: false, type: 'AVRO', schema: '"string"', references: [] },
+    ]
     const rest = { configs: { '': 'BACKWARD' }, modes: {}, raw: null, missing: [] }
     const text = serializeSchemaManifest({
       schema: 'kdr/schemas/1',
@@ -124,7 +143,11 @@ const DOCUMENTS: Readonly<Record<string, () => Promise<StoredFile>>> = {
   },
   'a baseline': async () => {
     const [env, target] = [{ XDG_STATE_HOME: home }, { platform: 'process', cluster: 'prod', identity: 'lab' }] as const
-    const file = writeVerifyBaseline(env, target, { load: { at: 1e12, bytesPerSecond: 1_000_000, p99: 12.5 }, schemas: [], connectors: ['sink'] })
+    const file = writeVerifyBaseline(env, target, {
+      load: { at: 1e12, bytesPerSecond: 1_000_000, p99: 12.5 },
+      schemas: [],
+      connectors: ['sink'],
+    })
     const read = (bytes: Buffer) => {
       writeFileSync(file, bytes)
       return readVerifyBaseline(env, target)
@@ -140,14 +163,29 @@ const NOTES: Readonly<Record<string, () => Promise<StoredFile>>> = {
   'the last file of a shard': async () => inStore(unsealed, `${name}.shard-1.done.json`, sealedContent),
   'the plan of a shard': async () =>
     inStore(planned, `${name}.shard-1.plan.json`, async (store) => {
-      const { partitions, records, bytes, incomplete } = await backUpShard(OPTIONS, { ...ports, store }, { name, shard: 1 }, QUIET, signal)
+      const { partitions, records, bytes, incomplete } = await backUpShard(
+        OPTIONS,
+        { ...ports, store },
+        { name, shard: 1 },
+        QUIET,
+        signal,
+      )
       const [, ...positions] = String(store.objects.get(`${name}.shard-1.done.json`)).split('\n')
       return { partitions, records, bytes, incomplete, positions }
     }),
-  'a survey in the store': async () => ({ good: gzipSync(await surveyText()), read: (bytes) => decodeSavedSurvey(bytes, 'survey') }),
+  'a survey in the store': async () => ({
+    good: gzipSync(await surveyText()),
+    read: (bytes) => decodeSavedSurvey(bytes, 'survey'),
+  }),
   'the plan of a shared restore': async () => {
     const store = createMemoryStore()
-    const plan = { schema: 'kdr/restore-plan/1', run: 'run', by: own, of: 2, producer: { id: 7n, epoch: 0 } } as unknown as ShardedLoadPlan
+    const plan = {
+      schema: 'kdr/restore-plan/1',
+      run: 'run',
+      by: own,
+      of: 2,
+      producer: { id: 7n, epoch: 0 },
+    } as unknown as ShardedLoadPlan
     const row = { topic: 'orders', target: 'orders', how: 'preserved', base: 5n, records: 10, gone: 0 } as const
     const rows = [0, 1].map((partition) => ({ ...row, partition }))
     await publishLoadPlan(notesIn(store), LOAD.id, plan, rows, signal)
@@ -156,7 +194,11 @@ const NOTES: Readonly<Record<string, () => Promise<StoredFile>>> = {
   'the claim of a shard of a restore': async () => {
     const store = createMemoryStore()
     await tryClaimShard(notesIn(store), LOAD.id, 1, 1, signal)
-    return inStore(store, `${LOAD.id}.shard-1.1.json`, async (copy) => (await readClaimOwner(notesIn(copy), LOAD.id, 1, 1, signal)) ?? refused())
+    return inStore(
+      store,
+      `${LOAD.id}.shard-1.1.json`,
+      async (copy) => (await readClaimOwner(notesIn(copy), LOAD.id, 1, 1, signal)) ?? refused(),
+    )
   },
   'the backup that workers verify': async () => {
     const store = createMemoryStore()
@@ -166,8 +208,20 @@ const NOTES: Readonly<Record<string, () => Promise<StoredFile>>> = {
   },
   'the findings of a worker': async () => {
     const store = createMemoryStore()
-    const task = { store: sealed, opener: null, level: 'record', share: SINGLE_VERIFY_SHARD, line: { update: QUIET }, signal } as const
-    await submitVerifyFindings(store, WORKER, await checkBackupChain(task, await readChainLinks(sealed, name, signal)), signal)
+    const task = {
+      store: sealed,
+      opener: null,
+      level: 'record',
+      share: SINGLE_VERIFY_SHARD,
+      line: { update: QUIET },
+      signal,
+    } as const
+    await submitVerifyFindings(
+      store,
+      WORKER,
+      await checkBackupChain(task, await readChainLinks(sealed, name, signal)),
+      signal,
+    )
     return inStore(store, 'jobs/job.verified-1-of-1.json', (copy) => collectVerifyFindings(copy, WORKER, signal))
   },
 }
@@ -183,21 +237,28 @@ const outcomeOf = async (read: () => unknown): Promise<unknown> => {
 
 /** One digit or letter becomes another: the text stays JSON, so only a checksum can show it. */
 const mistyped = (good: Buffer): fc.Arbitrary<Buffer> =>
-  fc.nat(good.length - 1).map((at) => Buffer.concat([good.subarray(0, at), Buffer.of((good[at] as number) ^ 1), good.subarray(at + 1)]))
+  fc
+    .nat(good.length - 1)
+    .map((at) => Buffer.concat([good.subarray(0, at), Buffer.of((good[at] as number) ^ 1), good.subarray(at + 1)]))
 
-const cutAtLine = (good: Buffer): fc.Arbitrary<Buffer> => fc.nat(good.length).map((at) => good.subarray(0, good.lastIndexOf(10, at) + 1))
+const cutAtLine = (good: Buffer): fc.Arbitrary<Buffer> =>
+  fc.nat(good.length).map((at) => good.subarray(0, good.lastIndexOf(10, at) + 1))
 
 const edited = (bytes: Buffer, change: (text: string) => string): Buffer => Buffer.from(change(bytes.toString()))
-const withoutChecksums = (bytes: Buffer): Buffer => edited(bytes, (text) => text.replace(/"checksum": ?"sha256:\w+",/, '').replace(/,"rows":"sha256:\w+"/, ''))
+const withoutChecksums = (bytes: Buffer): Buffer =>
+  edited(bytes, (text) => text.replace(/"checksum": ?"sha256:\w+",/, '').replace(/,"rows":"sha256:\w+"/, ''))
 
 describe.each(Object.entries({ ...DOCUMENTS, ...NOTES }))('%s', (_, open) => {
   it('reads the same after damage, or not at all', async () => {
     const { good, read } = await open()
     const value = await read(good)
-    const property = fc.asyncProperty(fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)), async (bytes) => {
-      const outcome = await outcomeOf(() => read(bytes))
-      if (!(outcome instanceof KdrError)) expect(outcome).toEqual(value)
-    })
+    const property = fc.asyncProperty(
+      fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)),
+      async (bytes) => {
+        const outcome = await outcomeOf(() => read(bytes))
+        if (!(outcome instanceof KdrError)) expect(outcome).toEqual(value)
+      },
+    )
     await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 4), seed: FUZZ_SEED })
   })
 })
@@ -205,8 +266,12 @@ describe.each(Object.entries({ ...DOCUMENTS, ...NOTES }))('%s', (_, open) => {
 describe.each(Object.entries(DOCUMENTS))('%s', (_, open) => {
   it('reads alike when it is indented and sorted, with CRLF and a byte-order mark, or from an older kdr', async () => {
     const { good, read } = await open()
-    const reversed = (__: string, item: unknown) => (item?.constructor === Object ? Object.fromEntries(Object.entries(item).reverse()) : item)
-    const reformatted = edited(good, (text) => `\uFEFF${JSON.stringify(JSON.parse(text), reversed, 4).replaceAll('\n', '\r\n')}`)
+    const reversed = (__: string, item: unknown) =>
+      item?.constructor === Object ? Object.fromEntries(Object.entries(item).reverse()) : item
+    const reformatted = edited(
+      good,
+      (text) => `\uFEFF${JSON.stringify(JSON.parse(text), reversed, 4).replaceAll('\n', '\r\n')}`,
+    )
     const value = await read(good)
     expect(await read(reformatted)).toEqual(value)
     expect(withoutChecksums(good)).not.toEqual(good)
@@ -215,7 +280,9 @@ describe.each(Object.entries(DOCUMENTS))('%s', (_, open) => {
 
   it('does not pass for a file of an older kdr when the name of its checksum is damaged', async () => {
     const { good, read } = await open()
-    expect(await outcomeOf(() => read(edited(good, (text) => text.replace('"checksum"', '"checksun"'))))).toBeInstanceOf(KdrError)
+    expect(
+      await outcomeOf(() => read(edited(good, (text) => text.replace('"checksum"', '"checksun"')))),
+    ).toBeInstanceOf(KdrError)
   })
 })
 
@@ -228,12 +295,20 @@ it('a survey that was edited and compressed again says how to go on', async () =
 
 describe('shards of an older kdr, without checksums', () => {
   const older = (file = '', change = (bytes: Buffer): Buffer => bytes): MemoryStore => {
-    const files = [...unsealed.objects].filter(([each]) => each.endsWith('.json')).map(([each, bytes]) => [each, withoutChecksums(bytes)] as const)
-    return copyOf(unsealed, Object.fromEntries(files.map(([each, bytes]) => [each, each === `${name}.${file}` ? change(bytes) : bytes])))
+    const files = [...unsealed.objects]
+      .filter(([each]) => each.endsWith('.json'))
+      .map(([each, bytes]) => [each, withoutChecksums(bytes)] as const)
+    return copyOf(
+      unsealed,
+      Object.fromEntries(files.map(([each, bytes]) => [each, each === `${name}.${file}` ? change(bytes) : bytes])),
+    )
   }
 
   it('are sealed, with a note', async () => {
-    expect(await sealBackup(OPTIONS, { ...ports, store: older() }, name, signal)).toMatchObject({ status: 'complete', unchecked: true })
+    expect(await sealBackup(OPTIONS, { ...ports, store: older() }, name, signal)).toMatchObject({
+      status: 'complete',
+      unchecked: true,
+    })
   })
 
   it('are not sealed if one letter of a topic or a group is changed, wherever it stands', async () => {
@@ -241,30 +316,48 @@ describe('shards of an older kdr, without checksums', () => {
       const places = [...String(older().objects.get(`${name}.${file}`)).matchAll(/orders|billing/g)]
       expect(places.length).toBeGreaterThan(0)
       for (const { index } of places) {
-        const store = older(file, (bytes) => edited(bytes, (text) => `${text.slice(0, index)}x${text.slice(index + 1)}`))
+        const store = older(file, (bytes) =>
+          edited(bytes, (text) => `${text.slice(0, index)}x${text.slice(index + 1)}`),
+        )
         await expect(sealedContent(store), `${file} at ${index}`).rejects.toMatchObject({ exit: 'corrupt' })
         expect([...store.objects.keys()].sort()).toEqual([...unsealed.objects.keys()].sort())
       }
     }
   })
 
-  it.each(['shards.json', 'shard-1.rows.json', 'shard-1.done.json'])('give a clear error or a backup that verifies, with damage in %s', async (file) => {
-    const good = older().objects.get(`${name}.${file}`) as Buffer
-    const property = fc.asyncProperty(fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)), async (bytes) => {
-      const store = older(file, () => bytes)
-      if ((await outcomeOf(() => sealedContent(store))) instanceof KdrError) return void expect(store.objects.has(`${name}.manifest.json`)).toBe(false)
-      const task = { store, opener: null, level: 'record', share: SINGLE_VERIFY_SHARD, line: { update: QUIET }, signal } as const
-      const { files, broken, contents } = await checkBackupChain(task, await readChainLinks(store, name, signal))
-      expect([...files, ...broken, ...contents.flat().flatMap(({ problems }) => problems)]).toEqual([])
-    })
-    await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 10), seed: FUZZ_SEED })
-  })
+  it.each(['shards.json', 'shard-1.rows.json', 'shard-1.done.json'])(
+    'give a clear error or a backup that verifies, with damage in %s',
+    async (file) => {
+      const good = older().objects.get(`${name}.${file}`) as Buffer
+      const property = fc.asyncProperty(
+        fc.oneof(mutatedArbitrary(good), mistyped(good), cutAtLine(good)),
+        async (bytes) => {
+          const store = older(file, () => bytes)
+          if ((await outcomeOf(() => sealedContent(store))) instanceof KdrError)
+            return void expect(store.objects.has(`${name}.manifest.json`)).toBe(false)
+          const task = {
+            store,
+            opener: null,
+            level: 'record',
+            share: SINGLE_VERIFY_SHARD,
+            line: { update: QUIET },
+            signal,
+          } as const
+          const { files, broken, contents } = await checkBackupChain(task, await readChainLinks(store, name, signal))
+          expect([...files, ...broken, ...contents.flat().flatMap(({ problems }) => problems)]).toEqual([])
+        },
+      )
+      await fc.assert(property, { numRuns: Math.ceil(FUZZ_RUNS / 10), seed: FUZZ_SEED })
+    },
+  )
 })
 
 describe('a part with the right size and other content', () => {
   it('is not sealed', async () => {
     const part = Buffer.from(unsealed.objects.get(`${name}.tar.gz`) as Buffer)
     part.writeUInt8(part.readUInt8(part.length >> 1) ^ 1, part.length >> 1)
-    await expect(sealedContent(copyOf(unsealed, { [`${name}.tar.gz`]: part }))).rejects.toMatchObject({ code: 'shard-damaged' })
+    await expect(sealedContent(copyOf(unsealed, { [`${name}.tar.gz`]: part }))).rejects.toMatchObject({
+      code: 'shard-damaged',
+    })
   })
 })

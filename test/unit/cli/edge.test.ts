@@ -50,7 +50,10 @@ describe('help', () => {
 
   it('loads three files at most, and no package', () => {
     const script = fileURLToPath(new URL('../../../bin/kdr.js', import.meta.url))
-    const traced = spawnSync(process.execPath, [script, '--help'], { encoding: 'utf8', env: { ...process.env, NODE_DEBUG: 'esm' } })
+    const traced = spawnSync(process.execPath, [script, '--help'], {
+      encoding: 'utf8',
+      env: { ...process.env, NODE_DEBUG: 'esm' },
+    })
     const loaded = new Set([...traced.stderr.matchAll(/(?:dist|node_modules)\/[^\s'"?]+/g)].map(([file]) => file))
     expect(loaded.size).toBeGreaterThan(0)
     expect(loaded.size, [...loaded].join(', ')).toBeLessThanOrEqual(3)
@@ -59,7 +62,8 @@ describe('help', () => {
 
   it('lists every exit code', async () => {
     const { out } = await kdr(['help', 'exit-codes'])
-    for (const { code, means } of Object.values(EXIT_CODES)) expect(out.replace(/\s+/g, ' ')).toContain(`${code} ${means}`)
+    for (const { code, means } of Object.values(EXIT_CODES))
+      expect(out.replace(/\s+/g, ' ')).toContain(`${code} ${means}`)
     const { out: json } = await kdr(['help', 'exit-codes', '--output', 'json'])
     expect((JSON.parse(json) as { codes: unknown[] }).codes).toHaveLength(Object.keys(EXIT_CODES).length)
   })
@@ -70,7 +74,9 @@ describe('help', () => {
   })
 
   it('prints the version of package.json', async () => {
-    const { version } = JSON.parse(readFileSync(new URL('../../../package.json', import.meta.url), 'utf8')) as { version: string }
+    const { version } = JSON.parse(readFileSync(new URL('../../../package.json', import.meta.url), 'utf8')) as {
+      version: string
+    }
     expect(await kdr(['--version'])).toEqual({ code: 0, out: `${version}\n`, err: '' })
   })
 })
@@ -95,7 +101,10 @@ describe('a wrong command line is exit 2, with one error on stderr', () => {
     ['drill single-broker --allow restart', 'Allowed choices are lose-data'],
     ['lab break explode', 'there is no fault explode'],
     ['lab up --kafka 2.8', 'Allowed choices are 3.5, 3.9, 4'],
-    ['lab up --platform docker --with schema-registry,nothing', 'A lab has no service nothing; the services are schema-registry, kafka-connect'],
+    [
+      'lab up --platform docker --with schema-registry,nothing',
+      'A lab has no service nothing; the services are schema-registry, kafka-connect',
+    ],
     ['lab up --with kafka-connect', 'only a lab in Docker'],
     ['lab up --name ../x', 'is not a valid lab name'],
     ['lab status --name gone', 'there is no lab named gone'],
@@ -168,7 +177,10 @@ describe('configuration', () => {
   })
 
   it('check warns of what only this machine lacks, exit 0', async () => {
-    const path = write('elsewhere.yaml', 'clusters: { prod: { platform: { kubernetes: { namespace: kafka, kubeconfig: none } } } }\n')
+    const path = write(
+      'elsewhere.yaml',
+      'clusters: { prod: { platform: { kubernetes: { namespace: kafka, kubeconfig: none } } } }\n',
+    )
     const { code, out, err } = await kdr(['config', 'check', '--config', path])
     expect({ code, out }).toEqual({ code: 0, out: `${path} is valid: prod\n` })
     expect(err).toMatch(/^warning: clusters\.prod\.platform [\s\S]*none/)
@@ -176,7 +188,13 @@ describe('configuration', () => {
 
   it('rejects a literal secret and never shows it', async () => {
     const path = write('literal.yaml', valid(secret))
-    for (const args of [['config', 'check'], ['config', 'show'], ['config', 'show', '--output', 'json'], ['diagnose', '--cluster', 'prod', '-v'], ['doctor']]) {
+    for (const args of [
+      ['config', 'check'],
+      ['config', 'show'],
+      ['config', 'show', '--output', 'json'],
+      ['diagnose', '--cluster', 'prod', '-v'],
+      ['doctor'],
+    ]) {
       const { code, out, err } = await kdr([...args, '--config', path])
       expect(code).not.toBe(0)
       expect(out + err).not.toContain(secret)
@@ -186,7 +204,10 @@ describe('configuration', () => {
 
   it('show prints the source of each value, with references and without secrets', async () => {
     const path = write('good.yaml', valid('{ env: KDR_PW }'))
-    const { code, out, err } = await kdr(['config', 'show', '--output', 'json', '--config', path], { KDR_PW: secret, KDR_CLUSTER: 'prod' })
+    const { code, out, err } = await kdr(['config', 'show', '--output', 'json', '--config', path], {
+      KDR_PW: secret,
+      KDR_CLUSTER: 'prod',
+    })
     expect(code).toBe(0)
     expect(out + err).not.toContain(secret)
     const { settings } = JSON.parse(out) as { settings: { path: string; value: unknown; origin: string }[] }
@@ -206,11 +227,25 @@ describe('configuration', () => {
 describe('doctor', () => {
   it('checks the machine without a cluster', async () => {
     const { code, out } = await kdr(['doctor', '--output', 'json'])
-    const report = JSON.parse(out) as { schema: string; ready: boolean; findings: { id: string; result: string; required: boolean; fix: string | null }[] }
+    const report = JSON.parse(out) as {
+      schema: string
+      ready: boolean
+      findings: { id: string; result: string; required: boolean; fix: string | null }[]
+    }
     expect(report.schema).toBe('kdr/doctor/1')
     expect(report.ready).toBe(code === 0)
     expect(report.findings.map(({ id }) => id)).toEqual(
-      expect.arrayContaining(['node', 'config', 'state', 'java', 'kafka-source', 'lab-memory', 'lab-disk', 'lab-ports', 'cluster']),
+      expect.arrayContaining([
+        'node',
+        'config',
+        'state',
+        'java',
+        'kafka-source',
+        'lab-memory',
+        'lab-disk',
+        'lab-ports',
+        'cluster',
+      ]),
     )
     for (const { result, fix } of report.findings) expect(fix === null).toBe(result === 'PASS')
   })
@@ -231,9 +266,13 @@ describe('the launcher', () => {
   it.each(['18.20.4', '20.18.3', '22.12.0', '23.11.0'])('on Node %s says which Node it needs, exit 2', (version) => {
     const script = fileURLToPath(new URL('../../../bin/kdr.js', import.meta.url))
     const fake = `Object.defineProperty(process.versions, 'node', { value: '${version}' })`
-    const { status, stderr } = spawnSync(process.execPath, ['--import', `data:text/javascript,${encodeURIComponent(fake)}`, script, '--help'], {
-      encoding: 'utf8',
-    })
+    const { status, stderr } = spawnSync(
+      process.execPath,
+      ['--import', `data:text/javascript,${encodeURIComponent(fake)}`, script, '--help'],
+      {
+        encoding: 'utf8',
+      },
+    )
     expect(status).toBe(2)
     expect(stderr).toMatch(/needs Node 20\.19 .*this is Node /)
   })

@@ -1,5 +1,5 @@
-// Sends the same hostile text through every command that prints foreign text. The text must not control the terminal, begin a new
-// line or show the password. Text in other languages must stay as it is.
+// Sends the same hostile text through every command that prints foreign text. The text must not control the terminal,
+// begin a new line or show the password. Text in other languages must stay as it is.
 import { mkdirSync, realpathSync, writeFileSync } from 'node:fs'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo, Server as Socket } from 'node:net'
@@ -38,7 +38,10 @@ const writeCluster = (broker: number, registry: number): void => {
     clusters: {
       mine: {
         platform: { process: { state: 'lab.json' } },
-        kafka: { bootstrap: [`127.0.0.1:${broker}`], sasl: { mechanism: 'plain', username: 'kdr', password: { env: 'KAFKA_PASSWORD' } } },
+        kafka: {
+          bootstrap: [`127.0.0.1:${broker}`],
+          sasl: { mechanism: 'plain', username: 'kdr', password: { env: 'KAFKA_PASSWORD' } },
+        },
         schemaRegistry: { urls: [`http://127.0.0.1:${registry}`] },
         notes: NASTY,
       },
@@ -50,9 +53,21 @@ const writeCluster = (broker: number, registry: number): void => {
 
 const writeRun = (): void => {
   writeRunJournal(createFileRunStore(state), RUN, [
-    makeRunStarted(RUN, { title: NASTY, cluster: NASTY, platform: 'store', actor: { user: NASTY, host: NASTY, pid: 1 } }),
+    makeRunStarted(RUN, {
+      title: NASTY,
+      cluster: NASTY,
+      platform: 'store',
+      actor: { user: NASTY, host: NASTY, pid: 1 },
+    }),
     { type: 'step.failed', step: 'a', key: 'a', why: NASTY, hint: NASTY, kind: 'failed' },
-    makeRunFinished(RUN, { outcome: 'failed', exitCode: 1, rtoSeconds: null, rpoRecords: null, why: NASTY, hint: NASTY }),
+    makeRunFinished(RUN, {
+      outcome: 'failed',
+      exitCode: 1,
+      rtoSeconds: null,
+      rpoRecords: null,
+      why: NASTY,
+      hint: NASTY,
+    }),
   ])
 }
 

@@ -51,7 +51,8 @@ it('the help of a command is the same whether or not the other commands are load
   const whole = await loadCommandTree(buildCommandTree('0', async () => {}))
   const unloaded = buildCommandTree('0', async () => {})
   expect(unloaded.helpInformation()).toBe(whole.helpInformation())
-  for (const [at, command] of unloaded.commands.entries()) expect((await loadCommand(command)).helpInformation()).toBe(whole.commands[at]?.helpInformation())
+  for (const [at, command] of unloaded.commands.entries())
+    expect((await loadCommand(command)).helpInformation()).toBe(whole.commands[at]?.helpInformation())
 })
 
 it('the help command of a group shows the flags of a subcommand', async () => {

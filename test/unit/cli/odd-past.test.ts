@@ -1,5 +1,5 @@
-// Copies of old runs and unreadable journals do not change a recovery. Here three combined nodes have lost their quorum and kdr
-// runs without a terminal, so the approval to start them is missing (exit 4).
+// Copies of old runs and unreadable journals do not change a recovery. Here three combined nodes have lost their quorum
+// and kdr runs without a terminal, so the approval to start them is missing (exit 4).
 import fs from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
@@ -32,5 +32,6 @@ it('recover names the missing flag, and runs list names the skipped runs', async
   expect(recovery.out).toContain('--allow restart')
   const list = await kdr(['runs', 'list'])
   expect(list.code, list.err).toBe(0)
-  for (const name of [`${RUN} (copy)`, '.old', '20261219-000000-zookeeper-000001']) expect(list.out + list.err).toContain(`Skipped: ${name}`)
+  for (const name of [`${RUN} (copy)`, '.old', '20261219-000000-zookeeper-000001'])
+    expect(list.out + list.err).toContain(`Skipped: ${name}`)
 }, 120_000)

@@ -22,14 +22,18 @@ process.stdout.write = function (text, ...more) {
 `
 
 it('finishes a run whose files are gone since the first change', async () => {
-  for (const part of ['bin', 'dist', 'package.json']) cpSync(join(ROOT, part), join(installed, part), { recursive: true })
+  for (const part of ['bin', 'dist', 'package.json'])
+    cpSync(join(ROOT, part), join(installed, part), { recursive: true })
   symlinkSync(join(ROOT, 'node_modules'), join(installed, 'node_modules'))
   const remover = join(home, 'remover.mjs')
   writeFileSync(remover, REMOVER)
   // At its end, this recovery decodes a record. No other part of a run needs the package for that.
   const drill = ['drill', 'schema-registry', '--fault', 'lose-schemas', '--simulated', '--output', 'ndjson']
   const args = ['--import', remover, join(installed, 'bin', 'kdr.js'), ...drill]
-  const { stdout } = await promisify(execFile)(process.execPath, args, { env: { PATH: process.env['PATH'], HOME: home }, maxBuffer: 1 << 26 })
+  const { stdout } = await promisify(execFile)(process.execPath, args, {
+    env: { PATH: process.env['PATH'], HOME: home },
+    maxBuffer: 1 << 26,
+  })
   expect(existsSync(installed)).toBe(false)
   const events = stdout
     .trim()

@@ -27,7 +27,10 @@ it('the diagnosis is unknown within 10 s and suggests no command', async () => {
   const address = server.address()
   const port = typeof address === 'object' && address !== null ? address.port : 0
   const file = join(kdr.home, 'silent.yaml')
-  writeFileSync(file, `clusters:\n  prod:\n    platform: { docker: { project: prod, host: 'tcp://127.0.0.1:${port}' } }\n`)
+  writeFileSync(
+    file,
+    `clusters:\n  prod:\n    platform: { docker: { project: prod, host: 'tcp://127.0.0.1:${port}' } }\n`,
+  )
   // A busy machine starts kdr slowly, and diagnose loads more than --version does.
   const started = performance.now()
   await kdr(['--version'])

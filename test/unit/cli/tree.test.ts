@@ -6,7 +6,9 @@ import { buildCommandTree } from '../../../src/cli/tree.ts'
 it('takes the longest time that kdr itself waits for shard 1', async () => {
   const given: unknown[] = []
   const program = buildCommandTree('0', async (_, command) => void given.push(command.opts()['shardTimeout']))
-  await program.parseAsync(['backup', 'restore', 'latest', 'all', '--shard', '2/4', '--shard-timeout', '24h'], { from: 'user' })
+  await program.parseAsync(['backup', 'restore', 'latest', 'all', '--shard', '2/4', '--shard-timeout', '24h'], {
+    from: 'user',
+  })
   expect(given).toEqual([24 * 60 * 60 * 1000])
 })
 
@@ -24,6 +26,8 @@ it('loads only the command that is typed, though others have the same name or ar
   const program = buildCommandTree('0', async () => {})
   await program.parseAsync(['--cluster', 'lab', 'backup', 'verify', 'latest'], { from: 'user' })
   const listLoaded = (command: Command): readonly string[] =>
-    command.commands.flatMap((each) => (each.options.length + each.commands.length === 0 ? [] : [each.name(), ...listLoaded(each)]))
+    command.commands.flatMap((each) =>
+      each.options.length + each.commands.length === 0 ? [] : [each.name(), ...listLoaded(each)],
+    )
   expect(listLoaded(program)).toEqual(['backup', 'verify'])
 })

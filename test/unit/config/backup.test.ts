@@ -21,12 +21,19 @@ it.each([
   ['arn:aws:s3:::bucket', 'write ./ before'],
   ['', 'name a folder'],
 ])('refuses "%s"', (named, hint) => {
-  expect(() => resolveStoreLocation(named, '/base')).toThrow(expect.objectContaining({ exit: 'usage', hint: expect.stringContaining(hint) }))
+  expect(() => resolveStoreLocation(named, '/base')).toThrow(
+    expect.objectContaining({ exit: 'usage', hint: expect.stringContaining(hint) }),
+  )
 })
 
-it.each(['s3://KEY:s3cret/x@bucket', 'https://account.example/container?sig=s3cret'])('does not repeat the secret in %s', (named) => {
-  expect(() => resolveStoreLocation(named, '/base')).toThrow(expect.objectContaining({ message: expect.not.stringContaining('s3cret') }))
-})
+it.each(['s3://KEY:s3cret/x@bucket', 'https://account.example/container?sig=s3cret'])(
+  'does not repeat the secret in %s',
+  (named) => {
+    expect(() => resolveStoreLocation(named, '/base')).toThrow(
+      expect.objectContaining({ message: expect.not.stringContaining('s3cret') }),
+    )
+  },
+)
 
 it.each([
   ['backups', '/base/backups', null],

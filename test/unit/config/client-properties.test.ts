@@ -12,7 +12,19 @@ let folder = ''
 beforeAll(() => {
   folder = mkdtempSync(join(tmpdir(), 'kdr-client-'))
   const openssl = (...args: readonly string[]) => execFileSync('openssl', args, { cwd: folder, stdio: 'pipe' })
-  openssl('req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-keyout', 'plain.key', '-out', 'own.pem', '-subj', '/CN=kdr')
+  openssl(
+    'req',
+    '-x509',
+    '-newkey',
+    'rsa:2048',
+    '-nodes',
+    '-keyout',
+    'plain.key',
+    '-out',
+    'own.pem',
+    '-subj',
+    '/CN=kdr',
+  )
   openssl('pkcs8', '-topk8', '-in', 'plain.key', '-out', 'locked.key', '-passout', 'pass:key-secret')
 })
 afterAll(() => rmSync(folder, { recursive: true }))
@@ -22,7 +34,10 @@ const learned: string[] = []
 const read = (...lines: readonly string[]): ClientProperties => {
   writeFileSync(join(folder, 'client.properties'), lines.join('\n'))
   learned.length = 0
-  return readClientProperties('client.properties', { cwd: folder, registerSecrets: (secrets) => void learned.push(...secrets) })
+  return readClientProperties('client.properties', {
+    cwd: folder,
+    registerSecrets: (secrets) => void learned.push(...secrets),
+  })
 }
 
 /** The message and the hint, which must not have the secret. */
@@ -39,7 +54,8 @@ const refusal = (...lines: readonly string[]): string => {
   throw new Error('it was accepted')
 }
 
-const LOGIN = (module: string) => `sasl.jaas.config=org.apache.kafka.common.security.${module} required username="kdr" password="pa55word";`
+const LOGIN = (module: string) =>
+  `sasl.jaas.config=org.apache.kafka.common.security.${module} required username="kdr" password="pa55word";`
 
 describe('the login', () => {
   it.each([
@@ -64,7 +80,11 @@ describe('the login', () => {
         '  username="kdr" \\',
         '  password="pa55word";',
       ),
-    ).toMatchObject({ bootstrap: 'a:9093,b:9093', tls: { ca: null, cert: null, key: null }, sasl: { password: 'pa55word' } }))
+    ).toMatchObject({
+      bootstrap: 'a:9093,b:9093',
+      tls: { ca: null, cert: null, key: null },
+      sasl: { password: 'pa55word' },
+    }))
 
   it('is left out without a SASL protocol', () =>
     expect(read('sasl.mechanism=PLAIN', LOGIN('plain.PlainLoginModule'))).toMatchObject({ tls: null, sasl: null }))
@@ -110,8 +130,18 @@ describe('PEM', () => {
 
 describe('is refused with the next step:', () => {
   it.each([
-    ['a JKS truststore', Buffer.from('feedfeed00000002', 'hex'), 'truststore', /keytool -list -rfc -keystore \S+store.bin > truststore.pem/],
-    ['a PKCS12 keystore', Buffer.from('3082010002010330', 'hex'), 'keystore', /openssl pkcs12 -in \S+store.bin -nodes -out keystore.pem/],
+    [
+      'a JKS truststore',
+      Buffer.from('feedfeed00000002', 'hex'),
+      'truststore',
+      /keytool -list -rfc -keystore \S+store.bin > truststore.pem/,
+    ],
+    [
+      'a PKCS12 keystore',
+      Buffer.from('3082010002010330', 'hex'),
+      'keystore',
+      /openssl pkcs12 -in \S+store.bin -nodes -out keystore.pem/,
+    ],
   ])('%s', (_, bytes, kind, says) => {
     writeFileSync(join(folder, 'store.bin'), bytes)
     expect(refusal('security.protocol=SSL', `ssl.${kind}.location=store.bin`)).toMatch(says)
@@ -121,13 +151,23 @@ describe('is refused with the next step:', () => {
     ['Kerberos', [], /GSSAPI \(Kerberos\) is not supported/],
     ['a missing login', ['sasl.mechanism=PLAIN'], /sasl.jaas.config is missing/],
     ['a damaged login', ['sasl.mechanism=PLAIN', 'sasl.jaas.config=pa55word'], /sasl.jaas.config is not valid/],
-    ['a login without a user', ['sasl.mechanism=PLAIN', 'sasl.jaas.config=x.PlainLoginModule required password="pa55word";'], /has no username/],
-    ['a provider of secrets', ['config.providers=file', 'sasl.mechanism=PLAIN', 'x=$\\u007bfile:/etc/pa55word:p}'], /x refers to a config provider/],
+    [
+      'a login without a user',
+      ['sasl.mechanism=PLAIN', 'sasl.jaas.config=x.PlainLoginModule required password="pa55word";'],
+      /has no username/,
+    ],
+    [
+      'a provider of secrets',
+      ['config.providers=file', 'sasl.mechanism=PLAIN', 'x=$\\u007bfile:/etc/pa55word:p}'],
+      /x refers to a config provider/,
+    ],
     ['a damaged escape', ['x=C:\\users'], /four hexadecimal digits/],
   ])('%s', (_, lines, says) => expect(refusal('security.protocol=SASL_PLAINTEXT', ...lines)).toMatch(says))
 
   it('a wrong password of the key', () => {
     writeFileSync(join(folder, 'both.pem'), textOf('locked.key') + textOf('own.pem'))
-    expect(refusal('security.protocol=SSL', 'ssl.keystore.location=both.pem', 'ssl.key.password=pa55word')).toMatch(/check ssl.key.password/)
+    expect(refusal('security.protocol=SSL', 'ssl.keystore.location=both.pem', 'ssl.key.password=pa55word')).toMatch(
+      /check ssl.key.password/,
+    )
   })
 })

@@ -21,7 +21,12 @@ afterEach(() => rmSync(folder, { recursive: true }))
 
 const learn = (secrets: readonly string[]) => void learned.push(...secrets)
 const parse = (text: string) => parseConfig(text, 'kdr.yaml', learn)
-const request = (env: Record<string, string>, file?: string): ConfigRequest => ({ file, env, cwd: folder, registerSecrets: learn })
+const request = (env: Record<string, string>, file?: string): ConfigRequest => ({
+  file,
+  env,
+  cwd: folder,
+  registerSecrets: learn,
+})
 
 const thrown = (work: () => unknown): KdrError => {
   try {
@@ -37,19 +42,31 @@ const cluster = (lines: string): string => `clusters:\n  prod:\n    platform: { 
 
 describe('an error has the line, the path and the expected value', () => {
   const cases: readonly [text: string, says: string][] = [
-    [cluster('    kafka: { bootstrp: [a:1] }'), 'kdr.yaml:4 clusters.prod.kafka.bootstrp is not a known key (did you mean bootstrap?)'],
+    [
+      cluster('    kafka: { bootstrp: [a:1] }'),
+      'kdr.yaml:4 clusters.prod.kafka.bootstrp is not a known key (did you mean bootstrap?)',
+    ],
     [cluster('    kafka: { bootstrap: [nowhere] }'), 'clusters.prod.kafka.bootstrap.0 expected host:port'],
     [cluster('    kafka: { bootstrap: { a: 1 } }'), 'clusters.prod.kafka.bootstrap expected a list of host:port'],
-    [cluster('    stability: { interval: soon }'), 'clusters.prod.stability.interval expected a duration such as 60s or 5m'],
+    [
+      cluster('    stability: { interval: soon }'),
+      'clusters.prod.stability.interval expected a duration such as 60s or 5m',
+    ],
     [cluster('    thresholds: { diskUsed: 80 }'), 'clusters.prod.thresholds.diskUsed expected a number from 0 to 1'],
-    [cluster('    kafka: { sasl: { mechanism: scram, username: u, password: { env: X } } }'), 'expected one of plain, scram-sha-256, scram-sha-512'],
+    [
+      cluster('    kafka: { sasl: { mechanism: scram, username: u, password: { env: X } } }'),
+      'expected one of plain, scram-sha-256, scram-sha-512',
+    ],
     ['clusters:\n  prod:\n    kafka: {}', 'clusters.prod.platform is missing'],
     [
       'clusters:\n  prod:\n    platform: { docker: { project: x }, process: { state: s } }',
       'clusters.prod.platform expected one of process, docker, kubernetes',
     ],
     ['clusters:\n  prod:\n    platform: {}', 'clusters.prod.platform expected one of process, docker, kubernetes'],
-    ['clusters:\n  prod:\n    platform: { dokcer: {} }', 'clusters.prod.platform.dokcer is not a known key (did you mean docker?)'],
+    [
+      'clusters:\n  prod:\n    platform: { dokcer: {} }',
+      'clusters.prod.platform.dokcer is not a known key (did you mean docker?)',
+    ],
     ['clusters:\n  prod:\n    platform: { kubernetes: {} }', 'clusters.prod.platform.kubernetes.namespace is missing'],
     [
       'clusters:\n  prod:\n    platform: { kubernetes: { namespace: kafka, selectors: { brokr: a=b } } }',
@@ -59,16 +76,34 @@ describe('an error has the line, the path and the expected value', () => {
     [`default: prd\n${cluster('')}`, 'kdr.yaml:1 default is not a cluster in this file (did you mean prod?)'],
     ['backup: { stroe: /x }', 'kdr.yaml:1 backup.stroe is not a known key (did you mean store?)'],
     ['backup: { s3: { sse: { kind: none } } }', 'backup.s3.sse.kind expected AES256 or aws:kms'],
-    ['backup: { encryption: { recipients: [AGE-SECRET-KEY-1X] } }', 'backup.encryption.recipients.0 expected an age recipient, age1…'],
+    [
+      'backup: { encryption: { recipients: [AGE-SECRET-KEY-1X] } }',
+      'backup.encryption.recipients.0 expected an age recipient, age1…',
+    ],
     ['backup: { encryption: { passphrase: hunter2 } }', 'backup.encryption.passphrase must be a reference'],
     ['backup: { keep: { full: 0 } }', 'backup.keep.full expected a whole number, 1 or more'],
-    [cluster('    backup: { keep: { dasy: 3 } }'), 'clusters.prod.backup.keep.dasy is not a known key (did you mean days?)'],
-    [cluster('    applications: [{ name: a, helth: http://a/ }]'), 'clusters.prod.applications.0.helth is not a known key (did you mean health?)'],
+    [
+      cluster('    backup: { keep: { dasy: 3 } }'),
+      'clusters.prod.backup.keep.dasy is not a known key (did you mean days?)',
+    ],
+    [
+      cluster('    applications: [{ name: a, helth: http://a/ }]'),
+      'clusters.prod.applications.0.helth is not a known key (did you mean health?)',
+    ],
     [cluster('    applications: [{ health: http://a/ }]'), 'clusters.prod.applications.0.name is missing'],
-    [cluster('    applications: [{ name: a, health: a:80 }]'), 'clusters.prod.applications.0.health.0 expected http://host:port/path'],
+    [
+      cluster('    applications: [{ name: a, health: a:80 }]'),
+      'clusters.prod.applications.0.health.0 expected http://host:port/path',
+    ],
     [cluster('    event: { url: http://a/ }'), 'clusters.prod.event.topic is missing'],
-    [cluster('    event: { url: "http://me:hunter22@a/", topic: t }'), 'clusters.prod.event.url expected http://host:port/path, without a login in it'],
-    [cluster('    deployment: $HOME/kafka'), 'clusters.prod.deployment.0 expected a file or folder of the deployment without variables'],
+    [
+      cluster('    event: { url: "http://me:hunter22@a/", topic: t }'),
+      'clusters.prod.event.url expected http://host:port/path, without a login in it',
+    ],
+    [
+      cluster('    deployment: $HOME/kafka'),
+      'clusters.prod.deployment.0 expected a file or folder of the deployment without variables',
+    ],
     ['clusters: [', 'kdr.yaml:1 is not valid YAML'],
   ]
   it.each(cases)('%j', (text, says) => {
@@ -78,7 +113,8 @@ describe('an error has the line, the path and the expected value', () => {
   })
 
   it('resolves the platform, with absolute paths', () => {
-    const docker = 'clusters:\n  prod:\n    platform: { docker: { project: kafka, host: "ssh://ops@host", files: [compose.yml] } }'
+    const docker =
+      'clusters:\n  prod:\n    platform: { docker: { project: kafka, host: "ssh://ops@host", files: [compose.yml] } }'
     writeFileSync(join(folder, 'kdr.yaml'), docker)
     expect(resolveClusterSettings(loadConfig(request({})), 'prod', request({})).platform).toEqual({
       kind: 'docker',
@@ -87,7 +123,8 @@ describe('an error has the line, the path and the expected value', () => {
       context: null,
       files: [join(folder, 'compose.yml')],
     })
-    const kubernetes = 'clusters:\n  prod:\n    platform: { kubernetes: { namespace: kafka, kubeconfig: kc, context: c, selectors: { broker: a=b } } }'
+    const kubernetes =
+      'clusters:\n  prod:\n    platform: { kubernetes: { namespace: kafka, kubeconfig: kc, context: c, selectors: { broker: a=b } } }'
     writeFileSync(join(folder, 'kdr.yaml'), kubernetes)
     expect(resolveClusterSettings(loadConfig(request({})), 'prod', request({})).platform).toEqual({
       kind: 'kubernetes',
@@ -125,7 +162,9 @@ describe('an error has the line, the path and the expected value', () => {
   })
 
   it('reports all errors at once', () => {
-    expect(thrown(() => parse(cluster('    notes: 5\n    stability: { interval: 5 }'))).message.split('\n')).toHaveLength(2)
+    expect(
+      thrown(() => parse(cluster('    notes: 5\n    stability: { interval: 5 }'))).message.split('\n'),
+    ).toHaveLength(2)
   })
 })
 
@@ -133,7 +172,10 @@ describe('a literal secret', () => {
   it.each([
     ['as the password', cluster('    kafka: { sasl: { mechanism: plain, username: u, password: hunter22 } }')],
     ['as a number', cluster('    kafka: { sasl: { mechanism: plain, username: u, password: 22222222 } }')],
-    ['under a mistyped key', cluster('    kafka: { sasl: { mechanism: plain, username: u, passwrod: {env: X}, password_: hunter22 } }')],
+    [
+      'under a mistyped key',
+      cluster('    kafka: { sasl: { mechanism: plain, username: u, passwrod: {env: X}, password_: hunter22 } }'),
+    ],
     ['within a list', cluster('    secrets: [hunter22]')],
   ])('%s is rejected and hidden', (_, text) => {
     const error = thrown(() => parse(text))
@@ -147,7 +189,8 @@ describe('a literal secret', () => {
 })
 
 describe('references', () => {
-  const text = (reference: string) => cluster(`    kafka: { bootstrap: [a:1], sasl: { mechanism: plain, username: u, password: ${reference} } }`)
+  const text = (reference: string) =>
+    cluster(`    kafka: { bootstrap: [a:1], sasl: { mechanism: plain, username: u, password: ${reference} } }`)
   const load = (reference: string, env: Record<string, string>) => {
     writeFileSync(join(folder, 'kdr.yaml'), text(reference))
     return resolveClusterSettings(loadConfig(request(env)), 'prod', request(env))
@@ -164,7 +207,9 @@ describe('references', () => {
   })
 
   it('are named if they are broken', () => {
-    expect(thrown(() => load('{ env: PW }', {})).message).toBe('clusters.prod.kafka.sasl.password refers to $PW, which is not set')
+    expect(thrown(() => load('{ env: PW }', {})).message).toBe(
+      'clusters.prod.kafka.sasl.password refers to $PW, which is not set',
+    )
     expect(thrown(() => load('{ file: pw }', {})).message).toContain('cannot be read')
   })
 
@@ -252,7 +297,11 @@ describe('the backup settings', () => {
 
   it('of a cluster override the general ones, key by key', () => {
     const text = `backup: { store: backups, keep: { days: 30 }, s3: { region: eu } }\n${cluster('    backup: { store: "s3://bucket/prod/" }\n')}`
-    expect(settings(text, 'prod').of).toMatchObject({ store: 's3://bucket/prod', keep: { days: 30, full: null }, s3: { region: 'eu' } })
+    expect(settings(text, 'prod').of).toMatchObject({
+      store: 's3://bucket/prod',
+      keep: { days: 30, full: null },
+      s3: { region: 'eu' },
+    })
     expect(settings(text, null).of.store).toBe(join(folder, 'backups'))
   })
 
@@ -265,6 +314,8 @@ describe('the backup settings', () => {
     const { secrets } = settings('backup: { encryption: { identity: { file: key }, passphrase: { env: PASS } } }', null)
     expect(secrets({ PASS: 'horse' })).toEqual({ identity: '# created\nAGE-SECRET-KEY-1ABC', passphrase: 'horse' })
     expect(learned).toEqual(expect.arrayContaining(['horse', 'AGE-SECRET-KEY-1ABC']))
-    expect(thrown(() => secrets({})).message).toContain('backup.encryption.passphrase refers to $PASS, which is not set')
+    expect(thrown(() => secrets({})).message).toContain(
+      'backup.encryption.passphrase refers to $PASS, which is not set',
+    )
   })
 })

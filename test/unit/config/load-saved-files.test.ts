@@ -23,7 +23,12 @@ const says = (text: string): string => {
   }
   return 'nothing'
 }
-const request = { file: undefined, env: { HOME: '/home/me', XDG_CONFIG_HOME: '/none', PW: 'hunter22' }, cwd: '', registerSecrets: () => {} }
+const request = {
+  file: undefined,
+  env: { HOME: '/home/me', XDG_CONFIG_HOME: '/none', PW: 'hunter22' },
+  cwd: '',
+  registerSecrets: () => {},
+}
 const load = (content: string | Buffer, name = 'kdr.yaml') => {
   writeFileSync(join(folder, name), content)
   return loadConfig({ ...request, cwd: folder })
@@ -77,9 +82,13 @@ describe('a file', () => {
   })
 
   it('may have merge keys and templates', () => {
-    const text = 'x-base: &base\n  platform: { docker: { project: kafka } }\nclusters:\n  prod: { <<: *base, notes: a }\n  test: { <<: *base, x-owner: me }\n'
+    const text =
+      'x-base: &base\n  platform: { docker: { project: kafka } }\nclusters:\n  prod: { <<: *base, notes: a }\n  test: { <<: *base, x-owner: me }\n'
     expect(parse(text)).toEqual({
-      clusters: { prod: { platform: { docker: { project: 'kafka' } }, notes: 'a' }, test: { platform: { docker: { project: 'kafka' } } } },
+      clusters: {
+        prod: { platform: { docker: { project: 'kafka' } }, notes: 'a' },
+        test: { platform: { docker: { project: 'kafka' } } },
+      },
     })
   })
 
@@ -98,21 +107,48 @@ describe('a value', () => {
     ['kafka: { bootstrap: a:1 }', { bootstrap: ['a:1'] }],
     ['kafka: { bootstrap: ["CLIENT://a:1"] }', { bootstrap: ['a:1'], tls: null, sasl: null }],
     ['kafka: { bootstrap: "PLAINTEXT://a:1" }', { bootstrap: ['a:1'], tls: null, sasl: null }],
-    ['kafka: { bootstrap: "SSL://a:1,b:1" }', { bootstrap: ['a:1', 'b:1'], tls: { ca: null, cert: null, key: null }, sasl: null }],
-    [`kafka: { bootstrap: "SASL_SSL://a:1", ${LOGIN} }`, { bootstrap: ['a:1'], tls: { ca: null, cert: null, key: null }, sasl: { username: 'u' } }],
-    [`kafka: { bootstrap: "SASL_PLAINTEXT://a:1", ${LOGIN} }`, { bootstrap: ['a:1'], tls: null, sasl: { username: 'u' } }],
-    ['kafka: { sasl: { mechanism: SCRAM-SHA-512, username: u, password: { env: PW } } }', { sasl: { mechanism: 'scram-sha-512', password: 'hunter22' } }],
+    [
+      'kafka: { bootstrap: "SSL://a:1,b:1" }',
+      { bootstrap: ['a:1', 'b:1'], tls: { ca: null, cert: null, key: null }, sasl: null },
+    ],
+    [
+      `kafka: { bootstrap: "SASL_SSL://a:1", ${LOGIN} }`,
+      { bootstrap: ['a:1'], tls: { ca: null, cert: null, key: null }, sasl: { username: 'u' } },
+    ],
+    [
+      `kafka: { bootstrap: "SASL_PLAINTEXT://a:1", ${LOGIN} }`,
+      { bootstrap: ['a:1'], tls: null, sasl: { username: 'u' } },
+    ],
+    [
+      'kafka: { sasl: { mechanism: SCRAM-SHA-512, username: u, password: { env: PW } } }',
+      { sasl: { mechanism: 'scram-sha-512', password: 'hunter22' } },
+    ],
     ['schemaRegistry: { urls: "http://r:8081" }', { schemaRegistry: { urls: ['http://r:8081'] } }],
-    ['schemaRegistry: { urls: [https://gateway.example.com/registry/] }', { schemaRegistry: { urls: ['https://gateway.example.com/registry'] } }],
+    [
+      'schemaRegistry: { urls: [https://gateway.example.com/registry/] }',
+      { schemaRegistry: { urls: ['https://gateway.example.com/registry'] } },
+    ],
     ['connect: { urls: https://connect.example.com }', { connect: { urls: ['https://connect.example.com'] } }],
     ['thresholds: { diskUsed: 80%, roundTripP99: 2 s }', { thresholds: { diskUsed: 0.8, roundTripP99: 2000 } }],
-    ['zookeeper: { servers: [a:2181, b:2181/kafka] }', { zookeeper: ['a:2181', 'b:2181'], zookeeperAccess: { chroot: '/kafka' } }],
-    ['zookeeper: { servers: "a,b:2182/kafka/prod/" }', { zookeeper: ['a:2181', 'b:2182'], zookeeperAccess: { chroot: '/kafka/prod' } }],
+    [
+      'zookeeper: { servers: [a:2181, b:2181/kafka] }',
+      { zookeeper: ['a:2181', 'b:2181'], zookeeperAccess: { chroot: '/kafka' } },
+    ],
+    [
+      'zookeeper: { servers: "a,b:2182/kafka/prod/" }',
+      { zookeeper: ['a:2181', 'b:2182'], zookeeperAccess: { chroot: '/kafka/prod' } },
+    ],
     ['zookeeper: { servers: ["a:1/k", "b:1/k"] }', { zookeeper: ['a:1', 'b:1'], zookeeperAccess: { chroot: '/k' } }],
-    ['zookeeper: { servers: [a:2181] }', { zookeeper: ['a:2181'], zookeeperAccess: { chroot: null, tls: null, login: { sasl: null, digest: null } } }],
+    [
+      'zookeeper: { servers: [a:2181] }',
+      { zookeeper: ['a:2181'], zookeeperAccess: { chroot: null, tls: null, login: { sasl: null, digest: null } } },
+    ],
     [
       'zookeeper: { sasl: { username: u, password: { env: PW } }, tls: {} }',
-      { zookeeper: [], zookeeperAccess: { tls: { ca: null }, login: { sasl: { username: 'u', password: 'hunter22' } } } },
+      {
+        zookeeper: [],
+        zookeeperAccess: { tls: { ca: null }, login: { sasl: { username: 'u', password: 'hunter22' } } },
+      },
     ],
   ])('%s is accepted', (written, meant) => {
     expect(resolved(`    ${written}\n`)).toMatchObject(meant)
@@ -122,10 +158,19 @@ describe('a value', () => {
     ['schemaRegistry: { urls: "r:8081" }', 'expected http://host:port'],
     ['schemaRegistry: { urls: "http://me:secret@r:8081" }', 'expected http://host:port'],
     ['zookeeper: { servers: ["a:1/one", "b:1/two"] }', 'expected one chroot, at the end'],
-    ['zookeeper: { sasl: { mechanism: GSSAPI, username: u, password: { env: PW } } }', 'Kerberos (GSSAPI) is not supported'],
-    ['kafka: { bootstrap: "SASL_SSL://a:1" }', 'kafka.bootstrap names SASL_SSL, which needs a login: kafka.sasl is missing'],
+    [
+      'zookeeper: { sasl: { mechanism: GSSAPI, username: u, password: { env: PW } } }',
+      'Kerberos (GSSAPI) is not supported',
+    ],
+    [
+      'kafka: { bootstrap: "SASL_SSL://a:1" }',
+      'kafka.bootstrap names SASL_SSL, which needs a login: kafka.sasl is missing',
+    ],
     ['kafka: { bootstrap: "SASL_PLAINTEXT://a:1", tls: {} }', 'which needs a login'],
-    [`kafka: { bootstrap: "SASL_PLAINTEXT://a:1", tls: {}, ${LOGIN} }`, 'names SASL_PLAINTEXT, which has no TLS, but kafka.tls is set'],
+    [
+      `kafka: { bootstrap: "SASL_PLAINTEXT://a:1", tls: {}, ${LOGIN} }`,
+      'names SASL_PLAINTEXT, which has no TLS, but kafka.tls is set',
+    ],
     ['kafka: { bootstrap: "PLAINTEXT://a:1", tls: {} }', 'names PLAINTEXT, which has no TLS'],
     [`kafka: { bootstrap: "SSL://a:1", ${LOGIN} }`, 'names SSL, which takes no login, but kafka.sasl is set'],
     ['kafka: { bootstrap: ["SSL://a:1", "PLAINTEXT://b:1"] }', 'names both SSL and PLAINTEXT'],
@@ -136,16 +181,23 @@ describe('a value', () => {
   })
 
   it('may begin with ~ if it is a path', () => {
-    const text = 'backup: { store: ~/backups }\nclusters: { prod: { platform: { kubernetes: { namespace: k, kubeconfig: ~/.kube/config } } } }'
+    const text =
+      'backup: { store: ~/backups }\nclusters: { prod: { platform: { kubernetes: { namespace: k, kubeconfig: ~/.kube/config } } } }'
     const config = load(text)
     expect(resolveConfiguredStore(config, 'prod', '/')).toBe('/home/me/backups')
-    expect(resolveClusterSettings(config, 'prod', request).platform).toMatchObject({ kubeconfig: '/home/me/.kube/config' })
+    expect(resolveClusterSettings(config, 'prod', request).platform).toMatchObject({
+      kubeconfig: '/home/me/.kube/config',
+    })
   })
 })
 
 it('an empty tls: means TLS, not a plain connection that would expose a password', () => {
-  const text = 'clusters:\n  prod:\n    kafka:\n      bootstrap: a:9093\n      tls:\n        # ca: ca.pem\n    zookeeper:\n      tls:\n'
+  const text =
+    'clusters:\n  prod:\n    kafka:\n      bootstrap: a:9093\n      tls:\n        # ca: ca.pem\n    zookeeper:\n      tls:\n'
   const config = { path: '/etc/kdr.yaml', home: null, settings: parseConfig(text, 'kdr.yaml', () => {}) }
   const system = { ca: null, cert: null, key: null }
-  expect(resolveClusterSettings(config, 'prod', request)).toMatchObject({ tls: system, zookeeperAccess: { tls: system } })
+  expect(resolveClusterSettings(config, 'prod', request)).toMatchObject({
+    tls: system,
+    zookeeperAccess: { tls: system },
+  })
 })

@@ -46,7 +46,9 @@ it.each([
 })
 
 it('are rejected with a zero byte in a path', () => {
-  expect(() => parseConfig('backup: { store: "a\\0b" }', 'kdr.yaml', () => {})).toThrow('backup.store expected a folder')
+  expect(() => parseConfig('backup: { store: "a\\0b" }', 'kdr.yaml', () => {})).toThrow(
+    'backup.store expected a folder',
+  )
 })
 
 it('may share one anchor between 1,000 clusters', () => {

@@ -15,7 +15,12 @@ afterAll(() => rmSync(folder, { recursive: true }))
 const learned: string[] = []
 const ladder = (text: string, cluster: string | null, env: Record<string, string> = {}) => {
   writeFileSync(join(folder, 'kdr.yaml'), text)
-  const request: ConfigRequest = { file: undefined, env, cwd: folder, registerSecrets: (secrets) => void learned.push(...secrets) }
+  const request: ConfigRequest = {
+    file: undefined,
+    env,
+    cwd: folder,
+    registerSecrets: (secrets) => void learned.push(...secrets),
+  }
   return resolveEscalation(loadConfig(request), cluster, request)
 }
 const PROD = 'clusters: { prod: { platform: { process: { state: s } } } }'
@@ -27,14 +32,20 @@ it('calls three levels at 50, 80 and 100 %, unless the file says otherwise', () 
 
 it("prefers a cluster's own ladder to the general one", () => {
   const text = `escalation: { levels: [{ role: all }] }\nclusters:\n  a: { platform: { process: { state: s } }, escalation: { levels: [{ role: own }] } }\n  b: { platform: { process: { state: s } } }`
-  expect([ladder(text, 'a'), ladder(text, 'b'), ladder(text, null)].map((of) => of?.levels[0]?.role)).toEqual(['own', 'all', 'all'])
+  expect([ladder(text, 'a'), ladder(text, 'b'), ladder(text, null)].map((of) => of?.levels[0]?.role)).toEqual([
+    'own',
+    'all',
+    'all',
+  ])
   expect(ladder(PROD, 'prod')).toBeNull()
 })
 
 it('reads a secret only when it calls, and tells what hides secrets', () => {
   const text = `escalation: { levels: [{ role: a, notify: [{ slack: { env: SLACK } }, { command: ./call.sh }] }] }\n${PROD}`
   const [without] = ladder(text, 'prod')?.levels[0]?.channels ?? []
-  expect(() => (without?.kind === 'slack' ? without.url() : null)).toThrow('escalation.levels.0.notify.0.slack refers to $SLACK, which is not set')
+  expect(() => (without?.kind === 'slack' ? without.url() : null)).toThrow(
+    'escalation.levels.0.notify.0.slack refers to $SLACK, which is not set',
+  )
   const [slack, command] = ladder(text, 'prod', { SLACK: 'https://hooks.example/T0/secret' })?.levels[0]?.channels ?? []
   expect(learned).toEqual([])
   expect(slack?.kind === 'slack' ? slack.url() : null).toBe('https://hooks.example/T0/secret')

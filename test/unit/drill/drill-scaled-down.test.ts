@@ -13,7 +13,14 @@ const drilled = async (approver: Parameters<typeof composeRun>[1]) => {
       calls += 1
     },
   }
-  const { outcome } = await runDrill({ deps: composeRun(simulation, approver).deps, faults, fault: 'kill-broker', kafka: '4', onPhase: () => {}, before: [] })
+  const { outcome } = await runDrill({
+    deps: composeRun(simulation, approver).deps,
+    faults,
+    fault: 'kill-broker',
+    kafka: '4',
+    onPhase: () => {},
+    before: [],
+  })
   return { outcome, restored: calls > 0 }
 }
 

@@ -37,14 +37,21 @@ const kafkaOf = (dead: number) => {
   const reader = {
     offsets: async (_: unknown, rows: readonly TopicPartition[]) => {
       questions += 1
-      return rows.map((at) => ({ ...at, offset: questions <= dead ? unknown('no leader', 'test') : known(BigInt(logs.get(name(at))?.length ?? 0), 'test') }))
+      return rows.map((at) => ({
+        ...at,
+        offset:
+          questions <= dead ? unknown('no leader', 'test') : known(BigInt(logs.get(name(at))?.length ?? 0), 'test'),
+      }))
     },
     fetch: async (at: TopicPartition, from: bigint) => {
       if (from > 0n && !broken) {
         broken = true
         throw new Error('ECONNRESET')
       }
-      return { records: (logs.get(name(at)) ?? []).slice(Number(from), Number(from) + 1).map((key) => ({ key })), next: from + 1n }
+      return {
+        records: (logs.get(name(at)) ?? []).slice(Number(from), Number(from) + 1).map((key) => ({ key })),
+        next: from + 1n,
+      }
     },
   }
   return { kafka: reader as unknown as KafkaReader, probe: probe as unknown as KafkaProbe }

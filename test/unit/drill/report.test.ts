@@ -27,6 +27,7 @@ it.each([
   const store = createMemoryStore()
   const signal = AbortSignal.timeout(10_000)
   const keeping = { ...store, remove: () => Promise.reject(new KdrError('kept', { code })) }
-  for (const at of [AT, AT + MONTH]) await storeDrillReport(keeping, { scenario: 'single-broker' } as DrillReport, at, signal)
+  for (const at of [AT, AT + MONTH])
+    await storeDrillReport(keeping, { scenario: 'single-broker' } as DrillReport, at, signal)
   expect(await listStoredDrills(store, signal)).toContainEqual({ scenario: 'single-broker', at: AT + MONTH })
 })

@@ -7,7 +7,15 @@ import { resumeRun, startRun } from '../../../src/engine/runner.ts'
 import { act, type Runbook, type RunbookPart, type Step, type WriteStep } from '../../../src/engine/step.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
 import { hours, minutes } from '../../../src/units.ts'
-import { createRoom, type LampRoom, type LampTarget, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import {
+  createRoom,
+  type LampRoom,
+  type LampTarget,
+  makeLampRunbook,
+  prepareLampRun,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
 
 const PARTITIONS = ['orders-0', 'orders-1', 'orders-2', 'bills-0']
 
@@ -16,7 +24,12 @@ const givingUp = (room: LampRoom, allPartitions: boolean, window?: Known<number>
   act<LampTarget>({
     ...(switchOn(room, 'hall') as unknown as WriteStep<LampTarget>),
     effect: 'lose-data',
-    losses: () => ({ partitions: PARTITIONS, ...(allPartitions ? { allPartitions } : {}), statement: ['35 min of records'], challenge: '35' }),
+    losses: () => ({
+      partitions: PARTITIONS,
+      ...(allPartitions ? { allPartitions } : {}),
+      statement: ['35 min of records'],
+      challenge: '35',
+    }),
     ...(window === undefined ? {} : { lossWindow: () => window }),
   })
 
@@ -39,7 +52,9 @@ describe('partitions of a loss', () => {
   const ended = async (every: boolean, acceptLoss: readonly string[]) => {
     const room = createRoom('hall')
     const grants: ApprovalGrants = { allow: ['lose-data'], confirm: 'simulated', acceptLoss }
-    const at = prepareLampRun(room, inTime(givingUp(room, every), proof()), { approver: createGrantApprover(grants, 'simulated') })
+    const at = prepareLampRun(room, inTime(givingUp(room, every), proof()), {
+      approver: createGrantApprover(grants, 'simulated'),
+    })
     return { result: await startRun(at.deps), thrown: room.switched.length }
   }
 
@@ -48,11 +63,19 @@ describe('partitions of a loss', () => {
     ['each by its name', true, PARTITIONS],
     ['each by its name, where they are not the whole backup', false, PARTITIONS],
   ])('are granted %s', async (_, every, accept) => {
-    expect(await ended(every, accept)).toMatchObject({ result: { exit: 'ok', lossAccepted: every ? ['all'] : PARTITIONS }, thrown: 1 })
+    expect(await ended(every, accept)).toMatchObject({
+      result: { exit: 'ok', lossAccepted: every ? ['all'] : PARTITIONS },
+      thrown: 1,
+    })
   })
 
   it.each([
-    ['all, where the loss is not one of the whole backup', false, ['all'], '--accept-loss orders:0 --accept-loss orders:1'],
+    [
+      'all, where the loss is not one of the whole backup',
+      false,
+      ['all'],
+      '--accept-loss orders:0 --accept-loss orders:1',
+    ],
     ['all but one', true, PARTITIONS.slice(1), '--accept-loss all'],
     ['none', true, [], '--accept-loss all'],
   ])('are not granted by %s', async (_, every, accept, missing) => {
@@ -67,7 +90,12 @@ describe('partitions of a loss', () => {
     const at = prepareLampRun(room, inTime(givingUp(room, true), proof()))
     await startRun(at.deps)
     expect(at.asked).toMatchObject([
-      { ask: 'type', challenge: '35', flags: ['--allow lose-data', '--confirm simulated', '--accept-loss all'], losses: ['orders:0-2', 'bills:0'] },
+      {
+        ask: 'type',
+        challenge: '35',
+        flags: ['--allow lose-data', '--confirm simulated', '--accept-loss all'],
+        losses: ['orders:0-2', 'bills:0'],
+      },
     ])
   })
 })
@@ -76,7 +104,10 @@ describe('a target in time', () => {
   const endedWith = async (window: Known<number>, accepted = true) => {
     const room = createRoom('hall')
     // Records that were written after a backup cannot be counted.
-    const parts = [accepted ? givingUp(room, true) : switchOn(room, 'hall'), proof(window, unknown('nobody counted them', 'toy'))]
+    const parts = [
+      accepted ? givingUp(room, true) : switchOn(room, 'hall'),
+      proof(window, unknown('nobody counted them', 'toy')),
+    ]
     const at = prepareLampRun(room, inTime(...parts))
     const result = await startRun(at.deps)
     return { result, finished: at.events.at(-1), started: at.events[0] }
@@ -84,7 +115,13 @@ describe('a target in time', () => {
 
   it('is met by a loss that was accepted, and names it', async () => {
     const { result, finished, started } = await endedWith(known(minutes(35), 'toy'))
-    expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok', rpoRecords: null, rpoSeconds: 2100, lossAccepted: ['all'] })
+    expect(result).toMatchObject({
+      outcome: 'recovered',
+      exit: 'ok',
+      rpoRecords: null,
+      rpoSeconds: 2100,
+      lossAccepted: ['all'],
+    })
     expect(result.why).toBe('recovered and verified; the records of 35 min are lost, as accepted')
     expect(finished).toMatchObject({ type: 'run.finished', exitCode: 0, rpoSeconds: 2100, lossAccepted: ['all'] })
     expect(started).toMatchObject({ type: 'run.started', rpoTargetRecords: null, rpoTargetSeconds: 3600 })
@@ -98,7 +135,11 @@ describe('a target in time', () => {
   })
 
   it('is not shown to be met where the loss cannot be told: exit 9', async () => {
-    expect((await endedWith(unknown('no backup has a date', 'toy'))).result).toMatchObject({ outcome: 'unverified', exit: 'breached', rpoSeconds: null })
+    expect((await endedWith(unknown('no backup has a date', 'toy'))).result).toMatchObject({
+      outcome: 'unverified',
+      exit: 'breached',
+      rpoSeconds: null,
+    })
   })
 
   it('holds through a resume: who accepted what, and how much it was', async () => {
@@ -109,7 +150,11 @@ describe('a target in time', () => {
     first.simulation.crashAfterLine(6)
     await expect(startRun(first.deps)).rejects.toThrow('killed')
     const again = prepareLampRun(room, scenario, { simulation: first.simulation.reboot() })
-    expect(await resumeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({ exit: 'ok', rpoSeconds: 2100, lossAccepted: ['all'] })
+    expect(await resumeRun(again.deps, again.simulation.store.list()[0] ?? '')).toMatchObject({
+      exit: 'ok',
+      rpoSeconds: 2100,
+      lossAccepted: ['all'],
+    })
     expect(again.asked).toEqual([])
   })
 })

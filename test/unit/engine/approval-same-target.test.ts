@@ -1,8 +1,16 @@
-// A run acts only on the target that it began with. Quick surveys keep the last known target while the platform is silent.
+// A run acts only on the target that it began with. Quick surveys keep the last known target while the platform is
+// silent.
 import { expect, it } from 'vitest'
 import type { SurveyTaker } from '../../../src/engine/interaction.ts'
 import { startRun } from '../../../src/engine/runner.ts'
-import { createRoom, makeLampRunbook, prepareLampRun, type SwitchOnOptions, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import {
+  createRoom,
+  makeLampRunbook,
+  prepareLampRun,
+  type SwitchOnOptions,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
 
 /** The platform is silent from the question on. */
 const unseenAfterGate = async (options: SwitchOnOptions) => {
@@ -18,11 +26,14 @@ const unseenAfterGate = async (options: SwitchOnOptions) => {
   return { why, thrown: room.switched }
 }
 
-it.each(['stop', 'delete'] as const)('does not %s on a target that it only remembers, even without a guard', async (effect) => {
-  const { why, thrown: error } = await unseenAfterGate({ effect })
-  expect(error).toEqual([])
-  expect(why).toContain('cannot tell whether this is still the target')
-})
+it.each(['stop', 'delete'] as const)(
+  'does not %s on a target that it only remembers, even without a guard',
+  async (effect) => {
+    const { why, thrown: error } = await unseenAfterGate({ effect })
+    expect(error).toEqual([])
+    expect(why).toContain('cannot tell whether this is still the target')
+  },
+)
 
 it('goes on with a change that has no guard', async () => {
   expect((await unseenAfterGate({ effect: 'change' })).thrown).toEqual(['hall'])

@@ -1,4 +1,5 @@
-// What a run journals about partitions and consumers: each change that its own surveys show, and no more lines than a report can draw.
+// What a run journals about partitions and consumers: each change that its own surveys show, and no more lines than a
+// report can draw.
 import { describe, expect, it } from 'vitest'
 import { type ClusterSampler, createSampler } from '../../../src/engine/context.ts'
 import type { JournalEntry } from '../../../src/engine/events.ts'
@@ -21,7 +22,8 @@ const sampling = (record?: (entry: JournalEntry) => void) => {
   return { entries, samples, after }
 }
 
-const counts = (entries: readonly JournalEntry[]) => entries.map((entry) => (entry.type === 'cluster.sampled' ? entry.underReplicated : entry.type))
+const counts = (entries: readonly JournalEntry[]) =>
+  entries.map((entry) => (entry.type === 'cluster.sampled' ? entry.underReplicated : entry.type))
 
 describe('a run', () => {
   it('journals each change once', () => {
@@ -60,7 +62,11 @@ describe('a run', () => {
 
   it('writes at most 450 lines in a day, though the numbers change every half second', () => {
     const { entries, after } = sampling()
-    const surveys = [makeHealthySurvey(), withDeadBroker(makeHealthySurvey(), 2), withDeadBroker(makeHealthySurvey(), 3)].map((survey, at) =>
+    const surveys = [
+      makeHealthySurvey(),
+      withDeadBroker(makeHealthySurvey(), 2),
+      withDeadBroker(makeHealthySurvey(), 3),
+    ].map((survey, at) =>
       changeRows(survey, (row) => (at > 0 && row.partition === 0 ? { ...row, isr: row.replicas } : row)),
     )
     for (let at = 0; at < hours(24) / 500; at += 1) after(500, surveys[at % 2] as Survey)
@@ -80,7 +86,9 @@ describe('the lag of consumers', () => {
   const extent = (end: bigint) => asKnown({ start: 0n, end })
   const contents = asKnown({
     brokers: 3,
-    topics: new Map([['app-events', { partitions: [extent(100n), extent(50n)], replicationFactor: 3, overrides: asKnown(new Map()) }]]),
+    topics: new Map([
+      ['app-events', { partitions: [extent(100n), extent(50n)], replicationFactor: 3, overrides: asKnown(new Map()) }],
+    ]),
     complete: asKnown(true as const),
     defaults: asKnown(new Map()),
   })
@@ -109,7 +117,9 @@ describe('the lag of consumers', () => {
   }
 
   it('counts the records after the committed offsets', () => {
-    expect(lagIn({ contents, rights: rights(['app-events', 0, 90n], ['app-events', 1, 60n], ['other', 0, 1n]) })).toMatchObject({ consumerLag: 10 })
+    expect(
+      lagIn({ contents, rights: rights(['app-events', 0, 90n], ['app-events', 1, 60n], ['other', 0, 1n]) }),
+    ).toMatchObject({ consumerLag: 10 })
   })
 
   it.each([

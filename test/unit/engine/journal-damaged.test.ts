@@ -34,7 +34,8 @@ const chained = (entries: readonly object[]): readonly string[] => {
   })
 }
 
-const reading = (lines: readonly string[]) => readJournal({ read: () => ({ lines, torn: false }) } as unknown as RunFolder)
+const reading = (lines: readonly string[]) =>
+  readJournal({ read: () => ({ lines, torn: false }) } as unknown as RunFolder)
 
 it('give a run or what is wrong, never another error', async () => {
   const good = Buffer.from(chained(ENTRIES).join('\n'))
@@ -58,5 +59,8 @@ it.each([
 })
 
 it('keep lines of a type that only a newer kdr has', () => {
-  expect(reading(chained([STARTED, { type: 'step.pondered', mood: 1 }]))).toMatchObject({ broken: null, lines: { length: 2 } })
+  expect(reading(chained([STARTED, { type: 'step.pondered', mood: 1 }]))).toMatchObject({
+    broken: null,
+    lines: { length: 2 },
+  })
 })

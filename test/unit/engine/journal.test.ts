@@ -52,10 +52,15 @@ describe('the journal', () => {
   })
 
   it('keeps targets, bigints included', () => {
-    const target = fc.dictionary(fc.string(), fc.oneof(fc.bigInt(), fc.integer(), fc.string(), fc.boolean(), fc.constant(null), fc.array(fc.bigInt())))
+    const target = fc.dictionary(
+      fc.string(),
+      fc.oneof(fc.bigInt(), fc.integer(), fc.string(), fc.boolean(), fc.constant(null), fc.array(fc.bigInt())),
+    )
     fc.assert(
       fc.property(target, (value) => {
-        expect(isSameTarget(decodeJournalValue(JSON.parse(JSON.stringify(encodeJournalValue(value)))), value)).toBe(true)
+        expect(isSameTarget(decodeJournalValue(JSON.parse(JSON.stringify(encodeJournalValue(value)))), value)).toBe(
+          true,
+        )
       }),
     )
   })

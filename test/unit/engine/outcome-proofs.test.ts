@@ -6,13 +6,26 @@ import type { Step } from '../../../src/engine/step.ts'
 import { isLineType } from '../../../src/report/journal-summary.ts'
 import { buildIncidentReport } from '../../../src/report/report.ts'
 import { hours, parseInstant } from '../../../src/units.ts'
-import { createRoom, type LampRoom, type LampRunOptions, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import {
+  createRoom,
+  type LampRoom,
+  type LampRunOptions,
+  makeLampRunbook,
+  prepareLampRun,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
 
 const DAY = hours(24)
-const declining = (...lamps: readonly string[]): LampRunOptions => ({ answer: ({ text }) => !lamps.some((lamp) => text.join().includes(lamp)) })
+const declining = (...lamps: readonly string[]): LampRunOptions => ({
+  answer: ({ text }) => !lamps.some((lamp) => text.join().includes(lamp)),
+})
 const RETRY: LampRunOptions = { choices: [{ choice: 'retry' }] }
 
-/** The hall is proven lit, and the operator leaves the porch for the next day. The torch is a probe, the candle is optional. */
+/**
+ * The hall is proven lit, and the operator leaves the porch for the next day. The torch is a probe, the candle is
+ * optional.
+ */
 const untilTomorrow = async (hall = 'off') => {
   const room = createRoom('hall', 'candle', 'torch', 'porch')
   room.lamps.set('hall', hall)
@@ -35,7 +48,15 @@ const untilTomorrow = async (hall = 'off') => {
   const report = () => {
     const reading = readJournal(at.simulation.store.find(run))
     const finished = reading.lines.findLast(isLineType('run.finished')) ?? null
-    return buildIncidentReport({ ...reading, run, finished, unreadable: null, detected: null, earlier: null, next: null })
+    return buildIncidentReport({
+      ...reading,
+      run,
+      finished,
+      unreadable: null,
+      detected: null,
+      earlier: null,
+      next: null,
+    })
   }
   return { here: room, resume, report }
 }
@@ -79,10 +100,13 @@ it('keeps the first proof through an optional change, a probe that passes, and a
   expect(room.switched).toEqual(['hall', 'torch', 'candle', 'torch', 'porch'])
 })
 
-it.each(['on', 'off'])('reports the proof that the recovery time counts to, if the hall is %s the next day', async (hall) => {
-  const { here: room, resume, report } = await untilTomorrow()
-  room.lamps.set('hall', hall)
-  const { rtoSeconds } = await resume()
-  const { startedAt, resolvedAt } = report()
-  expect((parseInstant(resolvedAt ?? '') - parseInstant(startedAt ?? '')) / 1000).toBeCloseTo(rtoSeconds ?? -1, 1)
-})
+it.each(['on', 'off'])(
+  'reports the proof that the recovery time counts to, if the hall is %s the next day',
+  async (hall) => {
+    const { here: room, resume, report } = await untilTomorrow()
+    room.lamps.set('hall', hall)
+    const { rtoSeconds } = await resume()
+    const { startedAt, resolvedAt } = report()
+    expect((parseInstant(resolvedAt ?? '') - parseInstant(startedAt ?? '')) / 1000).toBeCloseTo(rtoSeconds ?? -1, 1)
+  },
+)

@@ -25,9 +25,11 @@ interface Sent {
 type Answer = (signal: AbortSignal, page: PageMessage) => Promise<void>
 const accepted: Answer = async () => {}
 /** Never answers. */
-const hanging: Answer = (signal) => new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }))
+const hanging: Answer = (signal) =>
+  new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }))
 const down: Answer = () => Promise.reject(new Error('no such key'))
-const overloaded = (retryAfter: number | null = null) => new TransientError('answered 429', { code: 'page-failed', retryAfter })
+const overloaded = (retryAfter: number | null = null) =>
+  new TransientError('answered 429', { code: 'page-failed', retryAfter })
 
 const phones = (answer: Answer, keepsAlerts = false): { readonly notifier: Notifier; readonly sent: Sent[] } => {
   const sent: Sent[] = []
@@ -44,7 +46,10 @@ const phones = (answer: Answer, keepsAlerts = false): { readonly notifier: Notif
   return { notifier, sent }
 }
 
-const slow = (room: LampRoom, rto = 8000) => ({ ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), objectives: { rto, rpoRecords: 0 } })
+const slow = (room: LampRoom, rto = 8000) => ({
+  ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')),
+  objectives: { rto, rpoRecords: 0 },
+})
 
 /** A lamp that needs 9 s to warm up: a target of 8 s is missed. */
 const warmsSlowly = (room: LampRoom, at: () => LampRun): void => {
@@ -70,8 +75,21 @@ it('calls each level at its share of the time, and all of them at the end', asyn
   const at: LampRun = prepareLampRun(room, slow(room))
   warmsSlowly(room, () => at)
   const { run } = await startRun({ ...at.deps, notifier })
-  expect(called(sent)).toEqual(['level 50: time', 'level 80: time', 'level 100: time', 'level 50: over', 'level 80: over', 'level 100: over'])
-  expect(sent[0]?.page).toMatchObject({ schema: 'kdr/page/1', run, percent: 50, by: 'ada@laptop', text: 'Lights out on simulated has used 50 % of its 8 s' })
+  expect(called(sent)).toEqual([
+    'level 50: time',
+    'level 80: time',
+    'level 100: time',
+    'level 50: over',
+    'level 80: over',
+    'level 100: over',
+  ])
+  expect(sent[0]?.page).toMatchObject({
+    schema: 'kdr/page/1',
+    run,
+    percent: 50,
+    by: 'ada@laptop',
+    text: 'Lights out on simulated has used 50 % of its 8 s',
+  })
   const lines = readRunJournal(at, run)
   const begun = lines.findIndex(({ type }) => type === 'page.begun')
   expect(lines[begun]).toMatchObject({ role: 'level 50', by: 'phone' })
@@ -105,7 +123,9 @@ it('calls the first level where a question waits, and nobody where it is answere
   ] as const) {
     const room = createRoom('hall')
     const { notifier, sent } = phones(accepted)
-    const at: LampRun = prepareLampRun(room, slow(room, 600_000), { answer: () => at.simulation.clock.sleep(patience).then(() => true) })
+    const at: LampRun = prepareLampRun(room, slow(room, 600_000), {
+      answer: () => at.simulation.clock.sleep(patience).then(() => true),
+    })
     await startRun({ ...at.deps, notifier })
     expect(called(sent)).toEqual(expected)
   }
@@ -150,7 +170,10 @@ it('tells those whom an earlier process called that the run has ended', async ()
 
 /** A run whose first question waits until the first level is called. */
 const asking = (room: LampRoom, answer: (at: LampRun) => boolean, direction: LampRunOptions = {}): LampRun => {
-  const at: LampRun = prepareLampRun(room, slow(room, 600_000), { ...direction, answer: () => at.simulation.clock.sleep(2500).then(() => answer(at)) })
+  const at: LampRun = prepareLampRun(room, slow(room, 600_000), {
+    ...direction,
+    answer: () => at.simulation.clock.sleep(2500).then(() => answer(at)),
+  })
   return at
 }
 
@@ -189,7 +212,9 @@ describe('an incident', () => {
     expect(called(sent)).toEqual(['level 50: waiting', 'level 50: unresolved'])
     expect(resolved(sent)).toEqual([])
     expect(sent[1]?.page).toMatchObject({ outcome, text: expect.stringContaining('without a verified recovery') })
-    expect(readRunJournal(at, result.run)).toContainEqual(expect.objectContaining({ type: 'note', text: expect.stringContaining('the incident stays open') }))
+    expect(readRunJournal(at, result.run)).toContainEqual(
+      expect.objectContaining({ type: 'note', text: expect.stringContaining('the incident stays open') }),
+    )
   })
 
   it('stays open if the verification has examined nothing', async () => {
@@ -214,7 +239,10 @@ describe('an incident', () => {
 
   it('of an older kdr, which had one key for a run, is resolved by that key', () => {
     const at = prepareLampRun(createRoom('hall'), makeLampRunbook())
-    writeRunJournal(at.simulation.store, 'old', [makeRunStarted('old'), { type: 'page.begun', role: 'On call', by: 'PagerDuty', cause: 'time', text: 'late' }])
+    writeRunJournal(at.simulation.store, 'old', [
+      makeRunStarted('old'),
+      { type: 'page.begun', role: 'On call', by: 'PagerDuty', cause: 'time', text: 'late' },
+    ])
     expect(loadRunState(at.simulation.store.find('old')).alerts).toEqual([{ key: 'kdr-old', role: 'On call' }])
   })
 
@@ -230,7 +258,9 @@ describe('a message that the service does not take', () => {
   /** The times of the attempts to open the alert, in seconds after the first one. */
   const attemptsOf = async (errors: readonly Error[], answerAfter: number) => {
     const room = createRoom('hall')
-    const at: LampRun = prepareLampRun(room, slow(room, 6_000_000), { answer: () => at.simulation.clock.sleep(answerAfter).then(() => true) })
+    const at: LampRun = prepareLampRun(room, slow(room, 6_000_000), {
+      answer: () => at.simulation.clock.sleep(answerAfter).then(() => true),
+    })
     const times: number[] = []
     const { notifier, sent } = phones(async (_, { alert }) => {
       const error = alert === null ? undefined : errors[times.push(at.simulation.clock.now()) - 1]

@@ -26,23 +26,30 @@ describe('known values', () => {
   })
 
   it('leaves nothing of a registered secret, in any surrounding text', () => {
-    const value = fc.string({ minLength: 4, maxLength: 24 }).filter((text) => text.trim().length >= 4 && !REDACTED.includes(text.trim()) && !/[‹›]/.test(text))
+    const value = fc
+      .string({ minLength: 4, maxLength: 24 })
+      .filter((text) => text.trim().length >= 4 && !REDACTED.includes(text.trim()) && !/[‹›]/.test(text))
     const piece = fc.string({ maxLength: 12 })
     fc.assert(
-      fc.property(fc.array(value, { minLength: 1, maxLength: 4 }), fc.array(piece, { minLength: 2, maxLength: 6 }), fc.nat(3), (secrets, pieces, form) => {
-        const write = [
-          (text: string) => text,
-          (text: string) => JSON.stringify(text),
-          encodeURIComponent,
-          (text: string) => Buffer.from(text).toString('base64'),
-        ][form]
-        const text = pieces.map((before, at) => before + (write?.(secrets[at % secrets.length] ?? '') ?? '')).join('')
-        const out = createRedactor(secrets)(text)
-        for (const secret of secrets) {
-          // A marker next to other text may spell a value by chance: only what stands between markers counts.
-          for (const rest of out.split(REDACTED)) expect(rest).not.toContain(secret)
-        }
-      }),
+      fc.property(
+        fc.array(value, { minLength: 1, maxLength: 4 }),
+        fc.array(piece, { minLength: 2, maxLength: 6 }),
+        fc.nat(3),
+        (secrets, pieces, form) => {
+          const write = [
+            (text: string) => text,
+            (text: string) => JSON.stringify(text),
+            encodeURIComponent,
+            (text: string) => Buffer.from(text).toString('base64'),
+          ][form]
+          const text = pieces.map((before, at) => before + (write?.(secrets[at % secrets.length] ?? '') ?? '')).join('')
+          const out = createRedactor(secrets)(text)
+          for (const secret of secrets) {
+            // A marker next to other text may spell a value by chance: only what stands between markers counts.
+            for (const rest of out.split(REDACTED)) expect(rest).not.toContain(secret)
+          }
+        },
+      ),
       { numRuns: 500 },
     )
   })
@@ -59,8 +66,18 @@ describe('patterns', () => {
     ['a JSON field', '{"password":"hunter22","user":"kdr"}', 'hunter22', '"user":"kdr"'],
     ['a JSON field with an escaped quote', '{"password":"hun\\"ter22","user":"kdr"}', 'ter22', '"user":"kdr"'],
     ['YAML', 'password: hunter22', 'hunter22', 'password:'],
-    ['JAAS', 'sasl.jaas.config=org.apache.kafka.X required username="kdr" password="hunter22";', 'hunter22', 'sasl.jaas.config='],
-    ['JAAS within JSON', JSON.stringify({ 'sasl.jaas.config': 'X required username="kdr" password="hunter22";', next: 1 }), 'hunter22', '"next":1'],
+    [
+      'JAAS',
+      'sasl.jaas.config=org.apache.kafka.X required username="kdr" password="hunter22";',
+      'hunter22',
+      'sasl.jaas.config=',
+    ],
+    [
+      'JAAS within JSON',
+      JSON.stringify({ 'sasl.jaas.config': 'X required username="kdr" password="hunter22";', next: 1 }),
+      'hunter22',
+      '"next":1',
+    ],
     ['a header', 'Authorization: Basic a2RyOmh1bnRlcjIy', 'a2RyOmh1bnRlcjIy', 'Authorization: Basic'],
     ['a bearer token', 'curl -H "Bearer abcdef0123456789"', 'abcdef0123456789', 'Bearer'],
     ['a URL', 'https://kdr:hunter22@registry:8081/subjects', 'hunter22', '@registry:8081'],
@@ -77,16 +94,27 @@ describe('patterns', () => {
   })
 
   it('keeps JSON readable as JSON', () => {
-    const text = JSON.stringify({ password: 'a"b\\c', token: 12345678, nested: { secret: 'x y', text: 'password="q\\"uoted"' }, flag: true, credentials: null })
+    const text = JSON.stringify({
+      password: 'a"b\\c',
+      token: 12345678,
+      nested: { secret: 'x y', text: 'password="q\\"uoted"' },
+      flag: true,
+      credentials: null,
+    })
     expect(() => JSON.parse(none(text)) as unknown).not.toThrow()
   })
 
-  it.each(['no backup store at /etc/passwd: it is not a folder', 'invalid credentials: the server refused them'])('leaves prose alone: %s', (text) => {
-    expect(none(text)).toBe(text)
-  })
+  it.each(['no backup store at /etc/passwd: it is not a folder', 'invalid credentials: the server refused them'])(
+    'leaves prose alone: %s',
+    (text) => {
+      expect(none(text)).toBe(text)
+    },
+  )
 
   it('hides what a JVM was started with', () => {
-    expect(none('java -Djavax.net.ssl.keyStorePassword=hunter22 kafka.Kafka --password=hunter22')).not.toContain('hunter22')
+    expect(none('java -Djavax.net.ssl.keyStorePassword=hunter22 kafka.Kafka --password=hunter22')).not.toContain(
+      'hunter22',
+    )
   })
 
   it.each([
@@ -128,7 +156,9 @@ describe('the environment', () => {
 })
 
 it('redacts strings of a value and nothing else of it', () => {
-  expect(mapStrings({ a: ['hunter22', 1, null, true], hunter22: { b: 'x hunter22' } }, createRedactor(['hunter22']))).toEqual({
+  expect(
+    mapStrings({ a: ['hunter22', 1, null, true], hunter22: { b: 'x hunter22' } }, createRedactor(['hunter22'])),
+  ).toEqual({
     a: [REDACTED, 1, null, true],
     hunter22: { b: `x ${REDACTED}` },
   })

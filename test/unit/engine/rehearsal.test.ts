@@ -3,29 +3,45 @@ import { describe, expect, it } from 'vitest'
 import { rehearse } from '../../../src/engine/rehearsal.ts'
 import { choose } from '../../../src/engine/step.ts'
 import { KdrError } from '../../../src/errors.ts'
-import { createRoom, getLampState, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import {
+  createRoom,
+  getLampState,
+  makeLampRunbook,
+  prepareLampRun,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
 
 describe('a rehearsal', () => {
   it('walks to the last step on what each step expects', async () => {
     const room = createRoom('hall', 'stairs')
-    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs', { effect: 'stop' }), verifyLight('stairs')))
+    const at = prepareLampRun(
+      room,
+      makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs', { effect: 'stop' }), verifyLight('stairs')),
+    )
     const result = await rehearse(at.deps)
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'ok' })
     expect(result.gates.map(({ effect }) => effect)).toEqual(['restart', 'stop'])
-    expect(at.events.filter(({ type }) => type === 'step.withheld').map((event) => 'key' in event && event.key)).toEqual([
-      'switch-hall',
-      'switch-stairs',
-      'verify',
-    ])
-    expect(at.events.find((event) => event.type === 'step.withheld' && event.key === 'verify')).toMatchObject({ evaluated: false })
+    expect(
+      at.events.filter(({ type }) => type === 'step.withheld').map((event) => 'key' in event && event.key),
+    ).toEqual(['switch-hall', 'switch-stairs', 'verify'])
+    expect(at.events.find((event) => event.type === 'step.withheld' && event.key === 'verify')).toMatchObject({
+      evaluated: false,
+    })
     expect(room.switched).toEqual([])
     expect(at.simulation.store.list()).toEqual([])
   })
 
   it('shows a refusal and goes on: exit 5', async () => {
     const room = createRoom('hall', 'stairs')
-    const refusing = { name: 'G5' as const, check: () => ({ guard: 'G5' as const, because: 'no', protects: ['hall'], force: null }) }
-    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [refusing] }), switchOn(room, 'stairs')))
+    const refusing = {
+      name: 'G5' as const,
+      check: () => ({ guard: 'G5' as const, because: 'no', protects: ['hall'], force: null }),
+    }
+    const at = prepareLampRun(
+      room,
+      makeLampRunbook(switchOn(room, 'hall', { guards: [refusing] }), switchOn(room, 'stairs')),
+    )
     expect(await rehearse(at.deps)).toMatchObject({ outcome: 'refused', exit: 'refused' })
     expect(at.events.at(-2)).toMatchObject({ type: 'step.withheld', key: 'switch-stairs' })
   })
@@ -33,16 +49,24 @@ describe('a rehearsal', () => {
   it('ends as unknown if important values could not be read: exit 7', async () => {
     const room = createRoom('hall')
     room.visible = false
-    expect(await rehearse(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'))).deps)).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+    expect(await rehearse(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'))).deps)).toMatchObject({
+      outcome: 'unknown',
+      exit: 'unknown',
+    })
   })
 
   it('hears an interrupt while a step looks, however long that takes', async () => {
     const room = createRoom('hall')
     const controller = new AbortController()
-    const slow = { ...switchOn(room, 'hall'), resolve: () => new Promise<never>(() => queueMicrotask(() => controller.abort(terminated))) }
+    const slow = {
+      ...switchOn(room, 'hall'),
+      resolve: () => new Promise<never>(() => queueMicrotask(() => controller.abort(terminated))),
+    }
     const terminated = new KdrError('terminated', { code: 'interrupted', exit: 'terminated' })
     const at = prepareLampRun(room, makeLampRunbook(slow))
-    await expect(rehearse({ ...at.deps, interrupt: { signal: controller.signal, cause: () => 'SIGTERM' } })).rejects.toBe(terminated)
+    await expect(
+      rehearse({ ...at.deps, interrupt: { signal: controller.signal, cause: () => 'SIGTERM' } }),
+    ).rejects.toBe(terminated)
     expect(room.switched).toEqual([])
   })
 

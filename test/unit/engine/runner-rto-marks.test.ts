@@ -1,9 +1,21 @@
 // How much of the time target is used is told by itself: while a step waits, once for each mark, through resumes.
 import { expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
-import { createRoom, type LampRoom, type LampRun, makeLampRunbook, prepareLampRun, readRunJournal, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import {
+  createRoom,
+  type LampRoom,
+  type LampRun,
+  makeLampRunbook,
+  prepareLampRun,
+  readRunJournal,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
 
-const slow = (rto: number) => ({ ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), objectives: { rto, rpoRecords: 0 } })
+const slow = (rto: number) => ({
+  ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')),
+  objectives: { rto, rpoRecords: 0 },
+})
 let room: LampRoom = createRoom('hall')
 
 /** The lamp is warm this long after its switch was thrown. */
@@ -19,7 +31,8 @@ const warmingFor = (length: number, at: () => LampRun): void => {
   }
 }
 
-const marksIn = (at: LampRun, run: string): readonly number[] => readRunJournal(at, run).flatMap((line) => (line.type === 'rto.used' ? [line.percent] : []))
+const marksIn = (at: LampRun, run: string): readonly number[] =>
+  readRunJournal(at, run).flatMap((line) => (line.type === 'rto.used' ? [line.percent] : []))
 
 it('says 50, 80 and 100 % while a step waits, and the run goes on to exit 9', async () => {
   room = createRoom('hall')
@@ -37,7 +50,10 @@ it('says 50, 80 and 100 % while a step waits, and the run goes on to exit 9', as
 
 const twiceProven = () => {
   const data = { ...verifyLight('hall'), id: 'verify-data' } as ReturnType<typeof verifyLight>
-  return { ...makeLampRunbook(data, switchOn(room, 'porch'), verifyLight('porch')), objectives: { rto: 8000, rpoRecords: 0 } }
+  return {
+    ...makeLampRunbook(data, switchOn(room, 'porch'), verifyLight('porch')),
+    objectives: { rto: 8000, rpoRecords: 0 },
+  }
 }
 
 it('goes on after an earlier proof until the last one', async () => {
@@ -54,7 +70,10 @@ it('gives no RTO to a run that fails between two proofs', async () => {
   room = createRoom('hall', 'porch')
   room.lamps.set('hall', 'on')
   room.hooks.instead = () => {}
-  expect(await startRun(prepareLampRun(room, twiceProven()).deps)).toMatchObject({ outcome: 'failed', rtoSeconds: null })
+  expect(await startRun(prepareLampRun(room, twiceProven()).deps)).toMatchObject({
+    outcome: 'failed',
+    rtoSeconds: null,
+  })
 })
 
 it('says nothing where the recovery was proven before', async () => {
@@ -101,7 +120,10 @@ it('keeps the time of the last proof through two resumes, though earlier ones ar
 /** The hall is proven lit, and the operator leaves the porch for the next day. */
 const untilTomorrow = async (choices: NonNullable<Parameters<typeof prepareLampRun>[2]>['choices'] = []) => {
   room = createRoom('hall', 'porch')
-  const scenario = { ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'), switchOn(room, 'porch')), objectives: { rto: 8000, rpoRecords: 0 } }
+  const scenario = {
+    ...makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'), switchOn(room, 'porch')),
+    objectives: { rto: 8000, rpoRecords: 0 },
+  }
   const first: LampRun = prepareLampRun(room, scenario, { answer: ({ text }) => !text.join().includes('porch') })
   const { run, outcome } = await startRun(first.deps)
   expect(outcome).toBe('stopped')

@@ -17,13 +17,19 @@ import {
 
 const dark: Guard<LampTarget> = {
   name: 'G5',
-  check: (now, { lamp }) => (getLampState(now, 'fuse') === 'blown' ? { guard: 'G5', because: 'the fuse is blown', protects: [lamp], force: null } : null),
+  check: (now, { lamp }) =>
+    getLampState(now, 'fuse') === 'blown'
+      ? { guard: 'G5', because: 'the fuse is blown', protects: [lamp], force: null }
+      : null,
 }
 
 describe('a run', () => {
   it('recovers, with the intent durable before the effect and the RTO clock stopped by the verification', async () => {
     const room = createRoom('hall')
-    const at = prepareLampRun(room, makeLampRunbook(phase('light', 'Light', switchOn(room, 'hall')), verifyLight('hall')))
+    const at = prepareLampRun(
+      room,
+      makeLampRunbook(phase('light', 'Light', switchOn(room, 'hall')), verifyLight('hall')),
+    )
     let durable: readonly string[] = []
     room.hooks.before = () => {
       durable = listEntryTypes(readRunJournal(at, at.simulation.store.list()[0] ?? ''))
@@ -76,7 +82,9 @@ describe('a run', () => {
 
   it('changes nothing when declined: exit 3', async () => {
     const room = createRoom('hall')
-    const result = await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), { answer: () => false }).deps)
+    const result = await startRun(
+      prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), { answer: () => false }).deps,
+    )
     expect(result).toMatchObject({ outcome: 'declined', exit: 'declined' })
     expect(room.switched).toEqual([])
   })
@@ -98,7 +106,11 @@ describe('a run', () => {
         return true
       },
     })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'refused', exit: 'refused', why: expect.stringContaining('the fuse is blown') })
+    expect(await startRun(at.deps)).toMatchObject({
+      outcome: 'refused',
+      exit: 'refused',
+      why: expect.stringContaining('the fuse is blown'),
+    })
     expect(room.switched).toEqual([])
   })
 
@@ -106,16 +118,28 @@ describe('a run', () => {
     const room = createRoom('hall')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { effect: 'stop' }), verifyLight('hall')))
     await startRun(at.deps)
-    expect(at.asked[0]).toMatchObject({ ask: 'type', challenge: 'hall', flags: ['--allow stop', `--confirm ${at.simulation.identity.cluster}`] })
+    expect(at.asked[0]).toMatchObject({
+      ask: 'type',
+      challenge: 'hall',
+      flags: ['--allow stop', `--confirm ${at.simulation.identity.cluster}`],
+    })
   })
 
   it('without grants names all missing flags before anything is touched: exit 4', async () => {
     const room = createRoom('hall', 'stairs')
-    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs', { effect: 'stop' })), {
-      approver: createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated'),
-    })
+    const at = prepareLampRun(
+      room,
+      makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs', { effect: 'stop' })),
+      {
+        approver: createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated'),
+      },
+    )
     const result = await startRun(at.deps)
-    expect(result).toMatchObject({ outcome: 'refused', exit: 'approvalMissing', why: expect.stringContaining('--allow stop --confirm simulated') })
+    expect(result).toMatchObject({
+      outcome: 'refused',
+      exit: 'approvalMissing',
+      why: expect.stringContaining('--allow stop --confirm simulated'),
+    })
     expect(room.switched).toEqual([])
   })
 
@@ -135,7 +159,9 @@ describe('a run', () => {
     room.hooks.instead = () => {
       room.visible = false
     }
-    const result = await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'))).deps)
+    const result = await startRun(
+      prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall'))).deps,
+    )
     expect(result).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
   })
 
@@ -143,7 +169,11 @@ describe('a run', () => {
     const room = createRoom('hall')
     room.hooks.instead = () => room.lamps.set('hall', 'warming')
     const result = await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'))).deps)
-    expect(result).toMatchObject({ outcome: 'failed', exit: 'failed', why: expect.stringContaining('may still be running') })
+    expect(result).toMatchObject({
+      outcome: 'failed',
+      exit: 'failed',
+      why: expect.stringContaining('may still be running'),
+    })
   })
 
   it('retries on demand, and only what the live system says was not begun', async () => {
@@ -153,7 +183,11 @@ describe('a run', () => {
       tries += 1
       if (tries === 2) room.lamps.set(lamp, 'on')
     }
-    const result = await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), { choices: [{ choice: 'retry' }] }).deps)
+    const result = await startRun(
+      prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), verifyLight('hall')), {
+        choices: [{ choice: 'retry' }],
+      }).deps,
+    )
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall', 'hall'])
   })
@@ -166,13 +200,19 @@ describe('a run', () => {
       room.lamps.set('hall', 'on')
       return { choice: 'look' as const }
     }
-    expect(await startRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({ outcome: 'recovered' })
+    expect(await startRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
+      outcome: 'recovered',
+    })
     expect(room.switched).toEqual(['hall'])
   })
 
   it('ends without a question if the first look finds nothing to recover', async () => {
     const room = createRoom('hall')
-    const first = { ...verifyLight('hall'), id: 'look', resolve: async () => ({ blocked: 'no lamp is off' }) } as ReturnType<typeof verifyLight>
+    const first = {
+      ...verifyLight('hall'),
+      id: 'look',
+      resolve: async () => ({ blocked: 'no lamp is off' }),
+    } as ReturnType<typeof verifyLight>
     const at = prepareLampRun(room, makeLampRunbook(first, switchOn(room, 'hall')))
     const choose = () => Promise.reject(new Error('kdr has asked'))
     expect(await startRun({ ...at.deps, failureHandler: { by: 'operator', choose } })).toMatchObject({
@@ -185,8 +225,14 @@ describe('a run', () => {
   it('is capped at unverified once a step was skipped', async () => {
     const room = createRoom('hall')
     room.hooks.instead = () => {}
-    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), { choices: [{ choice: 'skip', reason: 'daylight' }] })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'unverified', exit: 'failed', why: expect.stringContaining('daylight') })
+    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall')), {
+      choices: [{ choice: 'skip', reason: 'daylight' }],
+    })
+    expect(await startRun(at.deps)).toMatchObject({
+      outcome: 'unverified',
+      exit: 'failed',
+      why: expect.stringContaining('daylight'),
+    })
   })
 
   it('goes on without what may be left out, and says so', async () => {
@@ -195,7 +241,11 @@ describe('a run', () => {
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), optional, verifyLight('hall')), {
       answer: ({ text }) => text[0]?.includes('hall') === true,
     })
-    expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok', why: expect.stringContaining('left out: switch stairs on') })
+    expect(await startRun(at.deps)).toMatchObject({
+      outcome: 'recovered',
+      exit: 'ok',
+      why: expect.stringContaining('left out: switch stairs on'),
+    })
     expect(room.switched).toEqual(['hall'])
   })
 
@@ -223,7 +273,11 @@ describe('a run', () => {
     expect(room.switched).toEqual([])
     const late = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), switchOn(room, 'stairs')))
     room.hooks.before = () => late.interrupt.abort()
-    expect(await startRun(late.deps)).toMatchObject({ outcome: 'stopped', exit: 'stopped', hint: expect.stringContaining('kdr runs resume') })
+    expect(await startRun(late.deps)).toMatchObject({
+      outcome: 'stopped',
+      exit: 'stopped',
+      hint: expect.stringContaining('kdr runs resume'),
+    })
     expect(room.switched).toEqual(['hall'])
   })
 
@@ -232,7 +286,11 @@ describe('a run', () => {
     const at = prepareLampRun(
       room,
       makeLampRunbook(
-        switchOn(room, 'hall', { guards: [{ name: 'G5', check: () => ({ guard: 'G5', because: 'password hunter2', protects: [], force: null }) }] }),
+        switchOn(room, 'hall', {
+          guards: [
+            { name: 'G5', check: () => ({ guard: 'G5', because: 'password hunter2', protects: [], force: null }) },
+          ],
+        }),
       ),
     )
     const result = await startRun(at.deps)
@@ -244,7 +302,10 @@ describe('a run', () => {
     const each = forEach({
       id: 'each',
       title: 'Every dark lamp',
-      items: (now) => ['a', 'b'].filter((lamp) => getLampState(now, lamp) === 'off').map((lamp) => ({ key: lamp, title: lamp, parts: [switchOn(room, lamp)] })),
+      items: (now) =>
+        ['a', 'b']
+          .filter((lamp) => getLampState(now, lamp) === 'off')
+          .map((lamp) => ({ key: lamp, title: lamp, parts: [switchOn(room, lamp)] })),
     })
     const branch = choose({
       id: 'which',
@@ -302,7 +363,10 @@ describe('a run whose ports misbehave', () => {
       }
       return { ...folder, open }
     }
-    expect(await startRun({ ...at.deps, store: { ...at.deps.store, create: failing } })).toMatchObject({ outcome: 'unknown', exit: 'unknown' })
+    expect(await startRun({ ...at.deps, store: { ...at.deps.store, create: failing } })).toMatchObject({
+      outcome: 'unknown',
+      exit: 'unknown',
+    })
     expect(at.events.at(-1)).toMatchObject({ type: 'run.finished', exitCode: 7 })
   })
 
@@ -315,7 +379,10 @@ describe('a run whose ports misbehave', () => {
       await other.lock.acquire(at.simulation.identity, 'another', run)
       return true
     }
-    const slow = { ...at.deps, approver: { ask: async () => ({ approved: await answer(), by: 'operator' as const, answer: 'y' }) } }
+    const slow = {
+      ...at.deps,
+      approver: { ask: async () => ({ approved: await answer(), by: 'operator' as const, answer: 'y' }) },
+    }
     const result = await startRun(slow)
     expect(result).toMatchObject({ outcome: 'failed' })
     expect(listEntryTypes(readRunJournal(at, result.run)).at(-1)).toBe('gate.asked')
@@ -324,7 +391,10 @@ describe('a run whose ports misbehave', () => {
 
   it('is unverified where it could not be seen whether records were lost', async () => {
     const room = createRoom('hall')
-    const proof = { ...verifyLight('hall'), loss: () => ({ known: false as const, why: 'it was dark', by: 'toy' }) } as ReturnType<typeof verifyLight>
+    const proof = {
+      ...verifyLight('hall'),
+      loss: () => ({ known: false as const, why: 'it was dark', by: 'toy' }),
+    } as ReturnType<typeof verifyLight>
     expect(await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof)).deps)).toMatchObject({
       outcome: 'unverified',
       exit: 'breached',
@@ -350,7 +420,11 @@ describe('a run whose ports misbehave', () => {
       name: 'G5',
       check: () => (++looks > 3 ? null : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }),
     }
-    expect(await startRun(prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall'))).deps)).toMatchObject({
+    expect(
+      await startRun(
+        prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall'))).deps,
+      ),
+    ).toMatchObject({
       outcome: 'recovered',
     })
   })
@@ -363,15 +437,22 @@ describe('a run whose ports misbehave', () => {
       check: () => (++looks > 3 ? null : { guard: 'G5', because: 'fog', protects: [], force: null, lacksData: true }),
     }
     const approver = createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated')
-    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall')), { approver })
+    const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [blind] }), verifyLight('hall')), {
+      approver,
+    })
     expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered', exit: 'ok' })
-    expect(at.events.filter(({ type }) => type === 'note')).toMatchObject([{ text: 'quorum-majority refuses: fog; trying again for up to 30 s' }])
+    expect(at.events.filter(({ type }) => type === 'note')).toMatchObject([
+      { text: 'quorum-majority refuses: fog; trying again for up to 30 s' },
+    ])
   })
 
   it('refuses at once, and throws no switch, where a guard saw enough', async () => {
     const room = createRoom('hall')
     let looks = 0
-    const sure: Guard<LampTarget> = { name: 'G5', check: () => (++looks > 0 ? { guard: 'G5', because: 'the fuse is blown', protects: [], force: null } : null) }
+    const sure: Guard<LampTarget> = {
+      name: 'G5',
+      check: () => (++looks > 0 ? { guard: 'G5', because: 'the fuse is blown', protects: [], force: null } : null),
+    }
     const approver = createGrantApprover({ allow: ['restart'], confirm: null, acceptLoss: [] }, 'simulated')
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall', { guards: [sure] })), { approver })
     expect(await startRun(at.deps)).toMatchObject({ outcome: 'refused', exit: 'refused' })
@@ -393,7 +474,9 @@ describe('a resumed run', () => {
 
   it('is refused once it has ended, though a target was missed', async () => {
     const room = createRoom('hall')
-    const proof = { ...verifyLight('hall'), loss: () => ({ known: true as const, value: 3, by: 'toy' }) } as ReturnType<typeof verifyLight>
+    const proof = { ...verifyLight('hall'), loss: () => ({ known: true as const, value: 3, by: 'toy' }) } as ReturnType<
+      typeof verifyLight
+    >
     const at = prepareLampRun(room, makeLampRunbook(switchOn(room, 'hall'), proof))
     const result = await startRun(at.deps)
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'breached', rpoRecords: 3, hint: null })
@@ -444,14 +527,29 @@ describe('a resumed run', () => {
     const { here: room, again, run } = await crashed('off')
     const moved = {
       ...again.deps.ports,
-      platform: { ...again.deps.ports.platform, identity: async () => ({ platform: 'simulated' as const, cluster: 'other', identity: 'elsewhere' }) },
+      platform: {
+        ...again.deps.ports.platform,
+        identity: async () => ({ platform: 'simulated' as const, cluster: 'other', identity: 'elsewhere' }),
+      },
     }
-    await expect(resumeRun({ ...again.deps, ports: moved }, run)).rejects.toMatchObject({ code: 'target-changed', exit: 'refused' })
+    await expect(resumeRun({ ...again.deps, ports: moved }, run)).rejects.toMatchObject({
+      code: 'target-changed',
+      exit: 'refused',
+    })
     const find = (id: string) => {
       const folder = again.deps.store.find(id)
-      return { ...folder, read: () => ({ torn: false, lines: folder.read().lines.map((line, at) => (at === 1 ? line.replace('restart', 'read') : line)) }) }
+      return {
+        ...folder,
+        read: () => ({
+          torn: false,
+          lines: folder.read().lines.map((line, at) => (at === 1 ? line.replace('restart', 'read') : line)),
+        }),
+      }
     }
-    await expect(resumeRun({ ...again.deps, store: { ...again.deps.store, find } }, run)).rejects.toMatchObject({ code: 'journal-corrupt', exit: 'corrupt' })
+    await expect(resumeRun({ ...again.deps, store: { ...again.deps.store, find } }, run)).rejects.toMatchObject({
+      code: 'journal-corrupt',
+      exit: 'corrupt',
+    })
     expect(room.switched).toEqual([])
   })
 })

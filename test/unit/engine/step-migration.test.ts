@@ -1,9 +1,18 @@
-// A run goes on with the steps of another kdr than the one that began it: by their ids, and never by what cannot be read.
+// A run goes on with the steps of another kdr than the one that began it: by their ids, and never by what cannot be
+// read.
 import { describe, expect, it } from 'vitest'
 import { resumeRun, startRun } from '../../../src/engine/runner.ts'
 import { choose, type Decision, decide, phase, type RunbookPart, type Step } from '../../../src/engine/step.ts'
 import { known } from '../../../src/model/known.ts'
-import { createRoom, type LampRoom, makeLampRunbook, prepareLampRun, readRunJournal, switchOn, verifyLight } from '../../helpers/lamps.ts'
+import {
+  createRoom,
+  type LampRoom,
+  makeLampRunbook,
+  prepareLampRun,
+  readRunJournal,
+  switchOn,
+  verifyLight,
+} from '../../helpers/lamps.ts'
 
 interface Plan {
   readonly lamp: string
@@ -46,7 +55,11 @@ const lives = async (room: LampRoom, first: readonly RunbookPart[], line: number
   return goOn(room, at.simulation.reboot(), second)
 }
 
-const goOn = async (room: LampRoom, simulation: ReturnType<typeof prepareLampRun>['simulation'], parts: readonly RunbookPart[]) => {
+const goOn = async (
+  room: LampRoom,
+  simulation: ReturnType<typeof prepareLampRun>['simulation'],
+  parts: readonly RunbookPart[],
+) => {
   const again = prepareLampRun(room, makeLampRunbook(...parts), { simulation })
   const run = again.simulation.store.list()[0] ?? ''
   const result = await resumeRun(again.deps, run)
@@ -58,7 +71,10 @@ describe('steps that changed between two lives of a run', () => {
   it('does new steps and passes over removed ones', async () => {
     const room = createRoom('hall', 'stairs', 'attic')
     // run.started, gate.asked, gate.answered, step.intent, step.acted, step.settled
-    const { result, notes } = await lives(room, [switchOn(room, 'hall'), verifyLight('hall')], 6, [switchOn(room, 'stairs'), verifyLight('stairs')])
+    const { result, notes } = await lives(room, [switchOn(room, 'hall'), verifyLight('hall')], 6, [
+      switchOn(room, 'stairs'),
+      verifyLight('stairs'),
+    ])
     expect(result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
     expect(room.switched).toEqual(['hall', 'stairs'])
     expect(notes).toEqual(['another version of kdr began this run: kdr runs new steps and skips removed ones'])
@@ -68,10 +84,17 @@ describe('steps that changed between two lives of a run', () => {
     const room = createRoom('hall', 'stairs')
     const parts = [switchOn(room, 'stairs'), verifyLight('stairs')]
     const { result, again } = await lives(room, [switchOn(room, 'hall'), verifyLight('hall')], 4, parts)
-    expect(result).toMatchObject({ outcome: 'unknown', exit: 'unknown', why: expect.stringContaining('switch hall on') })
+    expect(result).toMatchObject({
+      outcome: 'unknown',
+      exit: 'unknown',
+      why: expect.stringContaining('switch hall on'),
+    })
     expect(result.hint).toContain('its commands: switch hall')
     expect(room.switched).toEqual([])
-    expect((await goOn(room, again.simulation.reboot(), parts)).result).toMatchObject({ outcome: 'recovered', exit: 'ok' })
+    expect((await goOn(room, again.simulation.reboot(), parts)).result).toMatchObject({
+      outcome: 'recovered',
+      exit: 'ok',
+    })
     expect(room.switched).toEqual(['stairs'])
   })
 
@@ -88,7 +111,10 @@ describe('steps that changed between two lives of a run', () => {
     at.simulation.crashAfterLine(6)
     await expect(startRun(at.deps)).rejects.toThrow('killed')
     room.lamps.set('hall', 'off')
-    const { result, again } = await goOn(room, at.simulation.reboot(), [switchOn(room, 'hall', { effect: 'stop' }), verifyLight('hall')])
+    const { result, again } = await goOn(room, at.simulation.reboot(), [
+      switchOn(room, 'hall', { effect: 'stop' }),
+      verifyLight('hall'),
+    ])
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(again.asked).toMatchObject([{ effect: 'stop' }])
   })
@@ -102,7 +128,10 @@ describe('steps that changed between two lives of a run', () => {
         pick: () => ({ branch: id, because: 'it is' }),
         branches: [{ id, when: 'always', parts: [switchOn(room, lamp)] }],
       })
-    const { result } = await lives(room, [fork('left', 'hall'), verifyLight('hall')], 7, [fork('right', 'stairs'), verifyLight('stairs')])
+    const { result } = await lives(room, [fork('left', 'hall'), verifyLight('hall')], 7, [
+      fork('right', 'stairs'),
+      verifyLight('stairs'),
+    ])
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall', 'stairs'])
   })
@@ -118,7 +147,11 @@ describe('a decision of another kdr', () => {
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } }, taken)
     const read: string[] = []
     const reading = () => read[read.push(`${now.value().lamp} ${now.value().room.floor}`)] ?? ''
-    const { result } = await lives(room, [old.step, switchOn(room, 'hall')], killedBeforeTheSwitch, [now.step, switchAs(room, reading), verifyLight('hall')])
+    const { result } = await lives(room, [old.step, switchOn(room, 'hall')], killedBeforeTheSwitch, [
+      now.step,
+      switchAs(room, reading),
+      verifyLight('hall'),
+    ])
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(read[0]).toBe('old 1')
     expect(taken).toEqual([])
@@ -135,11 +168,12 @@ describe('a decision of another kdr', () => {
     const now = which<Plan>({ lamp: 'new', room: { floor: 2 } })
     const read: string[] = []
     const reading = () => read[read.push(`${now.value().room.floor > 1}`)] ?? ''
-    const { result, notes } = await lives(room, [which<unknown>(value).step, switchOn(room, 'hall')], killedBeforeTheSwitch, [
-      now.step,
-      phase('light', 'Light', switchAs(room, reading)),
-      verifyLight('hall'),
-    ])
+    const { result, notes } = await lives(
+      room,
+      [which<unknown>(value).step, switchOn(room, 'hall')],
+      killedBeforeTheSwitch,
+      [now.step, phase('light', 'Light', switchAs(room, reading)), verifyLight('hall')],
+    )
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(new Set(read)).toEqual(new Set(['true']))
     expect(notes.at(-1)).toContain('another version of kdr took this decision')
@@ -152,7 +186,10 @@ describe('a decision of another kdr', () => {
     const proof = { ...light, loss: () => known(now.value().room.floor - 2, 'toy') } as typeof light
     const first = [which<unknown>({}).step, switchOn(room, 'hall')]
     const second = [now.step, switchOn(room, 'hall'), switchAs(room, () => `${now.value().room.floor}`, 'stairs')]
-    expect((await lives(room, first, 7, [...second, light])).result).toMatchObject({ outcome: 'recovered', rpoRecords: 0 })
+    expect((await lives(room, first, 7, [...second, light])).result).toMatchObject({
+      outcome: 'recovered',
+      rpoRecords: 0,
+    })
     room.lamps.set('hall', 'off')
     const { result } = await lives(room, first, 7, [...second, proof])
     expect(result).toMatchObject({ outcome: 'unverified', exit: 'breached', rpoRecords: null })
@@ -188,11 +225,12 @@ describe('a decision of another kdr', () => {
         { id: 'second', when: 'above', parts: [switchOn(room, 'hall')] },
       ],
     })
-    const { result } = await lives(room, [which<unknown>({ lamp: 'old' }).step, switchOn(room, 'hall')], killedBeforeTheSwitch, [
-      now.step,
-      fork,
-      verifyLight('hall'),
-    ])
+    const { result } = await lives(
+      room,
+      [which<unknown>({ lamp: 'old' }).step, switchOn(room, 'hall')],
+      killedBeforeTheSwitch,
+      [now.step, fork, verifyLight('hall')],
+    )
     expect(result).toMatchObject({ outcome: 'recovered' })
     expect(room.switched).toEqual(['hall'])
   })

@@ -22,7 +22,10 @@ const surveyedSlowly = (pause: Millis) => {
     return found
   }
   const { deps, simulation } = prepareLampRun(room, makeLampRunbook({ ...step, resolve } as Step, verifyLight('hall')))
-  return startRun({ ...deps, observe: (...asked) => simulation.clock.sleep(minutes(2)).then(() => deps.observe(...asked)) })
+  return startRun({
+    ...deps,
+    observe: (...asked) => simulation.clock.sleep(minutes(2)).then(() => deps.observe(...asked)),
+  })
 }
 
 it('does not count the time of a survey against the step that takes it', async () => {
@@ -33,7 +36,12 @@ it('still gives up a step that is too slow after its survey', async () => {
   expect((await surveyedSlowly(seconds(11))).why).toContain('no answer within 10 s')
 })
 
-const PROOF = { through: () => [1], before: () => null, loss: createUnknownLossMeter('not measured here', 'test'), thresholds: DEFAULT_HEALTH_THRESHOLDS }
+const PROOF = {
+  through: () => [1],
+  before: () => null,
+  loss: createUnknownLossMeter('not measured here', 'test'),
+  thresholds: DEFAULT_HEALTH_THRESHOLDS,
+}
 const SIZES = [
   { name: 'a small cluster', partitions: 3, given: {}, waits: false },
   { name: 'a small cluster with a timeout of 2 min', partitions: 3, given: { timeout: minutes(2) }, waits: true },
@@ -53,10 +61,16 @@ it.each(SIZES)('waits 130 s for canary records in $name: $waits', async ({ parti
   const simulation = openSimulation()
   const { clock, kafka } = simulation.ports
   const end = clock.monotonic() + seconds(130)
-  const fetch: typeof kafka.fetch = async (at, next, ...rest) => (clock.monotonic() < end ? { records: [], next } : kafka.fetch(at, next, ...rest))
+  const fetch: typeof kafka.fetch = async (at, next, ...rest) =>
+    clock.monotonic() < end ? { records: [], next } : kafka.fetch(at, next, ...rest)
   const { deps, events } = composeRun(simulation, given)
   const scenario = { ...deps.scenario, steps: () => [sendCanaryRecords(PROOF)] }
-  await startRun({ ...deps, scenario, observe: sized(deps.observe, partitions), ports: { ...deps.ports, kafka: { ...kafka, fetch } } })
+  await startRun({
+    ...deps,
+    scenario,
+    observe: sized(deps.observe, partitions),
+    ports: { ...deps.ports, kafka: { ...kafka, fetch } },
+  })
   expect(events.some(({ type }) => type === 'step.settled')).toBe(waits)
 })
 
@@ -65,7 +79,10 @@ it.each(SIZES)('waits 6 min for the verification in $name: $waits', async ({ par
   const end = simulation.clock.monotonic() + minutes(6)
   const done = () => ({ state: simulation.clock.monotonic() < end ? 'under-way' : 'done', detail: 'checking' })
   const { deps, events } = composeRun(simulation, { ...given, pace: { poll: seconds(10), heartbeat: minutes(1) } })
-  const scenario = { ...deps.scenario, steps: () => [sendCanaryRecords(PROOF), { ...verifyRecovery(PROOF), done } as Step] }
+  const scenario = {
+    ...deps.scenario,
+    steps: () => [sendCanaryRecords(PROOF), { ...verifyRecovery(PROOF), done } as Step],
+  }
   await startRun({ ...deps, scenario, observe: sized(deps.observe, partitions) })
   expect(events.some((event) => event.type === 'step.settled' && event.step === 'verify-recovery')).toBe(waits)
 })

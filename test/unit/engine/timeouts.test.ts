@@ -9,7 +9,10 @@ import { minutes, seconds } from '../../../src/units.ts'
 import { createRoom, makeLampRunbook, prepareLampRun, switchOn, verifyLight } from '../../helpers/lamps.ts'
 import { createSimulation } from '../../simulated/simulation.ts'
 
-/** Waits with a deadline of 10 minutes; `at` tells the progress of each minute. Returns how it ended, and after how many minutes. */
+/**
+ * Waits with a deadline of 10 minutes; `at` tells the progress of each minute. Returns how it ended, and after how many
+ * minutes.
+ */
 const waited = async (at: (minute: number) => StepProgress) => {
   const { clock } = createSimulation({ seed: 7, mode: 'kraft' })
   const limits: number[] = []
@@ -37,7 +40,10 @@ describe('a wait', () => {
       (minute: number) => ({ ...counted(0), left: 1000 - Math.floor(minute / 9) }),
       (minute: number) => ({ activity: `segment ${Math.floor(minute / 9)}` }),
     ])
-      expect(await waited((minute) => (minute < 300 ? under(change(minute)) : done))).toMatchObject({ result: { result: 'done' }, after: 300 })
+      expect(await waited((minute) => (minute < 300 ? under(change(minute)) : done))).toMatchObject({
+        result: { result: 'done' },
+        after: 300,
+      })
   })
 
   it('is given up when nothing has moved for its deadline, and says so', async () => {
@@ -48,7 +54,9 @@ describe('a wait', () => {
   })
 
   it('takes what falls back and comes again for no progress', async () => {
-    expect(await waited((minute) => under({ ...counted(50 - (minute % 2)), left: 7 + (minute % 3) }))).toMatchObject({ after: 10 })
+    expect(await waited((minute) => under({ ...counted(50 - (minute % 2)), left: 7 + (minute % 3) }))).toMatchObject({
+      after: 10,
+    })
   })
 
   it('that nothing measures has its deadline in all', async () => {
@@ -73,17 +81,27 @@ describe('an act with a deadline of 10 s', () => {
   }
 
   it('may take 40 s while it tells that it gets nearer, and not without', async () => {
-    expect(await lit((world, at) => world.reportProgress({ detail: 'warming', measure: { done: at, total: 5, unit: 'lamps' } }))).toMatchObject({
+    expect(
+      await lit((world, at) =>
+        world.reportProgress({ detail: 'warming', measure: { done: at, total: 5, unit: 'lamps' } }),
+      ),
+    ).toMatchObject({
       outcome: 'recovered',
     })
-    expect(await lit((world) => world.reportProgress({ detail: 'warming', measure: { done: 1, total: 5, unit: 'lamps' } }))).toMatchObject({
+    expect(
+      await lit((world) => world.reportProgress({ detail: 'warming', measure: { done: 1, total: 5, unit: 'lamps' } })),
+    ).toMatchObject({
       outcome: 'unknown',
     })
-    expect(await lit((world, at) => world.reportProgress({ detail: `still ${at}` }))).toMatchObject({ outcome: 'unknown' })
+    expect(await lit((world, at) => world.reportProgress({ detail: `still ${at}` }))).toMatchObject({
+      outcome: 'unknown',
+    })
   })
 
   it('names the whole deadline when it is given up, also after progress', async () => {
-    const stalled = await lit((world, at) => world.reportProgress({ detail: 'warming', measure: { done: Math.min(at, 2), total: 5, unit: 'lamps' } }))
+    const stalled = await lit((world, at) =>
+      world.reportProgress({ detail: 'warming', measure: { done: Math.min(at, 2), total: 5, unit: 'lamps' } }),
+    )
     expect(stalled.why).toContain('no progress for 10 s')
     const silent = await lit(() => {})
     expect(silent.why).toContain('no answer within 10 s')
@@ -93,7 +111,10 @@ describe('an act with a deadline of 10 s', () => {
     const room = createRoom('hall')
     room.hooks.instead = () => room.lamps.set('hall', 'warming')
     const step = switchOn(room, 'hall')
-    const at = prepareLampRun(room, makeLampRunbook({ ...step, minTimeout: () => seconds(60) } as typeof step, verifyLight('hall')))
+    const at = prepareLampRun(
+      room,
+      makeLampRunbook({ ...step, minTimeout: () => seconds(60) } as typeof step, verifyLight('hall')),
+    )
     const lighting = at.simulation.clock.sleep(seconds(50)).then(() => room.lamps.set('hall', 'on'))
     expect(await startRun(at.deps)).toMatchObject({ outcome: 'recovered' })
     await lighting

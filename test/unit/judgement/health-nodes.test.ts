@@ -6,7 +6,8 @@ import { known, unknown } from '../../../src/model/known.ts'
 import { minutes } from '../../../src/units.ts'
 import { changeNode, makeHealthySurvey } from '../../helpers/survey.ts'
 
-const results = (survey: ReturnType<typeof makeHealthySurvey>) => checkNodeHealth(survey, minutes(10)).map(({ result }) => result)
+const results = (survey: ReturnType<typeof makeHealthySurvey>) =>
+  checkNodeHealth(survey, minutes(10)).map(({ result }) => result)
 
 it('passes while every node has run for long enough', () => {
   expect(results(makeHealthySurvey())).toEqual(['PASS', 'PASS'])
@@ -19,7 +20,10 @@ it('fails for a ZooKeeper server that is down, although there is a quorum', () =
 it('cannot tell yet where a node has just started', () => {
   const now = makeHealthySurvey()
   const young = changeNode(now, 'kafka1', { startedAt: known(now.takenAt - minutes(2), 'test') })
-  expect(checkNodeHealth(young, minutes(10))[1]).toMatchObject({ result: 'INCONCLUSIVE', detail: 'kafka1 started 2 min ago; check again in 8 min' })
+  expect(checkNodeHealth(young, minutes(10))[1]).toMatchObject({
+    result: 'INCONCLUSIVE',
+    detail: 'kafka1 started 2 min ago; check again in 8 min',
+  })
   expect(computeOverallGrade(checkNodeHealth(young, minutes(10)))).toBe('PASS')
 })
 

@@ -1,4 +1,5 @@
-// A recovery is judged by what it changed: earlier problems are reported but do not fail it. Missing information is no problem.
+// A recovery is judged by what it changed: earlier problems are reported but do not fail it. Missing information is no
+// problem.
 import { describe, expect, it } from 'vitest'
 import { decodeJournalValue, encodeJournalValue } from '../../../src/engine/journal-values.ts'
 import type { Step } from '../../../src/engine/step.ts'
@@ -10,33 +11,70 @@ import type { ReadWorld } from '../../../src/ports/world.ts'
 import { createUnknownLossMeter } from '../../../src/steps/checks/loss-meter.ts'
 import { checkStability, recordPriorProblems, verifyRecovery } from '../../../src/steps/checks/verify-recovery.ts'
 import { waitForIsr } from '../../../src/steps/partitions/wait-for-isr.ts'
-import { asKnown, changeBroker, changeRows, makeHealthySurvey, makeRow, makeTable, makeTopic, UNKNOWN_VALUE, withDeadBroker } from '../../helpers/survey.ts'
+import {
+  asKnown,
+  changeBroker,
+  changeRows,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../helpers/survey.ts'
 
 const oneReplica = (survey: Survey): Survey => ({
   ...survey,
-  partitions: makeTable([makeTopic('orders'), makeTopic('__consumer_offsets')], [makeRow('orders', 0, [1, 2, 3]), makeRow('__consumer_offsets', 0, [1])]),
+  partitions: makeTable(
+    [makeTopic('orders'), makeTopic('__consumer_offsets')],
+    [makeRow('orders', 0, [1, 2, 3]), makeRow('__consumer_offsets', 0, [1])],
+  ),
 })
 const lagging = (survey: Survey, ...out: readonly number[]): Survey =>
   changeRows(survey, (one) => ({ ...one, isr: one.replicas.filter((id) => !out.includes(id)), leader: 1 }))
 /** Without a leader, and this broker alone was in sync last. */
-const onlyLedBy = (id: number, survey: Survey): Survey => changeRows(survey, (one) => (one.partition === 0 ? { ...one, leader: -1, isr: [id] } : one))
+const onlyLedBy = (id: number, survey: Survey): Survey =>
+  changeRows(survey, (one) => (one.partition === 0 ? { ...one, leader: -1, isr: [id] } : one))
 const offline = (survey: Survey, id: number): Survey =>
-  changeBroker(survey, id, { logDirs: asKnown([{ path: '/disk2', error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }]) })
+  changeBroker(survey, id, {
+    logDirs: asKnown([{ path: '/disk2', error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }]),
+  })
 const nowhere = (survey: Survey, id: number): Survey => changeBroker(survey, id, { advertised: asKnown(false) })
 
 /** Leaders are not what this is about. */
 const BARS = { ...DEFAULT_HEALTH_THRESHOLDS, leaderImbalance: 1 }
 
 /** What the run about broker 2 makes of `now`, when it began at `before`. */
-const judged = (before: Survey, now: Survey): string => computeOverallGrade(checkClusterHealth(now, BARS, findPreexistingProblems(before, [2])))
+const judged = (before: Survey, now: Survey): string =>
+  computeOverallGrade(checkClusterHealth(now, BARS, findPreexistingProblems(before, [2])))
 
 describe('what was wrong before', () => {
   it.each([
-    ['fewer replicas than min ISR', oneReplica(withDeadBroker(makeHealthySurvey(), 2)), oneReplica(makeHealthySurvey())],
-    ['a replica of another broker that lags', lagging(withDeadBroker(makeHealthySurvey(), 2), 2, 3), lagging(makeHealthySurvey(), 3)],
-    ['another broker that is down', withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3), withDeadBroker(makeHealthySurvey(), 3)],
-    ['a failed log directory of another broker', offline(withDeadBroker(makeHealthySurvey(), 2), 3), offline(makeHealthySurvey(), 3)],
-    ['another broker that no client reaches', nowhere(withDeadBroker(makeHealthySurvey(), 2), 3), nowhere(makeHealthySurvey(), 3)],
+    [
+      'fewer replicas than min ISR',
+      oneReplica(withDeadBroker(makeHealthySurvey(), 2)),
+      oneReplica(makeHealthySurvey()),
+    ],
+    [
+      'a replica of another broker that lags',
+      lagging(withDeadBroker(makeHealthySurvey(), 2), 2, 3),
+      lagging(makeHealthySurvey(), 3),
+    ],
+    [
+      'another broker that is down',
+      withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3),
+      withDeadBroker(makeHealthySurvey(), 3),
+    ],
+    [
+      'a failed log directory of another broker',
+      offline(withDeadBroker(makeHealthySurvey(), 2), 3),
+      offline(makeHealthySurvey(), 3),
+    ],
+    [
+      'another broker that no client reaches',
+      nowhere(withDeadBroker(makeHealthySurvey(), 2), 3),
+      nowhere(makeHealthySurvey(), 3),
+    ],
     [
       'a partition that only another dead broker may lead',
       onlyLedBy(3, withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3)),
@@ -44,7 +82,11 @@ describe('what was wrong before', () => {
     ],
   ])('does not fail it: %s', (_, before, now) => {
     expect(judged(before, now)).toBe('PASS')
-    expect(checkClusterHealth(now, DEFAULT_HEALTH_THRESHOLDS, findPreexistingProblems(before, [2])).some((check) => check.before !== undefined)).toBe(true)
+    expect(
+      checkClusterHealth(now, DEFAULT_HEALTH_THRESHOLDS, findPreexistingProblems(before, [2])).some(
+        (check) => check.before !== undefined,
+      ),
+    ).toBe(true)
     expect(computeOverallGrade(checkClusterHealth(now, BARS))).toBe('FAIL')
   })
 
@@ -52,21 +94,49 @@ describe('what was wrong before', () => {
     ['the damage of the broker itself', withDeadBroker(makeHealthySurvey(), 2), lagging(makeHealthySurvey(), 2)],
     ['its own log directory', offline(makeHealthySurvey(), 2), offline(makeHealthySurvey(), 2)],
     ['its own address', nowhere(makeHealthySurvey(), 2), nowhere(makeHealthySurvey(), 2)],
-    ['a replica that went missing meanwhile', lagging(withDeadBroker(makeHealthySurvey(), 2), 2), lagging(makeHealthySurvey(), 3)],
-    ['a broker that went down meanwhile', withDeadBroker(makeHealthySurvey(), 2), withDeadBroker(makeHealthySurvey(), 3)],
+    [
+      'a replica that went missing meanwhile',
+      lagging(withDeadBroker(makeHealthySurvey(), 2), 2),
+      lagging(makeHealthySurvey(), 3),
+    ],
+    [
+      'a broker that went down meanwhile',
+      withDeadBroker(makeHealthySurvey(), 2),
+      withDeadBroker(makeHealthySurvey(), 3),
+    ],
     [
       'a partition that lost its leader meanwhile',
       lagging(withDeadBroker(makeHealthySurvey(), 2), 2, 3),
       changeRows(lagging(makeHealthySurvey(), 3), (one) => ({ ...one, leader: -1 })),
     ],
-    ['a partition that it was to lead', onlyLedBy(2, withDeadBroker(makeHealthySurvey(), 2)), onlyLedBy(2, makeHealthySurvey())],
+    [
+      'a partition that it was to lead',
+      onlyLedBy(2, withDeadBroker(makeHealthySurvey(), 2)),
+      onlyLedBy(2, makeHealthySurvey()),
+    ],
   ])('is not %s', (_, before, now) => expect(judged(before, now)).toBe('FAIL'))
 
   it.each([
-    ['the partitions', { ...withDeadBroker(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE }, lagging(makeHealthySurvey(), 3)],
-    ['the brokers', { ...withDeadBroker(makeHealthySurvey(), 2), brokers: UNKNOWN_VALUE }, withDeadBroker(makeHealthySurvey(), 3)],
-    ['the log directories', changeBroker(withDeadBroker(makeHealthySurvey(), 2), 3, { logDirs: UNKNOWN_VALUE }), offline(makeHealthySurvey(), 3)],
-    ['the advertised address', changeBroker(withDeadBroker(makeHealthySurvey(), 2), 3, { advertised: UNKNOWN_VALUE }), nowhere(makeHealthySurvey(), 3)],
+    [
+      'the partitions',
+      { ...withDeadBroker(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE },
+      lagging(makeHealthySurvey(), 3),
+    ],
+    [
+      'the brokers',
+      { ...withDeadBroker(makeHealthySurvey(), 2), brokers: UNKNOWN_VALUE },
+      withDeadBroker(makeHealthySurvey(), 3),
+    ],
+    [
+      'the log directories',
+      changeBroker(withDeadBroker(makeHealthySurvey(), 2), 3, { logDirs: UNKNOWN_VALUE }),
+      offline(makeHealthySurvey(), 3),
+    ],
+    [
+      'the advertised address',
+      changeBroker(withDeadBroker(makeHealthySurvey(), 2), 3, { advertised: UNKNOWN_VALUE }),
+      nowhere(makeHealthySurvey(), 3),
+    ],
   ])('does not count values that could not be read: %s', (_, before, now) => expect(judged(before, now)).toBe('FAIL'))
 
   it('stays unknown if it cannot be read now', () => {
@@ -76,9 +146,11 @@ describe('what was wrong before', () => {
   })
 
   it('does not keep a broker waiting for a leader that only another dead one can be', () => {
-    const failed = { step: {} as Step, value: () => ({ broker: 2, member: 'kafka2' }), taken: () => null } as unknown as Parameters<
-      typeof waitForIsr
-    >[0]['from']
+    const failed = {
+      step: {} as Step,
+      value: () => ({ broker: 2, member: 'kafka2' }),
+      taken: () => null,
+    } as unknown as Parameters<typeof waitForIsr>[0]['from']
     const done = (now: Survey) => waitForIsr({ from: failed }).done(now, { broker: 2, member: 'kafka2' })
     expect(done(onlyLedBy(3, withDeadBroker(makeHealthySurvey(), 3)))).toMatchObject({
       state: 'done',
@@ -91,14 +163,21 @@ describe('what was wrong before', () => {
 
   it('is small, however many partitions lack the same brokers', () => {
     const rows = Array.from({ length: 50_000 }, (_, partition) => makeRow('orders', partition, [1, 2, 3], { isr: [1] }))
-    const found = findPreexistingProblems({ ...withDeadBroker(makeHealthySurvey(), 2), partitions: makeTable([makeTopic('orders')], rows) }, [2])
+    const found = findPreexistingProblems(
+      { ...withDeadBroker(makeHealthySurvey(), 2), partitions: makeTable([makeTopic('orders')], rows) },
+      [2],
+    )
     expect(found.lacking).toHaveLength(1)
     expect(JSON.stringify(encodeJournalValue(found)).length).toBeLessThan(400_000)
   })
 })
 
 describe('a resumed run', () => {
-  const proof = { through: () => [2], loss: createUnknownLossMeter('not measured here', 'test'), thresholds: DEFAULT_HEALTH_THRESHOLDS }
+  const proof = {
+    through: () => [2],
+    loss: createUnknownLossMeter('not measured here', 'test'),
+    thresholds: DEFAULT_HEALTH_THRESHOLDS,
+  }
   const world = (survey: Survey): ReadWorld => ({ survey: async () => survey }) as unknown as ReadWorld
   const verify = (step: Step, now: Survey) => step.done(now, { brokers: [2], since: now.takenAt - 10_000 })
 
@@ -116,7 +195,12 @@ describe('a resumed run', () => {
       detail: expect.stringContaining('problems from before the run'),
     })
     expect(verify(verifyRecovery({ ...proof, before: () => null }), now).state).toBe('under-way')
-    expect(checkStability({ ...proof, before: () => null, priorProblems: resumed, interval: 5000 }).done(now, { since: 0, brokers: [] }).state).toBe('done')
+    expect(
+      checkStability({ ...proof, before: () => null, priorProblems: resumed, interval: 5000 }).done(now, {
+        since: 0,
+        brokers: [],
+      }).state,
+    ).toBe('done')
   })
 
   it('is stable although one look does not show since when a broker runs, and not when it was restarted', async () => {
@@ -125,8 +209,12 @@ describe('a resumed run', () => {
     const looks = [changeBroker(makeHealthySurvey(), 2, { incarnation: UNKNOWN_VALUE }), makeHealthySurvey()]
     const found = await step.resolve({ survey: async () => looks.shift(), clock } as unknown as ReadWorld)
     if (!('target' in found)) throw new Error('not resolved')
-    expect(step.done(changeBroker(makeHealthySurvey(), 2, { incarnation: UNKNOWN_VALUE }), found.target).fatalReason).toBeUndefined()
-    expect(step.done(changeBroker(makeHealthySurvey(), 2, { incarnation: asKnown(7n) }), found.target).fatalReason).toContain('broker 2 restarted')
+    expect(
+      step.done(changeBroker(makeHealthySurvey(), 2, { incarnation: UNKNOWN_VALUE }), found.target).fatalReason,
+    ).toBeUndefined()
+    expect(
+      step.done(changeBroker(makeHealthySurvey(), 2, { incarnation: asKnown(7n) }), found.target).fatalReason,
+    ).toContain('broker 2 restarted')
     const hidden = changeBroker(makeHealthySurvey(), 2, { incarnation: UNKNOWN_VALUE })
     expect(await step.resolve({ survey: async () => hidden, clock } as unknown as ReadWorld)).toHaveProperty('unknown')
   })

@@ -1,6 +1,12 @@
-// Every check passes on a healthy cluster, fails only for its own fault, and is UNKNOWN if its values could not be read.
+// Every check passes on a healthy cluster, fails only for its own fault, and is UNKNOWN if its values could not be
+// read.
 import { describe, expect, it } from 'vitest'
-import { computeOverallGrade, DEFAULT_HEALTH_THRESHOLDS, type GradedCheck, type HealthResult } from '../../../src/judgement/findings.ts'
+import {
+  computeOverallGrade,
+  DEFAULT_HEALTH_THRESHOLDS,
+  type GradedCheck,
+  type HealthResult,
+} from '../../../src/judgement/findings.ts'
 import { checkClusterHealth } from '../../../src/judgement/health.ts'
 import type { PlainWord } from '../../../src/model/evidence.ts'
 import type { LogDir, Survey } from '../../../src/model/survey.ts'
@@ -21,7 +27,13 @@ import {
   withDeadBroker,
 } from '../../helpers/survey.ts'
 
-const dir = (change: Partial<LogDir>): LogDir => ({ path: '/d', error: null, usableBytes: 60, totalBytes: 100, ...change })
+const dir = (change: Partial<LogDir>): LogDir => ({
+  path: '/d',
+  error: null,
+  usableBytes: 60,
+  totalBytes: 100,
+  ...change,
+})
 const canary = (change: object): Survey => ({
   ...makeHealthySurvey(),
   canary: asKnown({ at: 0, sent: 3, received: 3, p99: 10, ledBy: [1], lost: 0, problem: null, ...change }),
@@ -33,33 +45,64 @@ const skewed = (count: number, of: number): Survey => ({
     Array.from({ length: of }, (_, p) => makeRow('orders', p, [1, 2, 3], { leader: p < count ? 2 : 1 })),
   ),
 })
-const resultOf = (survey: Survey, id: string): HealthResult | undefined => checkClusterHealth(survey).find((check) => check.id === id)?.result
+const resultOf = (survey: Survey, id: string): HealthResult | undefined =>
+  checkClusterHealth(survey).find((check) => check.id === id)?.result
 
 /** `imok` from every server proves three processes. */
 const leaderless = (mode: 'not-serving' | 'follower'): Survey => {
   const { coordination } = makeHealthySurvey()
   if (!coordination.known || coordination.value.kind !== 'zookeeper') throw new Error('not ZooKeeper')
-  const servers = coordination.value.servers.map((server) => ({ ...server, mode: asKnown(mode), syncedFollowers: asKnown(null) }))
-  return changeZooKeeper(makeHealthySurvey(), { servers, quorum: mode === 'not-serving' ? asKnown(false) : UNKNOWN_VALUE })
+  const servers = coordination.value.servers.map((server) => ({
+    ...server,
+    mode: asKnown(mode),
+    syncedFollowers: asKnown(null),
+  }))
+  return changeZooKeeper(makeHealthySurvey(), {
+    servers,
+    quorum: mode === 'not-serving' ? asKnown(false) : UNKNOWN_VALUE,
+  })
 }
 
 const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthResult>])[] = [
   ['brokers-registered', 'one is dead', withDeadBroker(makeHealthySurvey(), 2), 'FAIL'],
-  ['brokers-registered', 'one is silent', changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }), 'UNKNOWN'],
+  [
+    'brokers-registered',
+    'one is silent',
+    changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }),
+    'UNKNOWN',
+  ],
   ['brokers-registered', 'none was seen', { ...makeHealthySurvey(), brokers: asKnown([]) }, 'UNKNOWN'],
   ['cluster-id', 'sources disagree', { ...makeHealthySurvey(), clusterId: UNKNOWN_VALUE }, 'UNKNOWN'],
-  ['advertised', 'no address was tried', [1, 2, 3].reduce((now, id) => changeBroker(now, id, { advertised: UNKNOWN_VALUE }), makeHealthySurvey()), 'UNKNOWN'],
+  [
+    'advertised',
+    'no address was tried',
+    [1, 2, 3].reduce((now, id) => changeBroker(now, id, { advertised: UNKNOWN_VALUE }), makeHealthySurvey()),
+    'UNKNOWN',
+  ],
   ['quorum', 'lost', changeZooKeeper(makeHealthySurvey(), { quorum: asKnown(false) }), 'FAIL'],
   ['quorum', 'every ZooKeeper lives and none leads', leaderless('not-serving'), 'FAIL'],
   ['quorum', 'every ZooKeeper follows and none leads', leaderless('follower'), 'UNKNOWN'],
   ['quorum', 'no controller', changeZooKeeper(makeHealthySurvey(), { controller: asKnown(null) }), 'FAIL'],
-  ['quorum', 'no leader of the quorum seen', changeQuorum(makeHealthySurvey('kraft'), { leaderId: UNKNOWN_VALUE }), 'UNKNOWN'],
-  ['leaderless', 'one partition', changeRows(makeHealthySurvey(), (one) => ({ ...one, leader: one.partition === 0 ? -1 : one.leader })), 'FAIL'],
+  [
+    'quorum',
+    'no leader of the quorum seen',
+    changeQuorum(makeHealthySurvey('kraft'), { leaderId: UNKNOWN_VALUE }),
+    'UNKNOWN',
+  ],
+  [
+    'leaderless',
+    'one partition',
+    changeRows(makeHealthySurvey(), (one) => ({ ...one, leader: one.partition === 0 ? -1 : one.leader })),
+    'FAIL',
+  ],
   ['under-min-isr', 'ISR of one', changeRows(makeHealthySurvey(), (one) => ({ ...one, isr: [1] })), 'FAIL'],
   [
     'under-min-isr',
     'min ISR not seen',
-    { ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders', { minIsr: UNKNOWN_VALUE })], [makeRow('orders', 0, [1, 2])]) },
+    {
+      ...makeHealthySurvey(),
+      partitions: makeTable([makeTopic('orders', { minIsr: UNKNOWN_VALUE })], [makeRow('orders', 0, [1, 2])]),
+    },
     'UNKNOWN',
   ],
   [
@@ -71,10 +114,18 @@ const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthResult>
   [
     'under-min-isr',
     'one replica and min ISR 2, from 3.7 on',
-    { ...makeHealthySurvey(), partitions: makeTable([makeTopic('metrics', { minIsrCapped: true })], [makeRow('metrics', 0, [1])]) },
+    {
+      ...makeHealthySurvey(),
+      partitions: makeTable([makeTopic('metrics', { minIsrCapped: true })], [makeRow('metrics', 0, [1])]),
+    },
     'PASS',
   ],
-  ['under-replicated', 'one URP', changeRows(makeHealthySurvey(), (one) => (one.partition === 2 ? { ...one, isr: [1, 2] } : one)), 'FAIL'],
+  [
+    'under-replicated',
+    'one URP',
+    changeRows(makeHealthySurvey(), (one) => (one.partition === 2 ? { ...one, isr: [1, 2] } : one)),
+    'FAIL',
+  ],
   [
     'internal-topics',
     'one URP of __consumer_offsets',
@@ -91,9 +142,19 @@ const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthResult>
   ['leader-balance', '2 of 10', skewed(2, 10), 'FAIL'],
   ['disk', '79 %', changeBroker(makeHealthySurvey(), 1, { logDirs: asKnown([dir({ usableBytes: 21 })]) }), 'PASS'],
   ['disk', '80 %', changeBroker(makeHealthySurvey(), 1, { logDirs: asKnown([dir({ usableBytes: 20 })]) }), 'FAIL'],
-  ['disk', 'size not told', changeBroker(makeHealthySurvey(), 1, { logDirs: asKnown([dir({ usableBytes: null })]) }), 'UNKNOWN'],
+  [
+    'disk',
+    'size not told',
+    changeBroker(makeHealthySurvey(), 1, { logDirs: asKnown([dir({ usableBytes: null })]) }),
+    'UNKNOWN',
+  ],
   ['disk', 'not asked', changeBroker(makeHealthySurvey(), 1, { logDirs: UNKNOWN_VALUE }), 'UNKNOWN'],
-  ['log-dirs', 'one offline', changeBroker(makeHealthySurvey(), 1, { logDirs: asKnown([dir({}), dir({ error: 'KAFKA_STORAGE_ERROR' })]) }), 'FAIL'],
+  [
+    'log-dirs',
+    'one offline',
+    changeBroker(makeHealthySurvey(), 1, { logDirs: asKnown([dir({}), dir({ error: 'KAFKA_STORAGE_ERROR' })]) }),
+    'FAIL',
+  ],
   ['canary', 'slow', canary({ p99: 2000 }), 'PASS'],
   ['canary-time', 'slow', canary({ p99: 2000 }), 'FAIL'],
   ['canary-time', 'nothing back', canary({ received: 0 }), 'UNKNOWN'],
@@ -102,12 +163,14 @@ const CASES: readonly (readonly [string, string, Survey, PlainWord<HealthResult>
   ['canary', 'nothing sent', canary({ sent: 0, received: 0 }), 'FAIL'],
   ['canary', 'a problem', canary({ problem: 'NOT_ENOUGH_REPLICAS' }), 'FAIL'],
   ['canary', 'not sent', { ...makeHealthySurvey(), canary: UNKNOWN_VALUE }, 'UNKNOWN'],
-  ...['leaderless', 'under-min-isr', 'under-replicated', 'internal-topics', 'leader-balance'].map((id): readonly [string, string, Survey, HealthResult] => [
-    id,
-    'partitions not seen',
-    { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE },
-    'UNKNOWN',
-  ]),
+  ...['leaderless', 'under-min-isr', 'under-replicated', 'internal-topics', 'leader-balance'].map(
+    (id): readonly [string, string, Survey, HealthResult] => [
+      id,
+      'partitions not seen',
+      { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE },
+      'UNKNOWN',
+    ],
+  ),
 ]
 
 describe('checkHealth', () => {
@@ -117,10 +180,13 @@ describe('checkHealth', () => {
     expect(new Set(checks.map((check) => check.id)).size).toBe(checks.length)
     expect(computeOverallGrade(checks)).toBe('PASS')
   })
-  it.each(CASES.map(([id, name, survey, result]) => ({ id, name, survey, result })))('$id: $name → $result', ({ id, survey, result }) => {
-    expect(resultOf(survey, id)).toBe(result)
-    if (result !== 'PASS') expect(computeOverallGrade(checkClusterHealth(survey))).not.toBe('PASS')
-  })
+  it.each(CASES.map(([id, name, survey, result]) => ({ id, name, survey, result })))(
+    '$id: $name → $result',
+    ({ id, survey, result }) => {
+      expect(resultOf(survey, id)).toBe(result)
+      if (result !== 'PASS') expect(computeOverallGrade(checkClusterHealth(survey))).not.toBe('PASS')
+    },
+  )
   it('does not check partitions that the cluster does not have, and fails nothing for that', () => {
     expect(resultOf(skewed(0, 3), 'internal-topics')).toBe('NOT_CHECKED')
     const checks = checkClusterHealth(skewed(0, 0))
@@ -131,12 +197,15 @@ describe('checkHealth', () => {
   it('never passes a check because of missing information', () => {
     for (const [id, , survey, result] of CASES) {
       if (result === 'PASS') continue
-      for (const dim of listUnknownVariants(survey)) expect(computeOverallGrade(checkClusterHealth(dim.survey)), `${id} without ${dim.path}`).not.toBe('PASS')
+      for (const dim of listUnknownVariants(survey))
+        expect(computeOverallGrade(checkClusterHealth(dim.survey)), `${id} without ${dim.path}`).not.toBe('PASS')
     }
   })
   it('takes thresholds', () => {
     const check = (thresholds: Partial<typeof DEFAULT_HEALTH_THRESHOLDS>, id: string) =>
-      checkClusterHealth(canary({ p99: 2500 }), { ...DEFAULT_HEALTH_THRESHOLDS, ...thresholds }).find((one) => one.id === id)?.result
+      checkClusterHealth(canary({ p99: 2500 }), { ...DEFAULT_HEALTH_THRESHOLDS, ...thresholds }).find(
+        (one) => one.id === id,
+      )?.result
     expect(check({}, 'canary-time')).toBe('FAIL')
     expect(check({ roundTripP99: 3000 }, 'canary-time')).toBe('PASS')
     expect(check({ diskUsed: 0.3 }, 'disk')).toBe('FAIL')
@@ -144,7 +213,13 @@ describe('checkHealth', () => {
 })
 
 describe('overall', () => {
-  const check = (result: PlainWord<HealthResult>): GradedCheck => ({ id: result, title: '', result: toGrade(result), detail: '', source: TEST_SOURCE })
+  const check = (result: PlainWord<HealthResult>): GradedCheck => ({
+    id: result,
+    title: '',
+    result: toGrade(result),
+    detail: '',
+    source: TEST_SOURCE,
+  })
   it.each([
     [[], 'UNKNOWN'],
     [['PASS'], 'PASS'],

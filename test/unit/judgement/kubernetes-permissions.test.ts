@@ -4,7 +4,12 @@ import { listMissingPermissions, renderMissingRoles } from '../../../src/judgeme
 import { known, unknown } from '../../../src/model/known.ts'
 import type { PlatformPermission } from '../../../src/ports/platform.ts'
 
-const permission = (verb: string, resource: string, allowed: boolean | null, namespace: string | null = 'kafka'): PlatformPermission => ({
+const permission = (
+  verb: string,
+  resource: string,
+  allowed: boolean | null,
+  namespace: string | null = 'kafka',
+): PlatformPermission => ({
   verb,
   resource,
   namespace,

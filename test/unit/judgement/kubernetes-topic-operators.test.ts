@@ -27,7 +27,12 @@ const onKubernetes = (owner: ManagingTool | null): Survey => {
 
 const holding = (survey: Survey, ...topics: readonly string[]): Survey => {
   const held = { partitions: [], replicationFactor: 1, overrides: asKnown(new Map<string, string>()) }
-  const contents: ClusterContents = { brokers: 3, topics: new Map(topics.map((name) => [name, held])), complete: asKnown(true), defaults: UNKNOWN_VALUE }
+  const contents: ClusterContents = {
+    brokers: 3,
+    topics: new Map(topics.map((name) => [name, held])),
+    complete: asKnown(true),
+    defaults: UNKNOWN_VALUE,
+  }
   return { ...survey, contents: asKnown(contents) }
 }
 
@@ -42,23 +47,33 @@ describe('operators that mind topics', () => {
   it('are named once if they run the brokers, with the command that stops them from managing topics', () => {
     const notes = listTopicOperatorWarnings(onKubernetes(strimzi), [])
     expect(notes).toEqual([
-      expect.stringMatching(/^Strimzi runs these brokers\. .*First: kubectl -n kafka annotate kafkatopics --all strimzi.io\/managed="false"; /),
+      expect.stringMatching(
+        /^Strimzi runs these brokers\. .*First: kubectl -n kafka annotate kafkatopics --all strimzi.io\/managed="false"; /,
+      ),
     ])
   })
 
   it('are unknown if kdr cannot see which tool runs the brokers', () => {
     const survey = onKubernetes(null)
-    const broker = survey.members.known ? survey.members.value.find(({ roles }) => roles.includes('broker'))?.name : undefined
+    const broker = survey.members.known
+      ? survey.members.value.find(({ roles }) => roles.includes('broker'))?.name
+      : undefined
     expect(listTopicOperatorWarnings({ ...survey, members: UNKNOWN_VALUE }, [])).toEqual([
-      expect.stringMatching(/kdr cannot tell whether an operator manages the topics: the port timed out; .*kubectl get kafkatopics/),
+      expect.stringMatching(
+        /kdr cannot tell whether an operator manages the topics: the port timed out; .*kubectl get kafkatopics/,
+      ),
     ])
-    expect(listTopicOperatorWarnings(changeNode(survey, broker ?? '', { owner: UNKNOWN_VALUE }), [])).toEqual([expect.stringContaining('cannot tell whether')])
+    expect(listTopicOperatorWarnings(changeNode(survey, broker ?? '', { owner: UNKNOWN_VALUE }), [])).toEqual([
+      expect.stringContaining('cannot tell whether'),
+    ])
     expect(listTopicOperatorWarnings({ ...makeHealthySurvey(), members: UNKNOWN_VALUE }, [])).toEqual([])
   })
 
   it('are told of by what they keep in topics, here or where the backup was made', () => {
     expect(listTopicOperatorWarnings(holding(makeHealthySurvey(), 'orders', STORE), [STORE])).toEqual([
-      expect.stringMatching(/^this cluster has __strimzi_store_topic: .*deletes topics .*stop Strimzi's Topic Operator/),
+      expect.stringMatching(
+        /^this cluster has __strimzi_store_topic: .*deletes topics .*stop Strimzi's Topic Operator/,
+      ),
     ])
     expect(listTopicOperatorWarnings(holding(makeHealthySurvey(), 'orders'), ['orders', STORE])).toEqual([
       expect.stringMatching(/^the backup's cluster had __strimzi_store_topic/),

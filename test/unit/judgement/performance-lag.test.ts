@@ -8,12 +8,15 @@ type Point = readonly [committed: number, end: number | null]
 /** One group on one partition, sampled every 10 s. */
 const sampled = (points: readonly Point[], state = 'Stable'): readonly LagSample[] =>
   points.map(([committed, end], at) => {
-    const partitions = [{ topic: 'orders', partition: 0, committed: BigInt(committed), end: end === null ? null : BigInt(end) }]
+    const partitions = [
+      { topic: 'orders', partition: 0, committed: BigInt(committed), end: end === null ? null : BigInt(end) },
+    ]
     const group: GroupProgress = { group: 'billing', state, partitions }
     return { at: at * 10_000, groups: [group] }
   })
 
-const resultOf = (samples: readonly LagSample[], id: string) => checkConsumerLag(samples).find((check) => check.id === id)
+const resultOf = (samples: readonly LagSample[], id: string) =>
+  checkConsumerLag(samples).find((check) => check.id === id)
 
 describe('lag', () => {
   it.each([
@@ -133,10 +136,18 @@ describe('lag', () => {
   })
 
   it('is unknown without samples', () => {
-    expect(checkConsumerLag({ why: 'no coordinator' }).map(({ result }) => result)).toEqual(['UNKNOWN', 'UNKNOWN', 'UNKNOWN'])
+    expect(checkConsumerLag({ why: 'no coordinator' }).map(({ result }) => result)).toEqual([
+      'UNKNOWN',
+      'UNKNOWN',
+      'UNKNOWN',
+    ])
   })
 })
 
 it('checks nothing in a cluster without consumer groups', () => {
-  expect(checkConsumerLag([{ at: 0, groups: [] }]).map(({ result }) => result)).toEqual(['NOT_CHECKED', 'NOT_CHECKED', 'NOT_CHECKED'])
+  expect(checkConsumerLag([{ at: 0, groups: [] }]).map(({ result }) => result)).toEqual([
+    'NOT_CHECKED',
+    'NOT_CHECKED',
+    'NOT_CHECKED',
+  ])
 })

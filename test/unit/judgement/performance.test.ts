@@ -4,7 +4,10 @@ import { checkMetricTrends, type MetricTrend } from '../../../src/judgement/perf
 import { known, unknown } from '../../../src/model/known.ts'
 
 const judged = (metric: MetricTrend['metric'], now: number | null, lastWeek: number | null) => {
-  const [check] = checkMetricTrends(known([{ metric, now, lastWeek }], 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })
+  const [check] = checkMetricTrends(known([{ metric, now, lastWeek }], 'Prometheus'), {
+    throughput: 0.8,
+    slowdown: 1.5,
+  })
   return check?.result
 }
 
@@ -26,5 +29,7 @@ it.each([
 
 it('is unknown if Prometheus does not answer', () => {
   const checks = checkMetricTrends(unknown('it does not answer', 'Prometheus'), { throughput: 0.8, slowdown: 1.5 })
-  expect(checks).toEqual([expect.objectContaining({ id: 'last-week', result: 'UNKNOWN', detail: 'not known: it does not answer' })])
+  expect(checks).toEqual([
+    expect.objectContaining({ id: 'last-week', result: 'UNKNOWN', detail: 'not known: it does not answer' }),
+  ])
 })

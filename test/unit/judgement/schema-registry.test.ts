@@ -9,14 +9,35 @@ import {
   unexpectedSchemasGuard,
   uniqueUrlsGuard,
 } from '../../../src/judgement/guards/registry.ts'
-import { checkRegistryHealth, findDependencyProblem, listDuplicateUrls, listRegistryRestarts, subtractSchemas } from '../../../src/judgement/schema-registry.ts'
+import {
+  checkRegistryHealth,
+  findDependencyProblem,
+  listDuplicateUrls,
+  listRegistryRestarts,
+  subtractSchemas,
+} from '../../../src/judgement/schema-registry.ts'
 import { computeCoordinatorPartition } from '../../../src/model/contents.ts'
 import type { Known } from '../../../src/model/known.ts'
 import type { RegistryInstance, SchemaKey } from '../../../src/model/schema-registry.ts'
 import type { Survey } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
-import { getRegistryUrl, makeRegistryInstance, makeRegistrySurvey, makeSchemaKey, SCHEMA_KEYS } from '../../helpers/registry-survey.ts'
-import { asKnown, changeNode, listUnknownVariants, makeRoundRobinRows, makeRow, makeTable, makeTopic, UNKNOWN_VALUE } from '../../helpers/survey.ts'
+import {
+  getRegistryUrl,
+  makeRegistryInstance,
+  makeRegistrySurvey,
+  makeSchemaKey,
+  SCHEMA_KEYS,
+} from '../../helpers/registry-survey.ts'
+import {
+  asKnown,
+  changeNode,
+  listUnknownVariants,
+  makeRoundRobinRows,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+} from '../../helpers/survey.ts'
 
 const NONE: Known<null> = asKnown(null)
 
@@ -25,15 +46,23 @@ it('sees URLS that are advertised twice by configuration, while only one of them
   const both = (...settings: readonly Record<string, string>[]): Survey =>
     settings.reduce((survey, each, at) => changeNode(survey, `sr${at + 1}`, { configured: asKnown(each) }), alone)
   expect(listDuplicateUrls(both({ 'host.name': 'sr' }, { 'host.name': 'sr' }))).toEqual(['http://sr:8081'])
-  expect(uniqueUrlsGuard().check(both({ 'host.name': 'sr' }, { 'host.name': 'sr' }), {})).toMatchObject({ guard: 'URLS', force: null })
-  expect(listDuplicateUrls(both({ 'host.name': 'sr' }, { 'host.name': 'sr', listeners: 'http://0.0.0.0:8082' }))).toEqual([])
+  expect(uniqueUrlsGuard().check(both({ 'host.name': 'sr' }, { 'host.name': 'sr' }), {})).toMatchObject({
+    guard: 'URLS',
+    force: null,
+  })
+  expect(
+    listDuplicateUrls(both({ 'host.name': 'sr' }, { 'host.name': 'sr', listeners: 'http://0.0.0.0:8082' })),
+  ).toEqual([])
   expect(listDuplicateUrls(both({}, {}))).toEqual([])
   expect(listDuplicateUrls(changeNode(alone, 'sr1', { configured: UNKNOWN_VALUE }))).toEqual([])
 })
 
 it('names what to do where its topic is missing, which no repair of Kafka brings back', () => {
   const base = makeRegistrySurvey()
-  const gone: Survey = { ...base, partitions: makeTable([makeTopic('orders')], [...makeRoundRobinRows('orders', 6, 3)]) }
+  const gone: Survey = {
+    ...base,
+    partitions: makeTable([makeTopic('orders')], [...makeRoundRobinRows('orders', 6, 3)]),
+  }
   expect(registryDependencyGuard().check(gone, {})).toMatchObject({
     guard: 'KAFKA',
     instead: expect.stringContaining('--partitions 1 --config cleanup.policy=compact'),
@@ -51,22 +80,41 @@ describe('the row of the table', () => {
     ],
     [
       'one is stopped',
-      changeNode(makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads: UNKNOWN_VALUE })] }), 'sr2', {
-        state: asKnown('stopped'),
-      }),
+      changeNode(
+        makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads: UNKNOWN_VALUE })] }),
+        'sr2',
+        {
+          state: asKnown('stopped'),
+        },
+      ),
       'schema-registry',
       /sr2/,
     ],
     ['nobody leads', makeRegistrySurvey({ leader: NONE }), 'schema-registry', /no leader/],
-    ['the leader does not answer', makeRegistrySurvey({ leader: asKnown({ url: 'http://gone:1', answers: asKnown(false) }) }), 'schema-registry', /gone/],
+    [
+      'the leader does not answer',
+      makeRegistrySurvey({ leader: asKnown({ url: 'http://gone:1', answers: asKnown(false) }) }),
+      'schema-registry',
+      /gone/,
+    ],
     [
       'two advertise the same URL',
       makeRegistrySurvey({ identities: asKnown([1, 1].map((at) => ({ url: getRegistryUrl(at), eligible: true }))) }),
       'schema-registry',
       /advertises/,
     ],
-    ['one is silent', makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads: UNKNOWN_VALUE })] }), 'unknown', /19082/],
-    ['the group was not seen: 200 proves no writes', makeRegistrySurvey({ leader: UNKNOWN_VALUE, identities: UNKNOWN_VALUE }), 'unknown', /leader/],
+    [
+      'one is silent',
+      makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads: UNKNOWN_VALUE })] }),
+      'unknown',
+      /19082/,
+    ],
+    [
+      'the group was not seen: 200 proves no writes',
+      makeRegistrySurvey({ leader: UNKNOWN_VALUE, identities: UNKNOWN_VALUE }),
+      'unknown',
+      /leader/,
+    ],
     ['the registry was not seen', { ...makeRegistrySurvey(), registry: UNKNOWN_VALUE }, 'unknown', /registry/],
   ] as const)('%s', (_, survey, verdict, because) => {
     const found = diagnoseCluster(survey)
@@ -92,7 +140,11 @@ describe('what it depends on', () => {
     ['compact and delete', makeRegistrySurvey({}, {}, { cleanupPolicy: asKnown('compact,delete') }), '_schemas'],
     ['two partitions', makeRegistrySurvey({}, {}, {}, [makeRow('_schemas', 1, [1, 2, 3])]), '_schemas'],
     ['a policy nobody saw', makeRegistrySurvey({}, {}, { cleanupPolicy: UNKNOWN_VALUE }), '_schemas'],
-    ['a group without a coordinator', withoutCoordinator(), `__consumer_offsets-${computeCoordinatorPartition('schema-registry', 3)}`],
+    [
+      'a group without a coordinator',
+      withoutCoordinator(),
+      `__consumer_offsets-${computeCoordinatorPartition('schema-registry', 3)}`,
+    ],
     ['a topic that is gone', withoutTopic(), '_schemas'],
   ] as const)('%s', (_, survey, protects) => {
     expect(findDependencyProblem(survey)?.protects ?? null).toEqual(protects === null ? null : [protects])
@@ -111,7 +163,10 @@ describe('what it depends on', () => {
 function withoutTopic(): Survey {
   return {
     ...makeRegistrySurvey(),
-    partitions: makeTable([makeTopic('orders'), makeTopic('__consumer_offsets')], makeRoundRobinRows('__consumer_offsets', 3, 3)),
+    partitions: makeTable(
+      [makeTopic('orders'), makeTopic('__consumer_offsets')],
+      makeRoundRobinRows('__consumer_offsets', 3, 3),
+    ),
   }
 }
 
@@ -121,7 +176,11 @@ function withoutCoordinator(): Survey {
   return survey.partitions.known
     ? {
         ...survey,
-        partitions: asKnown(survey.partitions.value.map((one) => (one.topic === '__consumer_offsets' && one.partition === at ? { ...one, leader: -1 } : one))),
+        partitions: asKnown(
+          survey.partitions.value.map((one) =>
+            one.topic === '__consumer_offsets' && one.partition === at ? { ...one, leader: -1 } : one,
+          ),
+        ),
       }
     : survey
 }
@@ -130,7 +189,8 @@ describe('guards', () => {
   const target = { member: 'sr1' }
 
   it('leave the last instance that serves alone', () => {
-    const other = (reads: RegistryInstance['reads']) => makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads })] })
+    const other = (reads: RegistryInstance['reads']) =>
+      makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads })] })
     expect(registryReadsGuard().check(other(asKnown(true)), target)).toBeNull()
     expect(registryReadsGuard().check(other(asKnown(false)), target)).toMatchObject({ guard: 'READS', force: null })
     expect(registryReadsGuard().check(other(UNKNOWN_VALUE), target)).toMatchObject({ guard: 'READS', force: null })
@@ -145,27 +205,39 @@ describe('guards', () => {
       protects: expect.arrayContaining(['orders-value 1 (id 7)']),
     })
     expect(inMemorySchemasGuard(() => SCHEMA_KEYS).check(empty, target)).toBeNull()
-    expect(inMemorySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target)).toMatchObject({ lacksData: true })
+    expect(inMemorySchemasGuard(() => []).check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), target)).toMatchObject({
+      lacksData: true,
+    })
   })
 
   it('restore over nothing that the manifest does not have', () => {
     const check = unexpectedSchemasGuard(() => SCHEMA_KEYS).check
     expect(check(makeRegistrySurvey(), {})).toBeNull()
-    const foreign = makeRegistrySurvey({ stored: asKnown({ records: 1, keys: [makeSchemaKey('other', 1, 7)], configs: {}, modes: {} }) })
+    const foreign = makeRegistrySurvey({
+      stored: asKnown({ records: 1, keys: [makeSchemaKey('other', 1, 7)], configs: {}, modes: {} }),
+    })
     expect(check(foreign, {})).toMatchObject({ guard: 'EMPTY', force: null, protects: ['other 1 (id 7)'] })
     expect(check(makeRegistrySurvey({ stored: UNKNOWN_VALUE }), {})).toMatchObject({ lacksData: true, force: null })
   })
 
   it('write the topic only with every registry seen stopped', () => {
-    const stopped = changeNode(changeNode(makeRegistrySurvey(), 'sr1', { state: asKnown('stopped') }), 'sr2', { state: asKnown('stopped') })
+    const stopped = changeNode(changeNode(makeRegistrySurvey(), 'sr1', { state: asKnown('stopped') }), 'sr2', {
+      state: asKnown('stopped'),
+    })
     expect(registryStoppedGuard().check(stopped, {})).toBeNull()
-    expect(registryStoppedGuard().check(changeNode(stopped, 'sr2', { state: UNKNOWN_VALUE }), {})).toMatchObject({ protects: ['sr2'], force: null })
+    expect(registryStoppedGuard().check(changeNode(stopped, 'sr2', { state: UNKNOWN_VALUE }), {})).toMatchObject({
+      protects: ['sr2'],
+      force: null,
+    })
   })
 
   it('refuse where URLs are advertised twice', () => {
     expect(uniqueUrlsGuard().check(makeRegistrySurvey(), {})).toBeNull()
     expect(
-      uniqueUrlsGuard().check(makeRegistrySurvey({ identities: asKnown([1, 1].map((at) => ({ url: getRegistryUrl(at), eligible: true }))) }), {}),
+      uniqueUrlsGuard().check(
+        makeRegistrySurvey({ identities: asKnown([1, 1].map((at) => ({ url: getRegistryUrl(at), eligible: true }))) }),
+        {},
+      ),
     ).toMatchObject({ guard: 'URLS' })
   })
 
@@ -181,7 +253,12 @@ describe('guards', () => {
 
 const reads = fc.constantFrom(asKnown(true), asKnown(false), UNKNOWN_VALUE)
 const keys = fc.uniqueArray(
-  fc.record({ subject: fc.constantFrom('a', 'b'), version: fc.integer({ min: 1, max: 3 }), id: fc.integer({ min: 1, max: 4 }), deleted: fc.boolean() }),
+  fc.record({
+    subject: fc.constantFrom('a', 'b'),
+    version: fc.integer({ min: 1, max: 3 }),
+    id: fc.integer({ min: 1, max: 4 }),
+    deleted: fc.boolean(),
+  }),
   { selector: ({ subject, version }) => `${subject} ${version}` },
 )
 
@@ -204,8 +281,11 @@ describe('properties', () => {
   it('what is restored is foreign to nothing, and everything else is refused', () => {
     fc.assert(
       fc.property(keys, keys, (stored, wanted) => {
-        const survey = makeRegistrySurvey({ stored: asKnown({ records: stored.length, keys: stored, configs: {}, modes: {} }) })
-        const names = (list: readonly SchemaKey[]) => new Set(list.map(({ subject, version, id }) => `${subject} ${version} ${id}`))
+        const survey = makeRegistrySurvey({
+          stored: asKnown({ records: stored.length, keys: stored, configs: {}, modes: {} }),
+        })
+        const names = (list: readonly SchemaKey[]) =>
+          new Set(list.map(({ subject, version, id }) => `${subject} ${version} ${id}`))
         const refused = unexpectedSchemasGuard(() => wanted).check(survey, {}) !== null
         const alien = [...names(stored)].some((name) => !names(wanted).has(name))
         if (alien) expect(refused).toBe(true)
@@ -221,8 +301,14 @@ describe('properties', () => {
           instances: [makeRegistryInstance(1, { held: asKnown(held) })],
           stored: asKnown({ records: 9, keys: stored, configs: {}, modes: {} }),
         })
-        const { result } = checkRegistryHealth(survey, expected).find(({ id }) => id === 'registry-schemas') ?? { result: 'none' }
-        const same = subtractSchemas(stored, held).length + subtractSchemas(held, stored).length + subtractSchemas(expected, stored).length === 0
+        const { result } = checkRegistryHealth(survey, expected).find(({ id }) => id === 'registry-schemas') ?? {
+          result: 'none',
+        }
+        const same =
+          subtractSchemas(stored, held).length +
+            subtractSchemas(held, stored).length +
+            subtractSchemas(expected, stored).length ===
+          0
         expect(result).toBe(same ? 'PASS' : 'FAIL')
       }),
     )

@@ -24,7 +24,15 @@ describe('lose-everything', () => {
     mkdirSync(data, { recursive: true })
     writeFileSync(file, '')
     for (const each of ['myid', 'orders-0']) writeFileSync(join(data, each), '1')
-    return { ...one.node, name, roles, home, file, dataDirs: roles.includes('service') ? [] : [data], argv: [...one.node.argv.slice(0, -1), file] }
+    return {
+      ...one.node,
+      name,
+      roles,
+      home,
+      file,
+      dataDirs: roles.includes('service') ? [] : [data],
+      argv: [...one.node.argv.slice(0, -1), file],
+    }
   }
   beforeEach(async () => {
     one = createProcessFixture()
@@ -42,7 +50,11 @@ describe('lose-everything', () => {
     expect(running).toEqual([false, false, true])
     expect(nodes.map(({ home }) => existsSync(join(home, 'data')))).toEqual([false, false, true])
     const members = await listProcessNodes({ ...one.state, disks: 'folders', nodes: [...nodes] })
-    expect(members.map(({ volumes }) => volumes.map(({ state }) => state.known && state.value))).toEqual([['gone'], ['gone'], []])
+    expect(members.map(({ volumes }) => volumes.map(({ state }) => state.known && state.value))).toEqual([
+      ['gone'],
+      ['gone'],
+      [],
+    ])
   })
 
   it.skipIf(!canMountTmpfs())('also removes a disk that a fault has mounted and filled', async () => {

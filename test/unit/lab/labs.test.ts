@@ -1,4 +1,5 @@
-// Labs whose folder or state file is something else: a file in place of the folder, a folder in place of the state file.
+// Labs whose folder or state file is something else: a file in place of the folder, a folder in place of the state
+// file.
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

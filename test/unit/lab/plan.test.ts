@@ -47,7 +47,9 @@ const propertiesOf = ({ files, state }: ProcessLabPlan, name: string) =>
 it('starts every JVM with the class archive if it exists', () => {
   const [without, own] = [plan('4'), plan('4', 'own', {}, '/cache/4.jsa')]
   const flags = (made: ProcessLabPlan) =>
-    [...made.state.nodes.map(({ argv }) => argv), ...made.formats.map(({ argv }) => argv)].map((argv) => argv.filter((word) => word.includes('Shared')))
+    [...made.state.nodes.map(({ argv }) => argv), ...made.formats.map(({ argv }) => argv)].map((argv) =>
+      argv.filter((word) => word.includes('Shared')),
+    )
   expect(flags(own)).toEqual(flags(without).map(() => ['-XX:SharedArchiveFile=/cache/4.jsa']))
   expect(flags(without).flat()).toEqual([])
 })
@@ -62,8 +64,15 @@ it('adds two Schema Registries on request, which are found and removed like ever
   expect(made.state.ports).toEqual(expect.arrayContaining([19_046, 19_047]))
   for (const node of registries) {
     expect(propertiesOf(made, node.name).get('listeners')).toBe(`http://${node.listeners[0]}`)
-    expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: node.argv, command: '' }, FOLDER)).toBe(true)
-    expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: ['node', 'bin/kdr.js', node.file], command: '' }, FOLDER)).toBe(false)
+    expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: node.argv, command: '' }, FOLDER)).toBe(
+      true,
+    )
+    expect(
+      isLabProcess(
+        { pid: 1, start: '1', startedAt: 0, state: 'S', args: ['node', 'bin/kdr.js', node.file], command: '' },
+        FOLDER,
+      ),
+    ).toBe(false)
   }
 })
 
@@ -72,7 +81,9 @@ it('adds an application on request, with the address of every broker', () => {
   const app = made.state.nodes.find(({ name }) => name === 'app1')
   expect(app).toMatchObject({ roles: ['service'], dataDirs: [], listeners: ['127.0.0.1:19049'] })
   expect(propertiesOf(made, 'app1').get('bootstrap.servers')).toBe('127.0.0.1:19001,127.0.0.1:19002,127.0.0.1:19003')
-  expect(isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: app?.argv ?? [], command: '' }, FOLDER)).toBe(true)
+  expect(
+    isLabProcess({ pid: 1, start: '1', startedAt: 0, state: 'S', args: app?.argv ?? [], command: '' }, FOLDER),
+  ).toBe(true)
 })
 
 describe.each(SHAPES)('a lab of Kafka %s, controllers %s, %s', (kafka, controllers, profile) => {
@@ -86,14 +97,20 @@ describe.each(SHAPES)('a lab of Kafka %s, controllers %s, %s', (kafka, controlle
     for (const node of made.state.nodes) {
       const text = made.files.get(node.file) ?? ''
       // Every port of the block has 127.0.0.1 before it, except clientPort: its address is on a line of its own.
-      const used = [...text.matchAll(/(\S*?)[:=](19\d{3})\b/g)].map(([, before, port]) => [before, Number(port)] as const)
+      const used = [...text.matchAll(/(\S*?)[:=](19\d{3})\b/g)].map(
+        ([, before, port]) => [before, Number(port)] as const,
+      )
       expect(used.length).toBeGreaterThan(0)
       for (const [before, port] of used) {
         expect(ports).toContain(port)
         expect(before === '' || before === 'clientPort' || /127\.0\.0\.1(:19\d{3})?$/.test(before ?? '')).toBe(true)
       }
-      if (node.roles.includes('zookeeper')) expect(propertiesOf(made, node.name).get('clientPortAddress')).toBe('127.0.0.1')
-      else expect(propertiesOf(made, node.name).get('listeners')).toMatch(/^[A-Za-z]+:\/\/127\.0\.0\.1:\d+(,CONTROLLER:\/\/127\.0\.0\.1:\d+)?$/)
+      if (node.roles.includes('zookeeper'))
+        expect(propertiesOf(made, node.name).get('clientPortAddress')).toBe('127.0.0.1')
+      else
+        expect(propertiesOf(made, node.name).get('listeners')).toMatch(
+          /^[A-Za-z]+:\/\/127\.0\.0\.1:\d+(,CONTROLLER:\/\/127\.0\.0\.1:\d+)?$/,
+        )
     }
   })
 
@@ -103,7 +120,8 @@ describe.each(SHAPES)('a lab of Kafka %s, controllers %s, %s', (kafka, controlle
       if (node.argv[0] === process.execPath) continue
       expect(node.argv).toContain('-XX:+ExitOnOutOfMemoryError')
       expect(node.argv).toContain(node.roles.includes('broker') ? '-Xmx320m' : '-Xmx128m')
-      if (node.roles.includes('broker')) expect(propertiesOf(made, node.name).get('auto.create.topics.enable')).toBe('false')
+      if (node.roles.includes('broker'))
+        expect(propertiesOf(made, node.name).get('auto.create.topics.enable')).toBe('false')
     }
   })
 
@@ -123,16 +141,22 @@ describe.each(SHAPES)('a lab of Kafka %s, controllers %s, %s', (kafka, controlle
 })
 
 it('has separate controllers, unless combined nodes are requested', () => {
-  expect(propertiesOf(plan('4'), 'kafka1').get('controller.quorum.voters')).toBe('101@127.0.0.1:19041,102@127.0.0.1:19042,103@127.0.0.1:19043')
+  expect(propertiesOf(plan('4'), 'kafka1').get('controller.quorum.voters')).toBe(
+    '101@127.0.0.1:19041,102@127.0.0.1:19042,103@127.0.0.1:19043',
+  )
   expect(propertiesOf(plan('4'), 'ctl2').get('node.id')).toBe('102')
   expect(plan('4', 'combined').state.nodes.map((node) => node.roles)).toEqual(Array(3).fill(['broker', 'controller']))
-  expect(propertiesOf(plan('3.5'), 'kafka2').get('zookeeper.connect')).toBe('127.0.0.1:19011,127.0.0.1:19012,127.0.0.1:19013')
+  expect(propertiesOf(plan('3.5'), 'kafka2').get('zookeeper.connect')).toBe(
+    '127.0.0.1:19011,127.0.0.1:19012,127.0.0.1:19013',
+  )
 })
 
 it('has the leftovers of an old production cluster with the messy profile', () => {
   const [old, combined] = [plan('3.9', 'own', {}, null, 'messy'), plan('4', 'combined', {}, null, 'messy')]
   const of = (made: ProcessLabPlan, key: string) =>
-    made.state.nodes.filter(({ roles }) => roles.includes('broker')).map(({ name }) => propertiesOf(made, name).get(key))
+    made.state.nodes
+      .filter(({ roles }) => roles.includes('broker'))
+      .map(({ name }) => propertiesOf(made, name).get(key))
   expect(of(old, 'broker.id')).toEqual(['101', '102', '103', '104', '105'])
   expect(of(combined, 'node.id')).toEqual(['101', '102', '103', '104', '105'])
   expect(of(combined, 'broker.rack')).toEqual(['rack-a', 'rack-a', 'rack-b', 'rack-b', 'rack-c'])
@@ -171,7 +195,9 @@ describe('versions and names', () => {
   })
 
   it.each(['', '.', '..', '../x', 'a/b', '.hidden', '-x', 'a b', 'x'.repeat(64)])('refuses the lab name %j', (name) => {
-    expect(() => resolveLabFolder(name, '/labs')).toThrow(expect.objectContaining({ code: 'bad-lab-name', exit: 'usage' }))
+    expect(() => resolveLabFolder(name, '/labs')).toThrow(
+      expect.objectContaining({ code: 'bad-lab-name', exit: 'usage' }),
+    )
   })
 })
 

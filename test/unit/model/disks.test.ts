@@ -24,7 +24,11 @@ describe("a Kafka node's directories", () => {
   const LOG = '__cluster_metadata-0'
   type Names = readonly string[] | null
   const dir = (path: string, names: Names, own = false) => ({ path, names, own })
-  const judged = (roles: readonly ('broker' | 'controller')[], dirs: ReturnType<typeof dir>[], metadataDir: string | null = null) =>
+  const judged = (
+    roles: readonly ('broker' | 'controller')[],
+    dirs: ReturnType<typeof dir>[],
+    metadataDir: string | null = null,
+  ) =>
     classifyKafkaDirs({ roles, metadataDir }, dirs, 'test').map(({ state, metadata }) => [
       state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown',
       ...(metadata === undefined ? [] : [metadata]),
@@ -49,18 +53,33 @@ describe("a Kafka node's directories", () => {
     const two = [dir('/a', [META, LOG], true), dir('/b', [META], true)]
     expect(judged(['controller'], two)).toEqual([['intact', true], ['intact']])
     expect(judged(['controller'], two, '/b')).toEqual([['blank'], ['blank', false]])
-    expect(judged(['controller'], [dir('/a', [META], true), dir('/b', [META, LOG], true)], '/b')).toEqual([['intact'], ['intact', true]])
+    expect(judged(['controller'], [dir('/a', [META], true), dir('/b', [META, LOG], true)], '/b')).toEqual([
+      ['intact'],
+      ['intact', true],
+    ])
   })
 
   it('takes the log of a controller for lost only where that is proven', () => {
-    expect(judged(['controller'], [dir('/a', null), dir('/b', [META], true)])).toEqual([['not mounted?'], ['not mounted?']])
+    expect(judged(['controller'], [dir('/a', null), dir('/b', [META], true)])).toEqual([
+      ['not mounted?'],
+      ['not mounted?'],
+    ])
     expect(judged(['controller'], [dir('/a', [META]), dir('/b', [META])])).toEqual([['unknown'], ['unknown']])
-    expect(judged(['controller'], [dir('/a', null, true), dir('/b', [META], true)])).toEqual([['gone', false], ['blank']])
+    expect(judged(['controller'], [dir('/a', null, true), dir('/b', [META], true)])).toEqual([
+      ['gone', false],
+      ['blank'],
+    ])
   })
 
   it('judges a node of both roles by the data of each', () => {
     const both = ['broker', 'controller'] as const
-    expect(judged(both, [dir('/a', [META, LOG, 'orders-0'], true), dir('/b', [], true)])).toEqual([['intact', true], ['blank']])
-    expect(judged(both, [dir('/a', [META], true), dir('/b', [META, 'orders-0'], true)])).toEqual([['blank', false], ['intact']])
+    expect(judged(both, [dir('/a', [META, LOG, 'orders-0'], true), dir('/b', [], true)])).toEqual([
+      ['intact', true],
+      ['blank'],
+    ])
+    expect(judged(both, [dir('/a', [META], true), dir('/b', [META, 'orders-0'], true)])).toEqual([
+      ['blank', false],
+      ['intact'],
+    ])
   })
 })

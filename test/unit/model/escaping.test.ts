@@ -8,7 +8,9 @@ import { escapeControlChars, escapeHtml, escapeMarkdown } from '../../../src/mod
 const readOf = (markdown: string): { readonly text: string; readonly marks: readonly string[] } => {
   const marks: string[] = []
   let text = ''
-  const walk = (tokens: readonly { readonly type: string; readonly text?: string; readonly tokens?: unknown }[]): void => {
+  const walk = (
+    tokens: readonly { readonly type: string; readonly text?: string; readonly tokens?: unknown }[],
+  ): void => {
     for (const token of tokens) {
       if (token.type === 'text' || token.type === 'escape') text += token.text ?? ''
       else if (token.type !== 'paragraph') marks.push(token.type)
@@ -53,7 +55,8 @@ describe('Markdown', () => {
     const property = fc.property(fc.string({ unit: letters, maxLength: 20 }), (text) => {
       const [table] = marked.lexer(`| a | b |\n| --- | --- |\n| ${escapeMarkdown(text)} | end |\n`, { gfm: true })
       if (table?.type !== 'table') throw new Error('no table')
-      const [cell, end] = (table as { rows: { tokens: { type: string; text?: string }[]; text: string }[][] }).rows[0] ?? []
+      const [cell, end] =
+        (table as { rows: { tokens: { type: string; text?: string }[]; text: string }[][] }).rows[0] ?? []
       expect(end?.text).toBe('end')
       expect(cell?.tokens.filter(({ type }) => type !== 'text' && type !== 'escape')).toEqual([])
       expect(cell?.tokens.map((token) => token.text).join('')).toBe(escapeControlChars(text).trim())
@@ -63,5 +66,7 @@ describe('Markdown', () => {
 })
 
 it('leaves no character that begins an element, an entity or a new line in HTML', () => {
-  expect(escapeHtml('<a href="x" title=\'y\'>&amp;\n\u202e')).toBe('&lt;a href=&quot;x&quot; title=&#39;y&#39;&gt;&amp;amp; \\u202e')
+  expect(escapeHtml('<a href="x" title=\'y\'>&amp;\n\u202e')).toBe(
+    '&lt;a href=&quot;x&quot; title=&#39;y&#39;&gt;&amp;amp; \\u202e',
+  )
 })

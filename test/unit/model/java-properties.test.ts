@@ -45,7 +45,10 @@ describe('sasl.jaas.config', () => {
   const PLAIN = 'org.apache.kafka.common.security.plain.PlainLoginModule'
   it.each([
     [`${PLAIN} required username="kdr" password="a b;c=d";`, { username: 'kdr', password: 'a b;c=d' }],
-    [`${PLAIN}  required\n  username='kdr'\n  password="say \\"x\\\\y\\"" ;`, { username: 'kdr', password: 'say "x\\y"' }],
+    [
+      `${PLAIN}  required\n  username='kdr'\n  password="say \\"x\\\\y\\"" ;`,
+      { username: 'kdr', password: 'say "x\\y"' },
+    ],
     [`${PLAIN} required username=kdr password=pass-1; // as on the wiki`, { username: 'kdr', password: 'pass-1' }],
     [`${PLAIN} required;`, {}],
   ])('%s', (text, options) => {
@@ -54,8 +57,11 @@ describe('sasl.jaas.config', () => {
     expect(Object.fromEntries(jaas?.options ?? [])).toEqual(options)
   })
 
-  it.each(['', PLAIN, `${PLAIN} required username="kdr"`, `${PLAIN} required username;`, `${PLAIN} required username="kdr" password;`])(
-    '%j is not valid',
-    (text) => expect(parseJaas(text)).toBeNull(),
-  )
+  it.each([
+    '',
+    PLAIN,
+    `${PLAIN} required username="kdr"`,
+    `${PLAIN} required username;`,
+    `${PLAIN} required username="kdr" password;`,
+  ])('%j is not valid', (text) => expect(parseJaas(text)).toBeNull())
 })

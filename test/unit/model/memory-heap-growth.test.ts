@@ -5,7 +5,8 @@ import { buildSync } from 'esbuild'
 import { expect, test } from 'vitest'
 
 const FILE = path.join(import.meta.dirname, '..', '..', '..', 'src', 'model', 'memory.ts')
-const code = buildSync({ entryPoints: [FILE], bundle: true, write: false, format: 'esm', platform: 'node' }).outputFiles[0]?.text
+const code = buildSync({ entryPoints: [FILE], bundle: true, write: false, format: 'esm', platform: 'node' })
+  .outputFiles[0]?.text
 
 /** Objects that are used for a while make the young generation grow. Prints its MiB after that. */
 const YOUNG = `
@@ -13,7 +14,10 @@ const kept = []
 for (let at = 0; at < 3e5; at += 1) kept.push({ at })
 console.log(v8.getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size / 2 ** 20)
 `
-/** Each list is used until there is another one, so that it becomes old before it is garbage. Prints the most MiB that were in use. */
+/**
+ * Each list is used until there is another one, so that it becomes old before it is garbage. Prints the most MiB that
+ * were in use.
+ */
 const OLD = `
 const lists = []
 let most = 0
@@ -25,13 +29,18 @@ console.log(most / 2 ** 20)
 `
 /** A process of its own: the setting is for all of a process. */
 const sizeAfter = (first: string, use: string) =>
-  Number(execFileSync(process.execPath, ['--input-type=module', '-e', `${code}\n${first}\n${use}`], { encoding: 'utf8' }))
+  Number(
+    execFileSync(process.execPath, ['--input-type=module', '-e', `${code}\n${first}\n${use}`], { encoding: 'utf8' }),
+  )
 
 test('the young generation does not grow any more once it is held', () => {
   expect(sizeAfter('limitHeapGrowth()', YOUNG)).toBeLessThan(sizeAfter('', YOUNG) / 3)
 })
 
 test('garbage in the old generation is collected earlier', () => {
-  const [held, young] = [sizeAfter('limitHeapGrowth()', OLD), sizeAfter("v8.setFlagsFromString('--semi-space-growth-factor=1')", OLD)]
+  const [held, young] = [
+    sizeAfter('limitHeapGrowth()', OLD),
+    sizeAfter("v8.setFlagsFromString('--semi-space-growth-factor=1')", OLD),
+  ]
   expect(held, `${held} MiB instead of ${young}`).toBeLessThan(young * 0.85)
 })

@@ -15,13 +15,20 @@ const some = fc.record({
   elr: fc.option(ids),
   lastKnownElr: ids,
 })
-const rowsOf = fc
-  .uniqueArray(some, { maxLength: 40, selector: (one) => `${one.name}\0${one.partition}` })
-  .map((all) =>
-    all.map(({ name, elr, lastKnownElr, ...rest }): PartitionRow => ({ ...rest, topic: name, elr, lastKnownElr: elr === null ? null : lastKnownElr })),
-  )
-const order = (a: PartitionRow, b: PartitionRow) => (a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1)
-const topicsOf = (rows: readonly PartitionRow[]) => [...new Set(rows.map((one) => one.topic))].map((name) => makeTopic(name))
+const rowsOf = fc.uniqueArray(some, { maxLength: 40, selector: (one) => `${one.name}\0${one.partition}` }).map((all) =>
+  all.map(
+    ({ name, elr, lastKnownElr, ...rest }): PartitionRow => ({
+      ...rest,
+      topic: name,
+      elr,
+      lastKnownElr: elr === null ? null : lastKnownElr,
+    }),
+  ),
+)
+const order = (a: PartitionRow, b: PartitionRow) =>
+  a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1
+const topicsOf = (rows: readonly PartitionRow[]) =>
+  [...new Set(rows.map((one) => one.topic))].map((name) => makeTopic(name))
 
 describe('PartitionTable', () => {
   it('gives back every row, in order', () => {
@@ -52,7 +59,10 @@ describe('PartitionTable', () => {
   })
 
   it('stores equal lists of brokers once', () => {
-    const table = PartitionTable.of([makeTopic('t')], [makeRow('t', 0, [1, 2, 3]), makeRow('t', 1, [1, 2, 3]), makeRow('t', 2, [1, 2])])
+    const table = PartitionTable.of(
+      [makeTopic('t')],
+      [makeRow('t', 0, [1, 2, 3]), makeRow('t', 1, [1, 2, 3]), makeRow('t', 2, [1, 2])],
+    )
     expect(table.row(0).replicas).toBe(table.row(1).isr)
     expect(table.row(2).replicas).toEqual([1, 2])
     expect(table.map((one) => one)).toBe(table)
@@ -67,7 +77,11 @@ describe('isrOnRecord', () => {
     ['the last ISR member that ZooKeeper keeps', { isr: [2], leader: -1 }, [2]],
     ['the ELR when the ISR is empty', { isr: [], leader: -1, elr: [3] }, [3]],
     ['no last known ELR, whose election is an unclean one', { isr: [], leader: -1, elr: [], lastKnownElr: [2] }, null],
-    ['a single replica, whatever became of its ELR', { replicas: [2], isr: [], leader: -1, elr: [], lastKnownElr: [2] }, [2]],
+    [
+      'a single replica, whatever became of its ELR',
+      { replicas: [2], isr: [], leader: -1, elr: [], lastKnownElr: [2] },
+      [2],
+    ],
     ['nothing when neither was kept', { isr: [], leader: -1, elr: [], lastKnownElr: [] }, null],
     ['nothing when leaderless and the ELR was not read', { isr: [1], leader: -1, elr: null }, null],
     ['the ISR of a led partition, though the ELR was not read', { isr: [1], leader: 1, elr: null }, [1]],

@@ -7,7 +7,10 @@ const schema = (subject: string, id: number, deleted: boolean) => ({
   key: bytes({ keytype: 'SCHEMA', subject, version: 1, magic: 1 }),
   value: bytes({ subject, version: 1, id, schema: '"int"', deleted }),
 })
-const cleared = (subject: string | null) => ({ key: bytes({ keytype: 'CLEAR_SUBJECT', subject, magic: 0 }), value: bytes({ subject }) })
+const cleared = (subject: string | null) => ({
+  key: bytes({ keytype: 'CLEAR_SUBJECT', subject, magic: 0 }),
+  value: bytes({ subject }),
+})
 
 it.each([
   [null, ['orders']],
@@ -15,6 +18,12 @@ it.each([
   ['people', [':.shop:gone', 'orders']],
 ] as const)('clearing %s takes its soft-deleted versions, and no others', (subject, left) => {
   const fold = new SchemasTopicState()
-  for (const record of [schema('orders', 1, false), schema('people', 2, true), schema(':.shop:gone', 3, true), cleared(subject)]) fold.apply(record)
+  for (const record of [
+    schema('orders', 1, false),
+    schema('people', 2, true),
+    schema(':.shop:gone', 3, true),
+    cleared(subject),
+  ])
+    fold.apply(record)
   expect(fold.toSchemaSet().versions.map((version) => version.subject)).toEqual(left)
 })

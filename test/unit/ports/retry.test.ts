@@ -4,7 +4,11 @@ import { poll, retry } from '../../../src/ports/retry.ts'
 
 const createClock = () => {
   const pauses: number[] = []
-  return { pauses, monotonic: () => pauses.reduce((sum, pause) => sum + pause, 0), sleep: async (length: number) => void pauses.push(length) }
+  return {
+    pauses,
+    monotonic: () => pauses.reduce((sum, pause) => sum + pause, 0),
+    sleep: async (length: number) => void pauses.push(length),
+  }
 }
 const fail = (attempt: number): never => {
   throw new Error(`attempt ${attempt}`)
@@ -39,7 +43,10 @@ describe('retry', () => {
   it('backs off, reports each wait, and returns the first success', async () => {
     const clock = createClock()
     const waits: number[] = []
-    const options = { every: (attempt: number) => 10 * attempt, onWait: (_: unknown, elapsed: number) => waits.push(elapsed) }
+    const options = {
+      every: (attempt: number) => 10 * attempt,
+      onWait: (_: unknown, elapsed: number) => waits.push(elapsed),
+    }
     expect(await retry(clock, (attempt) => (attempt < 3 ? fail(attempt) : 'done'), options)).toBe('done')
     expect({ pauses: clock.pauses, waits }).toEqual({ pauses: [10, 20], waits: [0, 10] })
   })

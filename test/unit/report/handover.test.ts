@@ -24,7 +24,9 @@ beforeAll(() => {
   writeDeadCluster(kdr.home, 9)
   writeFileSync(
     path.join(kdr.home, 'kdr.yaml'),
-    JSON.stringify({ clusters: { mine: { platform: { process: { state: 'lab.json' } }, kafka: { bootstrap: ['127.0.0.1:9'] } } } }),
+    JSON.stringify({
+      clusters: { mine: { platform: { process: { state: 'lab.json' } }, kafka: { bootstrap: ['127.0.0.1:9'] } } },
+    }),
   )
   target = { platform: 'process', cluster: 'mine', identity: `${realpathSync(path.join(kdr.home, 'lab.json'))}#abc` }
   const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
@@ -46,7 +48,9 @@ it('hands over the unfinished run, what it has begun, and the way to go on', asy
     state: 'unfinished',
     underWay: expect.stringMatching(/^Start kafka2 \(broker 2\) on its own disk: begun .* ago, not yet seen to work$/),
     next: `kdr runs resume ${OPEN}`,
-    doNot: expect.arrayContaining(['do not start kafka2 (broker 2) on its own disk by hand: kdr checks first whether it has worked']),
+    doNot: expect.arrayContaining([
+      'do not start kafka2 (broker 2) on its own disk by hand: kdr checks first whether it has worked',
+    ]),
     lock: null,
     lockUnknown: null,
   })
@@ -70,5 +74,6 @@ it.each([OPEN, DONE])('fits on a screen of 80 columns and 24 rows: %s', async (r
   expect(code).toBe(0)
   expect(lines.length).toBeLessThan(24)
   expect(lines.filter((line) => line.length > 80)).toEqual([])
-  for (const part of ['Happened', 'Now', 'Under way', 'Next', 'Do not', 'Lock']) expect(out).toMatch(new RegExp(`^${part} `, 'm'))
+  for (const part of ['Happened', 'Now', 'Under way', 'Next', 'Do not', 'Lock'])
+    expect(out).toMatch(new RegExp(`^${part} `, 'm'))
 })

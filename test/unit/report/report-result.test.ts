@@ -1,4 +1,5 @@
-// What each command says that a run has achieved: no reassuring word for a run that stopped, lost records, or was no recovery.
+// What each command says that a run has achieved: no reassuring word for a run that stopped, lost records, or was no
+// recovery.
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -10,7 +11,14 @@ import { createKdrRunner, type KdrRunner } from '../../helpers/kdr.ts'
 import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../helpers/runs.ts'
 
 const preview = { sentence: 'start kafka2', changes: [], commands: [] }
-const intent: StoredJournalEntry = { type: 'step.intent', step: 'start-broker', key: 'start-broker', effect: 'restart', target: {}, preview }
+const intent: StoredJournalEntry = {
+  type: 'step.intent',
+  step: 'start-broker',
+  key: 'start-broker',
+  effect: 'restart',
+  target: {},
+  preview,
+}
 const inStore = { platform: 'store', rtoTargetSeconds: 0 } as const
 const untimed = { rtoSeconds: null, rpoRecords: null }
 const inTime = { scenario: 'complete-loss', rpoTargetRecords: null, rpoTargetSeconds: 3600 }
@@ -28,7 +36,10 @@ const RUNS: Readonly<Record<string, (run: string) => readonly StoredJournalEntry
     intent,
     makeRunFinished(run, { outcome: 'stopped', exitCode: 6, rpoSeconds: 30, why: 'stopped by SIGINT part-way' }),
   ],
-  '000004': (run) => [makeRunStarted(run, inTime), makeRunFinished(run, { rpoRecords: null, rpoSeconds: 30, lossAccepted: ['all'] })],
+  '000004': (run) => [
+    makeRunStarted(run, inTime),
+    makeRunFinished(run, { rpoRecords: null, rpoSeconds: 30, lossAccepted: ['all'] }),
+  ],
   '000005': (run) => [makeRunStarted(run, { scenario: 'verify' }), makeRunFinished(run)],
   '000006': (run) => [
     makeRunStarted(run, { scenario: 'escalate', ...inStore }),
@@ -43,7 +54,8 @@ let kdr: KdrRunner
 beforeAll(() => {
   kdr = createKdrRunner()
   const store = createFileRunStore(path.join(kdr.home, 'state', 'kdr'))
-  for (const [id, entries] of Object.entries(RUNS)) writeRunJournal(store, `20261224-${id}-run-${id}`, entries(`20261224-${id}-run-${id}`))
+  for (const [id, entries] of Object.entries(RUNS))
+    writeRunJournal(store, `20261224-${id}-run-${id}`, entries(`20261224-${id}-run-${id}`))
 })
 afterAll(() => kdr.remove())
 
@@ -69,7 +81,10 @@ describe('a run that was stopped after a verification', () => {
     expect(screen).toMatch(/^A broker is down on lab: stopped, can be resumed/)
     expect(screen).toContain('The run ended at “Start broker”')
     expect(screen).toMatch(/^Under way +Start kafka2: begun/m)
-    expect(JSON.parse(await out('runs', 'handover', '000003', '--output', 'json'))).toMatchObject({ state: 'unfinished', outcome: 'stopped' })
+    expect(JSON.parse(await out('runs', 'handover', '000003', '--output', 'json'))).toMatchObject({
+      state: 'unfinished',
+      outcome: 'stopped',
+    })
   })
 
   it('has met no target, and does not say that nothing is lost', async () => {
@@ -103,13 +118,17 @@ it('reports on the latest recovery, not on the runs after it', async () => {
 it('takes no figures from a drill that failed', async () => {
   const { scenarios } = JSON.parse(await out('objectives', '--output', 'json'))
   expect(scenarios).toContainEqual(
-    expect.objectContaining({ scenario: 'single-broker', drills: expect.objectContaining({ runs: 1, recovered: 0, rpoRecords: null }) }),
+    expect.objectContaining({
+      scenario: 'single-broker',
+      drills: expect.objectContaining({ runs: 1, recovered: 0, rpoRecords: null }),
+    }),
   )
 })
 
 describe('the sentence about partitions', () => {
   const sample = (seconds: number, partitions: number | null, leaderless = 0): ReportSample => {
-    const counts = partitions === null ? { underReplicated: null, leaderless: null } : { underReplicated: 0, leaderless }
+    const counts =
+      partitions === null ? { underReplicated: null, leaderless: null } : { underReplicated: 0, leaderless }
     return { at: '', seconds, partitions, ...counts, consumerLag: null }
   }
 

@@ -1,4 +1,5 @@
-// The lessons-learned page of journals as kdr wrote them: whole, resumed, unfinished, refused, damaged, by an old version.
+// The lessons-learned page of journals as kdr wrote them: whole, resumed, unfinished, refused, damaged, by an old
+// version.
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -109,7 +110,16 @@ it('tells a change once, and again when it was tried again', async () => {
     { type: 'step.intent', ...at, effect: 'restart', target: {}, preview },
     { type: 'step.failed', ...at, title, why: 'it exited again', hint: null, kind: 'failed' },
     { type: 'failure.answered', ...at, choice: 'retry', by: 'operator' },
-    { type: 'step.settled', ...at, title, effect: 'restart', target: {}, detail: 'it is registered again', seconds: 3, proves: null },
+    {
+      type: 'step.settled',
+      ...at,
+      title,
+      effect: 'restart',
+      target: {},
+      detail: 'it is registered again',
+      seconds: 3,
+      proves: null,
+    },
     { type: 'step.intent', ...canary, effect: 'probe', target: {}, preview: { ...preview, sentence: 'send records' } },
     { type: 'step.failed', ...canary, title: 'Send records', why: 'none came back', hint: null, kind: 'failed' },
     makeRunFinished('twice', { outcome: 'failed', exitCode: 1, rtoSeconds: null, why: 'none came back' }),
@@ -158,7 +168,9 @@ it('draws the partitions of a drill from what the engine journalled', async () =
   rmSync(home, { recursive: true, force: true })
   expect(Math.max(...report.samples.map(({ underReplicated }) => underReplicated ?? 0))).toBeGreaterThan(0)
   expect(report.samples.at(-1)).toMatchObject({ underReplicated: 0, consumerLag: null })
-  expect(renderMarkdownReport(report)).toContainEqual(expect.stringMatching(/Up to \d+ partitions lacked replicas.*This run did not look at consumer lag\./))
+  expect(renderMarkdownReport(report)).toContainEqual(
+    expect.stringMatching(/Up to \d+ partitions lacked replicas.*This run did not look at consumer lag\./),
+  )
 })
 
 it('draws the lag of consumer groups that a restore has looked at', async () => {
@@ -167,7 +179,17 @@ it('draws the lag of consumer groups that a restore has looked at', async () => 
   const { deps, events } = composeRestore(openSimulation({ topics: [] }), store, { name })
   const { run } = await startRun(deps)
   const { lines, torn, broken } = readJournal(deps.store.find(run))
-  const report = buildIncidentReport({ lines, torn, broken, run, unreadable: null, finished: null, detected: null, earlier: null, next: null })
+  const report = buildIncidentReport({
+    lines,
+    torn,
+    broken,
+    run,
+    unreadable: null,
+    finished: null,
+    detected: null,
+    earlier: null,
+    next: null,
+  })
   expect(events.at(-1)).toMatchObject({ outcome: 'recovered' })
   // Offsets 55 to 57 are committed, and the partitions end at 100, 120 and 140.
   expect(report.samples.at(-1)).toMatchObject({ consumerLag: 192 })
@@ -175,7 +197,13 @@ it('draws the lag of consumer groups that a restore has looked at', async () => 
 })
 
 it('names the run that a copied folder belongs to', async () => {
-  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'copy', [makeRunStarted('original'), makeRunFinished('original')])
+  writeRunJournal(createFileRunStore(path.join(kdr.home, 'state', 'kdr')), 'copy', [
+    makeRunStarted('original'),
+    makeRunFinished('original'),
+  ])
   const { missing, state } = await reportOn('copy')
-  expect({ missing, state }).toEqual({ missing: ['kdr does not go by this journal: it holds the journal of run original'], state: 'unreadable' })
+  expect({ missing, state }).toEqual({
+    missing: ['kdr does not go by this journal: it holds the journal of run original'],
+    state: 'unreadable',
+  })
 })

@@ -1,4 +1,5 @@
-// A voter of which its leader has heard nothing: unknown a moment after an election, at risk once there was time for a fetch.
+// A voter of which its leader has heard nothing: unknown a moment after an election, at risk once there was time for a
+// fetch.
 import { expect, it } from 'vitest'
 import { quorumStopGuards } from '../../../src/judgement/guards/start-stop.ts'
 import type { Survey } from '../../../src/model/survey.ts'
@@ -10,19 +11,32 @@ const voting = (never: boolean): Survey =>
     voters: asKnown(
       [101, 102, 103].map((id) => {
         const ago = id === 103 ? null : 0
-        return { id, logEndOffset: 1n, lastFetchAgo: ago, lastCaughtUpAgo: ago, ...(id === 103 && never ? { neverFetched: true as const } : {}) }
+        return {
+          id,
+          logEndOffset: 1n,
+          lastFetchAgo: ago,
+          lastCaughtUpAgo: ago,
+          ...(id === 103 && never ? { neverFetched: true as const } : {}),
+        }
       }),
     ),
   })
 
-const mayStop = (now: Survey): boolean => quorumStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }) === null)
+const mayStop = (now: Survey): boolean =>
+  quorumStopGuards().every((guard) => guard.check(now, { member: 'ctl2', clusterId: null }) === null)
 
 it('is repaired by the recovery of the quorum once it is known not to take part', () => {
-  expect(diagnoseCluster(voting(true))).toMatchObject({ verdict: 'at-risk', next: ['recover', 'zookeeper', '--cluster', 'lab'] })
+  expect(diagnoseCluster(voting(true))).toMatchObject({
+    verdict: 'at-risk',
+    next: ['recover', 'zookeeper', '--cluster', 'lab'],
+  })
 })
 
 it('is unknown until then, never healthy', () => {
-  expect(diagnoseCluster(voting(false))).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('elected a moment ago') })
+  expect(diagnoseCluster(voting(false))).toMatchObject({
+    verdict: 'unknown',
+    because: expect.stringContaining('elected a moment ago'),
+  })
 })
 
 it('keeps every other controller from being stopped, either way', () => {

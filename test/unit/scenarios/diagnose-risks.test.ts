@@ -1,4 +1,5 @@
-// Every broker is up, but clients cannot work: kdr names each such state with its repair, or unknown if it could not be read.
+// Every broker is up, but clients cannot work: kdr names each such state with its repair, or unknown if it could not be
+// read.
 import { describe, expect, it } from 'vitest'
 import type { OpenTransaction, Survey } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
@@ -16,7 +17,8 @@ import {
   withDeadBroker,
 } from '../../helpers/survey.ts'
 
-const failedDir = (path: string) => asKnown([{ path, error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }])
+const failedDir = (path: string) =>
+  asKnown([{ path, error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }])
 const offsets = (change: Parameters<typeof makeTopic>[1], replicas: readonly number[]): Survey => ({
   ...makeHealthySurvey(),
   partitions: makeTable([makeTopic('__consumer_offsets', change)], [makeRow('__consumer_offsets', 0, replicas)]),
@@ -28,7 +30,9 @@ const open = (change: Partial<OpenTransaction>): Survey => ({
 /** As a replica list names it, and no node runs it. */
 const decommissioned = (survey: Survey, id: number): Survey => ({
   ...changeBroker(withDeadBroker(survey, id), id, { member: UNKNOWN_VALUE }),
-  members: survey.members.known ? asKnown(survey.members.value.filter(({ name }) => name !== `kafka${id}`)) : UNKNOWN_VALUE,
+  members: survey.members.known
+    ? asKnown(survey.members.value.filter(({ name }) => name !== `kafka${id}`))
+    : UNKNOWN_VALUE,
 })
 
 describe('a cluster whose brokers are all up', () => {
@@ -44,7 +48,11 @@ describe('a cluster whose brokers are all up', () => {
 
   it('leads from a failed log directory to its repair, and from the repair to the restart', () => {
     const lost = changeBroker(makeHealthySurvey(), 2, { logDirs: failedDir('/var/lib/kafka/kafka2/data') })
-    expect(diagnoseCluster(lost)).toMatchObject({ verdict: 'at-risk', brokers: [2], next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'lab'] })
+    expect(diagnoseCluster(lost)).toMatchObject({
+      verdict: 'at-risk',
+      brokers: [2],
+      next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'lab'],
+    })
     expect(diagnoseCluster(lost).doNot.join()).not.toMatch(/a broker:/)
     for (const state of [asKnown('gone' as const), UNKNOWN_VALUE]) {
       const { next, instead } = diagnoseCluster(changeVolume(lost, 'kafka2', { state }))
@@ -55,7 +63,10 @@ describe('a cluster whose brokers are all up', () => {
 
   it('names no restart that a guard would refuse, but what is in its way', () => {
     const lost = changeBroker(makeHealthySurvey(), 2, { logDirs: failedDir('/var/lib/kafka/kafka2') })
-    const { next, instead } = diagnoseCluster({ ...lost, partitions: makeTable([makeTopic('solo', { minIsr: asKnown(1) })], [makeRow('solo', 0, [2])]) })
+    const { next, instead } = diagnoseCluster({
+      ...lost,
+      partitions: makeTable([makeTopic('solo', { minIsr: asKnown(1) })], [makeRow('solo', 0, [2])]),
+    })
     expect(next).toEqual([])
     expect(instead).toMatch(/restart broker 2 by hand[\s\S]*solo-0/)
   })
@@ -77,8 +88,16 @@ describe('a cluster whose brokers are all up', () => {
   })
 
   it.each([
-    ['the advertised address', changeBroker(makeHealthySurvey(), 2, { advertised: UNKNOWN_VALUE }), /whether clients reach broker 2/],
-    ['the log directories', changeBroker(makeHealthySurvey(), 2, { logDirs: UNKNOWN_VALUE }), /log directories of broker 2/],
+    [
+      'the advertised address',
+      changeBroker(makeHealthySurvey(), 2, { advertised: UNKNOWN_VALUE }),
+      /whether clients reach broker 2/,
+    ],
+    [
+      'the log directories',
+      changeBroker(makeHealthySurvey(), 2, { logDirs: UNKNOWN_VALUE }),
+      /log directories of broker 2/,
+    ],
     ['min ISR', offsets({ minIsr: UNKNOWN_VALUE }, [1, 2]), /min.insync.replicas of __consumer_offsets/],
     ['the transactions', { ...makeHealthySurvey(), transactions: UNKNOWN_VALUE }, /hanging transactions/],
     ['the coordinator of a transaction', open({ hangs: 'unclear' }), /DESCRIBE its transactional id/],
@@ -87,19 +106,35 @@ describe('a cluster whose brokers are all up', () => {
   })
 
   it('reports a known problem even if other values could not be read', () => {
-    expect(diagnoseCluster(changeBroker({ ...offsets({}, [1]), transactions: UNKNOWN_VALUE }, 1, { logDirs: UNKNOWN_VALUE })).verdict).toBe('at-risk')
+    expect(
+      diagnoseCluster(changeBroker({ ...offsets({}, [1]), transactions: UNKNOWN_VALUE }, 1, { logDirs: UNKNOWN_VALUE }))
+        .verdict,
+    ).toBe('at-risk')
   })
 })
 
 it('leaves a broker that led last, after all replicas had crashed, to the recovery that compares its disk', () => {
   const crashed = { leader: -1, isr: [], elr: [], lastKnownElr: [2] }
-  const survey = changeRows(withDeadBroker(makeHealthySurvey('kraft'), 2), (one) => (one.partition === 0 ? { ...one, ...crashed } : one))
-  expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'single-broker', brokers: [2], next: ['recover', 'multi-broker', '--cluster', 'lab'] })
+  const survey = changeRows(withDeadBroker(makeHealthySurvey('kraft'), 2), (one) =>
+    one.partition === 0 ? { ...one, ...crashed } : one,
+  )
+  expect(diagnoseCluster(survey)).toMatchObject({
+    verdict: 'single-broker',
+    brokers: [2],
+    next: ['recover', 'multi-broker', '--cluster', 'lab'],
+  })
 })
 
 describe('values that could not be read', () => {
   const unresolved = (survey: Survey, id: number): Survey =>
-    changeBroker(survey, id, { reachable: { known: false, why: `k:909${id} is silent: getaddrinfo ENOTFOUND k`, by: 'test', hint: 'check the name' } })
+    changeBroker(survey, id, {
+      reachable: {
+        known: false,
+        why: `k:909${id} is silent: getaddrinfo ENOTFOUND k`,
+        by: 'test',
+        hint: 'check the name',
+      },
+    })
 
   it('appear once for several brokers with the same reason, with what makes them readable', () => {
     const { verdict, because, instead } = diagnoseCluster([1, 2, 3].reduce(unresolved, makeHealthySurvey()))
@@ -111,14 +146,23 @@ describe('values that could not be read', () => {
   })
 
   it('keeps the hint of a refused login', () => {
-    const partitions = { known: false, why: 'a:1 refused the login', by: 'Metadata', hint: 'Check the user, the password and the SASL mechanism.' } as const
+    const partitions = {
+      known: false,
+      why: 'a:1 refused the login',
+      by: 'Metadata',
+      hint: 'Check the user, the password and the SASL mechanism.',
+    } as const
     expect(diagnoseCluster({ ...makeHealthySurvey(), partitions }).instead).toBe(partitions.hint)
   })
 })
 
 describe('a broker that no node runs any more', () => {
   it('is not one of the dead, and named with the way out', () => {
-    expect(diagnoseCluster(decommissioned(makeHealthySurvey(), 3))).toMatchObject({ verdict: 'single-broker', brokers: [3], next: [] })
+    expect(diagnoseCluster(decommissioned(makeHealthySurvey(), 3))).toMatchObject({
+      verdict: 'single-broker',
+      brokers: [3],
+      next: [],
+    })
     expect(diagnoseCluster(decommissioned(makeHealthySurvey(), 3)).instead).toMatch(/kdr recover multi-broker --gone 3/)
     const two = decommissioned(decommissioned(makeHealthySurvey('zookeeper', 5), 4), 5)
     expect(diagnoseCluster(two).instead).toMatch(/kdr recover multi-broker --gone 4,5 /)
@@ -126,8 +170,13 @@ describe('a broker that no node runs any more', () => {
 
   it('is looked for in the log of the operator that creates the pods', () => {
     const strimzi = { name: 'Strimzi', minds: 'restart', instead: '', pause: null } as const
-    const run = ['kafka1', 'kafka2'].reduce((now, name) => changeNode(now, name, { owner: asKnown(strimzi) }), decommissioned(makeHealthySurvey(), 3))
-    expect(diagnoseCluster(run).instead).toMatch(/^Strimzi has to create the pod of broker 3: its log .*kdr recover multi-broker --gone 3/)
+    const run = ['kafka1', 'kafka2'].reduce(
+      (now, name) => changeNode(now, name, { owner: asKnown(strimzi) }),
+      decommissioned(makeHealthySurvey(), 3),
+    )
+    expect(diagnoseCluster(run).instead).toMatch(
+      /^Strimzi has to create the pod of broker 3: its log .*kdr recover multi-broker --gone 3/,
+    )
   })
 
   it('leaves the recovery of another one to the command that works', () => {

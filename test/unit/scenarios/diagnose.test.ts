@@ -27,8 +27,13 @@ const silent = (survey: Survey, id: number): Survey => changeBroker(survey, id, 
 const zkDown = (survey: Survey, ...names: readonly string[]): Survey => {
   if (!survey.coordination.known || survey.coordination.value.kind !== 'zookeeper') throw new Error('not ZooKeeper')
   const view = survey.coordination.value
-  const servers = view.servers.map((server) => (names.includes(server.member) ? { ...server, mode: asKnown('not-serving' as const) } : server))
-  return names.reduce((now, name) => changeNode(now, name, { state: asKnown('stopped') }), changeZooKeeper(survey, { servers }))
+  const servers = view.servers.map((server) =>
+    names.includes(server.member) ? { ...server, mode: asKnown('not-serving' as const) } : server,
+  )
+  return names.reduce(
+    (now, name) => changeNode(now, name, { state: asKnown('stopped') }),
+    changeZooKeeper(survey, { servers }),
+  )
 }
 const lostZooKeeper = (survey: Survey): Survey =>
   changeZooKeeper(zkDown(survey, 'zk1', 'zk2'), {
@@ -63,7 +68,12 @@ const CASES: readonly Case[] = [
       brokers: [2],
       next: ['recover', 'single-broker', '--broker', '2', '--cluster', 'lab'],
     },
-    { name: `${kind}: one broker just killed, still registered`, survey: withKilledBroker(makeHealthySurvey(kind), 3), verdict: 'single-broker', brokers: [3] },
+    {
+      name: `${kind}: one broker just killed, still registered`,
+      survey: withKilledBroker(makeHealthySurvey(kind), 3),
+      verdict: 'single-broker',
+      brokers: [3],
+    },
     {
       name: `${kind}: one broker hung by the platform's word`,
       survey: withPausedBroker(makeHealthySurvey(kind), 1),
@@ -71,11 +81,23 @@ const CASES: readonly Case[] = [
       brokers: [1],
       because: /paused/,
     },
-    { name: `${kind}: one silent broker that runs and is registered`, survey: silent(makeHealthySurvey(kind), 1), verdict: 'unknown', because: /broker 1/ },
-    { name: `${kind}: one dead and one silent`, survey: silent(withDeadBroker(makeHealthySurvey(kind), 2), 1), verdict: 'unknown', because: /broker 1/ },
+    {
+      name: `${kind}: one silent broker that runs and is registered`,
+      survey: silent(makeHealthySurvey(kind), 1),
+      verdict: 'unknown',
+      because: /broker 1/,
+    },
+    {
+      name: `${kind}: one dead and one silent`,
+      survey: silent(withDeadBroker(makeHealthySurvey(kind), 2), 1),
+      verdict: 'unknown',
+      because: /broker 1/,
+    },
     {
       name: `${kind}: under-replicated though all are up`,
-      survey: changeRows(makeHealthySurvey(kind), (row) => (row.partition === 0 ? { ...row, isr: row.isr.filter((id) => id !== 3) } : row)),
+      survey: changeRows(makeHealthySurvey(kind), (row) =>
+        row.partition === 0 ? { ...row, isr: row.isr.filter((id) => id !== 3) } : row,
+      ),
       verdict: 'at-risk',
       brokers: [3],
       next: [],
@@ -86,25 +108,60 @@ const CASES: readonly Case[] = [
       verdict: 'at-risk',
       because: /leaderless/,
     },
-    { name: `${kind}: partitions not seen`, survey: { ...makeHealthySurvey(kind), partitions: UNKNOWN_VALUE }, verdict: 'unknown', because: /partitions/ },
-    { name: `${kind}: platform not seen`, survey: { ...makeHealthySurvey(kind), members: UNKNOWN_VALUE }, verdict: 'unknown', because: /platform/ },
-    { name: `${kind}: brokers not seen`, survey: { ...makeHealthySurvey(kind), brokers: UNKNOWN_VALUE }, verdict: 'unknown', because: /nothing to judge by/ },
+    {
+      name: `${kind}: partitions not seen`,
+      survey: { ...makeHealthySurvey(kind), partitions: UNKNOWN_VALUE },
+      verdict: 'unknown',
+      because: /partitions/,
+    },
+    {
+      name: `${kind}: platform not seen`,
+      survey: { ...makeHealthySurvey(kind), members: UNKNOWN_VALUE },
+      verdict: 'unknown',
+      because: /platform/,
+    },
+    {
+      name: `${kind}: brokers not seen`,
+      survey: { ...makeHealthySurvey(kind), brokers: UNKNOWN_VALUE },
+      verdict: 'unknown',
+      because: /nothing to judge by/,
+    },
     {
       name: `${kind}: neither platform nor brokers seen`,
       survey: { ...makeHealthySurvey(kind), brokers: UNKNOWN_VALUE, members: UNKNOWN_VALUE },
       verdict: 'unknown',
       because: /neither the platform nor the brokers could be read/,
     },
-    { name: `${kind}: no broker at all`, survey: { ...makeHealthySurvey(kind), brokers: asKnown([]) }, verdict: 'unknown', because: /nothing to judge by/ },
-    { name: `${kind}: quorum not seen`, survey: { ...makeHealthySurvey(kind), coordination: UNKNOWN_VALUE }, verdict: 'unknown', because: /quorum|cluster.id/ },
-    { name: `${kind}: every broker volume blank`, survey: all(wiped, makeHealthySurvey(kind)), verdict: 'complete-loss', brokers: [1, 2, 3] },
+    {
+      name: `${kind}: no broker at all`,
+      survey: { ...makeHealthySurvey(kind), brokers: asKnown([]) },
+      verdict: 'unknown',
+      because: /nothing to judge by/,
+    },
+    {
+      name: `${kind}: quorum not seen`,
+      survey: { ...makeHealthySurvey(kind), coordination: UNKNOWN_VALUE },
+      verdict: 'unknown',
+      because: /quorum|cluster.id/,
+    },
+    {
+      name: `${kind}: every broker volume blank`,
+      survey: all(wiped, makeHealthySurvey(kind)),
+      verdict: 'complete-loss',
+      brokers: [1, 2, 3],
+    },
     {
       name: `${kind}: two volumes blank, one not seen`,
       survey: changeVolume(all(wiped, makeHealthySurvey(kind)), 'kafka3', { state: UNKNOWN_VALUE }),
       verdict: 'unknown',
       because: /volumes/,
     },
-    { name: `${kind}: a broker of unknown id beside them`, survey: withMemberOfUnknownId(makeHealthySurvey(kind)), verdict: 'unknown', because: /kafka9/ },
+    {
+      name: `${kind}: a broker of unknown id beside them`,
+      survey: withMemberOfUnknownId(makeHealthySurvey(kind)),
+      verdict: 'unknown',
+      because: /kafka9/,
+    },
   ]),
   ...(['zookeeper', 'kraft'] as const).flatMap((kind): readonly Case[] => [
     {
@@ -114,16 +171,36 @@ const CASES: readonly Case[] = [
       brokers: [2, 3],
       next: ['recover', 'multi-broker', '--cluster', 'lab'],
     },
-    { name: `${kind}: two just killed`, survey: withKilledBroker(withKilledBroker(makeHealthySurvey(kind), 1), 3), verdict: 'multi-broker', brokers: [1, 3] },
-    { name: `${kind}: one dead, one hung`, survey: withPausedBroker(withDeadBroker(makeHealthySurvey(kind), 1), 2), verdict: 'multi-broker', brokers: [1, 2] },
+    {
+      name: `${kind}: two just killed`,
+      survey: withKilledBroker(withKilledBroker(makeHealthySurvey(kind), 1), 3),
+      verdict: 'multi-broker',
+      brokers: [1, 3],
+    },
+    {
+      name: `${kind}: one dead, one hung`,
+      survey: withPausedBroker(withDeadBroker(makeHealthySurvey(kind), 1), 2),
+      verdict: 'multi-broker',
+      brokers: [1, 2],
+    },
     {
       name: `${kind}: two dead, the third silent`,
       survey: silent(withDeadBroker(withDeadBroker(makeHealthySurvey(kind), 2), 3), 1),
       verdict: 'multi-broker',
       brokers: [2, 3],
     },
-    { name: `${kind}: none left, volumes intact`, survey: all(withDeadBroker, makeHealthySurvey(kind)), verdict: 'multi-broker', brokers: [1, 2, 3] },
-    { name: `${kind}: one of five dead`, survey: withDeadBroker(makeHealthySurvey(kind, 5), 4), verdict: 'single-broker', brokers: [4] },
+    {
+      name: `${kind}: none left, volumes intact`,
+      survey: all(withDeadBroker, makeHealthySurvey(kind)),
+      verdict: 'multi-broker',
+      brokers: [1, 2, 3],
+    },
+    {
+      name: `${kind}: one of five dead`,
+      survey: withDeadBroker(makeHealthySurvey(kind, 5), 4),
+      verdict: 'single-broker',
+      brokers: [4],
+    },
     {
       name: `${kind}: three of five dead`,
       survey: withDeadBroker(withDeadBroker(withDeadBroker(makeHealthySurvey(kind, 5), 1), 2), 4),
@@ -137,11 +214,18 @@ const CASES: readonly Case[] = [
       verdict: 'multi-broker',
       because: /majority still serves/,
     },
-    { name: `${kind}: the only broker dead`, survey: withDeadBroker(makeHealthySurvey(kind, 1), 1), verdict: 'single-broker', brokers: [1] },
+    {
+      name: `${kind}: the only broker dead`,
+      survey: withDeadBroker(makeHealthySurvey(kind, 1), 1),
+      verdict: 'single-broker',
+      brokers: [1],
+    },
   ]),
   {
     name: 'leaderless with one dead: the last-ISR path',
-    survey: changeRows(withDeadBroker(makeHealthySurvey(), 2), (row) => (row.partition === 1 ? { ...row, isr: [2], leader: -1 } : row)),
+    survey: changeRows(withDeadBroker(makeHealthySurvey(), 2), (row) =>
+      row.partition === 1 ? { ...row, isr: [2], leader: -1 } : row,
+    ),
     verdict: 'single-broker',
     because: /last known ISR/,
   },
@@ -166,7 +250,10 @@ const CASES: readonly Case[] = [
   },
   {
     name: 'ZooKeeper quorum lost with all its data',
-    survey: ['zk1', 'zk2', 'zk3'].reduce((now, name) => changeVolume(now, name, { state: asKnown('gone') }), lostZooKeeper(makeHealthySurvey())),
+    survey: ['zk1', 'zk2', 'zk3'].reduce(
+      (now, name) => changeVolume(now, name, { state: asKnown('gone') }),
+      lostZooKeeper(makeHealthySurvey()),
+    ),
     verdict: 'zookeeper',
     because: /all its data is gone/,
     next: [],
@@ -178,7 +265,13 @@ const CASES: readonly Case[] = [
     because: /another/,
     next: [],
   },
-  { name: 'another cluster.id than the last snapshot had', survey: makeHealthySurvey(), verdict: 'zookeeper', expectedClusterId: 'before', next: [] },
+  {
+    name: 'another cluster.id than the last snapshot had',
+    survey: makeHealthySurvey(),
+    verdict: 'zookeeper',
+    expectedClusterId: 'before',
+    next: [],
+  },
   {
     name: 'quorum held, one ZooKeeper down',
     survey: zkDown(makeHealthySurvey(), 'zk2'),
@@ -200,9 +293,22 @@ const CASES: readonly Case[] = [
     verdict: 'complete-loss',
     next: ['recover', 'complete-loss', '--cluster', 'lab'],
   },
-  { name: 'every volume blank', survey: all(wiped, makeHealthySurvey()), verdict: 'complete-loss', next: ['recover', 'complete-loss', '--cluster', 'lab'] },
-  { name: 'Connect runs', survey: withConnect(makeHealthySurvey(), { state: 'RUNNING', tasks: ['RUNNING', 'RUNNING'] }), verdict: 'healthy' },
-  { name: 'a paused connector is as wanted', survey: withConnect(makeHealthySurvey(), { state: 'PAUSED', tasks: ['PAUSED'] }), verdict: 'healthy' },
+  {
+    name: 'every volume blank',
+    survey: all(wiped, makeHealthySurvey()),
+    verdict: 'complete-loss',
+    next: ['recover', 'complete-loss', '--cluster', 'lab'],
+  },
+  {
+    name: 'Connect runs',
+    survey: withConnect(makeHealthySurvey(), { state: 'RUNNING', tasks: ['RUNNING', 'RUNNING'] }),
+    verdict: 'healthy',
+  },
+  {
+    name: 'a paused connector is as wanted',
+    survey: withConnect(makeHealthySurvey(), { state: 'PAUSED', tasks: ['PAUSED'] }),
+    verdict: 'healthy',
+  },
   {
     name: 'a connector runs, one of its tasks has failed',
     survey: withConnect(makeHealthySurvey(), { state: 'RUNNING', tasks: ['RUNNING', 'FAILED'] }),
@@ -216,8 +322,18 @@ const CASES: readonly Case[] = [
     verdict: 'connect',
     because: /orders-sink is FAILED/,
   },
-  { name: 'Connect does not run', survey: withConnect(makeHealthySurvey(), null, 'stopped'), verdict: 'connect', because: /connect1 does not run/ },
-  { name: 'Connect runs and was not seen', survey: withConnect(makeHealthySurvey(), null), verdict: 'unknown', because: /connectors of connect1/ },
+  {
+    name: 'Connect does not run',
+    survey: withConnect(makeHealthySurvey(), null, 'stopped'),
+    verdict: 'connect',
+    because: /connect1 does not run/,
+  },
+  {
+    name: 'Connect runs and was not seen',
+    survey: withConnect(makeHealthySurvey(), null),
+    verdict: 'unknown',
+    because: /connectors of connect1/,
+  },
   {
     name: 'Connect is not to be looked at',
     survey: { ...withConnect(makeHealthySurvey(), null), connect: asKnown(null) },
@@ -225,23 +341,40 @@ const CASES: readonly Case[] = [
   },
   {
     name: 'an application that ended with an error',
-    survey: withService(makeHealthySurvey(), { state: asKnown('stopped'), lastExit: asKnown({ code: 1, signal: null, oomKilled: false }) }),
+    survey: withService(makeHealthySurvey(), {
+      state: asKnown('stopped'),
+      lastExit: asKnown({ code: 1, signal: null, oomKilled: false }),
+    }),
     verdict: 'applications',
     because: /shop/,
     next: [],
   },
   {
     name: 'an application that ended well',
-    survey: withService(makeHealthySurvey(), { state: asKnown('stopped'), lastExit: asKnown({ code: 0, signal: null, oomKilled: false }) }),
+    survey: withService(makeHealthySurvey(), {
+      state: asKnown('stopped'),
+      lastExit: asKnown({ code: 0, signal: null, oomKilled: false }),
+    }),
     verdict: 'healthy',
   },
-  { name: 'an application that was not seen', survey: withService(makeHealthySurvey(), { state: UNKNOWN_VALUE }), verdict: 'unknown', because: /shop/ },
+  {
+    name: 'an application that was not seen',
+    survey: withService(makeHealthySurvey(), { state: UNKNOWN_VALUE }),
+    verdict: 'unknown',
+    because: /shop/,
+  },
   {
     name: 'ZooKeeper member, broker, registry, Connect and an application at once',
-    survey: withService(withConnect(withRegistry(withDeadBroker(zkDown(makeHealthySurvey(), 'zk2'), 1), 'stopped'), { state: 'RUNNING', tasks: ['FAILED'] }), {
-      state: asKnown('pending'),
-      waiting: asKnown({ reason: 'CrashLoopBackOff', message: 'again' }),
-    }),
+    survey: withService(
+      withConnect(withRegistry(withDeadBroker(zkDown(makeHealthySurvey(), 'zk2'), 1), 'stopped'), {
+        state: 'RUNNING',
+        tasks: ['FAILED'],
+      }),
+      {
+        state: asKnown('pending'),
+        waiting: asKnown({ reason: 'CrashLoopBackOff', message: 'again' }),
+      },
+    ),
     verdict: 'single-broker',
     compound: ['at-risk', 'single-broker', 'schema-registry', 'connect', 'applications'],
   },
@@ -251,10 +384,19 @@ const CASES: readonly Case[] = [
     verdict: 'at-risk',
     because: /ctl3/,
   },
-  { name: 'one voter no longer fetches', survey: lagging(makeHealthySurvey('kraft')), verdict: 'at-risk', because: /voter 102/ },
+  {
+    name: 'one voter no longer fetches',
+    survey: lagging(makeHealthySurvey('kraft')),
+    verdict: 'at-risk',
+    because: /voter 102/,
+  },
   {
     name: 'controller quorum lost',
-    survey: changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false), voters: UNKNOWN_VALUE, leaderId: UNKNOWN_VALUE }),
+    survey: changeQuorum(makeHealthySurvey('kraft'), {
+      quorum: asKnown(false),
+      voters: UNKNOWN_VALUE,
+      leaderId: UNKNOWN_VALUE,
+    }),
     verdict: 'zookeeper',
   },
   {
@@ -266,7 +408,11 @@ const CASES: readonly Case[] = [
   {
     name: 'all brokers of KRaft dead: nobody to ask, the controllers run',
     survey: {
-      ...changeQuorum(all(withKilledBroker, makeHealthySurvey('kraft')), { quorum: UNKNOWN_VALUE, voters: UNKNOWN_VALUE, leaderId: UNKNOWN_VALUE }),
+      ...changeQuorum(all(withKilledBroker, makeHealthySurvey('kraft')), {
+        quorum: UNKNOWN_VALUE,
+        voters: UNKNOWN_VALUE,
+        leaderId: UNKNOWN_VALUE,
+      }),
       clusterId: UNKNOWN_VALUE,
       partitions: UNKNOWN_VALUE,
     },
@@ -275,15 +421,41 @@ const CASES: readonly Case[] = [
   },
   {
     name: 'two of three combined nodes dead',
-    survey: changeQuorum(withKilledBroker(withKilledBroker(makeHealthySurvey('combined'), 1), 2), { quorum: asKnown(false) }),
+    survey: changeQuorum(withKilledBroker(withKilledBroker(makeHealthySurvey('combined'), 1), 2), {
+      quorum: asKnown(false),
+    }),
     verdict: 'zookeeper',
     compound: ['zookeeper', 'multi-broker'],
   },
-  { name: 'migration under way', survey: changeZooKeeper(makeHealthySurvey(), { migrating: asKnown(true) }), verdict: 'unknown', because: /migration/ },
-  { name: 'migration not seen', survey: changeZooKeeper(makeHealthySurvey(), { migrating: UNKNOWN_VALUE }), verdict: 'unknown', because: /migration/ },
-  { name: 'a ZooKeeper of unknown mode', survey: changeZooKeeper(makeHealthySurvey(), { servers: unseenServer() }), verdict: 'unknown', because: /zk1/ },
-  { name: 'a schema registry that does not run', survey: withRegistry(makeHealthySurvey(), 'stopped'), verdict: 'schema-registry' },
-  { name: 'a schema registry whose reads were not seen', survey: withRegistry(makeHealthySurvey(), 'running'), verdict: 'unknown', because: /19081/ },
+  {
+    name: 'migration under way',
+    survey: changeZooKeeper(makeHealthySurvey(), { migrating: asKnown(true) }),
+    verdict: 'unknown',
+    because: /migration/,
+  },
+  {
+    name: 'migration not seen',
+    survey: changeZooKeeper(makeHealthySurvey(), { migrating: UNKNOWN_VALUE }),
+    verdict: 'unknown',
+    because: /migration/,
+  },
+  {
+    name: 'a ZooKeeper of unknown mode',
+    survey: changeZooKeeper(makeHealthySurvey(), { servers: unseenServer() }),
+    verdict: 'unknown',
+    because: /zk1/,
+  },
+  {
+    name: 'a schema registry that does not run',
+    survey: withRegistry(makeHealthySurvey(), 'stopped'),
+    verdict: 'schema-registry',
+  },
+  {
+    name: 'a schema registry whose reads were not seen',
+    survey: withRegistry(makeHealthySurvey(), 'running'),
+    verdict: 'unknown',
+    because: /19081/,
+  },
   {
     name: 'a broker in log recovery',
     survey: recovering(withDeadBroker(makeHealthySurvey(), 2)),
@@ -304,41 +476,79 @@ function withMemberOfUnknownId(survey: Survey): Survey {
   return {
     ...survey,
     members: survey.members.known
-      ? asKnown([...survey.members.value, makeNode('kafka9', ['broker'], 9, { id: UNKNOWN_VALUE, state: asKnown('stopped') })])
+      ? asKnown([
+          ...survey.members.value,
+          makeNode('kafka9', ['broker'], 9, { id: UNKNOWN_VALUE, state: asKnown('stopped') }),
+        ])
       : UNKNOWN_VALUE,
   }
 }
 function withRegistry(survey: Survey, state: 'running' | 'stopped'): Survey {
   const url = 'http://127.0.0.1:19081'
-  const instance = { url, member: 'sr1', reads: state === 'stopped' ? asKnown(false) : UNKNOWN_VALUE, mode: UNKNOWN_VALUE, held: UNKNOWN_VALUE }
+  const instance = {
+    url,
+    member: 'sr1',
+    reads: state === 'stopped' ? asKnown(false) : UNKNOWN_VALUE,
+    mode: UNKNOWN_VALUE,
+    held: UNKNOWN_VALUE,
+  }
   const leader = asKnown(state === 'stopped' ? null : { url, answers: UNKNOWN_VALUE })
   return {
     ...survey,
-    members: survey.members.known ? asKnown([...survey.members.value, makeNode('sr1', ['schema-registry'], 81, { state: asKnown(state) })]) : UNKNOWN_VALUE,
-    registry: asKnown({ topic: '_schemas', group: 'schema-registry', instances: [instance], identities: asKnown([]), leader, stored: UNKNOWN_VALUE }),
+    members: survey.members.known
+      ? asKnown([...survey.members.value, makeNode('sr1', ['schema-registry'], 81, { state: asKnown(state) })])
+      : UNKNOWN_VALUE,
+    registry: asKnown({
+      topic: '_schemas',
+      group: 'schema-registry',
+      instances: [instance],
+      identities: asKnown([]),
+      leader,
+      stored: UNKNOWN_VALUE,
+    }),
   }
 }
-function withConnect(survey: Survey, says: { state: string; tasks: readonly string[] } | null, state: 'running' | 'stopped' = 'running'): Survey {
+function withConnect(
+  survey: Survey,
+  says: { state: string; tasks: readonly string[] } | null,
+  state: 'running' | 'stopped' = 'running',
+): Survey {
   const tasks = (says?.tasks ?? []).map((word, id) => ({ id, state: word }))
   const connectors = says === null ? UNKNOWN_VALUE : asKnown([{ name: 'orders-sink', state: says.state, tasks }])
   return {
     ...survey,
-    members: survey.members.known ? asKnown([...survey.members.value, makeNode('connect1', ['connect'], 91, { state: asKnown(state) })]) : UNKNOWN_VALUE,
+    members: survey.members.known
+      ? asKnown([...survey.members.value, makeNode('connect1', ['connect'], 91, { state: asKnown(state) })])
+      : UNKNOWN_VALUE,
     connect: asKnown(state === 'running' ? [{ member: 'connect1', connectors }] : []),
   }
 }
 function withService(survey: Survey, change: Partial<ReturnType<typeof makeNode>>): Survey {
-  return { ...survey, members: survey.members.known ? asKnown([...survey.members.value, makeNode('shop', ['service'], 95, change)]) : UNKNOWN_VALUE }
+  return {
+    ...survey,
+    members: survey.members.known
+      ? asKnown([...survey.members.value, makeNode('shop', ['service'], 95, change)])
+      : UNKNOWN_VALUE,
+  }
 }
 function lagging(survey: Survey): Survey {
   return changeQuorum(survey, {
-    voters: asKnown([101, 102, 103].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === 102 ? 60_000 : 10, lastCaughtUpAgo: 10 }))),
+    voters: asKnown(
+      [101, 102, 103].map((id) => ({
+        id,
+        logEndOffset: 1n,
+        lastFetchAgo: id === 102 ? 60_000 : 10,
+        lastCaughtUpAgo: 10,
+      })),
+    ),
   })
 }
 function unseenServer() {
   const { coordination } = makeHealthySurvey()
   if (!coordination.known || coordination.value.kind !== 'zookeeper') throw new Error('not ZooKeeper')
-  return coordination.value.servers.map((server) => (server.member === 'zk1' ? { ...server, mode: UNKNOWN_VALUE } : server))
+  return coordination.value.servers.map((server) =>
+    server.member === 'zk1' ? { ...server, mode: UNKNOWN_VALUE } : server,
+  )
 }
 function recovering(survey: Survey, log: 'log-recovery' | 'none' = 'log-recovery'): Survey {
   return changeNode(survey, 'kafka2', {
@@ -356,26 +566,37 @@ describe('the first-match table', () => {
     if (because !== undefined) expect(diagnosis.because).toMatch(because)
     if (next !== undefined) expect(diagnosis.next).toEqual(next)
     if (compound !== undefined) expect(diagnosis.compound).toEqual(compound)
-    if (verdict !== 'unknown') expect(diagnosis.evidence.some((item) => 'for' in item && item.for === verdict)).toBe(true)
+    if (verdict !== 'unknown')
+      expect(diagnosis.evidence.some((item) => 'for' in item && item.for === verdict)).toBe(true)
     if (verdict !== 'healthy') expect(diagnosis.doNot.length).toBeGreaterThan(0)
   })
 
   it('says for each of several at once what to do, in the order of what depends on what', () => {
-    const { incidents, doNot } = diagnoseCluster(withConnect(withDeadBroker(zkDown(makeHealthySurvey(), 'zk2'), 1), { state: 'FAILED', tasks: [] }))
+    const { incidents, doNot } = diagnoseCluster(
+      withConnect(withDeadBroker(zkDown(makeHealthySurvey(), 'zk2'), 1), { state: 'FAILED', tasks: [] }),
+    )
     expect(incidents.map(({ layer, verdict }) => [layer, verdict])).toEqual([
       ['quorum', 'at-risk'],
       ['brokers', 'single-broker'],
       ['connect', 'connect'],
     ])
-    expect(incidents[1]).toMatchObject({ brokers: [1], next: ['recover', 'single-broker', '--broker', '1', '--cluster', 'lab'], instead: null })
-    expect(incidents[2]).toMatchObject({ next: [], instead: expect.stringContaining('restart?includeTasks=true&onlyFailed=true') })
+    expect(incidents[1]).toMatchObject({
+      brokers: [1],
+      next: ['recover', 'single-broker', '--broker', '1', '--cluster', 'lab'],
+      instead: null,
+    })
+    expect(incidents[2]).toMatchObject({
+      next: [],
+      instead: expect.stringContaining('restart?includeTasks=true&onlyFailed=true'),
+    })
     expect(doNot.join()).toMatch(/other broker[\s\S]*Connect/)
   })
 
   it('weighs every candidate, not only the first that fits', () => {
     const { evidence } = diagnoseCluster(withDeadBroker(makeHealthySurvey(), 2))
     const against = evidence.flatMap((item) => ('against' in item ? [item.against] : []))
-    for (const candidate of ['complete-loss', 'zookeeper', 'multi-broker', 'schema-registry', 'connect']) expect(against).toContain(candidate)
+    for (const candidate of ['complete-loss', 'zookeeper', 'multi-broker', 'schema-registry', 'connect'])
+      expect(against).toContain(candidate)
   })
 
   it('always says what to do about what is wrong', () => {
@@ -388,7 +609,11 @@ describe('the first-match table', () => {
   it('speaks of no ZooKeeper where there are controllers', () => {
     const lost = ['ctl1', 'ctl2', 'ctl3'].reduce(
       (now, name) => changeVolume(now, name, { state: asKnown('blank') }),
-      changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false), voters: UNKNOWN_VALUE, leaderId: UNKNOWN_VALUE }),
+      changeQuorum(makeHealthySurvey('kraft'), {
+        quorum: asKnown(false),
+        voters: UNKNOWN_VALUE,
+        leaderId: UNKNOWN_VALUE,
+      }),
     )
     const { because, instead } = diagnoseCluster(lost)
     expect(because).toContain('all its data is gone')
@@ -397,29 +622,48 @@ describe('the first-match table', () => {
   })
 
   it('names evidence with its source', () => {
-    for (const item of diagnoseCluster(withDeadBroker(makeHealthySurvey(), 2)).evidence) expect(item.source, item.what).not.toBe('')
+    for (const item of diagnoseCluster(withDeadBroker(makeHealthySurvey(), 2)).evidence)
+      expect(item.source, item.what).not.toBe('')
   })
 })
 
 describe('unknown is never health', () => {
-  it.each(CASES.filter((one) => one.verdict !== 'healthy'))('dimming anything in "$name" does not make it healthy', ({ survey, expectedClusterId }) => {
-    for (const dim of listUnknownVariants(survey))
-      expect(diagnoseCluster(dim.survey, { expectedClusterId: expectedClusterId ?? null }).verdict, dim.path).not.toBe('healthy')
-  })
+  it.each(CASES.filter((one) => one.verdict !== 'healthy'))(
+    'dimming anything in "$name" does not make it healthy',
+    ({ survey, expectedClusterId }) => {
+      for (const dim of listUnknownVariants(survey))
+        expect(
+          diagnoseCluster(dim.survey, { expectedClusterId: expectedClusterId ?? null }).verdict,
+          dim.path,
+        ).not.toBe('healthy')
+    },
+  )
 
   it('holds for any set of missing values, on any state of three brokers', () => {
     const change = fc.constantFrom('up', 'killed', 'dead', 'paused', 'silent', 'wiped')
     fc.assert(
-      fc.property(fc.constantFrom(...KINDS), fc.tuple(change, change, change), fc.array(fc.nat(), { maxLength: 6 }), (kind, changes, picks) => {
-        const apply = { up: (survey: Survey) => survey, killed: withKilledBroker, dead: withDeadBroker, paused: withPausedBroker, silent, wiped }
-        let survey = changes.reduce((now, word, at) => apply[word](now, at + 1), makeHealthySurvey(kind))
-        for (const pick of picks) {
-          const choices = listUnknownVariants(survey)
-          survey = choices[pick % choices.length]?.survey ?? survey
-        }
-        const { verdict } = diagnoseCluster(survey)
-        if (changes.some((word) => word !== 'up')) expect(verdict).not.toBe('healthy')
-      }),
+      fc.property(
+        fc.constantFrom(...KINDS),
+        fc.tuple(change, change, change),
+        fc.array(fc.nat(), { maxLength: 6 }),
+        (kind, changes, picks) => {
+          const apply = {
+            up: (survey: Survey) => survey,
+            killed: withKilledBroker,
+            dead: withDeadBroker,
+            paused: withPausedBroker,
+            silent,
+            wiped,
+          }
+          let survey = changes.reduce((now, word, at) => apply[word](now, at + 1), makeHealthySurvey(kind))
+          for (const pick of picks) {
+            const choices = listUnknownVariants(survey)
+            survey = choices[pick % choices.length]?.survey ?? survey
+          }
+          const { verdict } = diagnoseCluster(survey)
+          if (changes.some((word) => word !== 'up')) expect(verdict).not.toBe('healthy')
+        },
+      ),
       { numRuns: 300 },
     )
   })

@@ -16,7 +16,12 @@ const TOPICS: readonly TopicMetadata[] = Array.from({ length: 6 }, (_, at) => ({
   name: `topic-${at}`,
   id: null,
   internal: false,
-  partitions: Array.from({ length: 5000 }, (__, partition) => ({ partition, replicas: [0], leader: leaderOf(partition), leaderEpoch: 1 })),
+  partitions: Array.from({ length: 5000 }, (__, partition) => ({
+    partition,
+    replicas: [0],
+    leader: leaderOf(partition),
+    leaderEpoch: 1,
+  })),
 }))
 
 /** `trouble`: the answer of broker 2, by how often it was asked this question; null: the offset. */
@@ -27,16 +32,29 @@ const stage = (trouble: (at: TopicPartition, times: number) => Known<bigint> | n
     if (rows.some(({ partition }) => leaderOf(partition) === 2)) asked[ask] = (asked[ask] ?? 0) + 1
     return rows.map(({ topic, partition }) => {
       const other = leaderOf(partition) === 2 ? trouble({ topic, partition }, asked[ask] ?? 0) : null
-      return { topic, partition, leaderEpoch: null, offset: other ?? known(ask === 'log-start' ? 1n : BigInt(partition + 1), 'ListOffsets') }
+      return {
+        topic,
+        partition,
+        leaderEpoch: null,
+        offset: other ?? known(ask === 'log-start' ? 1n : BigInt(partition + 1), 'ListOffsets'),
+      }
     })
   }
-  const topics = async () => ({ clusterId: null, brokers: [], topics: TOPICS, missing: [], complete: known(true as const, 'Metadata') })
+  const topics = async () => ({
+    clusterId: null,
+    brokers: [],
+    topics: TOPICS,
+    missing: [],
+    complete: known(true as const, 'Metadata'),
+  })
   return { asked, ports: { ...ports, kafka: { ...ports.kafka, offsets }, backup: { ...ports.backup, topics } } }
 }
 
 describe('the contents', () => {
   const extentsOf = async ({ ports }: ReturnType<typeof stage>) =>
-    [...(await readClusterContents(ports, null, never, () => {})).topics.values()].flatMap(({ partitions }) => partitions)
+    [...(await readClusterContents(ports, null, never, () => {})).topics.values()].flatMap(
+      ({ partitions }) => partitions,
+    )
 
   it('ask a silent broker once, and all its partitions are unknown', async () => {
     const staged = stage(() => SILENT)
@@ -73,7 +91,10 @@ describe('the plans of a backup', () => {
     const plans = await planPartitionReads(stage((_, times) => (times < 3 ? SILENT : null)).ports, TOPICS, never)
     const right = plans.filter(
       ({ topic, partition, start, end }, at) =>
-        topic === `topic-${Math.floor(at / 5000)}` && partition === at % 5000 && start === 1n && end === BigInt(partition + 1),
+        topic === `topic-${Math.floor(at / 5000)}` &&
+        partition === at % 5000 &&
+        start === 1n &&
+        end === BigInt(partition + 1),
     )
     expect(right).toHaveLength(30_000)
   })

@@ -36,7 +36,9 @@ const ping = (id: number, answer: BrokerPing['answer'], told: number | null = id
 const sightings = (change: Partial<BrokerSources> = {}): BrokerSources => ({
   members: members(),
   metadata: metadata(),
-  registrations: asKnown([1, 2, 3].map((id) => ({ id, czxid: BigInt(100 + id), endpoints: [`127.0.0.1:${19_000 + id}`], rack: null }))),
+  registrations: asKnown(
+    [1, 2, 3].map((id) => ({ id, czxid: BigInt(100 + id), endpoints: [`127.0.0.1:${19_000 + id}`], rack: null })),
+  ),
   quorum: asKnown(true),
   pings: [1, 2, 3].map((id) => ping(id, 'ready')),
   logDirs: new Map(),
@@ -51,7 +53,10 @@ const second = (change: Partial<BrokerSources>) => {
   return found
 }
 /** The controller has taken broker 2 out of every ISR, and Metadata lists it no more. */
-const fenced = metadata({ brokers: [], partitions: tableOf().map((one) => ({ ...one, isr: one.isr.filter((id) => id !== 2) })) })
+const fenced = metadata({
+  brokers: [],
+  partitions: tableOf().map((one) => ({ ...one, isr: one.isr.filter((id) => id !== 2) })),
+})
 const only2 = (change: Partial<ClusterNode>) => members((one) => (one.name === 'kafka2' ? { ...one, ...change } : one))
 
 describe('brokers', () => {
@@ -63,26 +68,44 @@ describe('brokers', () => {
     expect(ids({})).toEqual([1, 2, 3])
     expect(ids({ members: UNKNOWN_VALUE, metadata: UNKNOWN_VALUE })).toEqual([1, 2, 3])
     expect(ids({ metadata: UNKNOWN_VALUE, registrations: UNKNOWN_VALUE })).toEqual([1, 2, 3])
-    expect(ids({ members: UNKNOWN_VALUE, metadata: metadata({ brokers: [] }), registrations: asKnown([]) })).toEqual([1, 2, 3])
+    expect(ids({ members: UNKNOWN_VALUE, metadata: metadata({ brokers: [] }), registrations: asKnown([]) })).toEqual([
+      1, 2, 3,
+    ])
     expect(ids({ members: UNKNOWN_VALUE, metadata: UNKNOWN_VALUE, registrations: UNKNOWN_VALUE })).toBeNull()
-    expect(ids({ members: asKnown([]), metadata: UNKNOWN_VALUE, registrations: asKnown([]), recorded: asKnown(tableOf()) })).toEqual([1, 2, 3])
+    expect(
+      ids({ members: asKnown([]), metadata: UNKNOWN_VALUE, registrations: asKnown([]), recorded: asKnown(tableOf()) }),
+    ).toEqual([1, 2, 3])
   })
 
   it('are matched by the id on their disk and what they advertise, never by name', () => {
     expect(second({}).member).toMatchObject({ known: true, value: 'kafka2' })
-    expect(second({ members: only2({ name: 'kafka-1-pod' }) }).member).toMatchObject({ known: true, value: 'kafka-1-pod' })
+    expect(second({ members: only2({ name: 'kafka-1-pod' }) }).member).toMatchObject({
+      known: true,
+      value: 'kafka-1-pod',
+    })
     expect(second({ members: only2({ id: UNKNOWN_VALUE }) }).member).toMatchObject({ known: true, value: 'kafka2' })
     expect(second({ members: only2({ addresses: [] }) }).member).toMatchObject({ known: true, value: 'kafka2' })
   })
 
   it.each([
     ['its disk says another id than what listens there', { members: only2({ id: asKnown(7) }) }],
-    ['two members carry its id', { members: members((one) => (one.name === 'kafka3' ? { ...one, id: asKnown(2) } : one)) }],
+    [
+      'two members carry its id',
+      { members: members((one) => (one.name === 'kafka3' ? { ...one, id: asKnown(2) } : one)) },
+    ],
     [
       'it advertises what is another member',
-      { members: members((one) => ({ ...one, addresses: [`127.0.0.1:${one.name === 'kafka2' ? 19_003 : one.name === 'kafka3' ? 19_002 : 19_001}`] })) },
+      {
+        members: members((one) => ({
+          ...one,
+          addresses: [`127.0.0.1:${one.name === 'kafka2' ? 19_003 : one.name === 'kafka3' ? 19_002 : 19_001}`],
+        })),
+      },
     ],
-    ['two members match nothing', { members: members((one) => (one.name === 'kafka1' ? one : { ...one, id: UNKNOWN_VALUE, addresses: [] })) }],
+    [
+      'two members match nothing',
+      { members: members((one) => (one.name === 'kafka1' ? one : { ...one, id: UNKNOWN_VALUE, addresses: [] })) },
+    ],
     ['the member that is left carries another id', { members: only2({ id: asKnown(7), addresses: [] }) }],
     ['the platform was not seen', { members: UNKNOWN_VALUE }],
   ] as const)('are not matched when %s', (_, change) => {
@@ -98,8 +121,15 @@ describe('brokers', () => {
     })
 
   it('are matched to the only member that is left', () => {
-    expect(second({ members: only2({ id: UNKNOWN_VALUE, addresses: [] }) }).member).toMatchObject({ known: true, value: 'kafka2' })
-    expect(second({ members: pods('kafka-1') }).member).toMatchObject({ known: true, value: 'kafka-1', by: expect.stringContaining('only unmatched node') })
+    expect(second({ members: only2({ id: UNKNOWN_VALUE, addresses: [] }) }).member).toMatchObject({
+      known: true,
+      value: 'kafka2',
+    })
+    expect(second({ members: pods('kafka-1') }).member).toMatchObject({
+      known: true,
+      value: 'kafka-1',
+      by: expect.stringContaining('only unmatched node'),
+    })
   })
 
   it('are not confused by claims that an old scale-down left behind', () => {
@@ -112,7 +142,10 @@ describe('brokers', () => {
     }
     const all = pods('kafka-1')
     if (!all.known) throw new Error('no members')
-    expect(second({ members: asKnown([...all.value, leftover]) }).member).toMatchObject({ known: true, value: 'kafka-1' })
+    expect(second({ members: asKnown([...all.value, leftover]) }).member).toMatchObject({
+      known: true,
+      value: 'kafka-1',
+    })
   })
 
   it('are not matched to a member that is left when its ordinal is out of step with the others', () => {
@@ -124,7 +157,11 @@ describe('brokers', () => {
     ['ready without an id', [ping(2, 'ready', null)], true],
     ['refused', [ping(2, 'refused')], false],
     ['silent', [ping(2, 'silent')], null],
-    ['refused on one listener, silent on another', [ping(2, 'refused'), { ...ping(2, 'silent'), endpoint: '127.0.0.1:19102' }], null],
+    [
+      'refused on one listener, silent on another',
+      [ping(2, 'refused'), { ...ping(2, 'silent'), endpoint: '127.0.0.1:19102' }],
+      null,
+    ],
     ['answered by another broker', [ping(2, 'ready', 9)], null],
     ['answered elsewhere under its own id', [{ ...ping(9, 'ready', 2) }], true],
     ['not asked', [], null],
@@ -143,7 +180,10 @@ describe('brokers', () => {
   })
 
   it('are registered all the same where the listener that was asked does not list them', () => {
-    expect(second({ registrations: null, metadata: metadata({ brokers: [] }) }).registered).toMatchObject({ known: true, value: true })
+    expect(second({ registrations: null, metadata: metadata({ brokers: [] }) }).registered).toMatchObject({
+      known: true,
+      value: true,
+    })
   })
 
   it('that turn this login away are neither silent nor known to serve', () => {
@@ -155,8 +195,16 @@ describe('brokers', () => {
 
   it.each([
     ['answered there', [ping(2, 'ready')], true],
-    ['refused there, though its node answers elsewhere', [ping(2, 'refused'), { ...ping(2, 'ready'), endpoint: '127.0.0.1:19102' }], false],
-    ['silent there, though its node answers elsewhere', [ping(2, 'silent'), { ...ping(2, 'ready'), endpoint: '127.0.0.1:19102' }], null],
+    [
+      'refused there, though its node answers elsewhere',
+      [ping(2, 'refused'), { ...ping(2, 'ready'), endpoint: '127.0.0.1:19102' }],
+      false,
+    ],
+    [
+      'silent there, though its node answers elsewhere',
+      [ping(2, 'silent'), { ...ping(2, 'ready'), endpoint: '127.0.0.1:19102' }],
+      null,
+    ],
     ['not told where it answers nowhere', [ping(2, 'refused')], undefined],
     ['not asked there', [], undefined],
   ] as const)('are found by clients where they advertise: %s', (_, pings, found) => {
@@ -178,7 +226,10 @@ describe('brokers', () => {
 
   it('have an incarnation only while registered: czxid, or the start of their process', () => {
     expect(second({}).incarnation).toMatchObject({ known: true, value: 102n })
-    expect(second({ registrations: null, members: only2({ startedAt: asKnown(1234.5) }) }).incarnation).toMatchObject({ known: true, value: 1234n })
+    expect(second({ registrations: null, members: only2({ startedAt: asKnown(1234.5) }) }).incarnation).toMatchObject({
+      known: true,
+      value: 1234n,
+    })
     expect(second({ registrations: asKnown([]) }).incarnation.known).toBe(false)
     expect(second({ registrations: null, members: only2({ startedAt: asKnown(null) }) }).incarnation.known).toBe(false)
   })
@@ -193,9 +244,21 @@ describe('the partition table', () => {
     ['quorum not seen', { metadata: metadata(), quorum: UNKNOWN_VALUE, zookeeper: null }, false],
     ['Metadata not seen', { metadata: UNKNOWN_VALUE, quorum: asKnown(true), zookeeper: null }, false],
     ['not proven complete', { metadata: doubtful, quorum: asKnown(true), zookeeper: null }, false],
-    ['proven complete by ZooKeeper', { metadata: doubtful, quorum: asKnown(true), zookeeper: zookeeper(['orders', '__consumer_offsets']) }, true],
-    ['proven incomplete by ZooKeeper', { metadata: doubtful, quorum: asKnown(true), zookeeper: zookeeper(['orders', 'hidden']) }, false],
-    ['ZooKeeper did not say', { metadata: doubtful, quorum: asKnown(true), zookeeper: { topics: UNKNOWN_VALUE, persisted: new Map() } }, false],
+    [
+      'proven complete by ZooKeeper',
+      { metadata: doubtful, quorum: asKnown(true), zookeeper: zookeeper(['orders', '__consumer_offsets']) },
+      true,
+    ],
+    [
+      'proven incomplete by ZooKeeper',
+      { metadata: doubtful, quorum: asKnown(true), zookeeper: zookeeper(['orders', 'hidden']) },
+      false,
+    ],
+    [
+      'ZooKeeper did not say',
+      { metadata: doubtful, quorum: asKnown(true), zookeeper: { topics: UNKNOWN_VALUE, persisted: new Map() } },
+      false,
+    ],
   ] as const)('%s', (_, from, told) => {
     expect(buildPartitionTable(from).known).toBe(told)
   })
@@ -203,9 +266,15 @@ describe('the partition table', () => {
   it('takes the record of leaderless partitions from ZooKeeper, and has none where it was not read', () => {
     const leaderless = metadata({ partitions: tableOf().map((one) => ({ ...one, leader: -1, isr: [] })) })
     const persisted = new Map([['orders-0', { leader: -1, leaderEpoch: 4, isr: [3] }]])
-    const told = buildPartitionTable({ metadata: leaderless, quorum: asKnown(true), zookeeper: zookeeper([], persisted) })
+    const told = buildPartitionTable({
+      metadata: leaderless,
+      quorum: asKnown(true),
+      zookeeper: zookeeper([], persisted),
+    })
     const rows = told.known ? [...told.value.rows()] : []
-    expect(rows.find((one) => one.topic === 'orders' && one.partition === 0)).toEqual(makeRow('orders', 0, [1, 2, 3], { leader: -1, leaderEpoch: 4, isr: [3] }))
+    expect(rows.find((one) => one.topic === 'orders' && one.partition === 0)).toEqual(
+      makeRow('orders', 0, [1, 2, 3], { leader: -1, leaderEpoch: 4, isr: [3] }),
+    )
     expect(rows.find((one) => one.topic === 'orders' && one.partition === 1)?.elr).toBeNull()
   })
 })
@@ -222,7 +291,8 @@ describe('the ZooKeeper quorum', () => {
     )
     return asKnown({ srvr, mntr: srvr })
   }
-  const srvr = (mode: string) => `Zookeeper version: 3.6.4\nLatency min/avg/max: 0/1.1/4\nMode: ${mode}\nNode count: 45\n`
+  const srvr = (mode: string) =>
+    `Zookeeper version: 3.6.4\nLatency min/avg/max: 0/1.1/4\nMode: ${mode}\nNode count: 45\n`
   const read = (said: ZooKeeperResponses['words']): ZooKeeperResponses => ({
     words: said,
     registrations: asKnown([]),
@@ -234,7 +304,10 @@ describe('the ZooKeeper quorum', () => {
   const stopped = (...names: readonly string[]): Known<readonly ClusterNode[]> =>
     asKnown(
       [1, 2, 3].map((id) =>
-        makeNode(`zk${id}`, ['zookeeper'], id, { addresses: [ADDRESSES[id - 1] ?? ''], state: asKnown(names.includes(`zk${id}`) ? 'stopped' : 'running') }),
+        makeNode(`zk${id}`, ['zookeeper'], id, {
+          addresses: [ADDRESSES[id - 1] ?? ''],
+          state: asKnown(names.includes(`zk${id}`) ? 'stopped' : 'running'),
+        }),
       ),
     )
   it.each([
@@ -276,15 +349,29 @@ describe('the controller quorum', () => {
       leaderEpoch: 3,
       highWatermark: 10n,
       observers: [],
-      voters: fetches.map((lastFetchAgo, at) => ({ id: 101 + at, logEndOffset: 10n, lastFetchAgo, lastCaughtUpAgo: lastFetchAgo })),
+      voters: fetches.map((lastFetchAgo, at) => ({
+        id: 101 + at,
+        logEndOffset: 10n,
+        lastFetchAgo,
+        lastCaughtUpAgo: lastFetchAgo,
+      })),
     })
   const controllers = (...down: readonly number[]): Known<readonly ClusterNode[]> =>
-    asKnown([101, 102, 103].map((id) => makeNode(`ctl${id}`, ['controller'], id, { state: asKnown(down.includes(id) ? 'stopped' : 'running') })))
+    asKnown(
+      [101, 102, 103].map((id) =>
+        makeNode(`ctl${id}`, ['controller'], id, { state: asKnown(down.includes(id) ? 'stopped' : 'running') }),
+      ),
+    )
   it.each([
     ['a leader answers, voters fetch', state(101, [null, 50, 60]), controllers(), true],
     ['one voter lags', state(101, [null, 50, 60_000]), controllers(), true],
     ['both followers lag: a leader of nobody', state(101, [null, 60_000, 60_000]), controllers(), null],
-    ['a leader answers, but the platform sees two of three down', state(101, [null, 50, 60]), controllers(102, 103), false],
+    [
+      'a leader answers, but the platform sees two of three down',
+      state(101, [null, 50, 60]),
+      controllers(102, 103),
+      false,
+    ],
     ['no answer, two of three down', UNKNOWN_VALUE, controllers(101, 103), false],
     ['no answer, one of three down', UNKNOWN_VALUE, controllers(101), null],
     ['no answer, platform not seen', UNKNOWN_VALUE, UNKNOWN_VALUE, null],

@@ -45,7 +45,12 @@ const stage = (): Staged => {
   return { sim, look }
 }
 
-const voter = (id: number, lastFetchAgo: number | null): QuorumVoter => ({ id, logEndOffset: 9n, lastFetchAgo, lastCaughtUpAgo: lastFetchAgo })
+const voter = (id: number, lastFetchAgo: number | null): QuorumVoter => ({
+  id,
+  logEndOffset: 9n,
+  lastFetchAgo,
+  lastCaughtUpAgo: lastFetchAgo,
+})
 const state = (leaderEpoch: number, ...fetches: readonly (number | null)[]): QuorumState => ({
   leaderId: 101,
   leaderEpoch,
@@ -53,13 +58,16 @@ const state = (leaderEpoch: number, ...fetches: readonly (number | null)[]): Quo
   highWatermark: 9n,
   voters: fetches.map((ago, at) => voter(101 + at, ago)),
 })
-const lives = (view: KraftView): readonly (boolean | null)[] => (view.voters.known ? view.voters.value.map((each) => isVoterActive(view, each)) : [])
+const lives = (view: KraftView): readonly (boolean | null)[] =>
+  view.voters.known ? view.voters.value.map((each) => isVoterActive(view, each)) : []
 
 describe('a voter of which its leader has heard nothing', () => {
   it('is asked about again right after an election, and then takes part', async () => {
     const { sim, look } = stage()
     const start = sim.clock.monotonic()
-    const view = await look(async () => (sim.clock.monotonic() - start < 600 ? state(7, 0, null, null) : state(7, 0, 20, 30)))
+    const view = await look(async () =>
+      sim.clock.monotonic() - start < 600 ? state(7, 0, null, null) : state(7, 0, 20, 30),
+    )
     expect(lives(view)).toEqual([true, true, true])
     expect(view.quorum).toMatchObject({ value: true })
   })
@@ -102,5 +110,7 @@ it('does not wait for brokers that ask in vain for a leader where the platform s
   const view = await look(() => new Promise(() => undefined))
   expect(view.quorum).toMatchObject({ value: false })
   expect(sim.clock.monotonic() - start).toBeLessThan(1500)
-  expect((await look(() => Promise.reject(new KdrError('no leader', { code: 'no-quorum-leader' })))).quorum).toMatchObject({ value: false })
+  expect(
+    (await look(() => Promise.reject(new KdrError('no leader', { code: 'no-quorum-leader' })))).quorum,
+  ).toMatchObject({ value: false })
 })

@@ -5,8 +5,10 @@ import { describe, expect, it } from 'vitest'
 import type { LogSignal } from '../../../src/model/node.ts'
 import { parseLogSignals } from '../../../src/survey/log-signals.ts'
 
-const read = (name: string): readonly string[] => readFileSync(new URL(`logs/${name}.txt`, import.meta.url), 'utf8').split('\n')
-const kinds = (lines: readonly string[]): readonly LogSignal['kind'][] => parseLogSignals(lines).map((signal) => signal.kind)
+const read = (name: string): readonly string[] =>
+  readFileSync(new URL(`logs/${name}.txt`, import.meta.url), 'utf8').split('\n')
+const kinds = (lines: readonly string[]): readonly LogSignal['kind'][] =>
+  parseLogSignals(lines).map((signal) => signal.kind)
 const distinct = (lines: readonly string[]): readonly string[] => [...new Set(kinds(lines))].sort()
 
 describe('logs of real brokers', () => {
@@ -66,22 +68,40 @@ describe('logs of real brokers', () => {
 
 describe('single lines', () => {
   const lines: readonly (readonly [LogSignal['kind'] | null, string])[] = [
-    ['out-of-memory', '[2026-01-15 03:00:00,000] ERROR Exception in thread (kafka) java.lang.OutOfMemoryError: Java heap space'],
+    [
+      'out-of-memory',
+      '[2026-01-15 03:00:00,000] ERROR Exception in thread (kafka) java.lang.OutOfMemoryError: Java heap space',
+    ],
     ['out-of-memory', '# There is insufficient memory for the Java Runtime Environment to continue.'],
     ['disk-full', 'java.io.IOException: No space left on device'],
-    ['disk-full', 'java.lang.InternalError: a fault occurred in a recent unsafe memory access operation in compiled Java code'],
-    ['inconsistent-cluster-id', 'java.lang.RuntimeException: Invalid cluster.id in: /data/meta.properties. Expected A, but read B'],
+    [
+      'disk-full',
+      'java.lang.InternalError: a fault occurred in a recent unsafe memory access operation in compiled Java code',
+    ],
+    [
+      'inconsistent-cluster-id',
+      'java.lang.RuntimeException: Invalid cluster.id in: /data/meta.properties. Expected A, but read B',
+    ],
     ['log-dir-failure', '[..] ERROR Shutdown broker because all log dirs in /data have failed (kafka.log.LogManager)'],
     [
       'log-dir-failure',
       'org.apache.kafka.common.KafkaException: Failed to acquire lock on file .lock in /data. A Kafka instance in another process or thread is using this directory.',
     ],
     ['port-in-use', 'Caused by: java.net.BindException: Address already in use'],
-    ['fatal', 'kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out waiting for connection while in state: CONNECTING'],
+    [
+      'fatal',
+      'kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out waiting for connection while in state: CONNECTING',
+    ],
     ['started', '[..] INFO [KafkaRaftServer nodeId=-1] Kafka Server started (kafka.server.KafkaRaftServer)'],
     [null, '[..] INFO [BrokerServer id=3] Transition from STARTING to STARTED (kafka.server.BrokerServer)'],
-    [null, '[..] INFO Skipping recovery of 6 logs from /data since clean shutdown file was found (kafka.log.LogManager)'],
-    [null, '[..] INFO [LogLoader partition=__cluster_metadata-0, dir=/data] Recovering unflushed segment 0. 0 recovered for __cluster_metadata-0.'],
+    [
+      null,
+      '[..] INFO Skipping recovery of 6 logs from /data since clean shutdown file was found (kafka.log.LogManager)',
+    ],
+    [
+      null,
+      '[..] INFO [LogLoader partition=__cluster_metadata-0, dir=/data] Recovering unflushed segment 0. 0 recovered for __cluster_metadata-0.',
+    ],
     [null, '\tat kafka.zk.SomeClass$OutOfMemory.java.lang.OutOfMemoryError(KafkaZkClient.scala:1)'],
     [null, ''],
   ]
@@ -92,7 +112,10 @@ describe('single lines', () => {
 
 describe('any text', () => {
   it('never throws, never grows, keeps lines short', () => {
-    const noise = fc.oneof(fc.string({ unit: 'binary', maxLength: 600 }), fc.constantFrom(...read('3.5.2-nodeexists'), ...read('4.3.1-port')))
+    const noise = fc.oneof(
+      fc.string({ unit: 'binary', maxLength: 600 }),
+      fc.constantFrom(...read('3.5.2-nodeexists'), ...read('4.3.1-port')),
+    )
     fc.assert(
       fc.property(fc.array(noise, { maxLength: 80 }), (lines) => {
         const signals = parseLogSignals(lines)

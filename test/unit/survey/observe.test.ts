@@ -12,27 +12,39 @@ import { createSimulation, type Simulation } from '../../simulated/simulation.ts
 const never = new AbortController().signal
 const DEADLINE = 6000
 const MODES = ['zookeeper', 'kraft'] as const
-const settings = (simulation: Simulation) => ({ endpoints: simulation.endpoints, zookeeper: simulation.zookeeperServers, deadline: DEADLINE })
+const settings = (simulation: Simulation) => ({
+  endpoints: simulation.endpoints,
+  zookeeper: simulation.zookeeperServers,
+  deadline: DEADLINE,
+})
 const open = (mode: (typeof MODES)[number]): Simulation => createSimulation({ seed: 7, mode })
 const look = (simulation: Simulation, ports: ReadPorts = simulation.ports): Promise<Survey> =>
   createSurveyTaker(ports, settings(simulation))(STANDARD_ASPECTS, null, never)
 
 /** The same ports, some of whose methods never answer or always fail. */
 const broken = (ports: ReadPorts, names: readonly string[], how: 'hang' | 'fail'): ReadPorts => {
-  const act = () => (how === 'hang' ? new Promise<never>(() => undefined) : Promise.reject(new KdrError('the port is broken', { code: 'broken' })))
-  const wrap = <T extends object>(port: T): T => new Proxy(port, { get: (target, name) => (names.includes(String(name)) ? act : Reflect.get(target, name)) })
-  return { ...ports, platform: wrap(ports.platform), kafka: wrap(ports.kafka), coordination: ports.coordination === null ? null : wrap(ports.coordination) }
+  const act = () =>
+    how === 'hang'
+      ? new Promise<never>(() => undefined)
+      : Promise.reject(new KdrError('the port is broken', { code: 'broken' }))
+  const wrap = <T extends object>(port: T): T =>
+    new Proxy(port, { get: (target, name) => (names.includes(String(name)) ? act : Reflect.get(target, name)) })
+  return {
+    ...ports,
+    platform: wrap(ports.platform),
+    kafka: wrap(ports.kafka),
+    coordination: ports.coordination === null ? null : wrap(ports.coordination),
+  }
 }
 
 describe('ZooKeeper servers that are configured with ports that no node advertises', () => {
   it('are asked where their members listen, so that one which does not answer has a second witness', async () => {
     const simulation = open('zookeeper')
     await simulation.faults.inject('stop-zookeeper', {}, never)
-    const survey = await createSurveyTaker(simulation.ports, { ...settings(simulation), zookeeper: ['10.0.0.1:2181', '10.0.0.2:2181', '10.0.0.3:2181'] })(
-      STANDARD_ASPECTS,
-      null,
-      never,
-    )
+    const survey = await createSurveyTaker(simulation.ports, {
+      ...settings(simulation),
+      zookeeper: ['10.0.0.1:2181', '10.0.0.2:2181', '10.0.0.3:2181'],
+    })(STANDARD_ASPECTS, null, never)
     expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'zookeeper' })
   })
 })
@@ -63,7 +75,10 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     expect(findNodeByName(at, 'kafka2')?.signals.known).toBe(true)
     await simulation.clock.sleep(60_000)
     const later = await look(simulation)
-    expect(findBrokerById(later, 2)).toMatchObject({ registered: { known: true, value: false }, incarnation: { known: false } })
+    expect(findBrokerById(later, 2)).toMatchObject({
+      registered: { known: true, value: false },
+      incarnation: { known: false },
+    })
     expect(diagnoseCluster(later)).toMatchObject({ verdict: 'single-broker', brokers: [2] })
   })
 
@@ -95,11 +110,29 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     expect(diagnoseCluster(survey)).toMatchObject({ verdict: 'zookeeper', brokers: [] })
   })
 
-  const METHODS = ['identity', 'members', 'logs', 'metadata', 'ping', 'quorum', 'logDirs', 'reassigning', 'fourLetterWord', 'get', 'children'] as const
+  const METHODS = [
+    'identity',
+    'members',
+    'logs',
+    'metadata',
+    'ping',
+    'quorum',
+    'logDirs',
+    'reassigning',
+    'fourLetterWord',
+    'get',
+    'children',
+  ] as const
   it.each(METHODS)('survives a %s that fails, and never calls unread values healthy', async (method) => {
     const simulation = open(mode)
     const survey = await look(simulation, broken(simulation.ports, [method], 'fail'))
-    const needed = ['members', 'metadata', 'ping', 'logDirs', ...(mode === 'zookeeper' ? ['fourLetterWord', 'get', 'children'] : ['quorum'])]
+    const needed = [
+      'members',
+      'metadata',
+      'ping',
+      'logDirs',
+      ...(mode === 'zookeeper' ? ['fourLetterWord', 'get', 'children'] : ['quorum']),
+    ]
     expect(diagnoseCluster(survey).verdict).toBe(needed.includes(method) ? 'unknown' : 'healthy')
   })
 
@@ -123,7 +156,10 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
     expect(members.brokers).toBe(base.brokers)
     expect(members.partitions).toBe(base.partitions)
     const brokers = await createSurveyTaker(simulation.ports, settings(simulation))(['brokers'], members, never)
-    expect(findBrokerById(brokers, 2)).toMatchObject({ registered: { known: true, value: false }, logDirs: { known: true } })
+    expect(findBrokerById(brokers, 2)).toMatchObject({
+      registered: { known: true, value: false },
+      logDirs: { known: true },
+    })
     expect(brokers.members).toEqual(members.members)
     expect(brokers.clusterId).toEqual(base.clusterId)
     const nothing = await createSurveyTaker(simulation.ports, settings(simulation))(['members'], null, never)
@@ -133,7 +169,9 @@ describe.each(MODES)('a simulated %s cluster', (mode) => {
   it('throws the reason of an aborted signal, and nothing else', async () => {
     const simulation = open(mode)
     const reason = new Error('Ctrl-C')
-    await expect(createSurveyTaker(simulation.ports, settings(simulation))(STANDARD_ASPECTS, null, AbortSignal.abort(reason))).rejects.toBe(reason)
+    await expect(
+      createSurveyTaker(simulation.ports, settings(simulation))(STANDARD_ASPECTS, null, AbortSignal.abort(reason)),
+    ).rejects.toBe(reason)
   })
 })
 
@@ -144,7 +182,10 @@ describe('ZooKeeper', () => {
     const unproven = new Proxy(kafka, {
       get: (target, name) =>
         name === 'metadata'
-          ? async (signal: AbortSignal) => ({ ...(await target.metadata(signal)), complete: { known: false, why: 'not authorised', by: 'test' } })
+          ? async (signal: AbortSignal) => ({
+              ...(await target.metadata(signal)),
+              complete: { known: false, why: 'not authorised', by: 'test' },
+            })
           : Reflect.get(target, name),
     })
     expect((await look(simulation, { ...simulation.ports, kafka: unproven })).partitions.known).toBe(true)
@@ -152,7 +193,11 @@ describe('ZooKeeper', () => {
   })
 
   it('gives the ISR on record of leaderless partitions', async () => {
-    const simulation = createSimulation({ seed: 7, mode: 'zookeeper', topics: [{ name: 'single', partitions: 3, replicationFactor: 1 }] })
+    const simulation = createSimulation({
+      seed: 7,
+      mode: 'zookeeper',
+      topics: [{ name: 'single', partitions: 3, replicationFactor: 1 }],
+    })
     await simulation.faults.inject('kill-broker', { broker: 2 }, never)
     await simulation.clock.sleep(60_000)
     const { partitions } = await look(simulation)

@@ -4,10 +4,25 @@ import { listNonPreferredLeaders } from '../../../src/judgement/plans/reassignme
 import type { PartitionRow } from '../../../src/model/partitions.ts'
 import { findBrokerById, findNodeByName, type Survey } from '../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../src/scenarios/diagnose.ts'
-import { projectBroker, projectBrokerBack, projectBrokerDown, projectNode, projectPreferredLeaders } from '../../../src/survey/projection.ts'
-import { asKnown, makeHealthySurvey, makeRow, makeTable, makeTopic, UNKNOWN_VALUE, withDeadBroker } from '../../helpers/survey.ts'
+import {
+  projectBroker,
+  projectBrokerBack,
+  projectBrokerDown,
+  projectNode,
+  projectPreferredLeaders,
+} from '../../../src/survey/projection.ts'
+import {
+  asKnown,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../helpers/survey.ts'
 
-const rows = (survey: Survey): readonly PartitionRow[] => (survey.partitions.known ? [...survey.partitions.value.rows()] : [])
+const rows = (survey: Survey): readonly PartitionRow[] =>
+  survey.partitions.known ? [...survey.partitions.value.rows()] : []
 const lone = (change: Partial<PartitionRow>): Survey => ({
   ...makeHealthySurvey(),
   partitions: makeTable([makeTopic('t')], [makeRow('t', 0, [1, 2, 3], change)]),
@@ -15,7 +30,9 @@ const lone = (change: Partial<PartitionRow>): Survey => ({
 
 describe('projections', () => {
   it('change one member or broker, and say that it is projected', () => {
-    const survey = projectBroker(projectNode(makeHealthySurvey(), 'kafka2', { state: asKnown('stopped') }), 2, { registered: asKnown(false) })
+    const survey = projectBroker(projectNode(makeHealthySurvey(), 'kafka2', { state: asKnown('stopped') }), 2, {
+      registered: asKnown(false),
+    })
     expect(findNodeByName(survey, 'kafka2')?.state).toEqual({ known: true, value: 'stopped', by: 'projected' })
     expect(findBrokerById(survey, 2)?.registered).toEqual({ known: true, value: false, by: 'projected' })
     expect(findNodeByName(survey, 'kafka1')).toEqual(findNodeByName(makeHealthySurvey(), 'kafka1'))
@@ -23,9 +40,21 @@ describe('projections', () => {
   })
 
   it('keep unknown what was unknown', () => {
-    const dark: Survey = { ...makeHealthySurvey(), members: UNKNOWN_VALUE, brokers: UNKNOWN_VALUE, partitions: UNKNOWN_VALUE }
-    const projected = projectPreferredLeaders(projectBrokerBack(projectBrokerDown(projectNode(dark, 'kafka1', { state: asKnown('stopped') }), 1), 1), [])
-    expect([projected.members, projected.brokers, projected.partitions]).toEqual([UNKNOWN_VALUE, UNKNOWN_VALUE, UNKNOWN_VALUE])
+    const dark: Survey = {
+      ...makeHealthySurvey(),
+      members: UNKNOWN_VALUE,
+      brokers: UNKNOWN_VALUE,
+      partitions: UNKNOWN_VALUE,
+    }
+    const projected = projectPreferredLeaders(
+      projectBrokerBack(projectBrokerDown(projectNode(dark, 'kafka1', { state: asKnown('stopped') }), 1), 1),
+      [],
+    )
+    expect([projected.members, projected.brokers, projected.partitions]).toEqual([
+      UNKNOWN_VALUE,
+      UNKNOWN_VALUE,
+      UNKNOWN_VALUE,
+    ])
   })
 
   it('lead from a dead broker to a healthy cluster', () => {
@@ -41,14 +70,20 @@ describe('projections', () => {
   })
 
   it('let a broker lead what is leaderless only from the ISR on record', () => {
-    expect(rows(projectBrokerBack(lone({ isr: [2], leader: -1 }), 2))).toMatchObject([{ leader: 2, isr: [2], leaderEpoch: 1 }])
+    expect(rows(projectBrokerBack(lone({ isr: [2], leader: -1 }), 2))).toMatchObject([
+      { leader: 2, isr: [2], leaderEpoch: 1 },
+    ])
     expect(rows(projectBrokerBack(lone({ isr: [2], leader: -1 }), 1))).toMatchObject([{ leader: -1, isr: [2] }])
-    expect(rows(projectBrokerBack(lone({ isr: [], elr: [], lastKnownElr: [3], leader: -1 }), 3))).toMatchObject([{ leader: 3, isr: [3] }])
+    expect(rows(projectBrokerBack(lone({ isr: [], elr: [], lastKnownElr: [3], leader: -1 }), 3))).toMatchObject([
+      { leader: 3, isr: [3] },
+    ])
   })
 
   it('take a broker out, and keep the last ISR member on record', () => {
     expect(rows(projectBrokerDown(lone({}), 1))).toMatchObject([{ leader: 2, isr: [2, 3], leaderEpoch: 1 }])
     expect(rows(projectBrokerDown(lone({ isr: [1] }), 1))).toMatchObject([{ leader: -1, isr: [1] }])
-    expect(rows(projectBrokerDown(lone({ isr: [2, 3], leader: 2 }), 1))).toMatchObject([{ leader: 2, isr: [2, 3], leaderEpoch: 0 }])
+    expect(rows(projectBrokerDown(lone({ isr: [2, 3], leader: 2 }), 1))).toMatchObject([
+      { leader: 2, isr: [2, 3], leaderEpoch: 0 },
+    ])
   })
 })

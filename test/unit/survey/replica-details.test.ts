@@ -9,7 +9,10 @@ import { asKnown, makeHealthySurvey, SURVEY_TIME, TEST_SOURCE } from '../../help
 
 const never = new AbortController().signal
 const { partitions } = makeHealthySurvey()
-const view = { brokers: [{ id: 1, endpoint: 'a:1', rack: null }], partitions: partitions.known ? partitions.value : null } as unknown as MetadataView
+const view = {
+  brokers: [{ id: 1, endpoint: 'a:1', rack: null }],
+  partitions: partitions.known ? partitions.value : null,
+} as unknown as MetadataView
 
 interface World {
   /** Looks at the leaders during which it is open; all when left out. */
@@ -33,19 +36,32 @@ const reader = ({
   const held = ({ topic, partition }: TopicPartition) => topic === 'orders' && partition === 3
   const kafka = {
     offsets: async ({ ask }: { ask: string }, rows: readonly TopicPartition[]) =>
-      rows.map((at) => ({ ...at, offset: known(ask === 'last-stable' && held(at) ? 10n : 20n, TEST_SOURCE), leaderEpoch: 0 })),
+      rows.map((at) => ({
+        ...at,
+        offset: known(ask === 'last-stable' && held(at) ? 10n : 20n, TEST_SOURCE),
+        leaderEpoch: 0,
+      })),
     producers: async (rows: readonly TopicPartition[]) => {
       asked.push(rows)
       const open = { producerId: 7n, producerEpoch: 0, lastTimestamp, openSince: 10n }
-      return rows.map((at) => ({ ...at, producers: known(held(at) && asked.length <= openFor ? [open] : [], TEST_SOURCE) }))
+      return rows.map((at) => ({
+        ...at,
+        producers: known(held(at) && asked.length <= openFor ? [open] : [], TEST_SOURCE),
+      }))
     },
-    transactions: async () => (coordinator === undefined ? [] : [{ transactionalId: 'shop', producerId: 7n, ...coordinator }]),
+    transactions: async () =>
+      coordinator === undefined ? [] : [{ transactionalId: 'shop', producerId: 7n, ...coordinator }],
     configs: async () => {
       const values = new Map([
         ['authorizer.class.name', authorizer],
         ['transaction.max.timeout.ms', longest],
       ])
-      return new Map([['1', authorizer === 'hidden' ? unknown('CLUSTER_AUTHORIZATION_FAILED', TEST_SOURCE) : known(values, TEST_SOURCE)]])
+      return new Map([
+        [
+          '1',
+          authorizer === 'hidden' ? unknown('CLUSTER_AUTHORIZATION_FAILED', TEST_SOURCE) : known(values, TEST_SOURCE),
+        ],
+      ])
     },
   }
   return { kafka: kafka as unknown as KafkaReader, asked }
@@ -54,13 +70,27 @@ const reader = ({
 const look = async (world: World) => {
   const { kafka, asked } = reader(world)
   const found = await readOpenTransactions(kafka, view, { now: () => SURVEY_TIME }, never)
-  return { found, asked, hanging: listHangingTransactions({ ...makeHealthySurvey(), transactions: asKnown(found) }).map(({ partition }) => partition) }
+  return {
+    found,
+    asked,
+    hanging: listHangingTransactions({ ...makeHealthySurvey(), transactions: asKnown(found) }).map(
+      ({ partition }) => partition,
+    ),
+  }
 }
 
 describe('an open transaction', () => {
   it.each<readonly [string, World, readonly string[]]>([
-    ['whose coordinator has the partition', { coordinator: { state: 'Ongoing', partitions: ['orders-3', 'orders-4'] } }, []],
-    ['whose producer goes on with other partitions', { coordinator: { state: 'Ongoing', partitions: ['orders-4'] } }, ['orders-3']],
+    [
+      'whose coordinator has the partition',
+      { coordinator: { state: 'Ongoing', partitions: ['orders-3', 'orders-4'] } },
+      [],
+    ],
+    [
+      'whose producer goes on with other partitions',
+      { coordinator: { state: 'Ongoing', partitions: ['orders-4'] } },
+      ['orders-3'],
+    ],
     ['that no coordinator knows', {}, ['orders-3']],
     ['that ended while it was looked at', { openFor: 1 }, []],
     ['of a Kafka that tells no partitions, still going', { coordinator: { state: 'Ongoing' } }, []],
@@ -83,18 +113,27 @@ describe('an open transaction', () => {
     [1, '900000', false],
     [16, '900000', 'unclear'],
     [16, '3600000', false],
-  ])('before Kafka 3.0, where no coordinator lists it, is judged by its age alone: %i min', async (age, longest, hangs) => {
-    const { kafka } = reader({ lastTimestamp: SURVEY_TIME - age * 60_000, longest })
-    const old = { ...kafka, transactions: async () => Promise.reject(new KdrError('too old', { code: 'api-not-offered' })) }
-    expect(await readOpenTransactions(old, view, { now: () => SURVEY_TIME }, never)).toMatchObject([{ hangs }])
-  })
+  ])(
+    'before Kafka 3.0, where no coordinator lists it, is judged by its age alone: %i min',
+    async (age, longest, hangs) => {
+      const { kafka } = reader({ lastTimestamp: SURVEY_TIME - age * 60_000, longest })
+      const old = {
+        ...kafka,
+        transactions: async () => Promise.reject(new KdrError('too old', { code: 'api-not-offered' })),
+      }
+      expect(await readOpenTransactions(old, view, { now: () => SURVEY_TIME }, never)).toMatchObject([{ hangs }])
+    },
+  )
 
   it('is unknown, and says why, where a leader does not tell its producers', async () => {
     const { kafka } = reader({})
     const denied = {
       ...kafka,
-      producers: async (rows: readonly TopicPartition[]) => rows.map((at) => ({ ...at, producers: unknown('TOPIC_AUTHORIZATION_FAILED', TEST_SOURCE) })),
+      producers: async (rows: readonly TopicPartition[]) =>
+        rows.map((at) => ({ ...at, producers: unknown('TOPIC_AUTHORIZATION_FAILED', TEST_SOURCE) })),
     }
-    await expect(readOpenTransactions(denied, view, { now: () => SURVEY_TIME }, never)).rejects.toThrow('orders-3: TOPIC_AUTHORIZATION_FAILED')
+    await expect(readOpenTransactions(denied, view, { now: () => SURVEY_TIME }, never)).rejects.toThrow(
+      'orders-3: TOPIC_AUTHORIZATION_FAILED',
+    )
   })
 })

@@ -1,4 +1,5 @@
-// The deadline of a survey grows with the cluster and while brokers answer pings, unless the operator chose it. Time is virtual.
+// The deadline of a survey grows with the cluster and while brokers answer pings, unless the operator chose it. Time is
+// virtual.
 import { describe, expect, it } from 'vitest'
 import { STANDARD_ASPECTS } from '../../../src/model/survey.ts'
 import type { ReadPorts } from '../../../src/ports/world.ts'
@@ -13,9 +14,17 @@ const never = new AbortController().signal
 const [LARGE, DEADLINE] = [4000, seconds(1)]
 
 const stage = (partitions: number, delays: Readonly<Record<string, Millis>>, more: Partial<SurveySettings> = {}) => {
-  const simulation = createSimulation({ seed: 1, mode: 'kraft', topics: [{ name: 'orders', partitions, configs: {} }], groups: [] })
+  const simulation = createSimulation({
+    seed: 1,
+    mode: 'kraft',
+    topics: [{ name: 'orders', partitions, configs: {} }],
+    groups: [],
+  })
   const ports: ReadPorts = withKafkaDelays(simulation.ports, delays)
-  return { simulation, observe: createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: [], deadline: DEADLINE, ...more }) }
+  return {
+    simulation,
+    observe: createSurveyTaker(ports, { endpoints: simulation.endpoints, zookeeper: [], deadline: DEADLINE, ...more }),
+  }
 }
 
 describe('the limits of a survey', () => {
@@ -63,7 +72,10 @@ describe('slow contents, without an earlier survey', () => {
     ['are given up at --timeout', LARGE, true, false],
   ])('%s', async (_, partitions, fixed, known) => {
     const { observe } = stage(partitions, { offsets: seconds(2), acls: seconds(2) }, { fixed })
-    expect(await observe(['contents', 'rights'], null, never, undefined, ['orders'])).toMatchObject({ contents: { known }, rights: { known } })
+    expect(await observe(['contents', 'rights'], null, never, undefined, ['orders'])).toMatchObject({
+      contents: { known },
+      rights: { known },
+    })
   })
 })
 

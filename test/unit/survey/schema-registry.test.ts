@@ -8,7 +8,12 @@ import { asKnown, makeHealthySurvey, makeNode } from '../../helpers/survey.ts'
 const clock = { deadline: (_: number, outer: AbortSignal) => outer } as never
 
 /** `host` leads the group. Every request to any URL is answered and recorded. */
-const look = async (urls: readonly string[], addresses: readonly string[], host = 'elsewhere', more: Partial<ClusterNode> = {}) => {
+const look = async (
+  urls: readonly string[],
+  addresses: readonly string[],
+  host = 'elsewhere',
+  more: Partial<ClusterNode> = {},
+) => {
   const asked: string[] = []
   const identity = { host, port: 8081, scheme: 'http', master_eligibility: true }
   const bytes = (value: object) => Buffer.from(JSON.stringify(value))
@@ -21,15 +26,28 @@ const look = async (urls: readonly string[], addresses: readonly string[], host 
       mode: async () => null,
     },
     kafka: {
-      describeGroup: async () => ({ state: 'Stable', members: [{ metadata: bytes(identity), assignment: bytes({ error: 0, master_identity: identity }) }] }),
+      describeGroup: async () => ({
+        state: 'Stable',
+        members: [{ metadata: bytes(identity), assignment: bytes({ error: 0, master_identity: identity }) }],
+      }),
     },
   } as never
-  const members: readonly ClusterNode[] = addresses.map((address, at) => makeNode(`registry-${at}`, ['schema-registry'], at, { addresses: [address], ...more }))
+  const members: readonly ClusterNode[] = addresses.map((address, at) =>
+    makeNode(`registry-${at}`, ['schema-registry'], at, { addresses: [address], ...more }),
+  )
   const stage = { clock, surveySignal: new AbortController().signal, timeout: 1000, readsSchemas: false }
-  const found = await readRegistryView({ ...stage, ports, settings: { ...DEFAULT_REGISTRY_SURVEY, urls } }, asKnown(members))
+  const found = await readRegistryView(
+    { ...stage, ports, settings: { ...DEFAULT_REGISTRY_SURVEY, urls } },
+    asKnown(members),
+  )
   if (!found.known || found.value === null) throw new Error('no registry was seen')
   const { instances, leader } = found.value
-  return { nodes: instances.map((instance) => instance.member), leader: leader.known ? leader.value?.url : leader.why, asked, view: found.value }
+  return {
+    nodes: instances.map((instance) => instance.member),
+    leader: leader.known ? leader.value?.url : leader.why,
+    asked,
+    view: found.value,
+  }
 }
 
 describe('the URL of a Schema Registry', () => {
@@ -45,13 +63,20 @@ describe('the URL of a Schema Registry', () => {
   })
 
   it('is that of no node on another port or host', async () => {
-    expect((await look(['http://[fd00::7]:8081'], ['[fd00::7]:8082', '[fd00::8]:8081'])).nodes).toEqual([null, 'registry-0', 'registry-1'])
+    expect((await look(['http://[fd00::7]:8081'], ['[fd00::7]:8082', '[fd00::8]:8081'])).nodes).toEqual([
+      null,
+      'registry-0',
+      'registry-1',
+    ])
   })
 })
 
 it('is looked for in the topic and the group that its instances are configured with', async () => {
   const settings = asKnown({ 'kafkastore.topic': 'Prod_schemas', 'schema.registry.group.id': 'prod' })
-  expect((await look([], ['registry:8081'], 'registry', { configured: settings })).view).toMatchObject({ topic: 'Prod_schemas', group: 'prod' })
+  expect((await look([], ['registry:8081'], 'registry', { configured: settings })).view).toMatchObject({
+    topic: 'Prod_schemas',
+    group: 'prod',
+  })
   expect((await look([], ['registry:8081'])).view).toMatchObject({ topic: '_schemas', group: 'schema-registry' })
 })
 

@@ -1,4 +1,5 @@
-// Whose znodes they are, where several clusters share an ensemble; and what `srvr` alone, the only word allowed by default, tells.
+// Whose znodes they are, where several clusters share an ensemble; and what `srvr` alone, the only word allowed by
+// default, tells.
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../src/errors.ts'
 import { type Known, known, unknown } from '../../../src/model/known.ts'
@@ -10,7 +11,10 @@ import { buildZooKeeperView, readZooKeeper, resolveZooKeeperAddresses } from '..
 import { asKnown, makeNode } from '../../helpers/survey.ts'
 
 const never = new AbortController().signal
-const stage = { clock: { monotonic: () => 0, deadline: (_: number, outer: AbortSignal) => outer } as never, surveySignal: never }
+const stage = {
+  clock: { monotonic: () => 0, deadline: (_: number, outer: AbortSignal) => outer } as never,
+  surveySignal: never,
+}
 const SERVERS = ['zk1:2181', 'zk2:2181', 'zk3:2181']
 
 const cluster = (chroot: string, id: string): Record<string, string> => ({
@@ -25,7 +29,11 @@ const refused = (path: string) => new KdrError(`ZooKeeper does not let kdr read 
 /** As the adapter has it, over znodes in memory. */
 const zooKeeper = (
   data: Readonly<Record<string, string>>,
-  { chroot = null as string | null, hidden = /^$/, srvr = ['leader', 'follower', 'follower'] as readonly (string | null)[] } = {},
+  {
+    chroot = null as string | null,
+    hidden = /^$/,
+    srvr = ['leader', 'follower', 'follower'] as readonly (string | null)[],
+  } = {},
 ): ZooKeeperReader => {
   const paths = Object.keys({ ...data, '/zookeeper/quota': '' })
   const all: ZNodeReader = {
@@ -38,7 +46,9 @@ const zooKeeper = (
     children: async (path) => {
       if (hidden.test(path)) throw refused(path)
       const folder = path === '/' ? '/' : `${path}/`
-      const below = paths.filter((each) => each.startsWith(folder)).map((each) => each.slice(folder.length).split('/')[0] ?? '')
+      const below = paths
+        .filter((each) => each.startsWith(folder))
+        .map((each) => each.slice(folder.length).split('/')[0] ?? '')
       return below.length === 0 && data[path] === undefined ? null : [...new Set(below)]
     },
   }
@@ -51,7 +61,9 @@ const zooKeeper = (
   )
   return {
     fourLetterWord: async (word) =>
-      word === 'srvr' ? words : new Map(SERVERS.map((server) => [server, unknown('mntr is not in its 4lw.commands.whitelist', server)])),
+      word === 'srvr'
+        ? words
+        : new Map(SERVERS.map((server) => [server, unknown('mntr is not in its 4lw.commands.whitelist', server)])),
     get: (path, signal) => all.get(`${root ?? ''}${path}`, signal),
     children: (path, signal) => all.children(`${root ?? ''}${path}`, signal),
     ensemble: {
@@ -68,10 +80,18 @@ const zooKeeper = (
 }
 
 const zookeepers = [1, 2, 3].map((id) => makeNode(`zk${id}`, ['zookeeper'], id, { addresses: [`zk${id}:2181`] }))
-const broker = (more: Partial<ClusterNode> = {}): ClusterNode => makeNode('kafka1', ['broker'], 1, { volumes: [], ...more })
+const broker = (more: Partial<ClusterNode> = {}): ClusterNode =>
+  makeNode('kafka1', ['broker'], 1, { volumes: [], ...more })
 
-const look = async (zk: ZooKeeperReader, answered: string | null, members: readonly ClusterNode[] = [...zookeepers, broker()]) => {
-  const read = await readZooKeeper(stage, zk, SERVERS, 1000, { members: asKnown(members), clusterId: Promise.resolve(answered) })
+const look = async (
+  zk: ZooKeeperReader,
+  answered: string | null,
+  members: readonly ClusterNode[] = [...zookeepers, broker()],
+) => {
+  const read = await readZooKeeper(stage, zk, SERVERS, 1000, {
+    members: asKnown(members),
+    clusterId: Promise.resolve(answered),
+  })
   return buildZooKeeperView(read, SERVERS, asKnown(members))
 }
 
@@ -79,8 +99,15 @@ describe('a cluster below a chroot', () => {
   const shared = { ...cluster('/kafka', 'mine'), ...cluster('/teams/other', 'theirs'), '/hbase/rs': '' }
 
   it('is found by the cluster.id that its brokers answer with', async () => {
-    expect(await look(zooKeeper(shared), 'mine')).toMatchObject({ chroot: '/kafka', clusterId: { value: 'mine' }, brokerIds: { value: [1] } })
-    expect(await look(zooKeeper(shared), 'theirs')).toMatchObject({ chroot: '/teams/other', clusterId: { value: 'theirs' } })
+    expect(await look(zooKeeper(shared), 'mine')).toMatchObject({
+      chroot: '/kafka',
+      clusterId: { value: 'mine' },
+      brokerIds: { value: [1] },
+    })
+    expect(await look(zooKeeper(shared), 'theirs')).toMatchObject({
+      chroot: '/teams/other',
+      clusterId: { value: 'theirs' },
+    })
   })
 
   it('is found beside another one at the root, and where the configuration names the wrong place', async () => {
@@ -92,7 +119,10 @@ describe('a cluster below a chroot', () => {
 
   it("is found by the brokers' own zookeeper.connect where none of them answers", async () => {
     const members = [...zookeepers, broker({ zookeeperConnect: 'zk1:2181,zk2:2181/teams/other/' })]
-    expect(await look(zooKeeper(shared), null, members)).toMatchObject({ chroot: '/teams/other', clusterId: { value: 'theirs' } })
+    expect(await look(zooKeeper(shared), null, members)).toMatchObject({
+      chroot: '/teams/other',
+      clusterId: { value: 'theirs' },
+    })
   })
 
   it('is not guessed among several, and not lost: nothing of it is known', async () => {
@@ -105,10 +135,17 @@ describe('a cluster below a chroot', () => {
   })
 
   it.each([
-    ['part of the tree may not be read', zooKeeper({ '/secret/a': '' }, { hidden: /^\/secret/ }), [...zookeepers, broker()]],
+    [
+      'part of the tree may not be read',
+      zooKeeper({ '/secret/a': '' }, { hidden: /^\/secret/ }),
+      [...zookeepers, broker()],
+    ],
     ['the ZooKeeper may be another one', zooKeeper({}), [broker()]],
   ])('is unknown, never lost, where %s', async (_, zk, members) => {
-    expect((await look(zk, 'mine', members)).clusterId).toMatchObject({ known: false, why: expect.stringContaining('if the cluster uses a chroot') })
+    expect((await look(zk, 'mine', members)).clusterId).toMatchObject({
+      known: false,
+      why: expect.stringContaining('if the cluster uses a chroot'),
+    })
   })
 
   it("is lost where the cluster's own ensemble was looked through and has it nowhere", async () => {
@@ -119,7 +156,10 @@ describe('a cluster below a chroot', () => {
 
 describe('a broker that registered an IPv6 address', () => {
   it('has it in brackets, as its node has', async () => {
-    const data = { ...cluster('', 'mine'), '/brokers/ids/1': JSON.stringify({ endpoints: ['PLAINTEXT://[fd00::7]:9092'] }) }
+    const data = {
+      ...cluster('', 'mine'),
+      '/brokers/ids/1': JSON.stringify({ endpoints: ['PLAINTEXT://[fd00::7]:9092'] }),
+    }
     const { registrations } = await readZooKeeper(stage, zooKeeper(data), SERVERS, 1000)
     expect(registrations).toMatchObject({ value: [{ id: 1, endpoints: ['[fd00::7]:9092'] }] })
   })
@@ -135,10 +175,22 @@ describe('ZooKeepers', () => {
 
   it('of the same set are all asked where the configuration names one of them, and those of another set are not', () => {
     const set = (name: string) =>
-      asKnown({ kind: 'StatefulSet', name, version: '1', replicas: 3, first: 0, ordered: true, deletesClaims: { whenScaled: false, whenDeleted: false } })
+      asKnown({
+        kind: 'StatefulSet',
+        name,
+        version: '1',
+        replicas: 3,
+        first: 0,
+        ordered: true,
+        deletesClaims: { whenScaled: false, whenDeleted: false },
+      })
     const own = zookeepers.map((each) => ({ ...each, workload: set('zk') }))
     const other = makeNode('solr-zk-0', ['zookeeper'], 1, { addresses: ['solr-zk-0:2181'], workload: set('solr-zk') })
-    expect(resolveZooKeeperAddresses(['zk2:2281'], asKnown([...own, other]))).toEqual(['zk2:2281', 'zk1:2281', 'zk3:2281'])
+    expect(resolveZooKeeperAddresses(['zk2:2281'], asKnown([...own, other]))).toEqual([
+      'zk2:2281',
+      'zk1:2281',
+      'zk3:2281',
+    ])
     expect(resolveZooKeeperAddresses(SERVERS, asKnown([...own, other]))).toEqual(SERVERS)
   })
 
@@ -149,7 +201,10 @@ describe('ZooKeepers', () => {
   })
 
   it('are not known to be in sync where the leader did not say so', async () => {
-    expect(isEnsembleInSync(await look(zooKeeper(cluster('', 'mine'), { srvr: [null, 'follower', 'follower'] }), 'mine')).known).toBe(false)
+    expect(
+      isEnsembleInSync(await look(zooKeeper(cluster('', 'mine'), { srvr: [null, 'follower', 'follower'] }), 'mine'))
+        .known,
+    ).toBe(false)
   })
 
   const config = (more = '') => ({
@@ -165,14 +220,18 @@ describe('ZooKeepers', () => {
 
   it('are no lost quorum in the moment in which one leads and the others do not serve yet', async () => {
     const out = 'This ZooKeeper instance is not currently serving requests'
-    const words = (texts: readonly string[]) => new Map(SERVERS.map((server, at) => [server, known(texts[at] ?? '', server)]))
+    const words = (texts: readonly string[]) =>
+      new Map(SERVERS.map((server, at) => [server, known(texts[at] ?? '', server)]))
     const nothing = unknown('not read', 'ZooKeeper')
     const read = (texts: readonly string[]) => ({
       words: asKnown({ srvr: words(texts), mntr: words([]) }),
       ...{ registrations: nothing, clusterId: nothing, controller: nothing, migrating: nothing, topics: nothing },
     })
     expect(buildZooKeeperView(read([out, out, 'Mode: leader']), SERVERS, asKnown(zookeepers)).quorum.known).toBe(false)
-    expect(buildZooKeeperView(read([out, out, out]), SERVERS, asKnown(zookeepers)).quorum).toMatchObject({ known: true, value: false })
+    expect(buildZooKeeperView(read([out, out, out]), SERVERS, asKnown(zookeepers)).quorum).toMatchObject({
+      known: true,
+      value: false,
+    })
   })
 
   it('behind a single name hold their quorum as long as it serves', async () => {
@@ -181,19 +240,35 @@ describe('ZooKeepers', () => {
     const fourLetterWord = async () => new Map(one.map((server) => [server, known('Mode: follower\n', server)]))
     const read = await readZooKeeper(stage, { ...zk, fourLetterWord }, one, 1000)
     expect(buildZooKeeperView(read, one, asKnown([broker()])).quorum).toMatchObject({ known: true, value: true })
-    const out = async () => new Map(one.map((server) => [server, known('This ZooKeeper instance is not currently serving requests', server)]))
-    const lost = { ...(await readZooKeeper(stage, { ...zk, fourLetterWord: out }, one, 1000)), votes: unknown('no session', 'ZooKeeper') }
+    const out = async () =>
+      new Map(one.map((server) => [server, known('This ZooKeeper instance is not currently serving requests', server)]))
+    const lost = {
+      ...(await readZooKeeper(stage, { ...zk, fourLetterWord: out }, one, 1000)),
+      votes: unknown('no session', 'ZooKeeper'),
+    }
     expect(buildZooKeeperView(lost, one, asKnown([broker()])).quorum).toMatchObject({ known: true, value: false })
   })
 
   it('have their configured number of votes before 3.5, for any volume claims that were left behind', async () => {
     const servers = SERVERS.map((_, at) => `zk${at + 1}:2888:3888`).join(';')
     const told = zookeepers.map((each) => ({ ...each, configured: asKnown({ servers }) }))
-    const claims = ['old-3', 'old-4'].map((name) => ({ ...(told[0] as ClusterNode), name, addresses: [`${name}:2181`], state: asKnown('stopped' as const) }))
+    const claims = ['old-3', 'old-4'].map((name) => ({
+      ...(told[0] as ClusterNode),
+      name,
+      addresses: [`${name}:2181`],
+      state: asKnown('stopped' as const),
+    }))
     const all = [...SERVERS, ...claims.flatMap(({ addresses }) => addresses)]
     const read = await readZooKeeper(stage, zooKeeper(cluster('', 'mine')), SERVERS, 1000)
-    expect(buildZooKeeperView(read, all, asKnown([...told, ...claims]))).toMatchObject({ majority: { value: 2 }, votes: { value: 3 }, quorum: { value: true } })
-    expect(buildZooKeeperView(read, all, asKnown([...zookeepers, ...claims]))).toMatchObject({ majority: { value: 3 }, votes: { known: false } })
+    expect(buildZooKeeperView(read, all, asKnown([...told, ...claims]))).toMatchObject({
+      majority: { value: 2 },
+      votes: { value: 3 },
+      quorum: { value: true },
+    })
+    expect(buildZooKeeperView(read, all, asKnown([...zookeepers, ...claims]))).toMatchObject({
+      majority: { value: 3 },
+      votes: { known: false },
+    })
   })
 
   it('with weights or groups have no majority that can be counted', async () => {
@@ -210,6 +285,9 @@ describe('the record of a cluster with zookeeper.set.acl', () => {
     const read = await readZooKeeper(stage, secured, SERVERS, 1000, { members, clusterId: Promise.resolve('mine') })
     const table = await readZnodePartitionTable({ ...stage, timeLeft: () => 1000 }, secured, read, members)
     expect(table.known && [...table.value.rows()]).toMatchObject([{ topic: 'orders', isr: [1], leader: 1 }])
-    expect(table.known && table.value.topics[0]?.uncleanElection).toMatchObject({ known: false, why: expect.stringContaining('/config/brokers') })
+    expect(table.known && table.value.topics[0]?.uncleanElection).toMatchObject({
+      known: false,
+      why: expect.stringContaining('/config/brokers'),
+    })
   })
 })

@@ -10,14 +10,21 @@ import { Metadata } from '../messages/metadata.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
 import { formatKafkaError, getKafkaErrorName } from '../protocol/error-codes.ts'
 
-/** An error that Kafka itself answered: for example, a listener without SASL answers a login with ILLEGAL_SASL_STATE. */
-const isProtocolError = (error: unknown): boolean => error instanceof KdrError && error.cause instanceof Error && error.cause.name === 'KafkaJSProtocolError'
+/**
+ * An error that Kafka itself answered: for example, a listener without SASL answers a login with ILLEGAL_SASL_STATE.
+ */
+const isProtocolError = (error: unknown): boolean =>
+  error instanceof KdrError && error.cause instanceof Error && error.cause.name === 'KafkaJSProtocolError'
 
-/** A refused login comes after an answer to ApiVersions: the broker is ready. A failed TLS handshake proves nothing: `silent`. */
+/**
+ * A refused login comes after an answer to ApiVersions: the broker is ready. A failed TLS handshake proves nothing:
+ * `silent`.
+ */
 const toFailedPing = (endpoint: string, error: unknown): BrokerPing => {
   const detail = errorMessage(error)
   const code = errorCode(error)
-  if (isProtocolError(error) && code !== 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
+  if (isProtocolError(error) && code !== 'authentication-failed')
+    return { endpoint, answer: 'ready', id: null, detail, loginRefused: true }
   if (code === 'closed') throw error
   if (code === 'authentication-failed') return { endpoint, answer: 'ready', id: null, detail }
   return { endpoint, answer: code === 'broker-refused' ? 'refused' : 'silent', id: null, detail }
@@ -36,7 +43,10 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
     const id = brokers.find((broker) => formatBrokerEndpoint(broker) === endpoint)?.id ?? null
     // A broker lists no broker, either, on a listener that it does not advertise. But then it knows the controller.
     const uninformed = brokers.length === 0 && controllerId < 0 ? { uninformed: true as const } : {}
-    return { ping: { endpoint, answer: 'ready', id, ...uninformed, detail: 'answered ApiVersions and Metadata' }, broke: false }
+    return {
+      ping: { endpoint, answer: 'ready', id, ...uninformed, detail: 'answered ApiVersions and Metadata' },
+      broke: false,
+    }
   } catch (error) {
     signal.throwIfAborted()
     return { ping: toFailedPing(endpoint, error), broke: hasCode(error, 'broker-refused', 'broker-unreachable') }
@@ -44,7 +54,11 @@ const pingOnce = async (cluster: ClusterClient, endpoint: string, signal: AbortS
 }
 
 /** Retries after a broken connection: only a failed new connection proves that no program listens. */
-export const pingBrokers = (cluster: ClusterClient, endpoints: readonly string[], signal: AbortSignal): Promise<readonly BrokerPing[]> =>
+export const pingBrokers = (
+  cluster: ClusterClient,
+  endpoints: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly BrokerPing[]> =>
   Promise.all(
     endpoints.map(async (endpoint) => {
       signal.throwIfAborted()
@@ -55,7 +69,11 @@ export const pingBrokers = (cluster: ClusterClient, endpoints: readonly string[]
 
 const toByteCount = (bytes: bigint): number | null => (bytes < 0n ? null : Number(bytes))
 
-const readBrokerLogDirs = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<readonly LogDir[]>> =>
+const readBrokerLogDirs = (
+  cluster: ClusterClient,
+  endpoint: string,
+  signal: AbortSignal,
+): Promise<Known<readonly LogDir[]>> =>
   readOrUnknown(`DescribeLogDirs from ${endpoint}`, signal, async (by) => {
     const { error, dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'none', signal)
     if (error !== 0) return unknown(formatKafkaError(error), by)
@@ -77,18 +95,28 @@ export const describeLogDirs = async (
   const endpoints = await cluster.brokerEndpoints(signal)
   const read = async (id: number) => {
     const endpoint = endpoints.get(id)
-    return [id, endpoint === undefined ? unknown(`broker ${id} is not registered`, 'Metadata') : await readBrokerLogDirs(cluster, endpoint, signal)] as const
+    return [
+      id,
+      endpoint === undefined
+        ? unknown(`broker ${id} is not registered`, 'Metadata')
+        : await readBrokerLogDirs(cluster, endpoint, signal),
+    ] as const
   }
   return new Map(await Promise.all(brokers.map(read)))
 }
 
 /** Bytes of each partition on its largest replica, from the brokers that answer. */
-export const readPartitionSizes = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<string, number>> => {
+export const readPartitionSizes = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, number>> => {
   const sizes = new Map<string, number>()
   const endpoints = await cluster.brokerEndpoints(signal)
   await Promise.all(
     Array.from(endpoints.values(), async (endpoint) => {
-      const { dirs } = await cluster.request(endpoint, 'disk', DescribeLogDirs, 'all', signal).catch(unlessAborted(signal, () => ({ dirs: [] })))
+      const { dirs } = await cluster
+        .request(endpoint, 'disk', DescribeLogDirs, 'all', signal)
+        .catch(unlessAborted(signal, () => ({ dirs: [] })))
       for (const { topics, sizes: all } of dirs)
         for (const [at, topic] of topics.entries()) {
           const rows = all[at] ?? []
@@ -105,8 +133,8 @@ export const readPartitionSizes = async (cluster: ClusterClient, signal: AbortSi
 const [PRODUCE_API_KEY, FETCH_API_KEY, LIST_OFFSETS_API_KEY] = [0, 1, 2]
 
 /**
- * The newest release that offers no more than these API versions, by ApiKeys of each release. Releases with the same versions cannot be told apart: 3.1 to 3.4,
- * 3.5 and 3.6. null: 4.2 or later.
+ * The newest release that offers no more than these API versions, by ApiKeys of each release. Releases with the same
+ * versions cannot be told apart: 3.1 to 3.4, 3.5 and 3.6. null: 4.2 or later.
  */
 export const inferKafkaRelease = (versions: ApiVersionRanges): string | null => {
   const offers = (api: number, version: number): boolean => (versions[api]?.maxVersion ?? -1) >= version
@@ -118,7 +146,11 @@ export const inferKafkaRelease = (versions: ApiVersionRanges): string | null => 
   return offers(LIST_OFFSETS_API_KEY, 7) ? '3.0' : '2.8'
 }
 
-const readBrokerFacts = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<BrokerServerInfo>> =>
+const readBrokerFacts = (
+  cluster: ClusterClient,
+  endpoint: string,
+  signal: AbortSignal,
+): Promise<Known<BrokerServerInfo>> =>
   readOrUnknown(`ApiVersions from ${endpoint}`, signal, async (by) => {
     const link = cluster.link(endpoint, PING_LANE)
     const versions = await link.versions(signal)
@@ -126,7 +158,14 @@ const readBrokerFacts = (cluster: ClusterClient, endpoint: string, signal: Abort
   })
 
 /** Throws `no-broker-answered`. */
-export const readAllBrokerFacts = async (cluster: ClusterClient, signal: AbortSignal): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>> => {
+export const readAllBrokerFacts = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<number, Known<BrokerServerInfo>>> => {
   const brokers = await cluster.brokerEndpoints(signal)
-  return new Map(await Promise.all(Array.from(brokers, async ([id, endpoint]) => [id, await readBrokerFacts(cluster, endpoint, signal)] as const)))
+  return new Map(
+    await Promise.all(
+      Array.from(brokers, async ([id, endpoint]) => [id, await readBrokerFacts(cluster, endpoint, signal)] as const),
+    ),
+  )
 }

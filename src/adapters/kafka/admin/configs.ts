@@ -7,7 +7,12 @@ import type { ConfigValues } from '../../../ports/kafka.ts'
 import type { DynamicBrokerSettings } from '../../../ports/kafka-backup.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
-import { CONTROLLER_TIMEOUT_MS, openControllerChannel, requestFromController, splitForController } from '../connection/routing.ts'
+import {
+  CONTROLLER_TIMEOUT_MS,
+  openControllerChannel,
+  requestFromController,
+  splitForController,
+} from '../connection/routing.ts'
 import {
   type ConfigResourceType,
   DescribeConfigOverrides,
@@ -22,7 +27,12 @@ const NAMES_PER_REQUEST = 1000
 
 type ConfigsByName = readonly (readonly [string, Known<ConfigValues>])[]
 
-const describeConfigsPage = async (cluster: ClusterClient, endpoint: string, request: DescribeConfigsRequest, signal: AbortSignal): Promise<ConfigsByName> => {
+const describeConfigsPage = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  request: DescribeConfigsRequest,
+  signal: AbortSignal,
+): Promise<ConfigsByName> => {
   const by = `DescribeConfigs from ${endpoint}`
   try {
     const answers = await cluster.request(endpoint, 'configs', DescribeConfigs, request, signal)
@@ -45,7 +55,8 @@ export const readEffectiveConfigs = async (
   if (type === 'topic') {
     const { by: endpoint } = await cluster.metadata([], signal)
     const results = []
-    for (const page of inChunks(names, NAMES_PER_REQUEST)) results.push(...(await describeConfigsPage(cluster, endpoint, { type, names: page, keys }, signal)))
+    for (const page of inChunks(names, NAMES_PER_REQUEST))
+      results.push(...(await describeConfigsPage(cluster, endpoint, { type, names: page, keys }, signal)))
     return new Map(results)
   }
   const endpoints = await cluster.brokerEndpoints(signal)
@@ -59,7 +70,12 @@ export const readEffectiveConfigs = async (
   return new Map(answers.flat())
 }
 
-const readBrokerOverrides = (cluster: ClusterClient, endpoint: string, broker: number | null, signal: AbortSignal): Promise<Known<DynamicBrokerSettings>> =>
+const readBrokerOverrides = (
+  cluster: ClusterClient,
+  endpoint: string,
+  broker: number | null,
+  signal: AbortSignal,
+): Promise<Known<DynamicBrokerSettings>> =>
   readOrUnknown(`DescribeConfigs from ${endpoint}`, signal, async (by) => {
     const request = { type: 'broker' as const, names: [String(broker ?? '')], keys: null }
     const [answer] = await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)
@@ -67,12 +83,20 @@ const readBrokerOverrides = (cluster: ClusterClient, endpoint: string, broker: n
     return knownUnlessRefused(answer, { broker, configs: Object.fromEntries(answer.own) }, by)
   })
 
-/** What was changed at run time: the defaults for all brokers, and each broker's own, which only that broker knows. Throws `no-broker-answered`. */
-export const readDynamicBrokerConfigs = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly DynamicBrokerSettings[]>> => {
+/**
+ * What was changed at run time: the defaults for all brokers, and each broker's own, which only that broker knows.
+ * Throws `no-broker-answered`.
+ */
+export const readDynamicBrokerConfigs = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<Known<readonly DynamicBrokerSettings[]>> => {
   const [{ by }, brokers] = [await cluster.metadata([], signal), await cluster.brokerEndpoints(signal)]
   const answers = await Promise.all([
     readBrokerOverrides(cluster, by, null, signal),
-    ...[...brokers].sort(([a], [b]) => a - b).map(([id, endpoint]) => readBrokerOverrides(cluster, endpoint, id, signal)),
+    ...[...brokers]
+      .sort(([a], [b]) => a - b)
+      .map(([id, endpoint]) => readBrokerOverrides(cluster, endpoint, id, signal)),
   ])
   const settings: DynamicBrokerSettings[] = []
   for (const answer of answers) {
@@ -91,10 +115,21 @@ export const alterResourceConfigs = async (
 ): Promise<void> => {
   // An empty name means the default for all brokers, which the controller accepts.
   const isOfOneBroker = resource.type === 'broker' && resource.name !== ''
-  const endpoint = isOfOneBroker ? (await cluster.brokerEndpoints(signal)).get(Number(resource.name)) : await cluster.controller(signal)
-  if (endpoint === undefined) throw new KdrError(`broker ${resource.name} is not registered`, { code: 'broker-not-registered' })
-  const [answer] = await cluster.request(endpoint, 'write', IncrementalAlterConfigs, [{ ...resource, changes }], signal, CONTROLLER_TIMEOUT_MS)
-  if (answer?.error !== 0) throw kafkaResponseError(`configuration of ${resource.type} ${resource.name}`, answer?.error ?? -1, answer?.message)
+  const endpoint = isOfOneBroker
+    ? (await cluster.brokerEndpoints(signal)).get(Number(resource.name))
+    : await cluster.controller(signal)
+  if (endpoint === undefined)
+    throw new KdrError(`broker ${resource.name} is not registered`, { code: 'broker-not-registered' })
+  const [answer] = await cluster.request(
+    endpoint,
+    'write',
+    IncrementalAlterConfigs,
+    [{ ...resource, changes }],
+    signal,
+    CONTROLLER_TIMEOUT_MS,
+  )
+  if (answer?.error !== 0)
+    throw kafkaResponseError(`configuration of ${resource.type} ${resource.name}`, answer?.error ?? -1, answer?.message)
 }
 
 /** Kafka's error text for each topic whose settings it refused to change. Setting a value twice does no harm. */
@@ -131,7 +166,13 @@ export const readTopicOverrides = async (
   const found = new Map<string, Known<ConfigValues>>()
   for (const names of inChunks(topics, OVERRIDES_PER_REQUEST)) {
     try {
-      for (const answer of await cluster.request(endpoint, 'configs', DescribeConfigOverrides, { type: 'topic', names, keys: null }, signal))
+      for (const answer of await cluster.request(
+        endpoint,
+        'configs',
+        DescribeConfigOverrides,
+        { type: 'topic', names, keys: null },
+        signal,
+      ))
         found.set(answer.name, knownUnlessRefused(answer, answer.own, by))
     } catch (error) {
       signal.throwIfAborted()

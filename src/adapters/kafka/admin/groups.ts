@@ -11,8 +11,22 @@ import { seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import type { ClusterClient } from '../connection/cluster.ts'
 import { joinErrorMessages, settleAll } from '../connection/failures.ts'
-import { type CoordinatorView, findGroupCoordinator, findGroupRoutes, listRefusedRows, probeCoordinators, readCoordinatorView } from '../connection/routing.ts'
-import { DescribeGroups, type ListedGroup, ListGroups, OffsetCommit, OffsetFetch, type OffsetFetchGroup } from '../messages/groups.ts'
+import {
+  type CoordinatorView,
+  findGroupCoordinator,
+  findGroupRoutes,
+  listRefusedRows,
+  probeCoordinators,
+  readCoordinatorView,
+} from '../connection/routing.ts'
+import {
+  DescribeGroups,
+  type ListedGroup,
+  ListGroups,
+  OffsetCommit,
+  OffsetFetch,
+  type OffsetFetchGroup,
+} from '../messages/groups.ts'
 import { DESCRIBE_OPERATION_BIT, DescribeCluster } from '../messages/security.ts'
 import { COORDINATOR_RETRY_CODES, getKafkaErrorName, throwOnKafkaError } from '../protocol/error-codes.ts'
 import type { ResponseStatus } from '../protocol/message.ts'
@@ -20,10 +34,12 @@ import type { ResponseStatus } from '../protocol/message.ts'
 const COORDINATOR_RETRIES = { every: 250, timeout: seconds(30) }
 const GROUPS_PER_FETCH = 50
 
-const groupsIncompleteError = (why: string, hint?: string): KdrError => new KdrError(why, { code: 'groups-incomplete', ...omitUndefined({ hint }) })
+const groupsIncompleteError = (why: string, hint?: string): KdrError =>
+  new KdrError(why, { code: 'groups-incomplete', ...omitUndefined({ hint }) })
 
 /**
- * Without DESCRIBE on the cluster, brokers hide groups that the principal may not describe (KafkaApis.handleListGroupsRequest).
+ * Without DESCRIBE on the cluster, brokers hide groups that the principal may not describe
+ * (KafkaApis.handleListGroupsRequest).
  */
 const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<void> => {
   const { error, message, operations } = await cluster.request(endpoint, 'read', DescribeCluster, null, signal)
@@ -37,7 +53,11 @@ const assertAllGroupsVisible = async (cluster: ClusterClient, endpoint: string, 
 
 const RETRY = 'retried'
 
-const listBrokerGroups = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<readonly ListedGroup[] | typeof RETRY> => {
+const listBrokerGroups = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  signal: AbortSignal,
+): Promise<readonly ListedGroup[] | typeof RETRY> => {
   const { error, groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
   if (COORDINATOR_RETRY_CODES.includes(error)) return RETRY
   throwOnKafkaError(`ListGroups of ${endpoint}`, error)
@@ -54,14 +74,17 @@ const fetchBrokerOffsets = async (
   const answers = new Map<string, OffsetFetchGroup>()
   const requested = listed.filter(({ protocolType }) => protocolType !== SHARE_GROUP_PROTOCOL).map(({ id }) => id)
   for (const some of inChunks(requested, GROUPS_PER_FETCH)) {
-    for (const answer of await cluster.request(endpoint, 'read', OffsetFetch, some, signal)) answers.set(answer.group, answer)
+    for (const answer of await cluster.request(endpoint, 'read', OffsetFetch, some, signal))
+      answers.set(answer.group, answer)
   }
   const failed = [...answers.values()]
   const fatal = failed.find(({ error }) => error !== 0 && !COORDINATOR_RETRY_CODES.includes(error))
-  if (fatal !== undefined) throw groupsIncompleteError(`cannot read the offsets of group ${fatal.group}: ${getKafkaErrorName(fatal.error)}`)
+  if (fatal !== undefined)
+    throw groupsIncompleteError(`cannot read the offsets of group ${fatal.group}: ${getKafkaErrorName(fatal.error)}`)
   if (failed.some(({ error }) => error !== 0)) return RETRY
   const missing = requested.find((group) => !answers.has(group))
-  if (missing !== undefined) throw groupsIncompleteError(`cannot read the offsets of group ${missing}: the answer lacks the group`)
+  if (missing !== undefined)
+    throw groupsIncompleteError(`cannot read the offsets of group ${missing}: the answer lacks the group`)
   return listed.map(({ id, state, protocolType }) => {
     const offsets = (answers.get(id)?.offsets ?? []).filter(({ offset }) => offset >= 0n)
     return { group: id, state, protocolType, offsets }
@@ -70,14 +93,23 @@ const fetchBrokerOffsets = async (
 
 type GroupsByBroker = ReadonlyMap<string, readonly ListedGroup[]>
 
-/** One result for each broker, or `RETRY` if any of them needs a retry. Throws `groups-incomplete` with every failure. */
-const awaitAllBrokers = async <T>(requests: readonly Promise<T | typeof RETRY>[], signal: AbortSignal): Promise<readonly T[] | typeof RETRY> => {
+/**
+ * One result for each broker, or `RETRY` if any of them needs a retry. Throws `groups-incomplete` with every failure.
+ */
+const awaitAllBrokers = async <T>(
+  requests: readonly Promise<T | typeof RETRY>[],
+  signal: AbortSignal,
+): Promise<readonly T[] | typeof RETRY> => {
   const { values, errors } = await settleAll(requests, signal)
   if (errors.length > 0) throw groupsIncompleteError(`cannot read all groups: ${joinErrorMessages(errors)}`)
   return values.includes(RETRY) ? RETRY : (values as T[])
 }
 
-const listGroupsByBroker = async (cluster: ClusterClient, endpoints: Iterable<string>, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRY> => {
+const listGroupsByBroker = async (
+  cluster: ClusterClient,
+  endpoints: Iterable<string>,
+  signal: AbortSignal,
+): Promise<GroupsByBroker | typeof RETRY> => {
   const requested = [...new Set(endpoints)]
   const lists = await awaitAllBrokers(
     requested.map((endpoint) => listBrokerGroups(cluster, endpoint, signal)),
@@ -86,22 +118,38 @@ const listGroupsByBroker = async (cluster: ClusterClient, endpoints: Iterable<st
   return lists === RETRY ? RETRY : new Map(requested.map((endpoint, at) => [endpoint, lists[at] ?? []]))
 }
 
-/** Several brokers list a group while it moves, and some services list all groups at every broker. Then FindCoordinator decides. */
-const assignToCoordinators = async (cluster: ClusterClient, lists: GroupsByBroker, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRY> => {
+/**
+ * Several brokers list a group while it moves, and some services list all groups at every broker. Then FindCoordinator
+ * decides.
+ */
+const assignToCoordinators = async (
+  cluster: ClusterClient,
+  lists: GroupsByBroker,
+  signal: AbortSignal,
+): Promise<GroupsByBroker | typeof RETRY> => {
   const listedBy = new Map<string, { readonly group: ListedGroup; readonly only: string | null }>()
-  for (const [endpoint, groups] of lists) for (const group of groups) listedBy.set(group.id, { group, only: listedBy.has(group.id) ? null : endpoint })
+  for (const [endpoint, groups] of lists)
+    for (const group of groups) listedBy.set(group.id, { group, only: listedBy.has(group.id) ? null : endpoint })
   const coordinators = new Map<ListedGroup, string>()
   for (const { group, only } of listedBy.values()) {
     const found = only ?? (await findGroupCoordinator(cluster, 'read', group.id, signal))
     if (typeof found === 'string') coordinators.set(group, found)
     else if (COORDINATOR_RETRY_CODES.includes(found.error)) return RETRY
-    else throw groupsIncompleteError(`cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(found.error)}`)
+    else
+      throw groupsIncompleteError(`cannot find the coordinator of group ${group.id}: ${getKafkaErrorName(found.error)}`)
   }
   return groupBy(coordinators.keys(), (group) => coordinators.get(group) as string)
 }
 
-/** Every group of the cluster. If Metadata does not show `__consumer_offsets`, every broker must list its groups: the topic may be hidden. */
-const locateAllGroups = async (cluster: ClusterClient, view: CoordinatorView, signal: AbortSignal): Promise<GroupsByBroker | typeof RETRY> => {
+/**
+ * Every group of the cluster. If Metadata does not show `__consumer_offsets`, every broker must list its groups: the
+ * topic may be hidden.
+ */
+const locateAllGroups = async (
+  cluster: ClusterClient,
+  view: CoordinatorView,
+  signal: AbortSignal,
+): Promise<GroupsByBroker | typeof RETRY> => {
   const leaders = view.leaders?.map((leader, partition) => {
     if ('endpoint' in leader) return leader.endpoint
     throw groupsIncompleteError(`cannot read the groups in ${OFFSETS_TOPIC}-${partition}: ${leader.why}`)
@@ -118,7 +166,10 @@ const locateAllGroups = async (cluster: ClusterClient, view: CoordinatorView, si
 
 const buildDeadGroup = (id: string): ListedGroup => ({ id, state: 'Dead', protocolType: '' })
 
-/** Needs only the coordinators of these groups. A group that its coordinator does not know is Dead. null: the cluster never had a group. */
+/**
+ * Needs only the coordinators of these groups. A group that its coordinator does not know is Dead. null: the cluster
+ * never had a group.
+ */
 const locateNamedGroups = async (
   cluster: ClusterClient,
   view: CoordinatorView,
@@ -146,7 +197,10 @@ const tryReadGroupOffsets = async (
   signal: AbortSignal,
 ): Promise<readonly GroupOffsets[] | typeof RETRY> => {
   const view = await readCoordinatorView(cluster, signal)
-  const byBroker = groups === null ? await locateAllGroups(cluster, view, signal) : await locateNamedGroups(cluster, view, groups, signal)
+  const byBroker =
+    groups === null
+      ? await locateAllGroups(cluster, view, signal)
+      : await locateNamedGroups(cluster, view, groups, signal)
   if (byBroker === RETRY) return RETRY
   if (byBroker === null) return (groups ?? []).map((group) => ({ group, state: 'Dead', protocolType: '', offsets: [] }))
   const rows = await awaitAllBrokers(
@@ -157,13 +211,26 @@ const tryReadGroupOffsets = async (
 }
 
 /** Throws `groups-incomplete`, which names the missing groups, and `no-broker-answered`. */
-export const fetchGroupOffsets = async (cluster: ClusterClient, groups: readonly string[] | null, signal: AbortSignal): Promise<readonly GroupOffsets[]> => {
-  const read = await poll(systemClock, () => tryReadGroupOffsets(cluster, groups, signal), { ...COORDINATOR_RETRIES, until: (last) => last !== RETRY, signal })
-  if (read === RETRY) throw groupsIncompleteError(`some group coordinators are still missing or loading after ${COORDINATOR_RETRIES.timeout / 1000} s`)
+export const fetchGroupOffsets = async (
+  cluster: ClusterClient,
+  groups: readonly string[] | null,
+  signal: AbortSignal,
+): Promise<readonly GroupOffsets[]> => {
+  const read = await poll(systemClock, () => tryReadGroupOffsets(cluster, groups, signal), {
+    ...COORDINATOR_RETRIES,
+    until: (last) => last !== RETRY,
+    signal,
+  })
+  if (read === RETRY)
+    throw groupsIncompleteError(
+      `some group coordinators are still missing or loading after ${COORDINATOR_RETRIES.timeout / 1000} s`,
+    )
   return read.toSorted((a, b) => (a.group < b.group ? -1 : 1))
 }
 
-/** Groups of all brokers that answer. Throws `no-broker-answered` only when kdr cannot find out where the brokers are. */
+/**
+ * Groups of all brokers that answer. Throws `no-broker-answered` only when kdr cannot find out where the brokers are.
+ */
 export const listGroupIds = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly string[]> => {
   const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const requests = endpoints.map((endpoint) => cluster.request(endpoint, 'read', ListGroups, null, signal))
@@ -171,33 +238,61 @@ export const listGroupIds = async (cluster: ClusterClient, signal: AbortSignal):
   return [...new Set(values.flatMap(({ groups }) => groups.map(({ id }) => id)))].sort()
 }
 
-/** All commits of a request become one record batch of `__consumer_offsets`, which must fit into its max.message.bytes. */
+/**
+ * All commits of a request become one record batch of `__consumer_offsets`, which must fit into its max.message.bytes.
+ */
 const COMMITS_PER_REQUEST = 200
 /** The coordinator may not know a new topic yet, or its followers may be late (7). Repeating a commit does no harm. */
 const COMMIT_RETRY_CODES = [...COORDINATOR_RETRY_CODES, 3, 7]
 
-const commitWithRetry = async (cluster: ClusterClient, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
+const commitWithRetry = async (
+  cluster: ClusterClient,
+  group: string,
+  offsets: readonly GroupOffset[],
+  signal: AbortSignal,
+): Promise<void> => {
   let left = offsets
   const commitLeft = async (): Promise<ResponseStatus & { readonly what: string }> => {
     const coordinator = await findGroupCoordinator(cluster, 'write', group, signal)
     if (typeof coordinator !== 'string') return { what: `group ${group} has no coordinator`, ...coordinator }
-    const refused = listRefusedRows(left, await cluster.request(coordinator, 'write', OffsetCommit, { group, offsets: left }, signal))
+    const refused = listRefusedRows(
+      left,
+      await cluster.request(coordinator, 'write', OffsetCommit, { group, offsets: left }, signal),
+    )
     left = refused.map(({ row }) => row)
     const worst = refused.find(({ error }) => !COMMIT_RETRY_CODES.includes(error)) ?? refused[0]
     if (worst === undefined) return { what: 'committed', error: 0, message: null }
-    return { what: `cannot commit the offset of ${formatPartition(worst.row)} for group ${group}`, error: worst.error, message: null }
+    return {
+      what: `cannot commit the offset of ${formatPartition(worst.row)} for group ${group}`,
+      error: worst.error,
+      message: null,
+    }
   }
-  const last = await poll(systemClock, commitLeft, { ...COORDINATOR_RETRIES, until: ({ error }) => !COMMIT_RETRY_CODES.includes(error), signal })
+  const last = await poll(systemClock, commitLeft, {
+    ...COORDINATOR_RETRIES,
+    until: ({ error }) => !COMMIT_RETRY_CODES.includes(error),
+    signal,
+  })
   throwOnKafkaError(last.what, last.error, last.message)
 }
 
 /** Throws Kafka's own error by name: `kafka-unknown-member-id` while the group has members. */
-export const commitConsumerOffsets = async (cluster: ClusterClient, group: string, offsets: readonly GroupOffset[], signal: AbortSignal): Promise<void> => {
+export const commitConsumerOffsets = async (
+  cluster: ClusterClient,
+  group: string,
+  offsets: readonly GroupOffset[],
+  signal: AbortSignal,
+): Promise<void> => {
   for (const some of inChunks(offsets, COMMITS_PER_REQUEST)) await commitWithRetry(cluster, group, some, signal)
 }
 
-/** Each broker lists the groups that it coordinates. Throws `groups-incomplete` if one does not answer, and names it. */
-export const listConsumerGroups = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly GroupInfo[]> => {
+/**
+ * Each broker lists the groups that it coordinates. Throws `groups-incomplete` if one does not answer, and names it.
+ */
+export const listConsumerGroups = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<readonly GroupInfo[]> => {
   const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const listAt = async (endpoint: string) => {
     const { error, groups } = await cluster.request(endpoint, 'read', ListGroups, null, signal)
@@ -210,9 +305,14 @@ export const listConsumerGroups = async (cluster: ClusterClient, signal: AbortSi
 }
 
 /** Throws `no-coordinator`. */
-export const describeConsumerGroup = async (cluster: ClusterClient, group: string, signal: AbortSignal): Promise<GroupDescription> => {
+export const describeConsumerGroup = async (
+  cluster: ClusterClient,
+  group: string,
+  signal: AbortSignal,
+): Promise<GroupDescription> => {
   const [route] = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), [group], signal)
-  if (route === undefined || 'why' in route) throw new KdrError(`group ${group} has no coordinator: ${route?.why ?? 'no answer'}`, { code: 'no-coordinator' })
+  if (route === undefined || 'why' in route)
+    throw new KdrError(`group ${group} has no coordinator: ${route?.why ?? 'no answer'}`, { code: 'no-coordinator' })
   const { error, ...described } = await cluster.request(route.endpoint, 'read', DescribeGroups, group, signal)
   throwOnKafkaError(`DescribeGroups of ${group} at ${route.endpoint}`, error)
   return described

@@ -1,6 +1,21 @@
 // The records of the controllers' metadata log, and the state that results from them.
 import { KdrError } from '../../../errors.ts'
-import { bool, i8, i16, i32, i32s, i64, skipped, str, strOrNull, structs, tagged, u16, untagged, uuid } from '../protocol/layout.ts'
+import {
+  bool,
+  i8,
+  i16,
+  i32,
+  i32s,
+  i64,
+  skipped,
+  str,
+  strOrNull,
+  structs,
+  tagged,
+  u16,
+  untagged,
+  uuid,
+} from '../protocol/layout.ts'
 import { WireReader } from '../protocol/wire.ts'
 
 // Records of the controllers' log, as far as they concern partitions, their replicas and their settings.
@@ -22,10 +37,21 @@ type MetadataRecord =
   | { readonly kind: 'topic'; readonly name: string; readonly id: string }
   | { readonly kind: 'topic-removed'; readonly id: string }
   | { readonly kind: 'partition'; readonly topic: string; readonly index: number; readonly state: ImagePartition }
-  | { readonly kind: 'partition-changed'; readonly topic: string; readonly index: number; readonly change: ImagePartitionChange }
+  | {
+      readonly kind: 'partition-changed'
+      readonly topic: string
+      readonly index: number
+      readonly change: ImagePartitionChange
+    }
   /** `topic` empty: for all topics. */
   | { readonly kind: 'elr-cleared'; readonly topic: string }
-  | { readonly kind: 'config'; readonly type: number; readonly resource: string; readonly key: string; readonly value: string | null }
+  | {
+      readonly kind: 'config'
+      readonly type: number
+      readonly resource: string
+      readonly key: string
+      readonly value: string | null
+    }
   | { readonly kind: 'broker'; readonly id: number; readonly fenced: boolean }
   | { readonly kind: 'broker-gone'; readonly id: number }
   | { readonly kind: 'begin' | 'end' | 'abort' }
@@ -81,8 +107,9 @@ const readRegistration = (reader: WireReader, version: number): MetadataRecord =
 const FENCED = 1
 const UNFENCED = -1
 
-const REGISTRATION_CHANGE = untagged({ id: i32, epoch: i64, tags: tagged({ fenced: [0, i8] }) }).map(({ id, tags: { fenced } }): MetadataRecord | null =>
-  fenced === FENCED || fenced === UNFENCED ? { kind: 'broker', id, fenced: fenced === FENCED } : null,
+const REGISTRATION_CHANGE = untagged({ id: i32, epoch: i64, tags: tagged({ fenced: [0, i8] }) }).map(
+  ({ id, tags: { fenced } }): MetadataRecord | null =>
+    fenced === FENCED || fenced === UNFENCED ? { kind: 'broker', id, fenced: fenced === FENCED } : null,
 )
 
 const RECORD_LAYOUTS: Readonly<Record<number, MetadataRecordLayout>> = {
@@ -92,7 +119,13 @@ const RECORD_LAYOUTS: Readonly<Record<number, MetadataRecordLayout>> = {
   3: { newest: 2, read: readPartitionRecord },
   4: {
     newest: 0,
-    read: (reader) => ({ kind: 'config', type: reader.i8(), resource: reader.string(), key: reader.string(), value: reader.nullableString() }),
+    read: (reader) => ({
+      kind: 'config',
+      type: reader.i8(),
+      resource: reader.string(),
+      key: reader.string(),
+      value: reader.nullableString(),
+    }),
   },
   5: { newest: 2, read: (reader) => ({ kind: 'partition-changed', ...PARTITION_CHANGE.read(reader) }) },
   7: { newest: 0, read: (reader) => ({ kind: 'broker', id: reader.i32(), fenced: true }) },
@@ -114,9 +147,12 @@ export const parseMetadataRecord = (value: Buffer): MetadataRecord | null => {
   const layout = RECORD_LAYOUTS[key]
   if (layout === undefined) return null
   if (version > layout.newest)
-    throw new KdrError(`the controllers' log has record ${key} in version ${version}, but kdr knows only up to version ${layout.newest}`, {
-      code: 'metadata-record-unknown',
-    })
+    throw new KdrError(
+      `the controllers' log has record ${key} in version ${version}, but kdr knows only up to version ${layout.newest}`,
+      {
+        code: 'metadata-record-unknown',
+      },
+    )
   return layout.read(reader, version)
 }
 
@@ -132,7 +168,12 @@ interface ImageTopic {
 const RESOURCE_TYPE_TOPIC = 2
 const RESOURCE_TYPE_BROKER = 4
 /** Other settings may hold secrets, so they are dropped. */
-const RETAINED_CONFIG_KEYS = ['min.insync.replicas', 'unclean.leader.election.enable', 'cleanup.policy', 'log.cleanup.policy']
+const RETAINED_CONFIG_KEYS = [
+  'min.insync.replicas',
+  'unclean.leader.election.enable',
+  'cleanup.policy',
+  'log.cleanup.policy',
+]
 
 export class MetadataImage {
   readonly topics = new Map<string, ImageTopic>()
@@ -156,7 +197,10 @@ export class MetadataImage {
     else this.#replay(record)
   }
 
-  /** The topic's own setting, else the brokers' default; null where neither is set, or where one broker's own may override it. */
+  /**
+   * The topic's own setting, else the brokers' default; null where neither is set, or where one broker's own may
+   * override it.
+   */
   setting(topic: string, key: string): string | null {
     const own = this.#topicConfigs.get(topic)?.get(key)
     if (own !== undefined) return own
@@ -180,7 +224,8 @@ export class MetadataImage {
         this.#change(record)
         break
       case 'elr-cleared':
-        for (const topic of this.topics.values()) if (record.topic === '' || record.topic === topic.name) clearElr(topic)
+        for (const topic of this.topics.values())
+          if (record.topic === '' || record.topic === topic.name) clearElr(topic)
         break
       case 'config':
         this.#configure(record)
@@ -195,16 +240,23 @@ export class MetadataImage {
     }
   }
 
-  /** A record that names a leader begins a new epoch, even if the leader stays the same (PartitionRegistration.merge). */
+  /**
+   * A record that names a leader begins a new epoch, even if the leader stays the same (PartitionRegistration.merge).
+   */
   #change({ topic, index, change }: Extract<MetadataRecord, { kind: 'partition-changed' }>): void {
     const partitions = this.topics.get(topic)?.partitions
     const before = partitions?.get(index)
     if (partitions === undefined || before === undefined) return
-    partitions.set(index, { ...before, ...change, leaderEpoch: before.leaderEpoch + (change.leader === undefined ? 0 : 1) })
+    partitions.set(index, {
+      ...before,
+      ...change,
+      leaderEpoch: before.leaderEpoch + (change.leader === undefined ? 0 : 1),
+    })
   }
 
   #configure({ type, resource, key, value }: Extract<MetadataRecord, { kind: 'config' }>): void {
-    const all = type === RESOURCE_TYPE_TOPIC ? this.#topicConfigs : type === RESOURCE_TYPE_BROKER ? this.#brokerConfigs : null
+    const all =
+      type === RESOURCE_TYPE_TOPIC ? this.#topicConfigs : type === RESOURCE_TYPE_BROKER ? this.#brokerConfigs : null
     if (all === null || !RETAINED_CONFIG_KEYS.includes(key)) return
     const settings = all.get(resource) ?? new Map<string, string>()
     if (value === null) settings.delete(key)

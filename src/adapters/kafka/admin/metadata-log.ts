@@ -13,7 +13,13 @@ import { decodeLogBatches } from '../data/records.ts'
 import { DescribeQuorum, FetchMetadataLog, FetchSnapshot, type RaftSnapshotId } from '../messages/quorum.ts'
 import { throwOnKafkaError } from '../protocol/error-codes.ts'
 import { noQuorumLeaderError } from './controller.ts'
-import { CLEANUP_POLICY_CONFIG, MIN_ISR_CONFIG, readTopicPolicies, type TopicPolicies, UNCLEAN_ELECTION_CONFIG } from './metadata.ts'
+import {
+  CLEANUP_POLICY_CONFIG,
+  MIN_ISR_CONFIG,
+  readTopicPolicies,
+  type TopicPolicies,
+  UNCLEAN_ELECTION_CONFIG,
+} from './metadata.ts'
 import { MetadataImage, parseMetadataRecord } from './metadata-image.ts'
 
 const MAX_FETCH_BYTES = 8 * MIB
@@ -24,7 +30,11 @@ interface RaftLeaderAddress {
 }
 
 /** Only the leader answers DescribeQuorum (KafkaRaftClient.handleDescribeQuorumRequest). Throws `no-quorum-leader`. */
-const findRaftLeader = async (cluster: ClusterClient, controllers: readonly string[], signal: AbortSignal): Promise<RaftLeaderAddress> => {
+const findRaftLeader = async (
+  cluster: ClusterClient,
+  controllers: readonly string[],
+  signal: AbortSignal,
+): Promise<RaftLeaderAddress> => {
   const requestOne = async (endpoint: string): Promise<RaftLeaderAddress> => {
     const answer = await cluster.request(endpoint, 'controller', DescribeQuorum, null, signal)
     throwOnKafkaError(`DescribeQuorum of ${endpoint}`, answer.error)
@@ -64,16 +74,25 @@ export class MetadataLogReader {
 
   async #catchUp({ endpoint, epoch }: RaftLeaderAddress, signal: AbortSignal): Promise<void> {
     for (let highWatermark = -1n; highWatermark < 0n || this.#offset < highWatermark; ) {
-      const request = { leaderEpoch: epoch, offset: this.#offset, lastEpoch: this.#lastEpoch, maxBytes: MAX_FETCH_BYTES }
+      const request = {
+        leaderEpoch: epoch,
+        offset: this.#offset,
+        lastEpoch: this.#lastEpoch,
+        maxBytes: MAX_FETCH_BYTES,
+      }
       const answer = await this.#cluster.request(endpoint, 'fetch', FetchMetadataLog, request, signal)
       throwOnKafkaError(`Fetch of the controllers' log from ${endpoint}`, answer.error)
       if (answer.diverged) this.#restart()
       else if (answer.snapshot !== null) await this.#loadSnapshot(endpoint, epoch, answer.snapshot, signal)
-      else if (answer.highWatermark < 0n) throw new KdrError(`${endpoint} does not know yet which records are committed`, { code: 'no-quorum-leader' })
+      else if (answer.highWatermark < 0n)
+        throw new KdrError(`${endpoint} does not know yet which records are committed`, { code: 'no-quorum-leader' })
       else {
         highWatermark = answer.highWatermark
         if (!this.#applyBatches(answer.batches, highWatermark) && this.#offset < highWatermark)
-          throw new KdrError(`${endpoint} returned no records after offset ${this.#offset}, but its log ends at ${highWatermark}`, { code: 'malformed-answer' })
+          throw new KdrError(
+            `${endpoint} returned no records after offset ${this.#offset}, but its log ends at ${highWatermark}`,
+            { code: 'malformed-answer' },
+          )
       }
     }
   }
@@ -95,9 +114,18 @@ export class MetadataLogReader {
     const parts: Buffer[] = []
     let position = 0n
     for (let size = 1n; position < size; ) {
-      const answer = await this.#cluster.request(endpoint, 'fetch', FetchSnapshot, { leaderEpoch, id, position, maxBytes: MAX_FETCH_BYTES }, signal)
+      const answer = await this.#cluster.request(
+        endpoint,
+        'fetch',
+        FetchSnapshot,
+        { leaderEpoch, id, position, maxBytes: MAX_FETCH_BYTES },
+        signal,
+      )
       throwOnKafkaError(`FetchSnapshot from ${endpoint}`, answer.error)
-      if (answer.bytes.length === 0) throw new KdrError(`${endpoint} returned no data of its snapshot at position ${position}`, { code: 'malformed-answer' })
+      if (answer.bytes.length === 0)
+        throw new KdrError(`${endpoint} returned no data of its snapshot at position ${position}`, {
+          code: 'malformed-answer',
+        })
       parts.push(answer.bytes)
       position += BigInt(answer.bytes.length)
       size = answer.size
@@ -115,10 +143,21 @@ export class MetadataLogReader {
     const names = topics.map(({ name }) => name)
     const policies = await readTopicPolicies(this.#cluster, endpoint, names, signal)
     const infos = topics.map(
-      ({ name, id }): TopicInfo => ({ name, id, internal: name.startsWith('__'), ...fillPoliciesFromLog(policies(name), image, name, by) }),
+      ({ name, id }): TopicInfo => ({
+        name,
+        id,
+        internal: name.startsWith('__'),
+        ...fillPoliciesFromLog(policies(name), image, name, by),
+      }),
     )
-    const rows = topics.flatMap(({ name: topic, partitions }) => [...partitions].map(([partition, state]): PartitionRow => ({ topic, partition, ...state })))
-    return { partitions: PartitionTable.of(infos, rows), registered: [...image.registered].sort((a, b) => a - b), by: endpoint }
+    const rows = topics.flatMap(({ name: topic, partitions }) =>
+      [...partitions].map(([partition, state]): PartitionRow => ({ topic, partition, ...state })),
+    )
+    return {
+      partitions: PartitionTable.of(infos, rows),
+      registered: [...image.registered].sort((a, b) => a - b),
+      by: endpoint,
+    }
   }
 }
 
@@ -129,7 +168,9 @@ const applyRecords = (image: MetadataImage, records: readonly { readonly value: 
   }
 }
 
-/** Controllers before 3.7 do not report settings. Then those in their log count; kdr assumes nothing about their files. */
+/**
+ * Controllers before 3.7 do not report settings. Then those in their log count; kdr assumes nothing about their files.
+ */
 const fillPoliciesFromLog = (policy: TopicPolicies, image: MetadataImage, topic: string, by: string): TopicPolicies => {
   const orElse = <T>(reported: Known<T>, key: string, read: (value: string) => T): Known<T> => {
     const value = reported.known ? null : image.setting(topic, key)

@@ -7,7 +7,13 @@ import { type Known, known, unknown } from '../../../model/known.ts'
 import { type PartitionRow, PartitionTable, type TopicInfo } from '../../../model/partitions.ts'
 import type { MetadataView, PartialMetadata } from '../../../ports/kafka.ts'
 import type { TopicListing } from '../../../ports/kafka-backup.ts'
-import { type ClusterClient, countMetadataPartitions, formatBrokerEndpoint, type RequestLane, type SourcedMetadata } from '../connection/cluster.ts'
+import {
+  type ClusterClient,
+  countMetadataPartitions,
+  formatBrokerEndpoint,
+  type RequestLane,
+  type SourcedMetadata,
+} from '../connection/cluster.ts'
 import { readOrUnknown } from '../connection/failures.ts'
 import { DescribeConfigs, type EffectiveConfigsResult } from '../messages/configs.ts'
 import {
@@ -22,14 +28,22 @@ import {
 import { DescribeQuorum } from '../messages/quorum.ts'
 import { DescribeTopicAcls, type TopicAclPattern } from '../messages/security.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
-import { formatKafkaError, getKafkaErrorName, LEADER_NOT_AVAILABLE, SECURITY_DISABLED } from '../protocol/error-codes.ts'
+import {
+  formatKafkaError,
+  getKafkaErrorName,
+  LEADER_NOT_AVAILABLE,
+  SECURITY_DISABLED,
+} from '../protocol/error-codes.ts'
 import type { ResponseOf } from '../protocol/message.ts'
 
 // Metadata silently leaves out topics that the principal may not describe. This proves that nothing was
 // left out, or says why that cannot be proved.
 
 const SAMPLES_PER_REQUEST = 1000
-/** A broker's answers for a name that the principal may describe: it exists, does not exist, has no leader, or is invalid. */
+/**
+ * A broker's answers for a name that the principal may describe: it exists, does not exist, has no leader, or is
+ * invalid.
+ */
 const AUTHORIZED_ERROR_CODES = [0, 3, 5, 17]
 
 /**
@@ -38,31 +52,53 @@ const AUTHORIZED_ERROR_CODES = [0, 3, 5, 17]
  * prefix; and random characters alone, for the rest (`*`, super users, allow.everyone.if.no.acl.found).
  */
 export const buildAclSampleNames = (patterns: readonly TopicAclPattern[], random: string): readonly string[] => [
-  ...new Set([random, ...patterns.filter(({ name, prefixed }) => prefixed || name !== '*').map(({ name, prefixed }) => (prefixed ? name + random : name))]),
+  ...new Set([
+    random,
+    ...patterns
+      .filter(({ name, prefixed }) => prefixed || name !== '*')
+      .map(({ name, prefixed }) => (prefixed ? name + random : name)),
+  ]),
 ]
 
 /** The first sample that the principal may not describe; null when it may describe all. */
-const findForbiddenName = async (cluster: ClusterClient, by: string, names: readonly string[], signal: AbortSignal): Promise<string | null> => {
+const findForbiddenName = async (
+  cluster: ClusterClient,
+  by: string,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<string | null> => {
   for (const page of inChunks(names, SAMPLES_PER_REQUEST)) {
     const { topics } = await cluster.request(by, 'read', Metadata, page, signal)
-    const allowed = new Set(topics.filter((topic) => AUTHORIZED_ERROR_CODES.includes(topic.error)).map((topic) => topic.name))
+    const allowed = new Set(
+      topics.filter((topic) => AUTHORIZED_ERROR_CODES.includes(topic.error)).map((topic) => topic.name),
+    )
     const forbidden = page.find((name) => !allowed.has(name))
     if (forbidden !== undefined) return forbidden
   }
   return null
 }
 
-/** Brokers list all topics on their disks, also those hidden from this principal. That needs DESCRIBE on the cluster. */
-const compareWithLogDirs = async (cluster: ClusterClient, { answer }: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> => {
+/**
+ * Brokers list all topics on their disks, also those hidden from this principal. That needs DESCRIBE on the cluster.
+ */
+const compareWithLogDirs = async (
+  cluster: ClusterClient,
+  { answer }: SourcedMetadata,
+  signal: AbortSignal,
+): Promise<Known<true>> => {
   const source = 'DescribeLogDirs from every broker'
   const listed = new Set(answer.topics.map((topic) => topic.name))
   const findProblem = async (broker: MetadataBroker): Promise<string | null> => {
     const { error, dirs } = await cluster.request(formatBrokerEndpoint(broker), 'disk', DescribeLogDirs, 'all', signal)
     if (error !== 0) return `broker ${broker.id}: ${formatKafkaError(error)}`
     const hidden = dirs.flatMap((dir) => dir.topics).find((topic) => !listed.has(topic))
-    return hidden === undefined ? null : `broker ${broker.id} has topic ${hidden} on its disk, but this principal may not describe it`
+    return hidden === undefined
+      ? null
+      : `broker ${broker.id} has topic ${hidden} on its disk, but this principal may not describe it`
   }
-  const problems = await Promise.all(answer.brokers.map((broker) => findProblem(broker).catch(unlessAborted(signal, errorMessage))))
+  const problems = await Promise.all(
+    answer.brokers.map((broker) => findProblem(broker).catch(unlessAborted(signal, errorMessage))),
+  )
   const problem = problems.find((text) => text !== null)
   return problem == null ? known(true, source) : unknown(problem, source)
 }
@@ -78,28 +114,44 @@ const BUILT_IN_AUTHORIZERS: ReadonlySet<string | null | undefined> = new Set([
 ])
 const AUTHORIZER_KEY = 'authorizer.class.name'
 
-export const hasBuiltInAuthorizer = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, signal: AbortSignal): Promise<boolean> => {
+export const hasBuiltInAuthorizer = async (
+  cluster: ClusterClient,
+  { answer, by }: SourcedMetadata,
+  signal: AbortSignal,
+): Promise<boolean> => {
   const broker = answer.brokers.find((one) => formatBrokerEndpoint(one) === by) ?? answer.brokers[0]
   if (broker === undefined) return false
   const request = { type: 'broker' as const, names: [`${broker.id}`], keys: [AUTHORIZER_KEY] }
-  const [configs] = await cluster.request(formatBrokerEndpoint(broker), 'read', DescribeConfigs, request, signal).catch(unlessAborted(signal, () => []))
+  const [configs] = await cluster
+    .request(formatBrokerEndpoint(broker), 'read', DescribeConfigs, request, signal)
+    .catch(unlessAborted(signal, () => []))
   return BUILT_IN_AUTHORIZERS.has(configs?.values.get(AUTHORIZER_KEY))
 }
 
 /** Without an authorizer, nothing is hidden. With one, either its ACLs or the brokers' disks must prove it. */
-const proveNoTopicHidden = (cluster: ClusterClient, metadata: SourcedMetadata, signal: AbortSignal): Promise<Known<true>> =>
+const proveNoTopicHidden = (
+  cluster: ClusterClient,
+  metadata: SourcedMetadata,
+  signal: AbortSignal,
+): Promise<Known<true>> =>
   readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (source) => {
     const { error, patterns } = await cluster.request(metadata.by, 'read', DescribeTopicAcls, null, signal)
     if (error === SECURITY_DISABLED) return known(true, source)
     // Another authorizer may store its rules elsewhere and list none: then the list proves nothing.
     const aclsComplete = error === 0 && (patterns.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal)))
     if (!aclsComplete) return compareWithLogDirs(cluster, metadata, signal)
-    const forbidden = await findForbiddenName(cluster, metadata.by, buildAclSampleNames(patterns, randomBytes(12).toString('hex')), signal)
+    const forbidden = await findForbiddenName(
+      cluster,
+      metadata.by,
+      buildAclSampleNames(patterns, randomBytes(12).toString('hex')),
+      signal,
+    )
     if (forbidden === null) return known(true, source)
     return unknown(`this principal may not describe topics such as ${forbidden}, so Metadata may hide topics`, source)
   })
 
-// The partition table: one Metadata response, completed with effective settings, eligible leader replicas, and the proof that no topic is hidden.
+// The partition table: one Metadata response, completed with effective settings, eligible leader replicas, and the
+// proof that no topic is hidden.
 
 export const MIN_ISR_CONFIG = 'min.insync.replicas'
 export const UNCLEAN_ELECTION_CONFIG = 'unclean.leader.election.enable'
@@ -128,7 +180,9 @@ const parsePolicies = (answer: EffectiveConfigsResult, source: string, minIsrCap
     minIsrCapped,
     minIsr: Number.isInteger(minIsr) ? known(minIsr, source) : unknown(`the answer lacks ${MIN_ISR_CONFIG}`, source),
     uncleanElection:
-      unclean === 'true' || unclean === 'false' ? known(unclean === 'true', source) : unknown(`the answer lacks ${UNCLEAN_ELECTION_CONFIG}`, source),
+      unclean === 'true' || unclean === 'false'
+        ? known(unclean === 'true', source)
+        : unknown(`the answer lacks ${UNCLEAN_ELECTION_CONFIG}`, source),
     cleanupPolicy: cleanup ? known(cleanup, source) : unknown(`the answer lacks ${CLEANUP_POLICY_CONFIG}`, source),
   }
 }
@@ -147,7 +201,11 @@ export const readTopicPolicies = async (
   const policies = new Map<string, TopicPolicies>()
   const pendingBroker = cluster.findPendingConfigsBroker()
   if (pendingBroker !== undefined)
-    return () => unknownPolicies(`${pendingBroker} has not answered an earlier DescribeConfigs yet: check whether ZooKeeper is down`, source)
+    return () =>
+      unknownPolicies(
+        `${pendingBroker} has not answered an earlier DescribeConfigs yet: check whether ZooKeeper is down`,
+        source,
+      )
   let why = 'the answer lacks the topic'
   try {
     const link = cluster.link(by, 'read')
@@ -157,7 +215,13 @@ export const readTopicPolicies = async (
     const pages = [...inChunks(topics, TOPICS_PER_REQUEST)].values()
     const drainPages = async (lane: RequestLane) => {
       for (const names of pages) {
-        const answers = await cluster.request(by, lane, DescribeConfigs, { type: 'topic', names, keys: POLICY_KEYS }, signal)
+        const answers = await cluster.request(
+          by,
+          lane,
+          DescribeConfigs,
+          { type: 'topic', names, keys: POLICY_KEYS },
+          signal,
+        )
         for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, capped))
       }
     }
@@ -176,15 +240,26 @@ const mayHaveElr = (row: MetadataPartition): boolean => row.leader < 0 || row.is
  * Eligible leader replicas by `toElrKey`, for partitions that may have some; null where the cluster
  * does not store them (no API 75). A missing entry means that it could not be read.
  */
-const readElr = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, signal: AbortSignal): Promise<ReadonlyMap<string, ElrPartition> | null> => {
+const readElr = async (
+  cluster: ClusterClient,
+  { answer, by }: SourcedMetadata,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, ElrPartition> | null> => {
   const rows = new Map<string, ElrPartition>()
   try {
     if (!(await cluster.link(by, 'read').offers(DescribeTopicPartitions, signal))) return null
     const topics = answer.topics.filter((topic) => topic.partitions.some(mayHaveElr)).map((topic) => topic.name)
     let cursor: ResponseOf<typeof DescribeTopicPartitions>['next'] = null
     while (topics.length > 0) {
-      const page: ResponseOf<typeof DescribeTopicPartitions> = await cluster.request(by, 'read', DescribeTopicPartitions, { topics, cursor }, signal)
-      for (const topic of page.topics) for (const row of topic.partitions) rows.set(toElrKey(topic.name, row.partition), row)
+      const page: ResponseOf<typeof DescribeTopicPartitions> = await cluster.request(
+        by,
+        'read',
+        DescribeTopicPartitions,
+        { topics, cursor },
+        signal,
+      )
+      for (const topic of page.topics)
+        for (const row of topic.partitions) rows.set(toElrKey(topic.name, row.partition), row)
       if (page.next === null) break
       cursor = page.next
     }
@@ -197,13 +272,22 @@ const readElr = async (cluster: ClusterClient, { answer, by }: SourcedMetadata, 
 const toElrKey = (topic: string, partition: number): string => `${topic} ${partition}`
 const NO_REPLICAS: readonly number[] = []
 
-const toPartitionRow = (topic: string, row: MetadataPartition, elr: ReadonlyMap<string, ElrPartition> | null): PartitionRow => {
+const toPartitionRow = (
+  topic: string,
+  row: MetadataPartition,
+  elr: ReadonlyMap<string, ElrPartition> | null,
+): PartitionRow => {
   const { partition, leader, leaderEpoch, replicas, isr } = row
   const plain = { topic, partition, leader, leaderEpoch, replicas, isr }
   if (elr === null || !mayHaveElr(row)) return { ...plain, elr: NO_REPLICAS, lastKnownElr: NO_REPLICAS }
   const found = elr.get(toElrKey(topic, partition))
-  // Both answers are from one broker. The later one must not be older, and kdr takes all its fields, so that they fit together.
-  if (found === undefined || (found.error !== 0 && found.error !== LEADER_NOT_AVAILABLE) || found.leaderEpoch < leaderEpoch) {
+  // Both answers are from one broker. The later one must not be older, and kdr takes all its fields, so that they fit
+  // together.
+  if (
+    found === undefined ||
+    (found.error !== 0 && found.error !== LEADER_NOT_AVAILABLE) ||
+    found.leaderEpoch < leaderEpoch
+  ) {
     return { ...plain, elr: null, lastKnownElr: null }
   }
   const { error: _, ...fields } = found
@@ -213,7 +297,12 @@ const toPartitionRow = (topic: string, row: MetadataPartition, elr: ReadonlyMap<
 /** A topic that cannot be described is listed with the reason and without partitions. */
 const toTopicInfo = (topic: MetadataTopic, policy: TopicPolicies, source: string): TopicInfo => {
   const broken = topic.error !== 0 && topic.error !== LEADER_NOT_AVAILABLE
-  return { name: topic.name, id: topic.id, internal: topic.internal, ...(broken ? unknownPolicies(getKafkaErrorName(topic.error), source) : policy) }
+  return {
+    name: topic.name,
+    id: topic.id,
+    internal: topic.internal,
+    ...(broken ? unknownPolicies(getKafkaErrorName(topic.error), source) : policy),
+  }
 }
 
 /** Names a topic for which Metadata has no partitions: then the whole table is incomplete. */
@@ -222,7 +311,8 @@ const findUnreadableTopic = (answer: MetadataResponse): string | null => {
   return broken === undefined ? null : `cannot describe topic ${broken.name}: ${getKafkaErrorName(broken.error)}`
 }
 
-const listBrokers = ({ brokers }: MetadataResponse) => brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack }))
+const listBrokers = ({ brokers }: MetadataResponse) =>
+  brokers.map((broker) => ({ id: broker.id, endpoint: formatBrokerEndpoint(broker), rack: broker.rack }))
 
 /** Throws `no-broker-answered`. */
 export const readMetadataView = async (cluster: ClusterClient, signal: AbortSignal): Promise<MetadataView> => {
@@ -253,10 +343,15 @@ export const readMetadataView = async (cluster: ClusterClient, signal: AbortSign
   }
 }
 
-const isTopicReadable = ({ error, count }: MetadataTopic): boolean => error === 0 || (error === LEADER_NOT_AVAILABLE && count > 0)
+const isTopicReadable = ({ error, count }: MetadataTopic): boolean =>
+  error === 0 || (error === LEADER_NOT_AVAILABLE && count > 0)
 
 /** Throws `no-broker-answered`. */
-export const readPartialMetadata = async (cluster: ClusterClient, names: readonly string[], signal: AbortSignal): Promise<PartialMetadata> => {
+export const readPartialMetadata = async (
+  cluster: ClusterClient,
+  names: readonly string[],
+  signal: AbortSignal,
+): Promise<PartialMetadata> => {
   const { answer, by } = await cluster.metadata(names, signal)
   const toRow = (topic: string, { partition, leader, leaderEpoch, replicas, isr }: MetadataPartition): PartitionRow => {
     const elr = leader >= 0 && isr.length === replicas.length ? NO_REPLICAS : null
@@ -272,14 +367,20 @@ export const readPartialMetadata = async (cluster: ClusterClient, names: readonl
 }
 
 /** Throws `no-broker-answered`. */
-export const readBackupTopics = async (cluster: ClusterClient, names: readonly string[] | null, signal: AbortSignal): Promise<TopicListing> => {
+export const readBackupTopics = async (
+  cluster: ClusterClient,
+  names: readonly string[] | null,
+  signal: AbortSignal,
+): Promise<TopicListing> => {
   const metadata = await cluster.metadata(names, signal)
   const { answer, by } = metadata
   return {
     clusterId: answer.clusterId,
     brokers: listBrokers(answer),
     topics: answer.topics.filter(isTopicReadable),
-    missing: answer.topics.filter((topic) => !isTopicReadable(topic)).map(({ name, error }) => ({ topic: name, error: getKafkaErrorName(error) })),
+    missing: answer.topics
+      .filter((topic) => !isTopicReadable(topic))
+      .map(({ name, error }) => ({ topic: name, error: getKafkaErrorName(error) })),
     // A topic that is asked for by name is never left out: the answer has it, or an error for it.
     complete: names === null ? await proveNoTopicHidden(cluster, metadata, signal) : known(true, `Metadata from ${by}`),
   }

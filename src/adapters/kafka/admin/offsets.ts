@@ -19,11 +19,14 @@ import {
 } from '../messages/records.ts'
 import { getKafkaErrorName } from '../protocol/error-codes.ts'
 
-// Finds the epoch of a log's last record on brokers before Kafka 3.0. They cannot return the latest record (KIP-734), only
-// the first one from a given time on, with its epoch. So this is a binary search for the latest time that still has a record.
+// Finds the epoch of a log's last record on brokers before Kafka 3.0. They cannot return the latest record (KIP-734),
+// only the first one from a given time on, with its epoch. So this is a binary search for the latest time that still
+// has a record.
 
 const FAR_FUTURE_MS = 2n ** 53n
-/** For about 50 requests, one after the other. A record that is not found by then stays unknown, and holds up no survey. */
+/**
+ * For about 50 requests, one after the other. A record that is not found by then stays unknown, and holds up no survey.
+ */
 const SEARCH_TIMEOUT_MS: Millis = 4000
 
 type OffsetLookup = PartitionResponse<ListOffsetsRow>
@@ -51,10 +54,15 @@ const searchLatestRecords = async (
   partitions: readonly TopicPartition[],
   listOffsets: (rows: readonly (TopicPartition & { readonly timestamp: bigint })[]) => Promise<readonly OffsetLookup[]>,
 ): Promise<readonly OffsetLookup[]> => {
-  const timedOut: OffsetLookup = { why: `kdr did not find its latest record within ${SEARCH_TIMEOUT_MS / 1000} s`, by: 'ListOffsets' }
+  const timedOut: OffsetLookup = {
+    why: `kdr did not find its latest record within ${SEARCH_TIMEOUT_MS / 1000} s`,
+    by: 'ListOffsets',
+  }
   const results: OffsetLookup[] = partitions.map(() => timedOut)
   const deadline = performance.now() + SEARCH_TIMEOUT_MS
-  let open = partitions.map((at, index): TimestampSearch => ({ index, at, from: 0n, to: FAR_FUTURE_MS, found: timedOut }))
+  let open = partitions.map(
+    (at, index): TimestampSearch => ({ index, at, from: 0n, to: FAR_FUTURE_MS, found: timedOut }),
+  )
   while (open.length > 0 && performance.now() < deadline) {
     const answers = await listOffsets(open.map((search) => ({ ...search.at, timestamp: computeMidpoint(search) })))
     const next = open.map((search, at) => narrowSearch(search, answers[at] ?? timedOut))
@@ -71,7 +79,8 @@ const TIMESTAMP_BY_QUERY = {
   'latest-time': MAX_TIMESTAMP,
   'local-end': LATEST_TIMESTAMP,
   'local-start': EARLIEST_TIMESTAMP,
-  // With LATEST, a replica would answer with the epoch of its last leader (Partition.fetchOffsetForTimestamp), not with that of its log.
+  // With LATEST, a replica would answer with the epoch of its last leader (Partition.fetchOffsetForTimestamp), not with
+  // that of its log.
   'local-epoch': MAX_TIMESTAMP,
 }
 
@@ -82,7 +91,12 @@ const toListOffsetsFields = (query: OffsetQuery) => ({
 })
 
 /** Latest records before Kafka 3.0. That takes about 50 requests, so kdr asks only for partitions without a leader. */
-const searchLeaderlessLatest = async (cluster: ClusterClient, partitions: readonly TopicPartition[], route: BrokerRoute, signal: AbortSignal) => {
+const searchLeaderlessLatest = async (
+  cluster: ClusterClient,
+  partitions: readonly TopicPartition[],
+  route: BrokerRoute,
+  signal: AbortSignal,
+) => {
   const leaders = await cluster.leaders(partitions, signal)
   const leaderless = partitions.filter((_, at) => !('endpoint' in (leaders[at] ?? {})))
   const fields = { replica: DEBUGGING_REPLICA_ID, isolation: READ_UNCOMMITTED, timestamp: EARLIEST_TIMESTAMP }
@@ -92,20 +106,40 @@ const searchLeaderlessLatest = async (cluster: ClusterClient, partitions: readon
   })
   const byName = new Map(leaderless.map((row, at) => [formatPartition(row), found[at]]))
   return partitions.map(
-    (row) => byName.get(formatPartition(row)) ?? { why: 'not read: before Kafka 3.0, kdr asks only for partitions without a leader', by: 'Metadata' },
+    (row) =>
+      byName.get(formatPartition(row)) ?? {
+        why: 'not read: before Kafka 3.0, kdr asks only for partitions without a leader',
+        by: 'Metadata',
+      },
   )
 }
 
 type LocalOffsetQuery = Extract<OffsetQuery, { broker: number }>
 
-const listLocalOffsets = async (cluster: ClusterClient, query: LocalOffsetQuery, partitions: readonly TopicPartition[], signal: AbortSignal) => {
+const listLocalOffsets = async (
+  cluster: ClusterClient,
+  query: LocalOffsetQuery,
+  partitions: readonly TopicPartition[],
+  signal: AbortSignal,
+) => {
   const endpoint = (await cluster.brokerEndpoints(signal)).get(query.broker)
   const route = endpoint === undefined ? { why: `broker ${query.broker} is not registered` } : { endpoint }
   // Brokers before Kafka 3.0 cannot return the latest record (KIP-734).
-  if (query.ask === 'local-epoch' && endpoint !== undefined && !(await mayOffer(cluster, endpoint, 'read', ListOffsets, signal)))
+  if (
+    query.ask === 'local-epoch' &&
+    endpoint !== undefined &&
+    !(await mayOffer(cluster, endpoint, 'read', ListOffsets, signal))
+  )
     return searchLeaderlessLatest(cluster, partitions, route, signal)
   const routes = partitions.map(() => route)
-  return requestByRoute(cluster, partitions, routes, ListOffsets, (rows) => ({ ...toListOffsetsFields(query), partitions: rows }), signal)
+  return requestByRoute(
+    cluster,
+    partitions,
+    routes,
+    ListOffsets,
+    (rows) => ({ ...toListOffsetsFields(query), partitions: rows }),
+    signal,
+  )
 }
 
 /** Leaders answer for the cluster. `local-…` asks one broker for its own log, which also works without a leader. */
@@ -118,13 +152,25 @@ export const listPartitionOffsets = async (
   const results =
     'broker' in query
       ? await listLocalOffsets(cluster, query, partitions, signal)
-      : await requestFromLeaders(cluster, partitions, ListOffsets, (rows) => ({ ...toListOffsetsFields(query), partitions: rows }), signal)
+      : await requestFromLeaders(
+          cluster,
+          partitions,
+          ListOffsets,
+          (rows) => ({ ...toListOffsetsFields(query), partitions: rows }),
+          signal,
+        )
   return results.map((result, at) => {
     const { topic, partition } = partitions[at] as TopicPartition
     if ('why' in result) return { topic, partition, offset: unknown(result.why, result.by), leaderEpoch: null }
     const { error, offset, leaderEpoch, timestamp } = result.answer
-    if (error !== 0) return { topic, partition, offset: unknown(getKafkaErrorName(error), result.by), leaderEpoch: null }
-    const answer = { topic, partition, offset: known(offset, result.by), leaderEpoch: leaderEpoch < 0 ? null : leaderEpoch }
+    if (error !== 0)
+      return { topic, partition, offset: unknown(getKafkaErrorName(error), result.by), leaderEpoch: null }
+    const answer = {
+      topic,
+      partition,
+      offset: known(offset, result.by),
+      leaderEpoch: leaderEpoch < 0 ? null : leaderEpoch,
+    }
     return timestamp < 0n ? answer : { ...answer, timestamp: Number(timestamp) }
   })
 }
@@ -141,7 +187,13 @@ export const readEpochEndOffsets = async (
     if ('why' in result) return { topic, partition, endOffset: unknown(result.why, result.by), epoch: null }
     const { error, epoch, endOffset } = result.answer
     if (error !== 0) return { topic, partition, endOffset: unknown(getKafkaErrorName(error), result.by), epoch: null }
-    if (endOffset < 0n) return { topic, partition, endOffset: unknown(`the leader knows no epoch ${requested} or lower`, result.by), epoch: null }
+    if (endOffset < 0n)
+      return {
+        topic,
+        partition,
+        endOffset: unknown(`the leader knows no epoch ${requested} or lower`, result.by),
+        epoch: null,
+      }
     return { topic, partition, endOffset: known(endOffset, result.by), epoch }
   })
 }

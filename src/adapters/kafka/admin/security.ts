@@ -8,7 +8,13 @@ import type { AclOperations, AuthorizedOperations, ScramLogin, ScramUser } from 
 import type { ClusterClient } from '../connection/cluster.ts'
 import { knownUnlessRefused, readOrUnknown } from '../connection/failures.ts'
 import type { LinkSettings } from '../connection/link.ts'
-import { findGroupRoutes, mayOffer, openControllerChannel, readCoordinatorView, requestFromController } from '../connection/routing.ts'
+import {
+  findGroupRoutes,
+  mayOffer,
+  openControllerChannel,
+  readCoordinatorView,
+  requestFromController,
+} from '../connection/routing.ts'
 import { SCRAM_HASHES, saltScramPassword } from '../connection/sasl.ts'
 import { DescribeGroupsWithPermissions } from '../messages/groups.ts'
 import { MetadataWithPermissions } from '../messages/metadata.ts'
@@ -32,7 +38,9 @@ import { hasBuiltInAuthorizer } from './metadata.ts'
 // (KIP-430). Without an authorizer, it may do everything.
 
 const NAMES_PER_REQUEST = 1000
-/** Without permission to describe a resource, the principal may do nothing that implies it: READ, WRITE, DELETE, ALTER. */
+/**
+ * Without permission to describe a resource, the principal may do nothing that implies it: READ, WRITE, DELETE, ALTER.
+ */
 const AUTHORIZATION_ERROR_CODES = [29, 30, 31]
 /** The value when a broker was not asked, or does not know. */
 const OPERATIONS_OMITTED = -(2 ** 31)
@@ -40,7 +48,8 @@ const OPERATIONS_OMITTED = -(2 ** 31)
 type AuthorizedOperationsRow = { readonly name: string; readonly error: number; readonly operations: number }
 
 const toKnownOperations = ({ error, operations }: AuthorizedOperationsRow, by: string): Known<AclOperations> => {
-  if (operations !== OPERATIONS_OMITTED && (operations !== 0 || error === 0)) return known(parseOperationBits(operations), by)
+  if (operations !== OPERATIONS_OMITTED && (operations !== 0 || error === 0))
+    return known(parseOperationBits(operations), by)
   return AUTHORIZATION_ERROR_CODES.includes(error)
     ? known(new Set<string>(), by)
     : unknown(error === 0 ? 'the broker did not report the permissions' : formatKafkaError(error), by)
@@ -57,7 +66,8 @@ const readAuthorizedOperations = async (
   const found: (readonly [string, Known<AclOperations>])[] = []
   for (const some of inChunks(names, NAMES_PER_REQUEST)) {
     try {
-      for (const row of await cluster.request(endpoint, 'read', message, some, signal)) found.push([row.name, toKnownOperations(row, by)])
+      for (const row of await cluster.request(endpoint, 'read', message, some, signal))
+        found.push([row.name, toKnownOperations(row, by)])
     } catch (error) {
       signal.throwIfAborted()
       for (const name of some) found.push([name, unknown(errorMessage(error), by)])
@@ -66,20 +76,32 @@ const readAuthorizedOperations = async (
   return found
 }
 
-const toPermissionMap = (names: readonly string[], found: readonly (readonly [string, Known<AclOperations>])[]): ReadonlyMap<string, Known<AclOperations>> => {
+const toPermissionMap = (
+  names: readonly string[],
+  found: readonly (readonly [string, Known<AclOperations>])[],
+): ReadonlyMap<string, Known<AclOperations>> => {
   const byName = new Map(found)
   return new Map(names.map((name) => [name, byName.get(name) ?? unknown('the answer lacks this name', 'the brokers')]))
 }
 
 /** The groups by their coordinator. For a group without one, kdr asks any broker. */
-const groupByCoordinator = async (cluster: ClusterClient, groups: readonly string[], by: string, signal: AbortSignal): Promise<Map<string, string[]>> => {
+const groupByCoordinator = async (
+  cluster: ClusterClient,
+  groups: readonly string[],
+  by: string,
+  signal: AbortSignal,
+): Promise<Map<string, string[]>> => {
   if (groups.length === 0) return new Map()
   const routes = await findGroupRoutes(cluster, await readCoordinatorView(cluster, signal), groups, signal)
   const endpoints = new Map(routes.map((route, at) => [groups[at], 'endpoint' in route ? route.endpoint : by]))
   return groupBy(groups, (group) => endpoints.get(group) ?? by)
 }
 
-const readClusterOperations = (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<Known<AclOperations>> =>
+const readClusterOperations = (
+  cluster: ClusterClient,
+  endpoint: string,
+  signal: AbortSignal,
+): Promise<Known<AclOperations>> =>
   readOrUnknown(`DescribeCluster from ${endpoint}`, signal, async (by) =>
     toKnownOperations({ name: '', ...(await cluster.request(endpoint, 'read', DescribeCluster, null, signal)) }, by),
   )
@@ -100,18 +122,34 @@ export const readKafkaPermissions = async (
 ): Promise<AuthorizedOperations> => {
   const { by } = await cluster.metadata([], signal)
   const principal = inferPrincipal(settings)
-  const acls = await cluster.request(by, 'read', DescribeTopicAcls, null, signal).catch(unlessAborted(signal, () => null))
+  const acls = await cluster
+    .request(by, 'read', DescribeTopicAcls, null, signal)
+    .catch(unlessAborted(signal, () => null))
   if (acls?.error === SECURITY_DISABLED) {
     const all = known(ALL_ACL_OPERATIONS, `DescribeAcls from ${by}`)
-    return { principal, cluster: all, topics: new Map(topics.map((name) => [name, all])), groups: new Map(groups.map((name) => [name, all])) }
+    return {
+      principal,
+      cluster: all,
+      topics: new Map(topics.map((name) => [name, all])),
+      groups: new Map(groups.map((name) => [name, all])),
+    }
   }
   const coordinators = await groupByCoordinator(cluster, groups, by, signal)
   const [own, ofTopics, ofGroups] = await Promise.all([
     readClusterOperations(cluster, by, signal),
     readAuthorizedOperations(cluster, by, MetadataWithPermissions, topics, signal),
-    Promise.all([...coordinators].map(([endpoint, some]) => readAuthorizedOperations(cluster, endpoint, DescribeGroupsWithPermissions, some, signal))),
+    Promise.all(
+      [...coordinators].map(([endpoint, some]) =>
+        readAuthorizedOperations(cluster, endpoint, DescribeGroupsWithPermissions, some, signal),
+      ),
+    ),
   ])
-  return { principal, cluster: own, topics: toPermissionMap(topics, ofTopics), groups: toPermissionMap(groups, ofGroups.flat()) }
+  return {
+    principal,
+    cluster: own,
+    topics: toPermissionMap(topics, ofTopics),
+    groups: toPermissionMap(groups, ofGroups.flat()),
+  }
 }
 
 // Reads and restores all ACLs, client quotas and SCRAM users.
@@ -122,19 +160,28 @@ const ENTRIES_PER_REQUEST = 500
  * Known and empty without an authorizer. An authorizer that is not Kafka's own may store its rules
  * elsewhere, so an empty list from it proves nothing. Throws `no-broker-answered`.
  */
-export const listAclBindings = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly AclBinding[]>> => {
+export const listAclBindings = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<Known<readonly AclBinding[]>> => {
   const metadata = await cluster.metadata([], signal)
   return readOrUnknown(`DescribeAcls from ${metadata.by}`, signal, async (by) => {
     const { error, message, bindings } = await cluster.request(metadata.by, 'read', DescribeAllAcls, null, signal)
     if (error === SECURITY_DISABLED) return known([], by)
     if (error !== 0) return unknown(formatKafkaError(error, message), by)
     if (bindings.length > 0 || (await hasBuiltInAuthorizer(cluster, metadata, signal))) return known(bindings, by)
-    return unknown("the broker listed no ACLs, but its authorizer may not be Kafka's own and may store its rules elsewhere", by)
+    return unknown(
+      "the broker listed no ACLs, but its authorizer may not be Kafka's own and may store its rules elsewhere",
+      by,
+    )
   })
 }
 
 /** In ZooKeeper mode, brokers read quotas and users from ZooKeeper, and wait for it. Throws `no-broker-answered`. */
-export const listClientQuotas = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly ClientQuota[]>> => {
+export const listClientQuotas = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<Known<readonly ClientQuota[]>> => {
   const { by: endpoint } = await cluster.metadata([], signal)
   return readOrUnknown(`DescribeClientQuotas from ${endpoint}`, signal, async (by) => {
     const answer = await cluster.request(endpoint, 'configs', DescribeClientQuotas, null, signal)
@@ -143,21 +190,33 @@ export const listClientQuotas = async (cluster: ClusterClient, signal: AbortSign
 }
 
 /** Throws `no-broker-answered`, `no-controller`. */
-export const listScramUsers = async (cluster: ClusterClient, signal: AbortSignal): Promise<Known<readonly ScramUser[]>> => {
+export const listScramUsers = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<Known<readonly ScramUser[]>> => {
   const endpoint = await cluster.controller(signal)
   // KRaft before 3.5 has no SCRAM users (KIP-900), and brokers do not offer this request.
-  if (!(await mayOffer(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal))) return known([], `ApiVersions from ${endpoint}`)
+  if (!(await mayOffer(cluster, endpoint, 'configs', DescribeUserScramCredentials, signal)))
+    return known([], `ApiVersions from ${endpoint}`)
   return readOrUnknown(`DescribeUserScramCredentials from ${endpoint}`, signal, async (by) => {
     const answer = await cluster.request(endpoint, 'configs', DescribeUserScramCredentials, null, signal)
     const failed = answer.users.find(({ error }) => error !== 0)
-    if (answer.error === 0 && failed !== undefined) return unknown(`user ${failed.user}: ${formatKafkaError(failed.error)}`, by)
+    if (answer.error === 0 && failed !== undefined)
+      return unknown(`user ${failed.user}: ${formatKafkaError(failed.error)}`, by)
     const users = answer.users.map(({ user, mechanisms }) => ({ user, mechanisms }))
     return knownUnlessRefused(answer, users, by)
   })
 }
 
-/** Creates DENY rules first, so that no user has forbidden permissions for a moment. Throws Kafka's error, `acl-not-readable`. */
-export const createAclBindings = async (cluster: ClusterClient, bindings: readonly AclBinding[], signal: AbortSignal): Promise<void> => {
+/**
+ * Creates DENY rules first, so that no user has forbidden permissions for a moment. Throws Kafka's error,
+ * `acl-not-readable`.
+ */
+export const createAclBindings = async (
+  cluster: ClusterClient,
+  bindings: readonly AclBinding[],
+  signal: AbortSignal,
+): Promise<void> => {
   const denying = bindings.filter(({ permission }) => permission === 'DENY')
   const others = bindings.filter(({ permission }) => permission !== 'DENY')
   const controller = openControllerChannel(cluster)
@@ -165,31 +224,64 @@ export const createAclBindings = async (cluster: ClusterClient, bindings: readon
     const { answer } = await requestFromController(controller, CreateAcls, some, signal)
     for (const [at, { resourceType, resourceName, principal }] of some.entries()) {
       const { error, message } = answer[at] ?? { error: -1, message: 'the answer lacks the ACL' }
-      if (error !== 0) throw kafkaResponseError(`cannot create the ACL for ${principal} on ${resourceType} ${resourceName}`, error, message)
+      if (error !== 0)
+        throw kafkaResponseError(
+          `cannot create the ACL for ${principal} on ${resourceType} ${resourceName}`,
+          error,
+          message,
+        )
     }
   }
 }
 
-const formatQuotaEntity = ({ entity }: Pick<ClientQuota, 'entity'>): string => entity.map(({ type, name }) => `${type} ${name ?? '<default>'}`).join(', ')
+const formatQuotaEntity = ({ entity }: Pick<ClientQuota, 'entity'>): string =>
+  entity.map(({ type, name }) => `${type} ${name ?? '<default>'}`).join(', ')
 
 /** Throws Kafka's own error by name. */
-export const alterClientQuotas = async (cluster: ClusterClient, quotas: readonly ClientQuota[], signal: AbortSignal): Promise<void> => {
+export const alterClientQuotas = async (
+  cluster: ClusterClient,
+  quotas: readonly ClientQuota[],
+  signal: AbortSignal,
+): Promise<void> => {
   const controller = openControllerChannel(cluster)
   for (const some of inChunks(quotas, ENTRIES_PER_REQUEST)) {
     const { answer, endpoint } = await requestFromController(controller, AlterClientQuotas, some, signal)
     const failed = answer.find(({ error }) => error !== 0)
-    if (failed !== undefined) throw kafkaResponseError(`cannot set the quota of ${formatQuotaEntity(failed)}`, failed.error, failed.message)
-    if (answer.length < some.length) throw kafkaResponseError(`AlterClientQuotas at ${endpoint}`, -1, 'the answer lacks some quotas')
+    if (failed !== undefined)
+      throw kafkaResponseError(`cannot set the quota of ${formatQuotaEntity(failed)}`, failed.error, failed.message)
+    if (answer.length < some.length)
+      throw kafkaResponseError(`AlterClientQuotas at ${endpoint}`, -1, 'the answer lacks some quotas')
   }
 }
 
-/** kdr salts the password here, so that the password itself is sent to no broker. Throws Kafka's own error by name, `scram-mechanism-unknown`. */
-export const upsertScramUser = async (cluster: ClusterClient, { user, mechanism, iterations, password }: ScramLogin, signal: AbortSignal): Promise<void> => {
+/**
+ * kdr salts the password here, so that the password itself is sent to no broker. Throws Kafka's own error by name,
+ * `scram-mechanism-unknown`.
+ */
+export const upsertScramUser = async (
+  cluster: ClusterClient,
+  { user, mechanism, iterations, password }: ScramLogin,
+  signal: AbortSignal,
+): Promise<void> => {
   const hash = SCRAM_HASHES[mechanism]
-  if (hash === undefined) throw new KdrError(`cannot create user ${user}: kdr does not support ${mechanism}`, { code: 'scram-mechanism-unknown' })
+  if (hash === undefined)
+    throw new KdrError(`cannot create user ${user}: kdr does not support ${mechanism}`, {
+      code: 'scram-mechanism-unknown',
+    })
   const salt = randomBytes(24)
-  const credential = { user, mechanism, iterations, salt, salted: await saltScramPassword(password, salt, iterations, hash) }
-  const { answer } = await requestFromController(openControllerChannel(cluster), AlterUserScramCredentials, [credential], signal)
+  const credential = {
+    user,
+    mechanism,
+    iterations,
+    salt,
+    salted: await saltScramPassword(password, salt, iterations, hash),
+  }
+  const { answer } = await requestFromController(
+    openControllerChannel(cluster),
+    AlterUserScramCredentials,
+    [credential],
+    signal,
+  )
   const { error, message } = answer[0] ?? { error: -1, message: 'the answer lacks the user' }
   if (error !== 0) throw kafkaResponseError(`cannot create user ${user}`, error, message)
 }

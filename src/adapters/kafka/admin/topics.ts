@@ -20,7 +20,13 @@ import {
   TOPICS_PER_CHANGE,
   waitUntilSettled,
 } from '../connection/routing.ts'
-import { type CreatableTopic, CreateTopics, DeleteRecords, DeleteTopics, type TopicChangeResult } from '../messages/topics.ts'
+import {
+  type CreatableTopic,
+  CreateTopics,
+  DeleteRecords,
+  DeleteTopics,
+  type TopicChangeResult,
+} from '../messages/topics.ts'
 import {
   formatKafkaError,
   getKafkaErrorName,
@@ -33,8 +39,15 @@ import {
 } from '../protocol/error-codes.ts'
 import { listPartitionOffsets } from './offsets.ts'
 
-/** The topics that producers can write to: every broker that answers shows all leaders, and every leader has opened its log. */
-const findWritableTopics = async (cluster: ClusterClient, counts: ReadonlyMap<string, number>, signal: AbortSignal): Promise<ReadonlySet<string>> => {
+/**
+ * The topics that producers can write to: every broker that answers shows all leaders, and every leader has opened its
+ * log.
+ */
+const findWritableTopics = async (
+  cluster: ClusterClient,
+  counts: ReadonlyMap<string, number>,
+  signal: AbortSignal,
+): Promise<ReadonlySet<string>> => {
   const writable = new Set(counts.keys())
   for (const { answer } of await cluster.metadataFromAll([...counts.keys()], signal)) {
     const found = new Map(answer.topics.map(({ name, partitions }) => [name, partitions]))
@@ -43,13 +56,20 @@ const findWritableTopics = async (cluster: ClusterClient, counts: ReadonlyMap<st
       if (rows.length !== counts.get(name) || rows.some((row) => row.leader < 0)) writable.delete(name)
     }
   }
-  const rows = [...writable].flatMap((topic) => Array.from({ length: counts.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })))
-  for (const { topic, offset } of await listPartitionOffsets(cluster, { ask: 'high-watermark' }, rows, signal)) if (!offset.known) writable.delete(topic)
+  const rows = [...writable].flatMap((topic) =>
+    Array.from({ length: counts.get(topic) ?? 0 }, (_, partition) => ({ topic, partition })),
+  )
+  for (const { topic, offset } of await listPartitionOffsets(cluster, { ask: 'high-watermark' }, rows, signal))
+    if (!offset.known) writable.delete(topic)
   return writable
 }
 
 /** Waits until producers can write to these topics, as long as there is progress. Throws `topic-not-settled`. */
-const waitUntilWritable = async (cluster: ClusterClient, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<void> => {
+const waitUntilWritable = async (
+  cluster: ClusterClient,
+  topics: readonly CreatableTopic[],
+  signal: AbortSignal,
+): Promise<void> => {
   const left = new Map(topics.map((topic) => [topic.name, countNewPartitions(topic)]))
   const waitForProgress = (): Promise<void> => {
     const before = left.size
@@ -58,27 +78,40 @@ const waitUntilWritable = async (cluster: ClusterClient, topics: readonly Creata
       for (const name of await findWritableTopics(cluster, left, signal)) left.delete(name)
       return left.size < before
     }
-    const what = before === 1 ? `topic ${first} does not have all its leaders` : `${before} new topics do not have all their leaders`
+    const what =
+      before === 1
+        ? `topic ${first} does not have all its leaders`
+        : `${before} new topics do not have all their leaders`
     return waitUntilSettled(what, hasProgressed, signal)
   }
-  if (left.size > 0) await poll(systemClock, waitForProgress, { until: () => left.size === 0, every: ADMIN_RETRIES.every, signal })
+  if (left.size > 0)
+    await poll(systemClock, waitForProgress, { until: () => left.size === 0, every: ADMIN_RETRIES.every, signal })
 }
 
-const countNewPartitions = (topic: CreatableTopic): number => (topic.assignments === undefined ? topic.partitions : topic.assignments.length)
+const countNewPartitions = (topic: CreatableTopic): number =>
+  topic.assignments === undefined ? topic.partitions : topic.assignments.length
 
 const RETRY_CODES = [NOT_CONTROLLER, THROTTLING_QUOTA_EXCEEDED]
-/** The controller continues with a request that has timed out, and 3.9 calls some topics unknown although it creates them. */
+/**
+ * The controller continues with a request that has timed out, and 3.9 calls some topics unknown although it creates
+ * them.
+ */
 const NON_REFUSAL_CODES = [0, UNKNOWN_TOPIC_OR_PARTITION, REQUEST_TIMED_OUT]
 
 /** Creates the topics of one request. Repeats it for topics that the controller has not touched. */
-const createTopicBatch = async (controller: ControllerChannel, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<TopicChangeResult[]> => {
+const createTopicBatch = async (
+  controller: ControllerChannel,
+  topics: readonly CreatableTopic[],
+  signal: AbortSignal,
+): Promise<TopicChangeResult[]> => {
   const outcomes = new Map<string, TopicChangeResult>()
   let left = topics
   const tryCreate = async (): Promise<boolean> => {
     const request = { topics: left, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: false }
     const { answer } = await controller.request(CreateTopics, request, signal)
     const byName = new Map(answer.map((outcome) => [outcome.name, outcome]))
-    for (const { name } of left) outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
+    for (const { name } of left)
+      outcomes.set(name, byName.get(name) ?? { name, error: -1, message: 'the answer lacks the topic' })
     left = left.filter(({ name }) => RETRY_CODES.includes(byName.get(name)?.error ?? -1))
     if (left.length > 0) controller.invalidate()
     return left.length === 0
@@ -91,7 +124,11 @@ const createTopicBatch = async (controller: ControllerChannel, topics: readonly 
  * Returns the refused topics, and waits until the leaders of the others serve. Only Metadata can prove that a topic
  * exists if 3.9 calls it unknown, or if it took longer than the controller's timeout. Throws `topic-not-settled`.
  */
-const createTopicsAndWait = async (cluster: ClusterClient, topics: readonly CreatableTopic[], signal: AbortSignal): Promise<readonly TopicChangeResult[]> => {
+const createTopicsAndWait = async (
+  cluster: ClusterClient,
+  topics: readonly CreatableTopic[],
+  signal: AbortSignal,
+): Promise<readonly TopicChangeResult[]> => {
   const controller = openControllerChannel(cluster)
   const refused = new Map<string, TopicChangeResult>()
   for (const request of splitForController(topics, countNewPartitions))
@@ -103,32 +140,63 @@ const createTopicsAndWait = async (cluster: ClusterClient, topics: readonly Crea
 }
 
 /** Kafka's error text for each refused topic; all others are writable. */
-export const createKafkaTopics = async (cluster: ClusterClient, topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> =>
-  new Map((await createTopicsAndWait(cluster, topics, signal)).map(({ name, error, message }) => [name, formatKafkaError(error, message)]))
+export const createKafkaTopics = async (
+  cluster: ClusterClient,
+  topics: readonly NewTopic[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string>> =>
+  new Map(
+    (await createTopicsAndWait(cluster, topics, signal)).map(({ name, error, message }) => [
+      name,
+      formatKafkaError(error, message),
+    ]),
+  )
 
 /** Kafka's error text for each topic that Kafka would refuse. Creates nothing. */
-export const validateNewTopics = async (cluster: ClusterClient, topics: readonly NewTopic[], signal: AbortSignal): Promise<ReadonlyMap<string, string>> => {
+export const validateNewTopics = async (
+  cluster: ClusterClient,
+  topics: readonly NewTopic[],
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, string>> => {
   const refused = new Map<string, string>()
   const controller = openControllerChannel(cluster)
   for (const request of splitForController(topics, countNewPartitions)) {
     const question = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: true }
     const { answer } = await requestFromController(controller, CreateTopics, question, signal)
     for (const { name, error, message } of answer)
-      if (!NON_REFUSAL_CODES.includes(error) && !RETRY_CODES.includes(error)) refused.set(name, formatKafkaError(error, message))
+      if (!NON_REFUSAL_CODES.includes(error) && !RETRY_CODES.includes(error))
+        refused.set(name, formatKafkaError(error, message))
   }
   return refused
 }
 
 /** A topic that does not exist is no error. Throws Kafka's own error by name, `topic-not-settled`. */
-export const deleteKafkaTopics = async (cluster: ClusterClient, topics: readonly string[], signal: AbortSignal): Promise<void> => {
+export const deleteKafkaTopics = async (
+  cluster: ClusterClient,
+  topics: readonly string[],
+  signal: AbortSignal,
+): Promise<void> => {
   const controller = openControllerChannel(cluster)
   for (const names of inChunks(topics, TOPICS_PER_CHANGE)) {
-    const { answer } = await requestFromController(controller, DeleteTopics, { names, timeout: CONTROLLER_TIMEOUT_MS }, signal, RETRY_CODES)
+    const { answer } = await requestFromController(
+      controller,
+      DeleteTopics,
+      { names, timeout: CONTROLLER_TIMEOUT_MS },
+      signal,
+      RETRY_CODES,
+    )
     const failed = answer.find(({ error }) => !NON_REFUSAL_CODES.includes(error))
-    if (failed !== undefined) throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
+    if (failed !== undefined)
+      throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
     const areGone = async () =>
-      (await cluster.metadataFromAll(names, signal)).every(({ answer: seen }) => seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION))
-    await waitUntilSettled(names.length === 1 ? `topic ${names[0]} still exists` : `${names.length} deleted topics still exist`, areGone, signal)
+      (await cluster.metadataFromAll(names, signal)).every(({ answer: seen }) =>
+        seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION),
+      )
+    await waitUntilSettled(
+      names.length === 1 ? `topic ${names[0]} still exists` : `${names.length} deleted topics still exist`,
+      areGone,
+      signal,
+    )
   }
 }
 
@@ -139,7 +207,10 @@ const CANARY_PREFIX = '__kdr_'
 /** Throws `not-a-canary`. */
 export const assertCanaryTopic = (topic: string): void => {
   if (!topic.startsWith(CANARY_PREFIX))
-    throw new KdrError(`topic ${topic} is not kdr's own: a probe may only change topics that start with ${CANARY_PREFIX}`, { code: 'not-a-canary' })
+    throw new KdrError(
+      `topic ${topic} is not kdr's own: a probe may only change topics that start with ${CANARY_PREFIX}`,
+      { code: 'not-a-canary' },
+    )
 }
 
 /** Errors: `not-a-canary`, `no-controller`, Kafka's own by name, `topic-not-settled`. */
@@ -155,7 +226,8 @@ export const createCanaryTopic = async (
 }
 
 /** A topic that does not exist is no error. Errors: as for `createCanaryTopic`. */
-export const deleteCanaryTopic = (cluster: ClusterClient, name: string, signal: AbortSignal): Promise<void> => deleteKafkaTopics(cluster, [name], signal)
+export const deleteCanaryTopic = (cluster: ClusterClient, name: string, signal: AbortSignal): Promise<void> =>
+  deleteKafkaTopics(cluster, [name], signal)
 
 // DeleteRecords: each leader deletes its own records; kdr retries where a leader has moved.
 
@@ -184,10 +256,18 @@ const tryDeleteRecords = async (
 ): Promise<ReadonlyMap<DeleteRecordsRow, DeleteRecordsFailure>> => {
   const failures = new Map<DeleteRecordsRow, DeleteRecordsFailure>()
   const routes = await cluster.leaders(rows, signal)
-  for (const [at, route] of routes.entries()) if ('why' in route) failures.set(rows[at] as DeleteRecordsRow, toNoLeaderFailure(route.why))
+  for (const [at, route] of routes.entries())
+    if ('why' in route) failures.set(rows[at] as DeleteRecordsRow, toNoLeaderFailure(route.why))
   const deleteAtLeader = async ([endpoint, own]: readonly [string, readonly DeleteRecordsRow[]]): Promise<void> => {
     try {
-      const answers = await cluster.request(endpoint, 'write', DeleteRecords, { rows: own, timeout: DELETE_TIMEOUT_MS }, signal, DELETE_TIMEOUT_MS)
+      const answers = await cluster.request(
+        endpoint,
+        'write',
+        DeleteRecords,
+        { rows: own, timeout: DELETE_TIMEOUT_MS },
+        signal,
+        DELETE_TIMEOUT_MS,
+      )
       for (const { row, error } of listRefusedRows(own, answers))
         failures.set(row, { why: getKafkaErrorName(error), error, retriable: DELETE_RETRY_CODES.includes(error) })
     } catch (error) {
@@ -200,17 +280,24 @@ const tryDeleteRecords = async (
 }
 
 /** Throws Kafka's own error by name, `records-not-deleted` when leaders did not answer in time. */
-export const deletePartitionRecords = async (cluster: ClusterClient, rows: readonly DeleteRecordsRow[], signal: AbortSignal): Promise<void> => {
+export const deletePartitionRecords = async (
+  cluster: ClusterClient,
+  rows: readonly DeleteRecordsRow[],
+  signal: AbortSignal,
+): Promise<void> => {
   if (rows.length === 0) return
   let left = rows
   const deleteLeft = async () => {
     const failures = await tryDeleteRecords(cluster, left, signal)
-    for (const [row, { error, retriable }] of failures) if (!retriable) throw kafkaResponseError(`cannot delete records of ${formatPartition(row)}`, error)
+    for (const [row, { error, retriable }] of failures)
+      if (!retriable) throw kafkaResponseError(`cannot delete records of ${formatPartition(row)}`, error)
     left = [...failures.keys()]
     return failures
   }
   const [first] = await poll(systemClock, deleteLeft, { ...ADMIN_RETRIES, until: ({ size }) => size === 0, signal })
   if (first === undefined) return
   const last = `${formatPartition(first[0])}: ${first[1].why}`
-  throw new KdrError(`cannot delete records, after ${ADMIN_RETRIES.timeout / 1000} s of tries: ${last}`, { code: 'records-not-deleted' })
+  throw new KdrError(`cannot delete records, after ${ADMIN_RETRIES.timeout / 1000} s of tries: ${last}`, {
+    code: 'records-not-deleted',
+  })
 }

@@ -30,13 +30,21 @@ export const describeProducers = async (
 const FINISHED_STATES: ReadonlySet<string> = new Set(['Empty', 'Dead', 'CompleteCommit', 'CompleteAbort'])
 
 /** With the partitions of those that are open. */
-const listCoordinatorTransactions = async (cluster: ClusterClient, endpoint: string, signal: AbortSignal): Promise<readonly TransactionState[]> => {
+const listCoordinatorTransactions = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  signal: AbortSignal,
+): Promise<readonly TransactionState[]> => {
   const { error, transactions: listed } = await cluster.request(endpoint, 'read', ListTransactions, null, signal)
   throwOnKafkaError(`ListTransactions of ${endpoint}`, error)
   const open = listed.filter(({ state }) => !FINISHED_STATES.has(state)).map(({ transactionalId }) => transactionalId)
   if (open.length === 0) return listed
   const rows = await cluster.request(endpoint, 'read', DescribeTransactions, open, signal)
-  const partitions = new Map(rows.flatMap((row) => (row.error === 0 ? [[row.transactionalId, row.partitions.map(formatPartition)] as const] : [])))
+  const partitions = new Map(
+    rows.flatMap((row) =>
+      row.error === 0 ? [[row.transactionalId, row.partitions.map(formatPartition)] as const] : [],
+    ),
+  )
   return listed.map((each) => {
     const own = partitions.get(each.transactionalId)
     return own === undefined ? each : { ...each, partitions: own }
@@ -49,7 +57,10 @@ const API_NOT_OFFERED = 'api-not-offered'
  * If one coordinator's list were missing, its open transactions would look hanging. So this throws
  * `transactions-incomplete`, or `api-not-offered` if the only reason is a broker before Kafka 3.0.
  */
-export const listAllTransactions = async (cluster: ClusterClient, signal: AbortSignal): Promise<readonly TransactionState[]> => {
+export const listAllTransactions = async (
+  cluster: ClusterClient,
+  signal: AbortSignal,
+): Promise<readonly TransactionState[]> => {
   const endpoints = [...(await cluster.brokerEndpoints(signal)).values()]
   const requests = endpoints.map((endpoint) => listCoordinatorTransactions(cluster, endpoint, signal))
   const { values, errors } = await settleAll(requests, signal)

@@ -27,14 +27,17 @@ export interface SourcedMetadata {
   readonly by: string
 }
 
-export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host' | 'port'>): string => `${host.includes(':') ? `[${host}]` : host}:${port}`
+export const formatBrokerEndpoint = ({ host, port }: Pick<MetadataBroker, 'host' | 'port'>): string =>
+  `${host.includes(':') ? `[${host}]` : host}:${port}`
 
 /** A missing topic that was requested by name is in the response, too, but without partitions. */
 const countExistingTopics = ({ topics }: MetadataResponse): number => sumBy(topics, ({ count }) => (count > 0 ? 1 : 0))
 
 const NO_LEADER_ROWS = new Int32Array()
 
-/** How much newer `a` is than `b`: the difference of leader epochs in partitions of both, then of the number of topics. */
+/**
+ * How much newer `a` is than `b`: the difference of leader epochs in partitions of both, then of the number of topics.
+ */
 export const compareFreshness = (a: MetadataResponse, b: MetadataResponse): number => {
   const keyOf = ({ id, name }: MetadataTopic) => id ?? name
   const others = new Map(b.topics.map((topic) => [keyOf(topic), topic]))
@@ -56,10 +59,17 @@ export type BrokerRoute = { readonly endpoint: string } | { readonly why: string
 const NO_LEADER_ROUTE = { why: 'the partition has no leader' }
 
 /** In the given order. */
-export const findLeaderRoutes = ({ answer }: SourcedMetadata, partitions: readonly TopicPartition[]): readonly BrokerRoute[] => {
+export const findLeaderRoutes = (
+  { answer }: SourcedMetadata,
+  partitions: readonly TopicPartition[],
+): readonly BrokerRoute[] => {
   const routes = new Map(answer.brokers.map((broker) => [broker.id, { endpoint: formatBrokerEndpoint(broker) }]))
   const topicNames = new Set(partitions.map(({ topic }) => topic))
-  const topics = new Map(answer.topics.filter(({ name }) => topicNames.has(name)).map(({ name, error, leaderRows }) => [name, { error, leaderRows }]))
+  const topics = new Map(
+    answer.topics
+      .filter(({ name }) => topicNames.has(name))
+      .map(({ name, error, leaderRows }) => [name, { error, leaderRows }]),
+  )
   return partitions.map(({ topic, partition }) => {
     const found = topics.get(topic)
     const at = found === undefined ? -1 : findLeaderRow(found.leaderRows, partition)
@@ -74,7 +84,10 @@ export const findLeaderRoutes = ({ answer }: SourcedMetadata, partitions: readon
  */
 export type RequestLane = 'read' | 'configs' | 'controller' | 'disk' | 'fetch' | 'write'
 
-/** Pings use this lane: on `read` they would wait for the Metadata of all topics, which takes seconds in a large cluster. */
+/**
+ * Pings use this lane: on `read` they would wait for the Metadata of all topics, which takes seconds in a large
+ * cluster.
+ */
 export const PING_LANE: RequestLane = 'disk'
 
 /** How long kdr waits for a fresher response after the first one. */
@@ -127,12 +140,28 @@ export class ClusterClient {
     return this.#answeredLast.find((endpoint) => this.#links.get(`configs ${endpoint}`)?.abandoned === true)
   }
 
-  async request<Q, A>(endpoint: string, lane: RequestLane, message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout = 0): Promise<A> {
-    return this.link(endpoint, lane).request(message, request, signal, extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION))
+  async request<Q, A>(
+    endpoint: string,
+    lane: RequestLane,
+    message: WireMessage<Q, A>,
+    request: Q,
+    signal: AbortSignal,
+    extraTimeout = 0,
+  ): Promise<A> {
+    return this.link(endpoint, lane).request(
+      message,
+      request,
+      signal,
+      extraTimeout + Math.round(this.#partitionCount * EXTRA_MS_PER_PARTITION),
+    )
   }
 
   /** A hung broker is noticed after the usual time. A busy one answers a ping, and then gets more time. */
-  async #requestMetadata(endpoint: string, topics: readonly string[] | null, signal: AbortSignal): Promise<MetadataResponse> {
+  async #requestMetadata(
+    endpoint: string,
+    topics: readonly string[] | null,
+    signal: AbortSignal,
+  ): Promise<MetadataResponse> {
     const link = this.link(endpoint, 'read')
     await link.versions(signal)
     const timeoutMs = this.#settings.requestTimeout + this.#partitionCount * EXTRA_MS_PER_PARTITION
@@ -147,7 +176,11 @@ export class ClusterClient {
         () => {},
       )
       if ((await isPendingAfter(answer, timeoutMs / 2)) && !alive)
-        link.destroy(new KdrError(`${endpoint} did not answer Metadata within ${Math.round(timeoutMs)} ms`, { code: 'broker-silent' }))
+        link.destroy(
+          new KdrError(`${endpoint} did not answer Metadata within ${Math.round(timeoutMs)} ms`, {
+            code: 'broker-silent',
+          }),
+        )
     }
     return answer
   }
@@ -166,13 +199,22 @@ export class ClusterClient {
   }
 
   /** Maps each response as it arrives: for a large cluster, several responses at a time take too much memory. */
-  async #mapMetadata<T>(topics: readonly string[] | null, map: (from: SourcedMetadata) => T, signal: AbortSignal): Promise<readonly T[]> {
+  async #mapMetadata<T>(
+    topics: readonly string[] | null,
+    map: (from: SourcedMetadata) => T,
+    signal: AbortSignal,
+  ): Promise<readonly T[]> {
     signal.throwIfAborted()
     const failures: EndpointFailure[] = []
     const requestOne = async (by: string) => {
       const answer = await this.#requestMetadata(by, topics, signal)
       if (answer.brokers.length === 0) throw new KdrError(`${by} has no metadata yet`, { code: 'broker-not-ready' })
-      return { by, partitions: countMetadataPartitions(answer), brokers: answer.brokers.map(formatBrokerEndpoint), value: map({ answer, by }) }
+      return {
+        by,
+        partitions: countMetadataPartitions(answer),
+        brokers: answer.brokers.map(formatBrokerEndpoint),
+        value: map({ answer, by }),
+      }
     }
     for (const endpoints of inChunks(this.endpoints(), MAX_PARALLEL_ENDPOINTS)) {
       const { responses, failures: failed } = await requestFromAll(endpoints, requestOne, METADATA_GRACE_MS, signal)
@@ -241,7 +283,8 @@ export class ClusterClient {
     const { answer, by } = metadata
     if (await this.link(by, 'read').offers(DescribeQuorum, signal)) return by
     const controller = answer.brokers.find((broker) => broker.id === answer.controllerId)
-    if (controller === undefined) throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
+    if (controller === undefined)
+      throw new KdrError(`${by} reports that the cluster has no controller`, { code: 'no-controller' })
     return formatBrokerEndpoint(controller)
   }
 

@@ -8,8 +8,11 @@ import type { EndpointFailure } from './socket.ts'
 import { collectResponses } from './timeouts.ts'
 
 /** Unknown, with the reason, if `read` fails. Rejects only with the signal's reason. */
-export const readOrUnknown = <T>(by: string, signal: AbortSignal, read: (by: string) => Promise<Known<T>>): Promise<Known<T>> =>
-  read(by).catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by)))
+export const readOrUnknown = <T>(
+  by: string,
+  signal: AbortSignal,
+  read: (by: string) => Promise<Known<T>>,
+): Promise<Known<T>> => read(by).catch(unlessAborted(signal, (error) => unknown(errorMessage(error), by)))
 
 export const knownUnlessRefused = <T>({ error, message }: ResponseStatus, value: T, by: string): Known<T> =>
   error === 0 ? known(value, by) : unknown(formatKafkaError(error, message), by)
@@ -27,7 +30,12 @@ export const settleAll = async <T>(requests: readonly Promise<T>[], signal: Abor
 }
 
 /** Asks all endpoints at once, and waits as `collectResponses` does. Rejects only with the signal's reason. */
-export const requestFromAll = async <T>(endpoints: readonly string[], request: (endpoint: string) => Promise<T>, graceMs: Millis, signal: AbortSignal) => {
+export const requestFromAll = async <T>(
+  endpoints: readonly string[],
+  request: (endpoint: string) => Promise<T>,
+  graceMs: Millis,
+  signal: AbortSignal,
+) => {
   const failures: EndpointFailure[] = []
   const requestOne = (by: string) =>
     request(by).catch((error: unknown) => {

@@ -9,9 +9,19 @@ import { MIB, type Millis } from '../../../units.ts'
 const require = createRequire(import.meta.url)
 
 /** kafkajs writes its log here, and it goes nowhere. The caller gets errors as errors. */
-const SILENT_LOGGER = { namespace: (): object => SILENT_LOGGER, debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
+const SILENT_LOGGER = {
+  namespace: (): object => SILENT_LOGGER,
+  debug: () => {},
+  info: () => {},
+  warn: () => {},
+  error: () => {},
+}
 
-export type KafkajsSocketFactory = (options: { readonly host: string; readonly port: number; readonly onConnect: () => void }) => Duplex
+export type KafkajsSocketFactory = (options: {
+  readonly host: string
+  readonly port: number
+  readonly onConnect: () => void
+}) => Duplex
 
 /** The part of `network/requestQueue` that kdr uses. */
 interface KafkajsRequestQueue {
@@ -31,8 +41,16 @@ export interface KafkajsConnection {
   /** In milliseconds; 0: the session has no end. */
   readonly sessionLifetime: { toNumber(): number }
   send(protocol: {
-    readonly request: { readonly apiKey: number; readonly apiVersion: number; readonly apiName: string; readonly encode: () => Promise<unknown> }
-    readonly response: { readonly decode: (payload: Buffer) => Promise<Buffer>; readonly parse: (payload: Buffer) => Promise<Buffer> }
+    readonly request: {
+      readonly apiKey: number
+      readonly apiVersion: number
+      readonly apiName: string
+      readonly encode: () => Promise<unknown>
+    }
+    readonly response: {
+      readonly decode: (payload: Buffer) => Promise<Buffer>
+      readonly parse: (payload: Buffer) => Promise<Buffer>
+    }
     readonly logResponseError: boolean
   }): Promise<Buffer>
 }
@@ -95,7 +113,9 @@ export interface KafkajsConnectOptions {
 }
 
 /** One connection, logged in once `broker.connect()` resolves. The caller sets deadlines. */
-export const createKafkajsConnection = (options: KafkajsConnectOptions): { readonly broker: KafkajsBroker; readonly connection: KafkajsConnection } => {
+export const createKafkajsConnection = (
+  options: KafkajsConnectOptions,
+): { readonly broker: KafkajsBroker; readonly connection: KafkajsConnection } => {
   const { ConnectionPool, Broker } = loadKafkajs()
   const pool = new ConnectionPool({
     host: options.host,
@@ -105,7 +125,12 @@ export const createKafkajsConnection = (options: KafkajsConnectOptions): { reado
     socketFactory: options.socketFactory,
     ssl: options.tls ? {} : null,
     // A copy, because kafkajs stores its authenticator in this object.
-    sasl: options.sasl === null ? null : 'token' in options.sasl ? { mechanism: 'oauthbearer', oauthBearerProvider: options.sasl.token } : { ...options.sasl },
+    sasl:
+      options.sasl === null
+        ? null
+        : 'token' in options.sasl
+          ? { mechanism: 'oauthbearer', oauthBearerProvider: options.sasl.token }
+          : { ...options.sasl },
     requestTimeout: options.timeout,
     connectionTimeout: options.timeout,
     enforceRequestTimeout: false, // it would poll at intervals, and a link has its own deadlines
@@ -128,18 +153,24 @@ const suppressIdleTimer = (connection: KafkajsConnection): void => {
 }
 
 /**
- * kdr logs in again when a request with its whole timeout would outlast the session, but never in the first half of a session: a token near its end, or a
- * short `connections.max.reauth.ms`, would mean a login with every request, and brokers refuse a second one within a second.
+ * kdr logs in again when a request with its whole timeout would outlast the session, but never in the first half of a
+ * session: a token near its end, or a short `connections.max.reauth.ms`, would mean a login with every request, and
+ * brokers refuse a second one within a second.
  */
 const setReauthThreshold = (connection: KafkajsConnection, timeout: Millis): void => {
-  Object.defineProperty(connection, 'reauthenticationThreshold', { get: () => Math.min(timeout, Math.floor(connection.sessionLifetime.toNumber() / 2)) })
+  Object.defineProperty(connection, 'reauthenticationThreshold', {
+    get: () => Math.min(timeout, Math.floor(connection.sessionLifetime.toNumber() / 2)),
+  })
 }
 
 /** All responses that kdr reads through kafkajs are smaller, because backups and restores use `RawLink`. */
 const MAX_RESPONSE_BYTES = 256 * MIB
 
 /** kafkajs parses inside the socket's data handler, where an exception would end the process. */
-const catchMalformedResponses = (connection: KafkajsConnection, unreadable: KafkajsConnectOptions['unreadable']): void => {
+const catchMalformedResponses = (
+  connection: KafkajsConnection,
+  unreadable: KafkajsConnectOptions['unreadable'],
+): void => {
   const read = connection.processData.bind(connection)
   let failed = false
   const fail = (why: unknown): void => {
@@ -153,6 +184,7 @@ const catchMalformedResponses = (connection: KafkajsConnection, unreadable: Kafk
     } catch (error) {
       return fail(error)
     }
-    if (connection.bytesNeeded > MAX_RESPONSE_BYTES) fail(new RangeError(`an answer of ${connection.bytesNeeded} bytes`))
+    if (connection.bytesNeeded > MAX_RESPONSE_BYTES)
+      fail(new RangeError(`an answer of ${connection.bytesNeeded} bytes`))
   }
 }

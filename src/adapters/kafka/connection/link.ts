@@ -1,5 +1,6 @@
-// One connection to one broker, with a deadline for every request. A broker that accepts connections but never answers (SIGSTOP,
-// a full disk queue) costs only that time. The connection is then destroyed at once, so that it does not keep the process alive.
+// One connection to one broker, with a deadline for every request. A broker that accepts connections but never answers
+// (SIGSTOP, a full disk queue) costs only that time. The connection is then destroyed at once, so that it does not keep
+// the process alive.
 import type { Duplex } from 'node:stream'
 import { TLSSocket } from 'node:tls'
 import { KdrError } from '../../../errors.ts'
@@ -10,7 +11,14 @@ import { type Instant, KIB, type Millis, toInstantOrNull } from '../../../units.
 import { decodeResponse, type WireMessage } from '../protocol/message.ts'
 import { WireWriter } from '../protocol/wire.ts'
 import { type ApiVersionRanges, createKafkajsConnection, type KafkajsConnection, loadKafkajs } from './kafkajs.ts'
-import { brokerHungUpError, createSocketFactory, type KafkaTlsSettings, parseBrokerEndpoint, toConnectionError, unreadableDataError } from './socket.ts'
+import {
+  brokerHungUpError,
+  createSocketFactory,
+  type KafkaTlsSettings,
+  parseBrokerEndpoint,
+  toConnectionError,
+  unreadableDataError,
+} from './socket.ts'
 import { awaitResponse } from './timeouts.ts'
 
 export interface LinkSettings {
@@ -84,23 +92,37 @@ export class BrokerLink {
   }
 
   /**
-   * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`, `api-not-offered`, `malformed-answer`.
-   * The extra timeout is the time that the request itself allows the broker to wait.
+   * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`, `api-not-offered`,
+   * `malformed-answer`. The extra timeout is the time that the request itself allows the broker to wait.
    */
-  async request<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis = 0): Promise<A> {
+  async request<Q, A>(
+    message: WireMessage<Q, A>,
+    request: Q,
+    signal: AbortSignal,
+    extraTimeout: Millis = 0,
+  ): Promise<A> {
     signal.throwIfAborted()
     if (!(await this.offers(message, signal))) {
       if (message.older !== undefined) return this.request(message.older, request, signal, extraTimeout)
-      throw new KdrError(`${this.endpoint} does not offer ${message.name} v${message.version}`, { code: 'api-not-offered' })
+      throw new KdrError(`${this.endpoint} does not offer ${message.name} v${message.version}`, {
+        code: 'api-not-offered',
+      })
     }
     if (message.splitting === undefined) return this.#exchange(message, request, signal, extraTimeout)
     const answers: A[] = []
-    for (const part of message.splitting.split(request)) answers.push(await this.#exchange(message, part, signal, extraTimeout))
+    for (const part of message.splitting.split(request))
+      answers.push(await this.#exchange(message, part, signal, extraTimeout))
     return message.splitting.join(request, answers)
   }
 
   async #exchange<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal, extraTimeout: Millis): Promise<A> {
-    const payload = await this.#withTimeout(message.name, this.#send(message, request), this.#settings.requestTimeout + extraTimeout, signal, this.#timeoutMode)
+    const payload = await this.#withTimeout(
+      message.name,
+      this.#send(message, request),
+      this.#settings.requestTimeout + extraTimeout,
+      signal,
+      this.#timeoutMode,
+    )
     if (payload.length > LARGE_RESPONSE_BYTES) limitHeapGrowth()
     return decodeResponse(this.endpoint, message, payload)
   }
@@ -123,10 +145,18 @@ export class BrokerLink {
     })
   }
 
-  async #withTimeout<T>(what: string, work: Promise<T>, timeoutMs: Millis, signal: AbortSignal, timeoutMode: LinkTimeoutMode = 'breaks'): Promise<T> {
+  async #withTimeout<T>(
+    what: string,
+    work: Promise<T>,
+    timeoutMs: Millis,
+    signal: AbortSignal,
+    timeoutMode: LinkTimeoutMode = 'breaks',
+  ): Promise<T> {
     let timeoutError: KdrError | null = null
     const buildTimeoutError = (): KdrError => {
-      timeoutError = new KdrError(`${this.endpoint} did not answer ${what} within ${timeoutMs} ms`, { code: 'broker-silent' })
+      timeoutError = new KdrError(`${this.endpoint} did not answer ${what} within ${timeoutMs} ms`, {
+        code: 'broker-silent',
+      })
       return timeoutError
     }
     try {
@@ -190,6 +220,10 @@ export class BrokerLink {
     const passThrough = async (payload: Buffer) => payload
     const request = { apiKey: message.key, apiVersion: message.version, apiName: message.name, encode }
     if (this.#connection === null) return Promise.reject(new Error('not connected'))
-    return this.#connection.send({ request, response: { decode: passThrough, parse: passThrough }, logResponseError: false })
+    return this.#connection.send({
+      request,
+      response: { decode: passThrough, parse: passThrough },
+      logResponseError: false,
+    })
   }
 }

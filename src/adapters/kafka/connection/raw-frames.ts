@@ -26,7 +26,11 @@ export interface PendingRawRequest extends RawRequest {
 const countBytes = (buffers: readonly Buffer[]): number => sumBy(buffers, ({ length }) => length)
 
 /** Passes the request to `send` and waits for its response. Rejects as soon as the signal aborts. */
-export const awaitRawResponse = (request: RawRequest, signal: AbortSignal | null, send: (pending: PendingRawRequest) => void): Promise<ResponseFrame> =>
+export const awaitRawResponse = (
+  request: RawRequest,
+  signal: AbortSignal | null,
+  send: (pending: PendingRawRequest) => void,
+): Promise<ResponseFrame> =>
   new Promise((resolve, reject) => {
     const settle = () => {
       pending.settled = true
@@ -65,8 +69,8 @@ export const encodeRequestHeader = ({ kind, buffers, correlationId }: RawRequest
     .finish()
 }
 
-// Assembles a broker's responses in reused memory. A plain socket reads the body directly into that memory; data that comes in chunks (TLS, port-forwards) is
-// copied there once.
+// Assembles a broker's responses in reused memory. A plain socket reads the body directly into that memory; data that
+// comes in chunks (TLS, port-forwards) is copied there once.
 
 /** Between two answers, the length of the next one is unknown, so kdr reads a little and copies it. */
 const READ_AHEAD_BYTES = 4 * KIB
@@ -112,7 +116,12 @@ export class ResponseFrameReader implements ReceiveBuffer {
     for (let at = 0; at < chunk.length; ) {
       if (this.#slab === null) at += this.#begin(chunk, at)
       else {
-        const copied = chunk.copy(this.#slab.bytes, this.#receivedBytes, at, at + this.#frameBytes - this.#receivedBytes)
+        const copied = chunk.copy(
+          this.#slab.bytes,
+          this.#receivedBytes,
+          at,
+          at + this.#frameBytes - this.#receivedBytes,
+        )
         this.#grow(this.#slab, copied)
         at += copied
       }
@@ -130,7 +139,8 @@ export class ResponseFrameReader implements ReceiveBuffer {
     this.#lengthHeld += copied
     if (this.#lengthHeld < LENGTH_FIELD_BYTES) return copied
     const frameBytes = this.#length.readInt32BE(0)
-    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_FRAME_BYTES) throw new RangeError(`an answer of ${frameBytes} bytes`)
+    if (frameBytes < CORRELATION_ID_BYTES || frameBytes > MAX_FRAME_BYTES)
+      throw new RangeError(`an answer of ${frameBytes} bytes`)
     this.#lengthHeld = 0
     this.#receivedBytes = 0
     this.#frameBytes = frameBytes

@@ -1,5 +1,6 @@
-// One connection for gigabytes of record batches. It sends several requests without waiting, in order and without copying
-// their parts. Answers come in the same order, each in its own memory. kafkajs would copy every byte several times.
+// One connection for gigabytes of record batches. It sends several requests without waiting, in order and without
+// copying their parts. Answers come in the same order, each in its own memory. kafkajs would copy every byte several
+// times.
 import type { Duplex } from 'node:stream'
 import { KdrError } from '../../../errors.ts'
 import type { SlabPool } from '../../../model/memory.ts'
@@ -17,7 +18,13 @@ import {
   ResponseFrameReader,
 } from './raw-frames.ts'
 import { authenticateSasl } from './sasl.ts'
-import { brokerHungUpError, createSocketFactory, parseBrokerEndpoint, toConnectionError, unreadableDataError } from './socket.ts'
+import {
+  brokerHungUpError,
+  createSocketFactory,
+  parseBrokerEndpoint,
+  toConnectionError,
+  unreadableDataError,
+} from './socket.ts'
 
 /** The part of a session's time after which kdr logs in again. */
 const REAUTH_AT_SESSION_SHARE = 0.8
@@ -57,10 +64,15 @@ export class RawLink {
   }
 
   /**
-   * The response after its correlation id; the caller must release it. The timeout is the longest silence, not the time for the whole response.
-   * Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`.
+   * The response after its correlation id; the caller must release it. The timeout is the longest silence, not the time
+   * for the whole response. Errors: `broker-refused`, `broker-silent`, `broker-unreachable`, `authentication-failed`.
    */
-  request(kind: RawRequest['kind'], buffers: readonly Buffer[], timeoutMs: Millis, signal: AbortSignal): Promise<ResponseFrame> {
+  request(
+    kind: RawRequest['kind'],
+    buffers: readonly Buffer[],
+    timeoutMs: Millis,
+    signal: AbortSignal,
+  ): Promise<ResponseFrame> {
     return this.#enqueue(this.#outbox, { kind, buffers, timeoutMs }, signal)
   }
 
@@ -80,7 +92,11 @@ export class RawLink {
     for (const pending of [...this.#sent.splice(0), ...this.#outbox.splice(0)]) pending.reject(reason)
   }
 
-  #enqueue(queue: PendingRawRequest[], request: Omit<RawRequest, 'correlationId'>, signal: AbortSignal | null): Promise<ResponseFrame> {
+  #enqueue(
+    queue: PendingRawRequest[],
+    request: Omit<RawRequest, 'correlationId'>,
+    signal: AbortSignal | null,
+  ): Promise<ResponseFrame> {
     if (signal?.aborted) return Promise.reject(signal.reason)
     if (this.#broken !== null) return Promise.reject(this.#broken)
     this.#correlation = (this.#correlation + 1) & 0x7fffffff
@@ -93,7 +109,10 @@ export class RawLink {
   #connect(timeoutMs: Millis): void {
     const { dial, tls } = this.#settings
     this.#armLoginTimeout(timeoutMs)
-    const intake = { buffer: () => this.#reader.buffer(), filled: (bytes: number) => this.#receive(() => this.#reader.filled(bytes)) }
+    const intake = {
+      buffer: () => this.#reader.buffer(),
+      filled: (bytes: number) => this.#receive(() => this.#reader.filled(bytes)),
+    }
     const open = createSocketFactory(
       (host, port) => dial(host, port, tls === null ? intake : undefined),
       tls,
@@ -117,7 +136,11 @@ export class RawLink {
 
   #armLoginTimeout(timeoutMs: Millis): void {
     const onTimeout = () =>
-      this.destroy(new KdrError(`${this.endpoint} did not accept the connection and login within ${timeoutMs} ms`, { code: 'broker-silent' }))
+      this.destroy(
+        new KdrError(`${this.endpoint} did not accept the connection and login within ${timeoutMs} ms`, {
+          code: 'broker-silent',
+        }),
+      )
     this.#timeoutTimer ??= setTimeout(onTimeout, timeoutMs)
   }
 
@@ -135,9 +158,14 @@ export class RawLink {
       opened()
       return
     }
-    authenticateSasl(this.endpoint, (message, request) => this.#sendLoginMessage(message, request, timeoutMs), sasl).then(
+    authenticateSasl(
+      this.endpoint,
+      (message, request) => this.#sendLoginMessage(message, request, timeoutMs),
+      sasl,
+    ).then(
       (lifetime) => {
-        this.#sessionEnds = lifetime > 0 ? performance.now() + lifetime * REAUTH_AT_SESSION_SHARE : Number.POSITIVE_INFINITY
+        this.#sessionEnds =
+          lifetime > 0 ? performance.now() + lifetime * REAUTH_AT_SESSION_SHARE : Number.POSITIVE_INFINITY
         opened()
       },
       (error: unknown) => this.destroy(toConnectionError(this.endpoint, error)),
@@ -147,7 +175,11 @@ export class RawLink {
   /** Sends a message of the login before all other requests. */
   async #sendLoginMessage<Q, A>(message: WireMessage<Q, A>, request: Q, timeoutMs: Millis): Promise<A> {
     const first: PendingRawRequest[] = []
-    const answer = this.#enqueue(first, { kind: message, buffers: [encodeRequestBody(message, request)], timeoutMs }, null)
+    const answer = this.#enqueue(
+      first,
+      { kind: message, buffers: [encodeRequestBody(message, request)], timeoutMs },
+      null,
+    )
     this.#write(first)
     const frame = await answer
     try {
@@ -184,7 +216,8 @@ export class RawLink {
       if (pending.settled) continue
       if (this.#sent.length === 0) this.#lastDataAt = performance.now()
       this.#sent.push(pending)
-      for (const piece of coalesceBuffers([encodeRequestHeader(pending, this.#settings.clientId), ...pending.buffers])) stream.write(piece)
+      for (const piece of coalesceBuffers([encodeRequestHeader(pending, this.#settings.clientId), ...pending.buffers]))
+        stream.write(piece)
     }
     stream.uncork()
     this.#armResponseTimeout()
@@ -206,7 +239,9 @@ export class RawLink {
     if (pending === undefined || pending.correlationId !== correlation) {
       frame.release()
       if (pending !== undefined) this.#sent.unshift(pending)
-      this.destroy(unreadableDataError(this.endpoint, new RangeError(`an answer to request ${correlation} out of order`)))
+      this.destroy(
+        unreadableDataError(this.endpoint, new RangeError(`an answer to request ${correlation} out of order`)),
+      )
       return
     }
     if (pending.settled) frame.release()
@@ -225,7 +260,11 @@ export class RawLink {
     if (first === undefined) return
     const left = Math.max(this.#lastDataAt, this.#throttledUntil) + first.timeoutMs - performance.now()
     if (left <= 0) {
-      this.destroy(new KdrError(`${this.endpoint} did not answer ${first.kind.name} within ${Math.round(first.timeoutMs)} ms`, { code: 'broker-silent' }))
+      this.destroy(
+        new KdrError(`${this.endpoint} did not answer ${first.kind.name} within ${Math.round(first.timeoutMs)} ms`, {
+          code: 'broker-silent',
+        }),
+      )
       return
     }
     this.#timeoutTimer = setTimeout(() => {

@@ -9,31 +9,60 @@ import { poll } from '../../../ports/retry.ts'
 import { type Millis, seconds } from '../../../units.ts'
 import { systemClock } from '../../system/clock.ts'
 import { FindCoordinator, OffsetFetch } from '../messages/groups.ts'
-import { COORDINATOR_NOT_AVAILABLE, getKafkaErrorName, NOT_CONTROLLER, NOT_COORDINATOR } from '../protocol/error-codes.ts'
+import {
+  COORDINATOR_NOT_AVAILABLE,
+  getKafkaErrorName,
+  NOT_CONTROLLER,
+  NOT_COORDINATOR,
+} from '../protocol/error-codes.ts'
 import type { ResponseStatus, WireMessage } from '../protocol/message.ts'
-import { type BrokerRoute, type ClusterClient, findLeaderRoutes, formatBrokerEndpoint, type RequestLane } from './cluster.ts'
+import {
+  type BrokerRoute,
+  type ClusterClient,
+  findLeaderRoutes,
+  formatBrokerEndpoint,
+  type RequestLane,
+} from './cluster.ts'
 import { settleAll } from './failures.ts'
 import type { BrokerLink } from './link.ts'
 
-export type PartitionResponse<A> = { readonly answer: A; readonly by: string } | { readonly why: string; readonly by: string }
+export type PartitionResponse<A> =
+  | { readonly answer: A; readonly by: string }
+  | { readonly why: string; readonly by: string }
 export type PartitionStatus = TopicPartition & { readonly error: number }
 
 /** A row that the response lacks counts as refused. */
-export const listRefusedRows = <Row extends TopicPartition>(requested: readonly Row[], answers: readonly PartitionStatus[]) => {
+export const listRefusedRows = <Row extends TopicPartition>(
+  requested: readonly Row[],
+  answers: readonly PartitionStatus[],
+) => {
   const errors = new Map(answers.map((answer) => [formatPartition(answer), answer.error]))
-  return requested.map((row) => ({ row, error: errors.get(formatPartition(row)) ?? -1 })).filter(({ error }) => error !== 0)
+  return requested
+    .map((row) => ({ row, error: errors.get(formatPartition(row)) ?? -1 }))
+    .filter(({ error }) => error !== 0)
 }
 
 /** True also where the broker does not answer: the request itself then says why. */
-export const mayOffer = (cluster: ClusterClient, endpoint: string, lane: RequestLane, message: Parameters<BrokerLink['offers']>[0], signal: AbortSignal) => {
+export const mayOffer = (
+  cluster: ClusterClient,
+  endpoint: string,
+  lane: RequestLane,
+  message: Parameters<BrokerLink['offers']>[0],
+  signal: AbortSignal,
+) => {
   const offers = async () => cluster.link(endpoint, lane).offers(message, signal)
   return offers().catch(unlessAborted(signal, () => true))
 }
 
 /** The rows by endpoint, without those that have none. `routes` is in the order of `rows`. */
-export const groupByRoute = <Row>(rows: readonly Row[], routes: readonly BrokerRoute[]): readonly (readonly [string, readonly Row[]])[] => {
+export const groupByRoute = <Row>(
+  rows: readonly Row[],
+  routes: readonly BrokerRoute[],
+): readonly (readonly [string, readonly Row[]])[] => {
   const indexes = groupBy(rows.keys(), (at) => (routes[at] as { readonly endpoint?: string } | undefined)?.endpoint)
-  return [...indexes].flatMap(([endpoint, own]) => (endpoint === undefined ? [] : [[endpoint, own.map((at) => rows[at] as Row)] as const]))
+  return [...indexes].flatMap(([endpoint, own]) =>
+    endpoint === undefined ? [] : [[endpoint, own.map((at) => rows[at] as Row)] as const],
+  )
 }
 
 /** The index of each row, by topic and partition. A string key for every partition would take more time and memory. */
@@ -47,7 +76,9 @@ const indexRowsByTopic = (rows: readonly TopicPartition[]): ReadonlyMap<string, 
   return topics
 }
 
-/** Asks every broker once and all at the same time, each for its own rows. When one fails, only its rows are unknown. */
+/**
+ * Asks every broker once and all at the same time, each for its own rows. When one fails, only its rows are unknown.
+ */
 export const requestByRoute = async <Row extends TopicPartition, Q, A extends TopicPartition>(
   cluster: ClusterClient,
   rows: readonly Row[],
@@ -79,15 +110,17 @@ export const requestByRoute = async <Row extends TopicPartition, Q, A extends To
     const route = routes[at] ?? { why: 'no broker to ask' }
     if ('why' in route) return { why: route.why, by: 'Metadata' }
     const [answer, by] = [answers[at], sources.get(route.endpoint) as string]
-    return answer === undefined ? { why: failures.get(route.endpoint) ?? 'the answer lacks the partition', by } : { answer, by }
+    return answer === undefined
+      ? { why: failures.get(route.endpoint) ?? 'the answer lacks the partition', by }
+      : { answer, by }
   })
 }
 
 const SAME_LEADER: BrokerRoute = { why: 'the leader has not changed' }
 
 /**
- * Asks the leaders of partitions, first those in the cached Metadata: reading Metadata again takes longer than the request.
- * Retries at the new leader where the leader has changed since.
+ * Asks the leaders of partitions, first those in the cached Metadata: reading Metadata again takes longer than the
+ * request. Retries at the new leader where the leader has changed since.
  */
 export const requestFromLeaders = async <Row extends TopicPartition, Q, A extends PartitionStatus>(
   cluster: ClusterClient,
@@ -97,20 +130,27 @@ export const requestFromLeaders = async <Row extends TopicPartition, Q, A extend
   signal: AbortSignal,
 ): Promise<readonly PartitionResponse<A>[]> => {
   const recent = cluster.recentLeaders(rows)
-  if (recent === null) return requestByRoute(cluster, rows, await cluster.leaders(rows, signal), message, buildRequest, signal)
+  if (recent === null)
+    return requestByRoute(cluster, rows, await cluster.leaders(rows, signal), message, buildRequest, signal)
   const responses = [...(await requestByRoute(cluster, rows, recent, message, buildRequest, signal))]
-  const failed = [...responses.entries()].flatMap(([at, response]) => ('answer' in response && response.answer.error === 0 ? [] : [at]))
+  const failed = [...responses.entries()].flatMap(([at, response]) =>
+    'answer' in response && response.answer.error === 0 ? [] : [at],
+  )
   if (failed.length === 0) return responses
   const failedRows = failed.map((at) => rows[at] as Row)
   const current = await cluster.leaders(failedRows, signal)
   // The same leader is not asked again: its first response stays.
-  const routes = current.map((route, index) => ('endpoint' in route && isDeepStrictEqual(route, recent[failed[index] as number]) ? SAME_LEADER : route))
+  const routes = current.map((route, index) =>
+    'endpoint' in route && isDeepStrictEqual(route, recent[failed[index] as number]) ? SAME_LEADER : route,
+  )
   const retried = await requestByRoute(cluster, failedRows, routes, message, buildRequest, signal)
-  for (const [index, response] of retried.entries()) if (routes[index] !== SAME_LEADER) responses[failed[index] as number] = response
+  for (const [index, response] of retried.entries())
+    if (routes[index] !== SAME_LEADER) responses[failed[index] as number] = response
   return responses
 }
 
-// Requests to the controller that are safe to retry. A controller that answers only NOT_CONTROLLER has done nothing, so kdr waits for the new one and retries.
+// Requests to the controller that are safe to retry. A controller that answers only NOT_CONTROLLER has done nothing, so
+// kdr waits for the new one and retries.
 
 /** How long the controller may take for one request. */
 export const CONTROLLER_TIMEOUT_MS: Millis = 5000
@@ -118,7 +158,11 @@ export const CONTROLLER_TIMEOUT_MS: Millis = 5000
 export const ADMIN_RETRIES = { every: 200, timeout: seconds(30) }
 
 /** Throws `topic-not-settled` with `what` at the timeout. */
-export const waitUntilSettled = async (what: string, isSettled: () => Promise<boolean>, signal: AbortSignal): Promise<void> => {
+export const waitUntilSettled = async (
+  what: string,
+  isSettled: () => Promise<boolean>,
+  signal: AbortSignal,
+): Promise<void> => {
   const settled = await poll(systemClock, isSettled, { ...ADMIN_RETRIES, until: Boolean, signal })
   if (!settled) throw new KdrError(`${what} within ${ADMIN_RETRIES.timeout / 1000} s`, { code: 'topic-not-settled' })
 }
@@ -128,7 +172,11 @@ const CONTROLLER_CACHE_MS: Millis = 2000
 
 /** The controller for several requests that follow each other. */
 export interface ControllerChannel {
-  request<Q, A>(message: WireMessage<Q, A>, request: Q, signal: AbortSignal): Promise<{ readonly answer: A; readonly endpoint: string }>
+  request<Q, A>(
+    message: WireMessage<Q, A>,
+    request: Q,
+    signal: AbortSignal,
+  ): Promise<{ readonly answer: A; readonly endpoint: string }>
   /** Looks it up again for the next request, because it may be another broker now. */
   invalidate(): void
 }
@@ -140,7 +188,10 @@ export const openControllerChannel = (cluster: ClusterClient): ControllerChannel
       if (cached === null || performance.now() > cached.until)
         cached = { endpoint: await cluster.controller(signal), until: performance.now() + CONTROLLER_CACHE_MS }
       const { endpoint } = cached
-      return { answer: await cluster.request(endpoint, 'write', message, request, signal, CONTROLLER_TIMEOUT_MS), endpoint }
+      return {
+        answer: await cluster.request(endpoint, 'write', message, request, signal, CONTROLLER_TIMEOUT_MS),
+        endpoint,
+      }
     },
     invalidate: () => {
       cached = null
@@ -148,7 +199,10 @@ export const openControllerChannel = (cluster: ClusterClient): ControllerChannel
   }
 }
 
-/** Retries while an item has one of `retryCodes`, and returns the last response. Throws `no-controller`, `broker-silent` and similar errors. */
+/**
+ * Retries while an item has one of `retryCodes`, and returns the last response. Throws `no-controller`, `broker-silent`
+ * and similar errors.
+ */
 export const requestFromController = <Q, A extends readonly ResponseStatus[]>(
   controller: ControllerChannel,
   message: WireMessage<Q, A>,
@@ -165,11 +219,17 @@ export const requestFromController = <Q, A extends readonly ResponseStatus[]>(
 
 /** With ZooKeeper, a broker changes one topic after the other, and each takes some milliseconds. */
 export const TOPICS_PER_CHANGE = 100
-/** A KRaft controller accepts at most 10,000 records in one batch (QuorumController.MAX_RECORDS_PER_BATCH): one for each partition or setting. */
+/**
+ * A KRaft controller accepts at most 10,000 records in one batch (QuorumController.MAX_RECORDS_PER_BATCH): one for each
+ * partition or setting.
+ */
 const RECORDS_PER_CHANGE = 2000
 
 /** Splits topics into requests that the controller accepts as a whole. */
-export const splitForController = <T>(topics: readonly T[], countRecords: (topic: T) => number): readonly (readonly T[])[] => {
+export const splitForController = <T>(
+  topics: readonly T[],
+  countRecords: (topic: T) => number,
+): readonly (readonly T[])[] => {
   const requests: T[][] = []
   let records = 0
   for (const topic of topics) {
@@ -183,13 +243,19 @@ export const splitForController = <T>(topics: readonly T[], countRecords: (topic
   return requests
 }
 
-// Finds the coordinators of consumer groups, without creating `__consumer_offsets`. If Metadata does not show that topic, it may still exist:
-// managed services and ACLs hide it.
+// Finds the coordinators of consumer groups, without creating `__consumer_offsets`. If Metadata does not show that
+// topic, it may still exist: managed services and ACLs hide it.
 
 const GROUPS_PER_LOOKUP = 200
 
-/** Names with 124 consecutive Java hash codes: at least one for each partition of `__consumer_offsets`, which has 50 by default. */
-const PROBE_GROUP_IDS = Array.from({ length: 124 }, (_, at) => `__kdr_probe_${String.fromCharCode(97 + Math.floor(at / 31), 65 + (at % 31))}`)
+/**
+ * Names with 124 consecutive Java hash codes: at least one for each partition of `__consumer_offsets`, which has 50 by
+ * default.
+ */
+const PROBE_GROUP_IDS = Array.from(
+  { length: 124 },
+  (_, at) => `__kdr_probe_${String.fromCharCode(97 + Math.floor(at / 31), 65 + (at % 31))}`,
+)
 
 export interface CoordinatorView {
   /** The leaders of the partitions of `__consumer_offsets`; null if Metadata does not show the topic. */
@@ -203,14 +269,22 @@ export const readCoordinatorView = async (cluster: ClusterClient, signal: AbortS
   const metadata = await cluster.metadata([OFFSETS_TOPIC], signal)
   const count = metadata.answer.topics.find(({ name }) => name === OFFSETS_TOPIC)?.count ?? 0
   const partitions = Array.from({ length: count }, (_, partition) => ({ topic: OFFSETS_TOPIC, partition }))
-  return { leaders: count === 0 ? null : findLeaderRoutes(metadata, partitions), brokers: metadata.answer.brokers.map(formatBrokerEndpoint) }
+  return {
+    leaders: count === 0 ? null : findLeaderRoutes(metadata, partitions),
+    brokers: metadata.answer.brokers.map(formatBrokerEndpoint),
+  }
 }
 
 /**
- * The endpoint of each group's coordinator, and why brokers did not answer. All brokers except the coordinator answer NOT_COORDINATOR.
- * A group that the principal may not describe has any broker: all of them refuse it.
+ * The endpoint of each group's coordinator, and why brokers did not answer. All brokers except the coordinator answer
+ * NOT_COORDINATOR. A group that the principal may not describe has any broker: all of them refuse it.
  */
-const lookUpAtEveryBroker = async (cluster: ClusterClient, { brokers }: CoordinatorView, groups: readonly string[], signal: AbortSignal) => {
+const lookUpAtEveryBroker = async (
+  cluster: ClusterClient,
+  { brokers }: CoordinatorView,
+  groups: readonly string[],
+  signal: AbortSignal,
+) => {
   const endpoints = new Map<string, string>()
   const lookUpAt = async (endpoint: string): Promise<void> => {
     for (const some of inChunks(groups, GROUPS_PER_LOOKUP))
@@ -224,10 +298,14 @@ const lookUpAtEveryBroker = async (cluster: ClusterClient, { brokers }: Coordina
 }
 
 /**
- * Which groups have a coordinator, for a cluster that does not show `__consumer_offsets`. `none`: every broker has answered that it coordinates
- * nothing, so no group ever existed. `some`: a coordinator or an answer is missing.
+ * Which groups have a coordinator, for a cluster that does not show `__consumer_offsets`. `none`: every broker has
+ * answered that it coordinates nothing, so no group ever existed. `some`: a coordinator or an answer is missing.
  */
-export const probeCoordinators = async (cluster: ClusterClient, view: CoordinatorView, signal: AbortSignal): Promise<'all' | 'some' | 'none'> => {
+export const probeCoordinators = async (
+  cluster: ClusterClient,
+  view: CoordinatorView,
+  signal: AbortSignal,
+): Promise<'all' | 'some' | 'none'> => {
   const { endpoints, failures } = await lookUpAtEveryBroker(cluster, view, PROBE_GROUP_IDS, signal)
   if (endpoints.size === PROBE_GROUP_IDS.length) return 'all'
   return endpoints.size === 0 && failures.length === 0 ? 'none' : 'some'
@@ -255,8 +333,16 @@ export const findGroupRoutes = async (
   })
 }
 
-/** The endpoint of the coordinator, or Kafka's error. Creates `__consumer_offsets` if it is missing: a reader asks only for a group that exists. */
-export const findGroupCoordinator = async (cluster: ClusterClient, lane: RequestLane, group: string, signal: AbortSignal): Promise<string | ResponseStatus> => {
+/**
+ * The endpoint of the coordinator, or Kafka's error. Creates `__consumer_offsets` if it is missing: a reader asks only
+ * for a group that exists.
+ */
+export const findGroupCoordinator = async (
+  cluster: ClusterClient,
+  lane: RequestLane,
+  group: string,
+  signal: AbortSignal,
+): Promise<string | ResponseStatus> => {
   const { by } = await cluster.metadata([], signal)
   const { error, message, ...broker } = await cluster.request(by, lane, FindCoordinator, group, signal)
   return error === 0 ? formatBrokerEndpoint(broker) : { error, message }

@@ -44,7 +44,11 @@ const SaslAuthenticate: WireMessage<Buffer, SaslAuthenticateResponse> = {
 
 type SendSaslRequest = <Q, A>(message: WireMessage<Q, A>, request: Q) => Promise<A>
 
-const exchangeSaslBytes = async (endpoint: string, send: SendSaslRequest, bytes: Buffer): Promise<SaslAuthenticateResponse> => {
+const exchangeSaslBytes = async (
+  endpoint: string,
+  send: SendSaslRequest,
+  bytes: Buffer,
+): Promise<SaslAuthenticateResponse> => {
   const answer = await send(SaslAuthenticate, bytes)
   if (answer.error !== 0) throw loginRefusedError(endpoint, formatKafkaError(answer.error, answer.message))
   return answer
@@ -56,7 +60,8 @@ export const saltScramPassword = (password: string, salt: Buffer, iterations: nu
   promisify(pbkdf2)(password.normalize('NFKC'), salt, iterations, createHash(hash).digest().length, hash)
 
 /** `r=…,s=…,i=…` */
-const parseScramAttributes = (text: string): ReadonlyMap<string, string> => new Map(text.split(',').map((part) => [part.slice(0, 1), part.slice(2)]))
+const parseScramAttributes = (text: string): ReadonlyMap<string, string> =>
+  new Map(text.split(',').map((part) => [part.slice(0, 1), part.slice(2)]))
 
 const xorBytes = (a: Buffer, b: Buffer): Buffer => Buffer.from(a.map((byte, at) => byte ^ (b[at] ?? 0)))
 
@@ -70,8 +75,13 @@ const authenticateScram = async (
   const first = `n=${username.replaceAll('=', '=3D').replaceAll(',', '=2C')},r=${nonce}`
   const challenge = (await exchangeSaslBytes(endpoint, send, Buffer.from(`n,,${first}`))).bytes.toString()
   const attributes = parseScramAttributes(challenge)
-  const [combinedNonce = '', salt = '', iterations = 0] = [attributes.get('r'), attributes.get('s'), Number(attributes.get('i'))]
-  if (!combinedNonce.startsWith(nonce) || salt === '' || !(iterations >= 4096)) throw loginRefusedError(endpoint, 'its challenge is not a SCRAM challenge')
+  const [combinedNonce = '', salt = '', iterations = 0] = [
+    attributes.get('r'),
+    attributes.get('s'),
+    Number(attributes.get('i')),
+  ]
+  if (!combinedNonce.startsWith(nonce) || salt === '' || !(iterations >= 4096))
+    throw loginRefusedError(endpoint, 'its challenge is not a SCRAM challenge')
   const hmac = (key: Buffer, text: string): Buffer => createHmac(hash, key).update(text).digest()
   const salted = await saltScramPassword(password, Buffer.from(salt, 'base64'), iterations, hash)
   const clientKey = hmac(salted, 'Client Key')
@@ -87,14 +97,22 @@ const authenticateScram = async (
 }
 
 /** RFC 7628. A broker that refuses a token says why, and ends the login only after one more byte. */
-const authenticateBearer = async (endpoint: string, send: SendSaslRequest, { value, extensions = {} }: BearerToken): Promise<SaslAuthenticateResponse> => {
+const authenticateBearer = async (
+  endpoint: string,
+  send: SendSaslRequest,
+  { value, extensions = {} }: BearerToken,
+): Promise<SaslAuthenticateResponse> => {
   const pairs = [`auth=Bearer ${value}`, ...Object.entries(extensions).map(([key, text]) => `${key}=${text}`)]
   const answer = await exchangeSaslBytes(endpoint, send, Buffer.from(`n,,\x01${pairs.join('\x01')}\x01\x01`))
   return answer.bytes.length === 0 ? answer : exchangeSaslBytes(endpoint, send, Buffer.from('\x01'))
 }
 
 /** Resolves to the time in ms until the next login is needed, 0 for never. Errors: `authentication-failed`. */
-export const authenticateSasl = async (endpoint: string, send: SendSaslRequest, sasl: SaslCredentials): Promise<number> => {
+export const authenticateSasl = async (
+  endpoint: string,
+  send: SendSaslRequest,
+  sasl: SaslCredentials,
+): Promise<number> => {
   const mechanism = sasl.mechanism.toUpperCase()
   const { error, mechanisms } = await send(SaslHandshake, mechanism)
   if (error !== 0) throw loginRefusedError(endpoint, `${formatKafkaError(error)}; it supports ${mechanisms.join(', ')}`)
@@ -116,7 +134,9 @@ const DEFAULT_TOKEN_SECONDS = 300
 const parseTokenResponse = (text: string): { readonly value: string; readonly seconds: number } | null => {
   try {
     const { access_token: value, expires_in: seconds } = JSON.parse(text) as Readonly<Record<string, unknown>>
-    return typeof value === 'string' && value !== '' ? { value, seconds: Number(seconds) || DEFAULT_TOKEN_SECONDS } : null
+    return typeof value === 'string' && value !== ''
+      ? { value, seconds: Number(seconds) || DEFAULT_TOKEN_SECONDS }
+      : null
   } catch {
     return null
   }
@@ -130,14 +150,26 @@ const fetchOAuthToken = async (
 ): Promise<ExpiringToken> => {
   const login = Buffer.from(`${encodeURIComponent(clientId)}:${encodeURIComponent(clientSecret)}`).toString('base64')
   const form = new URLSearchParams({ grant_type: 'client_credentials', ...(scope === null ? {} : { scope }) })
-  const headers = { accept: 'application/json', authorization: `Basic ${login}`, 'content-type': 'application/x-www-form-urlencoded' }
-  const text = await postViaProxy({ url, headers, body: form.toString(), ca }, { env, signal: AbortSignal.timeout(TOKEN_REQUEST_TIMEOUT_MS), code: 'no-token' })
+  const headers = {
+    accept: 'application/json',
+    authorization: `Basic ${login}`,
+    'content-type': 'application/x-www-form-urlencoded',
+  }
+  const text = await postViaProxy(
+    { url, headers, body: form.toString(), ca },
+    { env, signal: AbortSignal.timeout(TOKEN_REQUEST_TIMEOUT_MS), code: 'no-token' },
+  )
   const token = parseTokenResponse(text)
-  if (token === null) throw new KdrError(`${new URL(url).host} gave no access_token`, { code: 'no-token', hint: 'check tokenUrl, clientId and scope' })
+  if (token === null)
+    throw new KdrError(`${new URL(url).host} gave no access_token`, {
+      code: 'no-token',
+      hint: 'check tokenUrl, clientId and scope',
+    })
   return { value: token.value, extensions, until: Date.now() + token.seconds * 1000 * RENEW_AT_LIFETIME_SHARE }
 }
 
-// Turns the configured login into SASL settings. OAuth and AWS tokens are fetched, cached while they are valid, and renewed.
+// Turns the configured login into SASL settings. OAuth and AWS tokens are fetched, cached while they are valid, and
+// renewed.
 
 interface SaslEnvironment {
   readonly env: Readonly<Record<string, string | undefined>>
@@ -148,7 +180,10 @@ interface SaslEnvironment {
 }
 
 /** All connections share one token, and one request for it. */
-const cacheToken = (fetch: () => Promise<ExpiringToken>, learn: SaslEnvironment['learn']): (() => Promise<BearerToken>) => {
+const cacheToken = (
+  fetch: () => Promise<ExpiringToken>,
+  learn: SaslEnvironment['learn'],
+): (() => Promise<BearerToken>) => {
   let current: Promise<ExpiringToken> | null = null
   let until = 0
   return async () => {
@@ -171,12 +206,19 @@ const cacheToken = (fetch: () => Promise<ExpiringToken>, learn: SaslEnvironment[
   }
 }
 
-export const resolveSaslLogin = (login: KafkaLogin | null, { env, endpoints, learn }: SaslEnvironment): SaslCredentials | null => {
+export const resolveSaslLogin = (
+  login: KafkaLogin | null,
+  { env, endpoints, learn }: SaslEnvironment,
+): SaslCredentials | null => {
   if (login === null) return null
   if (login.mechanism === 'aws-msk-iam')
-    return { mechanism: 'oauthbearer', token: cacheToken(async () => (await import('./msk-iam.ts')).createMskIamToken(login, endpoints), learn) }
+    return {
+      mechanism: 'oauthbearer',
+      token: cacheToken(async () => (await import('./msk-iam.ts')).createMskIamToken(login, endpoints), learn),
+    }
   if (login.mechanism !== 'oauthbearer') return login
   const { token, server, extensions } = login
-  if (server !== undefined) return { mechanism: 'oauthbearer', token: cacheToken(() => fetchOAuthToken(server, extensions, env), learn) }
+  if (server !== undefined)
+    return { mechanism: 'oauthbearer', token: cacheToken(() => fetchOAuthToken(server, extensions, env), learn) }
   return { mechanism: 'oauthbearer', token: async () => ({ value: token?.() ?? '', extensions }) }
 }

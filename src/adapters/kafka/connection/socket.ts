@@ -15,16 +15,27 @@ export const parseBrokerEndpoint = (endpoint: string): { readonly host: string; 
 }
 
 export const loginRefusedError = (endpoint: string, text: string, cause?: unknown): KdrError =>
-  new KdrError(`${endpoint} refused the login: ${text}`, { code: 'authentication-failed', cause, hint: 'Check the user, the password and the SASL mechanism.' })
+  new KdrError(`${endpoint} refused the login: ${text}`, {
+    code: 'authentication-failed',
+    cause,
+    hint: 'Check the user, the password and the SASL mechanism.',
+  })
 
 export const unreadableDataError = (endpoint: string, cause: unknown): KdrError =>
-  new KdrError(`${endpoint} sent data that kdr cannot read: ${errorMessage(cause)}`, { code: 'malformed-answer', cause })
+  new KdrError(`${endpoint} sent data that kdr cannot read: ${errorMessage(cause)}`, {
+    code: 'malformed-answer',
+    cause,
+  })
 
-export const brokerHungUpError = (endpoint: string): KdrError => new KdrError(`${endpoint} closed the connection`, { code: 'broker-refused' })
+export const brokerHungUpError = (endpoint: string): KdrError =>
+  new KdrError(`${endpoint} closed the connection`, { code: 'broker-refused' })
 
 export const clientClosedError = (): KdrError => new KdrError('the Kafka connection was closed', { code: 'closed' })
 
-/** Classifies errors of network, TLS and login by what they prove: only `broker-refused` proves that no broker listens there. */
+/**
+ * Classifies errors of network, TLS and login by what they prove: only `broker-refused` proves that no broker listens
+ * there.
+ */
 export const toConnectionError = (endpoint: string, error: unknown): KdrError => {
   if (error instanceof KdrError) return error
   const { name, code } = error as { name?: string; code?: string }
@@ -45,22 +56,30 @@ const formatFailures = (failures: readonly EndpointFailure[]): string => {
     const text = errorMessage(error)
     return text.startsWith(by) ? text.slice(by.length) : `: ${text}`
   }
-  return Array.from(groupBy(failures, getReason), ([reason, same]) => `${same.map(({ by }) => by).join(', ')}${reason}`).join('; ')
+  return Array.from(
+    groupBy(failures, getReason),
+    ([reason, same]) => `${same.map(({ by }) => by).join(', ')}${reason}`,
+  ).join('; ')
 }
 
 const getFailureHint = (error: unknown): string | undefined => {
   if (!(error instanceof KdrError)) return undefined
   // The endpoint answers: ApiVersions came before this error.
-  return error.code === 'api-not-offered' ? 'In kafka.bootstrap, name brokers of Kafka 2.8 or later, not controllers' : error.hint
+  return error.code === 'api-not-offered'
+    ? 'In kafka.bootstrap, name brokers of Kafka 2.8 or later, not controllers'
+    : error.hint
 }
 
 /** The hint of a refused login comes first. */
 export const noBrokerAnsweredError = (failures: readonly EndpointFailure[]): KdrError => {
   const hint = failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
-  return new KdrError(`no broker answered: ${failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)}`, {
-    code: 'no-broker-answered',
-    hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
-  })
+  return new KdrError(
+    `no broker answered: ${failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)}`,
+    {
+      code: 'no-broker-answered',
+      hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
+    },
+  )
 }
 
 // Makes the stream of `platform.dial` usable for kafkajs, which expects a net.Socket at once and a callback after
@@ -105,7 +124,11 @@ const onceConnected = (stream: Duplex, then: () => void): void => {
 
 /** The callback gets every socket as soon as it exists, with the stream beneath it. */
 export const createSocketFactory =
-  (dial: BrokerDial, tls: KafkaTlsSettings | null, onCreated: (streams: readonly Duplex[]) => void): KafkajsSocketFactory =>
+  (
+    dial: BrokerDial,
+    tls: KafkaTlsSettings | null,
+    onCreated: (streams: readonly Duplex[]) => void,
+  ): KafkajsSocketFactory =>
   ({ host, port, onConnect }) => {
     const stream = addSocketMethods(dial(host, port))
     if (tls === null) {

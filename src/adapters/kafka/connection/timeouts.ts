@@ -3,7 +3,12 @@ import { raceAbort } from '../../../ports/async.ts'
 import type { Millis } from '../../../units.ts'
 
 /** The promise's result, or a timeout error, or the signal's reason. Leaves no timer or listener behind. */
-export const awaitResponse = <T>(promise: Promise<T>, durationMs: Millis, signal: AbortSignal, buildTimeoutError: () => Error): Promise<T> => {
+export const awaitResponse = <T>(
+  promise: Promise<T>,
+  durationMs: Millis,
+  signal: AbortSignal,
+  buildTimeoutError: () => Error,
+): Promise<T> => {
   let timer: NodeJS.Timeout | undefined
   const limited = new Promise<T>((resolve, reject) => {
     timer = setTimeout(() => reject(buildTimeoutError()), durationMs)
@@ -23,8 +28,8 @@ export const isPendingAfter = (promise: Promise<unknown>, durationMs: Millis): P
   })
 
 /**
- * The responses that have arrived when all promises have settled, or a grace period after the first success: a hung broker must not hold up the others. In
- * order of arrival; empty only if all failed.
+ * The responses that have arrived when all promises have settled, or a grace period after the first success: a hung
+ * broker must not hold up the others. In order of arrival; empty only if all failed.
  */
 export const collectResponses = <T>(promises: readonly Promise<T>[], graceMs: Millis): Promise<readonly T[]> =>
   new Promise((resolve) => {

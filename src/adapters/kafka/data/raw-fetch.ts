@@ -20,8 +20,9 @@ import { RawLeaderCache } from './raw-leaders.ts'
 
 const CONNECTIONS_PER_BROKER = 2
 /**
- * All that a backup holds at once, and a quarter more, since a response of just over 4 MiB takes a slab of 5. With less, memory is dropped whenever the disk
- * has caught up, and stays allocated until the threads that hashed it collect their garbage.
+ * All that a backup holds at once, and a quarter more, since a response of just over 4 MiB takes a slab of 5. With
+ * less, memory is dropped whenever the disk has caught up, and stays allocated until the threads that hashed it collect
+ * their garbage.
  */
 const SLAB_POOL_BYTES = MAX_FETCHED_BYTES * 1.25
 /** Short, because the caller knows whether there are more records: the broker need not wait for new ones. */
@@ -56,7 +57,14 @@ const RETRIABLE_ERRORS = [
 const UNKNOWN_TOPIC_ERROR = 'UNKNOWN_TOPIC_OR_PARTITION'
 const FATAL_ERROR_CODES = ['authentication-failed', 'closed', 'malformed-answer', 'old-message-format', 'corrupt-batch']
 
-const EMPTY_FETCH = { logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], batches: Buffer.alloc(0), release: () => {} }
+const EMPTY_FETCH = {
+  logStart: -1n,
+  lastStable: -1n,
+  highWatermark: -1n,
+  aborted: [],
+  batches: Buffer.alloc(0),
+  release: () => {},
+}
 
 interface TransientFetchFailure {
   readonly why: string
@@ -67,7 +75,10 @@ interface TransientFetchFailure {
 /** `again`: there was no error, but also no data. */
 type FetchAttempt = RawFetchResult | TransientFetchFailure | 'again'
 
-const transientFailure = (why: string, error: string | null = null): TransientFetchFailure => ({ why, gone: error === UNKNOWN_TOPIC_ERROR })
+const transientFailure = (why: string, error: string | null = null): TransientFetchFailure => ({
+  why,
+  gone: error === UNKNOWN_TOPIC_ERROR,
+})
 
 interface PooledFetchResponse {
   readonly answer: FetchResponse
@@ -88,7 +99,12 @@ export class RawFetcher {
   }
 
   /** Errors: `no-leader`, with broker and partition. */
-  async fetch(at: TopicPartition, offset: bigint, options: RawFetchOptions, signal: AbortSignal): Promise<RawFetchResult> {
+  async fetch(
+    at: TopicPartition,
+    offset: bigint,
+    options: RawFetchOptions,
+    signal: AbortSignal,
+  ): Promise<RawFetchResult> {
     const began = performance.now()
     let first: string | undefined
     const fetchOrFail = async (): Promise<RawFetchResult | TransientFetchFailure> => {
@@ -96,12 +112,22 @@ export class RawFetcher {
       while (attempt === 'again') attempt = await this.#try(at, offset, options, signal)
       if (!('why' in attempt)) return attempt
       first ??= attempt.why
-      return attempt.gone && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS ? { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR } : attempt
+      return attempt.gone && performance.now() - began >= UNKNOWN_TOPIC_GRACE_MS
+        ? { ...EMPTY_FETCH, error: UNKNOWN_TOPIC_ERROR }
+        : attempt
     }
-    const last = await poll(systemClock, fetchOrFail, { until: (each) => !('why' in each), every: RETRY_INTERVAL_MS, timeout: FIND_LEADER_TIMEOUT_MS, signal })
+    const last = await poll(systemClock, fetchOrFail, {
+      until: (each) => !('why' in each),
+      every: RETRY_INTERVAL_MS,
+      timeout: FIND_LEADER_TIMEOUT_MS,
+      signal,
+    })
     if (!('why' in last)) return last
     const text = first === last.why ? first : `${last.why}; before that, ${first}`
-    throw new KdrError(`${formatPartition(at)}: ${text}`, { code: 'no-leader', hint: 'Check its brokers: kdr diagnose' })
+    throw new KdrError(`${formatPartition(at)}: ${text}`, {
+      code: 'no-leader',
+      hint: 'Check its brokers: kdr diagnose',
+    })
   }
 
   /**
@@ -111,7 +137,8 @@ export class RawFetcher {
    */
   forgetTopic(topic: string): void {
     this.#leaders.forgetTopic(topic)
-    for (const name of this.#followers.keys()) if (name.slice(0, name.lastIndexOf('-')) === topic) this.#followers.delete(name)
+    for (const name of this.#followers.keys())
+      if (name.slice(0, name.lastIndexOf('-')) === topic) this.#followers.delete(name)
   }
 
   close(): void {
@@ -119,14 +146,27 @@ export class RawFetcher {
     this.#links.clear()
   }
 
-  async #try(at: TopicPartition, offset: bigint, { maxBytes, rack, wait = MAX_WAIT_MS }: RawFetchOptions, signal: AbortSignal): Promise<FetchAttempt> {
+  async #try(
+    at: TopicPartition,
+    offset: bigint,
+    { maxBytes, rack, wait = MAX_WAIT_MS }: RawFetchOptions,
+    signal: AbortSignal,
+  ): Promise<FetchAttempt> {
     const leader = await this.#leaders.find(at, signal)
     if ('why' in leader) return transientFailure(leader.why, leader.why)
     const nearby = rack === null ? null : this.#getFollower(at)
     const endpoint = nearby?.endpoint ?? leader.endpoint
-    const brokerLabel = nearby?.endpoint == null ? `its leader, broker ${leader.broker} at ${endpoint}` : `a follower at ${endpoint}`
+    const brokerLabel =
+      nearby?.endpoint == null ? `its leader, broker ${leader.broker} at ${endpoint}` : `a follower at ${endpoint}`
     try {
-      const request = { ...at, offset, maxBytes, maxWait: wait, leaderEpoch: leader.leaderEpoch, rack: nearby === null ? rack : null }
+      const request = {
+        ...at,
+        offset,
+        maxBytes,
+        maxWait: wait,
+        leaderEpoch: leader.leaderEpoch,
+        rack: nearby === null ? rack : null,
+      }
       const response = await this.#send(endpoint, request, signal)
       const error = response.answer.error === 0 ? null : getKafkaErrorName(response.answer.error)
       const follower = nearby?.endpoint != null
@@ -137,7 +177,8 @@ export class RawFetcher {
         this.#forget(at, true)
         return 'again'
       }
-      if (error === null || (!follower && !RETRIABLE_ERRORS.includes(error))) return this.#toAttempt(at, offset, response, error)
+      if (error === null || (!follower && !RETRIABLE_ERRORS.includes(error)))
+        return this.#toAttempt(at, offset, response, error)
       response.release()
       this.#forget(at, nearby !== null)
       return transientFailure(`${brokerLabel}, answers ${error}`, error)
@@ -158,16 +199,25 @@ export class RawFetcher {
   /** A follower may lag behind or be gone, so kdr asks only the leader for a while. */
   #forget(at: TopicPartition, follower: boolean): void {
     this.#leaders.forget(at)
-    if (follower) this.#followers.set(formatPartition(at), { endpoint: null, until: performance.now() + LEADER_ONLY_MS })
+    if (follower)
+      this.#followers.set(formatPartition(at), { endpoint: null, until: performance.now() + LEADER_ONLY_MS })
   }
 
-  #toAttempt(at: TopicPartition, offset: bigint, { answer, release }: PooledFetchResponse, error: string | null): FetchAttempt {
+  #toAttempt(
+    at: TopicPartition,
+    offset: bigint,
+    { answer, release }: PooledFetchResponse,
+    error: string | null,
+  ): FetchAttempt {
     const { logStart, lastStable, highWatermark, aborted } = answer
     const batches = answer.batches.subarray(0, measureCompleteBatches(answer.batches))
     if (batches.length > 0) return { error, logStart, lastStable, highWatermark, aborted, batches, release }
     const cutOff = answer.batches.length > 0
     release()
-    if (cutOff) throw new KdrError(`${formatPartition(at)}: the batch at offset ${offset} is incomplete`, { code: 'corrupt-batch' })
+    if (cutOff)
+      throw new KdrError(`${formatPartition(at)}: the batch at offset ${offset} is incomplete`, {
+        code: 'corrupt-batch',
+      })
     const nearer = answer.preferredReplica < 0 ? undefined : this.#leaders.endpoint(answer.preferredReplica)
     if (error === null && nearer !== undefined) {
       this.#followers.set(formatPartition(at), { endpoint: nearer, until: performance.now() + FOLLOWER_TTL_MS })
@@ -180,7 +230,12 @@ export class RawFetcher {
 
   async #send(endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<PooledFetchResponse> {
     const link = this.#link(endpoint)
-    const { bytes, release } = await link.request(Fetch, [encodeRequestBody(Fetch, request)], this.#idleTimeoutMs + request.maxWait, signal)
+    const { bytes, release } = await link.request(
+      Fetch,
+      [encodeRequestBody(Fetch, request)],
+      this.#idleTimeoutMs + request.maxWait,
+      signal,
+    )
     try {
       const answer = decodeResponse(endpoint, Fetch, bytes)
       link.throttle(answer.throttle)

@@ -49,7 +49,8 @@ export class RawLeaderCache {
 
   /** Forgets every partition whose leader is at this endpoint, because it does not answer. */
   forgetEndpoint(endpoint: string): void {
-    for (const topic of this.#leaders.values()) for (const [partition, leader] of topic) if (leader.endpoint === endpoint) topic.delete(partition)
+    for (const topic of this.#leaders.values())
+      for (const [partition, leader] of topic) if (leader.endpoint === endpoint) topic.delete(partition)
   }
 
   endpoint(broker: number): string | undefined {
@@ -62,7 +63,9 @@ export class RawLeaderCache {
     if (cached !== undefined) return cached
     const rows = await this.#topic(at.topic, signal)
     signal.throwIfAborted()
-    return typeof rows === 'string' ? { why: rows } : (rows.get(at.partition) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) })
+    return typeof rows === 'string'
+      ? { why: rows }
+      : (rows.get(at.partition) ?? { why: getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION) })
   }
 
   #topic(topic: string, signal: AbortSignal): Promise<RawTopicLookup> {
@@ -72,7 +75,10 @@ export class RawLeaderCache {
     const { topics, answer } = this.#next
     topics.push(topic)
     const lookup = answer
-      .then((found) => this.#cache(topic, found.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)), errorMessage)
+      .then(
+        (found) => this.#cache(topic, found.get(topic) ?? getKafkaErrorName(UNKNOWN_TOPIC_OR_PARTITION)),
+        errorMessage,
+      )
       .finally(() => this.#lookups.delete(topic))
     this.#lookups.set(topic, lookup)
     return lookup
@@ -89,7 +95,10 @@ export class RawLeaderCache {
 
   #cache(topic: string, rows: RawTopicLookup): RawTopicLookup {
     if (typeof rows !== 'string')
-      this.#leaders.set(topic, new Map([...rows].flatMap(([partition, found]) => ('endpoint' in found ? [[partition, found]] : []))))
+      this.#leaders.set(
+        topic,
+        new Map([...rows].flatMap(([partition, found]) => ('endpoint' in found ? [[partition, found]] : []))),
+      )
     return rows
   }
 
@@ -100,17 +109,28 @@ export class RawLeaderCache {
     return new Map(
       answer.topics.map(({ name, error, partitions }) => [
         name,
-        partitions.length === 0 ? getKafkaErrorName(error || UNKNOWN_TOPIC_OR_PARTITION) : toLeaderLookups(partitions, brokers),
+        partitions.length === 0
+          ? getKafkaErrorName(error || UNKNOWN_TOPIC_OR_PARTITION)
+          : toLeaderLookups(partitions, brokers),
       ]),
     )
   }
 }
 
-const toLeaderLookups = (partitions: readonly MetadataPartition[], brokers: ReadonlyMap<number, string>): ReadonlyMap<number, RawLeaderLookup> =>
+const toLeaderLookups = (
+  partitions: readonly MetadataPartition[],
+  brokers: ReadonlyMap<number, string>,
+): ReadonlyMap<number, RawLeaderLookup> =>
   new Map(
     partitions.map(({ partition, leader, leaderEpoch, replicas }) => {
       const endpoint = brokers.get(leader)
-      if (leader < 0) return [partition, { why: `it has no leader; its replicas are on brokers ${replicas.join(', ')}` }]
-      return [partition, endpoint === undefined ? { why: `its leader, broker ${leader}, is not registered` } : { broker: leader, endpoint, leaderEpoch }]
+      if (leader < 0)
+        return [partition, { why: `it has no leader; its replicas are on brokers ${replicas.join(', ')}` }]
+      return [
+        partition,
+        endpoint === undefined
+          ? { why: `its leader, broker ${leader}, is not registered` }
+          : { broker: leader, endpoint, leaderEpoch },
+      ]
     }),
   )

@@ -19,7 +19,10 @@ import { COORDINATOR_RETRY_CODES, getKafkaErrorName, throwOnKafkaError } from '.
 import { decodeResponse } from '../protocol/message.ts'
 import { RawLeaderCache } from './raw-leaders.ts'
 
-/** How long a leader waits for its followers (request.timeout.ms of Java's producer), and some extra time for its answer. */
+/**
+ * How long a leader waits for its followers (request.timeout.ms of Java's producer), and some extra time for its
+ * answer.
+ */
 const ACK_TIMEOUT_MS: Millis = 30_000
 const RESPONSE_GRACE_MS: Millis = 2000
 const CONNECT_TIMEOUT_MS: Millis = 4000
@@ -27,7 +30,13 @@ const CONNECT_TIMEOUT_MS: Millis = 4000
 /** KRaft brokers give the errors of a loading coordinator after a start. */
 const INIT_PRODUCER_RETRIES = { every: 200, timeout: seconds(30) }
 
-const LEADER_MOVED_ERRORS = ['NOT_LEADER_OR_FOLLOWER', 'LEADER_NOT_AVAILABLE', 'UNKNOWN_TOPIC_OR_PARTITION', 'KAFKA_STORAGE_ERROR', 'FENCED_LEADER_EPOCH']
+const LEADER_MOVED_ERRORS = [
+  'NOT_LEADER_OR_FOLLOWER',
+  'LEADER_NOT_AVAILABLE',
+  'UNKNOWN_TOPIC_OR_PARTITION',
+  'KAFKA_STORAGE_ERROR',
+  'FENCED_LEADER_EPOCH',
+]
 
 /** Errors: Kafka's own by name, `no-broker-answered`. */
 export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal): Promise<ProducerIdentity> => {
@@ -35,7 +44,11 @@ export const initProducerId = async (cluster: ClusterClient, signal: AbortSignal
     const { by } = await cluster.metadata([], signal)
     return { by, ...(await cluster.request(by, 'write', InitProducerId, null, signal)) }
   }
-  const last = await poll(systemClock, request, { ...INIT_PRODUCER_RETRIES, until: ({ error }) => !COORDINATOR_RETRY_CODES.includes(error), signal })
+  const last = await poll(systemClock, request, {
+    ...INIT_PRODUCER_RETRIES,
+    until: ({ error }) => !COORDINATOR_RETRY_CODES.includes(error),
+    signal,
+  })
   throwOnKafkaError(`InitProducerId at ${last.by}`, last.error)
   return { id: last.id, epoch: last.epoch }
 }
@@ -61,7 +74,10 @@ export class RawProducer {
     this.#leaders = new RawLeaderCache(cluster)
   }
 
-  /** Rejects only after all requests of `rows` have ended. Errors: `broker-silent`, `broker-refused`, `broker-unreachable`. */
+  /**
+   * Rejects only after all requests of `rows` have ended. Errors: `broker-silent`, `broker-refused`,
+   * `broker-unreachable`.
+   */
   async produce(rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]> {
     signal.throwIfAborted()
     const answers =
@@ -79,7 +95,10 @@ export class RawProducer {
     this.#links.clear()
   }
 
-  async #lookUpAndSend(rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly Promise<readonly RawProduceResult[]>[]> {
+  async #lookUpAndSend(
+    rows: readonly RawProduceBatch[],
+    signal: AbortSignal,
+  ): Promise<readonly Promise<readonly RawProduceResult[]>[]> {
     this.#pendingLookups += 1
     try {
       return await this.#enqueue(async () => {
@@ -98,13 +117,27 @@ export class RawProducer {
     const leaderless = (byLeader.get(undefined) ?? []).map((row) =>
       buildFailedResult(row, 'LEADER_NOT_AVAILABLE', 'the partition has no leader; nothing was sent'),
     )
-    return [Promise.resolve(leaderless), ...[...byLeader].flatMap(([endpoint, own]) => (endpoint === undefined ? [] : this.#sendTo(endpoint, own, signal)))]
+    return [
+      Promise.resolve(leaderless),
+      ...[...byLeader].flatMap(([endpoint, own]) =>
+        endpoint === undefined ? [] : this.#sendTo(endpoint, own, signal),
+      ),
+    ]
   }
 
-  async #sendTo(endpoint: string, rows: readonly RawProduceBatch[], signal: AbortSignal): Promise<readonly RawProduceResult[]> {
+  async #sendTo(
+    endpoint: string,
+    rows: readonly RawProduceBatch[],
+    signal: AbortSignal,
+  ): Promise<readonly RawProduceResult[]> {
     const link = this.#link(endpoint)
     try {
-      const { bytes, release } = await link.request(Produce, encodeProduceBuffers(rows, ACK_TIMEOUT_MS), ACK_TIMEOUT_MS + RESPONSE_GRACE_MS, signal)
+      const { bytes, release } = await link.request(
+        Produce,
+        encodeProduceBuffers(rows, ACK_TIMEOUT_MS),
+        ACK_TIMEOUT_MS + RESPONSE_GRACE_MS,
+        signal,
+      )
       const answers = decodeResponse(endpoint, Produce, bytes)
       release()
       link.throttle(answers.throttle)
@@ -112,8 +145,13 @@ export class RawProducer {
       return rows.map((row) => this.#toResult(row, found.get(formatPartition(row))))
     } catch (error) {
       this.#leaders.forgetEndpoint(endpoint)
-      // The socket may still read this memory, which now belongs to the caller again. So nothing more may be sent from it.
-      link.destroy(error instanceof KdrError ? error : new KdrError(`${endpoint}: the request was abandoned`, { code: 'abandoned' }))
+      // The socket may still read this memory, which now belongs to the caller again. So nothing more may be sent from
+      // it.
+      link.destroy(
+        error instanceof KdrError
+          ? error
+          : new KdrError(`${endpoint}: the request was abandoned`, { code: 'abandoned' }),
+      )
       throw error
     }
   }
@@ -128,7 +166,12 @@ export class RawProducer {
   #link(endpoint: string): RawLink {
     const existing = this.#links.get(endpoint)
     if (existing !== undefined && !existing.broken) return existing
-    const link = new RawLink(endpoint, this.#settings, null, Math.max(CONNECT_TIMEOUT_MS, this.#settings.requestTimeout))
+    const link = new RawLink(
+      endpoint,
+      this.#settings,
+      null,
+      Math.max(CONNECT_TIMEOUT_MS, this.#settings.requestTimeout),
+    )
     this.#links.set(endpoint, link)
     return link
   }

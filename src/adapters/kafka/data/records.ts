@@ -26,7 +26,12 @@ function* walkVerifiedBatches(bytes: Buffer): Generator<BatchView> {
   }
 }
 
-const toKafkaRecord = ({ offset, timestamp, key, value }: DecodedRecord): KafkaRecord => ({ offset, timestamp: Number(timestamp), key, value })
+const toKafkaRecord = ({ offset, timestamp, key, value }: DecodedRecord): KafkaRecord => ({
+  offset,
+  timestamp: Number(timestamp),
+  key,
+  value,
+})
 
 let decompressions = 0
 
@@ -72,7 +77,13 @@ export function* decodeLogBatches(bytes: Buffer): Generator<DecodedLogBatch> {
 
 /** One uncompressed batch without a producer id, with the time `at`. */
 export const encodePlainBatch = (records: readonly RecordInput[], at: Instant): Buffer => {
-  const stamped = records.map(({ key, value }, delta) => ({ offset: BigInt(delta), timestamp: at, key, value, headers: [] }))
+  const stamped = records.map(({ key, value }, delta) => ({
+    offset: BigInt(delta),
+    timestamp: at,
+    key,
+    value,
+    headers: [],
+  }))
   const [encoded] = encodeBatches(stamped, { codec: 0, maxBytes: Number.POSITIVE_INFINITY })
   if (encoded === undefined) throw new RangeError('a batch has at least one record')
   return encoded.batch
@@ -84,7 +95,8 @@ const RESPONSE_GRACE_MS: Millis = 500
 /** Throws `no-leader`. */
 const findLeaderEndpoint = async (cluster: ClusterClient, at: TopicPartition, signal: AbortSignal): Promise<string> => {
   const [leader] = await cluster.leaders([at], signal)
-  if (leader === undefined || 'why' in leader) throw new KdrError(`${formatPartition(at)}: ${leader?.why ?? 'no answer'}`, { code: 'no-leader' })
+  if (leader === undefined || 'why' in leader)
+    throw new KdrError(`${formatPartition(at)}: ${leader?.why ?? 'no answer'}`, { code: 'no-leader' })
   return leader.endpoint
 }
 
@@ -128,13 +140,22 @@ export class RecordLeaderCache {
   }
 }
 
-/** A fetch that waits for records delays the next one on its connection. So each is sent after the answer to the one before. */
-const fetchOrDisconnect = async (cluster: ClusterClient, endpoint: string, request: FetchRequest, signal: AbortSignal): Promise<FetchResponse> => {
+/**
+ * A fetch that waits for records delays the next one on its connection. So each is sent after the answer to the one
+ * before.
+ */
+const fetchOrDisconnect = async (
+  cluster: ClusterClient,
+  endpoint: string,
+  request: FetchRequest,
+  signal: AbortSignal,
+): Promise<FetchResponse> => {
   try {
     return await cluster.request(endpoint, 'fetch', Fetch, request, signal, request.maxWait)
   } catch (error) {
     // The broker would still wait for records that the caller no longer needs.
-    if (signal.aborted) cluster.link(endpoint, 'fetch').destroy(new KdrError('the fetch was abandoned', { code: 'abandoned' }))
+    if (signal.aborted)
+      cluster.link(endpoint, 'fetch').destroy(new KdrError('the fetch was abandoned', { code: 'abandoned' }))
     throw error
   }
 }
@@ -170,8 +191,19 @@ export const produceRecords = (
   const batch = encodePlainBatch(records, Date.now())
   const { topic, partition } = at
   return leaders.withLeader(at, signal, async (endpoint) => {
-    const { rows } = await cluster.request(endpoint, 'write', Produce, { rows: [{ topic, partition, batch }], timeout }, signal, RESPONSE_GRACE_MS)
-    const { error, message, baseOffset } = rows[0] ?? { error: -1, message: 'the answer lacks the partition', baseOffset: -1n }
+    const { rows } = await cluster.request(
+      endpoint,
+      'write',
+      Produce,
+      { rows: [{ topic, partition, batch }], timeout },
+      signal,
+      RESPONSE_GRACE_MS,
+    )
+    const { error, message, baseOffset } = rows[0] ?? {
+      error: -1,
+      message: 'the answer lacks the partition',
+      baseOffset: -1n,
+    }
     throwOnKafkaError(`Produce to ${formatPartition(at)} at ${endpoint}`, error, message)
     return baseOffset
   })

@@ -1,6 +1,20 @@
 // Configuration: DescribeConfigs v4 returns effective values. IncrementalAlterConfigs v1 changes only
 // the given keys; the old AlterConfigs replaces all of them, and could drop `compact` from a topic.
-import { arrayOf, bool, fixed, i8, listRequest, readWith, skipped, str, strOrNull, struct, structs, throttled, untagged } from '../protocol/layout.ts'
+import {
+  arrayOf,
+  bool,
+  fixed,
+  i8,
+  listRequest,
+  readWith,
+  skipped,
+  str,
+  strOrNull,
+  struct,
+  structs,
+  throttled,
+  untagged,
+} from '../protocol/layout.ts'
 import { defineMessage, type ResponseOf, STATUS_FIELDS } from '../protocol/message.ts'
 import type { WireReader } from '../protocol/wire.ts'
 
@@ -11,14 +25,19 @@ const DYNAMIC_TOPIC_CONFIG = 1
 const DYNAMIC_BROKER_CONFIG = 2
 const DYNAMIC_DEFAULT_BROKER_CONFIG = 3
 
-/** Sources of the settings that were changed on the resource itself at run time. An empty name stands for all brokers. */
+/**
+ * Sources of the settings that were changed on the resource itself at run time. An empty name stands for all brokers.
+ */
 const getOverrideSource = (type: number, name: string): number => {
   if (type === RESOURCE_TYPE_CODES.topic) return DYNAMIC_TOPIC_CONFIG
   return name === '' ? DYNAMIC_DEFAULT_BROKER_CONFIG : DYNAMIC_BROKER_CONFIG
 }
 
 /** Reads only the settings of the given sources. Written by hand, so that it creates no strings for the others. */
-const readConfigEntries = (reader: WireReader, includesSource: (source: number) => boolean): ReadonlyMap<string, string | null> => {
+const readConfigEntries = (
+  reader: WireReader,
+  includesSource: (source: number) => boolean,
+): ReadonlyMap<string, string | null> => {
   const found = new Map<string, string | null>()
   reader.array((each) => {
     const [key, value] = [each.skipString(), each.skipString()]
@@ -59,9 +78,13 @@ const defineDescribeConfigs = <T>(readSettings: (reader: WireReader, type: numbe
     name: 'DescribeConfigs',
     key: 32,
     version: 4,
-    request: struct({ resources: structs({ ...RESOURCE_FIELDS, keys: arrayOf(str) }), synonyms: fixed(bool, false), documentation: fixed(bool, false) }).from(
-      ({ type, names, keys }: DescribeConfigsRequest) => ({ resources: names.map((name) => ({ type, name, keys })) }),
-    ),
+    request: struct({
+      resources: structs({ ...RESOURCE_FIELDS, keys: arrayOf(str) }),
+      synonyms: fixed(bool, false),
+      documentation: fixed(bool, false),
+    }).from(({ type, names, keys }: DescribeConfigsRequest) => ({
+      resources: names.map((name) => ({ type, name, keys })),
+    })),
     response: throttled(arrayOf(readWith(readResource))),
   })
 }
@@ -86,8 +109,13 @@ export interface ResourceConfigChange {
   readonly changes: Readonly<Record<string, string | null>>
 }
 
-const CONFIG_CHANGES = structs({ key: str, operation: i8, value: strOrNull }).from((changes: ResourceConfigChange['changes']) =>
-  Object.entries(changes).map(([key, value]) => ({ key, operation: value === null ? OPERATION_DELETE : OPERATION_SET, value })),
+const CONFIG_CHANGES = structs({ key: str, operation: i8, value: strOrNull }).from(
+  (changes: ResourceConfigChange['changes']) =>
+    Object.entries(changes).map(([key, value]) => ({
+      key,
+      operation: value === null ? OPERATION_DELETE : OPERATION_SET,
+      value,
+    })),
 )
 
 /** Each resource is changed completely or not at all, whatever happens to the others. */

@@ -24,7 +24,10 @@ import {
 } from '../protocol/layout.ts'
 import { defineMessage, STATUS_FIELDS } from '../protocol/message.ts'
 
-/** `protocolType`: `consumer` for members with a consumer, empty for groups that only commit offsets, `share` (KIP-932), `sr`, `connect`. */
+/**
+ * `protocolType`: `consumer` for members with a consumer, empty for groups that only commit offsets, `share` (KIP-932),
+ * `sr`, `connect`.
+ */
 const LISTED_GROUP = struct({ id: str, protocolType: str, state: str })
 export type ListedGroup = Decoded<typeof LISTED_GROUP>
 
@@ -43,25 +46,41 @@ const DESCRIBED_GROUPS = throttled(
     state: str,
     protocolType: str,
     protocol: skipped(str),
-    members: structs({ id: str, instanceId: skipped(str), clientId: skipped(str), host: skipped(str), metadata: blob, assignment: blob }),
+    members: structs({
+      id: str,
+      instanceId: skipped(str),
+      clientId: skipped(str),
+      host: skipped(str),
+      metadata: blob,
+      assignment: blob,
+    }),
     operations: i32,
   }),
 )
 const DESCRIBE_GROUPS_API = { name: 'DescribeGroups', key: 15, version: 5 }
 const MISSING_GROUP = { error: -1, state: 'Dead', protocolType: '', members: [] }
 
-/** NOT_COORDINATOR (16) from a broker that does not lead the group's partition. A group without members is Dead or Empty. */
+/**
+ * NOT_COORDINATOR (16) from a broker that does not lead the group's partition. A group without members is Dead or
+ * Empty.
+ */
 export const DescribeGroups = defineMessage({
   ...DESCRIBE_GROUPS_API,
   request: listRequest(arrayOf(str), { withPermissions: fixed(bool, false) }).from((group: string) => [group]),
-  response: DESCRIBED_GROUPS.map(([first]) => (first === undefined ? MISSING_GROUP : pick(first, ['error', 'state', 'protocolType', 'members']))),
+  response: DESCRIBED_GROUPS.map(([first]) =>
+    first === undefined ? MISSING_GROUP : pick(first, ['error', 'state', 'protocolType', 'members']),
+  ),
 })
 
-/** The principal's permissions for each group (KIP-430), one bit for each operation. Only the coordinator knows them. */
+/**
+ * The principal's permissions for each group (KIP-430), one bit for each operation. Only the coordinator knows them.
+ */
 export const DescribeGroupsWithPermissions = defineMessage({
   ...DESCRIBE_GROUPS_API,
   request: listRequest(arrayOf(str), { withPermissions: fixed(bool, true) }),
-  response: DESCRIBED_GROUPS.map((groups) => groups.map(({ name, error, operations }) => ({ name, error, operations }))),
+  response: DESCRIBED_GROUPS.map((groups) =>
+    groups.map(({ name, error, operations }) => ({ name, error, operations })),
+  ),
 })
 
 const KEY_TYPE_GROUP = fixed(i8, 0)
@@ -84,7 +103,9 @@ export const FindCoordinator = defineMessage({
   version: 4,
   older: FindCoordinatorV3,
   request: struct({ keyType: KEY_TYPE_GROUP, groups: arrayOf(str) }).from((group: string) => ({ groups: [group] })),
-  response: throttled(structs({ key: skipped(str), ...COORDINATOR_FIELDS, ...STATUS_FIELDS })).map(([first]) => first ?? MISSING_COORDINATOR),
+  response: throttled(structs({ key: skipped(str), ...COORDINATOR_FIELDS, ...STATUS_FIELDS })).map(
+    ([first]) => first ?? MISSING_COORDINATOR,
+  ),
 })
 
 export interface OffsetFetchGroup {
@@ -96,9 +117,16 @@ export interface OffsetFetchGroup {
 
 const ALL_TOPICS_OF_GROUP = { group: str, topics: fixed(arrayOf(str), null) }
 const REQUIRE_STABLE = fixed(bool, false)
-const COMMITTED_FIELDS = { rows: partitionRows({ partition: i32, offset: i64, leaderEpoch: i32, metadata: strOrNull, error: i16 }), error: i16 }
+const COMMITTED_FIELDS = {
+  rows: partitionRows({ partition: i32, offset: i64, leaderEpoch: i32, metadata: strOrNull, error: i16 }),
+  error: i16,
+}
 
-const toOffsetFetchGroup = (group: string, rows: Decoded<typeof COMMITTED_FIELDS.rows>, error: number): OffsetFetchGroup => ({
+const toOffsetFetchGroup = (
+  group: string,
+  rows: Decoded<typeof COMMITTED_FIELDS.rows>,
+  error: number,
+): OffsetFetchGroup => ({
   group,
   error: error || (rows.find((row) => row.error !== 0)?.error ?? 0),
   offsets: rows.map(({ error: _, ...offset }) => offset),
@@ -109,22 +137,36 @@ const OffsetFetchV7 = defineMessage<readonly string[], readonly OffsetFetchGroup
   name: 'OffsetFetch',
   key: 9,
   version: 7,
-  request: struct({ ...ALL_TOPICS_OF_GROUP, requireStable: REQUIRE_STABLE }).from(([group = '']: readonly string[]) => ({ group })),
+  request: struct({ ...ALL_TOPICS_OF_GROUP, requireStable: REQUIRE_STABLE }).from(
+    ([group = '']: readonly string[]) => ({ group }),
+  ),
   response: throttled(untagged(COMMITTED_FIELDS)).map(({ rows, error }) => [toOffsetFetchGroup('', rows, error)]),
   splitting: {
     split: (groups) => groups.map((group) => [group]),
-    join: (groups, answers) => answers.flatMap((answer, at) => answer.map((each) => ({ ...each, group: groups[at] ?? '' }))),
+    join: (groups, answers) =>
+      answers.flatMap((answer, at) => answer.map((each) => ({ ...each, group: groups[at] ?? '' }))),
   },
 })
 
-/** All committed offsets of each group, without pending transactional commits and without topics hidden from the principal. */
+/**
+ * All committed offsets of each group, without pending transactional commits and without topics hidden from the
+ * principal.
+ */
 export const OffsetFetch = defineMessage<readonly string[], readonly OffsetFetchGroup[]>({
   name: 'OffsetFetch',
   key: 9,
   version: 8,
   older: OffsetFetchV7,
-  request: listRequest(arrayOf(struct(ALL_TOPICS_OF_GROUP).from((group: string) => ({ group }))), { requireStable: REQUIRE_STABLE }),
-  response: throttled(arrayOf(struct({ group: str, ...COMMITTED_FIELDS }).map(({ group, rows, error }) => toOffsetFetchGroup(group, rows, error)))),
+  request: listRequest(arrayOf(struct(ALL_TOPICS_OF_GROUP).from((group: string) => ({ group }))), {
+    requireStable: REQUIRE_STABLE,
+  }),
+  response: throttled(
+    arrayOf(
+      struct({ group: str, ...COMMITTED_FIELDS }).map(({ group, rows, error }) =>
+        toOffsetFetchGroup(group, rows, error),
+      ),
+    ),
+  ),
 })
 
 /** Commits without being a member (a simple consumer), which Kafka accepts only for a group without members. */

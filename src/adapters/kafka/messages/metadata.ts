@@ -54,17 +54,27 @@ export const LEADER_ROW_LENGTH = 3
 export const LEADER_COLUMN = 1
 export const EPOCH_COLUMN = 2
 
-/** The index at which a partition's row begins; -1 if the topic does not have it. Brokers mostly list partitions in order. */
+/**
+ * The index at which a partition's row begins; -1 if the topic does not have it. Brokers mostly list partitions in
+ * order.
+ */
 export const findLeaderRow = (leaderRows: Int32Array, partition: number): number => {
   if (leaderRows[partition * LEADER_ROW_LENGTH] === partition) return partition * LEADER_ROW_LENGTH
   for (let at = 0; at < leaderRows.length; at += LEADER_ROW_LENGTH) if (leaderRows[at] === partition) return at
   return -1
 }
 
-const isSameList = (a: readonly number[], b: readonly number[]): boolean => a.length === b.length && a.every((id, at) => id === b[at])
+const isSameList = (a: readonly number[], b: readonly number[]): boolean =>
+  a.length === b.length && a.every((id, at) => id === b[at])
 
 const readMetadataPartition = (reader: WireReader): MetadataPartition => {
-  const plain = { error: reader.i16(), partition: reader.i32(), leader: reader.i32(), leaderEpoch: reader.i32(), replicas: reader.i32s() }
+  const plain = {
+    error: reader.i16(),
+    partition: reader.i32(),
+    leader: reader.i32(),
+    leaderEpoch: reader.i32(),
+    replicas: reader.i32s(),
+  }
   const isr = reader.i32s()
   // The ISR mostly equals the replicas, and then one list is enough.
   const row = { ...plain, isr: isSameList(plain.replicas, isr) ? plain.replicas : isr }
@@ -106,7 +116,9 @@ class LazyMetadataTopic implements MetadataTopic {
   }
 
   get partitions(): readonly MetadataPartition[] {
-    return this.#reader.readAt(this.#position, (reader) => reader.array(readMetadataPartition)).sort((a, b) => a.partition - b.partition)
+    return this.#reader
+      .readAt(this.#position, (reader) => reader.array(readMetadataPartition))
+      .sort((a, b) => a.partition - b.partition)
   }
 
   get leaderRows(): Int32Array {
@@ -125,14 +137,21 @@ class LazyMetadataTopic implements MetadataTopic {
 
 /** `toTopic` maps each topic together with the principal's permissions for it. */
 const metadataResponse = <T>(toTopic: (topic: MetadataTopic, operations: number) => T) => {
-  const topic = struct({ lazy: readWith((reader) => new LazyMetadataTopic(reader)), operations: i32 }).map(({ lazy, operations }) => toTopic(lazy, operations))
-  return throttled(untagged({ brokers: arrayOf(BROKER_LAYOUT), clusterId: strOrNull, controllerId: i32, topics: arrayOf(topic) }))
+  const topic = struct({ lazy: readWith((reader) => new LazyMetadataTopic(reader)), operations: i32 }).map(
+    ({ lazy, operations }) => toTopic(lazy, operations),
+  )
+  return throttled(
+    untagged({ brokers: arrayOf(BROKER_LAYOUT), clusterId: strOrNull, controllerId: i32, topics: arrayOf(topic) }),
+  )
 }
 
 const TOPICS_BY_NAME = arrayOf(struct({ id: fixed(uuid, null), name: str }).from((name: string) => ({ name })))
 
 const defineMetadata = <A>(withPermissions: boolean, response: WireLayout<never, A>) => {
-  const request = listRequest(TOPICS_BY_NAME, { autoCreate: fixed(bool, false), withPermissions: fixed(bool, withPermissions) })
+  const request = listRequest(TOPICS_BY_NAME, {
+    autoCreate: fixed(bool, false),
+    withPermissions: fixed(bool, withPermissions),
+  })
   // Version 11, up to Kafka 3.0, cannot name topics by id, which kdr does not do.
   return withOlderVersion(defineMessage({ name: 'Metadata', key: 3, version: 12, request, response }), 11)
 }
@@ -144,7 +163,9 @@ export const Metadata = defineMetadata(
 )
 export type MetadataResponse = ResponseOf<typeof Metadata>
 
-/** The principal's permissions for each topic (KIP-430), one bit for each operation, also for topics that do not exist. */
+/**
+ * The principal's permissions for each topic (KIP-430), one bit for each operation, also for topics that do not exist.
+ */
 export const MetadataWithPermissions = defineMetadata(
   true,
   metadataResponse(({ name, error }, operations) => ({ name, error, operations })).map(({ topics }) => topics),
@@ -169,7 +190,14 @@ const ELR_PARTITION = struct({
 })
 export type ElrPartition = Decoded<typeof ELR_PARTITION>
 
-const ELR_TOPICS = structs({ error: i16, name: str, id: skipped(uuid), internal: skipped(bool), partitions: arrayOf(ELR_PARTITION), operations: skipped(i32) })
+const ELR_TOPICS = structs({
+  error: i16,
+  name: str,
+  id: skipped(uuid),
+  internal: skipped(bool),
+  partitions: arrayOf(ELR_PARTITION),
+  operations: skipped(i32),
+})
 
 /** Kafka's own page limit (max.request.partition.size.limit). */
 const MAX_PARTITIONS_PER_PAGE = 2000
@@ -179,6 +207,10 @@ export const DescribeTopicPartitions = defineMessage({
   name: 'DescribeTopicPartitions',
   key: 75,
   version: 0,
-  request: struct({ topics: arrayOf(struct({ name: str }).from((name: string) => ({ name }))), limit: fixed(i32, MAX_PARTITIONS_PER_PAGE), cursor: CURSOR }),
+  request: struct({
+    topics: arrayOf(struct({ name: str }).from((name: string) => ({ name }))),
+    limit: fixed(i32, MAX_PARTITIONS_PER_PAGE),
+    cursor: CURSOR,
+  }),
   response: throttled(untagged({ topics: ELR_TOPICS, next: CURSOR })),
 })

@@ -39,10 +39,19 @@ const onePartition = <In>(topic: WireLayout<undefined, unknown>, partition: Wire
 
 /** In a response: the first partition, if there is one. */
 const firstPartition = <Out>(topic: WireLayout<never, unknown>, partition: WireLayout<never, Out>) =>
-  structs({ topic: skipped(topic), partitions: arrayOf(partition) }).map((topics) => topics.flatMap(({ partitions }) => partitions)[0])
+  structs({ topic: skipped(topic), partitions: arrayOf(partition) }).map(
+    (topics) => topics.flatMap(({ partitions }) => partitions)[0],
+  )
 
-/** After an error of the whole request, the rest is not read. Then, and without a partition, the result is `empty` with an error. */
-const partitionOrError = <Out>(head: WireLayout<never, { readonly error: number }>, partition: WireLayout<never, Out | undefined>, empty: Omit<Out, 'error'>) =>
+/**
+ * After an error of the whole request, the rest is not read. Then, and without a partition, the result is `empty` with
+ * an error.
+ */
+const partitionOrError = <Out>(
+  head: WireLayout<never, { readonly error: number }>,
+  partition: WireLayout<never, Out | undefined>,
+  empty: Omit<Out, 'error'>,
+) =>
   readWith((reader) => {
     const { error } = head.read(reader)
     return (error === 0 ? partition.read(reader) : undefined) ?? { error: error || -1, ...empty }
@@ -81,7 +90,11 @@ const quorumFields = (replicas: WireLayout<never, readonly QuorumReplica[]>) => 
   observers: replicas,
 })
 
-const QUORUM_V1 = struct({ partition: skipped(i32), error: i16, ...quorumFields(structs({ id: i32, ...REPLICA_PROGRESS })) })
+const QUORUM_V1 = struct({
+  partition: skipped(i32),
+  error: i16,
+  ...quorumFields(structs({ id: i32, ...REPLICA_PROGRESS })),
+})
 
 export const DescribeQuorum = defineMessage<null, QuorumResponse>({
   name: 'DescribeQuorum',
@@ -93,7 +106,10 @@ export const DescribeQuorum = defineMessage<null, QuorumResponse>({
 
 const FEATURES_EPOCH = tagged({ epoch: [1, i64] })
 
-/** ApiVersions, for one field: a KRaft broker gives the offset of its metadata as the epoch of its features (KRaftMetadataCache.features). */
+/**
+ * ApiVersions, for one field: a KRaft broker gives the offset of its metadata as the epoch of its features
+ * (KRaftMetadataCache.features).
+ */
 export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
   name: 'ApiVersions',
   key: 18,
@@ -112,21 +128,29 @@ export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
   },
 }
 
-// Dynamic controller quorums (KIP-853, Kafka 3.9 and later): a vote belongs to a controller's disk, by its directory id.
+// Dynamic controller quorums (KIP-853, Kafka 3.9 and later): a vote belongs to a controller's disk, by its directory
+// id.
 
 const VOTER_KEY = { id: i32, directoryId: uuid }
 const LISTENERS = structs({ name: str, host: str, port: u16 })
-const QUORUM_V2 = struct({ partition: skipped(i32), error: i16, message: skipped(str), ...quorumFields(structs({ ...VOTER_KEY, ...REPLICA_PROGRESS })) })
+const QUORUM_V2 = struct({
+  partition: skipped(i32),
+  error: i16,
+  message: skipped(str),
+  ...quorumFields(structs({ ...VOTER_KEY, ...REPLICA_PROGRESS })),
+})
 
 export const DescribeQuorumV2: typeof DescribeQuorum = {
   ...DescribeQuorum,
   version: 2,
-  decode: untagged({ ...STATUS_FIELDS, quorum: firstPartition(str, QUORUM_V2), nodes: structs({ id: i32, listeners: LISTENERS }) }).map(
-    ({ error, quorum, nodes }) => ({
-      ...((error === 0 ? quorum : undefined) ?? { error: error || -1, ...NO_QUORUM }),
-      listeners: new Map(nodes.map(({ id, listeners }) => [id, listeners])),
-    }),
-  ).read,
+  decode: untagged({
+    ...STATUS_FIELDS,
+    quorum: firstPartition(str, QUORUM_V2),
+    nodes: structs({ id: i32, listeners: LISTENERS }),
+  }).map(({ error, quorum, nodes }) => ({
+    ...((error === 0 ? quorum : undefined) ?? { error: error || -1, ...NO_QUORUM }),
+    listeners: new Map(nodes.map(({ id, listeners }) => [id, listeners])),
+  })).read,
 }
 
 export const RemoveRaftVoter = defineMessage({
@@ -155,7 +179,14 @@ export type RaftSnapshotId = Decoded<typeof SNAPSHOT_ID>
 
 const NO_BYTES: Buffer = Buffer.alloc(0)
 
-const LOG_POSITION = struct({ partition: METADATA_PARTITION, leaderEpoch: i32, offset: i64, lastEpoch: i32, logStart: fixed(i64, -1n), maxBytes: i32 })
+const LOG_POSITION = struct({
+  partition: METADATA_PARTITION,
+  leaderEpoch: i32,
+  offset: i64,
+  lastEpoch: i32,
+  logStart: fixed(i64, -1n),
+  maxBytes: i32,
+})
 
 const LOG_PARTITION = untagged({
   partition: skipped(i32),
@@ -167,13 +198,17 @@ const LOG_PARTITION = untagged({
   aborted: skipped(structs({ producerId: i64, firstOffset: i64 })),
   preferredReplica: skipped(i32),
   batches: blob,
-  // `diverging`: the requested position is not in this leader's log. `snapshot`: the log begins after it, so read it first.
+  // `diverging`: the requested position is not in this leader's log. `snapshot`: the log begins after it, so read it
+  // first.
   tags: tagged({ diverging: [0, untagged({})], snapshot: [2, SNAPSHOT_ID] }),
 }).map(({ tags, ...row }) => ({ ...row, diverged: tags.diverging !== undefined, snapshot: tags.snapshot ?? null }))
 
 const EMPTY_LOG = { highWatermark: -1n, diverged: false, snapshot: null, batches: NO_BYTES }
 
-/** Fetches as an observer. `leaderEpoch` is the quorum's, `lastEpoch` that of the batch before `offset` (0 at the beginning). */
+/**
+ * Fetches as an observer. `leaderEpoch` is the quorum's, `lastEpoch` that of the batch before `offset` (0 at the
+ * beginning).
+ */
 export const FetchMetadataLog = defineMessage({
   name: 'Fetch',
   key: 1,
@@ -190,19 +225,38 @@ export const FetchMetadataLog = defineMessage({
     forgottenTopics: fixed(i32s, []),
     rack: fixed(str, ''),
   }).from((position: Encoded<typeof LOG_POSITION>) => ({ maxBytes: position.maxBytes, position })),
-  response: partitionOrError(throttled(untagged({ error: i16, sessionId: skipped(i32) })), firstPartition(uuid, LOG_PARTITION), EMPTY_LOG),
+  response: partitionOrError(
+    throttled(untagged({ error: i16, sessionId: skipped(i32) })),
+    firstPartition(uuid, LOG_PARTITION),
+    EMPTY_LOG,
+  ),
 })
 
 const SNAPSHOT_POSITION = struct({ partition: METADATA_PARTITION, leaderEpoch: i32, id: SNAPSHOT_ID, position: i64 })
 /** `bytes` are those from the requested position on; they may end in the middle of a batch. */
-const SNAPSHOT_PART = struct({ partition: skipped(i32), error: i16, id: skipped(SNAPSHOT_ID), size: i64, position: skipped(i64), bytes: blob })
+const SNAPSHOT_PART = struct({
+  partition: skipped(i32),
+  error: i16,
+  id: skipped(SNAPSHOT_ID),
+  size: i64,
+  position: skipped(i64),
+  bytes: blob,
+})
 
 export const FetchSnapshot = defineMessage({
   name: 'FetchSnapshot',
   key: 59,
   version: 0,
-  request: struct({ replica: fixed(i32, CONSUMER_REPLICA_ID), maxBytes: i32, part: onePartition(fixed(str, METADATA_TOPIC), SNAPSHOT_POSITION) }).from(
-    (part: Encoded<typeof SNAPSHOT_POSITION> & { readonly maxBytes: number }) => ({ maxBytes: part.maxBytes, part }),
-  ),
-  response: partitionOrError(throttled(untagged({ error: i16 })), firstPartition(str, SNAPSHOT_PART), { size: 0n, bytes: NO_BYTES }),
+  request: struct({
+    replica: fixed(i32, CONSUMER_REPLICA_ID),
+    maxBytes: i32,
+    part: onePartition(fixed(str, METADATA_TOPIC), SNAPSHOT_POSITION),
+  }).from((part: Encoded<typeof SNAPSHOT_POSITION> & { readonly maxBytes: number }) => ({
+    maxBytes: part.maxBytes,
+    part,
+  })),
+  response: partitionOrError(throttled(untagged({ error: i16 })), firstPartition(str, SNAPSHOT_PART), {
+    size: 0n,
+    bytes: NO_BYTES,
+  }),
 })

@@ -50,14 +50,20 @@ const ANY_LEADER_EPOCH = fixed(i32, -1)
 
 const listOffsetsRequest = (commonTimestamp: bigint) => {
   const timestamp = i64.from((own: bigint | undefined) => own ?? commonTimestamp)
-  return struct({ replica: i32, isolation: i8, partitions: partitionRows({ partition: i32, currentLeaderEpoch: ANY_LEADER_EPOCH, timestamp }) })
+  return struct({
+    replica: i32,
+    isolation: i8,
+    partitions: partitionRows({ partition: i32, currentLeaderEpoch: ANY_LEADER_EPOCH, timestamp }),
+  })
 }
 
 const ListOffsetsV7 = defineMessage({
   name: 'ListOffsets',
   key: 2,
   version: 7,
-  request: { write: (writer, request: ListOffsetsRequest) => listOffsetsRequest(request.timestamp).write(writer, request) },
+  request: {
+    write: (writer, request: ListOffsetsRequest) => listOffsetsRequest(request.timestamp).write(writer, request),
+  },
   response: throttled(OFFSET_ROWS),
 })
 
@@ -70,7 +76,9 @@ export const ListOffsets: typeof ListOffsetsV7 = {
       split: (request) => {
         // 2.8 would take this for a timestamp and return the first record.
         if (request.timestamp === MAX_TIMESTAMP)
-          throw new KdrError('Kafka before 3.0 does not tell the latest record of a replica', { code: 'api-not-offered' })
+          throw new KdrError('Kafka before 3.0 does not tell the latest record of a replica', {
+            code: 'api-not-offered',
+          })
         return [request]
       },
       join: (_, answers) => answers.flat(),
@@ -85,7 +93,9 @@ export const OffsetForLeaderEpoch = defineMessage({
   name: 'OffsetForLeaderEpoch',
   key: 23,
   version: 4,
-  request: struct({ replica: fixed(i32, CONSUMER_REPLICA_ID), rows: EPOCH_ROWS }).from((rows: Encoded<typeof EPOCH_ROWS>) => ({ rows })),
+  request: struct({ replica: fixed(i32, CONSUMER_REPLICA_ID), rows: EPOCH_ROWS }).from(
+    (rows: Encoded<typeof EPOCH_ROWS>) => ({ rows }),
+  ),
   response: throttled(partitionRows({ error: i16, partition: i32, epoch: i32, endOffset: i64 })),
 })
 
@@ -97,7 +107,9 @@ export interface FetchRequest extends TopicPartition {
   readonly maxBytes: number
   /** In ms: how long the broker may wait for records. */
   readonly maxWait: number
-  /** With it, a broker can answer that it no longer leads, or not yet. Without it, a follower would answer as if it led. */
+  /**
+   * With it, a broker can answer that it no longer leads, or not yet. Without it, a follower would answer as if it led.
+   */
   readonly leaderEpoch?: number
   /** With this rack, the leader can name a follower in it. */
   readonly rack?: string | null
@@ -157,7 +169,16 @@ export const Fetch: WireMessage<FetchRequest, FetchResponse> = {
     const throttle = reader.i32()
     const error = reader.i16()
     reader.i32() // session
-    const none = { error, throttle, logStart: -1n, lastStable: -1n, highWatermark: -1n, aborted: [], preferredReplica: -1, batches: NO_BATCHES }
+    const none = {
+      error,
+      throttle,
+      logStart: -1n,
+      lastStable: -1n,
+      highWatermark: -1n,
+      aborted: [],
+      preferredReplica: -1,
+      batches: NO_BATCHES,
+    }
     if (error !== 0) return none
     const topics = reader.oldArray((each) => {
       each.oldString()
@@ -206,7 +227,10 @@ const PRODUCE_ROWS = partitionRows({
   ),
 })
 
-/** With acks=all, one batch for each of several partitions. `timeout`, in ms: how long the leader waits for its followers. */
+/**
+ * With acks=all, one batch for each of several partitions. `timeout`, in ms: how long the leader waits for its
+ * followers.
+ */
 export const Produce = defineMessage({
   name: 'Produce',
   key: 0,

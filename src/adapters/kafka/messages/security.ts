@@ -30,7 +30,16 @@ export interface TopicAclPattern {
 
 // DescribeAcls v3 for all ACLs and CreateAcls v3. Codes have the names that Kafka's own tools print.
 
-const ACL_RESOURCE_TYPES = ['UNKNOWN', 'ANY', 'TOPIC', 'GROUP', 'CLUSTER', 'TRANSACTIONAL_ID', 'DELEGATION_TOKEN', 'USER'] as const
+const ACL_RESOURCE_TYPES = [
+  'UNKNOWN',
+  'ANY',
+  'TOPIC',
+  'GROUP',
+  'CLUSTER',
+  'TRANSACTIONAL_ID',
+  'DELEGATION_TOKEN',
+  'USER',
+] as const
 const ACL_PATTERN_TYPES = ['UNKNOWN', 'ANY', 'MATCH', 'LITERAL', 'PREFIXED'] as const
 const ACL_OPERATIONS = [
   'UNKNOWN',
@@ -53,7 +62,8 @@ const ACL_OPERATIONS = [
 const ACL_PERMISSION_TYPES = ['UNKNOWN', 'ANY', 'DENY', 'ALLOW'] as const
 
 /** The operations in a bit field of KIP-430. */
-export const parseOperationBits = (bits: number): ReadonlySet<string> => new Set(ACL_OPERATIONS.filter((_, code) => (bits & (1 << code)) !== 0))
+export const parseOperationBits = (bits: number): ReadonlySet<string> =>
+  new Set(ACL_OPERATIONS.filter((_, code) => (bits & (1 << code)) !== 0))
 
 /** All operations: the permissions in a cluster without an authorizer. */
 export const ALL_ACL_OPERATIONS: ReadonlySet<string> = new Set(ACL_OPERATIONS.slice(ACL_OPERATIONS.indexOf('READ')))
@@ -66,11 +76,23 @@ const toAclCode = (names: readonly string[], name: string): number => {
 }
 
 /** A code that only a later Kafka knows keeps its number: `CODE_17`. */
-const namedCode = (names: readonly string[]) => i8.from((name: string) => toAclCode(names, name)).map((code) => names[code] ?? `CODE_${code}`)
+const namedCode = (names: readonly string[]) =>
+  i8.from((name: string) => toAclCode(names, name)).map((code) => names[code] ?? `CODE_${code}`)
 
-const ACL_RESOURCE = { resourceType: namedCode(ACL_RESOURCE_TYPES), resourceName: str, patternType: namedCode(ACL_PATTERN_TYPES) }
-const ACL_ENTRY = { principal: str, host: str, operation: namedCode(ACL_OPERATIONS), permission: namedCode(ACL_PERMISSION_TYPES) }
-const DESCRIBED_ACLS = throttled(untagged({ ...STATUS_FIELDS, resources: structs({ ...ACL_RESOURCE, entries: structs(ACL_ENTRY) }) }))
+const ACL_RESOURCE = {
+  resourceType: namedCode(ACL_RESOURCE_TYPES),
+  resourceName: str,
+  patternType: namedCode(ACL_PATTERN_TYPES),
+}
+const ACL_ENTRY = {
+  principal: str,
+  host: str,
+  operation: namedCode(ACL_OPERATIONS),
+  permission: namedCode(ACL_PERMISSION_TYPES),
+}
+const DESCRIBED_ACLS = throttled(
+  untagged({ ...STATUS_FIELDS, resources: structs({ ...ACL_RESOURCE, entries: structs(ACL_ENTRY) }) }),
+)
 
 const aclFilter = (resourceType: 'ANY' | 'TOPIC') =>
   struct({
@@ -90,14 +112,18 @@ const DescribeAclsV3 = defineMessage({
   request: aclFilter('ANY'),
   response: DESCRIBED_ACLS.map(({ resources, ...status }) => ({
     ...status,
-    bindings: resources.flatMap(({ entries, ...resource }) => entries.map((entry): AclBinding => ({ ...resource, ...entry }))),
+    bindings: resources.flatMap(({ entries, ...resource }) =>
+      entries.map((entry): AclBinding => ({ ...resource, ...entry })),
+    ),
   })),
 })
 
 /** Before 3.3 no ACL concerns users (KIP-373). */
 export const DescribeAllAcls = withOlderVersion(DescribeAclsV3, 2)
 
-/** Patterns of all topic ACLs. SECURITY_DISABLED (54) without an authorizer; error 31 without DESCRIBE on the cluster. */
+/**
+ * Patterns of all topic ACLs. SECURITY_DISABLED (54) without an authorizer; error 31 without DESCRIBE on the cluster.
+ */
 export const DescribeTopicAcls = defineMessage({
   name: 'DescribeAcls',
   key: 29,
@@ -105,7 +131,12 @@ export const DescribeTopicAcls = defineMessage({
   request: aclFilter('TOPIC'),
   response: DESCRIBED_ACLS.map(({ resources, ...status }) => ({
     ...status,
-    patterns: resources.map(({ resourceName, patternType }): TopicAclPattern => ({ name: resourceName, prefixed: patternType === 'PREFIXED' })),
+    patterns: resources.map(
+      ({ resourceName, patternType }): TopicAclPattern => ({
+        name: resourceName,
+        prefixed: patternType === 'PREFIXED',
+      }),
+    ),
   })),
 })
 
@@ -124,9 +155,11 @@ export const CreateAcls = withOlderVersion(CreateAclsV3, 2)
 // DescribeUserScramCredentials v0, which returns no secrets, and AlterUserScramCredentials v0 (KIP-554).
 
 const QUOTA_ENTITY = structs({ type: str, name: strOrNull })
-const QUOTA_VALUES = structs({ key: str, value: f64 }).map((values) => Object.fromEntries(values.map(({ key, value }) => [key, value])))
-const QUOTA_CHANGES = structs({ key: str, value: f64, remove: fixed(bool, false) }).from((values: ClientQuota['values']) =>
-  Object.entries(values).map(([key, value]) => ({ key, value })),
+const QUOTA_VALUES = structs({ key: str, value: f64 }).map((values) =>
+  Object.fromEntries(values.map(({ key, value }) => [key, value])),
+)
+const QUOTA_CHANGES = structs({ key: str, value: f64, remove: fixed(bool, false) }).from(
+  (values: ClientQuota['values']) => Object.entries(values).map(([key, value]) => ({ key, value })),
 )
 
 /** Every quota of every entity. */
@@ -155,16 +188,24 @@ export const DescribeUserScramCredentials = defineMessage({
   name: 'DescribeUserScramCredentials',
   key: 50,
   version: 0,
-  // An empty list instead of null, although both mean all users: for null, 4.3 never answers a principal that it refuses.
+  // An empty list instead of null, although both mean all users: for null, 4.3 never answers a principal that it
+  // refuses.
   request: struct({ users: fixed(arrayOf(str), []) }),
-  response: throttled(untagged({ ...STATUS_FIELDS, users: structs({ user: str, error: i16, message: skipped(str), mechanisms: structs(SCRAM_FIELDS) }) })),
+  response: throttled(
+    untagged({
+      ...STATUS_FIELDS,
+      users: structs({ user: str, error: i16, message: skipped(str), mechanisms: structs(SCRAM_FIELDS) }),
+    }),
+  ),
 })
 
 export const AlterUserScramCredentials = defineMessage({
   name: 'AlterUserScramCredentials',
   key: 51,
   version: 0,
-  request: struct({ deletions: fixed(arrayOf(str), []), upserts: SCRAM_CREDENTIALS }).from((upserts: Encoded<typeof SCRAM_CREDENTIALS>) => ({ upserts })),
+  request: struct({ deletions: fixed(arrayOf(str), []), upserts: SCRAM_CREDENTIALS }).from(
+    (upserts: Encoded<typeof SCRAM_CREDENTIALS>) => ({ upserts }),
+  ),
   response: throttled(structs({ user: skipped(str), ...STATUS_FIELDS })),
 })
 
@@ -178,6 +219,12 @@ export const DescribeCluster = defineMessage({
   version: 0,
   request: struct({ withPermissions: fixed(bool, true) }),
   response: throttled(
-    untagged({ ...STATUS_FIELDS, clusterId: skipped(str), controller: skipped(i32), brokers: skipped(arrayOf(BROKER_LAYOUT)), operations: i32 }),
+    untagged({
+      ...STATUS_FIELDS,
+      clusterId: skipped(str),
+      controller: skipped(i32),
+      brokers: skipped(arrayOf(BROKER_LAYOUT)),
+      operations: i32,
+    }),
   ),
 })

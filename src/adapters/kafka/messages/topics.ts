@@ -35,7 +35,10 @@ type NewTopicPlacement =
   | { readonly assignments: readonly (readonly number[])[] }
   | { readonly assignments?: never; readonly partitions: number; readonly replicationFactor: number }
 
-export type CreatableTopic = NewTopicPlacement & { readonly name: string; readonly configs: Readonly<Record<string, string>> }
+export type CreatableTopic = NewTopicPlacement & {
+  readonly name: string
+  readonly configs: Readonly<Record<string, string>>
+}
 
 /** With an assignment, both counts must be -1. */
 const COUNTS_WITH_ASSIGNMENT = { partitions: -1, replicationFactor: -1 }
@@ -55,13 +58,24 @@ const NEW_TOPIC = struct({
 
 const CREATED_CONFIGS = structs({ key: str, value: strOrNull, readOnly: bool, source: i8, sensitive: bool })
 
-/** `timeout` is the broker's, in ms. With `validateOnly`, it checks whether the topics could be created, but creates none. */
+/**
+ * `timeout` is the broker's, in ms. With `validateOnly`, it checks whether the topics could be created, but creates
+ * none.
+ */
 export const CreateTopics = defineMessage({
   name: 'CreateTopics',
   key: 19,
   version: 5,
   request: struct({ topics: arrayOf(NEW_TOPIC), timeout: i32, validateOnly: bool }),
-  response: throttled(structs({ name: str, ...STATUS_FIELDS, partitions: skipped(i32), replicationFactor: skipped(i16), configs: skipped(CREATED_CONFIGS) })),
+  response: throttled(
+    structs({
+      name: str,
+      ...STATUS_FIELDS,
+      partitions: skipped(i32),
+      replicationFactor: skipped(i16),
+      configs: skipped(CREATED_CONFIGS),
+    }),
+  ),
 })
 
 export const DeleteTopics = defineMessage({
@@ -84,23 +98,27 @@ export const DeleteRecords = defineMessage({
 // DescribeLogDirs v4 (KIP-113, KIP-827): a broker's log directories with their state and free space.
 
 /** Partition and bytes, in turn: a flat list takes far less memory than an object for each replica. */
-const REPLICA_SIZES = structs({ partition: i32, bytes: i64, lag: skipped(i64), future: skipped(bool) }).map((replicas) =>
-  replicas.flatMap(({ partition, bytes }) => [partition, Number(bytes)]),
+const REPLICA_SIZES = structs({ partition: i32, bytes: i64, lag: skipped(i64), future: skipped(bool) }).map(
+  (replicas) => replicas.flatMap(({ partition, bytes }) => [partition, Number(bytes)]),
 )
 
 /** 3.5 also lists topics that were not asked for, without partitions. */
-const LOG_DIR_TOPICS = structs({ name: str, sizes: REPLICA_SIZES }).map((topics) => topics.filter(({ sizes }) => sizes.length > 0))
+const LOG_DIR_TOPICS = structs({ name: str, sizes: REPLICA_SIZES }).map((topics) =>
+  topics.filter(({ sizes }) => sizes.length > 0),
+)
 
 const CLUSTER_AUTHORIZATION_FAILED = 31
 
 const defineDescribeLogDirs = (version: number) => {
   // From 3.3 on, the response has the free space (KIP-827). -1: the broker does not know.
   const space = version >= 4 ? i64 : readWith(() => -1n)
-  const dir = struct({ error: i16, path: str, topics: LOG_DIR_TOPICS, totalBytes: space, usableBytes: space }).map(({ topics, ...rest }) => ({
-    ...rest,
-    topics: topics.map(({ name }) => name),
-    sizes: topics.map(({ sizes }) => sizes),
-  }))
+  const dir = struct({ error: i16, path: str, topics: LOG_DIR_TOPICS, totalBytes: space, usableBytes: space }).map(
+    ({ topics, ...rest }) => ({
+      ...rest,
+      topics: topics.map(({ name }) => name),
+      sizes: topics.map(({ sizes }) => sizes),
+    }),
+  )
   // Before 3.2 a broker has no error field here: it refuses by returning no directory.
   const error: WireLayout<never, number | null> = version >= 3 ? i16 : readWith(() => null)
   return defineMessage({
@@ -115,8 +133,13 @@ const defineDescribeLogDirs = (version: number) => {
   })
 }
 
-/** `all` lists every topic with a replica there, `none` only the directories. Error 31 without DESCRIBE on the cluster. */
-export const DescribeLogDirs = { ...defineDescribeLogDirs(4), older: { ...defineDescribeLogDirs(3), older: defineDescribeLogDirs(2) } }
+/**
+ * `all` lists every topic with a replica there, `none` only the directories. Error 31 without DESCRIBE on the cluster.
+ */
+export const DescribeLogDirs = {
+  ...defineDescribeLogDirs(4),
+  older: { ...defineDescribeLogDirs(3), older: defineDescribeLogDirs(2) },
+}
 
 /** All partitions with an active reassignment (KIP-455). `timeout` is the broker's, in ms. */
 export const ListPartitionReassignments = defineMessage({
@@ -124,7 +147,12 @@ export const ListPartitionReassignments = defineMessage({
   key: 46,
   version: 0,
   request: struct({ timeout: i32, topics: fixed(arrayOf(str), null) }),
-  response: throttled(untagged({ ...STATUS_FIELDS, partitions: partitionRows({ partition: i32, replicas: i32s, adding: i32s, removing: i32s }) })),
+  response: throttled(
+    untagged({
+      ...STATUS_FIELDS,
+      partitions: partitionRows({ partition: i32, replicas: i32s, adding: i32s, removing: i32s }),
+    }),
+  ),
 })
 
 const PARTITION_RESULTS = partitionRows({ partition: i32, ...STATUS_FIELDS })
@@ -143,6 +171,10 @@ export const ElectLeaders = defineMessage({
   name: 'ElectLeaders',
   key: 43,
   version: 2,
-  request: struct({ kind: i8.from((kind: 'preferred' | 'unclean') => (kind === 'preferred' ? 0 : 1)), partitions: partitionIds, timeout: i32 }),
+  request: struct({
+    kind: i8.from((kind: 'preferred' | 'unclean') => (kind === 'preferred' ? 0 : 1)),
+    partitions: partitionIds,
+    timeout: i32,
+  }),
   response: throttled(untagged({ error: i16, rows: PARTITION_RESULTS })),
 })

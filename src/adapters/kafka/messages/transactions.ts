@@ -1,5 +1,5 @@
-// Producers by the partition leaders, and transactions by their coordinators (KIP-664):
-// DescribeProducers, ListTransactions and DescribeTransactions, each v0. And InitProducerId v4, for a producer of kdr's own.
+// Producers by the partition leaders, and transactions by their coordinators (KIP-664): DescribeProducers,
+// ListTransactions and DescribeTransactions, each v0. And InitProducerId v4, for a producer of kdr's own.
 import {
   arrayOf,
   fixed,
@@ -43,7 +43,11 @@ export const ListTransactions = defineMessage({
   version: 0,
   request: struct({ states: fixed(arrayOf(str), []), producerIds: fixed(arrayOf(i64), []) }),
   response: throttled(
-    untagged({ error: i16, unknownStates: skipped(arrayOf(str)), transactions: structs({ transactionalId: str, producerId: i64, state: str }) }),
+    untagged({
+      error: i16,
+      unknownStates: skipped(arrayOf(str)),
+      transactions: structs({ transactionalId: str, producerId: i64, state: str }),
+    }),
   ),
 })
 
@@ -75,6 +79,11 @@ export const InitProducerId = defineMessage({
   name: 'InitProducerId',
   key: 22,
   version: 4,
-  request: struct({ transactionalId: fixed(strOrNull, null), timeout: fixed(i32, NO_TRANSACTION_TIMEOUT), id: fixed(i64, -1n), epoch: fixed(i16, -1) }),
+  request: struct({
+    transactionalId: fixed(strOrNull, null),
+    timeout: fixed(i32, NO_TRANSACTION_TIMEOUT),
+    id: fixed(i64, -1n),
+    epoch: fixed(i16, -1),
+  }),
   response: throttled(untagged({ error: i16, id: i64, epoch: i16 })),
 })

@@ -114,7 +114,9 @@ export const formatKafkaError = (code: number, message: string | null = null): s
 
 /** The error for `what`, which Kafka refused. Its code is `kafka-not-controller` for NOT_CONTROLLER, and so on. */
 export const kafkaResponseError = (what: string, code: number, message: string | null = null): KdrError =>
-  new KdrError(`${what}: ${formatKafkaError(code, message)}`, { code: `kafka-${getKafkaErrorName(code).toLowerCase().replaceAll('_', '-')}` })
+  new KdrError(`${what}: ${formatKafkaError(code, message)}`, {
+    code: `kafka-${getKafkaErrorName(code).toLowerCase().replaceAll('_', '-')}`,
+  })
 
 /** Throws `kafkaResponseError` unless the code is 0. */
 export const throwOnKafkaError = (what: string, code: number, message: string | null = null): void => {

@@ -1,4 +1,5 @@
-// Layouts describe the fields of flexible messages (KIP-482) in their order on the wire. One layout gives the type, the encoder and the decoder.
+// Layouts describe the fields of flexible messages (KIP-482) in their order on the wire. One layout gives the type, the
+// encoder and the decoder.
 import { groupBy } from '../../../collections.ts'
 import type { TopicPartition } from '../../../ports/kafka.ts'
 import type { WireReader, WireWriter } from './wire.ts'
@@ -13,7 +14,10 @@ export interface WireLayout<In, Out = In> {
   readonly map: <T>(convert: (value: Out) => T) => WireLayout<In, T>
 }
 
-const defineLayout = <In, Out = In>(write: (writer: WireWriter, value: In) => unknown, read: (reader: WireReader) => Out): WireLayout<In, Out> => ({
+const defineLayout = <In, Out = In>(
+  write: (writer: WireWriter, value: In) => unknown,
+  read: (reader: WireReader) => Out,
+): WireLayout<In, Out> => ({
   write,
   read,
   from: (convert) => defineLayout((writer, value) => write(writer, convert(value)), read),
@@ -21,7 +25,9 @@ const defineLayout = <In, Out = In>(write: (writer: WireWriter, value: In) => un
 })
 
 type AnyLayout = WireLayout<never, unknown>
-export type Encoded<Layout> = Layout extends { readonly write: (writer: WireWriter, value: infer In) => unknown } ? In : never
+export type Encoded<Layout> = Layout extends { readonly write: (writer: WireWriter, value: infer In) => unknown }
+  ? In
+  : never
 export type Decoded<Layout extends AnyLayout> = ReturnType<Layout['read']>
 
 /** A part of a response that is read by hand. */
@@ -42,7 +48,9 @@ export const f64 = primitive('f64')
 export const bool = primitive('bool')
 export const blob = primitive('bytes')
 export const uuid = primitive('uuid')
-export const u16 = i16.from((value: number) => (value > 0x7fff ? value - 0x10000 : value)).map((value) => value & 0xffff)
+export const u16 = i16
+  .from((value: number) => (value > 0x7fff ? value - 0x10000 : value))
+  .map((value) => value & 0xffff)
 export const strOrNull = defineLayout<string | null>(
   (writer, value) => writer.string(value),
   (reader) => reader.nullableString(),
@@ -65,7 +73,9 @@ export const fixed = <In>(layout: WireLayout<In, unknown>, value: NoInfer<In>) =
 export const skipped = (layout: AnyLayout) => layout.map(() => undefined)
 
 type LayoutFields = Readonly<Record<string, AnyLayout>>
-type EncodedFields<Fields> = { readonly [Key in keyof Fields as undefined extends Encoded<Fields[Key]> ? never : Key]: Encoded<Fields[Key]> }
+type EncodedFields<Fields> = {
+  readonly [Key in keyof Fields as undefined extends Encoded<Fields[Key]> ? never : Key]: Encoded<Fields[Key]>
+}
 /** null where all fields are fixed. */
 type StructInput<Fields> = keyof EncodedFields<Fields> extends never ? null : EncodedFields<Fields>
 type DecodedFields<Fields extends LayoutFields> = {
@@ -80,7 +90,10 @@ const readFields = <T>(reader: WireReader, fields: LayoutFields, into: Record<st
   return into as T
 }
 
-/** Fields without tagged fields behind them. Responses begin with this: kdr stops reading after the last field that it needs. */
+/**
+ * Fields without tagged fields behind them. Responses begin with this: kdr stops reading after the last field that it
+ * needs.
+ */
 export const untagged = <Fields extends LayoutFields>(fields: Fields) =>
   defineLayout<StructInput<Fields>, DecodedFields<Fields>>(
     (writer, value) => {
@@ -101,7 +114,10 @@ export const struct = <Fields extends LayoutFields>(fields: Fields) =>
 export const structs = <Fields extends LayoutFields>(fields: Fields) => arrayOf(struct(fields))
 
 /** A request that consists of one list, and perhaps of fixed fields behind it. */
-export const listRequest = <In>(list: WireLayout<In, unknown>, fixedFields: Readonly<Record<string, WireLayout<undefined, unknown>>> = {}) => {
+export const listRequest = <In>(
+  list: WireLayout<In, unknown>,
+  fixedFields: Readonly<Record<string, WireLayout<undefined, unknown>>> = {},
+) => {
   const rest = struct(fixedFields)
   return defineLayout<In, unknown>((writer, items) => {
     list.write(writer, items)
@@ -110,13 +126,18 @@ export const listRequest = <In>(list: WireLayout<In, unknown>, fixedFields: Read
 }
 
 /** The tagged fields that kdr reads, each with its tag. They come last in `untagged`. */
-export const tagged = <Fields extends Readonly<Record<string, readonly [tag: number, layout: AnyLayout]>>>(fields: Fields) => {
+export const tagged = <Fields extends Readonly<Record<string, readonly [tag: number, layout: AnyLayout]>>>(
+  fields: Fields,
+) => {
   const byTag = new Map(Object.entries(fields).map(([key, [tag, layout]]) => [tag, { [key]: layout }]))
-  return defineLayout<undefined, { readonly [Key in keyof Fields]?: Decoded<Fields[Key][1]> }>(NO_TAGS.write, (reader) => {
-    const values = {}
-    reader.tagged((tag, field) => readFields(field, byTag.get(tag) ?? {}, values))
-    return values
-  })
+  return defineLayout<undefined, { readonly [Key in keyof Fields]?: Decoded<Fields[Key][1]> }>(
+    NO_TAGS.write,
+    (reader) => {
+      const values = {}
+      reader.tagged((tag, field) => readFields(field, byTag.get(tag) ?? {}, values))
+      return values
+    },
+  )
 }
 
 /** A struct after one byte that says whether it is there. */
@@ -142,7 +163,8 @@ export const partitionRows = <Fields extends LayoutFields>(fields: Fields) => {
   const row = { ...fields, taggedFields: NO_TAGS }
   const { write } = untagged(row) as WireLayout<unknown>
   return defineLayout<readonly (TopicRow & EncodedFields<Fields>)[], readonly (TopicRow & DecodedFields<Fields>)[]>(
-    (writer, rows) => writer.array(groupRowsByTopic(rows), (each, [topic, own]) => each.string(topic).array(own, write).tags()),
+    (writer, rows) =>
+      writer.array(groupRowsByTopic(rows), (each, [topic, own]) => each.string(topic).array(own, write).tags()),
     (reader) => {
       const readTopic = () => {
         const topic = reader.string()
@@ -157,5 +179,9 @@ export const partitionRows = <Fields extends LayoutFields>(fields: Fields) => {
 
 /** Partition numbers, grouped by topic. */
 export const partitionIds = structs({ topic: str, partitions: i32s })
-  .from((rows: readonly TopicPartition[]) => groupRowsByTopic(rows).map(([topic, own]) => ({ topic, partitions: own.map(({ partition }) => partition) })))
-  .map((topics) => topics.flatMap(({ topic, partitions }) => partitions.map((partition): TopicPartition => ({ topic, partition }))))
+  .from((rows: readonly TopicPartition[]) =>
+    groupRowsByTopic(rows).map(([topic, own]) => ({ topic, partitions: own.map(({ partition }) => partition) })),
+  )
+  .map((topics) =>
+    topics.flatMap(({ topic, partitions }) => partitions.map((partition): TopicPartition => ({ topic, partition }))),
+  )

@@ -1,5 +1,6 @@
-// One kind of request: its key, version and layout. Kafka 3.5, 3.9 and 4.x accept every main version used here (KIP-896 removed
-// older ones). Brokers from 2.8 on get an `older` version. If a broker offers neither, kdr finds out before it sends the request.
+// One kind of request: its key, version and layout. Kafka 3.5, 3.9 and 4.x accept every main version used here (KIP-896
+// removed older ones). Brokers from 2.8 on get an `older` version. If a broker offers neither, kdr finds out before it
+// sends the request.
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { i16, strOrNull } from './layout.ts'
 import { WireReader, WireWriter } from './wire.ts'
@@ -14,7 +15,10 @@ export interface WireMessage<Question, Answer> {
   readonly decode: (reader: WireReader) => Answer
   /** The message for a broker that does not offer this version yet. */
   readonly older?: WireMessage<Question, Answer>
-  /** For a version that takes one item at a time, or not every request: splits or refuses a request, and joins the responses. */
+  /**
+   * For a version that takes one item at a time, or not every request: splits or refuses a request, and joins the
+   * responses.
+   */
   readonly splitting?: {
     split(request: Question): readonly Question[]
     join(request: Question, answers: readonly Answer[]): Answer
@@ -35,7 +39,10 @@ export const defineMessage = <Q, A>({ request, response, ...api }: MessageDefini
 })
 
 /** For an older version with the same layout. */
-export const withOlderVersion = <Q, A>(message: WireMessage<Q, A>, version: number): WireMessage<Q, A> => ({ ...message, older: { ...message, version } })
+export const withOlderVersion = <Q, A>(message: WireMessage<Q, A>, version: number): WireMessage<Q, A> => ({
+  ...message,
+  older: { ...message, version },
+})
 
 export type RequestOf<Message extends Pick<WireMessage<never, unknown>, 'encode'>> = Parameters<Message['encode']>[1]
 export type ResponseOf<Message extends Pick<WireMessage<never, unknown>, 'decode'>> = ReturnType<Message['decode']>
@@ -61,6 +68,9 @@ export const decodeResponse = <Q, A>(endpoint: string, message: WireMessage<Q, A
     if (message.flexible) reader.tags() // of the header
     return message.decode(reader)
   } catch (cause) {
-    throw new KdrError(`${endpoint} answered ${message.name} in a format that kdr cannot read: ${errorMessage(cause)}`, { code: 'malformed-answer', cause })
+    throw new KdrError(
+      `${endpoint} answered ${message.name} in a format that kdr cannot read: ${errorMessage(cause)}`,
+      { code: 'malformed-answer', cause },
+    )
   }
 }

@@ -197,7 +197,10 @@ export class WireReader {
     return this.nullableString() ?? ''
   }
 
-  /** Skips a compact string and returns its position for `stringAt`: some responses have a hundred times as many strings as kdr needs. */
+  /**
+   * Skips a compact string and returns its position for `stringAt`: some responses have a hundred times as many strings
+   * as kdr needs.
+   */
   skipString(): number {
     const position = this.#at
     this.#take(Math.max(0, this.uvarint() - 1))
@@ -214,7 +217,10 @@ export class WireReader {
     return this.#at
   }
 
-  /** Reads from an earlier position, then restores the current one: large responses take less memory as bytes than as objects. */
+  /**
+   * Reads from an earlier position, then restores the current one: large responses take less memory as bytes than as
+   * objects.
+   */
   readAt<T>(position: number, read: (reader: this) => T): T {
     const next = this.#at
     this.#at = position

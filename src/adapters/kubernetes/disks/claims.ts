@@ -1,4 +1,5 @@
-// Volume claims: their size, and growing them. Whether a claim can grow depends on its StorageClass, and on who sets its size.
+// Volume claims: their size, and growing them. Whether a claim can grow depends on its StorageClass, and on who sets
+// its size.
 import type { V1PersistentVolumeClaim } from '@kubernetes/client-node'
 import { KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
@@ -38,12 +39,20 @@ export const parseKubeQuantity = (quantity: string): number | null => {
 const parseClaimBytes = (quantity: string | undefined, claim: string): number => {
   const bytes = parseKubeQuantity(quantity ?? '')
   if (bytes !== null) return bytes
-  throw new KdrError(`volume claim ${claim} has no size that kdr can read: ${quantity ?? 'none'}`, { code: 'claim-unreadable' })
+  throw new KdrError(`volume claim ${claim} has no size that kdr can read: ${quantity ?? 'none'}`, {
+    code: 'claim-unreadable',
+  })
 }
 
 /** Uses `list`, which kdr may do anyway. Throws `not-found`. */
-export const readVolumeClaim = async (client: KubeClient, name: string, signal: AbortSignal): Promise<V1PersistentVolumeClaim> => {
-  const { items } = await listResourcePage(client, 'persistentvolumeclaims', signal, { fieldSelector: `metadata.name=${name}` })
+export const readVolumeClaim = async (
+  client: KubeClient,
+  name: string,
+  signal: AbortSignal,
+): Promise<V1PersistentVolumeClaim> => {
+  const { items } = await listResourcePage(client, 'persistentvolumeclaims', signal, {
+    fieldSelector: `metadata.name=${name}`,
+  })
   const claim = items.find(({ metadata }) => metadata?.name === name)
   if (claim === undefined) throw new KdrError(`there is no volume claim ${name}`, { code: 'not-found' })
   return claim
@@ -53,11 +62,18 @@ export const readVolumeClaim = async (client: KubeClient, name: string, signal: 
 const isResizePending = ({ status }: V1PersistentVolumeClaim): boolean =>
   status?.conditions?.some(({ type, status: holds }) => type === 'FileSystemResizePending' && holds === 'True') === true
 
-export const getClaimSize = (claim: V1PersistentVolumeClaim): Pick<VolumeClaimSize, 'claim' | 'bytes' | 'wanted' | 'pending'> => {
+export const getClaimSize = (
+  claim: V1PersistentVolumeClaim,
+): Pick<VolumeClaimSize, 'claim' | 'bytes' | 'wanted' | 'pending'> => {
   const name = claim.metadata?.name ?? ''
   const wanted = parseClaimBytes(claim.spec?.resources?.requests?.['storage'], name)
   const pending = isResizePending(claim)
-  return { claim: name, wanted, pending, bytes: pending ? wanted : parseClaimBytes(claim.status?.capacity?.['storage'], name) }
+  return {
+    claim: name,
+    wanted,
+    pending,
+    bytes: pending ? wanted : parseClaimBytes(claim.status?.capacity?.['storage'], name),
+  }
 }
 
 /** Strimzi grows its claims itself, by the size in its own resource. */
@@ -65,17 +81,28 @@ const checkStrimziManaged = ({ metadata }: V1PersistentVolumeClaim, namespace: s
   const { 'strimzi.io/cluster': cluster, 'strimzi.io/pool-name': pool } = metadata?.labels ?? {}
   if (cluster === undefined) return null
   const resource = pool === undefined ? `kafka ${shellQuote(cluster)}` : `kafkanodepool ${shellQuote(pool)}`
-  return `Strimzi sets its size and grows it: raise storage.size with kubectl -n ${shellQuote(namespace)} edit ${resource}`
+  return (
+    'Strimzi sets its size and grows it: ' +
+    `raise storage.size with kubectl -n ${shellQuote(namespace)} edit ${resource}`
+  )
 }
 
 interface KubeStorageClass {
   readonly allowVolumeExpansion?: boolean
 }
 
-const checkClassExpansion = async (client: KubeClient, { spec }: V1PersistentVolumeClaim, signal: AbortSignal): Promise<string | null> => {
+const checkClassExpansion = async (
+  client: KubeClient,
+  { spec }: V1PersistentVolumeClaim,
+  signal: AbortSignal,
+): Promise<string | null> => {
   const name = spec?.storageClassName ?? ''
   if (name === '') return 'it has no StorageClass'
-  const found = await readKubeObject<KubeStorageClass>(client, { apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: { name } }, signal)
+  const found = await readKubeObject<KubeStorageClass>(
+    client,
+    { apiVersion: 'storage.k8s.io/v1', kind: 'StorageClass', metadata: { name } },
+    signal,
+  )
   if (found.allowVolumeExpansion === true) return null
   const allow = `kubectl patch storageclass ${shellQuote(name)} -p '{"allowVolumeExpansion":true}'`
   return `StorageClass ${name} does not allow volume expansion. If its driver can grow volumes, allow it: ${allow}`
@@ -88,19 +115,26 @@ const findClaimStatefulSet = async (client: KubeClient, name: string, signal: Ab
 }
 
 /** Throws `not-found`, `claim-unreadable`, and what the API refuses. */
-export const readClaimSize = async (client: KubeClient, name: string, signal: AbortSignal): Promise<VolumeClaimSize> => {
+export const readClaimSize = async (
+  client: KubeClient,
+  name: string,
+  signal: AbortSignal,
+): Promise<VolumeClaimSize> => {
   const claim = await readVolumeClaim(client, name, signal)
   const fixed = checkStrimziManaged(claim, client.namespace) ?? (await checkClassExpansion(client, claim, signal))
   return { ...getClaimSize(claim), fixed, set: await findClaimStatefulSet(client, name, signal) }
 }
 
-// Grows a volume claim and waits for its volume. A driver that cannot grow it says so in the claim's status or in an event: then kdr waits
-// no longer.
+// Grows a volume claim and waits for its volume. A driver that cannot grow it says so in the claim's status or in an
+// event: then kdr waits no longer.
 
 const GROW_POLL_INTERVAL_MS: Millis = 1000
 
 interface ClaimGrowTimeouts {
-  /** How long the kubelet may take to grow the file system of a volume that is mounted. After that, only a new pod does it. */
+  /**
+   * How long the kubelet may take to grow the file system of a volume that is mounted. After that, only a new pod does
+   * it.
+   */
   readonly mounted: Millis
   /** After this, a failure in the events counts: the driver may have succeeded at its second try. */
   readonly failing: Millis
@@ -111,14 +145,18 @@ const DEFAULT_GROW_TIMEOUTS: ClaimGrowTimeouts = { mounted: 30_000, failing: 60_
 
 /** Why the driver or the kubelet has given up, from the claim's status; null: it has not. */
 const getResizeFailure = ({ status }: V1PersistentVolumeClaim): string | null => {
-  const failed = status?.conditions?.find(({ type, status: holds }) => /^(?:Controller|Node)ResizeError$/.test(type) && holds === 'True')
+  const failed = status?.conditions?.find(
+    ({ type, status: holds }) => /^(?:Controller|Node)ResizeError$/.test(type) && holds === 'True',
+  )
   if (failed !== undefined) return failed.message ?? failed.type
   const storage = status?.allocatedResourceStatuses?.['storage']
   return /(?:Failed|Infeasible)$/.test(storage ?? '') ? `its driver cannot grow it to that size (${storage})` : null
 }
 
 const readLastResizeEvent = async (client: KubeClient, name: string, signal: AbortSignal) => {
-  const last = valueOr(await listObjectEvents(client, signal, name), []).findLast(({ reason }) => /Resiz|Expand/.test(reason ?? ''))
+  const last = valueOr(await listObjectEvents(client, signal, name), []).findLast(({ reason }) =>
+    /Resiz|Expand/.test(reason ?? ''),
+  )
   return last === undefined ? null : { text: last.message ?? last.reason ?? '', failed: last.type === 'Warning' }
 }
 
@@ -128,7 +166,13 @@ const notGrownError = (name: string, why: string): KdrError =>
     hint: `kubectl describe pvc ${shellQuote(name)} shows more. kdr runs resume goes on once it has grown`,
   })
 
-const waitForGrowth = async (client: KubeClient, name: string, targetBytes: number, timeouts: ClaimGrowTimeouts, signal: AbortSignal): Promise<void> => {
+const waitForGrowth = async (
+  client: KubeClient,
+  name: string,
+  targetBytes: number,
+  timeouts: ClaimGrowTimeouts,
+  signal: AbortSignal,
+): Promise<void> => {
   const begin = performance.now()
   const hasGrown = async (): Promise<boolean> => {
     const claim = await readVolumeClaim(client, name, signal)
@@ -140,14 +184,24 @@ const waitForGrowth = async (client: KubeClient, name: string, targetBytes: numb
     if (waited < timeouts.failing) return false
     const event = await readLastResizeEvent(client, name, signal)
     if (event?.failed === true) throw notGrownError(name, event.text)
-    if (waited >= timeouts.total) throw notGrownError(name, `not within ${formatDuration(timeouts.total)}${event === null ? '' : `; ${event.text}`}`)
+    if (waited >= timeouts.total)
+      throw notGrownError(
+        name,
+        `not within ${formatDuration(timeouts.total)}${event === null ? '' : `; ${event.text}`}`,
+      )
     return false
   }
-  const sleep = (duration: Millis) => systemClock.sleep(duration, signal).catch(() => Promise.reject(notGrownError(name, 'kdr has stopped waiting')))
+  const sleep = (duration: Millis) =>
+    systemClock.sleep(duration, signal).catch(() => Promise.reject(notGrownError(name, 'kdr has stopped waiting')))
   await poll({ ...systemClock, sleep }, hasGrown, { until: Boolean, every: GROW_POLL_INTERVAL_MS })
 }
 
-const requestClaimSize = async (client: KubeClient, { metadata }: V1PersistentVolumeClaim, targetBytes: number, signal: AbortSignal): Promise<void> => {
+const requestClaimSize = async (
+  client: KubeClient,
+  { metadata }: V1PersistentVolumeClaim,
+  targetBytes: number,
+  signal: AbortSignal,
+): Promise<void> => {
   const { core, namespace } = client
   const name = metadata?.name ?? ''
   const body = [
@@ -160,8 +214,8 @@ const requestClaimSize = async (client: KubeClient, { metadata }: V1PersistentVo
 }
 
 /**
- * If the claim already asks for as much, an earlier try or another user has changed it: kdr only waits for the volume. Throws
- * `claim-changed`, `not-grown`, and what the API refuses, a quota for example.
+ * If the claim already asks for as much, an earlier try or another user has changed it: kdr only waits for the volume.
+ * Throws `claim-changed`, `not-grown`, and what the API refuses, a quota for example.
  */
 export const growVolumeClaim = async (
   client: KubeClient,
@@ -174,11 +228,14 @@ export const growVolumeClaim = async (
   const claim = await readVolumeClaim(client, name, signal)
   const { wanted } = getClaimSize(claim)
   if (wanted !== checked.wanted && wanted < targetBytes)
-    throw new KdrError(`volume claim ${name} has changed since kdr checked it: it asks for ${wanted} bytes, not ${checked.wanted}`, {
-      code: 'claim-changed',
-      exit: 'refused',
-      hint: 'run the same command again',
-    })
+    throw new KdrError(
+      `volume claim ${name} has changed since kdr checked it: it asks for ${wanted} bytes, not ${checked.wanted}`,
+      {
+        code: 'claim-changed',
+        exit: 'refused',
+        hint: 'run the same command again',
+      },
+    )
   if (wanted < targetBytes) await requestClaimSize(client, claim, targetBytes, signal)
   await waitForGrowth(client, name, targetBytes, timeouts, signal)
 }

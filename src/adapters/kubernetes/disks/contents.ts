@@ -46,7 +46,13 @@ for d in "$@"; do
 done
 `
 
-export const buildDiskCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', DISK_SCRIPT, 'kdr', ...paths]
+export const buildDiskCommand = (paths: readonly string[]): readonly string[] => [
+  'sh',
+  '-c',
+  DISK_SCRIPT,
+  'kdr',
+  ...paths,
+]
 
 /** From `/root//folder`, takes the folder, or the root where the folder does not exist yet. */
 const FOLDER_OR_ROOT_SCRIPT = `
@@ -60,7 +66,13 @@ done
 `
 
 /** The same for volumes that are mounted whole. Each path is the volume's root, two slashes, and the folder in it. */
-export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly string[] => ['sh', '-c', FOLDER_OR_ROOT_SCRIPT + DISK_SCRIPT, 'kdr', ...paths]
+export const buildUnmountedDiskCommand = (paths: readonly string[]): readonly string[] => [
+  'sh',
+  '-c',
+  FOLDER_OR_ROOT_SCRIPT + DISK_SCRIPT,
+  'kdr',
+  ...paths,
+]
 
 const parseDisk = (path: string, lines: readonly string[]): PodDisk => {
   const linesWith = (mark: string) => lines.filter((line) => line.startsWith(mark)).map((line) => line.slice(1))
@@ -89,19 +101,35 @@ export const parseDiskScriptOutput = ({ stdout }: { readonly stdout: string | Bu
       return parseDisk(path, lines)
     })
 
-/** Printed last, as proof that the archive is complete: a shell does not report how the first command of a pipe ended. */
+/**
+ * Printed last, as proof that the archive is complete: a shell does not report how the first command of a pipe ended.
+ */
 const ARCHIVE_END_MARKER = ' end'
 const ARCHIVE_SCRIPT = `cd "$1" && tar -czf - . && printf '%s' '${ARCHIVE_END_MARKER}'`
 
 const copyFailedError = (podName: string, why: string): KdrError =>
   new KdrError(`cannot copy the data of ${podName}: ${why}`, {
     code: 'data-unreachable',
-    hint: 'mount its volume claim read-only in a separate pod (on the same Kubernetes node if the volume is ReadWriteOnce), and copy the data from there',
+    hint:
+      'mount its volume claim read-only in a separate pod (on the same Kubernetes node if the volume is ' +
+      'ReadWriteOnce), and copy the data from there',
   })
 
 /** Throws `data-unreachable`. An archive must fit into the output limit of an exec, 64 MiB. */
-async function* streamArchive(client: KubeClient, podName: string, container: string, path: string, signal: AbortSignal): AsyncGenerator<Uint8Array> {
-  const { code, stdout, stderr } = await execInPodRaw(client, podName, container, ['sh', '-c', ARCHIVE_SCRIPT, 'kdr', path], signal)
+async function* streamArchive(
+  client: KubeClient,
+  podName: string,
+  container: string,
+  path: string,
+  signal: AbortSignal,
+): AsyncGenerator<Uint8Array> {
+  const { code, stdout, stderr } = await execInPodRaw(
+    client,
+    podName,
+    container,
+    ['sh', '-c', ARCHIVE_SCRIPT, 'kdr', path],
+    signal,
+  )
   if (code !== 0 || stdout.subarray(-ARCHIVE_END_MARKER.length).toString('latin1') !== ARCHIVE_END_MARKER)
     throw copyFailedError(podName, `tar in it ended with ${code}: ${stderr.trim()}`)
   yield stdout.subarray(0, -ARCHIVE_END_MARKER.length)
@@ -110,10 +138,15 @@ async function* streamArchive(client: KubeClient, podName: string, container: st
 const dataUnreachableError = (text: string): KdrError => new KdrError(text, { code: 'data-unreachable' })
 
 /** Throws `data-unreachable`, also where kdr may not run a command in the pod. */
-export const readReplicasInPod = async (client: KubeClient, entry: RosterEntry, signal: AbortSignal): Promise<readonly ReplicaOnDisk[]> => {
+export const readReplicasInPod = async (
+  client: KubeClient,
+  entry: RosterEntry,
+  signal: AbortSignal,
+): Promise<readonly ReplicaOnDisk[]> => {
   const { name, pod, container } = entry
   const refused = (why: string): KdrError => dataUnreachableError(`cannot read the disks of ${name}: ${why}`)
-  if (pod?.status?.phase !== 'Running' || container === undefined) throw refused('its pod does not run, and kdr has not mounted its volume claims yet')
+  if (pod?.status?.phase !== 'Running' || container === undefined)
+    throw refused('its pod does not run, and kdr has not mounted its volume claims yet')
   const paths = listDataMounts(entry).map(({ path }) => path)
   try {
     return await readReplicasByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
@@ -123,14 +156,24 @@ export const readReplicasInPod = async (client: KubeClient, entry: RosterEntry, 
 }
 
 /** `paths`: where the node's volume claims are mounted. */
-export const copyPodData = async (client: KubeClient, podName: string, paths: readonly string[], signal: AbortSignal): Promise<readonly DataDirArchive[]> => {
+export const copyPodData = async (
+  client: KubeClient,
+  podName: string,
+  paths: readonly string[],
+  signal: AbortSignal,
+): Promise<readonly DataDirArchive[]> => {
   const pod = await readPod(client, podName, signal)
   const container = pod === null ? undefined : getMainContainer(pod)
-  if (container === undefined || pod?.status?.phase !== 'Running') throw copyFailedError(podName, 'its pod does not run')
+  if (container === undefined || pod?.status?.phase !== 'Running')
+    throw copyFailedError(podName, 'its pod does not run')
   return paths.map((path) => ({ path, tar: streamArchive(client, podName, container.name, path, signal) }))
 }
 
-const readDiskUsage = async (client: KubeClient, { name, volumes, state }: ClusterNode, signal: AbortSignal): Promise<BrokerDiskUsage> => {
+const readDiskUsage = async (
+  client: KubeClient,
+  { name, volumes, state }: ClusterNode,
+  signal: AbortSignal,
+): Promise<BrokerDiskUsage> => {
   const pod = await readPod(client, name, signal)
   const container = pod === null ? undefined : getMainContainer(pod)
   if (container === undefined || !state.known || state.value !== 'running')
@@ -139,7 +182,10 @@ const readDiskUsage = async (client: KubeClient, { name, volumes, state }: Clust
   return measureDiskUsageByShell((argv) => execInPodRaw(client, name, container.name, argv, signal), paths)
 }
 
-export const openPodDiskReader = (client: KubeClient, listNodes: (signal: AbortSignal) => Promise<readonly ClusterNode[]>): DiskUsageReader => ({
+export const openPodDiskReader = (
+  client: KubeClient,
+  listNodes: (signal: AbortSignal) => Promise<readonly ClusterNode[]>,
+): DiskUsageReader => ({
   usage: async (name, _, signal) => {
     const node = (await listNodes(signal)).find((each) => each.name === name)
     if (node === undefined) throw dataUnreachableError(`there is no node ${name}`)

@@ -34,7 +34,11 @@ const CONTAINER_NAME = 'kdr'
 const KDR_LABELS = { 'app.kubernetes.io/managed-by': 'kdr' }
 const PURPOSE_LABEL = 'kdr.dev/purpose'
 
-const NAME_PREFIXES = { 'look-at-disks': 'kdr-look', 'place-copy': 'kdr-place', 'clear-leftovers': 'kdr-clear' } as const
+const NAME_PREFIXES = {
+  'look-at-disks': 'kdr-look',
+  'place-copy': 'kdr-place',
+  'clear-leftovers': 'kdr-clear',
+} as const
 
 interface DiskPodRequest {
   readonly purpose: keyof typeof NAME_PREFIXES
@@ -51,9 +55,13 @@ interface ClaimMount extends PodDataMount {
 const listClaimMounts = (entry: RosterEntry): readonly ClaimMount[] =>
   listDataMounts(entry).flatMap(({ claim, ...mount }): ClaimMount[] => {
     if (claim === null) return []
-    const { subPath = '', subPathExpr } = entry.container?.volumeMounts?.find(({ mountPath }) => mountPath === mount.path) ?? {}
+    const { subPath = '', subPathExpr } =
+      entry.container?.volumeMounts?.find(({ mountPath }) => mountPath === mount.path) ?? {}
     if (subPathExpr === undefined) return [{ ...mount, claim, subPath }]
-    throw new KdrError(`${entry.name} keeps its data in a folder whose name comes from its pod's environment (${subPathExpr})`, { code: 'disk-unreachable' })
+    throw new KdrError(
+      `${entry.name} keeps its data in a folder whose name comes from its pod's environment (${subPathExpr})`,
+      { code: 'disk-unreachable' },
+    )
   })
 
 /** Mounts the claims at the node's own paths, for writing. */
@@ -61,15 +69,28 @@ const mountForWriting = (purpose: DiskPodRequest['purpose'], claims: readonly Cl
   const names = [...new Set(claims.map(({ claim }) => claim))]
   return {
     purpose,
-    mounts: claims.map(({ claim, path, subPath }) => ({ name: `v${names.indexOf(claim)}`, mountPath: path, ...(subPath === '' ? {} : { subPath }) })),
+    mounts: claims.map(({ claim, path, subPath }) => ({
+      name: `v${names.indexOf(claim)}`,
+      mountPath: path,
+      ...(subPath === '' ? {} : { subPath }),
+    })),
     volumes: names.map((claim, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim } })),
   }
 }
 
 /** The service account may be what allows the pod to pull the image, or to run as that user (OpenShift). */
-const INHERITED_FIELDS = ['tolerations', 'nodeSelector', 'imagePullSecrets', 'securityContext', 'serviceAccountName', 'schedulerName'] as const
+const INHERITED_FIELDS = [
+  'tolerations',
+  'nodeSelector',
+  'imagePullSecrets',
+  'securityContext',
+  'serviceAccountName',
+  'schedulerName',
+] as const
 
-/** Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod. */
+/**
+ * Has the node's scheduling rules and permissions, but not its labels: no StatefulSet or service may adopt this pod.
+ */
 const buildDiskPod = ({ name, pod, container, statefulSet }: RosterEntry, request: DiskPodRequest): V1Pod => {
   const template: Partial<V1PodSpec> = statefulSet?.spec?.template?.spec ?? {}
   const spec: V1PodSpec = {
@@ -94,7 +115,13 @@ const buildDiskPod = ({ name, pod, container, statefulSet }: RosterEntry, reques
     ],
     volumes: [...request.volumes],
   }
-  return { metadata: { name: `${NAME_PREFIXES[request.purpose]}-${name}`, labels: { ...KDR_LABELS, [PURPOSE_LABEL]: request.purpose } }, spec }
+  return {
+    metadata: {
+      name: `${NAME_PREFIXES[request.purpose]}-${name}`,
+      labels: { ...KDR_LABELS, [PURPOSE_LABEL]: request.purpose },
+    },
+    spec,
+  }
 }
 
 /** Resolves when the pod is gone, so that the next pod finds the disk free. Throws `not-removed`. */
@@ -106,11 +133,15 @@ const deletePodAndWait = async (client: KubeClient, name: string): Promise<void>
   } catch (error) {
     if (hasCode(error, 'not-found')) return
     if (!signal.aborted) throw error
-    throw new KdrError(`pod ${name}, which kdr created to mount a disk, still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`, {
-      code: 'not-removed',
-      hint: `kubectl delete pod ${shellQuote(name)}; add --force only if its Kubernetes node is gone for good`,
-      cause: error,
-    })
+    throw new KdrError(
+      `pod ${name}, which kdr created to mount a disk, ` +
+        `still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`,
+      {
+        code: 'not-removed',
+        hint: `kubectl delete pod ${shellQuote(name)}; add --force only if its Kubernetes node is gone for good`,
+        cause: error,
+      },
+    )
   }
 }
 
@@ -119,9 +150,18 @@ const deletePodAndWait = async (client: KubeClient, name: string): Promise<void>
  * this run, and pods that cannot be removed, for example on a Kubernetes node that is gone. Such a pod
  * is an error only if it has the name that is needed now.
  */
-const deleteLeftoverPods = async (client: KubeClient, name: string, spared: Set<string>, signal: AbortSignal): Promise<void> => {
-  const left = await listResources(client, 'pods', signal, { labelSelector: `${formatLabelSelector(KDR_LABELS)},${PURPOSE_LABEL}` })
-  const names = left.flatMap(({ metadata }) => metadata?.name ?? []).filter((each) => each === name || !spared.has(each))
+const deleteLeftoverPods = async (
+  client: KubeClient,
+  name: string,
+  spared: Set<string>,
+  signal: AbortSignal,
+): Promise<void> => {
+  const left = await listResources(client, 'pods', signal, {
+    labelSelector: `${formatLabelSelector(KDR_LABELS)},${PURPOSE_LABEL}`,
+  })
+  const names = left
+    .flatMap(({ metadata }) => metadata?.name ?? [])
+    .filter((each) => each === name || !spared.has(each))
   const sweep = (each: string): Promise<void> =>
     deletePodAndWait(client, each).catch((error: unknown) => {
       if (each === name) throw error
@@ -141,15 +181,29 @@ const waitForRunning = async (client: KubeClient, name: string, signal: AbortSig
   if ('error' in last) throw podOutcomeUnknownError(`pod ${name} runs`, last.waited, last.error)
   if (last.pod?.status?.phase === 'Running') return
   const { waits } = getPodStartProgress(last.pod, null)
-  throw new KdrError(`pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waits}`, {
-    code: 'disk-unreachable',
-  })
+  throw new KdrError(
+    `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waits}`,
+    {
+      code: 'disk-unreachable',
+    },
+  )
 }
 
-/** Settles when the disk pod is gone again. Throws `disk-unreachable`, `outcome-unknown`, `not-removed`, and what the API refuses. */
-type DiskPodRunner = <T>(entry: RosterEntry, request: DiskPodRequest, work: (run: DiskShell) => Promise<T>, signal: AbortSignal) => Promise<T>
+/**
+ * Settles when the disk pod is gone again. Throws `disk-unreachable`, `outcome-unknown`, `not-removed`, and what the
+ * API refuses.
+ */
+type DiskPodRunner = <T>(
+  entry: RosterEntry,
+  request: DiskPodRequest,
+  work: (run: DiskShell) => Promise<T>,
+  signal: AbortSignal,
+) => Promise<T>
 
-/** Several disk pods may run in parallel. Open one runner for each opening of the platform: it tells its own pods from leftovers. */
+/**
+ * Several disk pods may run in parallel. Open one runner for each opening of the platform: it tells its own pods from
+ * leftovers.
+ */
 export const openDiskPodRunner = (client: KubeClient): DiskPodRunner => {
   const spared = new Set<string>()
   const enqueue = createSerialQueue()
@@ -178,8 +232,8 @@ export interface UnmountedDiskContents {
 }
 
 /**
- * Reads the volume claims of a node whose own pod, if there is one, does not run. Paths are those that the node's own pod would have. Throws
- * `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws.
+ * Reads the volume claims of a node whose own pod, if there is one, does not run. Paths are those that the node's own
+ * pod would have. Throws `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws.
  */
 export const readUnmountedDisks = async (
   withDiskPod: DiskPodRunner,
@@ -188,16 +242,25 @@ export const readUnmountedDisks = async (
   signal: AbortSignal,
 ): Promise<UnmountedDiskContents> => {
   const claims = listClaimMounts(entry)
-  if (claims.length === 0) throw new KdrError(`${entry.name} has no volume claim that kdr could read`, { code: 'disk-unreachable' })
+  if (claims.length === 0)
+    throw new KdrError(`${entry.name} has no volume claim that kdr could read`, { code: 'disk-unreachable' })
   const request = {
     purpose: 'look-at-disks' as const,
     mounts: claims.map((_, at) => ({ name: `v${at}`, mountPath: `/kdr/${at}`, readOnly: true })),
-    volumes: claims.map(({ claim }, at) => ({ name: `v${at}`, persistentVolumeClaim: { claimName: claim, readOnly: true } })),
+    volumes: claims.map(({ claim }, at) => ({
+      name: `v${at}`,
+      persistentVolumeClaim: { claimName: claim, readOnly: true },
+    })),
   }
   const readDisks = async (run: DiskShell): Promise<UnmountedDiskContents> => {
-    const parsed = parseDiskScriptOutput(await run(buildUnmountedDiskCommand(claims.map(({ subPath }, at) => `/kdr/${at}//${subPath}`))))
+    const parsed = parseDiskScriptOutput(
+      await run(buildUnmountedDiskCommand(claims.map(({ subPath }, at) => `/kdr/${at}//${subPath}`))),
+    )
     if (parsed.length !== claims.length)
-      throw new KdrError(`the script in kdr's pod did not report every disk of ${claims.map(({ claim }) => claim).join(', ')}`, { code: 'disk-unreachable' })
+      throw new KdrError(
+        `the script in kdr's pod did not report every disk of ${claims.map(({ claim }) => claim).join(', ')}`,
+        { code: 'disk-unreachable' },
+      )
     const disks = parsed.map((disk, at) => ({ ...disk, path: claims[at]?.path ?? disk.path }))
     const folders = claims.map(({ subPath }, at) => `/kdr/${at}/${subPath}`.replace(/\/$/, ''))
     return { disks, replicas: replicas ? await readReplicasByShell(run, folders) : null }
@@ -206,47 +269,86 @@ export const readUnmountedDisks = async (
 }
 
 /** Throws `disk-unreachable`, `data-unreachable`, and what `DiskPodRunner` throws. */
-export const clearLeftoversOnClaims = (withDiskPod: DiskPodRunner, entry: RosterEntry, signal: AbortSignal): Promise<DiskCleanupResult> => {
+export const clearLeftoversOnClaims = (
+  withDiskPod: DiskPodRunner,
+  entry: RosterEntry,
+  signal: AbortSignal,
+): Promise<DiskCleanupResult> => {
   const claims = listClaimMounts(entry)
   const paths = claims.map(({ path }) => path)
-  return withDiskPod(entry, mountForWriting('clear-leftovers', claims), (run) => deleteLeftoversByShell(run, paths), signal)
+  return withDiskPod(
+    entry,
+    mountForWriting('clear-leftovers', claims),
+    (run) => deleteLeftoversByShell(run, paths),
+    signal,
+  )
 }
 
-// Puts a copy of a ZooKeeper server's files on its volume claims, mounted at the server's own paths. The copy appears whole under its name or not at all, and
-// older files are kept beside it.
+// Puts a copy of a ZooKeeper server's files on its volume claims, mounted at the server's own paths. The copy appears
+// whole under its name or not at all, and older files are kept beside it.
 
 /** Where the images of Confluent, ZooKeeper and Bitnami keep snapshots, and the first two their logs. */
-const ZOOKEEPER_DEFAULT_DIRS = { data: ['/var/lib/zookeeper/data', '/data', '/bitnami/zookeeper/data'], log: ['/var/lib/zookeeper/log', '/datalog'] }
+const ZOOKEEPER_DEFAULT_DIRS = {
+  data: ['/var/lib/zookeeper/data', '/data', '/bitnami/zookeeper/data'],
+  log: ['/var/lib/zookeeper/log', '/datalog'],
+}
 
 const placeFailedError = (text: string): KdrError =>
   new KdrError(text, {
     code: 'data-unreachable',
-    hint: 'put the copy on the volume claim yourself, with a pod that mounts it (folder version-2, beside myid), then run the same command again',
+    hint:
+      'put the copy on the volume claim yourself, with a pod that mounts it (folder version-2, beside myid), ' +
+      'then run the same command again',
   })
 
-const isUnderMount = (path: string, { path: mount }: ClaimMount): boolean => path === mount || path.startsWith(`${mount}/`)
+const isUnderMount = (path: string, { path: mount }: ClaimMount): boolean =>
+  path === mount || path.startsWith(`${mount}/`)
 
 /** Folders for snapshots and transaction logs, often the same. Throws `data-unreachable`. */
-const findZooKeeperDirs = ({ name, container }: RosterEntry, claims: readonly ClaimMount[]): { readonly log: string; readonly data: string } => {
+const findZooKeeperDirs = (
+  { name, container }: RosterEntry,
+  claims: readonly ClaimMount[],
+): { readonly log: string; readonly data: string } => {
   const isOnClaim = (path: string) => claims.some((mount) => isUnderMount(path, mount))
-  const data = getContainerEnv(container, 'ZOO_DATA_DIR', 'ZOOKEEPER_DATA_DIR') ?? ZOOKEEPER_DEFAULT_DIRS.data.find(isOnClaim) ?? claims[0]?.path ?? ''
-  const log = getContainerEnv(container, 'ZOO_DATA_LOG_DIR', 'ZOOKEEPER_DATA_LOG_DIR') ?? ZOOKEEPER_DEFAULT_DIRS.log.find(isOnClaim) ?? data
+  const data =
+    getContainerEnv(container, 'ZOO_DATA_DIR', 'ZOOKEEPER_DATA_DIR') ??
+    ZOOKEEPER_DEFAULT_DIRS.data.find(isOnClaim) ??
+    claims[0]?.path ??
+    ''
+  const log =
+    getContainerEnv(container, 'ZOO_DATA_LOG_DIR', 'ZOOKEEPER_DATA_LOG_DIR') ??
+    ZOOKEEPER_DEFAULT_DIRS.log.find(isOnClaim) ??
+    data
   if (isOnClaim(data) && isOnClaim(log)) return { log, data }
   throw placeFailedError(`no volume claim of ${name} is mounted at ${isOnClaim(data) ? log : data}`)
 }
 
 /** Creates missing volume claims as the StatefulSet would; existing ones stay as they are. */
-const createMissingClaims = async (client: KubeClient, { name, statefulSet }: RosterEntry, claims: readonly ClaimMount[], signal: AbortSignal) => {
+const createMissingClaims = async (
+  client: KubeClient,
+  { name, statefulSet }: RosterEntry,
+  claims: readonly ClaimMount[],
+  signal: AbortSignal,
+) => {
   const ordinal = Number(name.slice(name.lastIndexOf('-') + 1))
   if (statefulSet?.metadata?.name === undefined) return
   // Read again as plain JSON: a claim needs every field of its template.
-  const whole = (await readKubeWorkload(client, { kind: 'StatefulSet', name: statefulSet.metadata.name }, signal)) as V1StatefulSet | null
+  const whole = (await readKubeWorkload(
+    client,
+    { kind: 'StatefulSet', name: statefulSet.metadata.name },
+    signal,
+  )) as V1StatefulSet | null
   for (const { metadata, spec } of (whole ?? statefulSet).spec?.volumeClaimTemplates ?? []) {
     const claim = buildClaimName(metadata?.name ?? '', statefulSet.metadata.name, ordinal)
     if (!claims.some((each) => each.claim === claim)) continue
     const labels = { ...metadata?.labels, ...statefulSet.spec?.selector.matchLabels }
     const annotations = metadata?.annotations
-    const body = { apiVersion: 'v1', kind: 'PersistentVolumeClaim', metadata: { name: claim, labels, ...omitUndefined({ annotations }) }, spec }
+    const body = {
+      apiVersion: 'v1',
+      kind: 'PersistentVolumeClaim',
+      metadata: { name: claim, labels, ...omitUndefined({ annotations }) },
+      spec,
+    }
     await createKubeObject(client, body, signal).catch(onCode(null, 'conflict'))
   }
 }

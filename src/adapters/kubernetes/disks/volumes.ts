@@ -54,13 +54,23 @@ const mayHoldData = (volume: V1Volume, pod: string): boolean =>
 export const listDataMounts = ({ name, pod, container, statefulSet }: RosterEntry): readonly PodDataMount[] => {
   const volumes = pod?.spec?.volumes ?? statefulSet?.spec?.template?.spec?.volumes ?? []
   const templates = (statefulSet?.spec?.volumeClaimTemplates ?? []).map(({ metadata }) => metadata?.name ?? '')
-  return (container?.volumeMounts ?? []).flatMap(({ name: volume, mountPath: path, readOnly }: V1VolumeMount): PodDataMount[] => {
-    if (readOnly === true) return []
-    const found = volumes.find((candidate) => candidate.name === volume)
-    if (pod === null && templates.includes(volume))
-      return [{ name: volume, path, claim: buildClaimName(volume, statefulSet?.metadata?.name ?? '', parsePodOrdinal(name)) }]
-    return found !== undefined && mayHoldData(found, name) ? [{ name: volume, path, claim: getVolumeClaimName(found, name) }] : []
-  })
+  return (container?.volumeMounts ?? []).flatMap(
+    ({ name: volume, mountPath: path, readOnly }: V1VolumeMount): PodDataMount[] => {
+      if (readOnly === true) return []
+      const found = volumes.find((candidate) => candidate.name === volume)
+      if (pod === null && templates.includes(volume))
+        return [
+          {
+            name: volume,
+            path,
+            claim: buildClaimName(volume, statefulSet?.metadata?.name ?? '', parsePodOrdinal(name)),
+          },
+        ]
+      return found !== undefined && mayHoldData(found, name)
+        ? [{ name: volume, path, claim: getVolumeClaimName(found, name) }]
+        : []
+    },
+  )
 }
 
 /** Local and zonal disks name their Kubernetes node in the node affinity, by host name or by node name. */
@@ -79,15 +89,25 @@ const findVolumeKubeNode = (volume: V1PersistentVolume | undefined, { nodes }: K
 const getClaimPhase = (claim: V1PersistentVolumeClaim): string =>
   claim.metadata?.deletionTimestamp === undefined ? (claim.status?.phase ?? 'Pending') : 'Terminating'
 
-const getReleaseTime = ({ status }: V1PersistentVolume): number => new Date(status?.lastPhaseTransitionTime ?? 0).getTime()
+const getReleaseTime = ({ status }: V1PersistentVolume): number =>
+  new Date(status?.lastPhaseTransitionTime ?? 0).getTime()
 
 /** A volume that is Available and still names a claim was released for that claim alone, so it counts, too. */
 const UNBOUND_PHASES = ['Released', 'Available']
 
 /** Volumes that once belonged to a claim of this name and were kept, the latest first: kdr may give their data back. */
-const listReleasedVolumes = (name: string, namespace: string, { volumes }: KubeSnapshot): readonly V1PersistentVolume[] =>
+const listReleasedVolumes = (
+  name: string,
+  namespace: string,
+  { volumes }: KubeSnapshot,
+): readonly V1PersistentVolume[] =>
   valueOr(volumes, [])
-    .filter(({ spec, status }) => UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.name === name && spec.claimRef.namespace === namespace)
+    .filter(
+      ({ spec, status }) =>
+        UNBOUND_PHASES.includes(status?.phase ?? '') &&
+        spec?.claimRef?.name === name &&
+        spec.claimRef.namespace === namespace,
+    )
     .sort((a, b) => getReleaseTime(b) - getReleaseTime(a))
 
 /** For a claim that is gone, this still names the volume that it left behind. */
@@ -108,9 +128,16 @@ const getClaimBacking = (name: string, namespace: string, snapshot: KubeSnapshot
 }
 
 /** Another volume that still names this claim may hold the data, so the state's text must mention it. */
-const mentionReleasedVolumes = (state: NodeVolume['state'], backing: VolumeBacking | null, namespace: string, snapshot: KubeSnapshot): NodeVolume['state'] => {
+const mentionReleasedVolumes = (
+  state: NodeVolume['state'],
+  backing: VolumeBacking | null,
+  namespace: string,
+  snapshot: KubeSnapshot,
+): NodeVolume['state'] => {
   if (backing === null) return state
-  const others = listReleasedVolumes(backing.claim, namespace, snapshot).flatMap(({ metadata }) => (metadata?.name === backing.volume ? [] : [metadata?.name]))
+  const others = listReleasedVolumes(backing.claim, namespace, snapshot).flatMap(({ metadata }) =>
+    metadata?.name === backing.volume ? [] : [metadata?.name],
+  )
   const text = others.map((name) => `; volume ${name}, Released, still names this claim`).join('')
   return state.known ? known(state.value, `${state.by}${text}`) : { ...state, why: `${state.why}${text}` }
 }
@@ -143,7 +170,11 @@ const STATIC_PROVISIONER_PATTERN = /^local-volume-provisioner/
  * of an unmounted disk. Without permission to list volumes, kdr cannot tell. A controller's folder counts as
  * its own disk in any case: its image would format the folder, and no controller may start on that.
  */
-const isDedicatedDisk = (name: string | null, roles: RosterEntry['roles'], { claims, volumes }: KubeSnapshot): boolean => {
+const isDedicatedDisk = (
+  name: string | null,
+  roles: RosterEntry['roles'],
+  { claims, volumes }: KubeSnapshot,
+): boolean => {
   if (name === null || roles.includes('controller')) return name !== null
   if (!volumes.known) return false
   const volume = findByName(volumes, findByName(claims, name)?.spec?.volumeName)
@@ -152,15 +183,27 @@ const isDedicatedDisk = (name: string | null, roles: RosterEntry['roles'], { cla
   return !onNode || (provisioner !== undefined && !STATIC_PROVISIONER_PATTERN.test(provisioner))
 }
 
-const getZooKeeperDiskState = (disk: PodDisk, claim: string | null, { contents, snapshot }: PodVolumeContext, by: string): NodeVolume['state'] => {
+const getZooKeeperDiskState = (
+  disk: PodDisk,
+  claim: string | null,
+  { contents, snapshot }: PodVolumeContext,
+  by: string,
+): NodeVolume['state'] => {
   if (!disk.readable) return unknown('kdr cannot list it', by)
   if (disk.zooKeeper !== null) return computeZooKeeperDiskState(disk.zooKeeper, contents, by)
-  return classifyUnusedZooKeeperDir({ path: disk.path, names: disk.entries, own: isDedicatedDisk(claim, ['zookeeper'], snapshot) }, by)
+  return classifyUnusedZooKeeperDir(
+    { path: disk.path, names: disk.entries, own: isDedicatedDisk(claim, ['zookeeper'], snapshot) },
+    by,
+  )
 }
 
-/** The directory with the controllers' log, where no variable names it: the one with the log, else one that kdr cannot read. */
+/**
+ * The directory with the controllers' log, where no variable names it: the one with the log, else one that kdr cannot
+ * read.
+ */
 const findMetadataLogDir = (dirs: readonly DataDirListing[]): string | null =>
-  (dirs.find(({ names }) => names?.includes(METADATA_LOG_DIR)) ?? dirs.find(({ unread }) => unread !== undefined))?.path ?? null
+  (dirs.find(({ names }) => names?.includes(METADATA_LOG_DIR)) ?? dirs.find(({ unread }) => unread !== undefined))
+    ?.path ?? null
 
 const getKafkaDiskStates = (
   { roles, container }: RosterEntry,
@@ -180,38 +223,66 @@ const getKafkaDiskStates = (
       return [{ path, own: isDedicatedDisk(claim, roles, snapshot), ...listing }]
     })
     .sort((a, b) => order.indexOf(a.path) - order.indexOf(b.path))
-  const metadataDir = metadata !== undefined ? findContainingMount(metadata, mounts) : logDirs === undefined ? findMetadataLogDir(dirs) : null
+  const metadataDir =
+    metadata !== undefined
+      ? findContainingMount(metadata, mounts)
+      : logDirs === undefined
+        ? findMetadataLogDir(dirs)
+        : null
   const states = classifyKafkaDirs({ roles, metadataDir }, dirs, disks.by)
   return new Map(dirs.flatMap(({ path }, at) => (states[at] === undefined ? [] : [[path, states[at]] as const])))
 }
 
 const LIST_VOLUMES_HINT = 'let kdr list persistentvolumes: kdr doctor prints the Role that is missing'
 
-/** Without its claim, the data may still exist on a volume that was kept: kdr needs permission to list volumes to tell. */
-const getStateFromBacking = (backing: VolumeBacking | null, why: string, { volumes }: KubeSnapshot): NodeVolume['state'] => {
+/**
+ * Without its claim, the data may still exist on a volume that was kept: kdr needs permission to list volumes to tell.
+ */
+const getStateFromBacking = (
+  backing: VolumeBacking | null,
+  why: string,
+  { volumes }: KubeSnapshot,
+): NodeVolume['state'] => {
   if (backing?.phase === 'Missing' && !volumes.known)
-    return unknown(`there is no such volume claim, and kdr cannot see whether its volume was kept: ${volumes.why}`, volumes.by, LIST_VOLUMES_HINT)
-  if (backing?.phase === 'Missing' || backing?.phase === 'Released') return known('gone', 'PersistentVolumeClaims: there is no such volume claim')
+    return unknown(
+      `there is no such volume claim, and kdr cannot see whether its volume was kept: ${volumes.why}`,
+      volumes.by,
+      LIST_VOLUMES_HINT,
+    )
+  if (backing?.phase === 'Missing' || backing?.phase === 'Released')
+    return known('gone', 'PersistentVolumeClaims: there is no such volume claim')
   if (backing?.phase === 'Lost') return known('gone', 'PersistentVolumeClaims: it is Lost: its volume no longer exists')
   return unknown(why, 'reading its disk')
 }
 
-const toKnownBytes = (value: number | null | undefined, why: string, by: string): Known<number> => (value == null ? unknown(why, by) : known(value, by))
+const toKnownBytes = (value: number | null | undefined, why: string, by: string): Known<number> =>
+  value == null ? unknown(why, by) : known(value, by)
 
-const getKafkaClusterId = (disk: PodDisk | undefined, state: NodeVolume['state'], why: string, by: string): NodeVolume['clusterId'] => {
+const getKafkaClusterId = (
+  disk: PodDisk | undefined,
+  state: NodeVolume['state'],
+  why: string,
+  by: string,
+): NodeVolume['clusterId'] => {
   const clusterId = disk?.meta?.get('cluster.id')
   if (clusterId !== undefined) return known(clusterId, by)
   if (!state.known) return unknown(why, by)
   return state.value === 'intact' ? unknown('its meta.properties has no cluster.id', by) : known(null, state.by)
 }
 
-const buildVolume = ({ name, path, claim }: PodDataMount, isZooKeeper: boolean, context: PodVolumeContext, backing: VolumeBacking | null): NodeVolume => {
+const buildVolume = (
+  { name, path, claim }: PodDataMount,
+  isZooKeeper: boolean,
+  context: PodVolumeContext,
+  backing: VolumeBacking | null,
+): NodeVolume => {
   const { disks, kafka, snapshot } = context
   const { by } = disks
   const disk = valueOr(disks, []).find((each) => each.path === path)
   const why = disks.known ? 'kdr did not read this disk' : disks.why
   const kafkaState = kafka.get(path)
-  const getDiskState = (read: PodDisk) => (isZooKeeper ? getZooKeeperDiskState(read, claim, context, by) : (kafkaState?.state ?? unknown(why, by)))
+  const getDiskState = (read: PodDisk) =>
+    isZooKeeper ? getZooKeeperDiskState(read, claim, context, by) : (kafkaState?.state ?? unknown(why, by))
   const state = disk === undefined ? getStateFromBacking(backing, why, snapshot) : getDiskState(disk)
   return {
     name,
@@ -219,7 +290,9 @@ const buildVolume = ({ name, path, claim }: PodDataMount, isZooKeeper: boolean, 
     state,
     usableBytes: toKnownBytes(disk?.usableBytes, why, by),
     totalBytes: toKnownBytes(disk?.totalBytes, why, by),
-    clusterId: isZooKeeper ? known(null, 'a ZooKeeper disk has no cluster id') : getKafkaClusterId(disk, state, why, by),
+    clusterId: isZooKeeper
+      ? known(null, 'a ZooKeeper disk has no cluster id')
+      : getKafkaClusterId(disk, state, why, by),
     ...(isZooKeeper && disk !== undefined && disk.zxid !== null ? { zxid: disk.zxid } : {}),
     ...omitUndefined({ metadata: kafkaState?.metadata, partitionFolder: kafkaState?.partitionFolder }),
     backing,
@@ -233,12 +306,22 @@ const listDiskPaths = (disks: Known<readonly PodDisk[]>, predicate: (disk: PodDi
 
 /**
  * The volumes with the node's data. Where one of several has meta.properties, others with other files are not log
- * directories, because all log directories have it. A volume that ends with its pod counts only if it has meta.properties.
+ * directories, because all log directories have it. A volume that ends with its pod counts only if it has
+ * meta.properties.
  */
-export const buildPodVolumes = (entry: RosterEntry, disks: Known<readonly PodDisk[]>, snapshot: KubeSnapshot, namespace: string): readonly NodeVolume[] => {
-  const [identified, unreadable] = [listDiskPaths(disks, hasIdentity), listDiskPaths(disks, ({ readable }) => !readable)]
+export const buildPodVolumes = (
+  entry: RosterEntry,
+  disks: Known<readonly PodDisk[]>,
+  snapshot: KubeSnapshot,
+  namespace: string,
+): readonly NodeVolume[] => {
+  const [identified, unreadable] = [
+    listDiskPaths(disks, hasIdentity),
+    listDiskPaths(disks, ({ readable }) => !readable),
+  ]
   const relevant = listDataMounts(entry).filter(
-    ({ claim, path }) => identified.includes(path) || (claim !== null && (identified.length === 0 || unreadable.includes(path))),
+    ({ claim, path }) =>
+      identified.includes(path) || (claim !== null && (identified.length === 0 || unreadable.includes(path))),
   )
   const contents = disks.known ? disks.value.flatMap(({ zooKeeper }) => zooKeeper ?? []) : []
   const context = { disks, kafka: getKafkaDiskStates(entry, relevant, disks, snapshot), contents, snapshot }

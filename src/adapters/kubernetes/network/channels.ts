@@ -33,7 +33,9 @@ export interface PodChannels {
   drop(): void
 }
 
-/** From the first packet to the kubelet's answer. The API server needs seconds to notice that a Kubernetes node is gone. */
+/**
+ * From the first packet to the kubelet's answer. The API server needs seconds to notice that a Kubernetes node is gone.
+ */
 const HANDSHAKE_TIMEOUT_MS: Millis = 20_000
 const CLOSE_TIMEOUT_MS: Millis = 2_000
 /** Frames of an API server are much smaller; a longer one is from another program. */
@@ -44,7 +46,11 @@ const ERROR_CODE_BY_STATUS: Readonly<Record<number, string>> = { 403: 'forbidden
 
 /** Why the API server refused to upgrade the connection: its Status, else the bare text. */
 const upgradeRefusedError = (what: string, { code: status, body }: ApiException<string>): KdrError => {
-  if (status === 401) return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.text}`, { code: 'forbidden', hint: KUBE_UNAUTHORIZED.hint })
+  if (status === 401)
+    return new KdrError(`cannot ${what}: ${KUBE_UNAUTHORIZED.text}`, {
+      code: 'forbidden',
+      hint: KUBE_UNAUTHORIZED.hint,
+    })
   let reasonText = body.trim()
   try {
     reasonText = String((JSON.parse(body) as { readonly message?: unknown }).message ?? reasonText)
@@ -60,7 +66,12 @@ const buildSocketOptions = async ({ config, userAgent }: KubeClient): Promise<We
   const options: RequestOptions = {}
   await config.applyToHTTPSOptions(options)
   const headers = { ...(options.headers as Record<string, string> | undefined), 'User-Agent': userAgent }
-  const limits = { handshakeTimeout: HANDSHAKE_TIMEOUT_MS, closeTimeout: CLOSE_TIMEOUT_MS, maxPayload: MAX_FRAME_BYTES, perMessageDeflate: false }
+  const limits = {
+    handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+    closeTimeout: CLOSE_TIMEOUT_MS,
+    maxPayload: MAX_FRAME_BYTES,
+    perMessageDeflate: false,
+  }
   return { ...(options as object), ...limits, headers }
 }
 
@@ -77,7 +88,9 @@ const toChannels = (socket: WebSocket): PodChannels => ({
   drop: () => socket.terminate(),
 })
 
-/** Reports frames and one end. Code 1000 is an orderly close (RFC 6455 §7.4.1); without it, the connection was dropped. */
+/**
+ * Reports frames and one end. Code 1000 is an orderly close (RFC 6455 §7.4.1); without it, the connection was dropped.
+ */
 const attachListener = (socket: WebSocket, listener: ChannelListener): void => {
   let lastError = ''
   socket.on('message', (data: Buffer, binary: boolean) => {
@@ -87,12 +100,18 @@ const attachListener = (socket: WebSocket, listener: ChannelListener): void => {
     lastError = errorMessage(error)
   })
   socket.on('close', (code, reason) => {
-    const reasonText = lastError || reason.toString('utf8') || (code === 1000 ? 'the other side closed it' : 'the connection to the API server was dropped')
+    const reasonText =
+      lastError ||
+      reason.toString('utf8') ||
+      (code === 1000 ? 'the other side closed it' : 'the connection to the API server was dropped')
     listener.ended({ clean: code === 1000 && lastError === '', why: reasonText })
   })
 }
 
-/** One try. Rejects with the signal's reason, with an ApiException where the API server refuses, else the network's error. */
+/**
+ * One try. Rejects with the signal's reason, with an ApiException where the API server refuses, else the network's
+ * error.
+ */
 const openWebSocket = async (
   client: KubeClient,
   path: string,
@@ -103,7 +122,11 @@ const openWebSocket = async (
   const options = await buildSocketOptions(client)
   signal.throwIfAborted()
   return new Promise((resolve, reject) => {
-    const socket = new WebSocket(`${client.server.replace(/^http/, 'ws').replace(/\/$/, '')}${path}`, [...protocols], options)
+    const socket = new WebSocket(
+      `${client.server.replace(/^http/, 'ws').replace(/\/$/, '')}${path}`,
+      [...protocols],
+      options,
+    )
     const abort = () => fail(signal.reason)
     const fail = (reason: unknown) => {
       signal.removeEventListener('abort', abort)
@@ -164,7 +187,10 @@ export interface ExternalAddress {
   readonly port: number
 }
 
-/** Rejects with the socket's own error (ECONNREFUSED, ENOTFOUND, …), or the signal's reason. The signal ends the opening. */
+/**
+ * Rejects with the socket's own error (ECONNREFUSED, ENOTFOUND, …), or the signal's reason. The signal ends the
+ * opening.
+ */
 export const openDirectChannel = async (
   { host, port }: ExternalAddress,
   channel: number,

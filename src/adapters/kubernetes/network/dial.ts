@@ -15,7 +15,10 @@ import { type PodPort, PodTunnel, tunnelError } from './tunnel.ts'
 
 // Which pod or service a name inside the cluster stands for, by the rules of its DNS.
 
-/** The pod's own name below its headless service; `subdomain` null: a bare pod name, which DNS does not know but people type. */
+/**
+ * The pod's own name below its headless service; `subdomain` null: a bare pod name, which DNS does not know but people
+ * type.
+ */
 interface PodDnsName {
   readonly kind: 'pod'
   readonly namespace: string
@@ -40,8 +43,17 @@ type ClusterDnsTarget = PodDnsName | ServiceDnsName | PodIpAddress
 
 const DNS_LABEL_PATTERN = /^[a-z0-9]([-a-z0-9]*[a-z0-9])?$/
 
-const toPodName = (namespace: string, name: string, subdomain: string | null): PodDnsName => ({ kind: 'pod', namespace, pod: name, subdomain })
-const toServiceName = (namespace: string, name: string): ServiceDnsName => ({ kind: 'service', namespace, service: name })
+const toPodName = (namespace: string, name: string, subdomain: string | null): PodDnsName => ({
+  kind: 'pod',
+  namespace,
+  pod: name,
+  subdomain,
+})
+const toServiceName = (namespace: string, name: string): ServiceDnsName => ({
+  kind: 'service',
+  namespace,
+  service: name,
+})
 
 const splitDnsLabels = (host: string): readonly string[] => host.toLowerCase().replace(/\.$/, '').split('.')
 
@@ -71,7 +83,10 @@ export const listDnsTargets = (host: string, namespace: string): readonly Cluste
 
 const DEFAULT_CLUSTER_DOMAIN = '.cluster.local'
 
-/** Where the cluster has another domain (kubelet, --cluster-domain), the pod's own resolv.conf completes the shorter name. */
+/**
+ * Where the cluster has another domain (kubelet, --cluster-domain), the pod's own resolv.conf completes the shorter
+ * name.
+ */
 export const withDomainFallback =
   (resolve: LookupFunction): LookupFunction =>
   (host, options, done) =>
@@ -104,41 +119,67 @@ const toPodPort = ({ metadata }: V1Pod, port: number): PodPort => ({
   port,
 })
 
-/** Translates a service's port to its pods' port. A headless service maps no ports: its name stands for the pods themselves. */
+/**
+ * Translates a service's port to its pods' port. A headless service maps no ports: its name stands for the pods
+ * themselves.
+ */
 export const resolveTargetPort = ({ metadata, spec }: V1Service, { spec: podSpec }: V1Pod, port: number): number => {
   if (spec?.clusterIP === 'None') return port
   const entry = (spec?.ports ?? []).find((candidate) => candidate.port === port)
   if (entry === undefined) {
     const ports = (spec?.ports ?? []).map((candidate) => candidate.port).join(', ')
-    throw new KdrError(`service ${metadata?.name} has no port ${port}: it has ${ports || 'none'}`, { code: 'no-such-port' })
+    throw new KdrError(`service ${metadata?.name} has no port ${port}: it has ${ports || 'none'}`, {
+      code: 'no-such-port',
+    })
   }
   const target = entry.targetPort ?? port
   if (typeof target === 'number') return target
   const named = (podSpec?.containers ?? []).flatMap(({ ports = [] }) => ports).find(({ name }) => name === target)
   if (named !== undefined) return named.containerPort
-  throw new KdrError(`service ${metadata?.name} maps to port ${target}, but no container of its pods has that port`, { code: 'no-such-port' })
+  throw new KdrError(`service ${metadata?.name} maps to port ${target}, but no container of its pods has that port`, {
+    code: 'no-such-port',
+  })
 }
 
 /** kdr skips pods that are not ready, as clients inside the cluster do, unless the service publishes those pods. */
 const noReadyPodError = (name: string, pods: readonly V1Pod[]): KdrError => {
-  const states = pods.map(({ metadata, status }) => `${metadata?.name} (${metadata?.deletionTimestamp === undefined ? status?.phase : 'Terminating'})`)
-  return new KdrError(`no pod of service ${name} is ready: ${states.join(', ') || 'it has none'}`, { code: 'nobody-ready' })
+  const states = pods.map(
+    ({ metadata, status }) =>
+      `${metadata?.name} (${metadata?.deletionTimestamp === undefined ? status?.phase : 'Terminating'})`,
+  )
+  return new KdrError(`no pod of service ${name} is ready: ${states.join(', ') || 'it has none'}`, {
+    code: 'nobody-ready',
+  })
 }
 
 /** Finds the pod that a host name stands for. */
 const createPodResolver = (client: KubeClient) => {
   let turn = 0
-  const resolvePod = async ({ namespace, pod, subdomain }: PodDnsName, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+  const resolvePod = async (
+    { namespace, pod, subdomain }: PodDnsName,
+    port: number,
+    signal: AbortSignal,
+  ): Promise<PodPort | null> => {
     const found = await readPod({ ...client, namespace }, pod, signal)
     return found === null || (subdomain !== null && found.spec?.subdomain !== subdomain) ? null : toPodPort(found, port)
   }
-  const resolveIp = async ({ namespace, ip }: PodIpAddress, port: number, signal: AbortSignal): Promise<PodPort | null> => {
-    const { items } = await listResourcePage({ ...client, namespace }, 'pods', signal, { fieldSelector: `status.podIP=${ip}` })
+  const resolveIp = async (
+    { namespace, ip }: PodIpAddress,
+    port: number,
+    signal: AbortSignal,
+  ): Promise<PodPort | null> => {
+    const { items } = await listResourcePage({ ...client, namespace }, 'pods', signal, {
+      fieldSelector: `status.podIP=${ip}`,
+    })
     // A pod that has ended keeps its address in its status, while another pod may already have that address.
     const found = items.find(({ status }) => status?.phase === 'Running' || status?.phase === 'Pending')
     return found === undefined ? null : toPodPort(found, port)
   }
-  const resolveService = async ({ namespace, service: name }: ServiceDnsName, port: number, signal: AbortSignal): Promise<PodPort | null> => {
+  const resolveService = async (
+    { namespace, service: name }: ServiceDnsName,
+    port: number,
+    signal: AbortSignal,
+  ): Promise<PodPort | null> => {
     const service = await nullIfNotFound(getResource({ ...client, namespace }, 'services', name, signal))
     if (service === null) return null
     const labelSelector = formatLabelSelector(service.spec?.selector ?? {})
@@ -146,7 +187,11 @@ const createPodResolver = (client: KubeClient) => {
     if (labelSelector === '') throw new KdrError(`service ${name} selects no pods`, { code: 'nobody-ready' })
     const { items } = await listResourcePage({ ...client, namespace }, 'pods', signal, { labelSelector })
     const ready = items
-      .filter((pod) => pod.metadata?.deletionTimestamp === undefined && (isPodReady(pod) || (publishesUnready && pod.status?.phase === 'Running')))
+      .filter(
+        (pod) =>
+          pod.metadata?.deletionTimestamp === undefined &&
+          (isPodReady(pod) || (publishesUnready && pod.status?.phase === 'Running')),
+      )
       .sort((a, b) => String(a.metadata?.name).localeCompare(String(b.metadata?.name)))
     turn += 1
     const chosen = ready[turn % Math.max(1, ready.length)]
@@ -164,7 +209,10 @@ const createPodResolver = (client: KubeClient) => {
       if (podPort !== null) return podPort
     }
     if (host !== '' && !isClusterDnsName(host)) return null
-    throw new KdrError(`${host || 'an empty name'} is not the name of a pod or service, seen from namespace ${client.namespace}`, { code: NO_SUCH_NAME })
+    throw new KdrError(
+      `${host || 'an empty name'} is not the name of a pod or service, seen from namespace ${client.namespace}`,
+      { code: NO_SUCH_NAME },
+    )
   }
 }
 
@@ -176,7 +224,8 @@ const createTunnelRegistry = () => {
       const key = `${namespace}/${pod}`
       let entry = open.get(key)
       if (entry !== undefined && entry.uid !== uid) {
-        for (const old of entry.tunnels) old.destroy(tunnelError(`pod ${pod} was replaced by another of the same name`, 'ETUNNEL'))
+        for (const old of entry.tunnels)
+          old.destroy(tunnelError(`pod ${pod} was replaced by another of the same name`, 'ETUNNEL'))
         entry = undefined
       }
       entry ??= { uid, tunnels: new Set() }
@@ -194,14 +243,18 @@ const createTunnelRegistry = () => {
 /**
  * `dial` of the platform port, for hosts as advertised inside the cluster. Errors arrive on the stream with codes like
  * those of net.Socket: ECONNREFUSED only when the pod itself refused, ENOTFOUND for an unknown cluster name, else
- * ETUNNEL, which says nothing about the pod. Hosts outside the cluster are dialled directly, and fail as net.Socket does.
+ * ETUNNEL, which says nothing about the pod. Hosts outside the cluster are dialled directly, and fail as net.Socket
+ * does.
  */
 export const openKubeDialer = (client: KubeClient): KubeDialer => {
   const find = createPodResolver(client)
   const pods = createTunnelRegistry()
   const all = new Set<PodTunnel>()
   const lookups = new Map<string, Promise<PodPort | null>>()
-  /** Dials at the same moment share one lookup: a survey opens a dozen sockets at once. Later dials resolve the name again. */
+  /**
+   * Dials at the same moment share one lookup: a survey opens a dozen sockets at once. Later dials resolve the name
+   * again.
+   */
   const resolveShared = (host: string, port: number): Promise<PodPort | null> => {
     const key = `${host}:${port}`
     const running = lookups.get(key)

@@ -13,7 +13,9 @@ const STDIN_CHANNEL = 0
 const STDOUT_CHANNEL = 1
 const STDERR_CHANNEL = 2
 const STATUS_CHANNEL = 3
-/** Far more than any tool of Kafka prints. Without a limit, a command that never stops printing would fill the memory. */
+/**
+ * Far more than any tool of Kafka prints. Without a limit, a command that never stops printing would fill the memory.
+ */
 const MAX_OUTPUT_BYTES = 64 * MIB
 
 /** With the raw output, which may be binary. */
@@ -43,13 +45,24 @@ export const parseExecExitCode = (pod: string, text: string): number => {
   if (status?.status === 'Success') return 0
   const code = Number(status?.details?.causes?.find(({ reason }) => reason === 'ExitCode')?.message)
   if (status?.reason === 'NonZeroExitCode' && Number.isInteger(code)) return code
-  throw new KdrError(`cannot run a command in pod ${pod}: ${status?.message ?? status?.reason ?? text}`, { code: 'exec-failed' })
+  throw new KdrError(`cannot run a command in pod ${pod}: ${status?.message ?? status?.reason ?? text}`, {
+    code: 'exec-failed',
+  })
 }
 
 const outcomeUnknownError = (pod: string, why: string): KdrError =>
-  kubeOutcomeUnknownError(`cannot tell how the command in pod ${pod} ended: ${why}`, 'it may have run, and may still run: check before you try again')
+  kubeOutcomeUnknownError(
+    `cannot tell how the command in pod ${pod} ended: ${why}`,
+    'it may have run, and may still run: check before you try again',
+  )
 
-const buildExecPath = (namespace: string, pod: string, container: string, argv: readonly string[], input: boolean): string => {
+const buildExecPath = (
+  namespace: string,
+  pod: string,
+  container: string,
+  argv: readonly string[],
+  input: boolean,
+): string => {
   const query = new URLSearchParams({ container, stdout: 'true', stderr: 'true', ...(input ? { stdin: 'true' } : {}) })
   for (const word of [...KAFKA_TOOL_ENV_PREFIX, ...argv]) query.append('command', word)
   return `/api/v1/namespaces/${namespace}/pods/${pod}/exec?${query}`
@@ -65,14 +78,19 @@ const collectOutput = (pod: string) => {
     const data = (channel: number, chunk: Buffer): void => {
       parts[channel]?.push(chunk)
       length += chunk.length
-      if (length > MAX_OUTPUT_BYTES) fail(outcomeUnknownError(pod, `it printed more than ${MAX_OUTPUT_BYTES / MIB} MiB, and kdr stopped reading`))
+      if (length > MAX_OUTPUT_BYTES)
+        fail(outcomeUnknownError(pod, `it printed more than ${MAX_OUTPUT_BYTES / MIB} MiB, and kdr stopped reading`))
     }
     listener = { data, ended }
   })
   const result = end.then(({ why }): PodExecRawResult => {
     const status = String(bytes(STATUS_CHANNEL))
     if (status === '') throw outcomeUnknownError(pod, why)
-    return { code: parseExecExitCode(pod, status), stdout: bytes(STDOUT_CHANNEL), stderr: String(bytes(STDERR_CHANNEL)) }
+    return {
+      code: parseExecExitCode(pod, status),
+      stdout: bytes(STDOUT_CHANNEL),
+      stderr: String(bytes(STDERR_CHANNEL)),
+    }
   })
   return { listener, result: awaitedLater(result) }
 }
@@ -88,9 +106,10 @@ const sendInput = (channels: PodChannels, input: Buffer, at = 0): void => {
 }
 
 /**
- * Runs the command with Kafka's environment made harmless. Sends `input` but does not close it, because closing it would end
- * the connection before the status arrives: so the command must know how much to read. The signal is the deadline; after it,
- * the command may still run. Throws the signal's reason, `outcome-unknown`, `exec-failed`, and what `openPodChannels` throws.
+ * Runs the command with Kafka's environment made harmless. Sends `input` but does not close it, because closing it
+ * would end the connection before the status arrives: so the command must know how much to read. The signal is the
+ * deadline; after it, the command may still run. Throws the signal's reason, `outcome-unknown`, `exec-failed`, and what
+ * `openPodChannels` throws.
  */
 export const execInPodRaw = async (
   client: KubeClient,
@@ -102,13 +121,26 @@ export const execInPodRaw = async (
 ): Promise<PodExecRawResult> => {
   const path = buildExecPath(client.namespace, pod, container, argv, input !== undefined)
   const { listener, result } = collectOutput(pod)
-  const channels = await openPodChannels(client, `run a command in pod ${pod}`, path, ['v5.channel.k8s.io', 'v4.channel.k8s.io'], listener, signal)
+  const channels = await openPodChannels(
+    client,
+    `run a command in pod ${pod}`,
+    path,
+    ['v5.channel.k8s.io', 'v4.channel.k8s.io'],
+    listener,
+    signal,
+  )
   if (input !== undefined && !signal.aborted) sendInput(channels, input)
   return raceAbort(result, signal).finally(channels.drop)
 }
 
 /** The same for a command that prints text. */
-export const execInPod = async (client: KubeClient, pod: string, container: string, argv: readonly string[], signal: AbortSignal): Promise<ExecResult> => {
+export const execInPod = async (
+  client: KubeClient,
+  pod: string,
+  container: string,
+  argv: readonly string[],
+  signal: AbortSignal,
+): Promise<ExecResult> => {
   const result = await execInPodRaw(client, pod, container, argv, signal)
   return { ...result, stdout: result.stdout.toString('utf8') }
 }

@@ -4,7 +4,14 @@ import { Duplex } from 'node:stream'
 import { errorMessage } from '../../../errors.ts'
 import { KIB, type Millis } from '../../../units.ts'
 import type { KubeClient } from '../client.ts'
-import { type ChannelListener, type ChannelsEnd, type ExternalAddress, openDirectChannel, openPodChannels, type PodChannels } from './channels.ts'
+import {
+  type ChannelListener,
+  type ChannelsEnd,
+  type ExternalAddress,
+  openDirectChannel,
+  openPodChannels,
+  type PodChannels,
+} from './channels.ts'
 
 /** A port of one particular pod: the UID tells it from a later pod of the same name. */
 export interface PodPort {
@@ -14,17 +21,24 @@ export interface PodPort {
   readonly port: number
 }
 
-/** The two channels of the forwarded port. Each begins with the port number, which does not prove yet that the pod answers. */
+/**
+ * The two channels of the forwarded port. Each begins with the port number, which does not prove yet that the pod
+ * answers.
+ */
 const DATA_CHANNEL = 0
 const ERROR_CHANNEL = 1
 const PORT_BYTES = 2
 /** Well below the limit of one frame. */
 const CHUNK_BYTES = 256 * KIB
-/** The protocol cannot close one direction only. After kdr's end, the tunnel stays open until it was silent for this long. */
+/**
+ * The protocol cannot close one direction only. After kdr's end, the tunnel stays open until it was silent for this
+ * long.
+ */
 const LINGER_MS: Millis = 1_000
 
 /** `code` as in net.Socket. Only a refusal by the pod itself proves that no program listens. */
-export const tunnelError = (message: string, code: 'ECONNREFUSED' | 'ETUNNEL' | 'ENOTFOUND'): Error => Object.assign(new Error(message), { code })
+export const tunnelError = (message: string, code: 'ECONNREFUSED' | 'ETUNNEL' | 'ENOTFOUND'): Error =>
+  Object.assign(new Error(message), { code })
 
 /** Recognises the messages of containerd and CRI-O for a failed connect inside the pod's network. */
 const toPortForwardError = (podPort: PodPort, text: string): Error =>
@@ -32,7 +46,8 @@ const toPortForwardError = (podPort: PodPort, text: string): Error =>
     ? tunnelError(`connection refused by pod ${podPort.pod}, port ${podPort.port}`, 'ECONNREFUSED')
     : tunnelError(`the tunnel to pod ${podPort.pod}, port ${podPort.port}, broke: ${text}`, 'ETUNNEL')
 
-const brokenPipeError = (): Error => Object.assign(new Error('the other side has ended the connection'), { code: 'EPIPE' })
+const brokenPipeError = (): Error =>
+  Object.assign(new Error('the other side has ended the connection'), { code: 'EPIPE' })
 
 export class PodTunnel extends Duplex {
   /** As in net.Socket: true until `connect` is emitted. */
@@ -52,12 +67,23 @@ export class PodTunnel extends Duplex {
     super({ allowHalfOpen: false })
   }
 
-  /** Port-forward over websocket, with one port for each connection: /pods/…/portforward, protocol v4.channel.k8s.io. */
+  /**
+   * Port-forward over websocket, with one port for each connection: /pods/…/portforward, protocol v4.channel.k8s.io.
+   */
   async connect(client: KubeClient, podPort: PodPort): Promise<void> {
     const path = `/api/v1/namespaces/${podPort.namespace}/pods/${podPort.pod}/portforward?ports=${podPort.port}`
     const listener = this.#createListener((text) => toPortForwardError(podPort, text))
     try {
-      this.#opened(await openPodChannels(client, `reach pod ${podPort.pod}, port ${podPort.port}`, path, ['v4.channel.k8s.io'], listener, this.#opening.signal))
+      this.#opened(
+        await openPodChannels(
+          client,
+          `reach pod ${podPort.pod}, port ${podPort.port}`,
+          path,
+          ['v4.channel.k8s.io'],
+          listener,
+          this.#opening.signal,
+        ),
+      )
     } catch (error) {
       this.destroy(tunnelError(errorMessage(error), 'ETUNNEL'))
     }
@@ -66,7 +92,9 @@ export class PodTunnel extends Duplex {
   /** Connects directly to a host outside the cluster; fails as net.Socket does. */
   async connectDirect(target: ExternalAddress): Promise<void> {
     this.#skip = [0, 0]
-    const listener = this.#createListener((text) => tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'))
+    const listener = this.#createListener((text) =>
+      tunnelError(`the connection to ${target.host}:${target.port} broke: ${text}`, 'ETUNNEL'),
+    )
     try {
       this.#opened(await openDirectChannel(target, DATA_CHANNEL, listener, this.#opening.signal))
     } catch (error) {

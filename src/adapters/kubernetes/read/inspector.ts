@@ -37,7 +37,9 @@ const ZOOKEEPER_ID_PATTERNS = [/\[myid:(\d+)\]/]
 /** The one id in these lines; null when they have none, or several. */
 export const findNodeIdInLog = (lines: readonly string[], roles: readonly NodeRole[]): number | null => {
   const patterns = roles.includes('zookeeper') ? ZOOKEEPER_ID_PATTERNS : KAFKA_ID_PATTERNS
-  const found = new Set(lines.flatMap((line) => patterns.flatMap((pattern) => pattern.exec(line)?.[1] ?? [])).map(Number))
+  const found = new Set(
+    lines.flatMap((line) => patterns.flatMap((pattern) => pattern.exec(line)?.[1] ?? [])).map(Number),
+  )
   const [only, ...others] = found
   return only === undefined || others.length > 0 ? null : only
 }
@@ -47,8 +49,13 @@ const ZOOKEEPER_ID_VARIABLES = ['ZOOKEEPER_SERVER_ID', 'ZOO_MY_ID', 'ZOO_SERVER_
 
 export const findNodeIdInEnv = (container: V1Container | undefined, roles: readonly NodeRole[]): Known<number> => {
   const by = 'environment of its container'
-  const text = getContainerEnv(container, ...(roles.includes('zookeeper') ? ZOOKEEPER_ID_VARIABLES : KAFKA_ID_VARIABLES))
-  return text !== undefined && /^\d+$/.test(text) ? known(Number(text), by) : unknown('kdr found no id on its disk, in its log or in its environment', by)
+  const text = getContainerEnv(
+    container,
+    ...(roles.includes('zookeeper') ? ZOOKEEPER_ID_VARIABLES : KAFKA_ID_VARIABLES),
+  )
+  return text !== undefined && /^\d+$/.test(text)
+    ? known(Number(text), by)
+    : unknown('kdr found no id on its disk, in its log or in its environment', by)
 }
 
 /** Time limit for one pod, disks and log together: a whole survey has 8 s. */
@@ -81,9 +88,21 @@ export interface PodInspection {
 }
 
 export interface PodInspector {
-  /** `reporting`: the kubelet still reports. `claims`: see `getClaimsFingerprint`. Rejects only with the signal's reason. */
-  inspect(entry: RosterEntry, running: boolean, reporting: boolean, claims: string | null, signal: AbortSignal): Promise<PodInspection>
-  /** Caches the contents of the disks of a node that does not run. They are valid until it runs, or until the claims change. */
+  /**
+   * `reporting`: the kubelet still reports. `claims`: see `getClaimsFingerprint`. Rejects only with the signal's
+   * reason.
+   */
+  inspect(
+    entry: RosterEntry,
+    running: boolean,
+    reporting: boolean,
+    claims: string | null,
+    signal: AbortSignal,
+  ): Promise<PodInspection>
+  /**
+   * Caches the contents of the disks of a node that does not run. They are valid until it runs, or until the claims
+   * change.
+   */
   remember(name: string, claims: string, contents: UnmountedDiskContents): void
   /** The cached replicas of such a broker, while they are valid; null: kdr has not read them. */
   replicas(entry: RosterEntry, claims: string | null): readonly ReplicaOnDisk[] | null
@@ -96,13 +115,16 @@ export const getClaimsFingerprint = (entry: RosterEntry, { claims }: KubeSnapsho
   return uids.length === 0 || uids.includes(undefined) ? null : uids.join()
 }
 
-const areDisksIntact = (disks: readonly PodDisk[]): boolean => disks.length > 0 && disks.every(({ meta, zooKeeper }) => meta !== null || zooKeeper === 'data')
+const areDisksIntact = (disks: readonly PodDisk[]): boolean =>
+  disks.length > 0 && disks.every(({ meta, zooKeeper }) => meta !== null || zooKeeper === 'data')
 
 /** A broker whose log directories have different ids has another broker's disk. */
 const findNodeIdOnDisk = (entry: RosterEntry, disks: Known<readonly PodDisk[]>): Known<number> | null => {
   if (!disks.known) return null
   const isZooKeeper = entry.roles.includes('zookeeper')
-  const rawIds = disks.value.flatMap(({ meta, myid }) => (isZooKeeper ? (myid ?? []) : (meta?.get('node.id') ?? meta?.get('broker.id') ?? [])))
+  const rawIds = disks.value.flatMap(({ meta, myid }) =>
+    isZooKeeper ? (myid ?? []) : (meta?.get('node.id') ?? meta?.get('broker.id') ?? []),
+  )
   const ids = [...new Set(rawIds.map(Number))].filter((id) => Number.isInteger(id) && id >= 0)
   const [only, ...others] = ids
   if (only === undefined) return null
@@ -117,14 +139,17 @@ interface InspectionSignals {
 }
 
 /** Whether the caller cancelled the inspection. That says nothing about the kubelet. */
-const wasCancelled = (error: unknown, { signal, timeout }: InspectionSignals): boolean => signal.aborted && !timeout.aborted && error === signal.reason
+const wasCancelled = (error: unknown, { signal, timeout }: InspectionSignals): boolean =>
+  signal.aborted && !timeout.aborted && error === signal.reason
 
-const describeFailure = (error: unknown): string => (error instanceof DOMException ? `no answer within ${INSPECT_TIMEOUT_MS / 1000} s` : errorMessage(error))
+const describeFailure = (error: unknown): string =>
+  error instanceof DOMException ? `no answer within ${INSPECT_TIMEOUT_MS / 1000} s` : errorMessage(error)
 
 /** `read` never rejects; a cache miss is null. */
 const createDiskReader = (client: KubeClient) => {
   const cache = createTtlCache<Known<readonly PodDisk[]>>()
-  // Data does not vanish while a server runs: an earlier result counts when a busy kubelet is too slow for another read.
+  // Data does not vanish while a server runs: an earlier result counts when a busy kubelet is too slow for another
+  // read.
   const intact = new Map<string, Known<readonly PodDisk[]>>()
   // A missing permission stays missing for this command; the next command asks again.
   let refused: Known<never> | null = null
@@ -135,35 +160,48 @@ const createDiskReader = (client: KubeClient) => {
     const found = unmounted.get(name)
     if (!runs && found !== undefined && found.claims === claims) {
       // A pod that crashes and starts again keeps its data, but the free space on its disk may change at any time.
-      const disks = pod === null ? found.disks : found.disks.map((disk) => ({ ...disk, usableBytes: null, totalBytes: null }))
+      const disks =
+        pod === null ? found.disks : found.disks.map((disk) => ({ ...disk, usableBytes: null, totalBytes: null }))
       return known(disks, `its volume claims, mounted in pod kdr-look-${name}`)
     }
     unmounted.delete(name)
     return null
   }
-  const remember = (name: string, claims: string, contents: UnmountedDiskContents): void => void unmounted.set(name, { claims, ...contents })
+  const remember = (name: string, claims: string, contents: UnmountedDiskContents): void =>
+    void unmounted.set(name, { claims, ...contents })
   const replicas = (entry: RosterEntry, claims: string | null): readonly ReplicaOnDisk[] | null =>
     getUnmounted(entry, claims) === null ? null : (unmounted.get(entry.name)?.replicas ?? null)
-  const read = async (entry: RosterEntry, running: boolean, claims: string | null, signals: InspectionSignals): Promise<Known<readonly PodDisk[]>> => {
+  const read = async (
+    entry: RosterEntry,
+    running: boolean,
+    claims: string | null,
+    signals: InspectionSignals,
+  ): Promise<Known<readonly PodDisk[]>> => {
     const by = `disks of ${entry.name}, from inside it`
     const contents = getUnmounted(entry, claims)
     if (contents !== null) return contents
     const uid = getPodIncarnation(entry.pod)
     const paths = listDataMounts(entry).map(({ path }) => path)
-    if (!running || uid === null || entry.container === undefined) return unknown('its pod does not run, so kdr cannot read its disk from inside', by)
+    if (!running || uid === null || entry.container === undefined)
+      return unknown('its pod does not run, so kdr cannot read its disk from inside', by)
     if (paths.length === 0) return unknown('no volume is mounted that could hold its data', by)
     const before = getCached(entry) ?? refused
     if (before !== null) return before
     try {
       const result = await execInPod(client, entry.name, entry.container.name, buildDiskCommand(paths), signals.signal)
       const disks = parseDiskScriptOutput(result)
-      if (disks.length < paths.length) return unknown(`the command that reads the disks ended with exit code ${result.code}: ${result.stderr.trim()}`, by)
+      if (disks.length < paths.length)
+        return unknown(
+          `the command that reads the disks ended with exit code ${result.code}: ${result.stderr.trim()}`,
+          by,
+        )
       if (!areDisksIntact(disks)) return known(disks, by)
       intact.set(uid, known(disks, by))
       return cache.set(uid, known(disks, by), CACHE_TTL_MS)
     } catch (error) {
       if (wasCancelled(error, signals)) return unknown('kdr did not wait for the answer', by)
-      if (!hasCode(error, 'forbidden')) return cache.set(uid, intact.get(uid) ?? unknown(describeFailure(error), by), KUBELET_BACKOFF_MS)
+      if (!hasCode(error, 'forbidden'))
+        return cache.set(uid, intact.get(uid) ?? unknown(describeFailure(error), by), KUBELET_BACKOFF_MS)
       refused = unknown(`pods/exec is not permitted: ${errorMessage(error)}`, by)
       return refused
     }
@@ -172,7 +210,8 @@ const createDiskReader = (client: KubeClient) => {
 }
 
 /** Pod UID and restart counts identify an incarnation: a container that has ended has no id of its own to go by. */
-const getLogCacheKey = (pod: V1Pod): string => `${pod.metadata?.uid}/${(pod.status?.containerStatuses ?? []).map(({ restartCount }) => restartCount).join('.')}`
+const getLogCacheKey = (pod: V1Pod): string =>
+  `${pod.metadata?.uid}/${(pod.status?.containerStatuses ?? []).map(({ restartCount }) => restartCount).join('.')}`
 
 const createLogIdReader = (client: KubeClient) => {
   const cache = createTtlCache<number | null>()
@@ -213,8 +252,14 @@ export const openPodInspector = (client: KubeClient): PodInspector => {
       const logAbort = new AbortController()
       const before = diskReader.getCached(entry)
       const needsLog = reporting && (before === null || findNodeIdOnDisk(entry, before) === null)
-      const inLog = needsLog && pod !== null ? readId(pod, roles, { signal: AbortSignal.any([signal, timeout, logAbort.signal]), timeout }) : null
-      const disks = await diskReader.read(entry, running, claims, { signal: AbortSignal.any([signal, timeout]), timeout })
+      const inLog =
+        needsLog && pod !== null
+          ? readId(pod, roles, { signal: AbortSignal.any([signal, timeout, logAbort.signal]), timeout })
+          : null
+      const disks = await diskReader.read(entry, running, claims, {
+        signal: AbortSignal.any([signal, timeout]),
+        timeout,
+      })
       const onDisk = findNodeIdOnDisk(entry, disks)
       if (onDisk !== null) logAbort.abort()
       const id = await inLog

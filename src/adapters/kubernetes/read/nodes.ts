@@ -4,14 +4,34 @@ import type { V1Container, V1ContainerPort, V1Pod, V1PodDisruptionBudget } from 
 import { compact, sumBy } from '../../../collections.ts'
 import { formatHostPort } from '../../../model/connection.ts'
 import { type Known, known, mapKnown, unknown } from '../../../model/known.ts'
-import { type ClusterNode, type NodeRole, type NodeSettings, type NodeVolume, readContainerSettings } from '../../../model/node.ts'
+import {
+  type ClusterNode,
+  type NodeRole,
+  type NodeSettings,
+  type NodeVolume,
+  readContainerSettings,
+} from '../../../model/node.ts'
 import type { KubeClient } from '../client.ts'
 import { buildPodVolumes } from '../disks/volumes.ts'
 import { getClaimsFingerprint, type PodInspection, type PodInspector } from './inspector.ts'
 import { findEntryManager, getEntryWorkload, getRevivalPolicy } from './owners.ts'
-import { type EventsByObject, explainPodWaiting, findKubeletProblem, findKubeNodeProblem, findPodKubeNode, listEventObjectNames } from './placement.ts'
+import {
+  type EventsByObject,
+  explainPodWaiting,
+  findKubeletProblem,
+  findKubeNodeProblem,
+  findPodKubeNode,
+  listEventObjectNames,
+} from './placement.ts'
 import { getPodIncarnation, getPodLastExit, getPodStartTime, getPodState, isPodReady } from './pods.ts'
-import { buildRoster, getContainerEnv, hasStatefulRole, matchesObjectSelector, type RoleSelectors, type RosterEntry } from './roster.ts'
+import {
+  buildRoster,
+  getContainerEnv,
+  hasStatefulRole,
+  matchesObjectSelector,
+  type RoleSelectors,
+  type RosterEntry,
+} from './roster.ts'
 import { type KubeSnapshot, listObjectEvents, takeKubeSnapshot } from './snapshot.ts'
 
 // Every name by which clients inside the cluster may know a node, so that kdr recognises what a broker
@@ -26,9 +46,15 @@ interface PodNetworkIdentity {
 }
 
 /** Ports that no client of Kafka or ZooKeeper uses: metrics, agents, and traffic between nodes. */
-const NON_CLIENT_PORT_PATTERN = /jmx|metric|prom|jolokia|agent|health|http|admin|peer|server|election|controller|control-?plane/i
+const NON_CLIENT_PORT_PATTERN =
+  /jmx|metric|prom|jolokia|agent|health|http|admin|peer|server|election|controller|control-?plane/i
 /** Where no port is declared, kdr assumes the usual ones. */
-const DEFAULT_PORTS: Readonly<Partial<Record<NodeRole, readonly number[]>>> = { broker: [9092], zookeeper: [2181], 'schema-registry': [8081], connect: [8083] }
+const DEFAULT_PORTS: Readonly<Partial<Record<NodeRole, readonly number[]>>> = {
+  broker: [9092],
+  zookeeper: [2181],
+  'schema-registry': [8081],
+  connect: [8083],
+}
 /** ZooKeeper's ports for peers and elections. */
 const ZOOKEEPER_PEER_PORTS = [2888, 3888]
 
@@ -62,15 +88,23 @@ const listPorts = (roles: readonly NodeRole[], container: V1Container | undefine
 }
 
 /** `host:port`, the full name first. For a pod without a DNS name, the IP address first. */
-export const listPodAddresses = (identity: PodNetworkIdentity, roles: readonly NodeRole[], container: V1Container | undefined): readonly string[] => {
+export const listPodAddresses = (
+  identity: PodNetworkIdentity,
+  roles: readonly NodeRole[],
+  container: V1Container | undefined,
+): readonly string[] => {
   const { pod, service, namespace, ip } = identity
   const short = service === null ? null : `${pod}.${service}`
-  const names = short === null ? compact([ip, pod]) : [`${short}.${namespace}.svc.cluster.local`, `${short}.${namespace}.svc`, `${short}.${namespace}`, short]
+  const names =
+    short === null
+      ? compact([ip, pod])
+      : [`${short}.${namespace}.svc.cluster.local`, `${short}.${namespace}.svc`, `${short}.${namespace}`, short]
   return listPorts(roles, container).flatMap((port) => names.map((name) => formatHostPort(name, port)))
 }
 
 // Whether a PodDisruptionBudget allows kdr to take a pod down, by the rules of the eviction API
-// (pkg/registry/core/pod/storage/eviction.go). kdr deletes pods, and no budget stops a delete, so kdr checks the budget itself.
+// (pkg/registry/core/pod/storage/eviction.go). kdr deletes pods, and no budget stops a delete, so kdr checks the budget
+// itself.
 
 /** Pods that do not count for a budget: finished, not running yet, or being deleted. */
 const isExemptFromBudget = (pod: V1Pod): boolean =>
@@ -79,7 +113,9 @@ const isExemptFromBudget = (pod: V1Pod): boolean =>
 const checkBudget = (pod: V1Pod, budget: V1PodDisruptionBudget): string | null => {
   const { metadata, spec, status } = budget
   const name = `PodDisruptionBudget ${metadata?.name}`
-  const numbers = `${status?.currentHealthy ?? 0} of ${status?.expectedPods ?? 0} pods are healthy, ${status?.desiredHealthy ?? 0} must be`
+  const numbers =
+    `${status?.currentHealthy ?? 0} of ${status?.expectedPods ?? 0} pods are healthy, ` +
+    `${status?.desiredHealthy ?? 0} must be`
   if (!isPodReady(pod)) {
     if (spec?.unhealthyPodEvictionPolicy === 'AlwaysAllow') return null
     const desired = status?.desiredHealthy ?? 0
@@ -92,14 +128,20 @@ const checkBudget = (pod: V1Pod, budget: V1PodDisruptionBudget): string | null =
 }
 
 /** Why kdr must not take this pod down now, with the budget and its numbers; null when no budget forbids it. */
-export const checkDisruptionBudgets = (pod: V1Pod, budgets: Known<readonly V1PodDisruptionBudget[]>): Known<string | null> =>
+export const checkDisruptionBudgets = (
+  pod: V1Pod,
+  budgets: Known<readonly V1PodDisruptionBudget[]>,
+): Known<string | null> =>
   mapKnown(budgets, (all) => {
     if (isExemptFromBudget(pod)) return null
     const own = all.filter(({ spec }) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}))
     const [first, ...others] = own.map((budget) => checkBudget(pod, budget))
     if (first === undefined) return null
     if (others.length > 0)
-      return `PodDisruptionBudgets ${own.map(({ metadata }) => metadata?.name).join(' and ')} cover the same pod: the eviction API refuses to evict a pod with more than one budget`
+      return (
+        `PodDisruptionBudgets ${own.map(({ metadata }) => metadata?.name).join(' and ')} cover the same pod: ` +
+        'the eviction API refuses to evict a pod with more than one budget'
+      )
     return first
   })
 
@@ -132,9 +174,15 @@ interface KubeNodeReadContext {
   readonly signal: AbortSignal
 }
 
-const readNodeEvents = async ({ client, signal }: KubeNodeReadContext, entry: RosterEntry, volumes: readonly NodeVolume[]): Promise<EventsByObject> => {
+const readNodeEvents = async (
+  { client, signal }: KubeNodeReadContext,
+  entry: RosterEntry,
+  volumes: readonly NodeVolume[],
+): Promise<EventsByObject> => {
   const names = listEventObjectNames(entry, volumes)
-  return new Map(await Promise.all(names.map(async (name) => [name, await listObjectEvents(client, signal, name)] as const)))
+  return new Map(
+    await Promise.all(names.map(async (name) => [name, await listObjectEvents(client, signal, name)] as const)),
+  )
 }
 
 const getNetworkIdentity = ({ pod, statefulSet, name }: RosterEntry, namespace: string) => ({
@@ -144,7 +192,10 @@ const getNetworkIdentity = ({ pod, statefulSet, name }: RosterEntry, namespace: 
   ip: pod?.status?.podIP ?? null,
 })
 
-const STATELESS_INSPECTION: PodInspection = { disks: unknown('it keeps no data', API_SOURCE), id: unknown('services have no id', API_SOURCE) }
+const STATELESS_INSPECTION: PodInspection = {
+  disks: unknown('it keeps no data', API_SOURCE),
+  id: unknown('services have no id', API_SOURCE),
+}
 
 const readNode = async (context: KubeNodeReadContext, entry: RosterEntry): Promise<ClusterNode> => {
   const { client, snapshot, inspector, signal } = context
@@ -157,7 +208,10 @@ const readNode = async (context: KubeNodeReadContext, entry: RosterEntry): Promi
     ? await inspector.inspect(entry, running, kubeletProblem === null, getClaimsFingerprint(entry, snapshot), signal)
     : STATELESS_INSPECTION
   const volumes = hasStatefulRole(roles) ? buildPodVolumes(entry, disks, snapshot, namespace) : []
-  const events: EventsByObject = running && pod?.metadata?.deletionTimestamp === undefined ? new Map() : await readNodeEvents(context, entry, volumes)
+  const events: EventsByObject =
+    running && pod?.metadata?.deletionTimestamp === undefined
+      ? new Map()
+      : await readNodeEvents(context, entry, volumes)
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
   const node = findPodKubeNode(entry, backings, events)
   return {
@@ -194,7 +248,10 @@ const getZooKeeperConnect = ({ container, roles }: RosterEntry): Pick<ClusterNod
 }
 
 /** A container without such variables is configured by its image, and kdr does not read images. */
-export const getContainerSettings = (container: RosterEntry['container'], roles: RosterEntry['roles']): Known<NodeSettings> => {
+export const getContainerSettings = (
+  container: RosterEntry['container'],
+  roles: RosterEntry['roles'],
+): Known<NodeSettings> => {
   const env = container?.env ?? []
   if (!env.some(({ name }) => /^(?:KAFKA|SCHEMA_REGISTRY|ZOOKEEPER|ZOO)_/.test(name)))
     return unknown("its container's environment has no configuration", API_SOURCE)
@@ -202,12 +259,20 @@ export const getContainerSettings = (container: RosterEntry['container'], roles:
     variable: (name) => env.find((each) => each.name === name)?.value,
     mounts: (container?.volumeMounts ?? []).map(({ mountPath }) => mountPath),
     args: listCommandWords(container),
-    unread: compact([...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])), (container?.envFrom ?? []).length > 0 && '*']),
+    unread: compact([
+      ...env.flatMap(({ name, valueFrom }) => (valueFrom === undefined ? [] : [name])),
+      (container?.envFrom ?? []).length > 0 && '*',
+    ]),
   })
 }
 
 /** Throws what listing the pods throws. Also returns the roster, for callers that need more than the nodes. */
-export const readPodNodes = async (client: KubeClient, inspector: PodInspector, selectors: RoleSelectors, signal: AbortSignal) => {
+export const readPodNodes = async (
+  client: KubeClient,
+  inspector: PodInspector,
+  selectors: RoleSelectors,
+  signal: AbortSignal,
+) => {
   const snapshot = await takeKubeSnapshot(client, signal)
   const context = { client, snapshot, inspector, signal }
   const roster = buildRoster(snapshot, selectors)

@@ -35,13 +35,20 @@ const detectStrimzi: ManagerDetector = (chain, namespace) => {
   const cluster = findLabel(chain, 'strimzi.io/cluster')
   if (cluster === undefined && findController(chain, 'core.strimzi.io') === null) return null
   const kind =
-    { KafkaConnect: 'kafkaconnect', KafkaMirrorMaker2: 'kafkamirrormaker2', KafkaBridge: 'kafkabridge' }[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
+    { KafkaConnect: 'kafkaconnect', KafkaMirrorMaker2: 'kafkamirrormaker2', KafkaBridge: 'kafkabridge' }[
+      findLabel(chain, 'strimzi.io/kind') ?? ''
+    ] ?? 'kafka'
   return {
     name: 'Strimzi',
     minds: 'restart',
     instead: `kubectl -n ${namespace} annotate pod ${chain[0]?.name} strimzi.io/manual-rolling-update="true"`,
-    pause: cluster === undefined ? null : `kubectl -n ${namespace} annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`,
-    freeTopics: `kubectl -n ${namespace} annotate kafkatopics ${cluster === undefined ? '--all' : `-l strimzi.io/cluster=${cluster}`} strimzi.io/managed="false"`,
+    pause:
+      cluster === undefined
+        ? null
+        : `kubectl -n ${namespace} annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`,
+    freeTopics:
+      `kubectl -n ${namespace} annotate kafkatopics ` +
+      `${cluster === undefined ? '--all' : `-l strimzi.io/cluster=${cluster}`} strimzi.io/managed="false"`,
   }
 }
 
@@ -55,7 +62,8 @@ const detectConfluent: ManagerDetector = (chain, namespace) => {
   if (type === undefined && controller === null) return null
   const kind = CONFLUENT_KINDS.find((each) => each === type) ?? controller?.kind.toLowerCase() ?? 'kafka'
   const name = controller?.name ?? chain.find((owned) => owned.kind === 'StatefulSet')?.name ?? kind
-  const roll = `{"spec":{"podTemplate":{"annotations":{"kafkacluster-manual-roll":"<a value it did not have before>"}}}}`
+  const roll =
+    '{"spec":{"podTemplate":{"annotations":{"kafkacluster-manual-roll":"<a value it did not have before>"}}}}'
   return {
     name: 'Confluent for Kubernetes',
     minds: 'restart',
@@ -87,7 +95,12 @@ const detectFlux: ManagerDetector = (chain) => {
     const name = findLabel(chain, `${group}/name`)
     if (name === undefined) continue
     const where = `${kind} ${name} -n ${findLabel(chain, `${group}/namespace`) ?? 'flux-system'}`
-    return { name: 'Flux', minds: 'spec', instead: `change it where ${name} is declared, then: flux reconcile ${where}`, pause: `flux suspend ${where}` }
+    return {
+      name: 'Flux',
+      minds: 'spec',
+      instead: `change it where ${name} is declared, then: flux reconcile ${where}`,
+      pause: `flux suspend ${where}`,
+    }
   }
   return null
 }
@@ -97,9 +110,11 @@ const detectHelm: ManagerDetector = (chain, namespace) => {
   const chart = findLabel(chain, 'helm.sh/chart') ?? findLabel(chain, 'chart')
   const managed = findLabel(chain, 'app.kubernetes.io/managed-by') === 'Helm' || findLabel(chain, 'heritage') === 'Helm'
   if (!managed && chart === undefined) return null
-  const release = findAnnotation(chain, 'meta.helm.sh/release-name') ?? findLabel(chain, 'app.kubernetes.io/instance') ?? '<release>'
+  const release =
+    findAnnotation(chain, 'meta.helm.sh/release-name') ?? findLabel(chain, 'app.kubernetes.io/instance') ?? '<release>'
   // Bitnami's labels: name=kafka of its chart kafka-<version>, and its own component names.
-  const bitnami = /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && findLabel(chain, 'app.kubernetes.io/component') !== undefined
+  const bitnami =
+    /^(?:kafka|zookeeper)-\d/.test(chart ?? '') && findLabel(chain, 'app.kubernetes.io/component') !== undefined
   return {
     name: bitnami ? 'the Bitnami chart (Helm)' : 'Helm',
     minds: 'spec',
@@ -115,7 +130,9 @@ const BUILT_IN_API_PATTERN = /^(?:v1$|apps\/|batch\/)/
  * creates the pods, only the operator restarts them.
  */
 const detectOtherOperator: ManagerDetector = (chain, namespace) => {
-  const controller = chain.map((each) => each.controller).find((each) => each !== null && !BUILT_IN_API_PATTERN.test(each.apiVersion))
+  const controller = chain
+    .map((each) => each.controller)
+    .find((each) => each !== null && !BUILT_IN_API_PATTERN.test(each.apiVersion))
   if (controller == null) return null
   const { kind, name, apiVersion } = controller
   const resource = `${kind.toLowerCase()}.${apiVersion.split('/')[0]}`
@@ -123,13 +140,22 @@ const detectOtherOperator: ManagerDetector = (chain, namespace) => {
   return {
     name: `the operator of ${kind} ${name}`,
     minds: makesPods ? 'restart' : 'spec',
-    instead: makesPods ? `restart it as the documentation of that operator says` : `change it there: kubectl -n ${namespace} edit ${resource} ${name}`,
+    instead: makesPods
+      ? `restart it as the documentation of that operator says`
+      : `change it there: kubectl -n ${namespace} edit ${resource} ${name}`,
     pause: null,
   }
 }
 
 /** Operators come first: who restarts a node matters more than who declared it. */
-const MANAGER_DETECTORS: readonly ManagerDetector[] = [detectStrimzi, detectConfluent, detectOtherOperator, detectArgoCd, detectFlux, detectHelm]
+const MANAGER_DETECTORS: readonly ManagerDetector[] = [
+  detectStrimzi,
+  detectConfluent,
+  detectOtherOperator,
+  detectArgoCd,
+  detectFlux,
+  detectHelm,
+]
 
 /** Pure. null: only Kubernetes itself manages the node. */
 export const detectManager = (chain: readonly OwnerChainLink[], namespace: string): ManagingTool | null => {
@@ -146,7 +172,13 @@ const toStatefulSetWorkload = (statefulSet: V1StatefulSet): NodeWorkload => {
   const { first, replicas } = getOrdinalRange(statefulSet)
   const { whenScaled, whenDeleted } = statefulSet.spec?.persistentVolumeClaimRetentionPolicy ?? {}
   const deletesClaims = { whenScaled: whenScaled === 'Delete', whenDeleted: whenDeleted === 'Delete' }
-  return { ...toWorkloadRef('StatefulSet', statefulSet), replicas, first, ordered: statefulSet.spec?.podManagementPolicy !== 'Parallel', deletesClaims }
+  return {
+    ...toWorkloadRef('StatefulSet', statefulSet),
+    replicas,
+    first,
+    ordered: statefulSet.spec?.podManagementPolicy !== 'Parallel',
+    deletesClaims,
+  }
 }
 
 /**
@@ -158,17 +190,28 @@ const toReplicaSetWorkload = (name: string, pods: KubeSnapshot['pods']): NodeWor
   return { kind: 'ReplicaSet', name, version: '', replicas, ...UNORDERED_WORKLOAD }
 }
 
-export const getEntryWorkload = ({ pod, statefulSet, deployment }: RosterEntry, snapshot: KubeSnapshot): Known<NodeWorkload | null> => {
+export const getEntryWorkload = (
+  { pod, statefulSet, deployment }: RosterEntry,
+  snapshot: KubeSnapshot,
+): Known<NodeWorkload | null> => {
   const { pods, statefulSets, deployments } = snapshot
   if (statefulSet !== null) return known(toStatefulSetWorkload(statefulSet), statefulSets.by)
   if (deployment !== null)
-    return known({ ...toWorkloadRef('Deployment', deployment), replicas: deployment.spec?.replicas ?? 1, ...UNORDERED_WORKLOAD }, deployments.by)
+    return known(
+      { ...toWorkloadRef('Deployment', deployment), replicas: deployment.spec?.replicas ?? 1, ...UNORDERED_WORKLOAD },
+      deployments.by,
+    )
   const owner = getControllerRef(pod?.metadata)
   const by = 'owner references of the pod'
   if (owner === undefined) return known(null, by)
   if (owner.kind === 'ReplicaSet') return known(toReplicaSetWorkload(owner.name, pods), by)
   const list = owner.kind === 'StatefulSet' ? statefulSets : null
-  return unknown(list === null || list.known ? `${owner.kind} ${owner.name} recreates it, and kdr does not read that kind` : list.why, list?.by ?? by)
+  return unknown(
+    list === null || list.known
+      ? `${owner.kind} ${owner.name} recreates it, and kdr does not read that kind`
+      : list.why,
+    list?.by ?? by,
+  )
 }
 
 export const toOwnerChainLink = (kind: string, metadata: V1ObjectMeta | undefined): OwnerChainLink => ({
@@ -194,7 +237,9 @@ export const findEntryManager = (
   const found = detectManager(chain, namespace)
   const by = 'labels, annotations and owner references'
   if (found !== null || statefulSet !== null || deployment !== null) return known(found, by)
-  const owners = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }[getControllerRef(pod?.metadata)?.kind ?? '']
+  const owners = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }[
+    getControllerRef(pod?.metadata)?.kind ?? ''
+  ]
   return owners?.known === false ? unknown(owners.why, owners.by) : known(null, by)
 }
 

@@ -40,14 +40,19 @@ export const describeNotReady = (node: V1Node): string | null => {
 }
 
 const describeKubeNodeProblem = (node: V1Node): string | null => {
-  const parts = [describeNotReady(node), node.spec?.unschedulable === true ? describeCordon(node) : null].filter((part) => part !== null)
+  const parts = [describeNotReady(node), node.spec?.unschedulable === true ? describeCordon(node) : null].filter(
+    (part) => part !== null,
+  )
   return parts.length === 0 ? null : parts.join('; ')
 }
 
 const NODE_GONE = 'gone: the cluster no longer has this Kubernetes node'
 
 /** For a Kubernetes node by name; a name that the API server does not know means that it is gone. */
-export const findKubeNodeProblem = (name: Known<string | null>, nodes: Known<readonly V1Node[]>): Known<string | null> => {
+export const findKubeNodeProblem = (
+  name: Known<string | null>,
+  nodes: Known<readonly V1Node[]>,
+): Known<string | null> => {
   if (!name.known) return unknown(name.why, name.by)
   if (name.value === null) return known(null, name.by)
   if (!nodes.known) return unknown(nodes.why, nodes.by)
@@ -74,7 +79,8 @@ const getEventsByName = (objectEvents: EventsByObject, name: string): readonly C
 const getEventsByUid = (objectEvents: EventsByObject, { name = '', uid }: V1ObjectMeta = {}): readonly CoreV1Event[] =>
   getEventsByName(objectEvents, name).filter(({ involvedObject }) => uid !== undefined && involvedObject.uid === uid)
 
-const findLastWarning = (events: readonly CoreV1Event[]): CoreV1Event | undefined => events.findLast(({ type }) => type === 'Warning')
+const findLastWarning = (events: readonly CoreV1Event[]): CoreV1Event | undefined =>
+  events.findLast(({ type }) => type === 'Warning')
 
 const ASSIGNED_PATTERN = /Successfully assigned \S+ to (\S+)/
 
@@ -84,14 +90,20 @@ const findScheduledNode = (events: readonly CoreV1Event[]): string | null => {
   return ASSIGNED_PATTERN.exec(last?.message ?? '')?.[1] ?? null
 }
 
-export const findPodKubeNode = ({ name, pod }: RosterEntry, backings: readonly VolumeBacking[], objectEvents: EventsByObject): Known<string | null> => {
+export const findPodKubeNode = (
+  { name, pod }: RosterEntry,
+  backings: readonly VolumeBacking[],
+  objectEvents: EventsByObject,
+): Known<string | null> => {
   if (pod?.spec?.nodeName !== undefined) return known(pod.spec.nodeName, `spec of pod ${name}`)
   const pinned = backings.find(({ node }) => node !== null)?.node
   if (pinned != null) return known(pinned, 'node affinity of its volume')
   const events = objectEvents.get(name)
   if (events?.known === false) return unknown(events.why, events.by)
   const last = findScheduledNode(getEventsByName(objectEvents, name))
-  return last === null ? unknown('it is on no Kubernetes node, and no event says where it last was', 'Events') : known(last, `events of pod ${name}`)
+  return last === null
+    ? unknown('it is on no Kubernetes node, and no event says where it last was', 'Events')
+    : known(last, `events of pod ${name}`)
 }
 
 /** Why the kubelet's reports are out of date; null while it reports, or where kdr cannot read the Kubernetes node. */
@@ -102,23 +114,45 @@ export const findKubeletProblem = ({ pod }: RosterEntry, { nodes }: KubeSnapshot
   return node === undefined ? NODE_GONE : describeNotReady(node)
 }
 
-const describeClaim = ({ claim, phase, volume }: VolumeBacking, { claims }: KubeSnapshot, objectEvents: EventsByObject): string => {
+const describeClaim = (
+  { claim, phase, volume }: VolumeBacking,
+  { claims }: KubeSnapshot,
+  objectEvents: EventsByObject,
+): string => {
   if (phase === 'Missing') return `PersistentVolumeClaim ${claim} does not exist`
-  if (phase === 'Released') return `PersistentVolumeClaim ${claim} does not exist, but its volume ${volume} still exists and is kept for it`
+  if (phase === 'Released')
+    return `PersistentVolumeClaim ${claim} does not exist, but its volume ${volume} still exists and is kept for it`
   if (phase === 'Lost') return `PersistentVolumeClaim ${claim} is Lost: its volume ${volume} no longer exists`
   const found = findByName(claims, claim)
   const events = getEventsByUid(objectEvents, found?.metadata)
   const event = findLastWarning(events) ?? events.at(-1)
   const text = event === undefined ? '' : `: ${event.reason}: ${event.message}`
-  return `PersistentVolumeClaim ${claim} is ${phase} (storage class ${found?.spec?.storageClassName ?? 'default'})${text}`
+  return (
+    `PersistentVolumeClaim ${claim} is ${phase} (storage class ` +
+    `${found?.spec?.storageClassName ?? 'default'})${text}`
+  )
 }
 
-const explainUnboundClaims = (backings: readonly VolumeBacking[], snapshot: KubeSnapshot, objectEvents: EventsByObject): PodWaitReason | null => {
+const explainUnboundClaims = (
+  backings: readonly VolumeBacking[],
+  snapshot: KubeSnapshot,
+  objectEvents: EventsByObject,
+): PodWaitReason | null => {
   const bad = backings.filter(({ phase }) => phase !== 'Bound' && phase !== 'Unknown')
-  return bad.length === 0 ? null : { reason: 'PersistentVolumeClaim', message: bad.map((backing) => describeClaim(backing, snapshot, objectEvents)).join('; ') }
+  return bad.length === 0
+    ? null
+    : {
+        reason: 'PersistentVolumeClaim',
+        message: bad.map((backing) => describeClaim(backing, snapshot, objectEvents)).join('; '),
+      }
 }
 
-const explainUnschedulable = (message: string, backings: readonly VolumeBacking[], snapshot: KubeSnapshot, objectEvents: EventsByObject): PodWaitReason => {
+const explainUnschedulable = (
+  message: string,
+  backings: readonly VolumeBacking[],
+  snapshot: KubeSnapshot,
+  objectEvents: EventsByObject,
+): PodWaitReason => {
   const claim = /persistentvolumeclaim/i.test(message) ? explainUnboundClaims(backings, snapshot, objectEvents) : null
   if (claim !== null) return claim
   const problems = listKubeNodeProblems(snapshot.nodes)
@@ -126,8 +160,8 @@ const explainUnschedulable = (message: string, backings: readonly VolumeBacking[
 }
 
 /**
- * A volume must be detached from one Kubernetes node before it can be attached to another. That waits for the old pod to end, and
- * 6 min more where that Kubernetes node is dead.
+ * A volume must be detached from one Kubernetes node before it can be attached to another. That waits for the old pod
+ * to end, and 6 min more where that Kubernetes node is dead.
  */
 const ATTACH_TIMEOUT_MS: Millis = minutes(5)
 const ATTACH_FAILED_REASON = 'FailedAttachVolume'
@@ -136,23 +170,45 @@ const ATTACH_FAILED_REASON = 'FailedAttachVolume'
 const explainAttaching = (events: readonly CoreV1Event[], warning: CoreV1Event, now: Instant): PodWaitReason | null => {
   const first = events.find(({ type, reason }) => type === 'Warning' && reason === ATTACH_FAILED_REASON)
   // During that time, the kubelet reports a mount that timed out, which has the same cause.
-  if (first === undefined || (warning.reason !== ATTACH_FAILED_REASON && !/attach/i.test(warning.message ?? ''))) return null
-  const since = new Date(first.firstTimestamp ?? first.eventTime ?? first.metadata.creationTimestamp ?? first.lastTimestamp ?? now).getTime()
-  return { reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : ATTACH_FAILED_REASON, message: warning.message ?? ATTACH_FAILED_REASON }
+  if (first === undefined || (warning.reason !== ATTACH_FAILED_REASON && !/attach/i.test(warning.message ?? '')))
+    return null
+  const since = new Date(
+    first.firstTimestamp ?? first.eventTime ?? first.metadata.creationTimestamp ?? first.lastTimestamp ?? now,
+  ).getTime()
+  return {
+    reason: now - since < ATTACH_TIMEOUT_MS ? 'Attaching' : ATTACH_FAILED_REASON,
+    message: warning.message ?? ATTACH_FAILED_REASON,
+  }
 }
 
 /** While a container is in ContainerCreating, only events report failed mounts and attachments. */
-const explainContainerCreating = (metadata: V1ObjectMeta | undefined, own: PodWaitReason, objectEvents: EventsByObject, now: Instant): PodWaitReason => {
+const explainContainerCreating = (
+  metadata: V1ObjectMeta | undefined,
+  own: PodWaitReason,
+  objectEvents: EventsByObject,
+  now: Instant,
+): PodWaitReason => {
   const events = own.reason === 'ContainerCreating' ? getEventsByUid(objectEvents, metadata) : []
   const warning = findLastWarning(events)
   if (warning === undefined) return own
-  return explainAttaching(events, warning, now) ?? { reason: warning.reason ?? own.reason, message: warning.message ?? own.message }
+  return (
+    explainAttaching(events, warning, now) ?? {
+      reason: warning.reason ?? own.reason,
+      message: warning.message ?? own.message,
+    }
+  )
 }
 
 /** Why the controller could not create the pod, for example a quota or an admission hook. */
-const addCreationFailure = (absent: PodWaitReason, statefulSet: V1StatefulSet | null, objectEvents: EventsByObject): PodWaitReason => {
+const addCreationFailure = (
+  absent: PodWaitReason,
+  statefulSet: V1StatefulSet | null,
+  objectEvents: EventsByObject,
+): PodWaitReason => {
   const failed = getEventsByUid(objectEvents, statefulSet?.metadata).findLast(({ reason }) => reason === 'FailedCreate')
-  return failed === undefined || absent.reason !== 'NotCreated' ? absent : { ...absent, message: `${absent.message}; FailedCreate: ${failed.message}` }
+  return failed === undefined || absent.reason !== 'NotCreated'
+    ? absent
+    : { ...absent, message: `${absent.message}; FailedCreate: ${failed.message}` }
 }
 
 export const explainPodWaiting = (
@@ -165,9 +221,11 @@ export const explainPodWaiting = (
   const { pod, absent, statefulSet } = entry
   const by = 'status and events'
   const backings = volumes.flatMap(({ backing }) => (backing === null ? [] : [backing]))
-  if (absent !== null || pod === null) return known(absent === null ? null : addCreationFailure(absent, statefulSet, objectEvents), by)
+  if (absent !== null || pod === null)
+    return known(absent === null ? null : addCreationFailure(absent, statefulSet, objectEvents), by)
   const kubeletProblem = findKubeletProblem(entry, snapshot)
-  if (kubeletProblem !== null) return known({ reason: 'NodeLost', message: `Kubernetes node ${pod.spec?.nodeName} is ${kubeletProblem}` }, by)
+  if (kubeletProblem !== null)
+    return known({ reason: 'NodeLost', message: `Kubernetes node ${pod.spec?.nodeName} is ${kubeletProblem}` }, by)
   const unschedulable = getUnschedulableReason(pod)
   if (unschedulable !== null) return known(explainUnschedulable(unschedulable, backings, snapshot, objectEvents), by)
   const own = getPodWaitReason(pod)
@@ -175,7 +233,10 @@ export const explainPodWaiting = (
 }
 
 /** Objects whose events may explain why a node does not run as it should. */
-export const listEventObjectNames = ({ name, statefulSet, absent }: RosterEntry, volumes: readonly NodeVolume[]): readonly string[] =>
+export const listEventObjectNames = (
+  { name, statefulSet, absent }: RosterEntry,
+  volumes: readonly NodeVolume[],
+): readonly string[] =>
   compact([
     name,
     absent !== null && statefulSet?.metadata?.name !== undefined && statefulSet.metadata.name,

@@ -1,6 +1,12 @@
 // One pod: its main container (the node itself), its status, its log, and how to read it from the API server.
 import { constants } from 'node:os'
-import type { V1Container, V1ContainerStateTerminated, V1ContainerStatus, V1Pod, V1PodSpec } from '@kubernetes/client-node'
+import type {
+  V1Container,
+  V1ContainerStateTerminated,
+  V1ContainerStatus,
+  V1Pod,
+  V1PodSpec,
+} from '@kubernetes/client-node'
 import { errorMessage, KdrError } from '../../../errors.ts'
 import { type Known, known, unknown } from '../../../model/known.ts'
 import type { NodeExitStatus, NodeState } from '../../../model/node.ts'
@@ -12,7 +18,9 @@ import { nullIfNotFound } from '../objects.ts'
 import { getResource, requestPodLog } from '../resources.ts'
 import { isTransientKubeError, KUBE_REQUEST_TIMEOUT_MS, kubeOutcomeUnknownError, withRequestTimeout } from '../retry.ts'
 
-/** Names that charts, operators and manifests give the main container; a service mesh may put its own container first. */
+/**
+ * Names that charts, operators and manifests give the main container; a service mesh may put its own container first.
+ */
 const MAIN_CONTAINER_NAMES = [
   'kafka',
   'broker',
@@ -32,7 +40,10 @@ const MAIN_CONTAINER_PATTERN = /kafka|broker|controller|zookeeper|registry|conne
 const SIDECAR_PATTERN = /exporter|jmx|metric|agent|proxy|sidecar/i
 
 /** First kubectl's rule (the default-container annotation), then the usual names, then similar ones, then the first. */
-export const findMainContainer = (spec: V1PodSpec | undefined, annotations: Readonly<Record<string, string>> = {}): V1Container | undefined => {
+export const findMainContainer = (
+  spec: V1PodSpec | undefined,
+  annotations: Readonly<Record<string, string>> = {},
+): V1Container | undefined => {
   const containers = spec?.containers ?? []
   const named = annotations['kubectl.kubernetes.io/default-container']
   return (
@@ -43,7 +54,8 @@ export const findMainContainer = (spec: V1PodSpec | undefined, annotations: Read
   )
 }
 
-export const getMainContainer = (pod: V1Pod): V1Container | undefined => findMainContainer(pod.spec, pod.metadata?.annotations)
+export const getMainContainer = (pod: V1Pod): V1Container | undefined =>
+  findMainContainer(pod.spec, pod.metadata?.annotations)
 
 export const getMainContainerStatus = (pod: V1Pod): V1ContainerStatus | undefined => {
   const name = getMainContainer(pod)?.name
@@ -53,20 +65,26 @@ export const getMainContainerStatus = (pod: V1Pod): V1ContainerStatus | undefine
 /** `containerd://0123…` → its first 12 digits, as crictl and docker print them. */
 const shortenContainerId = (containerId: string): string => containerId.replace(/^.*:\/\//, '').slice(0, 12)
 
-/** Pod UID and container id: a restart in place changes only the container id. null when the node's container does not run. */
+/**
+ * Pod UID and container id: a restart in place changes only the container id. null when the node's container does not
+ * run.
+ */
 export const getPodIncarnation = (pod: V1Pod | null): string | null => {
   if (pod === null) return null
   const status = getMainContainerStatus(pod)
   const uid = pod.metadata?.uid
-  return uid === undefined || status?.state?.running === undefined || !status.containerID ? null : `${uid}/${shortenContainerId(status.containerID)}`
+  return uid === undefined || status?.state?.running === undefined || !status.containerID
+    ? null
+    : `${uid}/${shortenContainerId(status.containerID)}`
 }
 
-export const isPodReady = (pod: V1Pod): boolean => (pod.status?.conditions ?? []).some(({ type, status }) => type === 'Ready' && status === 'True')
+export const isPodReady = (pod: V1Pod): boolean =>
+  (pod.status?.conditions ?? []).some(({ type, status }) => type === 'Ready' && status === 'True')
 
 export const hasPodEnded = (pod: V1Pod): boolean => pod.status?.phase === 'Succeeded' || pod.status?.phase === 'Failed'
 
-// What a pod's status says of its node: whether it runs, since when, how its last run ended and what it waits for. When the kubelet no longer reports, the
-// status is out of date and counts as unknown.
+// What a pod's status says of its node: whether it runs, since when, how its last run ended and what it waits for. When
+// the kubelet no longer reports, the status is out of date and counts as unknown.
 
 export interface PodWaitReason {
   readonly reason: string
@@ -87,12 +105,17 @@ export const getPodState = (pod: V1Pod, kubeletProblem: string | null): Known<No
   const { phase, reason } = pod.status ?? {}
   const placed = pod.spec?.nodeName
   if (placed !== undefined && (kubeletProblem !== null || reason === 'NodeLost' || phase === 'Unknown'))
-    return unknown(`its Kubernetes node ${placed} is ${kubeletProblem ?? 'lost'}; the pod's last status is out of date`, formatStatusSource(pod))
+    return unknown(
+      `its Kubernetes node ${placed} is ${kubeletProblem ?? 'lost'}; the pod's last status is out of date`,
+      formatStatusSource(pod),
+    )
   if (hasPodEnded(pod)) return known('stopped', formatStatusSource(pod))
   const { running, terminated, waiting } = getMainContainerStatus(pod)?.state ?? {}
   if (running !== undefined) return known('running', formatStatusSource(pod))
-  if (terminated !== undefined || RESTART_PENDING_REASONS.includes(waiting?.reason ?? '')) return known('stopped', formatStatusSource(pod))
-  if (phase === 'Pending' || waiting !== undefined || placed === undefined) return known('pending', formatStatusSource(pod))
+  if (terminated !== undefined || RESTART_PENDING_REASONS.includes(waiting?.reason ?? ''))
+    return known('stopped', formatStatusSource(pod))
+  if (phase === 'Pending' || waiting !== undefined || placed === undefined)
+    return known('pending', formatStatusSource(pod))
   return unknown(`phase ${phase ?? 'unknown'}, and no state of its container`, formatStatusSource(pod))
 }
 
@@ -120,9 +143,13 @@ export const getPodLastExit = (pod: V1Pod): Known<NodeExitStatus | null> => {
   const status = getMainContainerStatus(pod)
   const ended = getLastTermination(status)
   if (ended !== undefined) return known(toExitStatus(ended), formatStatusSource(pod))
-  if ((status?.restartCount ?? 0) > 0) return unknown('the kubelet no longer knows how it ended', formatStatusSource(pod))
+  if ((status?.restartCount ?? 0) > 0)
+    return unknown('the kubelet no longer knows how it ended', formatStatusSource(pod))
   return pod.status?.phase === 'Failed'
-    ? unknown(`the pod failed (${pod.status.reason ?? 'no reason given'}) and took its record with it`, formatStatusSource(pod))
+    ? unknown(
+        `the pod failed (${pod.status.reason ?? 'no reason given'}) and took its record with it`,
+        formatStatusSource(pod),
+      )
     : known(null, formatStatusSource(pod))
 }
 
@@ -132,7 +159,10 @@ const findStuckInitContainer = (pod: V1Pod): PodWaitReason | null => {
     const { waiting } = state ?? {}
     const ended = state?.terminated ?? lastState?.terminated
     if (waiting?.reason !== undefined && waiting.reason !== 'PodInitializing')
-      return { reason: waiting.reason, message: `init container ${name}: ${waiting.message ?? waiting.reason}${formatLastRun(ended)}` }
+      return {
+        reason: waiting.reason,
+        message: `init container ${name}: ${waiting.message ?? waiting.reason}${formatLastRun(ended)}`,
+      }
     if (state?.terminated !== undefined && state.terminated.exitCode !== 0)
       return { reason: state.terminated.reason ?? 'Error', message: `init container ${name}${formatLastRun(ended)}` }
   }
@@ -142,7 +172,10 @@ const findStuckInitContainer = (pod: V1Pod): PodWaitReason | null => {
 const formatLastRun = (ended: V1ContainerStateTerminated | undefined): string => {
   if (ended === undefined) return ''
   const message = ended.message === undefined ? '' : `: ${ended.message.trim()}`
-  return `; its last run ended with exit ${ended.exitCode}${ended.reason === undefined ? '' : ` (${ended.reason})`}${message}`
+  return (
+    '; its last run ended with exit ' +
+    `${ended.exitCode}${ended.reason === undefined ? '' : ` (${ended.reason})`}${message}`
+  )
 }
 
 export const getUnschedulableReason = (pod: V1Pod): string | null => {
@@ -157,7 +190,10 @@ const describeTermination = (pod: V1Pod): PodWaitReason | null => {
   if (deletionTimestamp === undefined) return null
   const at = toInstantOrNull(deletionTimestamp)
   const grace = pod.metadata?.deletionGracePeriodSeconds ?? 0
-  return { reason: 'Terminating', message: `the pod is being deleted${at === null ? '' : `, and has until ${formatInstant(at)}`} (grace ${grace} s)` }
+  return {
+    reason: 'Terminating',
+    message: `the pod is being deleted${at === null ? '' : `, and has until ${formatInstant(at)}`} (grace ${grace} s)`,
+  }
 }
 
 /** What the pod's own status says it waits for. Scheduling and volumes need more than that: see placement.ts. */
@@ -167,7 +203,10 @@ export const getPodWaitReason = (pod: V1Pod): PodWaitReason | null => {
   const own =
     waiting?.reason === undefined || waiting.reason === 'PodInitializing'
       ? null
-      : { reason: waiting.reason, message: `${waiting.message ?? waiting.reason}${formatLastRun(status?.lastState?.terminated)}` }
+      : {
+          reason: waiting.reason,
+          message: `${waiting.message ?? waiting.reason}${formatLastRun(status?.lastState?.terminated)}`,
+        }
   const { phase, reason, message } = pod.status ?? {}
   const failed = phase === 'Failed' && reason !== undefined ? { reason, message: message ?? reason } : null
   return describeTermination(pod) ?? findStuckInitContainer(pod) ?? own ?? failed
@@ -192,13 +231,24 @@ const splitLogLines = (text: string): readonly string[] => {
 }
 
 const hasEverRun = (status: V1ContainerStatus | undefined): boolean =>
-  status?.state?.running !== undefined || status?.state?.terminated !== undefined || status?.lastState?.terminated !== undefined
+  status?.state?.running !== undefined ||
+  status?.state?.terminated !== undefined ||
+  status?.lastState?.terminated !== undefined
 
-/** For a container that waits for its next start, the kubelet calls the last run current and previous. Here it is current. */
-const hasPreviousRun = (status: V1ContainerStatus | undefined): boolean => status?.lastState?.terminated !== undefined && status.state?.waiting === undefined
+/**
+ * For a container that waits for its next start, the kubelet calls the last run current and previous. Here it is
+ * current.
+ */
+const hasPreviousRun = (status: V1ContainerStatus | undefined): boolean =>
+  status?.lastState?.terminated !== undefined && status.state?.waiting === undefined
 
 /** Oldest line first; empty where there was no such run, or the kubelet no longer has its log. */
-export const readPodLog = async (client: KubeClient, pod: V1Pod, { previous, part }: PodLogQuery, signal: AbortSignal): Promise<readonly string[]> => {
+export const readPodLog = async (
+  client: KubeClient,
+  pod: V1Pod,
+  { previous, part }: PodLogQuery,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
   const status = getMainContainerStatus(pod)
   if (!hasEverRun(status) || (previous && !hasPreviousRun(status))) return []
   const name = getPodName(pod)
@@ -209,8 +259,10 @@ export const readPodLog = async (client: KubeClient, pod: V1Pod, { previous, par
     return splitLogLines((await requestPodLog(client, { name, container, previous, ...bounds }, signal)) ?? '')
   } catch (error) {
     const text = error instanceof KdrError ? error.message : ''
-    // 400: the container was restarted in between or waits for its first start, or the kubelet has removed the dead container.
-    if (/previous terminated container .* not found|is waiting to start|unable to retrieve container logs/.test(text)) return []
+    // 400: the container was restarted in between or waits for its first start, or the kubelet has removed the dead
+    // container.
+    if (/previous terminated container .* not found|is waiting to start|unable to retrieve container logs/.test(text))
+      return []
     throw error
   }
 }
@@ -232,7 +284,9 @@ const tryReadPod = async (client: KubeClient, name: string, signal: AbortSignal)
     signal.throwIfAborted()
     if (!isTransientKubeError(error)) throw error
     if (error instanceof KdrError) return { error }
-    const text = `cannot get pods ${name}: no answer within ${formatDuration(KUBE_REQUEST_TIMEOUT_MS)}: ${errorMessage(error)}`
+    const text =
+      `cannot get pods ${name}: no answer within ${formatDuration(KUBE_REQUEST_TIMEOUT_MS)}: ` +
+      `${errorMessage(error)}`
     return { error: new KdrError(text, { code: 'kubernetes-unreachable', cause: error }) }
   }
 }
@@ -245,14 +299,21 @@ export const pollPod = async (
   schedule: { readonly every: Millis; readonly timeout?: Millis; readonly signal: AbortSignal },
 ): Promise<PodReadResult & { readonly waited: Millis }> => {
   const begin = performance.now()
-  const last = await poll(systemClock, () => tryReadPod(client, name, schedule.signal), { ...schedule, until: (read) => 'pod' in read && until(read.pod) })
+  const last = await poll(systemClock, () => tryReadPod(client, name, schedule.signal), {
+    ...schedule,
+    until: (read) => 'pod' in read && until(read.pod),
+  })
   return { ...last, waited: performance.now() - begin }
 }
 
 /** The error for a time limit that passed while the API server did not answer. */
 export const podOutcomeUnknownError = (what: string, waited: Millis, cause: KdrError): KdrError => {
   const hint = 'once the API server answers, check the cluster: kdr diagnose'
-  return kubeOutcomeUnknownError(`cannot tell after ${formatDuration(waited)} whether ${what}: ${cause.message}`, hint, cause)
+  return kubeOutcomeUnknownError(
+    `cannot tell after ${formatDuration(waited)} whether ${what}: ${cause.message}`,
+    hint,
+    cause,
+  )
 }
 
 /** A pod may end once or twice while others do not serve yet. */
@@ -260,8 +321,15 @@ const MAX_STARTUP_RESTARTS = 5
 const FAILURE_LOG_LINES = 8
 const PULL_ERROR_PATTERN = /^(?:ErrImagePull|ImagePullBackOff|InvalidImageName|ErrImageNeverPull)$/
 
-/** Why a new pod will not become ready, as soon as its status shows it: `image-missing` or `start-failed`. null: it may still become ready. */
-export const findPodStartFailure = async (client: KubeClient, pod: V1Pod, signal: AbortSignal): Promise<KdrError | null> => {
+/**
+ * Why a new pod will not become ready, as soon as its status shows it: `image-missing` or `start-failed`. null: it may
+ * still become ready.
+ */
+export const findPodStartFailure = async (
+  client: KubeClient,
+  pod: V1Pod,
+  signal: AbortSignal,
+): Promise<KdrError | null> => {
   const name = getPodName(pod)
   const status = getMainContainerStatus(pod)
   const waiting = status?.state?.waiting
@@ -271,6 +339,10 @@ export const findPodStartFailure = async (client: KubeClient, pod: V1Pod, signal
       hint: `kubectl -n ${client.namespace} describe pod ${name}`,
     })
   if ((status?.restartCount ?? 0) < MAX_STARTUP_RESTARTS) return null
-  const log = await requestPodLog(client, { name, previous: true, tailLines: FAILURE_LOG_LINES }, signal).catch(errorMessage)
-  return new KdrError(`${name} exits right after each start; the last lines of its log:\n${log}`, { code: 'start-failed' })
+  const log = await requestPodLog(client, { name, previous: true, tailLines: FAILURE_LOG_LINES }, signal).catch(
+    errorMessage,
+  )
+  return new KdrError(`${name} exits right after each start; the last lines of its log:\n${log}`, {
+    code: 'start-failed',
+  })
 }

@@ -1,6 +1,14 @@
 // How Kubernetes runs the nodes that keep data: probes, grace periods, limits, placement and disruption budgets, with
 // the kubectl command that changes each. A pod that another tool manages gets no command: that tool would undo it.
-import type { V1Container, V1Node, V1PersistentVolumeClaim, V1Pod, V1PodAffinityTerm, V1PodDisruptionBudget, V1PodSpec } from '@kubernetes/client-node'
+import type {
+  V1Container,
+  V1Node,
+  V1PersistentVolumeClaim,
+  V1Pod,
+  V1PodAffinityTerm,
+  V1PodDisruptionBudget,
+  V1PodSpec,
+} from '@kubernetes/client-node'
 import { pick } from '../../../collections.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { type Known, known, mapKnown, unknown, valueOr } from '../../../model/known.ts'
@@ -11,7 +19,15 @@ import { parseKubeQuantity } from '../disks/claims.ts'
 import { listDataMounts } from '../disks/volumes.ts'
 import type { KubectlFormatter } from '../kubectl-commands.ts'
 import { findEntryManager } from './owners.ts'
-import { buildRoster, formatLabelSelector, hasStatefulRole, type KubeLabels, matchesObjectSelector, parseRoleSelectors, type RosterEntry } from './roster.ts'
+import {
+  buildRoster,
+  formatLabelSelector,
+  hasStatefulRole,
+  type KubeLabels,
+  matchesObjectSelector,
+  parseRoleSelectors,
+  type RosterEntry,
+} from './roster.ts'
 import type { KubeSnapshot } from './snapshot.ts'
 
 interface KubeRemedyContext {
@@ -24,7 +40,10 @@ interface KubeRemedySubject {
   readonly own: V1Container
   readonly labels: KubeLabels
   readonly owner: Known<ManagingTool | null>
-  /** The PodDisruptionBudget of the pod; null: none, or not seen. A second one for the same pod would stop every eviction. */
+  /**
+   * The PodDisruptionBudget of the pod; null: none, or not seen. A second one for the same pod would stop every
+   * eviction.
+   */
   readonly budget: string | null
   readonly claims: Known<readonly V1PersistentVolumeClaim[]>
 }
@@ -32,7 +51,10 @@ interface KubeRemedySubject {
 /** 30 min at one probe every 10 s. */
 const SLOW_STARTUP_PROBE = { periodSeconds: 10, failureThreshold: 180 }
 
-const buildStartupProbe = ({ livenessProbe = {} }: V1Container) => ({ ...pick(livenessProbe, ['httpGet', 'tcpSocket', 'grpc', 'exec']), ...SLOW_STARTUP_PROBE })
+const buildStartupProbe = ({ livenessProbe = {} }: V1Container) => ({
+  ...pick(livenessProbe, ['httpGet', 'tcpSocket', 'grpc', 'exec']),
+  ...SLOW_STARTUP_PROBE,
+})
 
 const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContext): NodePrecautions['remedies'] => {
   const { entry, own, owner } = subject
@@ -40,13 +62,16 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
   const manager = valueOr(owner, null)
   /** `rolls`: a change of the template restarts the pods. */
   const remedy = (text: string, command: string | null, rolls = false): PlatformRemedy => {
-    if (manager !== null) return { words: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }
+    if (manager !== null)
+      return { words: `${manager.name} manages these pods. Where it declares them, ${text}`, commands: [] }
     const after = rolls ? '. Kubernetes then restarts the pods one by one' : ''
     return { words: `${text}${after}`, commands: command === null || name === undefined ? [] : [command] }
   }
-  const patch = (spec: object): string => kubectl(`patch statefulset ${shellQuote(name ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
+  const patch = (spec: object): string =>
+    kubectl(`patch statefulset ${shellQuote(name ?? '')} -p ${shellQuote(JSON.stringify({ spec }))}`)
   const template = (spec: object): string => patch({ template: { spec } })
-  // The labels that tell this StatefulSet's pods from others: those of its selector, without those that change with each revision.
+  // The labels that tell this StatefulSet's pods from others: those of its selector, without those that change with
+  // each revision.
   const selectorLabels = entry.statefulSet?.spec?.selector?.matchLabels ?? subject.labels
   const term = { topologyKey: HOSTNAME_LABEL, labelSelector: { matchLabels: selectorLabels } }
   const mounted = new Set(listDataMounts(entry).map(({ claim }) => claim))
@@ -68,14 +93,20 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
     evictions: remedy(
       'let a PodDisruptionBudget allow one pod at a time',
       subject.budget === null
-        ? kubectl(`create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 --selector=${shellQuote(formatLabelSelector(selectorLabels))}`)
+        ? kubectl(
+            `create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 ` +
+              `--selector=${shellQuote(formatLabelSelector(selectorLabels))}`,
+          )
         : kubectl(
-            `patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))}`,
+            `patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ` +
+              `${shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))}`,
           ),
     ),
     reclaim: {
       words: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',
-      commands: volumes.map((volume) => kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retain}`, 'cluster')),
+      commands: volumes.map((volume) =>
+        kubectl(`patch persistentvolume ${shellQuote(volume)} -p ${retain}`, 'cluster'),
+      ),
     },
     claims: remedy(
       'set persistentVolumeClaimRetentionPolicy to Retain',
@@ -90,22 +121,31 @@ const HOSTNAME_LABEL = 'kubernetes.io/hostname'
 /** The second is the label of older clusters. */
 const ZONE_LABELS = ['topology.kubernetes.io/zone', 'failure-domain.beta.kubernetes.io/zone']
 
-/** The probe that decides while the container starts. A probe that runs a command may or may not look at Kafka's port. */
+/**
+ * The probe that decides while the container starts. A probe that runs a command may or may not look at Kafka's port.
+ */
 const computeStartTimeout = ({ startupProbe, livenessProbe }: V1Container): NonNullable<NodePrecautions['start']> => {
   if (livenessProbe === undefined) return known(null, SPEC_SOURCE)
   const probe = startupProbe ?? livenessProbe
-  if (probe.exec !== undefined) return unknown(`the probe runs a command: ${probe.exec.command?.join(' ') ?? ''}`, SPEC_SOURCE)
-  return known(seconds((probe.initialDelaySeconds ?? 0) + (probe.periodSeconds ?? 10) * (probe.failureThreshold ?? 3)), SPEC_SOURCE)
+  if (probe.exec !== undefined)
+    return unknown(`the probe runs a command: ${probe.exec.command?.join(' ') ?? ''}`, SPEC_SOURCE)
+  return known(
+    seconds((probe.initialDelaySeconds ?? 0) + (probe.periodSeconds ?? 10) * (probe.failureThreshold ?? 3)),
+    SPEC_SOURCE,
+  )
 }
 
 /** Whether the scheduler keeps pods with these labels on different Kubernetes nodes. */
 const getAntiAffinity = (spec: V1PodSpec, labels: KubeLabels): NonNullable<NodePrecautions['apart']> => {
-  const separates = ({ topologyKey, labelSelector }: V1PodAffinityTerm) => topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels)
+  const separates = ({ topologyKey, labelSelector }: V1PodAffinityTerm) =>
+    topologyKey === HOSTNAME_LABEL && matchesObjectSelector(labelSelector, labels)
   const anti = spec.affinity?.podAntiAffinity
   const spread = (spec.topologySpreadConstraints ?? []).filter(separates)
   if (anti?.requiredDuringSchedulingIgnoredDuringExecution?.some(separates)) return 'always'
   if (spread.some(({ whenUnsatisfiable }) => whenUnsatisfiable === 'DoNotSchedule')) return 'always'
-  const prefersApart = anti?.preferredDuringSchedulingIgnoredDuringExecution?.some(({ podAffinityTerm }) => separates(podAffinityTerm))
+  const prefersApart = anti?.preferredDuringSchedulingIgnoredDuringExecution?.some(({ podAffinityTerm }) =>
+    separates(podAffinityTerm),
+  )
   return prefersApart || spread.length > 0 ? 'preferred' : 'never'
 }
 
@@ -113,7 +153,9 @@ const getMemoryLimit = (container: V1Container): NodePrecautions['memory'] => {
   const limit = container.resources?.limits?.['memory']
   if (limit === undefined) return known(null, SPEC_SOURCE)
   const bytes = parseKubeQuantity(limit)
-  return bytes === null ? unknown(`its memory limit ${limit} has a unit that kdr does not know`, SPEC_SOURCE) : known(bytes, SPEC_SOURCE)
+  return bytes === null
+    ? unknown(`its memory limit ${limit} has a unit that kdr does not know`, SPEC_SOURCE)
+    : known(bytes, SPEC_SOURCE)
 }
 
 const getHeapSize = (container: V1Container, roles: readonly NodeRole[]): NodePrecautions['heap'] => {
@@ -122,9 +164,13 @@ const getHeapSize = (container: V1Container, roles: readonly NodeRole[]): NodePr
   return known(resolveMaxHeapBytes(variable?.value, roles), SPEC_SOURCE)
 }
 
-const findBudget = (labels: KubeLabels, all: readonly V1PodDisruptionBudget[]) => all.find(({ spec }) => matchesObjectSelector(spec?.selector, labels))
+const findBudget = (labels: KubeLabels, all: readonly V1PodDisruptionBudget[]) =>
+  all.find(({ spec }) => matchesObjectSelector(spec?.selector, labels))
 
-const getAllowedEvictions = (labels: KubeLabels, budgets: Known<readonly V1PodDisruptionBudget[]>): NonNullable<NodePrecautions['evictions']> =>
+const getAllowedEvictions = (
+  labels: KubeLabels,
+  budgets: Known<readonly V1PodDisruptionBudget[]>,
+): NonNullable<NodePrecautions['evictions']> =>
   mapKnown(budgets, (all) => {
     const own = findBudget(labels, all)
     if (own === undefined) return null
@@ -141,7 +187,11 @@ const getZone = (pod: V1Pod | null, nodes: Known<readonly V1Node[]>): NonNullabl
   })
 }
 
-const buildNodePrecautions = (entry: RosterEntry, snapshot: KubeSnapshot, context: KubeRemedyContext): NodePrecautions | null => {
+const buildNodePrecautions = (
+  entry: RosterEntry,
+  snapshot: KubeSnapshot,
+  context: KubeRemedyContext,
+): NodePrecautions | null => {
   const { name, roles, pod, statefulSet, container } = entry
   const template = statefulSet?.spec?.template
   const spec = template?.spec ?? pod?.spec
@@ -159,7 +209,17 @@ const buildNodePrecautions = (entry: RosterEntry, snapshot: KubeSnapshot, contex
     apart: getAntiAffinity(spec, labels),
     zone: getZone(pod, snapshot.nodes),
     evictions: getAllowedEvictions(labels, snapshot.budgets),
-    remedies: buildRemedies({ entry, own, labels, owner: findEntryManager(entry, snapshot, context.namespace), budget, claims: snapshot.claims }, context),
+    remedies: buildRemedies(
+      {
+        entry,
+        own,
+        labels,
+        owner: findEntryManager(entry, snapshot, context.namespace),
+        budget,
+        claims: snapshot.claims,
+      },
+      context,
+    ),
   }
 }
 
@@ -169,6 +229,8 @@ export const listKubePrecautions = (
   context: KubeRemedyContext,
 ): readonly NodePrecautions[] => {
   // A StatefulSet that was scaled down for good has claims left, but no node to check.
-  const present = buildRoster(snapshot, parseRoleSelectors(selectors)).filter(({ roles, absent }) => hasStatefulRole(roles) && absent?.reason !== 'ScaledDown')
+  const present = buildRoster(snapshot, parseRoleSelectors(selectors)).filter(
+    ({ roles, absent }) => hasStatefulRole(roles) && absent?.reason !== 'ScaledDown',
+  )
   return present.flatMap((entry) => buildNodePrecautions(entry, snapshot, context) ?? [])
 }

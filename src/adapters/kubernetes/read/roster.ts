@@ -28,7 +28,12 @@ const PRESENCE_PATTERN = new RegExp(String.raw`^(!?)\s*(${LABEL_KEY_SOURCE})$`)
 
 const parseRequirement = (text: string): LabelRequirement | null => {
   const [, setKey, word, list] = SET_PATTERN.exec(text) ?? []
-  if (setKey !== undefined) return { key: setKey, operator: word === 'in' ? 'in' : 'not-in', values: (list ?? '').split(',').map((value) => value.trim()) }
+  if (setKey !== undefined)
+    return {
+      key: setKey,
+      operator: word === 'in' ? 'in' : 'not-in',
+      values: (list ?? '').split(',').map((value) => value.trim()),
+    }
   const [, key, sign, value] = EQUALITY_PATTERN.exec(text) ?? []
   if (key !== undefined) return { key, operator: sign === '!=' ? 'not-in' : 'in', values: [value ?? ''] }
   const [, not, present] = PRESENCE_PATTERN.exec(text) ?? []
@@ -49,7 +54,8 @@ export const parseLabelSelector = (text: string): LabelSelector => {
   })
 }
 
-export const formatLabelSelector = (labels: KubeLabels): string => Array.from(Object.entries(labels), ([key, value]) => `${key}=${value}`).join(',')
+export const formatLabelSelector = (labels: KubeLabels): string =>
+  Array.from(Object.entries(labels), ([key, value]) => `${key}=${value}`).join(',')
 
 const meetsRequirement = (labels: KubeLabels, { key, operator, values }: LabelRequirement): boolean => {
   const value = labels[key]
@@ -60,21 +66,34 @@ const meetsRequirement = (labels: KubeLabels, { key, operator, values }: LabelRe
   return value === undefined || !values.includes(value)
 }
 
-export const matchesSelector = (labels: KubeLabels, selector: LabelSelector): boolean => selector.every((requirement) => meetsRequirement(labels, requirement))
+export const matchesSelector = (labels: KubeLabels, selector: LabelSelector): boolean =>
+  selector.every((requirement) => meetsRequirement(labels, requirement))
 
-const SELECTOR_OPERATORS: Readonly<Record<string, LabelRequirement['operator']>> = { In: 'in', NotIn: 'not-in', Exists: 'exists', DoesNotExist: 'absent' }
+const SELECTOR_OPERATORS: Readonly<Record<string, LabelRequirement['operator']>> = {
+  In: 'in',
+  NotIn: 'not-in',
+  Exists: 'exists',
+  DoesNotExist: 'absent',
+}
 
 /** Matches an object's own selector. In policy/v1, an empty selector matches everything, a missing one nothing. */
 export const matchesObjectSelector = (selector: V1LabelSelector | undefined, labels: KubeLabels): boolean => {
   if (selector === undefined) return false
-  const equal = Object.entries(selector.matchLabels ?? {}).map(([key, value]): LabelRequirement => ({ key, operator: 'in', values: [value] }))
+  const equal = Object.entries(selector.matchLabels ?? {}).map(
+    ([key, value]): LabelRequirement => ({ key, operator: 'in', values: [value] }),
+  )
   const more = (selector.matchExpressions ?? []).map(
-    ({ key, operator, values }): LabelRequirement => ({ key, operator: SELECTOR_OPERATORS[operator] ?? 'exists', values: values ?? [] }),
+    ({ key, operator, values }): LabelRequirement => ({
+      key,
+      operator: SELECTOR_OPERATORS[operator] ?? 'exists',
+      values: values ?? [],
+    }),
   )
   return matchesSelector(labels, [...equal, ...more])
 }
 
-// Which roles a pod has, by its labels and its container's environment. A pod whose name merely contains "kafka" has no role.
+// Which roles a pod has, by its labels and its container's environment. A pod whose name merely contains "kafka" has no
+// role.
 
 export type RoleSelectors = readonly (readonly [NodeRole, LabelSelector])[]
 
@@ -83,7 +102,12 @@ export type RoleSelectors = readonly (readonly [NodeRole, LabelSelector])[]
  * charts (app=cp-…), and of the Bitnami charts.
  */
 const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
-  broker: ['app=kafka', 'platform.confluent.io/type=kafka', 'app=cp-kafka', 'app.kubernetes.io/name=kafka,app.kubernetes.io/component in (broker,kafka)'],
+  broker: [
+    'app=kafka',
+    'platform.confluent.io/type=kafka',
+    'app=cp-kafka',
+    'app.kubernetes.io/name=kafka,app.kubernetes.io/component in (broker,kafka)',
+  ],
   controller: [
     'app=controller',
     'platform.confluent.io/type=kraftcontroller',
@@ -95,8 +119,18 @@ const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
     'app=cp-zookeeper',
     'app.kubernetes.io/name=zookeeper,!strimzi.io/kind,app.kubernetes.io/component in (zookeeper)',
   ],
-  'schema-registry': ['app=schema-registry', 'platform.confluent.io/type=schemaregistry', 'app=cp-schema-registry', 'app.kubernetes.io/name=schema-registry'],
-  connect: ['app=kafka-connect', 'platform.confluent.io/type=connect', 'app=cp-kafka-connect', 'strimzi.io/kind=KafkaConnect'],
+  'schema-registry': [
+    'app=schema-registry',
+    'platform.confluent.io/type=schemaregistry',
+    'app=cp-schema-registry',
+    'app.kubernetes.io/name=schema-registry',
+  ],
+  connect: [
+    'app=kafka-connect',
+    'platform.confluent.io/type=connect',
+    'app=cp-kafka-connect',
+    'strimzi.io/kind=KafkaConnect',
+  ],
   service: [],
 }
 
@@ -104,17 +138,24 @@ const DEFAULT_SELECTORS: Readonly<Record<NodeRole, readonly string[]>> = {
 export const parseRoleSelectors = (configured: Readonly<Partial<Record<NodeRole, string>>>): RoleSelectors =>
   (Object.keys(DEFAULT_SELECTORS) as NodeRole[]).flatMap((role) => {
     const own = configured[role]
-    return (own === undefined ? DEFAULT_SELECTORS[role] : [own]).map((text) => [role, parseLabelSelector(text)] as const)
+    return (own === undefined ? DEFAULT_SELECTORS[role] : [own]).map(
+      (text) => [role, parseLabelSelector(text)] as const,
+    )
   })
 
-/** Strimzi's own labels (LabelUtils): every pod of a Kafka resource has kind=Kafka, also the exporter and the entity operator. */
+/**
+ * Strimzi's own labels (LabelUtils): every pod of a Kafka resource has kind=Kafka, also the exporter and the entity
+ * operator.
+ */
 const getStrimziRoles = (labels: KubeLabels): readonly NodeRole[] | null => {
   if (labels['strimzi.io/kind'] !== 'Kafka') return null
   const [cluster, name] = [labels['strimzi.io/cluster'] ?? '', labels['strimzi.io/name'] ?? '']
   if (name === `${cluster}-zookeeper`) return ['zookeeper']
   const labelled = (['broker', 'controller'] as const).filter((role) => labels[`strimzi.io/${role}-role`] === 'true')
   // Before node pools (0.36), brokers carried no role label.
-  return labelled.length === 0 && labels['strimzi.io/broker-role'] === undefined && name === `${cluster}-kafka` ? ['broker'] : labelled
+  return labelled.length === 0 && labels['strimzi.io/broker-role'] === undefined && name === `${cluster}-kafka`
+    ? ['broker']
+    : labelled
 }
 
 export const getContainerEnv = (container: V1Container | undefined, ...names: readonly string[]): string | undefined =>
@@ -126,13 +167,22 @@ const getProcessRoles = (container: V1Container | undefined): readonly NodeRole[
   return (['broker', 'controller'] as const).filter((role) => text.split(',').some((word) => word.trim() === role))
 }
 
-/** Bitnami's controller-eligible nodes are also brokers, unless they are only controllers, which have no client port. */
+/**
+ * Bitnami's controller-eligible nodes are also brokers, unless they are only controllers, which have no client port.
+ */
 const isBitnamiCombined = (labels: KubeLabels, container: V1Container | undefined): boolean =>
-  labels['app.kubernetes.io/component'] === 'controller-eligible' && (container?.ports ?? []).some(({ name }) => name === 'client')
+  labels['app.kubernetes.io/component'] === 'controller-eligible' &&
+  (container?.ports ?? []).some(({ name }) => name === 'client')
 
-export const getPodRoles = (labels: KubeLabels, container: V1Container | undefined, selectors: RoleSelectors): readonly NodeRole[] => {
+export const getPodRoles = (
+  labels: KubeLabels,
+  container: V1Container | undefined,
+  selectors: RoleSelectors,
+): readonly NodeRole[] => {
   const byStrimzi = getStrimziRoles(labels)
-  const found = byStrimzi ?? [...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role))]
+  const found = byStrimzi ?? [
+    ...new Set(selectors.filter(([, selector]) => matchesSelector(labels, selector)).map(([role]) => role)),
+  ]
   if (!found.includes('broker') && !found.includes('controller')) return found
   const configured = getProcessRoles(container)
   if (configured.length > 0) return configured
@@ -145,11 +195,15 @@ export const getRolesOfPod = (pod: V1Pod, selectors: RoleSelectors): readonly No
 export const getTemplateContainer = ({ spec }: V1Deployment | V1StatefulSet): V1Container | undefined =>
   findMainContainer(spec?.template?.spec, spec?.template?.metadata?.annotations)
 
-export const getTemplateRoles = (workload: V1Deployment | V1StatefulSet, selectors: RoleSelectors): readonly NodeRole[] =>
+export const getTemplateRoles = (
+  workload: V1Deployment | V1StatefulSet,
+  selectors: RoleSelectors,
+): readonly NodeRole[] =>
   getPodRoles(workload.spec?.template?.metadata?.labels ?? {}, getTemplateContainer(workload), selectors)
 
 /** Whether such a node keeps data of the cluster itself. */
-export const hasStatefulRole = (roles: readonly NodeRole[]): boolean => roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
+export const hasStatefulRole = (roles: readonly NodeRole[]): boolean =>
+  roles.some((role) => role === 'broker' || role === 'controller' || role === 'zookeeper')
 
 // Lists all nodes that should exist: every pod with a role, and every ordinal of a StatefulSet without a
 // pod. Such a pod was not created yet, or the StatefulSet was scaled down and its volume claims remain.
@@ -185,66 +239,112 @@ const findOwningDeployment = (pod: V1Pod, { deployments }: KubeSnapshot): V1Depl
   return deployments.value.find(({ metadata }) => `${metadata?.name}-${hash}` === owner.name) ?? null
 }
 
-export const getOrdinalRange = ({ spec }: V1StatefulSet) => ({ first: spec?.ordinals?.start ?? 0, replicas: spec?.replicas ?? 1 })
+export const getOrdinalRange = ({ spec }: V1StatefulSet) => ({
+  first: spec?.ordinals?.start ?? 0,
+  replicas: spec?.replicas ?? 1,
+})
 
 /** The ordinals of a StatefulSet with so many replicas; by default, those that it should have now. */
-const listOrdinals = (statefulSet: V1StatefulSet, replicas = getOrdinalRange(statefulSet).replicas): readonly number[] =>
-  Array.from({ length: replicas }, (_, at) => getOrdinalRange(statefulSet).first + at)
+const listOrdinals = (
+  statefulSet: V1StatefulSet,
+  replicas = getOrdinalRange(statefulSet).replicas,
+): readonly number[] => Array.from({ length: replicas }, (_, at) => getOrdinalRange(statefulSet).first + at)
 
-export const buildClaimName = (template: string, statefulSet: string, ordinal: number): string => `${template}-${statefulSet}-${ordinal}`
+export const buildClaimName = (template: string, statefulSet: string, ordinal: number): string =>
+  `${template}-${statefulSet}-${ordinal}`
 
 /** Empty, or the number that follows the prefix. */
 const parseOrdinalAfter = (prefix: string, name: string): readonly number[] =>
   name.startsWith(prefix) && /^\d+$/.test(name.slice(prefix.length)) ? [Number(name.slice(prefix.length))] : []
 
-/** Empty for another claim. By the claim's name, <template>-<set>-<ordinal>: nothing else in a claim names its StatefulSet. */
+/**
+ * Empty for another claim. By the claim's name, <template>-<set>-<ordinal>: nothing else in a claim names its
+ * StatefulSet.
+ */
 const parseClaimOrdinal = ({ metadata, spec }: V1StatefulSet, claim: string): readonly number[] =>
-  (spec?.volumeClaimTemplates ?? []).flatMap((template) => parseOrdinalAfter(`${template.metadata?.name ?? ''}-${metadata?.name ?? ''}-`, claim))
+  (spec?.volumeClaimTemplates ?? []).flatMap((template) =>
+    parseOrdinalAfter(`${template.metadata?.name ?? ''}-${metadata?.name ?? ''}-`, claim),
+  )
 
-export const isStatefulSetClaim = (statefulSet: V1StatefulSet, claim: string): boolean => parseClaimOrdinal(statefulSet, claim).length > 0
+export const isStatefulSetClaim = (statefulSet: V1StatefulSet, claim: string): boolean =>
+  parseClaimOrdinal(statefulSet, claim).length > 0
 
 /** Variables that name the nodes of the quorum, in the images of ZooKeeper and Kafka. */
 const PEERS_VARIABLE_PATTERN = /^(?:ZOOKEEPER_SERVERS|ZOO_SERVERS|KAFKA_(?:CFG_)?CONTROLLER_QUORUM_VOTERS)$/
 
-/** Ordinals of a quorum that its own configuration names: a node whose claims are gone still counts for the majority. */
+/**
+ * Ordinals of a quorum that its own configuration names: a node whose claims are gone still counts for the majority.
+ */
 export const listPeerOrdinals = (statefulSet: V1StatefulSet, container: V1Container | undefined): readonly number[] => {
-  const peerLists = (container?.env ?? []).filter(({ name }) => PEERS_VARIABLE_PATTERN.test(name)).map(({ value }) => value ?? '')
+  const peerLists = (container?.env ?? [])
+    .filter(({ name }) => PEERS_VARIABLE_PATTERN.test(name))
+    .map(({ value }) => value ?? '')
   const hosts = peerLists.flatMap((value) => value.split(/[^\w.-]+/)).map((host) => host.split('.')[0] ?? '')
   return [...new Set(hosts.flatMap((host) => parseOrdinalAfter(`${statefulSet.metadata?.name}-`, host)))]
 }
 
-const formatReplicas = ({ metadata, spec }: V1StatefulSet): string => `StatefulSet ${metadata?.name} has ${spec?.replicas ?? 1} replicas`
+const formatReplicas = ({ metadata, spec }: V1StatefulSet): string =>
+  `StatefulSet ${metadata?.name} has ${spec?.replicas ?? 1} replicas`
 
 /** Under OrderedReady, a pod is created only after every pod with a lower ordinal is ready. */
-const describeNotCreated = (statefulSet: V1StatefulSet, ordinal: number, pods: ReadonlyMap<string, V1Pod>): PodWaitReason => {
+const describeNotCreated = (
+  statefulSet: V1StatefulSet,
+  ordinal: number,
+  pods: ReadonlyMap<string, V1Pod>,
+): PodWaitReason => {
   const name = statefulSet.metadata?.name ?? ''
-  const before = statefulSet.spec?.podManagementPolicy === 'Parallel' ? [] : listOrdinals(statefulSet).filter((other) => other < ordinal)
+  const before =
+    statefulSet.spec?.podManagementPolicy === 'Parallel'
+      ? []
+      : listOrdinals(statefulSet).filter((other) => other < ordinal)
   const blocking = before
     .map((other) => `${name}-${other}`)
     .find((other) => {
       const pod = pods.get(other)
       return pod === undefined || !isPodReady(pod)
     })
-  const why = blocking === undefined ? 'its controller has not created it' : `it has to wait until ${blocking} is ready (OrderedReady)`
-  return { reason: 'NotCreated', message: `${formatReplicas(statefulSet)}, but pod ${name}-${ordinal} does not exist: ${why}` }
+  const why =
+    blocking === undefined
+      ? 'its controller has not created it'
+      : `it has to wait until ${blocking} is ready (OrderedReady)`
+  return {
+    reason: 'NotCreated',
+    message: `${formatReplicas(statefulSet)}, but pod ${name}-${ordinal} does not exist: ${why}`,
+  }
 }
 
 const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, claimed: boolean): PodWaitReason => ({
   reason: 'ScaledDown',
-  message: `${formatReplicas(statefulSet)}, too few for ${statefulSet.metadata?.name}-${ordinal}; its volume claims ${claimed ? 'still exist' : 'are gone'}`,
+  message:
+    `${formatReplicas(statefulSet)}, too few for ${statefulSet.metadata?.name}-${ordinal}; ` +
+    `its volume claims ${claimed ? 'still exist' : 'are gone'}`,
 })
 
-const toAbsentEntry = (statefulSet: V1StatefulSet, roles: readonly NodeRole[], ordinal: number, absent: PodWaitReason): RosterEntry => {
+const toAbsentEntry = (
+  statefulSet: V1StatefulSet,
+  roles: readonly NodeRole[],
+  ordinal: number,
+  absent: PodWaitReason,
+): RosterEntry => {
   const name = `${statefulSet.metadata?.name}-${ordinal}`
   return { name, roles, pod: null, container: getTemplateContainer(statefulSet), statefulSet, deployment: null, absent }
 }
 
-const listAbsentEntries = (statefulSet: V1StatefulSet, { claims }: KubeSnapshot, pods: ReadonlyMap<string, V1Pod>, selectors: RoleSelectors): RosterEntry[] => {
+const listAbsentEntries = (
+  statefulSet: V1StatefulSet,
+  { claims }: KubeSnapshot,
+  pods: ReadonlyMap<string, V1Pod>,
+  selectors: RoleSelectors,
+): RosterEntry[] => {
   const roles = getTemplateRoles(statefulSet, selectors)
   if (roles.length === 0) return []
   const desired = listOrdinals(statefulSet)
   const claimed = valueOr(claims, []).flatMap(({ metadata }) => parseClaimOrdinal(statefulSet, metadata?.name ?? ''))
-  const ordinals = new Set([...desired, ...claimed, ...listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet))])
+  const ordinals = new Set([
+    ...desired,
+    ...claimed,
+    ...listPeerOrdinals(statefulSet, getTemplateContainer(statefulSet)),
+  ])
   return [...ordinals].flatMap((ordinal) => {
     if (pods.has(`${statefulSet.metadata?.name}-${ordinal}`)) return []
     const absent = desired.includes(ordinal)
@@ -258,13 +358,24 @@ const listAbsentEntries = (statefulSet: V1StatefulSet, { claims }: KubeSnapshot,
  * A Schema Registry that was scaled to 0 is still expected. It gets the name of its Deployment, because
  * its pods have no fixed names. Any other Deployment with 0 replicas may be switched off on purpose.
  */
-const listScaledDownRegistry = (deployment: V1Deployment, present: readonly RosterEntry[], selectors: RoleSelectors): readonly RosterEntry[] => {
+const listScaledDownRegistry = (
+  deployment: V1Deployment,
+  present: readonly RosterEntry[],
+  selectors: RoleSelectors,
+): readonly RosterEntry[] => {
   const { metadata, spec } = deployment
   const roles = getTemplateRoles(deployment, selectors)
   const name = metadata?.name ?? ''
-  if (!roles.includes('schema-registry') || (spec?.replicas ?? 1) > 0 || present.some((entry) => entry.deployment?.metadata?.uid === metadata?.uid)) return []
+  if (
+    !roles.includes('schema-registry') ||
+    (spec?.replicas ?? 1) > 0 ||
+    present.some((entry) => entry.deployment?.metadata?.uid === metadata?.uid)
+  )
+    return []
   const absent = { reason: 'ScaledDown', message: `Deployment ${name} has 0 replicas` }
-  return [{ name, roles, pod: null, container: getTemplateContainer(deployment), statefulSet: null, deployment, absent }]
+  return [
+    { name, roles, pod: null, container: getTemplateContainer(deployment), statefulSet: null, deployment, absent },
+  ]
 }
 
 /** When no broker and no claim of one is left: the brokers that the StatefulSets were declared with. */
@@ -272,7 +383,9 @@ const listLostBrokers = ({ statefulSets, claims }: KubeSnapshot, selectors: Role
   (statefulSets.known && claims.known ? statefulSets.value : []).flatMap((statefulSet): RosterEntry[] => {
     const roles = getTemplateRoles(statefulSet, selectors)
     const declared = roles.includes('broker') ? listOrdinals(statefulSet, getDeclaredReplicas(statefulSet) ?? 0) : []
-    return declared.map((ordinal) => toAbsentEntry(statefulSet, roles, ordinal, describeScaledDown(statefulSet, ordinal, false)))
+    return declared.map((ordinal) =>
+      toAbsentEntry(statefulSet, roles, ordinal, describeScaledDown(statefulSet, ordinal, false)),
+    )
   })
 
 /** Sorted by name. */
@@ -281,10 +394,16 @@ export const buildRoster = (snapshot: KubeSnapshot, selectors: RoleSelectors): r
   const present = snapshot.pods.filter(isNodePod).flatMap((pod): RosterEntry[] => {
     const roles = getRolesOfPod(pod, selectors)
     const [statefulSet, deployment] = [findOwningStatefulSet(pod, snapshot), findOwningDeployment(pod, snapshot)]
-    return roles.length === 0 ? [] : [{ name: getPodName(pod), roles, pod, container: getMainContainer(pod), statefulSet, deployment, absent: null }]
+    return roles.length === 0
+      ? []
+      : [{ name: getPodName(pod), roles, pod, container: getMainContainer(pod), statefulSet, deployment, absent: null }]
   })
-  const absent = valueOr(snapshot.statefulSets, []).flatMap((statefulSet) => listAbsentEntries(statefulSet, snapshot, pods, selectors))
-  const scaledDown = valueOr(snapshot.deployments, []).flatMap((deployment) => listScaledDownRegistry(deployment, present, selectors))
+  const absent = valueOr(snapshot.statefulSets, []).flatMap((statefulSet) =>
+    listAbsentEntries(statefulSet, snapshot, pods, selectors),
+  )
+  const scaledDown = valueOr(snapshot.deployments, []).flatMap((deployment) =>
+    listScaledDownRegistry(deployment, present, selectors),
+  )
   const found = [...present, ...absent, ...scaledDown]
   const lost = found.some(({ roles }) => roles.includes('broker')) ? [] : listLostBrokers(snapshot, selectors)
   return [...found, ...lost].sort((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }))

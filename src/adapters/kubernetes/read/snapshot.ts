@@ -27,7 +27,11 @@ export interface KubeSnapshot {
 }
 
 /** Unknown when the objects cannot be listed, for example for lack of permission. Throws after an abort. */
-const toKnownList = async <T>(signal: AbortSignal, by: string, work: Promise<readonly T[]>): Promise<Known<readonly T[]>> => {
+const toKnownList = async <T>(
+  signal: AbortSignal,
+  by: string,
+  work: Promise<readonly T[]>,
+): Promise<Known<readonly T[]>> => {
   try {
     return known(await work, by)
   } catch (error) {
@@ -38,7 +42,8 @@ const toKnownList = async <T>(signal: AbortSignal, by: string, work: Promise<rea
 
 /** Throws when the pods themselves cannot be listed. */
 export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal): Promise<KubeSnapshot> => {
-  const listOrUnknown = <Resource extends ListableResource>(by: string, resource: Resource) => toKnownList(signal, by, listResources(client, resource, signal))
+  const listOrUnknown = <Resource extends ListableResource>(by: string, resource: Resource) =>
+    toKnownList(signal, by, listResources(client, resource, signal))
   const [pods, statefulSets, deployments, claims, volumes, nodes, budgets] = await Promise.all([
     listResources(client, 'pods', signal),
     listOrUnknown('StatefulSets', 'statefulsets.apps'),
@@ -52,31 +57,53 @@ export const takeKubeSnapshot = async (client: KubeClient, signal: AbortSignal):
 }
 
 /** Events of one object by name (a pod, a claim), oldest first. Kubernetes keeps them for about an hour. */
-export const listObjectEvents = async (client: KubeClient, signal: AbortSignal, name: string): Promise<Known<readonly CoreV1Event[]>> => {
-  const events = await toKnownList(signal, 'Events', listResources(client, 'events', signal, { fieldSelector: `involvedObject.name=${name}` }))
+export const listObjectEvents = async (
+  client: KubeClient,
+  signal: AbortSignal,
+  name: string,
+): Promise<Known<readonly CoreV1Event[]>> => {
+  const events = await toKnownList(
+    signal,
+    'Events',
+    listResources(client, 'events', signal, { fieldSelector: `involvedObject.name=${name}` }),
+  )
   return mapKnown(events, (all) => all.toSorted((a, b) => getEventTime(a) - getEventTime(b)))
 }
 
 /** When the event was last seen; the old and the new event API keep it in different fields. */
 export const getEventTime = (event: CoreV1Event): number =>
-  new Date(event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? 0).getTime()
+  new Date(
+    event.series?.lastObservedTime ?? event.lastTimestamp ?? event.eventTime ?? event.metadata.creationTimestamp ?? 0,
+  ).getTime()
 
-// The events of the namespace. Each is about one object; the API server merges repeated ones and keeps them for about an hour.
+// The events of the namespace. Each is about one object; the API server merges repeated ones and keeps them for about
+// an hour.
 
 const formatEvent = ({ involvedObject, type, reason, message, count, series }: CoreV1Event): string => {
   const times = series?.count ?? count ?? 1
   const object = `${involvedObject.kind ?? 'object'} ${involvedObject.name ?? ''}`
-  return `${type === 'Warning' ? 'Warning: ' : ''}${object}: ${reason ?? ''}: ${(message ?? '').trim()}${times > 1 ? ` (${times} times)` : ''}`
+  return (
+    `${type === 'Warning' ? 'Warning: ' : ''}${object}: ${reason ?? ''}: ` +
+    `${(message ?? '').trim()}${times > 1 ? ` (${times} times)` : ''}`
+  )
 }
 
 /** The node that an event is about: by its pod, or by a volume claim that is named after it. */
-const findEventNode = ({ involvedObject: { kind, name = '' } }: CoreV1Event, nodeNames: readonly string[]): string | null => {
+const findEventNode = (
+  { involvedObject: { kind, name = '' } }: CoreV1Event,
+  nodeNames: readonly string[],
+): string | null => {
   if (kind === 'Pod') return nodeNames.includes(name) ? name : null
   return kind === 'PersistentVolumeClaim' ? (nodeNames.find((node) => name.endsWith(`-${node}`)) ?? null) : null
 }
 
 /** Oldest first. The API cannot filter by time, so kdr reads all events. */
-export const readNamespaceEvents = async (client: KubeClient, since: Instant, nodeNames: readonly string[], signal: AbortSignal) =>
+export const readNamespaceEvents = async (
+  client: KubeClient,
+  since: Instant,
+  nodeNames: readonly string[],
+  signal: AbortSignal,
+) =>
   (await listResources(client, 'events', signal))
     .map((event) => ({ at: getEventTime(event), member: findEventNode(event, nodeNames), what: formatEvent(event) }))
     .filter(({ at }) => at >= since)

@@ -1,6 +1,13 @@
 // Finds the programs that use a cluster, and scales them to 0 and up again: Schema Registry, Connect, and workloads
 // that the operator names or whose settings name an address that leads to the cluster's brokers.
-import { PatchStrategy, setHeaderOptions, type V1Pod, type V1PodSpec, type V1Service, type V2HorizontalPodAutoscaler } from '@kubernetes/client-node'
+import {
+  PatchStrategy,
+  setHeaderOptions,
+  type V1Pod,
+  type V1PodSpec,
+  type V1Service,
+  type V2HorizontalPodAutoscaler,
+} from '@kubernetes/client-node'
 import { errorMessage, hasCode, KdrError } from '../../../errors.ts'
 import { type Known, known } from '../../../model/known.ts'
 import type { ManagingTool } from '../../../model/node.ts'
@@ -10,9 +17,20 @@ import { listDnsTargets } from '../network/dial.ts'
 import { getDeclaredReplicas, getSpecVersion, nullIfNotFound } from '../objects.ts'
 import { detectManager, toOwnerChainLink } from '../read/owners.ts'
 import { hasPodEnded } from '../read/pods.ts'
-import { getPodRoles, getTemplateRoles, type KubeLabels, matchesObjectSelector, type RoleSelectors } from '../read/roster.ts'
+import {
+  getPodRoles,
+  getTemplateRoles,
+  type KubeLabels,
+  matchesObjectSelector,
+  type RoleSelectors,
+} from '../read/roster.ts'
 import { getControllerRef, getResource, listResources } from '../resources.ts'
-import { getWorkloadResource, type KubeWorkloadObject, type KubeWorkloadRef, writeAtSpecVersion } from '../workload-writes.ts'
+import {
+  getWorkloadResource,
+  type KubeWorkloadObject,
+  type KubeWorkloadRef,
+  writeAtSpecVersion,
+} from '../workload-writes.ts'
 import { isClusterWorkload, type ScalableKubeWorkload } from './statefulsets.ts'
 
 // Workloads by the operator's names: `deployment/billing`, with the namespace before it if it is not the cluster's own.
@@ -41,15 +59,25 @@ export const parseWorkloadName = (text: string, defaultNamespace: string): KubeW
   return name === '' || namespace === '' || kind === undefined || more.length > 0 ? null : { namespace, kind, name }
 }
 
-// Finds what would scale a program up again after kdr has scaled it to 0. A HorizontalPodAutoscaler alone does not: it ignores 0.
+// Finds what would scale a program up again after kdr has scaled it to 0. A HorizontalPodAutoscaler alone does not: it
+// ignores 0.
 
 type PodAutoscaler = V2HorizontalPodAutoscaler
 
 /** KEDA itself scales up from 0, and keeps an autoscaler of its own for other numbers. */
-const detectKeda = ({ kind, object }: ScalableKubeWorkload, scalers: readonly PodAutoscaler[], namespace: string): ManagingTool | null => {
+const detectKeda = (
+  { kind, object }: ScalableKubeWorkload,
+  scalers: readonly PodAutoscaler[],
+  namespace: string,
+): ManagingTool | null => {
   for (const { metadata, spec } of scalers) {
     const scaled = metadata?.ownerReferences?.find((each) => each.kind === 'ScaledObject')
-    if (scaled === undefined || spec?.scaleTargetRef.kind !== kind || spec.scaleTargetRef.name !== object.metadata?.name) continue
+    if (
+      scaled === undefined ||
+      spec?.scaleTargetRef.kind !== kind ||
+      spec.scaleTargetRef.name !== object.metadata?.name
+    )
+      continue
     const pause = `kubectl -n ${namespace} annotate scaledobject ${scaled.name} autoscaling.keda.sh/paused=true`
     return { name: `KEDA (ScaledObject ${scaled.name})`, minds: 'spec', instead: pause, pause }
   }
@@ -61,12 +89,24 @@ const detectOperator = ({ object }: ScalableKubeWorkload): ManagingTool | null =
   const owner = getControllerRef(object.metadata)
   if (owner === undefined) return null
   const what = `${owner.kind} ${owner.name}`
-  return { name: `the operator of ${what}`, minds: 'spec', instead: `scale ${what} to 0`, pause: `scale ${what} itself to 0, or stop its operator` }
+  return {
+    name: `the operator of ${what}`,
+    minds: 'spec',
+    instead: `scale ${what} to 0`,
+    pause: `scale ${what} itself to 0, or stop its operator`,
+  }
 }
 
-const findScalingManager = (workload: ScalableKubeWorkload, scalers: readonly PodAutoscaler[], namespace: string): ManagingTool | null => {
+const findScalingManager = (
+  workload: ScalableKubeWorkload,
+  scalers: readonly PodAutoscaler[],
+  namespace: string,
+): ManagingTool | null => {
   const { kind, object } = workload
-  const chain = [{ ...toOwnerChainLink('Pod', object.spec?.template.metadata), name: '<pod>' }, toOwnerChainLink(kind, object.metadata)]
+  const chain = [
+    { ...toOwnerChainLink('Pod', object.spec?.template.metadata), name: '<pod>' },
+    toOwnerChainLink(kind, object.metadata),
+  ]
   return detectKeda(workload, scalers, namespace) ?? detectManager(chain, namespace) ?? detectOperator(workload)
 }
 
@@ -76,14 +116,21 @@ const NON_CLIENT_PORT_PATTERN = /jmx|metric|prom|jolokia|agent|health|http|admin
 
 /** The environment, command and arguments of a pod's containers. */
 const listPodSettings = ({ initContainers = [], containers }: V1PodSpec): readonly string[] =>
-  [...initContainers, ...containers].flatMap(({ env = [], command = [], args = [] }) => [...env.flatMap(({ value }) => value ?? []), ...command, ...args])
+  [...initContainers, ...containers].flatMap(({ env = [], command = [], args = [] }) => [
+    ...env.flatMap(({ value }) => value ?? []),
+    ...command,
+    ...args,
+  ])
 
 const listConfigMapNames = ({ initContainers = [], containers, volumes = [] }: V1PodSpec): readonly string[] => {
   const referenced = [...initContainers, ...containers].flatMap(({ env = [], envFrom = [] }) => [
     ...env.map(({ valueFrom }) => valueFrom?.configMapKeyRef?.name),
     ...envFrom.map(({ configMapRef }) => configMapRef?.name),
   ])
-  const mounted = volumes.flatMap(({ configMap, projected }) => [configMap?.name, ...(projected?.sources ?? []).map((source) => source.configMap?.name)])
+  const mounted = volumes.flatMap(({ configMap, projected }) => [
+    configMap?.name,
+    ...(projected?.sources ?? []).map((source) => source.configMap?.name),
+  ])
   return [...new Set([...referenced, ...mounted].flatMap((name) => name ?? []))]
 }
 
@@ -94,7 +141,9 @@ const isLabelSubset = (part: KubeLabels, whole: KubeLabels): boolean => {
 
 const hasClientPort = ({ spec }: V1Service, port: number): boolean => {
   const ports = spec?.ports ?? []
-  return ports.length === 0 || ports.some((each) => each.port === port && !NON_CLIENT_PORT_PATTERN.test(each.name ?? ''))
+  return (
+    ports.length === 0 || ports.some((each) => each.port === port && !NON_CLIENT_PORT_PATTERN.test(each.name ?? ''))
+  )
 }
 
 interface BrokerPodLabels {
@@ -103,14 +152,18 @@ interface BrokerPodLabels {
   readonly selectors: RoleSelectors
 }
 
-/** The first address of this cluster in a pod's settings; null: none. Reads ConfigMaps only if the pod names no address. */
+/**
+ * The first address of this cluster in a pod's settings; null: none. Reads ConfigMaps only if the pod names no address.
+ */
 const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPodLabels, signal: AbortSignal) => {
   const { namespace } = client
   const services = new Map<string, Promise<boolean>>()
   const isBrokerService = async (name: string, port: number): Promise<boolean> => {
     const service = await nullIfNotFound(getResource(client, 'services', name, signal))
     const selector = service?.spec?.selector ?? {}
-    const ours = labels.some((each) => isLabelSubset(selector, each)) || getPodRoles(selector, undefined, selectors).includes('broker')
+    const ours =
+      labels.some((each) => isLabelSubset(selector, each)) ||
+      getPodRoles(selector, undefined, selectors).includes('broker')
     return service !== null && ours && hasClientPort(service, port)
   }
   const isClusterAddress = async (host: string, port: number): Promise<boolean> => {
@@ -127,7 +180,13 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
   const findAddress = async (texts: readonly string[]): Promise<string | null> => {
     const found = new Set(texts.flatMap((text) => Array.from(text.matchAll(ADDRESS_PATTERN), ([address]) => address)))
     for (const address of found)
-      if (await isClusterAddress(address.slice(0, address.lastIndexOf(':')), Number(address.slice(address.lastIndexOf(':') + 1)))) return address
+      if (
+        await isClusterAddress(
+          address.slice(0, address.lastIndexOf(':')),
+          Number(address.slice(address.lastIndexOf(':') + 1)),
+        )
+      )
+        return address
     return null
   }
   return async (spec: V1PodSpec): Promise<string | null> => {
@@ -176,9 +235,14 @@ const readNamespaceWorkloads = async (client: KubeClient, signal: AbortSignal): 
 }
 
 /** After scaling to 0, pods still run for their grace period and may write: those count, too. */
-const countActivePods = ({ object: { metadata, spec, status } }: ScalableKubeWorkload, pods: readonly V1Pod[]): Known<number> => {
+const countActivePods = (
+  { object: { metadata, spec, status } }: ScalableKubeWorkload,
+  pods: readonly V1Pod[],
+): Known<number> => {
   if ((spec?.replicas ?? 1) === 0) {
-    const left = pods.filter((pod) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}) && !hasPodEnded(pod))
+    const left = pods.filter(
+      (pod) => matchesObjectSelector(spec?.selector, pod.metadata?.labels ?? {}) && !hasPodEnded(pod),
+    )
     return known(left.length, 'Pods')
   }
   const isCurrent = (status?.observedGeneration ?? 0) >= (metadata?.generation ?? 0)
@@ -197,7 +261,10 @@ const toApplication = (
   ready: countActivePods(workload, pods),
   held: getHeldReplicas(workload.object),
   because,
-  owner: known(findScalingManager(workload, scalers, client.namespace), 'labels, annotations, owner references and autoscalers'),
+  owner: known(
+    findScalingManager(workload, scalers, client.namespace),
+    'labels, annotations, owner references and autoscalers',
+  ),
 })
 
 const SERVICE_ROLES = ['schema-registry', 'connect'] as const
@@ -208,8 +275,13 @@ const findNamedWorkloads = async (own: NamespaceWorkloads, named: readonly strin
     const name = parseWorkloadName(text, own.client.namespace)
     return name === null ? [] : [{ ...name, text }]
   })
-  const others = [...new Set(parsed.map(({ namespace }) => namespace))].filter((namespace) => namespace !== own.client.namespace)
-  const spaces = [own, ...(await Promise.all(others.map((namespace) => readNamespaceWorkloads({ ...own.client, namespace }, signal))))]
+  const others = [...new Set(parsed.map(({ namespace }) => namespace))].filter(
+    (namespace) => namespace !== own.client.namespace,
+  )
+  const spaces = [
+    own,
+    ...(await Promise.all(others.map((namespace) => readNamespaceWorkloads({ ...own.client, namespace }, signal)))),
+  ]
   return new Map(
     parsed.flatMap(({ namespace, kind, name, text }) => {
       const space = spaces.find(({ client }) => client.namespace === namespace)
@@ -231,20 +303,30 @@ export const listKubeApplications = async (
   const brokers = own.all.filter(({ object }) => getTemplateRoles(object, selectors).includes('broker'))
   const labels = brokers.map(({ object }) => object.spec?.template.metadata?.labels ?? {})
   const findAddress = createAddressFinder(client, { labels, selectors }, signal)
-  const found = own.all.filter((each) => !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each))
-  const findServiceRole = ({ object }: ScalableKubeWorkload) => SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
+  const found = own.all.filter(
+    (each) => !given.has(each) && !isClusterWorkload(each.object, selectors) && !isSwitchedOff(each),
+  )
+  const findServiceRole = ({ object }: ScalableKubeWorkload) =>
+    SERVICE_ROLES.find((role) => getTemplateRoles(object, selectors).includes(role))
   const others = found.map(async (workload): Promise<readonly KafkaApplication[]> => {
     // In the form that `kubectl get` takes.
     const name = `${workload.kind.toLowerCase()}/${workload.object.metadata?.name ?? ''}`
     const role = findServiceRole(workload)
     if (role !== undefined) return [toApplication(own, workload, { name, role, because: 'it keeps its data in Kafka' })]
-    if (getHeldReplicas(workload.object) !== null) return [toApplication(own, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
+    if (getHeldReplicas(workload.object) !== null)
+      return [toApplication(own, workload, { name, role: 'application', because: 'kdr has scaled it to 0' })]
     const spec = workload.object.spec?.template.spec
     const address = named.length > 0 || spec === undefined ? null : await findAddress(spec)
-    return address === null ? [] : [toApplication(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
+    return address === null
+      ? []
+      : [toApplication(own, workload, { name, role: 'application', because: `its settings name ${address}` })]
   })
   const chosen = [...given].map(([workload, { space, name }]) =>
-    toApplication(space, workload, { name, role: findServiceRole(workload) ?? 'application', because: 'the configuration names it' }),
+    toApplication(space, workload, {
+      name,
+      role: findServiceRole(workload) ?? 'application',
+      because: 'the configuration names it',
+    }),
   )
   return [...chosen, ...(await Promise.all(others)).flat()]
 }
@@ -254,32 +336,67 @@ export const listKubeApplications = async (
 type KubeApplicationRef = Pick<KafkaApplication, 'name' | 'version'>
 
 /** Returns null where there is nothing to write. An annotation with null is removed. */
-export type KubeScaleChange = (now: KubeWorkloadObject) => { readonly replicas: number; readonly annotations: Readonly<Record<string, string | null>> } | null
+export type KubeScaleChange = (
+  now: KubeWorkloadObject,
+) => { readonly replicas: number; readonly annotations: Readonly<Record<string, string | null>> } | null
 
 /** Throws `workload-changed`. */
-export const scaleAndAnnotate = async (client: KubeClient, workload: KubeWorkloadRef, change: KubeScaleChange, signal: AbortSignal): Promise<void> => {
+export const scaleAndAnnotate = async (
+  client: KubeClient,
+  workload: KubeWorkloadRef,
+  change: KubeScaleChange,
+  signal: AbortSignal,
+): Promise<void> => {
   const { apps, namespace } = client
   const { kind, name } = workload
   await writeAtSpecVersion(client, workload, signal, async (resourceVersion, now) => {
     const desired = change(now)
     if (desired === null) return
-    const body = { metadata: { resourceVersion, annotations: desired.annotations }, spec: { replicas: desired.replicas } }
+    const body = {
+      metadata: { resourceVersion, annotations: desired.annotations },
+      spec: { replicas: desired.replicas },
+    }
     const params = { name, namespace, body, fieldManager: KDR_FIELD_MANAGER }
-    await client.call<unknown>(signal, { verb: 'patch', resource: getWorkloadResource(workload), name, namespace }, (options) => {
-      const merging = setHeaderOptions('Content-Type', PatchStrategy.MergePatch, options)
-      return kind === 'StatefulSet' ? apps.patchNamespacedStatefulSet(params, merging) : apps.patchNamespacedDeployment(params, merging)
-    })
+    await client.call<unknown>(
+      signal,
+      { verb: 'patch', resource: getWorkloadResource(workload), name, namespace },
+      (options) => {
+        const merging = setHeaderOptions('Content-Type', PatchStrategy.MergePatch, options)
+        return kind === 'StatefulSet'
+          ? apps.patchNamespacedStatefulSet(params, merging)
+          : apps.patchNamespacedDeployment(params, merging)
+      },
+    )
   })
 }
 
-const scaleApplication = async (client: KubeClient, { name, version }: KubeApplicationRef, change: KubeScaleChange, signal: AbortSignal): Promise<void> => {
+const scaleApplication = async (
+  client: KubeClient,
+  { name, version }: KubeApplicationRef,
+  change: KubeScaleChange,
+  signal: AbortSignal,
+): Promise<void> => {
   const found = parseWorkloadName(name, client.namespace)
-  if (found === null) throw new KdrError(`${name} is not the name of a Deployment or StatefulSet`, { code: 'no-such-application', exit: 'usage' })
+  if (found === null)
+    throw new KdrError(`${name} is not the name of a Deployment or StatefulSet`, {
+      code: 'no-such-application',
+      exit: 'usage',
+    })
   try {
-    await scaleAndAnnotate({ ...client, namespace: found.namespace }, { kind: found.kind, name: found.name, version }, change, signal)
+    await scaleAndAnnotate(
+      { ...client, namespace: found.namespace },
+      { kind: found.kind, name: found.name, version },
+      change,
+      signal,
+    )
   } catch (error) {
     if (!hasCode(error, 'workload-changed')) throw error
-    throw new KdrError(errorMessage(error), { code: 'application-changed', exit: 'refused', hint: 'Look again: run the same command', cause: error })
+    throw new KdrError(errorMessage(error), {
+      code: 'application-changed',
+      exit: 'refused',
+      hint: 'Look again: run the same command',
+      cause: error,
+    })
   }
 }
 
@@ -289,8 +406,16 @@ const holdAtZero: KubeScaleChange = (now) => {
   return count === 0 ? null : { replicas: 0, annotations: { [HELD_REPLICAS_ANNOTATION]: String(count) } }
 }
 
-export const holdKubeApplication = (client: KubeClient, application: KubeApplicationRef, signal: AbortSignal): Promise<void> =>
-  scaleApplication(client, application, holdAtZero, signal)
+export const holdKubeApplication = (
+  client: KubeClient,
+  application: KubeApplicationRef,
+  signal: AbortSignal,
+): Promise<void> => scaleApplication(client, application, holdAtZero, signal)
 
-export const releaseKubeApplication = (client: KubeClient, application: KubeApplicationRef, replicas: number, signal: AbortSignal): Promise<void> =>
+export const releaseKubeApplication = (
+  client: KubeClient,
+  application: KubeApplicationRef,
+  replicas: number,
+  signal: AbortSignal,
+): Promise<void> =>
   scaleApplication(client, application, () => ({ replicas, annotations: { [HELD_REPLICAS_ANNOTATION]: null } }), signal)

@@ -25,8 +25,9 @@ import { getHeldReplicas, HELD_REPLICAS_ANNOTATION } from './applications.ts'
 import { badDeploymentError } from './manifests.ts'
 import { isClusterWorkload } from './statefulsets.ts'
 
-// The patch that `kubectl apply` sends for an object that exists. It sets what the manifest says, removes what only the last applied
-// manifest said, and keeps what others have added. The API server's OpenAPI document says which lists are merged, and by which key.
+// The patch that `kubectl apply` sends for an object that exists. It sets what the manifest says, removes what only the
+// last applied manifest said, and keeps what others have added. The API server's OpenAPI document says which lists are
+// merged, and by which key.
 
 interface OpenApiSchema {
   readonly $ref?: string
@@ -56,11 +57,17 @@ interface OpenApiField {
 
 const resolveSchema = ({ schema, openApi }: OpenApiField): OpenApiSchema => {
   const reference = schema.$ref ?? schema.allOf?.[0]?.$ref
-  return reference === undefined ? schema : (openApi.components?.schemas?.[reference.slice(reference.lastIndexOf('/') + 1)] ?? {})
+  return reference === undefined
+    ? schema
+    : (openApi.components?.schemas?.[reference.slice(reference.lastIndexOf('/') + 1)] ?? {})
 }
 
-const getPropertyField = (field: OpenApiField, key: string): OpenApiField => ({ ...field, schema: resolveSchema(field).properties?.[key] ?? {} })
-const hasStrategy = ({ schema }: OpenApiField, strategy: string): boolean => schema['x-kubernetes-patch-strategy']?.split(',').includes(strategy) === true
+const getPropertyField = (field: OpenApiField, key: string): OpenApiField => ({
+  ...field,
+  schema: resolveSchema(field).properties?.[key] ?? {},
+})
+const hasStrategy = ({ schema }: OpenApiField, strategy: string): boolean =>
+  schema['x-kubernetes-patch-strategy']?.split(',').includes(strategy) === true
 
 interface ThreeWayVersions<T> {
   /** The manifest that was applied last; undefined: it did not have this field. */
@@ -70,17 +77,23 @@ interface ThreeWayVersions<T> {
 }
 
 const isEmpty = (object: KubeJsonObject): boolean => Object.keys(object).length === 0
-const getOwnValue = (object: KubeJsonObject, key: string): unknown => (Object.hasOwn(object, key) ? object[key] : undefined)
+const getOwnValue = (object: KubeJsonObject, key: string): unknown =>
+  Object.hasOwn(object, key) ? object[key] : undefined
 
 /** A field with the value null is a field that is not set. */
 const removeNulls = <T>(value: T): T => {
   if (Array.isArray(value)) return value.map(removeNulls) as T
   if (!isKubeJsonObject(value)) return value
-  return Object.fromEntries(Object.entries(value).flatMap(([key, each]) => (each === null ? [] : [[key, removeNulls(each)]]))) as T
+  return Object.fromEntries(
+    Object.entries(value).flatMap(([key, each]) => (each === null ? [] : [[key, removeNulls(each)]])),
+  ) as T
 }
 
 /** A merged list of plain values, such as finalizers. */
-const buildValuesPatch = (name: string, { last, desired, live }: ThreeWayVersions<readonly unknown[]>): KubeJsonObject => {
+const buildValuesPatch = (
+  name: string,
+  { last, desired, live }: ThreeWayVersions<readonly unknown[]>,
+): KubeJsonObject => {
   const added = desired.filter((each) => !live.includes(each))
   const removed = (Array.isArray(last) ? last : []).filter((each) => !desired.includes(each) && live.includes(each))
   if (added.length + removed.length === 0) return {}
@@ -104,22 +117,36 @@ const buildItemsPatch = (
   const itemField = { ...field, schema: field.schema.items ?? {} }
   const changed = desired.flatMap((item, at) => {
     const repeats = desiredKeys.slice(0, at).filter((each) => each === item[key]).length
-    const [lastItem, liveItem] = [lastItems, live].map((items) => items.filter((each) => each[key] === item[key])[repeats])
+    const [lastItem, liveItem] = [lastItems, live].map(
+      (items) => items.filter((each) => each[key] === item[key])[repeats],
+    )
     if (liveItem === undefined) return [removeNulls(item)]
-    const patch = buildMappingPatch({ last: lastItem, desired: item, live: liveItem }, itemField, hasStrategy(field, 'retainKeys'))
+    const patch = buildMappingPatch(
+      { last: lastItem, desired: item, live: liveItem },
+      itemField,
+      hasStrategy(field, 'retainKeys'),
+    )
     return isEmpty(patch) ? [] : [{ [key]: item[key], ...patch }]
   })
   const removed = keysOf(lastItems).filter((each) => !desiredKeys.includes(each) && liveKeys.includes(each))
   const isInOrder = toKubectlJson(liveKeys.filter((each) => desiredKeys.includes(each))) === toKubectlJson(desiredKeys)
   if (changed.length + removed.length === 0 && isInOrder) return {}
   // A patch cannot tell two items with one key apart, such as one port for TCP and UDP, and would mix them up.
-  if ([desiredKeys, liveKeys].some((keys) => new Set(keys).size < keys.length)) return { [name]: [...removeNulls(desired), { $patch: 'replace' }] }
+  if ([desiredKeys, liveKeys].some((keys) => new Set(keys).size < keys.length))
+    return { [name]: [...removeNulls(desired), { $patch: 'replace' }] }
   const items = [...changed, ...removed.map((each) => ({ [key]: each, $patch: 'delete' }))]
-  return { [`$setElementOrder/${name}`]: desiredKeys.map((each) => ({ [key]: each })), ...(items.length === 0 ? {} : { [name]: items }) }
+  return {
+    [`$setElementOrder/${name}`]: desiredKeys.map((each) => ({ [key]: each })),
+    ...(items.length === 0 ? {} : { [name]: items }),
+  }
 }
 
 /** The entries that one field adds to the patch of its mapping. */
-const buildFieldPatch = (name: string, { last, desired, live }: ThreeWayVersions<unknown>, field: OpenApiField): KubeJsonObject => {
+const buildFieldPatch = (
+  name: string,
+  { last, desired, live }: ThreeWayVersions<unknown>,
+  field: OpenApiField,
+): KubeJsonObject => {
   if (desired === null || desired === undefined) return live === undefined ? {} : { [name]: null }
   if (isKubeJsonObject(desired) && isKubeJsonObject(live) && !hasStrategy(field, 'replace')) {
     const patch = buildMappingPatch({ last, desired, live }, field, hasStrategy(field, 'retainKeys'))
@@ -134,54 +161,91 @@ const buildFieldPatch = (name: string, { last, desired, live }: ThreeWayVersions
   return toKubectlJson(value) === toKubectlJson(live) ? {} : { [name]: value }
 }
 
-/** `retainKeys`: the fields exclude each other, as the sources of a volume do, so those that the manifest lacks are removed. */
-const buildMappingPatch = ({ last, desired, live }: ThreeWayVersions<KubeJsonObject>, field: OpenApiField, retainKeys: boolean): KubeJsonObject => {
+/**
+ * `retainKeys`: the fields exclude each other, as the sources of a volume do, so those that the manifest lacks are
+ * removed.
+ */
+const buildMappingPatch = (
+  { last, desired, live }: ThreeWayVersions<KubeJsonObject>,
+  field: OpenApiField,
+  retainKeys: boolean,
+): KubeJsonObject => {
   const before = isKubeJsonObject(last) ? last : {}
   const entries = Object.keys({ ...before, ...desired }).flatMap((name) => {
-    const versions = { last: getOwnValue(before, name), desired: getOwnValue(desired, name), live: getOwnValue(live, name) }
+    const versions = {
+      last: getOwnValue(before, name),
+      desired: getOwnValue(desired, name),
+      live: getOwnValue(live, name),
+    }
     return Object.entries(buildFieldPatch(name, versions, getPropertyField(field, name)))
   })
   const kept = Object.keys(desired).filter((name) => desired[name] !== null)
-  const retains = retainKeys && kept.length > 0 && (entries.length > 0 || Object.keys(live).some((name) => !kept.includes(name)))
+  const retains =
+    retainKeys && kept.length > 0 && (entries.length > 0 || Object.keys(live).some((name) => !kept.includes(name)))
   return { ...Object.fromEntries(entries), ...(retains ? { $retainKeys: kept.sort() } : {}) }
 }
 
 const openApiCache = new WeakMap<KubeClient['config'], Map<string, Promise<OpenApiDocument>>>()
 
-/** Read once: a document has up to 2 MB. It is empty where the API server has none (before Kubernetes 1.24) or does not show it. */
+/**
+ * Read once: a document has up to 2 MB. It is empty where the API server has none (before Kubernetes 1.24) or does not
+ * show it.
+ */
 const readOpenApi = (client: KubeClient, apiVersion: string, signal: AbortSignal): Promise<OpenApiDocument> => {
   const cache = openApiCache.get(client.config) ?? new Map<string, Promise<OpenApiDocument>>()
   openApiCache.set(client.config, cache)
   const action = { verb: 'get', resource: `the schemas of ${apiVersion}`, namespace: null }
   const document =
     cache.get(apiVersion) ??
-    client.request<OpenApiDocument>(signal, action, { method: 'GET', path: `/openapi/v3${buildApiPath(apiVersion)}` }).catch((error: unknown) => {
-      if (hasCode(error, 'not-found', 'forbidden')) return {}
-      cache.delete(apiVersion)
-      throw error
-    })
+    client
+      .request<OpenApiDocument>(signal, action, { method: 'GET', path: `/openapi/v3${buildApiPath(apiVersion)}` })
+      .catch((error: unknown) => {
+        if (hasCode(error, 'not-found', 'forbidden')) return {}
+        cache.delete(apiVersion)
+        throw error
+      })
   cache.set(apiVersion, document)
   return document
 }
 
-/** null: nothing to change. A custom resource, and a kind without a schema, gets a JSON merge patch, which replaces each list. */
-const buildThreeWayPatch = async (client: KubeClient, versions: ThreeWayVersions<KubeManifest>, signal: AbortSignal): Promise<KubePatch | null> => {
+/**
+ * null: nothing to change. A custom resource, and a kind without a schema, gets a JSON merge patch, which replaces each
+ * list.
+ */
+const buildThreeWayPatch = async (
+  client: KubeClient,
+  versions: ThreeWayVersions<KubeManifest>,
+  signal: AbortSignal,
+): Promise<KubePatch | null> => {
   const { last, desired, live } = versions
   const openApi = await readOpenApi(client, desired.apiVersion, signal)
   const isStrategic = Object.values(openApi.paths ?? {}).some(
     ({ patch }) =>
-      patch?.['x-kubernetes-group-version-kind']?.kind === desired.kind && patch.requestBody?.content?.['application/strategic-merge-patch+json'] !== undefined,
+      patch?.['x-kubernetes-group-version-kind']?.kind === desired.kind &&
+      patch.requestBody?.content?.['application/strategic-merge-patch+json'] !== undefined,
   )
   const schemas = isStrategic ? Object.values(openApi.components?.schemas ?? {}) : []
-  const schema = schemas.find((each) => each['x-kubernetes-group-version-kind']?.some(({ kind }) => kind === desired.kind))
-  const body = buildMappingPatch({ last, desired: { ...desired }, live: { ...live } }, { schema: schema ?? {}, openApi }, false)
+  const schema = schemas.find((each) =>
+    each['x-kubernetes-group-version-kind']?.some(({ kind }) => kind === desired.kind),
+  )
+  const body = buildMappingPatch(
+    { last, desired: { ...desired }, live: { ...live } },
+    { schema: schema ?? {}, openApi },
+    false,
+  )
   if (isEmpty(body)) return null
   return { type: schema === undefined ? 'merge-patch+json' : 'strategic-merge-patch+json', body }
 }
 
 /** null: the object does not exist, or not even its kind. */
-export const readLiveObject = async (client: KubeClient, manifest: KubeManifest, signal: AbortSignal): Promise<KubeManifest | null> =>
-  (await findApiResource(client, manifest, signal)) === null ? null : nullIfNotFound(readKubeObject(client, manifest, signal))
+export const readLiveObject = async (
+  client: KubeClient,
+  manifest: KubeManifest,
+  signal: AbortSignal,
+): Promise<KubeManifest | null> =>
+  (await findApiResource(client, manifest, signal)) === null
+    ? null
+    : nullIfNotFound(readKubeObject(client, manifest, signal))
 
 interface ScalableManifest extends KubeManifest {
   readonly spec?: { readonly replicas?: number }
@@ -191,20 +255,41 @@ interface ScalableManifest extends KubeManifest {
  * Applying a manifest must not start programs that use the cluster: existing ones keep their scale, and
  * new ones start at 0. kdr scales them up later.
  */
-export const keepScaledDown = (manifest: KubeManifest, live: KubeManifest | null, selectors: RoleSelectors): KubeManifest => {
+export const keepScaledDown = (
+  manifest: KubeManifest,
+  live: KubeManifest | null,
+  selectors: RoleSelectors,
+): KubeManifest => {
   if (manifest.kind !== 'Deployment' && manifest.kind !== 'StatefulSet') return manifest
   if (isClusterWorkload(manifest as V1Deployment | V1StatefulSet, selectors)) return manifest
   const desired: ScalableManifest = manifest
   const held = live === null ? (desired.spec?.replicas ?? 1) : getHeldReplicas(live)
   const replicas = live === null ? 0 : ((live as ScalableManifest).spec?.replicas ?? 1)
-  const annotations = { ...desired.metadata.annotations, ...(held === null || held === 0 ? {} : { [HELD_REPLICAS_ANNOTATION]: String(held) }) }
-  const scaledDown: ScalableManifest = { ...desired, metadata: { ...desired.metadata, annotations }, spec: { ...desired.spec, replicas } }
+  const annotations = {
+    ...desired.metadata.annotations,
+    ...(held === null || held === 0 ? {} : { [HELD_REPLICAS_ANNOTATION]: String(held) }),
+  }
+  const scaledDown: ScalableManifest = {
+    ...desired,
+    metadata: { ...desired.metadata, annotations },
+    spec: { ...desired.spec, replicas },
+  }
   return scaledDown
 }
 
 /** Written by the API server and by controllers, not by people. */
-export const SERVER_METADATA_FIELDS = ['uid', 'resourceVersion', 'generation', 'creationTimestamp', 'managedFields', 'selfLink']
-/** A manifest that was saved with `kubectl get` has these. They describe the lost object, and Kubernetes sets them again. */
+export const SERVER_METADATA_FIELDS = [
+  'uid',
+  'resourceVersion',
+  'generation',
+  'creationTimestamp',
+  'managedFields',
+  'selfLink',
+]
+/**
+ * A manifest that was saved with `kubectl get` has these. They describe the lost object, and Kubernetes sets them
+ * again.
+ */
 const SERVER_FIELDS = [...SERVER_METADATA_FIELDS, 'deletionTimestamp', 'deletionGracePeriodSeconds']
 const SERVER_ANNOTATIONS = [LAST_APPLIED_ANNOTATION, 'deployment.kubernetes.io/revision']
 
@@ -214,7 +299,10 @@ const omitKeys = (object: unknown, keys: readonly string[]): KubeJsonObject =>
 const removeServerFields = <T extends { readonly metadata?: unknown }>(object: T, namespaced: boolean): T => {
   const metadata = omitKeys(object.metadata, namespaced ? SERVER_FIELDS : [...SERVER_FIELDS, 'namespace'])
   // kubectl reads an annotation without a value as empty text.
-  const annotations = Object.entries(omitKeys(metadata['annotations'], SERVER_ANNOTATIONS)).map(([key, value]) => [key, value ?? ''])
+  const annotations = Object.entries(omitKeys(metadata['annotations'], SERVER_ANNOTATIONS)).map(([key, value]) => [
+    key,
+    value ?? '',
+  ])
   return { ...object, metadata: { ...metadata, annotations: Object.fromEntries(annotations) } }
 }
 
@@ -227,7 +315,12 @@ interface KubeApplyInput {
   readonly live: KubeManifest | null
 }
 
-const createOrPatch = async (client: KubeClient, { manifest, desired, live }: KubeApplyInput, dryRun: boolean, signal: AbortSignal): Promise<KubeManifest> => {
+const createOrPatch = async (
+  client: KubeClient,
+  { manifest, desired, live }: KubeApplyInput,
+  dryRun: boolean,
+  signal: AbortSignal,
+): Promise<KubeManifest> => {
   const namespaced = (await findApiResource(client, manifest, signal))?.namespaced ?? true
   const object = addLastApplied(removeServerFields(desired, namespaced), removeServerFields(manifest, namespaced))
   const options = { dryRun, strict: true }
@@ -239,31 +332,48 @@ const createOrPatch = async (client: KubeClient, { manifest, desired, live }: Ku
 
 /** null: the error is not about the manifest. */
 const toManifestError = ({ kind, metadata }: KubeManifest, error: KdrError): KdrError | null => {
-  const refused = (why: string, hint: string) => badDeploymentError(`${kind} ${metadata.name} cannot be applied: ${why}`, hint)
-  if (error.code === 'unknown-kind') return refused(error.message, 'install its CustomResourceDefinition, or correct its apiVersion')
+  const refused = (why: string, hint: string) =>
+    badDeploymentError(`${kind} ${metadata.name} cannot be applied: ${why}`, hint)
+  if (error.code === 'unknown-kind')
+    return refused(error.message, 'install its CustomResourceDefinition, or correct its apiVersion')
   if (error.code !== 'invalid' && getKubeStatusBody(error)?.['code'] !== 400) return null
   // The API server quotes the whole patched object, with its secrets.
   const why = error.message.replace(/Invalid value: "(?:map\[|\{).*[\]}]": /s, '')
   const remove = `kubectl -n ${metadata.namespace} delete ${kind.toLowerCase()} ${metadata.name}`
   const isImmutable = kind === 'StatefulSet' && why.includes('updates to statefulset spec')
-  return refused(why, isImmutable ? `if it already exists and all its data is lost: ${remove}; then kdr creates it` : 'repair the manifest')
+  return refused(
+    why,
+    isImmutable
+      ? `if it already exists and all its data is lost: ${remove}; then kdr creates it`
+      : 'repair the manifest',
+  )
 }
 
 /**
  * Returns the object as the API server would store it; with `dryRun`, it stores nothing. Throws
  * `bad-deployment` (exit usage) where the API server refuses the manifest.
  */
-export const applyLikeKubectl = async (client: KubeClient, input: KubeApplyInput, dryRun: boolean, signal: AbortSignal): Promise<KubeManifest> => {
+export const applyLikeKubectl = async (
+  client: KubeClient,
+  input: KubeApplyInput,
+  dryRun: boolean,
+  signal: AbortSignal,
+): Promise<KubeManifest> => {
   try {
     return await createOrPatch(client, input, dryRun, signal)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     // A controller has created the object meanwhile, as it does with the ServiceAccount of a new namespace.
-    const live = error.code === 'conflict' && input.live === null ? await readLiveObject(client, input.manifest, signal) : null
+    const live =
+      error.code === 'conflict' && input.live === null ? await readLiveObject(client, input.manifest, signal) : null
     if (live !== null) return applyLikeKubectl(client, { ...input, live }, dryRun, signal)
     throw toManifestError(input.manifest, error) ?? error
   }
 }
 
-/** kdr's own Role may not change namespaces. The cluster's namespace exists already, so the rebuild continues without its manifest. */
-export const isForbiddenNamespace = ({ kind }: KubeManifest, error: unknown): boolean => kind === 'Namespace' && hasCode(error, 'forbidden')
+/**
+ * kdr's own Role may not change namespaces. The cluster's namespace exists already, so the rebuild continues without
+ * its manifest.
+ */
+export const isForbiddenNamespace = ({ kind }: KubeManifest, error: unknown): boolean =>
+  kind === 'Namespace' && hasCode(error, 'forbidden')

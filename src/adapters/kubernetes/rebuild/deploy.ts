@@ -42,27 +42,46 @@ const VOLUMES_SOURCE = 'PersistentVolumes'
 /** Keeps the claim's name on the volume, so that no other claim gets it; the StatefulSet creates that claim again. */
 const formatRebindCommand = ({ metadata, spec }: V1PersistentVolume): string => {
   const kept = spec?.persistentVolumeReclaimPolicy === 'Retain' ? '' : '"persistentVolumeReclaimPolicy":"Retain",'
-  return `kubectl patch pv ${metadata?.name} --type merge -p '{"spec":{${kept}"claimRef":{"uid":null,"resourceVersion":null}}}'`
+  return (
+    `kubectl patch pv ${metadata?.name} --type merge -p ` +
+    `'{"spec":{${kept}"claimRef":{"uid":null,"resourceVersion":null}}}'`
+  )
 }
 
 const toLooseVolume = (volume: V1PersistentVolume, isOurs: boolean): UnusedVolume => {
   const { metadata, spec, status } = volume
   const claim = spec?.claimRef?.name
-  const what = status?.phase === 'Available' ? `Available, and kept for volume claim ${claim}` : `${status?.phase}, formerly of volume claim ${claim}`
+  const what =
+    status?.phase === 'Available'
+      ? `Available, and kept for volume claim ${claim}`
+      : `${status?.phase}, formerly of volume claim ${claim}`
   return {
     name: metadata?.name ?? '',
     what,
     state: isOurs
       ? known('intact', VOLUMES_SOURCE)
-      : unknown(`no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`, VOLUMES_SOURCE),
+      : unknown(
+          `no StatefulSet is left to show whether volume claim ${claim} belonged to this cluster`,
+          VOLUMES_SOURCE,
+        ),
     giveBack: formatRebindCommand(volume),
   }
 }
 
 /** Throws `forbidden` where kdr may not list volumes. */
-export const listUnboundVolumes = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal): Promise<readonly UnusedVolume[]> => {
-  const [statefulSets, volumes] = await Promise.all([listClusterStatefulSets(client, selectors, signal), listResources(client, 'persistentvolumes', signal)])
-  const unbound = volumes.filter(({ spec, status }) => UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.namespace === client.namespace)
+export const listUnboundVolumes = async (
+  client: KubeClient,
+  selectors: RoleSelectors,
+  signal: AbortSignal,
+): Promise<readonly UnusedVolume[]> => {
+  const [statefulSets, volumes] = await Promise.all([
+    listClusterStatefulSets(client, selectors, signal),
+    listResources(client, 'persistentvolumes', signal),
+  ])
+  const unbound = volumes.filter(
+    ({ spec, status }) =>
+      UNBOUND_PHASES.includes(status?.phase ?? '') && spec?.claimRef?.namespace === client.namespace,
+  )
   return unbound.flatMap((volume) => {
     const claim = volume.spec?.claimRef?.name ?? ''
     const isOurs = statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, claim))
@@ -72,29 +91,52 @@ export const listUnboundVolumes = async (client: KubeClient, selectors: RoleSele
 
 // Keeps old brokers out of a new cluster: they would not find their topics there, and would delete the last copies.
 
-const oldDataError = (message: string, hint: string): KdrError => new KdrError(message, { code: 'old-data', exit: 'refused', hint })
+const oldDataError = (message: string, hint: string): KdrError =>
+  new KdrError(message, { code: 'old-data', exit: 'refused', hint })
 
-const refuseOldVolume = ({ name }: ClusterNode, { state, backing, path }: NodeVolume, lost: readonly string[], namespace: string): void => {
+const refuseOldVolume = (
+  { name }: ClusterNode,
+  { state, backing, path }: NodeVolume,
+  lost: readonly string[],
+  namespace: string,
+): void => {
   const claim = backing?.claim ?? path
-  if (state.known && state.value === 'intact') throw oldDataError(`volume claim ${claim} of ${name} holds data`, 'kdr diagnose shows how to keep the data')
+  if (state.known && state.value === 'intact')
+    throw oldDataError(`volume claim ${claim} of ${name} holds data`, 'kdr diagnose shows how to keep the data')
   if (state.known || backing?.phase !== 'Bound') return
   const remove = `kubectl -n ${namespace} delete pvc ${claim}`
   throw oldDataError(
     `volume claim ${claim} of ${name} still has its volume, which may hold data: ${state.why}`,
     lost.includes(name)
-      ? `kdr deletes no volume claim that has a volume. If its data is lost for good: ${remove}; then run the same command again`
+      ? `kdr deletes no volume claim that has a volume. If its data is lost for good: ${remove}; ` +
+          'then run the same command again'
       : 'kdr diagnose shows how to keep the data',
   )
 }
 
 /** Throws `old-data`, exit refused, because a claim that is created again may take such a volume. */
-const refuseUnboundVolumes = async ({ client, selectors }: KubeRebuildContext, lost: readonly string[], signal: AbortSignal): Promise<void> => {
-  const loose = (await listUnboundVolumes(client, selectors, signal)).find(({ name, state }) => state.known || !lost.includes(name))
-  if (loose !== undefined) throw oldDataError(`volume ${loose.name} may hold data: ${loose.what}`, `give the volume back to its claim: ${loose.giveBack}`)
+const refuseUnboundVolumes = async (
+  { client, selectors }: KubeRebuildContext,
+  lost: readonly string[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const loose = (await listUnboundVolumes(client, selectors, signal)).find(
+    ({ name, state }) => state.known || !lost.includes(name),
+  )
+  if (loose !== undefined)
+    throw oldDataError(
+      `volume ${loose.name} may hold data: ${loose.what}`,
+      `give the volume back to its claim: ${loose.giveBack}`,
+    )
 }
 
 /** `lost`: nodes and volumes that the operator has called lost for good. Throws `old-data`, exit refused. */
-const refuseOldData = async ({ client, selectors }: KubeRebuildContext, inspector: PodInspector, lost: readonly string[], signal: AbortSignal) => {
+const refuseOldData = async (
+  { client, selectors }: KubeRebuildContext,
+  inspector: PodInspector,
+  lost: readonly string[],
+  signal: AbortSignal,
+) => {
   const { members } = await readPodNodes(client, inspector, selectors, signal)
   const stopped = members.filter(({ state }) => !state.known || state.value !== 'running')
   for (const node of stopped) for (const volume of node.volumes) refuseOldVolume(node, volume, lost, client.namespace)
@@ -104,15 +146,29 @@ const POLL_INTERVAL_MS = seconds(1)
 const NEW_KIND_TIMEOUT_MS = seconds(60)
 
 /** `mark` null removes it. Without `replicas`, the StatefulSet keeps its scale. */
-const writeRebuildMark = (client: KubeClient, statefulSet: V1StatefulSet, mark: string | null, signal: AbortSignal, replicas?: number): Promise<void> => {
-  const change: KubeScaleChange = (now) => ({ replicas: replicas ?? now.spec?.replicas ?? 1, annotations: { [REBUILD_ANNOTATION]: mark } })
+const writeRebuildMark = (
+  client: KubeClient,
+  statefulSet: V1StatefulSet,
+  mark: string | null,
+  signal: AbortSignal,
+  replicas?: number,
+): Promise<void> => {
+  const change: KubeScaleChange = (now) => ({
+    replicas: replicas ?? now.spec?.replicas ?? 1,
+    annotations: { [REBUILD_ANNOTATION]: mark },
+  })
   return scaleAndAnnotate(client, toWorkloadRef('StatefulSet', statefulSet), change, signal)
 }
 
-const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean => (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
+const isStatefulSetReady = ({ spec, status }: V1StatefulSet): boolean =>
+  (status?.readyReplicas ?? 0) >= (spec?.replicas ?? 1)
 
 /** Adds new claims to the marks: StatefulSets create their claims one after another, while pods become ready. */
-const updateRebuildMarks = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
+const updateRebuildMarks = async (
+  client: KubeClient,
+  statefulSets: readonly V1StatefulSet[],
+  signal: AbortSignal,
+): Promise<void> => {
   const claims = await listStatefulSetClaims(client, statefulSets, signal)
   for (const statefulSet of statefulSets.filter((each) => hasRebuildMark(each) && isRebuildMarkStale(each, claims)))
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal)
@@ -131,7 +187,8 @@ const waitForStatefulSets = async (
     const unready = statefulSets.filter((statefulSet) => predicate(statefulSet) && !isStatefulSetReady(statefulSet))
     if (unready.length === 0) return true
     const { items } = await listResourcePage(client, 'pods', signal)
-    const isUnready = ({ metadata }: V1Pod) => unready.some(({ spec }) => matchesObjectSelector(spec?.selector, metadata?.labels ?? {}))
+    const isUnready = ({ metadata }: V1Pod) =>
+      unready.some(({ spec }) => matchesObjectSelector(spec?.selector, metadata?.labels ?? {}))
     for (const pod of items.filter(isUnready)) {
       const failure = await findPodStartFailure(client, pod, signal)
       if (failure !== null) throw failure
@@ -144,21 +201,46 @@ const waitForStatefulSets = async (
 }
 
 /** Writes the mark together with the manifest that starts the pods. */
-const applyWithMark = async ({ client, selectors }: KubeRebuildContext, manifest: KubeManifest, signal: AbortSignal): Promise<void> => {
+const applyWithMark = async (
+  { client, selectors }: KubeRebuildContext,
+  manifest: KubeManifest,
+  signal: AbortSignal,
+): Promise<void> => {
   const live = await readLiveObject(client, manifest, signal)
   const desired = keepScaledDown(manifest, live, selectors)
   if (manifest.kind !== 'StatefulSet' || !isClusterWorkload(manifest as V1StatefulSet, selectors))
     return void (await applyLikeKubectl(client, { manifest, desired, live }, false, signal))
-  const mark = formatRebuildMark(manifest as V1StatefulSet, await listStatefulSetClaims(client, [manifest as V1StatefulSet], signal), Date.now())
+  const mark = formatRebuildMark(
+    manifest as V1StatefulSet,
+    await listStatefulSetClaims(client, [manifest as V1StatefulSet], signal),
+    Date.now(),
+  )
   const annotations = { ...desired.metadata.annotations, [REBUILD_ANNOTATION]: mark }
-  await applyLikeKubectl(client, { manifest, desired: { ...desired, metadata: { ...desired.metadata, annotations } }, live }, false, signal)
+  await applyLikeKubectl(
+    client,
+    { manifest, desired: { ...desired, metadata: { ...desired.metadata, annotations } }, live },
+    false,
+    signal,
+  )
 }
 
-/** The API server serves a kind a moment after its CustomResourceDefinition was applied. If it never does, `applyLikeKubectl` says so. */
+/**
+ * The API server serves a kind a moment after its CustomResourceDefinition was applied. If it never does,
+ * `applyLikeKubectl` says so.
+ */
 const waitForKindServed = (client: KubeClient, manifest: KubeManifest, signal: AbortSignal): Promise<unknown> =>
-  poll(systemClock, () => findApiResource(client, manifest, signal), { until: Boolean, every: POLL_INTERVAL_MS, timeout: NEW_KIND_TIMEOUT_MS, signal })
+  poll(systemClock, () => findApiResource(client, manifest, signal), {
+    until: Boolean,
+    every: POLL_INTERVAL_MS,
+    timeout: NEW_KIND_TIMEOUT_MS,
+    signal,
+  })
 
-const applyAndScale = async (context: KubeRebuildContext, { manifests, statefulSets }: KubeRebuildSource, signal: AbortSignal): Promise<void> => {
+const applyAndScale = async (
+  context: KubeRebuildContext,
+  { manifests, statefulSets }: KubeRebuildSource,
+  signal: AbortSignal,
+): Promise<void> => {
   const { client } = context
   for (const manifest of manifests) {
     await waitForKindServed(client, manifest, signal)
@@ -172,12 +254,20 @@ const applyAndScale = async (context: KubeRebuildContext, { manifests, statefulS
     await writeRebuildMark(client, statefulSet, formatRebuildMark(statefulSet, claims, Date.now()), signal, replicas)
 }
 
-const splitQuorumFromBrokers = (parts: KubeRebuildSource, selectors: RoleSelectors): Record<'first' | 'brokers', KubeRebuildSource> => {
-  const isLater = (statefulSet: V1StatefulSet) => isClusterWorkload(statefulSet, selectors) && !isQuorumStatefulSet(statefulSet, selectors)
+const splitQuorumFromBrokers = (
+  parts: KubeRebuildSource,
+  selectors: RoleSelectors,
+): Record<'first' | 'brokers', KubeRebuildSource> => {
+  const isLater = (statefulSet: V1StatefulSet) =>
+    isClusterWorkload(statefulSet, selectors) && !isQuorumStatefulSet(statefulSet, selectors)
   const later = (manifest: KubeManifest) => manifest.kind === 'StatefulSet' && isLater(manifest as V1StatefulSet)
   const laterSet = ({ statefulSet }: StatefulSetScale) => isLater(statefulSet)
   return {
-    first: { ...parts, manifests: parts.manifests.filter((each) => !later(each)), statefulSets: parts.statefulSets.filter((each) => !laterSet(each)) },
+    first: {
+      ...parts,
+      manifests: parts.manifests.filter((each) => !later(each)),
+      statefulSets: parts.statefulSets.filter((each) => !laterSet(each)),
+    },
     brokers: { ...parts, manifests: parts.manifests.filter(later), statefulSets: parts.statefulSets.filter(laterSet) },
   }
 }
@@ -201,13 +291,15 @@ export const deployKubeCluster = async (
   await refuseUnboundVolumes(context, lost, signal)
   if (plan.begun !== true) await refuseOldData(context, inspector, lost, signal)
   const existing = await listClusterStatefulSets(client, selectors, signal)
-  for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost)) await deleteLostClaim(client, claim, signal)
+  for (const claim of (await listStatefulSetClaims(client, existing, signal)).filter(isClaimLost))
+    await deleteLostClaim(client, claim, signal)
   const { first, brokers } = splitQuorumFromBrokers(plan.parts, selectors)
   await applyAndScale(context, first, signal)
   await waitForStatefulSets(context, (statefulSet) => isQuorumStatefulSet(statefulSet, selectors), registered, signal)
   await applyAndScale(context, brokers, signal)
   await waitForStatefulSets(context, () => true, registered, signal)
-  if (registered !== undefined) await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
+  if (registered !== undefined)
+    await poll(systemClock, () => registered(), { until: Boolean, every: POLL_INTERVAL_MS, signal })
   for (const statefulSet of (await listClusterStatefulSets(client, selectors, signal)).filter(hasRebuildMark))
     await writeRebuildMark(client, statefulSet, null, signal)
 }

@@ -6,9 +6,9 @@ import { errorMessage, KdrError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { isKubeJsonObject, type KubeJsonObject, type KubeManifest } from '../objects.ts'
 
-// Reads YAML and JSON as kubectl does. Its YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<` merges, but dates
-// and `1:30` stay text (resolve.go and decode.go of go-yaml v2). js-yaml parses, because it accepts the loose indentation that kubectl
-// accepts and the package `yaml` refuses.
+// Reads YAML and JSON as kubectl does. Its YAML is neither version 1.1 nor 1.2: `0755` is octal, `no` is false and `<<`
+// merges, but dates and `1:30` stay text (resolve.go and decode.go of go-yaml v2). js-yaml parses, because it accepts
+// the loose indentation that kubectl accepts and the package `yaml` refuses.
 
 const YAML_KEYWORDS = new Map<string, boolean | null>([
   ...'y Y yes Yes YES true True TRUE on On ON'.split(' ').map((word) => [word, true] as const),
@@ -37,7 +37,10 @@ const parsePlainScalar = (text: string): unknown => {
   return parseInteger(digits) ?? (FLOAT_PATTERN.test(digits) && Number.isFinite(Number(digits)) ? Number(digits) : text)
 }
 
-/** Stands for `<<`, with a number after it so that a mapping keeps each one in its place. No YAML file contains this character. */
+/**
+ * Stands for `<<`, with a number after it so that a mapping keeps each one in its place. No YAML file contains this
+ * character.
+ */
 const MERGE_KEY_MARKER = '\0<<'
 let mergeKeyCount = 0
 
@@ -52,16 +55,24 @@ const isNumber = (value: unknown): boolean => typeof value === 'number' || typeo
 
 const KUBECTL_YAML_SCHEMA = FAILSAFE_SCHEMA.extend({
   implicit: [
-    new Type('!plain', { kind: 'scalar', construct: (text) => (text === '<<' ? `${MERGE_KEY_MARKER}${mergeKeyCount++}` : parsePlainScalar(text ?? '')) }),
+    new Type('!plain', {
+      kind: 'scalar',
+      construct: (text) => (text === '<<' ? `${MERGE_KEY_MARKER}${mergeKeyCount++}` : parsePlainScalar(text ?? '')),
+    }),
   ],
   explicit: [
     createTaggedType('null', (value) => value === null),
     createTaggedType('bool', (value) => typeof value === 'boolean'),
     createTaggedType('int', (value) => typeof value === 'bigint' || Number.isInteger(value)),
     createTaggedType('float', isNumber),
-    new Type('tag:yaml.org,2002:binary', { kind: 'scalar', construct: (text) => Buffer.from(text ?? '', 'base64').toString() }),
+    new Type('tag:yaml.org,2002:binary', {
+      kind: 'scalar',
+      construct: (text) => Buffer.from(text ?? '', 'base64').toString(),
+    }),
     // kubectl ignores every other tag.
-    ...(['scalar', 'sequence', 'mapping'] as const).map((kind) => new Type('', { kind, multi: true, construct: (value) => value ?? '' })),
+    ...(['scalar', 'sequence', 'mapping'] as const).map(
+      (kind) => new Type('', { kind, multi: true, construct: (value) => value ?? '' }),
+    ),
   ],
 })
 
@@ -69,7 +80,10 @@ const KUBECTL_YAML_SCHEMA = FAILSAFE_SCHEMA.extend({
 const MAX_VALUES = 5_000_000
 const MAX_DEPTH = 500
 
-/** Copies aliases and resolves merge keys. As in kubectl, `<<` overwrites the keys above it, and the first mapping of its list wins. */
+/**
+ * Copies aliases and resolves merge keys. As in kubectl, `<<` overwrites the keys above it, and the first mapping of
+ * its list wins.
+ */
 const expandAliases = (document: unknown): unknown => {
   let values = 0
   const mergedEntries = (sources: unknown): (readonly [string, unknown])[] => {
@@ -84,11 +98,17 @@ const expandAliases = (document: unknown): unknown => {
     if (typeof value === 'string') return value.startsWith(MERGE_KEY_MARKER) ? '<<' : value
     if (Array.isArray(value)) return value.map((each) => copy(each, depth + 1))
     if (!isKubeJsonObject(value)) return value
-    if (Object.hasOwn(value, String({}))) throw new Error('a key is itself a mapping, as in a template with {{ }} that was not rendered')
+    if (Object.hasOwn(value, String({})))
+      throw new Error('a key is itself a mapping, as in a template with {{ }} that was not rendered')
     const own = Object.entries(value).map(([key, each]) => [key, copy(each, depth + 1)] as const)
     // JavaScript moves keys that are numbers to the front. They count as written below `<<`, where people write them.
     const numbered = own.filter(([key]) => /^\d+$/.test(key))
-    return Object.fromEntries([...own.flatMap(([key, each]) => (key.startsWith(MERGE_KEY_MARKER) ? mergedEntries(each) : [[key, each] as const])), ...numbered])
+    return Object.fromEntries([
+      ...own.flatMap(([key, each]) =>
+        key.startsWith(MERGE_KEY_MARKER) ? mergedEntries(each) : [[key, each] as const],
+      ),
+      ...numbered,
+    ])
   }
   return copy(document, 0)
 }
@@ -97,7 +117,8 @@ const expandAliases = (document: unknown): unknown => {
 const decodeText = (bytes: Buffer): string => {
   const mark = bytes.subarray(0, 2).toString('hex')
   if (mark === 'fffe') return new TextDecoder('utf-16le').decode(bytes)
-  if (mark === 'feff') return new TextDecoder('utf-16le').decode(Buffer.from(bytes.subarray(0, bytes.length & ~1)).swap16())
+  if (mark === 'feff')
+    return new TextDecoder('utf-16le').decode(Buffer.from(bytes.subarray(0, bytes.length & ~1)).swap16())
   return new TextDecoder().decode(bytes)
 }
 
@@ -113,7 +134,9 @@ const splitJsonDocuments = (text: string): readonly string[] => {
   return starts.map((start, at) => text.slice(start, starts[at + 1]))
 }
 
-/** Every document that is not empty. Throws an Error that names the line but does not quote it: it may contain a secret. */
+/**
+ * Every document that is not empty. Throws an Error that names the line but does not quote it: it may contain a secret.
+ */
 export const parseKubectlYaml = (bytes: Buffer): readonly unknown[] => {
   // Files that were joined with `---` each keep their byte order mark.
   const text = decodeText(bytes).replaceAll(/^(---.*\r?\n)\ufeff/gm, '$1')
@@ -143,11 +166,13 @@ const RENDER_COMMANDS: Readonly<Record<string, (folder: string) => string>> = {
 }
 
 const listManifestFiles = (path: string): readonly string[] => {
-  if (!existsSync(path)) throw badDeploymentError(`${path} does not exist`, 'name existing files or folders: --deployment PATH')
+  if (!existsSync(path))
+    throw badDeploymentError(`${path} does not exist`, 'name existing files or folders: --deployment PATH')
   if (!statSync(path).isDirectory()) return [path]
   const names = readdirSync(path).sort()
   const renderCommand = names.map((name) => RENDER_COMMANDS[name]).find((each) => each !== undefined)
-  if (renderCommand !== undefined) throw badDeploymentError(`${path} must be rendered first`, `${renderCommand(path)}, then --deployment kafka.yaml`)
+  if (renderCommand !== undefined)
+    throw badDeploymentError(`${path} must be rendered first`, `${renderCommand(path)}, then --deployment kafka.yaml`)
   return names
     .filter((name) => /\.(?:ya?ml|json)$/.test(name))
     .map((name) => join(path, name))
@@ -156,10 +181,14 @@ const listManifestFiles = (path: string): readonly string[] => {
 
 const isNonEmptyString = (value: unknown): value is string => typeof value === 'string' && value !== ''
 
-/** Throws an Error. A list is whatever has `items`, not whatever is called …List; the items of a ServiceList need not name their kind. */
+/**
+ * Throws an Error. A list is whatever has `items`, not whatever is called …List; the items of a ServiceList need not
+ * name their kind.
+ */
 const extractManifests = (value: unknown, location: string): readonly KubeManifest[] => {
   const { apiVersion, kind, metadata, items } = isKubeJsonObject(value) ? value : ({} as KubeJsonObject)
-  if (!isNonEmptyString(apiVersion) || !isNonEmptyString(kind)) throw new Error(`${location} lacks its apiVersion or kind`)
+  if (!isNonEmptyString(apiVersion) || !isNonEmptyString(kind))
+    throw new Error(`${location} lacks its apiVersion or kind`)
   if (items === null) return []
   if (Array.isArray(items)) {
     const inherited = kind === 'List' ? {} : { apiVersion, kind: kind.replace(/List$/, '') }
@@ -167,15 +196,22 @@ const extractManifests = (value: unknown, location: string): readonly KubeManife
   }
   const { name, namespace = null } = isKubeJsonObject(metadata) ? metadata : ({} as KubeJsonObject)
   if (!isNonEmptyString(name)) throw new Error(`the ${kind} in ${location} lacks its name, or the name needs quotes`)
-  if (namespace !== null && typeof namespace !== 'string') throw new Error(`the namespace of ${kind} ${name} needs quotes`)
+  if (namespace !== null && typeof namespace !== 'string')
+    throw new Error(`the namespace of ${kind} ${name} needs quotes`)
   return [value as KubeManifest]
 }
 
 const readManifestFile = (file: string): readonly KubeManifest[] => {
   try {
-    return parseKubectlYaml(readFileSync(file)).flatMap((document, at) => extractManifests(document, `document ${at + 1}`))
+    return parseKubectlYaml(readFileSync(file)).flatMap((document, at) =>
+      extractManifests(document, `document ${at + 1}`),
+    )
   } catch (error) {
-    throw badDeploymentError(`${file} is not a Kubernetes manifest: ${errorMessage(error)}`, 'name the manifests that the cluster was deployed with', error)
+    throw badDeploymentError(
+      `${file} is not a Kubernetes manifest: ${errorMessage(error)}`,
+      'name the manifests that the cluster was deployed with',
+      error,
+    )
   }
 }
 
@@ -185,19 +221,26 @@ const APPLY_STAGES = [
   ['PriorityClass', 'ServiceAccount', 'ClusterRole', 'Role'],
 ]
 
-/** Groups in the order to apply them: an object needs only objects of earlier groups. Each group keeps the order of the files. */
+/**
+ * Groups in the order to apply them: an object needs only objects of earlier groups. Each group keeps the order of the
+ * files.
+ */
 export const groupByApplyStage = (manifests: readonly KubeManifest[]): readonly (readonly KubeManifest[])[] => [
   ...APPLY_STAGES.map((kinds) => manifests.filter(({ kind }) => kinds.includes(kind))),
   manifests.filter(({ kind }) => !APPLY_STAGES.flat().includes(kind)),
 ]
 
-const getObjectKey = ({ apiVersion, kind, metadata }: KubeManifest): string => [apiVersion.split('/').at(-2), kind, metadata.namespace, metadata.name].join(' ')
+const getObjectKey = ({ apiVersion, kind, metadata }: KubeManifest): string =>
+  [apiVersion.split('/').at(-2), kind, metadata.namespace, metadata.name].join(' ')
 
 /** In the order to apply them. Of two manifests for one object, the last one counts. Throws `bad-deployment`. */
 export const readKubeManifests = (paths: readonly string[], namespace: string): readonly KubeManifest[] => {
   const read = paths
     .flatMap(listManifestFiles)
     .flatMap(readManifestFile)
-    .map((object) => ({ ...object, metadata: { ...object.metadata, namespace: object.metadata.namespace || namespace } }))
+    .map((object) => ({
+      ...object,
+      metadata: { ...object.metadata, namespace: object.metadata.namespace || namespace },
+    }))
   return groupByApplyStage([...new Map(read.map((manifest) => [getObjectKey(manifest), manifest])).values()]).flat()
 }

@@ -4,10 +4,22 @@ import type { V1StatefulSet } from '@kubernetes/client-node'
 import { compact } from '../../../collections.ts'
 import type { DeploymentChange, DeploymentPlan } from '../../../model/rebuild.ts'
 import type { KubeClient } from '../client.ts'
-import { isKubeJsonObject, type KubeJsonObject, type KubeManifest, LAST_APPLIED_ANNOTATION, toKubectlJson } from '../objects.ts'
+import {
+  isKubeJsonObject,
+  type KubeJsonObject,
+  type KubeManifest,
+  LAST_APPLIED_ANNOTATION,
+  toKubectlJson,
+} from '../objects.ts'
 import { getRolesOfPod, type RoleSelectors } from '../read/roster.ts'
 import { getControllerRef, listResourcePage } from '../resources.ts'
-import { applyLikeKubectl, isForbiddenNamespace, keepScaledDown, readLiveObject, SERVER_METADATA_FIELDS } from './apply.ts'
+import {
+  applyLikeKubectl,
+  isForbiddenNamespace,
+  keepScaledDown,
+  readLiveObject,
+  SERVER_METADATA_FIELDS,
+} from './apply.ts'
 import { badDeploymentError, groupByApplyStage, readKubeManifests } from './manifests.ts'
 import {
   hasRebuildMark,
@@ -33,12 +45,15 @@ const HIDDEN_VALUE = '(hidden)'
 const EMPTY_MAPPING = '{}'
 
 /** Items with a name are compared by that name, so that a new item at the front does not change all others. */
-const getItemKey = (value: unknown, at: number): string => (isKubeJsonObject(value) && typeof value['name'] === 'string' ? value['name'] : String(at))
+const getItemKey = (value: unknown, at: number): string =>
+  isKubeJsonObject(value) && typeof value['name'] === 'string' ? value['name'] : String(at)
 
 const flattenSettings = (value: unknown, path: string): readonly (readonly [string, string])[] => {
-  if (Array.isArray(value)) return value.flatMap((each, at) => flattenSettings(each, `${path}[${getItemKey(each, at)}]`))
+  if (Array.isArray(value))
+    return value.flatMap((each, at) => flattenSettings(each, `${path}[${getItemKey(each, at)}]`))
   if (isKubeJsonObject(value) && Object.keys(value).length === 0) return [[path, EMPTY_MAPPING]]
-  if (isKubeJsonObject(value)) return Object.entries(value).flatMap(([key, each]) => flattenSettings(each, path === '' ? key : `${path}.${key}`))
+  if (isKubeJsonObject(value))
+    return Object.entries(value).flatMap(([key, each]) => flattenSettings(each, path === '' ? key : `${path}.${key}`))
   if (value === null || value === undefined) return []
   const lines = String(value).trimEnd().split('\n')
   return lines.length === 1 ? [[path, String(value)]] : lines.map((line, at) => [`${path} line ${at + 1}`, line])
@@ -56,7 +71,9 @@ const getUserMetadata = ({ annotations, ...metadata }: KubeJsonObject): KubeJson
 /** Converts to JSON and back, so that dates and numbers look the same on both sides. */
 const toSettingsMap = (object: unknown): ReadonlyMap<string, string> => {
   const { status: _, metadata, ...rest } = JSON.parse(JSON.stringify(object)) as KubeJsonObject
-  return new Map(flattenSettings({ ...rest, metadata: getUserMetadata(isKubeJsonObject(metadata) ? metadata : {}) }, ''))
+  return new Map(
+    flattenSettings({ ...rest, metadata: getUserMetadata(isKubeJsonObject(metadata) ? metadata : {}) }, ''),
+  )
 }
 
 /** Empty: no difference. */
@@ -64,7 +81,8 @@ export const diffKubeObjects = (before: unknown, after: unknown): readonly strin
   const [old, now] = [toSettingsMap(before), toSettingsMap(after)]
   const isSecret = old.get('kind') === 'Secret'
   const formatSetting = (path: string, value: string): string => {
-    const hides = SECRET_PATTERN.test(path) || SECRET_PATTERN.test(value) || (isSecret && /^(?:data|stringData)\b/.test(path))
+    const hides =
+      SECRET_PATTERN.test(path) || SECRET_PATTERN.test(value) || (isSecret && /^(?:data|stringData)\b/.test(path))
     return `${path}: ${hides ? HIDDEN_VALUE : value}`
   }
   const paths = [...new Set([...old.keys(), ...now.keys()])]
@@ -73,7 +91,10 @@ export const diffKubeObjects = (before: unknown, after: unknown): readonly strin
     if (was === is) return []
     // The lines of its fields show that a mapping was filled or emptied.
     if ((was ?? is) === EMPTY_MAPPING && paths.some((other) => other.startsWith(`${path}.`))) return []
-    return compact([was !== undefined && `- ${formatSetting(path, was)}`, is !== undefined && `+ ${formatSetting(path, is)}`])
+    return compact([
+      was !== undefined && `- ${formatSetting(path, was)}`,
+      is !== undefined && `+ ${formatSetting(path, is)}`,
+    ])
   })
 }
 
@@ -90,12 +111,16 @@ export interface KubeRebuildSource {
 }
 
 const isClusterManifest = (manifest: KubeManifest, { client, selectors }: KubeRebuildContext): boolean =>
-  manifest.kind === 'StatefulSet' && manifest.metadata.namespace === client.namespace && isClusterWorkload(manifest as V1StatefulSet, selectors)
+  manifest.kind === 'StatefulSet' &&
+  manifest.metadata.namespace === client.namespace &&
+  isClusterWorkload(manifest as V1StatefulSet, selectors)
 
 /** Whether there are brokers without a StatefulSet: then an operator has created them, and kdr has nothing to do. */
 const hasOperatorBrokers = async ({ client, selectors }: KubeRebuildContext, signal: AbortSignal): Promise<boolean> => {
   const { items } = await listResourcePage(client, 'pods', signal)
-  return items.some((pod) => getControllerRef(pod.metadata)?.kind !== 'StatefulSet' && getRolesOfPod(pod, selectors).includes('broker'))
+  return items.some(
+    (pod) => getControllerRef(pod.metadata)?.kind !== 'StatefulSet' && getRolesOfPod(pod, selectors).includes('broker'),
+  )
 }
 
 /** Throws `bad-deployment`, `no-deployment`, both exit usage. */
@@ -106,22 +131,35 @@ const resolveRebuildSource = async (
   signal: AbortSignal,
 ): Promise<KubeRebuildSource> => {
   const { namespace } = context.client
-  if (files.length === 0 && (await hasOperatorBrokers(context, signal))) return { source: 'their operator', manifests: [], statefulSets: [] }
+  if (files.length === 0 && (await hasOperatorBrokers(context, signal)))
+    return { source: 'their operator', manifests: [], statefulSets: [] }
   if (files.length === 0)
-    return { source: `the StatefulSets of namespace ${namespace}`, manifests: [], statefulSets: planStatefulSetScales(existing, context.selectors, namespace) }
+    return {
+      source: `the StatefulSets of namespace ${namespace}`,
+      manifests: [],
+      statefulSets: planStatefulSetScales(existing, context.selectors, namespace),
+    }
   const manifests = readKubeManifests(files, namespace)
-  if (manifests.some((each) => isClusterManifest(each, context))) return { source: files.join(', '), manifests, statefulSets: [] }
+  if (manifests.some((each) => isClusterManifest(each, context)))
+    return { source: files.join(', '), manifests, statefulSets: [] }
   throw badDeploymentError(
     `${files.join(', ')} has no StatefulSet of brokers for namespace ${namespace}`,
-    'name the manifests of the cluster. If an operator creates its pods, apply its custom resources by hand, then run the same command again: kdr restores into the empty cluster',
+    'name the manifests of the cluster. If an operator creates its pods, apply its custom resources by hand, ' +
+      'then run the same command again: kdr restores into the empty cluster',
   )
 }
 
 /** The same before, during and after a rebuild: it covers the desired state, not the progress. */
 const computeDigest = ({ manifests, statefulSets }: KubeRebuildSource): string => {
-  const desired = statefulSets.map(({ statefulSet, replicas }) => [statefulSet.metadata?.name, replicas, statefulSet.spec?.template])
+  const desired = statefulSets.map(({ statefulSet, replicas }) => [
+    statefulSet.metadata?.name,
+    replicas,
+    statefulSet.spec?.template,
+  ])
   return createHash('sha256')
-    .update(JSON.stringify([manifests, desired], (_, value) => (typeof value === 'bigint' ? toKubectlJson(value) : value)))
+    .update(
+      JSON.stringify([manifests, desired], (_, value) => (typeof value === 'bigint' ? toKubectlJson(value) : value)),
+    )
     .digest('hex')
 }
 
@@ -160,7 +198,10 @@ interface PlannedManifest {
   readonly isSkipped?: true
 }
 
-/** `earlier`: what is applied before. A dry run cannot judge an object whose namespace, definition or role is still to come. */
+/**
+ * `earlier`: what is applied before. A dry run cannot judge an object whose namespace, definition or role is still to
+ * come.
+ */
 const planManifest = async (
   { client, selectors }: KubeRebuildContext,
   manifest: KubeManifest,
@@ -173,13 +214,22 @@ const planManifest = async (
     change?.change === 'create' || (change !== null && other.kind === 'CustomResourceDefinition')
   if (earlier.some((other) => isPending(other) && dependsOn(manifest, other.manifest)))
     return { manifest, change: { what, change: live === null ? 'create' : 'change', diff: [] } }
-  const result = await applyLikeKubectl(client, { manifest, desired: keepScaledDown(manifest, live, selectors), live }, true, signal)
+  const result = await applyLikeKubectl(
+    client,
+    { manifest, desired: keepScaledDown(manifest, live, selectors), live },
+    true,
+    signal,
+  )
   if (live === null) return { manifest, change: { what, change: 'create', diff: [] } }
   const diff = diffKubeObjects(live, result).map((line) => `${line.slice(0, 2)}${what} ${line.slice(2)}`)
   return { manifest, change: diff.length === 0 ? null : { what, change: 'change', diff } }
 }
 
-const planManifests = async (context: KubeRebuildContext, manifests: readonly KubeManifest[], signal: AbortSignal): Promise<readonly PlannedManifest[]> => {
+const planManifests = async (
+  context: KubeRebuildContext,
+  manifests: readonly KubeManifest[],
+  signal: AbortSignal,
+): Promise<readonly PlannedManifest[]> => {
   const planAll = (some: readonly KubeManifest[], earlier: readonly PlannedManifest[]) =>
     Promise.all(
       some.map((manifest) =>
@@ -197,7 +247,9 @@ const planManifests = async (context: KubeRebuildContext, manifests: readonly Ku
 const planScaling = ({ statefulSet, replicas }: StatefulSetScale): readonly DeploymentChange[] => {
   const now = statefulSet.spec?.replicas ?? 1
   const what = `StatefulSet ${statefulSet.metadata?.name}`
-  return now === replicas ? [] : [{ what, change: 'change', diff: [`- ${what} spec.replicas: ${now}`, `+ ${what} spec.replicas: ${replicas}`] }]
+  return now === replicas
+    ? []
+    : [{ what, change: 'change', diff: [`- ${what} spec.replicas: ${now}`, `+ ${what} spec.replicas: ${replicas}`] }]
 }
 
 export const planKubeRebuild = async (
@@ -207,19 +259,42 @@ export const planKubeRebuild = async (
 ): Promise<DeploymentPlan & { readonly parts: KubeRebuildSource }> => {
   const existing = await listClusterStatefulSets(context.client, context.selectors, signal)
   const parts = await resolveRebuildSource(context, files, existing, signal)
-  const created = parts.manifests.filter((each) => isClusterManifest(each, context) && !existing.some(({ metadata }) => metadata?.name === each.metadata.name))
+  const created = parts.manifests.filter(
+    (each) =>
+      isClusterManifest(each, context) && !existing.some(({ metadata }) => metadata?.name === each.metadata.name),
+  )
   await refuseOrphanedClaims(context.client, created as readonly V1StatefulSet[], signal)
   const claims = await listStatefulSetClaims(context.client, existing, signal)
-  const lost = claims
-    .filter(isClaimLost)
-    .map(({ metadata }): DeploymentChange => ({ what: `volume claim ${metadata?.name}, whose volume is gone`, change: 'create', diff: [] }))
+  const lost = claims.filter(isClaimLost).map(
+    ({ metadata }): DeploymentChange => ({
+      what: `volume claim ${metadata?.name}, whose volume is gone`,
+      change: 'create',
+      diff: [],
+    }),
+  )
   const applied = await planManifests(context, parts.manifests, signal)
-  const skipped = applied.filter(({ isSkipped }) => isSkipped).map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
-  const changes = [...lost, ...applied.flatMap(({ change }) => change ?? []), ...parts.statefulSets.flatMap(planScaling)]
-  const begun = isRebuildResumable(existing, claims, (statefulSet) => isQuorumStatefulSet(statefulSet, context.selectors), Date.now())
+  const skipped = applied
+    .filter(({ isSkipped }) => isSkipped)
+    .map(({ manifest }) => `${manifest.kind} ${manifest.metadata.name}, which kdr may not change`)
+  const changes = [
+    ...lost,
+    ...applied.flatMap(({ change }) => change ?? []),
+    ...parts.statefulSets.flatMap(planScaling),
+  ]
+  const begun = isRebuildResumable(
+    existing,
+    claims,
+    (statefulSet) => isQuorumStatefulSet(statefulSet, context.selectors),
+    Date.now(),
+  )
   const marked = existing.filter(hasRebuildMark).map(({ metadata }) => metadata?.name)
-  // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new cluster's.
-  const end: DeploymentChange = { what: `StatefulSet ${marked.join(', ')}: note that every broker is registered`, change: 'change', diff: [] }
+  // kdr was stopped before it saw the brokers registered: until it sees them, the data on the disks counts as the new
+  // cluster's.
+  const end: DeploymentChange = {
+    what: `StatefulSet ${marked.join(', ')}: note that every broker is registered`,
+    change: 'change',
+    diff: [],
+  }
   return {
     source: parts.source,
     digest: computeDigest(parts),

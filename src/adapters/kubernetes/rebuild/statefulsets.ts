@@ -29,8 +29,14 @@ export const isQuorumStatefulSet = (statefulSet: V1StatefulSet, selectors: RoleS
   getTemplateRoles(statefulSet, selectors).some((role) => role === 'controller' || role === 'zookeeper')
 
 /** StatefulSets of the cluster itself, sorted by name. */
-export const listClusterStatefulSets = async (client: KubeClient, selectors: RoleSelectors, signal: AbortSignal): Promise<readonly V1StatefulSet[]> =>
-  (await listResources(client, 'statefulsets.apps', signal)).filter((statefulSet) => isClusterWorkload(statefulSet, selectors))
+export const listClusterStatefulSets = async (
+  client: KubeClient,
+  selectors: RoleSelectors,
+  signal: AbortSignal,
+): Promise<readonly V1StatefulSet[]> =>
+  (await listResources(client, 'statefulsets.apps', signal)).filter((statefulSet) =>
+    isClusterWorkload(statefulSet, selectors),
+  )
 
 // Without manifests, a cluster is rebuilt from its StatefulSets, which outlive their pods and claims.
 
@@ -39,7 +45,9 @@ export interface StatefulSetScale {
   readonly replicas: number
 }
 
-/** The nodes of a quorum name each other in their settings, even while their StatefulSet is scaled to 0. null: unknown. */
+/**
+ * The nodes of a quorum name each other in their settings, even while their StatefulSet is scaled to 0. null: unknown.
+ */
 const inferReplicas = (statefulSet: V1StatefulSet): number | null => {
   const { first, replicas } = getOrdinalRange(statefulSet)
   if (replicas > 0) return replicas
@@ -51,23 +59,37 @@ const noDeploymentError = (message: string, namespace: string): KdrError =>
   new KdrError(message, {
     code: 'no-deployment',
     exit: 'usage',
-    hint: `name the manifests of the cluster: --deployment PATH; for a Helm chart, write them with helm -n ${namespace} get manifest RELEASE > kafka.yaml`,
+    hint:
+      'name the manifests of the cluster: --deployment PATH; ' +
+      `for a Helm chart, write them with helm -n ${namespace} get manifest RELEASE > kafka.yaml`,
   })
 
 /** An operator owns this StatefulSet, and only that operator may scale it. */
 const isOperatorOwned = ({ metadata }: V1StatefulSet): boolean => getControllerRef(metadata) !== undefined
 
 /** Throws `no-deployment` (exit usage) where no StatefulSet is left, or where the number of its pods is unknown. */
-export const planStatefulSetScales = (statefulSets: readonly V1StatefulSet[], selectors: RoleSelectors, namespace: string): readonly StatefulSetScale[] => {
+export const planStatefulSetScales = (
+  statefulSets: readonly V1StatefulSet[],
+  selectors: RoleSelectors,
+  namespace: string,
+): readonly StatefulSetScale[] => {
   const counted = statefulSets
     .filter((statefulSet) => !isOperatorOwned(statefulSet))
-    .map((statefulSet) => ({ statefulSet, replicas: inferReplicas(statefulSet), roles: getTemplateRoles(statefulSet, selectors) }))
-  if (!counted.some(({ roles }) => roles.includes('broker'))) throw noDeploymentError(`namespace ${namespace} has no StatefulSet of brokers`, namespace)
+    .map((statefulSet) => ({
+      statefulSet,
+      replicas: inferReplicas(statefulSet),
+      roles: getTemplateRoles(statefulSet, selectors),
+    }))
+  if (!counted.some(({ roles }) => roles.includes('broker')))
+    throw noDeploymentError(`namespace ${namespace} has no StatefulSet of brokers`, namespace)
   return counted.flatMap(({ statefulSet, replicas, roles }) => {
     if (replicas !== null) return [{ statefulSet, replicas }]
     // Another StatefulSet has replaced this old one, so it stays at 0.
     if (counted.some((other) => other.replicas !== null && roles.every((role) => other.roles.includes(role)))) return []
-    throw noDeploymentError(`StatefulSet ${statefulSet.metadata?.name} is scaled to 0, and kdr cannot find out how many pods it had`, namespace)
+    throw noDeploymentError(
+      `StatefulSet ${statefulSet.metadata?.name} is scaled to 0, and kdr cannot find out how many pods it had`,
+      namespace,
+    )
   })
 }
 
@@ -78,33 +100,57 @@ export const planStatefulSetScales = (statefulSets: readonly V1StatefulSet[], se
 export const isClaimLost = ({ status }: V1PersistentVolumeClaim): boolean => status?.phase === 'Lost'
 
 /** Claims that these StatefulSets created, or would use. */
-export const listStatefulSetClaims = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal) => {
+export const listStatefulSetClaims = async (
+  client: KubeClient,
+  statefulSets: readonly V1StatefulSet[],
+  signal: AbortSignal,
+) => {
   const claims = await listResources(client, 'persistentvolumeclaims', signal)
-  return claims.filter(({ metadata }) => statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, metadata?.name ?? '')))
+  return claims.filter(({ metadata }) =>
+    statefulSets.some((statefulSet) => isStatefulSetClaim(statefulSet, metadata?.name ?? '')),
+  )
 }
 
 /** Also deletes the claim's pod: Kubernetes keeps a claim while a scheduled pod uses it. */
-export const deleteLostClaim = async (client: KubeClient, { metadata }: V1PersistentVolumeClaim, signal: AbortSignal): Promise<void> => {
+export const deleteLostClaim = async (
+  client: KubeClient,
+  { metadata }: V1PersistentVolumeClaim,
+  signal: AbortSignal,
+): Promise<void> => {
   const { core, namespace } = client
   const { name = '', uid = '' } = metadata ?? {}
   const action = { verb: 'delete', resource: 'persistentvolumeclaims', name }
-  await client.call(signal, action, (options) => core.deleteNamespacedPersistentVolumeClaim({ name, namespace, body: { preconditions: { uid } } }, options))
+  await client.call(signal, action, (options) =>
+    core.deleteNamespacedPersistentVolumeClaim({ name, namespace, body: { preconditions: { uid } } }, options),
+  )
   const { items } = await listResourcePage(client, 'pods', signal)
   for (const pod of items) {
-    if (pod.spec?.volumes?.some(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName === name) !== true) continue
+    if (pod.spec?.volumes?.some(({ persistentVolumeClaim }) => persistentVolumeClaim?.claimName === name) !== true)
+      continue
     await requestPodDeletion(client, getPodName(pod), { preconditions: { uid: pod.metadata?.uid ?? '' } }, signal)
   }
 }
 
 /** For the StatefulSets to create. Throws `old-data`, exit refused: an old broker would start on new metadata. */
-export const refuseOrphanedClaims = async (client: KubeClient, statefulSets: readonly V1StatefulSet[], signal: AbortSignal): Promise<void> => {
-  const bound = (await listStatefulSetClaims(client, statefulSets, signal)).filter(isClaimBound).map(({ metadata }) => metadata?.name)
+export const refuseOrphanedClaims = async (
+  client: KubeClient,
+  statefulSets: readonly V1StatefulSet[],
+  signal: AbortSignal,
+): Promise<void> => {
+  const bound = (await listStatefulSetClaims(client, statefulSets, signal))
+    .filter(isClaimBound)
+    .map(({ metadata }) => metadata?.name)
   if (bound.length === 0) return
-  throw new KdrError(`volume claims without a StatefulSet still have volumes, which may hold data: ${bound.join(', ')}`, {
-    code: 'old-data',
-    exit: 'refused',
-    hint: `create their StatefulSets again, then kdr diagnose shows what is left; or delete the data for good: kubectl -n ${client.namespace} delete pvc ${bound.join(' ')}`,
-  })
+  throw new KdrError(
+    `volume claims without a StatefulSet still have volumes, which may hold data: ${bound.join(', ')}`,
+    {
+      code: 'old-data',
+      exit: 'refused',
+      hint:
+        'create their StatefulSets again, then kdr diagnose shows what is left; or delete the data for good: ' +
+        `kubectl -n ${client.namespace} delete pvc ${bound.join(' ')}`,
+    },
+  )
 }
 
 // The mark on the StatefulSets of a cluster that is being rebuilt. It names the claims that hold the new cluster's
@@ -125,12 +171,20 @@ const isClaimBound = ({ status }: KubeVolumeClaim): boolean => status?.phase ===
 const listBoundClaims = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): readonly KubeVolumeClaim[] =>
   claims.filter((claim) => isClaimBound(claim) && isStatefulSetClaim(statefulSet, claim.metadata?.name ?? ''))
 
-/** The time of writing, and the UIDs of the StatefulSet's claims that have a volume by then. A claim never changes its volume. */
-export const formatRebuildMark = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[], now: Instant): string =>
-  [formatInstant(now), ...listBoundClaims(statefulSet, claims).map(getClaimUid)].join(' ')
+/**
+ * The time of writing, and the UIDs of the StatefulSet's claims that have a volume by then. A claim never changes its
+ * volume.
+ */
+export const formatRebuildMark = (
+  statefulSet: V1StatefulSet,
+  claims: readonly KubeVolumeClaim[],
+  now: Instant,
+): string => [formatInstant(now), ...listBoundClaims(statefulSet, claims).map(getClaimUid)].join(' ')
 
 /** `claims`: their UIDs. */
-const parseRebuildMark = ({ metadata }: V1StatefulSet): { readonly since: Instant; readonly claims: readonly string[] } | null => {
+const parseRebuildMark = ({
+  metadata,
+}: V1StatefulSet): { readonly since: Instant; readonly claims: readonly string[] } | null => {
   const [since, ...claims] = metadata?.annotations?.[REBUILD_ANNOTATION]?.split(' ') ?? []
   return since === undefined ? null : { since: parseInstant(since), claims }
 }
@@ -144,8 +198,11 @@ const isClaimInMark = (statefulSet: V1StatefulSet, claim: KubeVolumeClaim): bool
 export const isRebuildMarkStale = (statefulSet: V1StatefulSet, claims: readonly KubeVolumeClaim[]): boolean =>
   listBoundClaims(statefulSet, claims).some((claim) => !isClaimInMark(statefulSet, claim))
 
-/** Provisioners name a volume after the UID of its first claim, so a volume with another name had another claim before. */
-const isFirstClaimOfVolume = (claim: KubeVolumeClaim): boolean => getClaimUid(claim) !== '' && claim.spec?.volumeName?.includes(getClaimUid(claim)) === true
+/**
+ * Provisioners name a volume after the UID of its first claim, so a volume with another name had another claim before.
+ */
+const isFirstClaimOfVolume = (claim: KubeVolumeClaim): boolean =>
+  getClaimUid(claim) !== '' && claim.spec?.volumeName?.includes(getClaimUid(claim)) === true
 
 /**
  * Whether a rebuild was interrupted and every disk is from that rebuild. Brokers' disks belong to the
@@ -158,10 +215,14 @@ export const isRebuildResumable = (
   now: Instant,
 ): boolean => {
   const quorum = statefulSets.filter(isQuorum).flatMap((statefulSet) => parseRebuildMark(statefulSet)?.claims ?? [])
-  const isYoung = statefulSets.some((statefulSet) => now - (parseRebuildMark(statefulSet)?.since ?? Number.NEGATIVE_INFINITY) < EMPTY_MARK_TTL_MS)
+  const isYoung = statefulSets.some(
+    (statefulSet) => now - (parseRebuildMark(statefulSet)?.since ?? Number.NEGATIVE_INFINITY) < EMPTY_MARK_TTL_MS,
+  )
   if (quorum.length === 0 && !isYoung) return false
   const bound = claims.filter(isClaimBound).map(getClaimUid)
   const isOwn = (statefulSet: V1StatefulSet) =>
-    listBoundClaims(statefulSet, claims).every((claim) => hasRebuildMark(statefulSet) && (isClaimInMark(statefulSet, claim) || isFirstClaimOfVolume(claim)))
+    listBoundClaims(statefulSet, claims).every(
+      (claim) => hasRebuildMark(statefulSet) && (isClaimInMark(statefulSet, claim) || isFirstClaimOfVolume(claim)),
+    )
   return quorum.every((uid) => bound.includes(uid)) && statefulSets.every(isOwn)
 }

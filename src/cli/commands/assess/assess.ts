@@ -5,7 +5,13 @@ import { resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { pruneSavedSurveys, writeSavedSurvey } from '../../../backup/saved-surveys.ts'
 import { type ExitName, KdrError, onCode } from '../../../errors.ts'
-import { hasLostNothing, type LossAssessment, listBaselineDoubts, listStaleBaselineDoubts, mergeAssessments } from '../../../judgement/loss/assess.ts'
+import {
+  hasLostNothing,
+  type LossAssessment,
+  listBaselineDoubts,
+  listStaleBaselineDoubts,
+  mergeAssessments,
+} from '../../../judgement/loss/assess.ts'
 import type { RestoredPartitionReport } from '../../../judgement/loss/partition.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import { type SavedSurvey, serializeSavedSurvey } from '../../../model/saved-survey.ts'
@@ -35,7 +41,8 @@ import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from './outpu
 export const spec = defineCommand({
   flags: {
     '--against <baseline>':
-      'a time, the name of a saved survey or backup, a file, or cluster:NAME (default: latest, the newest from before each run of the latest recovery)',
+      'a time, the name of a saved survey or backup, a file, or cluster:NAME (default: ' +
+      'latest, the newest from before each run of the latest recovery)',
     '--save [file]': 'save a survey for a later comparison: to this file, or beside the backups',
     ...STORE_FLAG,
     '--overwrite': 'with --save: replace an existing file',
@@ -69,34 +76,59 @@ interface AssessResult {
   readonly because: string | null
 }
 
-const assessAgainst = async ({ invocation, kafka, now, restored, onProgress }: AssessRequest, against: ChosenBaseline): Promise<AssessResult> => {
+const assessAgainst = async (
+  { invocation, kafka, now, restored, onProgress }: AssessRequest,
+  against: ChosenBaseline,
+): Promise<AssessResult> => {
   onProgress(`comparing ${now.columns.highWatermark.length} partitions with ${against.name}`)
   const { assessLosses } = await import('../../../steps/checks/assess-loss.ts')
-  return { assessment: await assessLosses(kafka, { against, now, restored }, invocation.interruption.signal), because: against.because }
+  return {
+    assessment: await assessLosses(kafka, { against, now, restored }, invocation.interruption.signal),
+    because: against.because,
+  }
 }
 
-/** The operator asks about the records of this baseline. Still, kdr does not contradict a later run that has reported a loss. */
-const compareWithOneBaseline = async (request: AssessRequest, latest: readonly RecordedRecovery[]): Promise<AssessResult> => {
+/**
+ * The operator asks about the records of this baseline. Still, kdr does not contradict a later run that has reported a
+ * loss.
+ */
+const compareWithOneBaseline = async (
+  request: AssessRequest,
+  latest: readonly RecordedRecovery[],
+): Promise<AssessResult> => {
   const { invocation, now, restored, recoveries } = request
-  const { assessment, because } = await assessAgainst(request, await findAssessBaseline(invocation, { now, restored, recovery: latest[0] ?? null }))
+  const { assessment, because } = await assessAgainst(
+    request,
+    await findAssessBaseline(invocation, { now, restored, recovery: latest[0] ?? null }),
+  )
   const { time } = parseAgainstFlag(invocation)
-  const losing = recoveries.filter(({ began, lost, mayHaveLost }) => began > assessment.against.takenAt && (mayHaveLost || (lost ?? 0) > 0))
+  const losing = recoveries.filter(
+    ({ began, lost, mayHaveLost }) => began > assessment.against.takenAt && (mayHaveLost || (lost ?? 0) > 0),
+  )
   const doubts = [
-    ...(time === null ? [] : listStaleBaselineDoubts(assessment, Math.min(time, now.takenAt), 'the time that you named')),
+    ...(time === null
+      ? []
+      : listStaleBaselineDoubts(assessment, Math.min(time, now.takenAt), 'the time that you named')),
     ...losing.flatMap((recovery) => listBaselineDoubts(assessment, recovery, recoveries)),
   ]
   return { assessment: mergeAssessments(assessment, [], doubts), because }
 }
 
-const compareWithEachRun = async (request: AssessRequest, latest: readonly RecordedRecovery[]): Promise<AssessResult> => {
+const compareWithEachRun = async (
+  request: AssessRequest,
+  latest: readonly RecordedRecovery[],
+): Promise<AssessResult> => {
   const { invocation, now, recoveries } = request
   const compared = new Map<string, AssessResult>()
   const doubts: string[] = []
   for (const recovery of latest) {
     // Topics that were restored after the next verified run belong to a later failure.
-    const until = latest.find(({ began, verified }) => verified && began >= recovery.began)?.began ?? Number.POSITIVE_INFINITY
+    const until =
+      latest.find(({ began, verified }) => verified && began >= recovery.began)?.began ?? Number.POSITIVE_INFINITY
     const restored = request.restored.filter(({ restoredAt }) => restoredAt <= until)
-    const against = await findAssessBaseline(invocation, { now, restored, recovery }).catch(onCode(null, 'nothing-to-compare'))
+    const against = await findAssessBaseline(invocation, { now, restored, recovery }).catch(
+      onCode(null, 'nothing-to-compare'),
+    )
     // A backup cannot tell more than a run that has measured its own loss.
     if (against?.kind !== 'survey' && hasLostNothing(recovery)) continue
     if (against === null) {
@@ -113,10 +145,14 @@ const compareWithEachRun = async (request: AssessRequest, latest: readonly Recor
   return { assessment, because: compared.get(assessment.against.name)?.because ?? null }
 }
 
-/** Throws `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup. */
+/**
+ * Throws `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup.
+ */
 const compareWithBaselines = (request: AssessRequest): Promise<AssessResult> => {
   const latest = findLatestRecoveryRuns(request.recoveries, request.now.takenAt)
-  return parseAgainstFlag(request.invocation).name === null ? compareWithEachRun(request, latest) : compareWithOneBaseline(request, latest)
+  return parseAgainstFlag(request.invocation).name === null
+    ? compareWithEachRun(request, latest)
+    : compareWithOneBaseline(request, latest)
 }
 
 interface SavedSurveyLocation {
@@ -133,19 +169,28 @@ const saveSurveyToFile = (file: string, survey: SavedSurvey, overwrite: boolean)
 }
 
 /** Saves the survey to the store and deletes old surveys. If kdr may not delete them, the new one is still saved. */
-const saveSurveyToStore = async (store: BackupStore, survey: SavedSurvey, { terminal, interruption }: Invocation): Promise<SavedSurveyLocation> => {
+const saveSurveyToStore = async (
+  store: BackupStore,
+  survey: SavedSurvey,
+  { terminal, interruption }: Invocation,
+): Promise<SavedSurveyLocation> => {
   const saved = await writeSavedSurvey(store, survey, interruption.signal)
   try {
     await pruneSavedSurveys(store, survey.cluster, survey.takenAt, interruption.signal)
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     // Object Lock ends by itself: a later call deletes these surveys.
-    if (error.code !== 'object-locked') printWrapped(terminal, `note: kdr could not delete old surveys: ${error.message}`)
+    if (error.code !== 'object-locked')
+      printWrapped(terminal, `note: kdr could not delete old surveys: ${error.message}`)
   }
   return { ...saved, where: store.location }
 }
 
-const printSavedSurvey = ({ terminal }: Invocation, survey: SavedSurvey, { name, where, bytes }: SavedSurveyLocation): void => {
+const printSavedSurvey = (
+  { terminal }: Invocation,
+  survey: SavedSurvey,
+  { name, where, bytes }: SavedSurveyLocation,
+): void => {
   const partitions = survey.columns.highWatermark.length
   if (terminal.format === 'json')
     terminal.json({
@@ -176,7 +221,10 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
   try {
     busy.update('reading the offsets of every partition')
     const survey = await captureSavedSurvey(world, invocation.interruption.signal)
-    const saved = store === null ? saveSurveyToFile(resolve(named ?? ''), survey, overwrite) : await saveSurveyToStore(store, survey, invocation)
+    const saved =
+      store === null
+        ? saveSurveyToFile(resolve(named ?? ''), survey, overwrite)
+        : await saveSurveyToStore(store, survey, invocation)
     busy.close()
     printSavedSurvey(invocation, survey, saved)
     return survey.missing.length === 0 ? 'ok' : 'backupIncomplete'
@@ -186,7 +234,11 @@ const runSaveSurvey = async (invocation: AssessInvocation): Promise<ExitName> =>
   }
 }
 
-const EXIT_BY_VERDICT: Readonly<Record<PlainWord<LossAssessment['verdict']>, ExitName>> = { 'nothing lost': 'ok', lost: 'lost', unknown: 'unknown' }
+const EXIT_BY_VERDICT: Readonly<Record<PlainWord<LossAssessment['verdict']>, ExitName>> = {
+  'nothing lost': 'ok',
+  lost: 'lost',
+  unknown: 'unknown',
+}
 
 export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
   if (invocation.options.save !== undefined) return runSaveSurvey(invocation)
@@ -200,11 +252,26 @@ export const run = async (invocation: AssessInvocation): Promise<ExitName> => {
     const now = await captureSavedSurvey(world, interruption.signal)
     busy.update('looking for an earlier survey or backup')
     const past = { restored: listRestoredTopics(runs), recoveries: listRecordedRecoveries(runs, world.name) }
-    const { assessment, because } = await compareWithBaselines({ invocation, kafka: world.ports.kafka, now, ...past, onProgress: (text) => busy.update(text) })
+    const { assessment, because } = await compareWithBaselines({
+      invocation,
+      kafka: world.ports.kafka,
+      now,
+      ...past,
+      onProgress: (text) => busy.update(text),
+    })
     busy.close()
     if (terminal.format === 'json') terminal.json(toAssessmentJson(assessment))
     else if (terminal.format === 'csv') printLines(terminal, formatAssessmentCsv(assessment))
-    else printLines(terminal, formatAssessment(assessment, { because, commands: world.ports.platform.commands, style, columns: terminal.columns }))
+    else
+      printLines(
+        terminal,
+        formatAssessment(assessment, {
+          because,
+          commands: world.ports.platform.commands,
+          style,
+          columns: terminal.columns,
+        }),
+      )
     return EXIT_BY_VERDICT[toPlainWord(assessment.verdict)]
   } finally {
     busy.close()

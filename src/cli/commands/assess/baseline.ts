@@ -40,11 +40,16 @@ const RECOVERY_WINDOW_MS = hours(6)
 /** Older recoveries do not count: the operator asks about a recent loss. */
 const MAX_RECOVERY_AGE_MS = hours(48)
 
-/** The restored topics, oldest first. `runs` has the newest first. Topic ids are unique, so restores of other clusters do not disturb the result. */
+/**
+ * The restored topics, oldest first. `runs` has the newest first. Topic ids are unique, so restores of other clusters
+ * do not disturb the result.
+ */
 export const listRestoredTopics = (runs: readonly RunSummary[]): readonly RestoredPartitionReport[] =>
   runs
     .toReversed()
-    .flatMap(({ started, state, lines }) => (started === null || state === 'unreadable' ? [] : findRestoresInEvents(lines, Date.parse(started.at))))
+    .flatMap(({ started, state, lines }) =>
+      started === null || state === 'unreadable' ? [] : findRestoresInEvents(lines, Date.parse(started.at)),
+    )
 
 export interface RecordedRecovery extends PastRecovery {
   readonly path: string
@@ -52,7 +57,8 @@ export interface RecordedRecovery extends PastRecovery {
 
 const toRecordedRecovery = ({ run, path, finished, folded, lines }: RunSummary, began: Instant): RecordedRecovery => {
   const lost = finished?.rpoRecords ?? null
-  const isUncounted = lost === null && (finished?.exitCode === EXIT_CODES.breached.code || (folded?.lossAccepted.size ?? 0) > 0)
+  const isUncounted =
+    lost === null && (finished?.exitCode === EXIT_CODES.breached.code || (folded?.lossAccepted.size ?? 0) > 0)
   const backups = findRestoresInEvents(lines, began).map(({ backedUpAt }) => backedUpAt)
   return {
     run,
@@ -69,7 +75,9 @@ const toRecordedRecovery = ({ run, path, finished, folded, lines }: RunSummary, 
 export const listRecordedRecoveries = (runs: readonly RunSummary[], cluster: string): readonly RecordedRecovery[] =>
   [...runs].reverse().flatMap((summary) => {
     const { started, folded } = summary
-    return started?.cluster === cluster && started.platform !== 'store' && folded?.changed === true ? [toRecordedRecovery(summary, Date.parse(started.at))] : []
+    return started?.cluster === cluster && started.platform !== 'store' && folded?.changed === true
+      ? [toRecordedRecovery(summary, Date.parse(started.at))]
+      : []
   })
 
 /** The runs of the latest recovery, oldest first; none if there is none in the last 2 days. */
@@ -89,19 +97,40 @@ interface BaselineQuery {
   readonly restored: readonly RestoredPartitionReport[]
 }
 
-const noBaselineError = (why: string, hint = 'name a survey or backup with --against; from now on, run kdr assess --save every minute'): KdrError =>
-  new KdrError(`kdr has no earlier state to compare the cluster with: ${why}`, { code: 'nothing-to-compare', exit: 'unknown', hint })
+const noBaselineError = (
+  why: string,
+  hint = 'name a survey or backup with --against; from now on, run kdr assess --save every minute',
+): KdrError =>
+  new KdrError(`kdr has no earlier state to compare the cluster with: ${why}`, {
+    code: 'nothing-to-compare',
+    exit: 'unknown',
+    hint,
+  })
 
 /** Throws `not-comparable` (exit 7) for an archive of the old script. */
-const readBackupBaseline = async (store: BackupStoreReader, name: string, cluster: string, signal: AbortSignal): Promise<AssessBaseline> => {
+const readBackupBaseline = async (
+  store: BackupStoreReader,
+  name: string,
+  cluster: string,
+  signal: AbortSignal,
+): Promise<AssessBaseline> => {
   if (await isLegacyArchive(store, name, signal))
-    throw new KdrError(`${name} cannot show losses: an archive of the old script has no offsets`, { code: 'not-comparable', exit: 'unknown' })
+    throw new KdrError(`${name} cannot show losses: an archive of the old script has no offsets`, {
+      code: 'not-comparable',
+      exit: 'unknown',
+    })
   const { manifest } = await loadBackupManifests(store, name, signal)
   return { kind: 'backup', name, survey: manifestToSavedSurvey(manifest, cluster) }
 }
 
-/** The cluster's own backups. If there are none and the store has backups of one cluster only, those: a cluster gets a new id after a complete loss. */
-const filterComparableBackups = (backups: readonly BackupManifest[], clusterId: string | null): readonly BackupManifest[] => {
+/**
+ * The cluster's own backups. If there are none and the store has backups of one cluster only, those: a cluster gets a
+ * new id after a complete loss.
+ */
+const filterComparableBackups = (
+  backups: readonly BackupManifest[],
+  clusterId: string | null,
+): readonly BackupManifest[] => {
   const own = backups.filter((backup) => backup.cluster_id === clusterId)
   return own.length > 0 || new Set(backups.map((backup) => backup.cluster_id)).size > 1 ? own : backups
 }
@@ -118,11 +147,17 @@ interface BaselineCutoff {
 const computeBaselineCutoff = ({ now, recovery, restored }: BaselineQuery): BaselineCutoff => {
   if (recovery === null)
     throw noBaselineError(
-      `this machine has no record of a recovery of ${now.cluster} in the last 2 days, so the newest survey may be from after the loss`,
+      `this machine has no record of a recovery of ${now.cluster} in the last 2 days, ` +
+        'so the newest survey may be from after the loss',
       'name a time before the loss, such as --against 2026-11-23T02:59:00Z',
     )
   const since = restored.filter(({ restoredAt }) => restoredAt >= recovery.began)
-  const lost = new Map(since.map(({ topic, sourceTopicId, backedUpAt }) => [sourceTopicId, { name: topic, id: sourceTopicId, seenAt: backedUpAt }]))
+  const lost = new Map(
+    since.map(({ topic, sourceTopicId, backedUpAt }) => [
+      sourceTopicId,
+      { name: topic, id: sourceTopicId, seenAt: backedUpAt },
+    ]),
+  )
   return { before: recovery.began, because: `the last one before run ${recovery.run}`, lost: [...lost.values()] }
 }
 
@@ -132,9 +167,16 @@ interface BaselineCandidate {
   read(): Promise<AssessBaseline | null>
 }
 
-const listSurveyCandidates = async (store: BackupStoreReader, cluster: string, cutoff: BaselineCutoff, signal: AbortSignal): Promise<BaselineCandidate[]> => {
+const listSurveyCandidates = async (
+  store: BackupStoreReader,
+  cluster: string,
+  cutoff: BaselineCutoff,
+  signal: AbortSignal,
+): Promise<BaselineCandidate[]> => {
   const { before, lost } = cutoff
-  const all = (await listSavedSurveys(store, signal)).filter((survey) => canBelongToCluster(survey, cluster) && survey.takenAt < before)
+  const all = (await listSavedSurveys(store, signal)).filter(
+    (survey) => canBelongToCluster(survey, cluster) && survey.takenAt < before,
+  )
   const read = async ({ name }: { readonly name: string }): Promise<SavedSurvey | null> => {
     const survey = await readSavedSurvey(store, name, signal)
     return survey.cluster === cluster ? survey : null
@@ -143,13 +185,25 @@ const listSurveyCandidates = async (store: BackupStoreReader, cluster: string, c
   const found =
     (await findLastSurveyBeforeLoss({ surveys: all.filter(({ whole }) => whole), read }, lost)) ??
     (await findLastSurveyBeforeLoss({ surveys: all, read }, lost))
-  return found === null ? [] : [{ takenAt: found.stored.takenAt, read: async () => ({ kind: 'survey', name: found.stored.name, survey: found.survey }) }]
+  return found === null
+    ? []
+    : [
+        {
+          takenAt: found.stored.takenAt,
+          read: async () => ({ kind: 'survey', name: found.stored.name, survey: found.survey }),
+        },
+      ]
 }
 
 /** The most manifests that kdr reads to find a backup with every topic. */
 const MAX_MANIFEST_READS = 20
 
-const listBackupCandidates = async (store: BackupStoreReader, now: SavedSurvey, cutoff: BaselineCutoff, signal: AbortSignal): Promise<BaselineCandidate[]> => {
+const listBackupCandidates = async (
+  store: BackupStoreReader,
+  now: SavedSurvey,
+  cutoff: BaselineCutoff,
+  signal: AbortSignal,
+): Promise<BaselineCandidate[]> => {
   const { before, lost } = cutoff
   const { backups, damaged } = await scanBackupStore(store, signal)
   const broken = new Set(damaged.map(({ name }) => name))
@@ -157,7 +211,9 @@ const listBackupCandidates = async (store: BackupStoreReader, now: SavedSurvey, 
   const read = async (name: string): Promise<AssessBaseline | null> => {
     const against = await readBackupBaseline(store, name, now.cluster, signal)
     const ids = new Set(against.survey.topics.map(({ id }) => id))
-    return lost.length > 0 && !lost.some(({ id }) => ids.has(id)) ? null : { ...against, survey: fillInLostTopics(against.survey, lost) }
+    return lost.length > 0 && !lost.some(({ id }) => ids.has(id))
+      ? null
+      : { ...against, survey: fillInLostTopics(against.survey, lost) }
   }
   return filterComparableBackups(undamaged, now.clusterId)
     .slice(-MAX_MANIFEST_READS)
@@ -176,12 +232,18 @@ const readLatestCandidate = async (candidates: readonly BaselineCandidate[]): Pr
 }
 
 /** Throws `nothing-to-compare`, `not-comparable` (both exit 7), the store's errors. */
-const findBaselineBefore = async (invocation: Invocation, { now, recovery }: BaselineQuery, cutoff: BaselineCutoff): Promise<ChosenBaseline> => {
+const findBaselineBefore = async (
+  invocation: Invocation,
+  { now, recovery }: BaselineQuery,
+  cutoff: BaselineCutoff,
+): Promise<ChosenBaseline> => {
   const { signal } = invocation.interruption
-  // The recovery's own survey is from after the failure: it shows only losses since then. kdr names it in the hint and does not
-  // choose it itself.
+  // The recovery's own survey is from after the failure: it shows only losses since then. kdr names it in the hint and
+  // does not choose it itself.
   const evidencePath = recovery === null ? '' : join(recovery.path, 'evidence', SAVED_SURVEY_FILE)
-  const hint = existsSync(evidencePath) ? `losses since the recovery began: --against ${shellQuote(evidencePath)}` : undefined
+  const hint = existsSync(evidencePath)
+    ? `losses since the recovery began: --against ${shellQuote(evidencePath)}`
+    : undefined
   const chosen = findBackupStore(invocation)
   if (chosen === null) throw noBaselineError('no backup store is configured', hint)
   return withStore(chosen, async (store) => {
@@ -189,7 +251,8 @@ const findBaselineBefore = async (invocation: Invocation, { now, recovery }: Bas
       ...(await listSurveyCandidates(store, now.cluster, cutoff, signal)),
       ...(await listBackupCandidates(store, now, cutoff, signal)),
     ])
-    if (against === null) throw noBaselineError(`${store.location} has no survey and no backup of this cluster from before the loss`, hint)
+    if (against === null)
+      throw noBaselineError(`${store.location} has no survey and no backup of this cluster from before the loss`, hint)
     return { ...against, because: cutoff.because }
   })
 }
@@ -198,21 +261,33 @@ const OTHER_CLUSTER_PREFIX = 'cluster:'
 const MAX_GAPS_SHOWN = 3
 
 const surveyOtherCluster = (invocation: Invocation, name: string): Promise<SavedSurvey> =>
-  withWorld(withClusterName(invocation, name), 'read', (world) => captureSavedSurvey(world, invocation.interruption.signal))
+  withWorld(withClusterName(invocation, name), 'read', (world) =>
+    captureSavedSurvey(world, invocation.interruption.signal),
+  )
 
-const readSurveyFile = async (path: string): Promise<SavedSurvey> => decodeSavedSurvey(await (await openLocalFileReader()).bytes(path), path)
+const readSurveyFile = async (path: string): Promise<SavedSurvey> =>
+  decodeSavedSurvey(await (await openLocalFileReader()).bytes(path), path)
 
 const isArchiveFileName = (name: string): boolean => /\.tar\.gz$|\.manifest\.json$/.test(name)
 
-const readNamedBaseline = async (invocation: Invocation, given: string, { now }: BaselineQuery): Promise<AssessBaseline> => {
+const readNamedBaseline = async (
+  invocation: Invocation,
+  given: string,
+  { now }: BaselineQuery,
+): Promise<AssessBaseline> => {
   const { signal } = invocation.interruption
   const path = resolve(given)
-  if (!isArchiveFileName(given) && existsSync(path) && statSync(path).isFile()) return { kind: 'survey', name: given, survey: await readSurveyFile(path) }
-  return withStore(chooseBackupStore(invocation, isArchiveFileName(given) ? given : undefined), async (store): Promise<AssessBaseline> => {
-    const name = basename(given).replace(/\.json\.gz$/, '')
-    if (parseSurveyName(name) !== null) return { kind: 'survey', name, survey: await readSavedSurvey(store, name, signal) }
-    return readBackupBaseline(store, await resolveBackupName(store, given, signal), now.cluster, signal)
-  })
+  if (!isArchiveFileName(given) && existsSync(path) && statSync(path).isFile())
+    return { kind: 'survey', name: given, survey: await readSurveyFile(path) }
+  return withStore(
+    chooseBackupStore(invocation, isArchiveFileName(given) ? given : undefined),
+    async (store): Promise<AssessBaseline> => {
+      const name = basename(given).replace(/\.json\.gz$/, '')
+      if (parseSurveyName(name) !== null)
+        return { kind: 'survey', name, survey: await readSavedSurvey(store, name, signal) }
+      return readBackupBaseline(store, await resolveBackupName(store, given, signal), now.cluster, signal)
+    },
+  )
 }
 
 const TIMESTAMP_PATTERN = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
@@ -220,7 +295,9 @@ const TIMESTAMP_PATTERN = /^\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d)$/
 type BaselineInvocation = Invocation<CommonOptions & { readonly against?: string }>
 
 /** `--against` is `latest` (both fields null), a time, or the name of a baseline. */
-export const parseAgainstFlag = ({ options }: BaselineInvocation): { readonly name: string | null; readonly time: Instant | null } => {
+export const parseAgainstFlag = ({
+  options,
+}: BaselineInvocation): { readonly name: string | null; readonly time: Instant | null } => {
   const given = options.against ?? 'latest'
   return { name: given === 'latest' ? null : given, time: TIMESTAMP_PATTERN.test(given) ? parseInstant(given) : null }
 }
@@ -228,8 +305,10 @@ export const parseAgainstFlag = ({ options }: BaselineInvocation): { readonly na
 const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQuery): Promise<ChosenBaseline> => {
   const { name: given, time } = parseAgainstFlag(invocation)
   if (given === null) return findBaselineBefore(invocation, query, computeBaselineCutoff(query))
-  if (time !== null) return findBaselineBefore(invocation, query, { before: time, because: `the last one before ${given}`, lost: [] })
-  if (!given.startsWith(OTHER_CLUSTER_PREFIX)) return { ...(await readNamedBaseline(invocation, given, query)), because: null }
+  if (time !== null)
+    return findBaselineBefore(invocation, query, { before: time, because: `the last one before ${given}`, lost: [] })
+  if (!given.startsWith(OTHER_CLUSTER_PREFIX))
+    return { ...(await readNamedBaseline(invocation, given, query)), because: null }
   const name = given.slice(OTHER_CLUSTER_PREFIX.length)
   return { kind: 'cluster', name, survey: await surveyOtherCluster(invocation, name), because: null }
 }
@@ -238,10 +317,16 @@ const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQue
 const explainMissingTopics = (chosen: ChosenBaseline): ChosenBaseline => {
   const { complete, missing } = chosen.survey
   if (complete) return chosen
-  const gaps = `it does not have every topic: ${missing.slice(0, MAX_GAPS_SHOWN).join('; ') || 'some may have been hidden from kdr'}`
+  const gaps =
+    'it does not have every topic: ' +
+    `${missing.slice(0, MAX_GAPS_SHOWN).join('; ') || 'some may have been hidden from kdr'}`
   return { ...chosen, because: chosen.because === null ? gaps : `${chosen.because}; ${gaps}` }
 }
 
-/** Throws `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup. */
-export const findAssessBaseline = async (invocation: BaselineInvocation, query: BaselineQuery): Promise<ChosenBaseline> =>
-  explainMissingTopics(await chooseBaseline(invocation, query))
+/**
+ * Throws `nothing-to-compare`, `not-comparable` (both exit 7), and the errors of a missing or damaged survey or backup.
+ */
+export const findAssessBaseline = async (
+  invocation: BaselineInvocation,
+  query: BaselineQuery,
+): Promise<ChosenBaseline> => explainMissingTopics(await chooseBaseline(invocation, query))

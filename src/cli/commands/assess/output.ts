@@ -15,7 +15,9 @@ const toBaselineJson = ({ kind, name, takenAt }: BaselineLabel) => ({ kind, name
 /** What the verdict does not cover, apart from single partitions. */
 const listUnchecked = ({ doubts, groupsUnchecked, examined, partitions, against }: LossAssessment): readonly string[] =>
   compact([
-    examined === null && partitions.every(({ lost }) => lost !== null) && `${against.name} has no records, so there is nothing to compare`,
+    examined === null &&
+      partitions.every(({ lost }) => lost !== null) &&
+      `${against.name} has no records, so there is nothing to compare`,
     ...doubts,
     groupsUnchecked,
   ])
@@ -31,10 +33,26 @@ export const toAssessmentJson = (assessment: LossAssessment): unknown => {
     unchecked: listUnchecked(assessment),
     against: toBaselineJson(against),
     alsoAgainst: alsoAgainst.map(toBaselineJson),
-    window: window === null ? null : { from: formatInstant(window.from), to: formatInstant(window.to), seconds: (window.to - window.from) / 1000 },
+    window:
+      window === null
+        ? null
+        : { from: formatInstant(window.from), to: formatInstant(window.to), seconds: (window.to - window.from) / 1000 },
     records,
-    partitions: partitions.map(({ topic, partition, state, lost, because }) => ({ topic, partition, state, lost, because })),
-    groups: groups?.map(({ group, topic, partition, offset, state }) => ({ group, topic, partition, offset: offset.toString(), state })) ?? null,
+    partitions: partitions.map(({ topic, partition, state, lost, because }) => ({
+      topic,
+      partition,
+      state,
+      lost,
+      because,
+    })),
+    groups:
+      groups?.map(({ group, topic, partition, offset, state }) => ({
+        group,
+        topic,
+        partition,
+        offset: offset.toString(),
+        state,
+      })) ?? null,
   }
 }
 
@@ -46,7 +64,9 @@ const escapeCsvCell = (value: string | number | null): string => {
 /** One row for each partition, in the format of RFC 4180. */
 export const formatAssessmentCsv = ({ partitions }: LossAssessment): readonly string[] => [
   'topic,partition,state,lost,because',
-  ...partitions.map(({ topic, partition, state, lost, because }) => [topic, partition, state, lost, because].map(escapeCsvCell).join(',')),
+  ...partitions.map(({ topic, partition, state, lost, because }) =>
+    [topic, partition, state, lost, because].map(escapeCsvCell).join(','),
+  ),
 ]
 
 const isSurelyIntact = ({ lost, sure }: PartitionAssessment): boolean => lost === 0 && sure
@@ -88,7 +108,12 @@ const formatPartitionLosses = (partitions: readonly PartitionAssessment[], colum
   const rows = groupLossRows(partitions.filter((row) => !isSurelyIntact(row)))
   if (rows.length === 0) return []
   const left = rows.length - MAX_ROWS
-  return compact(['', 'Partitions:', ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)), left > 0 && `  and ${left} more: --output csv`])
+  return compact([
+    '',
+    'Partitions:',
+    ...rows.slice(0, MAX_ROWS).flatMap((row) => formatLossRow(row, columns)),
+    left > 0 && `  and ${left} more: --output csv`,
+  ])
 }
 
 const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
@@ -98,34 +123,69 @@ const GROUP_STATE_TEXTS: Readonly<Record<GroupAssessment['state'], string>> = {
   missing: 'is gone: its consumers start by their reset policy',
 }
 
-const formatGroupProblems = (groups: LossAssessment['groups'], commands: PlatformCommands, columns: number): readonly string[] => {
+const formatGroupProblems = (
+  groups: LossAssessment['groups'],
+  commands: PlatformCommands,
+  columns: number,
+): readonly string[] => {
   if (groups === null || groups.length === 0) return []
   const left = groups.length - MAX_ROWS
   const repaired = groups.find(({ next }) => next !== null)
   const formatRepair = ({ group, topic, partition, next }: GroupAssessment): string =>
-    commands.kafka('kafka-consumer-groups', ['--reset-offsets', '--group', group, '--topic', `${topic}:${partition}`, '--to-offset', `${next}`, '--execute'])
+    commands.kafka('kafka-consumer-groups', [
+      '--reset-offsets',
+      '--group',
+      group,
+      '--topic',
+      `${topic}:${partition}`,
+      '--to-offset',
+      `${next}`,
+      '--execute',
+    ])
   return compact([
     '',
     'Consumer groups:',
     ...groups
       .slice(0, MAX_ROWS)
-      .flatMap((row) => wrapText(`${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`, columns, '  ', '    ')),
+      .flatMap((row) =>
+        wrapText(
+          `${row.group} ${formatPartition(row)}: offset ${row.offset} ${GROUP_STATE_TEXTS[row.state]}`,
+          columns,
+          '  ',
+          '    ',
+        ),
+      ),
     left > 0 && `  and ${left} more: --output json`,
-    ...(repaired === undefined ? [] : ['Stop the consumers of the group, then set its offset:', `  ${formatRepair(repaired)}`]),
+    ...(repaired === undefined
+      ? []
+      : ['Stop the consumers of the group, then set its offset:', `  ${formatRepair(repaired)}`]),
   ])
 }
 
-const formatHeadline = ({ verdict, examined, groups, against, records: { lost, sure } }: LossAssessment, style: TextStyle): string => {
+const formatHeadline = (
+  { verdict, examined, groups, against, records: { lost, sure } }: LossAssessment,
+  style: TextStyle,
+): string => {
   if (lost === null) return style.yellow(`${style.warn} kdr cannot tell whether records were lost`)
-  if (verdict === 'unknown' || examined === null) return style.yellow(`${style.warn} No record was lost, but the consumer groups are not checked`)
+  if (verdict === 'unknown' || examined === null)
+    return style.yellow(`${style.warn} No record was lost, but the consumer groups are not checked`)
   if (lost === 0 && groups !== null && groups.length > 0)
-    return style.yellow(`${style.warn} No record was lost, but see ${plural(groups.length, 'offset')} of consumer groups below`)
-  if (lost === 0) return style.green(`${style.ok} Nothing was lost of what ${describeEvidence(examined)} had at ${formatUtcTime(against.takenAt)}`)
-  return style.red(`${style.bad} ${plural(lost, 'record').replace(/^\d+/, formatThousands(lost))} lost${sure ? '' : ' (an estimate)'}`)
+    return style.yellow(
+      `${style.warn} No record was lost, but see ${plural(groups.length, 'offset')} of consumer groups below`,
+    )
+  if (lost === 0)
+    return style.green(
+      `${style.ok} Nothing was lost of what ${describeEvidence(examined)} had at ${formatUtcTime(against.takenAt)}`,
+    )
+  return style.red(
+    `${style.bad} ${plural(lost, 'record').replace(/^\d+/, formatThousands(lost))} lost${sure ? '' : ' (an estimate)'}`,
+  )
 }
 
 const formatStateCounts = (partitions: readonly PartitionAssessment[]): string => {
-  const byState = groupBy(partitions, ({ state, offsets, lost }) => (offsets === 0 && lost === 0 ? 'without records' : state))
+  const byState = groupBy(partitions, ({ state, offsets, lost }) =>
+    offsets === 0 && lost === 0 ? 'without records' : state,
+  )
   const largestFirst = [...byState].sort(([, a], [, b]) => b.length - a.length)
   return largestFirst.map(([state, { length }]) => `${formatThousands(length)} ${state}`).join(', ')
 }
@@ -138,11 +198,19 @@ export interface AssessmentLayout {
   readonly columns: number
 }
 
-export const formatAssessment = (assessment: LossAssessment, { because, commands, style, columns }: AssessmentLayout): readonly string[] => {
+export const formatAssessment = (
+  assessment: LossAssessment,
+  { because, commands, style, columns }: AssessmentLayout,
+): readonly string[] => {
   const { cluster, against, alsoAgainst, window, partitions, changed, groups, records } = assessment
-  const since = changed > 0 && records.lost === 0 ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`] : []
+  const since =
+    changed > 0 && records.lost === 0
+      ? [`records written after that, in ${plural(changed, 'partition')} with a new leader or topic`]
+      : []
   const written =
-    window && `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} (${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`
+    window &&
+    `${formatUtcTime(window.from)} to ${formatUtcTime(window.to)} ` +
+      `(${formatDurationSeconds((window.to - window.from) / 1000)}), at the most`
   const facts: (readonly [string, string])[] = compact([
     ['cluster', cluster],
     ['against', `${against.kind} ${against.name}${because === null ? '' : ` (${because})`}`],
@@ -158,6 +226,8 @@ export const formatAssessment = (assessment: LossAssessment, { because, commands
     ...formatLabelledValues(facts, columns),
     ...formatPartitionLosses(partitions, columns),
     ...formatGroupProblems(groups, commands, columns),
-    ...(needsSurveys ? ['', 'From now on, run kdr assess --save every minute: kdr can then compare with a survey.'] : []),
+    ...(needsSurveys
+      ? ['', 'From now on, run kdr assess --save every minute: kdr can then compare with a survey.']
+      : []),
   ]
 }

@@ -11,7 +11,8 @@ const SIZE_PREFIXES = ['', 'k', 'm', 'g', 't']
 export const parseRateFlag = (value: string): number => {
   const [, count, prefix = '', binary] = SIZE_PATTERN.exec(value.trim()) ?? []
   const bytes = Math.floor(Number(count) * (binary ? KIB : 1000) ** SIZE_PREFIXES.indexOf(prefix.toLowerCase()))
-  if (count === undefined || bytes < KIB) throw new InvalidArgumentError('Write bytes a second, at least 1 KiB, as 50MB or 1.5GiB/s.')
+  if (count === undefined || bytes < KIB)
+    throw new InvalidArgumentError('Write bytes a second, at least 1 KiB, as 50MB or 1.5GiB/s.')
   return bytes
 }
 
@@ -24,12 +25,16 @@ export interface ShardFlag {
 export const parseShardFlag = (value: string): ShardFlag => {
   const [, number, of] = /^(\d{1,4})\/(\d{1,4})$/.exec(value.trim()) ?? []
   const parsed = { shard: Number(number), of: Number(of) }
-  if (of === undefined || parsed.shard < 1 || parsed.shard > parsed.of) throw new InvalidArgumentError('Write the shard and their number, as 2/8.')
+  if (of === undefined || parsed.shard < 1 || parsed.shard > parsed.of)
+    throw new InvalidArgumentError('Write the shard and their number, as 2/8.')
   return parsed
 }
 
 export const BACKUP_ARGUMENT = { backup: 'its name, its path, or latest' }
 
 export const WORKERS_FLAG = {
-  '--workers <n>': { help: 'with --in-cluster: number of pods that share the work (default: 1)', parse: parseWorkersFlag },
+  '--workers <n>': {
+    help: 'with --in-cluster: number of pods that share the work (default: 1)',
+    parse: parseWorkersFlag,
+  },
 } as const

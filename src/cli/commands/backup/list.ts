@@ -11,7 +11,10 @@ import { chooseBackupStore, withStore } from '../../wiring/backup-store.ts'
 import type { ClassifiedArchives } from '../../wiring/legacy-archives.ts'
 import { formatBackupList, toBackupListRow, toBareListRow } from './output.ts'
 
-export const spec = defineCommand({ flags: STORE_FLAG, examples: ['kdr backup list', 'kdr backup list --store s3://kafka-backups/prod --output json'] })
+export const spec = defineCommand({
+  flags: STORE_FLAG,
+  examples: ['kdr backup list', 'kdr backup list --store s3://kafka-backups/prod --output json'],
+})
 
 const NO_LOOSE_ARCHIVES: ClassifiedArchives = { legacy: [], own: [], foreign: [] }
 
@@ -20,9 +23,15 @@ const UNLISTED_NOTES: readonly (readonly [UnlistedArchive['kind'], (files: strin
   [
     'whole',
     (files) =>
-      `not usable, because their backup manifests are missing: ${files}; the archives are complete: kdr backup verify NAME --relist writes each manifest again, the full backup's first`,
+      `not usable, because their backup manifests are missing: ${files}; the archives are complete: ` +
+      `kdr backup verify NAME --relist writes each manifest again, the full backup's first`,
   ],
-  ['unfinished', (files) => `not finished: ${files}; these backups are still running or were interrupted; kdr backup prune deletes those older than a day`],
+  [
+    'unfinished',
+    (files) =>
+      `not finished: ${files}; these backups are still running or were interrupted; ` +
+      'kdr backup prune deletes those older than a day',
+  ],
   ['unclear', (files) => `not usable, because they have no backup manifest and are cut off or damaged: ${files}`],
 ]
 
@@ -35,14 +44,23 @@ export const run = async (invocation: Invocation): Promise<ExitName> =>
     const broken = new Map(damaged.map(({ name, why }) => [name, why]))
     const unchained = findBrokenChains({ backups: readable, damaged })
     const { legacy, own, foreign } =
-      loose.length === 0 ? NO_LOOSE_ARCHIVES : await (await import('../../wiring/legacy-archives.ts')).classifyLooseArchives(store, loose, interruption.signal)
+      loose.length === 0
+        ? NO_LOOSE_ARCHIVES
+        : await (await import('../../wiring/legacy-archives.ts')).classifyLooseArchives(
+            store,
+            loose,
+            interruption.signal,
+          )
     const backups = [
       ...legacy,
-      ...readable.filter(({ name }) => !broken.has(name)).map((manifest) => toBackupListRow(manifest, !unchained.has(manifest.name))),
+      ...readable
+        .filter(({ name }) => !broken.has(name))
+        .map((manifest) => toBackupListRow(manifest, !unchained.has(manifest.name))),
       ...damaged.map(({ name }) => toBareListRow(name, 'corrupt')),
     ]
     const unfinished = own.flatMap(({ kind, parts }) => parts.map(({ name, bytes }) => ({ name, bytes, state: kind })))
-    if (terminal.format === 'json') terminal.json({ schema: 'kdr/backups/1', store: store.location, backups, unfinished })
+    if (terminal.format === 'json')
+      terminal.json({ schema: 'kdr/backups/1', store: store.location, backups, unfinished })
     else if (backups.length === 0) terminal.err(`No backups in ${store.location} yet.`)
     else printLines(terminal, formatBackupList(backups, Date.now(), terminal.columns))
     const note = (text: string): void => printWrapped(terminal, `note: ${text}`)

@@ -1,5 +1,11 @@
 // Prints backups as text and tables in 80 columns, and as JSON for scripts (docs/json.md).
-import { type BackupManifest, type BackupStatus, type BlockingTransaction, getBackupStatus, type PartitionBackup } from '../../../backup/format/manifest.ts'
+import {
+  type BackupManifest,
+  type BackupStatus,
+  type BlockingTransaction,
+  getBackupStatus,
+  type PartitionBackup,
+} from '../../../backup/format/manifest.ts'
 import type { RestoreReport } from '../../../backup/restore/options.ts'
 import { type PlainWord, toPlainWord } from '../../../model/evidence.ts'
 import { days, formatBytes, hours, type Instant, minutes, parseInstant, plural } from '../../../units.ts'
@@ -10,7 +16,10 @@ export interface BackupListRow {
   readonly name: string
   /** null if unknown. */
   readonly type: 'full' | 'incremental' | null
-  /** `corrupt`: the listing already shows the damage. `lossy`: text of the old script, which cannot restore the original records. */
+  /**
+   * `corrupt`: the listing already shows the damage. `lossy`: text of the old script, which cannot restore the original
+   * records.
+   */
   readonly status: BackupStatus | 'lossy' | 'corrupt'
   readonly date: string | null
   /** null if the backup belongs to no chain. */
@@ -82,13 +91,24 @@ const createChainIdShortener = (backups: readonly BackupListRow[]): ((id: string
 }
 
 /** Oldest first. A narrow terminal gets no columns for type and time: the name has both. */
-export const formatBackupList = (backups: readonly BackupListRow[], now: Instant, columns: number): readonly string[] => {
+export const formatBackupList = (
+  backups: readonly BackupListRow[],
+  now: Instant,
+  columns: number,
+): readonly string[] => {
   const short = createChainIdShortener(backups)
   const wide = columns >= 110
   const rows = backups.map(({ name, type, status, date, chain, sequence, bytes }) => {
     const link = sequence === null ? '-' : `${short(chain)}.${sequence}`
     const typeAndDate = wide ? [type ?? '?', formatUtcTime(date ?? '?')] : []
-    return [name, ...typeAndDate, formatBackupStatus(status), formatBackupAge(date, now), link, bytes === null ? '?' : formatBytes(bytes)]
+    return [
+      name,
+      ...typeAndDate,
+      formatBackupStatus(status),
+      formatBackupAge(date, now),
+      link,
+      bytes === null ? '?' : formatBytes(bytes),
+    ]
   })
   return formatTable([['NAME', ...(wide ? ['TYPE', 'DATE'] : []), 'STATUS', 'AGE', 'CHAIN', 'SIZE'], ...rows])
 }
@@ -99,13 +119,25 @@ export const listBackupGaps = (partitions: readonly PartitionBackup[]): readonly
   partitions.flatMap(({ topic, partition, gaps }) => gaps.map((gap) => ({ topic, partition, ...gap })))
 
 export const formatBackupGap = ({ topic, partition, from, to, why }: BackupGapRow): string =>
-  from === to ? `${topic}-${partition} at offset ${from}: ${why}` : `${topic}-${partition} offsets ${from} to ${BigInt(to) - 1n}: ${why}`
+  from === to
+    ? `${topic}-${partition} at offset ${from}: ${why}`
+    : `${topic}-${partition} offsets ${from} to ${BigInt(to) - 1n}: ${why}`
 
 /** Records of an open transaction are not a gap: the next backup has them. */
-export const formatOpenTransactionNote = ({ topic, partition, from, to, transactionalId, producerId }: BlockingTransaction): string => {
+export const formatOpenTransactionNote = ({
+  topic,
+  partition,
+  from,
+  to,
+  transactionalId,
+  producerId,
+}: BlockingTransaction): string => {
   const owner = transactionalId ?? (producerId === null ? null : `producer ${producerId}`)
   const transaction = `an open transaction${owner === null ? '' : ` of ${owner}`}`
-  return `${topic}-${partition}: ${plural(Number(BigInt(to) - BigInt(from)), 'offset')} left out because of ${transaction}; the next backup will have them`
+  return (
+    `${topic}-${partition}: ${plural(Number(BigInt(to) - BigInt(from)), 'offset')} left out because of ` +
+    `${transaction}; the next backup will have them`
+  )
 }
 
 const OFFSET_MODE_TEXTS = {
@@ -116,16 +148,24 @@ const OFFSET_MODE_TEXTS = {
 const formatNotRestoredCount = ({ status, notRestored }: Pick<RestoreReport, 'status' | 'notRestored'>): string => {
   if (notRestored.length > 0) return String(notRestored.length)
   if (status === 'empty') return 'not checked: there was no topic to restore'
-  return status === 'complete' ? 'nothing: the restore is complete' : 'some records or offsets: the steps above name them'
+  return status === 'complete'
+    ? 'nothing: the restore is complete'
+    : 'some records or offsets: the steps above name them'
 }
 
 /** The restored and the missing parts. */
-export const formatRestoreReport = ({ name, status, topics, records, offsets, groups, notRestored }: RestoreReport, columns: number): readonly string[] => [
+export const formatRestoreReport = (
+  { name, status, topics, records, offsets, groups, notRestored }: RestoreReport,
+  columns: number,
+): readonly string[] => [
   '',
   `Restored from ${name}${status === 'complete' ? '' : `, ${formatBackupStatus(status)}`}`,
   ...formatLabelledValues(
     [
-      ['holds', `${plural(topics, 'topic')}, ${formatThousands(records)} records, offsets of ${plural(groups, 'group')}`],
+      [
+        'holds',
+        `${plural(topics, 'topic')}, ${formatThousands(records)} records, offsets of ${plural(groups, 'group')}`,
+      ],
       ['offsets', OFFSET_MODE_TEXTS[offsets]],
       ['not restored', formatNotRestoredCount({ status, notRestored })],
     ],

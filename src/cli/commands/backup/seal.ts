@@ -15,7 +15,8 @@ export const spec = defineCommand({
 })
 
 const NO_CHECKSUMS_NOTE =
-  'note: an older kdr stored these shards without checksums. kdr has compared topics and offsets with the parts, but could not check settings, ACLs or schemas.'
+  'note: an older kdr stored these shards without checksums. ' +
+  'kdr has compared topics and offsets with the parts, but could not check settings, ACLs or schemas.'
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, terminal, interruption } = invocation
@@ -26,7 +27,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const options = { encryption: await loadEncryptionKeys(chosen), holder: formatStoreLockHolder(actor) }
     const result = await sealBackup(options, { store, clock }, args[0] ?? '', interruption.signal)
     const took = clock.monotonic() - began
-    if (terminal.format === 'text') printLines(terminal, formatBackupResult(result, store.location, null, terminal.columns))
+    if (terminal.format === 'text')
+      printLines(terminal, formatBackupResult(result, store.location, null, terminal.columns))
     else terminal.json(toBackupResultJson(result, store.location, took))
     if (result.unchecked) printWrapped(terminal, NO_CHECKSUMS_NOTE)
     return getBackupExit(result)

@@ -1,12 +1,26 @@
 // kdr backup show NAME: prints the contents of a backup, and which records Kafka would delete right after a restore.
-import { type ArchiveManifest, type BackupManifest, type BackupStatus, getBackupStatus, type PartitionBackup } from '../../../backup/format/manifest.ts'
+import {
+  type ArchiveManifest,
+  type BackupManifest,
+  type BackupStatus,
+  getBackupStatus,
+  type PartitionBackup,
+} from '../../../backup/format/manifest.ts'
 import { type BackupArchive, openArchive } from '../../../backup/read/read-archive.ts'
 import { compact, groupBy, sumBy } from '../../../collections.ts'
 import { type ExitName, KdrError } from '../../../errors.ts'
 import { days, formatBytes, type Instant, plural } from '../../../units.ts'
 import { STORE_FLAG } from '../../flags.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
-import { formatLabelledValues, formatTable, formatThousands, formatUtcTime, joinWithLimit, printLines, wrapText } from '../../output/text.ts'
+import {
+  formatLabelledValues,
+  formatTable,
+  formatThousands,
+  formatUtcTime,
+  joinWithLimit,
+  printLines,
+  wrapText,
+} from '../../output/text.ts'
 import { chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
 import { openIfLegacyArchive } from '../../wiring/legacy-archives.ts'
 import { BACKUP_ARGUMENT } from './flags.ts'
@@ -47,7 +61,10 @@ interface BackupDetailsView {
   readonly incomplete: readonly string[]
   /** What an archive of the old script lacks; null for a backup of kdr. */
   readonly lossy: string | null
-  /** For each topic, which records Kafka would delete right after a restore; null if the topic settings are encrypted and kdr has no key. */
+  /**
+   * For each topic, which records Kafka would delete right after a restore; null if the topic settings are encrypted
+   * and kdr has no key.
+   */
   readonly expires: ReadonlyMap<string, 'all' | 'part'> | null
 }
 
@@ -61,23 +78,41 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
   const encryption =
     manifest.encryption === null
       ? 'no'
-      : `${manifest.encryption.scheme}, for ${manifest.encryption.recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}`
+      : `${manifest.encryption.scheme}, for ` +
+        `${manifest.encryption.recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}`
   const facts: (readonly [string, string])[] = [
     ['store', `${where}, ${plural(backupManifest.parts.length, 'part')}, ${formatBytes(backupManifest.bytes)}`],
-    ['taken', `${formatUtcTime(manifest.backup_date)} from cluster ${manifest.cluster_id ?? 'without an id'}, by kdr ${manifest.kdr_version}`],
+    [
+      'taken',
+      `${formatUtcTime(manifest.backup_date)} from cluster ${manifest.cluster_id ?? 'without an id'}, ` +
+        `by kdr ${manifest.kdr_version}`,
+    ],
     ['chain', links.join(' + ')],
     [
       'holds',
-      `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${records}, ${formatBytes(manifest.backup_size_bytes)} of batches`,
+      `${plural(manifest.topics_count, 'topic')}, ${plural(partitions.length, 'partition')}, ${records}, ` +
+        `${formatBytes(manifest.backup_size_bytes)} of batches`,
     ],
-    ['records of', `${formatRecordTimestamp(findEarliestTimestamp(totals))} to ${formatRecordTimestamp(backupManifest.max_timestamp)}`],
+    [
+      'records of',
+      `${formatRecordTimestamp(findEarliestTimestamp(totals))} to ` +
+        `${formatRecordTimestamp(backupManifest.max_timestamp)}`,
+    ],
     ['groups', manifest.consumer_groups_count === 0 ? 'none in this backup' : joinWithLimit(manifest.consumer_groups)],
     ['encrypted', encryption],
   ]
-  if (manifest.left_out.length > 0) facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
+  if (manifest.left_out.length > 0)
+    facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
   const rows = totals.map(({ topic, partitions: count, records, bytes, maxTimestamp }) => {
     const expiry = expires !== null && EXPIRY_LABELS[expires.get(topic) ?? 'none']
-    return compact([topic, String(count), formatThousands(records), formatBytes(bytes), formatRecordTimestamp(maxTimestamp).slice(0, 16), expiry])
+    return compact([
+      topic,
+      String(count),
+      formatThousands(records),
+      formatBytes(bytes),
+      formatRecordTimestamp(maxTimestamp).slice(0, 16),
+      expiry,
+    ])
   })
   const gaps = listBackupGaps(partitions)
   return [
@@ -86,7 +121,9 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     ...incomplete.flatMap((why) => wrapText(lossy === null ? `INCOMPLETE: ${why}` : why, columns, '', '  ')),
     '',
     ...formatTable([compact(['TOPIC', 'PARTS', 'RECORDS', 'SIZE', 'LATEST', expires !== null && 'EXPIRES']), ...rows]),
-    ...(gaps.length === 0 ? [] : ['', 'Gaps:', ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  ', '    '))]),
+    ...(gaps.length === 0
+      ? []
+      : ['', 'Gaps:', ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  ', '    '))]),
   ]
 }
 
@@ -94,7 +131,11 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
 const DEFAULT_RETENTION_MS = days(7)
 
 /** Uses only the topics' own settings: a backup does not have the defaults of the brokers. */
-const findExpiringTopics = async (archive: BackupArchive, now: Instant, signal: AbortSignal): Promise<BackupDetailsView['expires']> => {
+const findExpiringTopics = async (
+  archive: BackupArchive,
+  now: Instant,
+  signal: AbortSignal,
+): Promise<BackupDetailsView['expires']> => {
   const metadata = await archive.metadata(signal).catch((error: unknown) => {
     // The settings are encrypted and kdr has no key. It can still show everything else.
     if (error instanceof KdrError && error.exit === 'wrongKey') return null
@@ -114,7 +155,16 @@ const findExpiringTopics = async (archive: BackupArchive, now: Instant, signal: 
   return expires
 }
 
-const toBackupDetailsJson = ({ manifest, backupManifest, where, links, status, incomplete, lossy, expires }: BackupDetailsView): unknown => ({
+const toBackupDetailsJson = ({
+  manifest,
+  backupManifest,
+  where,
+  links,
+  status,
+  incomplete,
+  lossy,
+  expires,
+}: BackupDetailsView): unknown => ({
   schema: 'kdr/backup-summary/1',
   name: manifest.name,
   type: manifest.backup_type,
@@ -133,7 +183,10 @@ const toBackupDetailsJson = ({ manifest, backupManifest, where, links, status, i
   records: backupManifest.records,
   parts: backupManifest.parts,
   encryption: manifest.encryption,
-  topics: sumByTopic(manifest.partitions).map((row) => ({ ...row, expires: expires === null ? null : (expires.get(row.topic) ?? 'none') })),
+  topics: sumByTopic(manifest.partitions).map((row) => ({
+    ...row,
+    expires: expires === null ? null : (expires.get(row.topic) ?? 'none'),
+  })),
   partitions: manifest.partitions.map(({ segments, ...partition }) => ({ ...partition, segments: segments.length })),
   gaps: listBackupGaps(manifest.partitions),
   groups: manifest.consumer_groups,

@@ -41,32 +41,60 @@ const requireScramPassword = (config: LoadedConfig, name: string, username: stri
 export const requireKnownCheckIds = (cluster: string, ids: readonly string[], hint: string): void => {
   const invalid = ids.find((id) => !READINESS_CHECK_IDS.includes(id))
   if (invalid === undefined) return
-  throw usageError(`clusters.${cluster}.readiness.accept: there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`, hint, 'bad-config')
+  throw usageError(
+    `clusters.${cluster}.readiness.accept: ` +
+      `there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`,
+    hint,
+    'bad-config',
+  )
 }
 
 /** Settings that are well-formed, but that no command can use. Throws `bad-config`. */
-const validateClusterSettings = ({ name, tls, zookeeperAccess, schemaRegistry, connect, prometheus, readiness }: ClusterSettings): void => {
+const validateClusterSettings = ({
+  name,
+  tls,
+  zookeeperAccess,
+  schemaRegistry,
+  connect,
+  prometheus,
+  readiness,
+}: ClusterSettings): void => {
   const pems = { 'kafka.tls': tls, 'zookeeper.tls': zookeeperAccess?.tls, schemaRegistry, connect, prometheus }
-  for (const [path, pem] of Object.entries(pems)) if (pem !== null && pem !== undefined) validateTlsPem(`clusters.${name}.${path}`, pem)
+  for (const [path, pem] of Object.entries(pems))
+    if (pem !== null && pem !== undefined) validateTlsPem(`clusters.${name}.${path}`, pem)
   requireKnownCheckIds(name, readiness?.accept ?? [], 'kdr readiness -o json has the ids')
 }
 
 /** Checks each secret of the escalation: during an incident, a missing one would only show when kdr calls. */
-const listEscalationChecks = (config: LoadedConfig, name: string | null, request: ConfigRequest): readonly ConfigCheck[] => {
+const listEscalationChecks = (
+  config: LoadedConfig,
+  name: string | null,
+  request: ConfigRequest,
+): readonly ConfigCheck[] => {
   if (name !== null && config.settings.clusters?.[name]?.escalation === undefined) return []
   const channels = resolveEscalation(config, name, request)?.levels.flatMap((level) => level.channels) ?? []
   return channels
-    .flatMap((channel) => ('key' in channel ? [channel.key] : channel.kind === 'slack' || channel.kind === 'webhook' ? [channel.url] : []))
+    .flatMap((channel) =>
+      'key' in channel ? [channel.key] : channel.kind === 'slack' || channel.kind === 'webhook' ? [channel.url] : [],
+    )
     .map((check) => ({ path: '', check }))
 }
 
 /** A cluster without a store of its own has the general one, which is checked once. */
 const listStoreChecks = (config: LoadedConfig, name: string | null, { cwd }: ConfigRequest): readonly ConfigCheck[] => {
   if (name !== null && config.settings.clusters?.[name]?.backup?.store === undefined) return []
-  return [{ path: `${name === null ? '' : `clusters.${name}.`}backup.store`, check: () => resolveConfiguredStore(config, name, cwd) }]
+  return [
+    {
+      path: `${name === null ? '' : `clusters.${name}.`}backup.store`,
+      check: () => resolveConfiguredStore(config, name, cwd),
+    },
+  ]
 }
 
-/** Resolves every cluster, so that one broken reference does not hide the next. `warnings`: what the file names and this machine lacks; another may have it. */
+/**
+ * Resolves every cluster, so that one broken reference does not hide the next. `warnings`: what the file names and this
+ * machine lacks; another may have it.
+ */
 const checkConfiguration = async (invocation: Invocation) => {
   const request = buildConfigRequest(invocation)
   const config = loadConfig(request)
@@ -81,7 +109,10 @@ const checkConfiguration = async (invocation: Invocation) => {
           path: '',
           check: () => requireScramPassword(config, name, username, request),
         })),
-        config.settings.clusters?.[name]?.backup !== undefined && { path: '', check: () => readBackupSecrets(config, name, request) },
+        config.settings.clusters?.[name]?.backup !== undefined && {
+          path: '',
+          check: () => readBackupSecrets(config, name, request),
+        },
       ]),
     ),
   ]
@@ -99,11 +130,17 @@ const checkConfiguration = async (invocation: Invocation) => {
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
   const { path, clusters, complaints, warnings } = await checkConfiguration(invocation)
-  if (path === null) throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
+  if (path === null)
+    throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
   if (complaints.length > 0) throw new ConfigError(path, complaints)
   const warningTexts = warnings.map((warning) => `${warning.path === '' ? '' : `${warning.path} `}${warning.message}`)
   for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)
-  if (terminal.format === 'json') terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
-  else terminal.out(`${path} is valid${clusters.length === 0 ? ', but has no cluster yet: remove the # from its example' : `: ${clusters.join(', ')}`}`)
+  if (terminal.format === 'json')
+    terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
+  else
+    terminal.out(
+      `${path} is ` +
+        `valid${clusters.length === 0 ? ', but has no cluster yet: remove the # from its example' : `: ${clusters.join(', ')}`}`,
+    )
   return 'ok'
 }

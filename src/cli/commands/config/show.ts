@@ -17,8 +17,11 @@ interface EffectiveSetting {
 }
 
 const flattenSettings = (value: unknown, path: string, origin: string): readonly EffectiveSetting[] => {
-  if (value === null || typeof value !== 'object' || Array.isArray(value) || Object.keys(value).length === 0) return [{ path, value, origin }]
-  return Object.entries(value).flatMap(([key, item]) => (item === undefined ? [] : flattenSettings(item, path === '' ? key : `${path}.${key}`, origin)))
+  if (value === null || typeof value !== 'object' || Array.isArray(value) || Object.keys(value).length === 0)
+    return [{ path, value, origin }]
+  return Object.entries(value).flatMap(([key, item]) =>
+    item === undefined ? [] : flattenSettings(item, path === '' ? key : `${path}.${key}`, origin),
+  )
 }
 
 /** The defaults of settings that the file does not set. `present` has the paths that it sets. */
@@ -35,7 +38,11 @@ const formatListItem = (item: unknown): string => (typeof item === 'string' ? it
 
 const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
   if (typeof value === 'number' && /interval|P99/.test(path)) return formatDuration(value)
-  return Array.isArray(value) ? value.map(formatListItem).join(', ') : typeof value === 'string' ? value : JSON.stringify(value)
+  return Array.isArray(value)
+    ? value.map(formatListItem).join(', ')
+    : typeof value === 'string'
+      ? value
+      : JSON.stringify(value)
 }
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
@@ -45,7 +52,12 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const listSection = (name: 'clusters' | 'backup' | 'escalation') =>
     flattenSettings(config.settings[name] ?? {}, name, where).filter(({ path }) => path !== name)
   /** The value that wins: flag, else environment, else file, else default. */
-  const resolveGlobal = (path: 'config' | 'cluster' | 'output', variable: string, file: unknown, otherwise: unknown): EffectiveSetting => {
+  const resolveGlobal = (
+    path: 'config' | 'cluster' | 'output',
+    variable: string,
+    file: unknown,
+    otherwise: unknown,
+  ): EffectiveSetting => {
     if (globals[path] !== undefined) return { path, value: globals[path], origin: 'flag' }
     if (env[variable]) return { path, value: env[variable], origin: `$${variable}` }
     return file === undefined ? { path, value: otherwise, origin: 'default' } : { path, value: file, origin: where }
@@ -67,7 +79,13 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     terminal.json({ schema: 'kdr/config/1', path: config.path, settings, labs })
     return 'ok'
   }
-  printLines(terminal, formatTable([['SETTING', 'VALUE', 'FROM'], ...settings.map((each) => [each.path, formatSettingValue(each), each.origin])]))
+  printLines(
+    terminal,
+    formatTable([
+      ['SETTING', 'VALUE', 'FROM'],
+      ...settings.map((each) => [each.path, formatSettingValue(each), each.origin]),
+    ]),
+  )
   if (labs.length > 0) terminal.out(`Labs in ${getLabsFolder(env)}: ${labs.join(', ')}`)
   return 'ok'
 }

@@ -56,8 +56,12 @@ export const checkBackupStore = async (invocation: Invocation): Promise<DoctorFi
     chosen = chooseBackupStore(invocation)
   } catch (error) {
     // A store that is named wrongly is a mistake, not a choice: every scheduled backup fails.
-    if (hasCode(error, 'bad-store', 'usage')) return { ...STORE.fail(errorMessage(error), getStoreHint(error)), required: true }
-    return STORE.unknown(errorMessage(error), 'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix')
+    if (hasCode(error, 'bad-store', 'usage'))
+      return { ...STORE.fail(errorMessage(error), getStoreHint(error)), required: true }
+    return STORE.unknown(
+      errorMessage(error),
+      'set backup: { store: … } in the configuration: a folder or s3://bucket/prefix',
+    )
   }
   return checkStoreAccess(chosen, invocation.interruption.signal)
 }
@@ -66,9 +70,15 @@ const BACKUP = defineDoctorCheck('loss-backup', 'Backup for a complete loss', 'o
 const DEPLOYMENT = defineDoctorCheck('loss-deployment', 'Deployment for a complete loss', 'optional')
 
 /** The records of at most this time may be lost. */
-const RPO_TARGET_MS: Millis = SCENARIOS.find(({ rebuilds }) => rebuilds === true)?.objectives.rpoWindow ?? Number.POSITIVE_INFINITY
+const RPO_TARGET_MS: Millis =
+  SCENARIOS.find(({ rebuilds }) => rebuilds === true)?.objectives.rpoWindow ?? Number.POSITIVE_INFINITY
 
-const checkNewestBackup = async (chosen: ChosenStore, world: World, clusterId: Known<string>, signal: AbortSignal): Promise<DoctorFinding> => {
+const checkNewestBackup = async (
+  chosen: ChosenStore,
+  world: World,
+  clusterId: Known<string>,
+  signal: AbortSignal,
+): Promise<DoctorFinding> => {
   const criteria: BackupCriteria = {
     name: null,
     toTime: null,
@@ -78,28 +88,50 @@ const checkNewestBackup = async (chosen: ChosenStore, world: World, clusterId: K
     now: world.ports.clock.now(),
     command: (name) => `kdr backup verify ${shellQuote(name)}`,
   }
-  const { taken } = await withStore(chosen, async (store) => chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal))
+  const { taken } = await withStore(chosen, async (store) =>
+    chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal),
+  )
   if (taken === null) return BACKUP.fail(`${chosen.where} has no backup`, 'kdr backup create')
   if (clusterId.known && taken.clusterId !== clusterId.value) {
-    const other = `the newest backup, ${taken.name}, has cluster id ${taken.clusterId ?? 'unknown'}, but this cluster has ${clusterId.value}`
+    const other =
+      `the newest backup, ${taken.name}, has cluster id ${taken.clusterId ?? 'unknown'}, ` +
+      `but this cluster has ${clusterId.value}`
     return BACKUP.fail(`${other}: a rebuilt cluster has a new id, and needs a backup of its own`, 'kdr backup create')
   }
   const loss = computeBackupLossWindow(taken, criteria)
   const fix = `back up more often: kdr backup create --incremental, at least every ${formatDuration(RPO_TARGET_MS)}`
-  return BACKUP.passIf(loss <= RPO_TARGET_MS, 'backup', `a restore of ${taken.name} would lose the records of at most ${formatDuration(loss)}`, fix)
+  return BACKUP.passIf(
+    loss <= RPO_TARGET_MS,
+    'backup',
+    `a restore of ${taken.name} would lose the records of at most ${formatDuration(loss)}`,
+    fix,
+  )
 }
 
 /** Empty if no store is configured or the store does not answer: `checkBackupStore` reports that. */
-export const checkRebuildInputs = async (invocation: Invocation, world: World, clusterId: Known<string>): Promise<readonly DoctorFinding[]> => {
+export const checkRebuildInputs = async (
+  invocation: Invocation,
+  world: World,
+  clusterId: Known<string>,
+): Promise<readonly DoctorFinding[]> => {
   const { signal } = invocation.interruption
   const missing = (world.settings.rebuild?.deployment ?? []).filter((path) => !existsSync(path))
   const deployment =
-    missing.length === 0 ? [] : [DEPLOYMENT.fail(`${missing.join(', ')} does not exist`, 'restore it, or change deployment in the configuration')]
+    missing.length === 0
+      ? []
+      : [
+          DEPLOYMENT.fail(
+            `${missing.join(', ')} does not exist`,
+            'restore it, or change deployment in the configuration',
+          ),
+        ]
   try {
     return [await checkNewestBackup(chooseBackupStore(invocation), world, clusterId, signal), ...deployment]
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
-    return hasCode(error, 'backup-not-usable', 'several-clusters') ? [BACKUP.fail(errorMessage(error), error.hint), ...deployment] : deployment
+    return hasCode(error, 'backup-not-usable', 'several-clusters')
+      ? [BACKUP.fail(errorMessage(error), error.hint), ...deployment]
+      : deployment
   }
 }

@@ -25,24 +25,33 @@ const PLATFORM_ACCESS_HINTS: Readonly<Record<PlatformKind, string>> = {
 }
 
 /** The Kubernetes operator that restarts this node itself; null if kdr sees none. */
-const findRestartingOperator = ({ owner }: ClusterNode): string | null => (owner.known && owner.value?.minds === 'restart' ? owner.value.name : null)
+const findRestartingOperator = ({ owner }: ClusterNode): string | null =>
+  owner.known && owner.value?.minds === 'restart' ? owner.value.name : null
 
 const PLATFORM = defineDoctorCheck('platform', 'Platform', 'required')
 
 /** Checks whether kdr knows what recreates each node. Nodes that an operator restarts are left out. */
 const checkNodeWorkloads = (nodes: readonly ClusterNode[]): DoctorFinding => {
   const running = nodes.filter(({ state }) => state.known && state.value === 'running').length
-  if (nodes.length === 0) return PLATFORM.unknown('kdr found no node', 'check platform of the cluster in the configuration')
+  if (nodes.length === 0)
+    return PLATFORM.unknown('kdr found no node', 'check platform of the cluster in the configuration')
   const summary = `kdr sees ${plural(nodes.length, 'node')}; ${running} of them run`
-  const unknownWorkload = nodes.filter((node) => findRestartingOperator(node) === null).flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
+  const unknownWorkload = nodes
+    .filter((node) => findRestartingOperator(node) === null)
+    .flatMap(({ workload }) => (workload.known ? [] : [workload]))[0]
   if (unknownWorkload === undefined) return PLATFORM.pass(toEvidence(nodes.length, 'node'), summary)
-  return PLATFORM.unknown(`${summary}; ${unknownWorkload.why}`, unknownWorkload.hint ?? 'check that kdr may read their StatefulSets or Deployments')
+  return PLATFORM.unknown(
+    `${summary}; ${unknownWorkload.why}`,
+    unknownWorkload.hint ?? 'check that kdr may read their StatefulSets or Deployments',
+  )
 }
 
 const checkOperators = (nodes: readonly ClusterNode[]): readonly DoctorFinding[] =>
   [...new Set(nodes.flatMap((node) => findRestartingOperator(node) ?? []))].map((name) => {
     const own = nodes.filter((node) => findRestartingOperator(node) === name).map((node) => node.name)
-    const detail = `${name} restarts ${joinTruncated(own)} itself: kdr diagnoses these nodes and prints the commands that make ${name} restart them`
+    const detail =
+      `${name} restarts ${joinTruncated(own)} itself: ` +
+      `kdr diagnoses these nodes and prints the commands that make ${name} restart them`
     return defineDoctorCheck('operator', 'Operator', 'optional').fail(detail)
   })
 
@@ -61,9 +70,11 @@ const checkRegistryVisible = ({ registry: seen }: Survey): readonly DoctorFindin
   if (seen.value === null) return []
   const { instances, leader } = seen.value
   for (const { url, reads } of instances)
-    if (!reads.known) return [check.unknown(`kdr could not check whether ${url} answers: ${reads.why}`, reads.hint ?? fix)]
+    if (!reads.known)
+      return [check.unknown(`kdr could not check whether ${url} answers: ${reads.why}`, reads.hint ?? fix)]
   const groupFix = 'let kdr describe the consumer group of the Schema Registry: see below'
-  if (!leader.known) return [check.unknown(`kdr could not see which instance is the leader: ${leader.why}`, leader.hint ?? groupFix)]
+  if (!leader.known)
+    return [check.unknown(`kdr could not see which instance is the leader: ${leader.why}`, leader.hint ?? groupFix)]
   const answering = instances.filter(({ reads }) => reads.known && reads.value).length
   const summary = `${answering} of ${instances.length} answer`
   // A recovery repairs instances that are down.
@@ -77,11 +88,17 @@ const checkConnectVisible = ({ connect: seen }: Survey): readonly DoctorFinding[
   if (!seen.known) return [check.unknown(seen.why, seen.hint ?? fix)]
   const workers = seen.value ?? []
   for (const { member, connectors } of workers)
-    if (!connectors.known) return [check.unknown(`kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
-  return workers.length === 0 ? [] : [check.pass(toEvidence(workers.length, 'worker'), `${workers.length} workers answer`)]
+    if (!connectors.known)
+      return [check.unknown(`kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
+  return workers.length === 0
+    ? []
+    : [check.pass(toEvidence(workers.length, 'worker'), `${workers.length} workers answer`)]
 }
 
-export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] => [...checkRegistryVisible(survey), ...checkConnectVisible(survey)]
+export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] => [
+  ...checkRegistryVisible(survey),
+  ...checkConnectVisible(survey),
+]
 
 /** A recovery repairs brokers that are down. It cannot work with a broker that runs and that kdr does not reach. */
 export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] => {
@@ -89,12 +106,15 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
   const check = defineDoctorCheck('brokers', 'Brokers', 'required')
   const fix = 'check kafka.bootstrap, TLS and SASL of the cluster, and the network between kdr and the brokers'
   if (!seen.known) return [check.unknown(seen.why, fix)]
-  const silent = seen.value.filter(({ reachable }) => !isKnownTrue(reachable)).map(({ id }) => getBrokerStatus(survey, id))
+  const silent = seen.value
+    .filter(({ reachable }) => !isKnownTrue(reachable))
+    .map(({ id }) => getBrokerStatus(survey, id))
   const answering = seen.value.length - silent.length
   const summary = `${answering} of ${seen.value.length} answer`
   const unreached = silent.filter(({ status }) => status === 'unknown').map(({ because }) => because)
   const why = unreached.length === 0 ? '' : `; ${joinTruncated(unreached, 3)}`
-  if (why.includes('certificate has expired')) return [check.fail(`${summary}${why}`, 'renew the certificate, then restart that broker')]
+  if (why.includes('certificate has expired'))
+    return [check.fail(`${summary}${why}`, 'renew the certificate, then restart that broker')]
   if (answering === 0) return [check.fail(`${summary}${why}`, fix)]
   if (unreached.length > 0) return [check.unknown(`${summary}${why}`, fix)]
   const reached = toEvidence(answering, 'broker')
@@ -109,7 +129,8 @@ export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] 
 export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
   const { coordination } = survey
   const serversFix = 'if the cluster has ZooKeeper, set zookeeper.servers; else check that a broker answers'
-  if (!coordination.known) return defineDoctorCheck('quorum', 'Metadata quorum', 'required').unknown(coordination.why, serversFix)
+  if (!coordination.known)
+    return defineDoctorCheck('quorum', 'Metadata quorum', 'required').unknown(coordination.why, serversFix)
   const view = coordination.value
   const check = defineDoctorCheck('quorum', view.kind === 'zookeeper' ? 'ZooKeeper' : 'Controller quorum', 'required')
   const fix = 'kdr diagnose says which node is missing'
@@ -124,34 +145,50 @@ export const checkQuorumVisible = (survey: Survey): DoctorFinding => {
 
 const checkTopicsVisible = ({ partitions }: Survey): DoctorFinding => {
   const check = defineDoctorCheck('permission', 'Permission to see every topic', 'required')
-  const fix = 'grant DESCRIBE on all topics and on the cluster to the principal: kdr could not protect the last replica of a hidden topic'
+  const fix =
+    'grant DESCRIBE on all topics and on the cluster to the principal: ' +
+    'kdr could not protect the last replica of a hidden topic'
   if (!partitions.known) return check.unknown(partitions.why, fix)
   const { topics, size } = partitions.value
-  return check.pass(toEvidence(1, 'list of topics'), `${topics.length} topics, ${size} partitions; the list is complete, by ${partitions.by}`)
+  return check.pass(
+    toEvidence(1, 'list of topics'),
+    `${topics.length} topics, ${size} partitions; the list is complete, by ${partitions.by}`,
+  )
 }
 
 const checkClusterIdVisible = (clusterId: Known<string>): DoctorFinding => {
   const check = defineDoctorCheck('cluster-id', 'Cluster id', 'required')
-  return clusterId.known ? check.pass(toEvidence(1, 'cluster id'), clusterId.value) : check.unknown(clusterId.why, 'kdr diagnose')
+  return clusterId.known
+    ? check.pass(toEvidence(1, 'cluster id'), clusterId.value)
+    : check.unknown(clusterId.why, 'kdr diagnose')
 }
 
 const checkLockIsFree = async (world: World, { target }: Survey): Promise<DoctorFinding> => {
   const check = defineDoctorCheck('lock', 'Lock', 'required')
   if (target.identity === '')
-    return check.unknown('kdr could not identify the cluster, so it could not look for its lock', PLATFORM_ACCESS_HINTS[target.platform])
+    return check.unknown(
+      'kdr could not identify the cluster, so it could not look for its lock',
+      PLATFORM_ACCESS_HINTS[target.platform],
+    )
   // kdr's role may not allow it to read the Lease.
   const held = await world.lock.inspect(target).catch(errorMessage)
-  if (typeof held === 'string') return check.unknown(held, 'let kdr read its Lease: the missing Role above has the permission')
+  if (typeof held === 'string')
+    return check.unknown(held, 'let kdr read its Lease: the missing Role above has the permission')
   if (held === null) return check.pass(toEvidence(1, 'lock'), `free; it covers ${world.lock.covers}`)
   const { run, user, host, pid, since } = held.holder
   const holder = `held by run ${run} (${user}@${host}, pid ${pid}, since ${formatInstant(since)})`
   const takeOver = `kdr runs resume ${shellQuote(run)}, or start a new run with --take-over ${shellQuote(run)}`
-  if (held.alive === 'unknown') return check.unknown(`${holder}; kdr cannot see from here whether that run still works`, takeOver)
+  if (held.alive === 'unknown')
+    return check.unknown(`${holder}; kdr cannot see from here whether that run still works`, takeOver)
   if (held.alive) return check.fail(`${holder}; that run is still working`, `wait for that run, or ask ${user}`)
   return check.fail(`${holder}; the process of that run is gone`, takeOver)
 }
 
-export const checkClusterAccess = async (invocation: Invocation, world: World, survey: Survey): Promise<readonly DoctorFinding[]> => {
+export const checkClusterAccess = async (
+  invocation: Invocation,
+  world: World,
+  survey: Survey,
+): Promise<readonly DoctorFinding[]> => {
   const { signal } = invocation.interruption
   const allowed = await checkPlatformPermissions(world, signal)
   const onKafka = await checkRecoveryAcls(world, survey, world.ports.clock.deadline(world.surveyTimeout, signal))

@@ -10,7 +10,10 @@ import { checkClusterAccess } from './cluster.ts'
 import { checkLocalMachine, type DoctorFinding, defineDoctorCheck } from './machine.ts'
 import { checkBackupAcls, checkJobPermissions } from './permissions.ts'
 
-export const spec = defineCommand({ flags: CLUSTER_FLAGS, examples: ['kdr doctor', 'kdr doctor --cluster prod --output json'] })
+export const spec = defineCommand({
+  flags: CLUSTER_FLAGS,
+  examples: ['kdr doctor', 'kdr doctor --cluster prod --output json'],
+})
 
 interface DoctorReport {
   readonly cluster: string | null
@@ -48,9 +51,16 @@ const formatFindingLabel = (style: TextStyle, { result, required }: DoctorFindin
   return (required ? style.red : style.yellow)(required ? result.padEnd(7) : 'limited')
 }
 
-const printDoctorReport = (terminal: Terminal, style: TextStyle, { cluster, findings }: DoctorReport, missing: readonly DoctorFinding[]): void => {
+const printDoctorReport = (
+  terminal: Terminal,
+  style: TextStyle,
+  { cluster, findings }: DoctorReport,
+  missing: readonly DoctorFinding[],
+): void => {
   for (const each of findings) {
-    terminal.out(...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '))
+    terminal.out(
+      ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '),
+    )
     if (each.fix === null) continue
     const [words = '', ...manifest] = each.fix.split('\n')
     terminal.out(...wrapText(`fix: ${words}`, terminal.columns, '        '))
@@ -60,8 +70,10 @@ const printDoctorReport = (terminal: Terminal, style: TextStyle, { cluster, find
   terminal.out('')
   const what = cluster === null ? 'A recovery from this machine' : `A recovery of ${cluster}`
   const limited = findings.filter(({ required, result }) => !required && result !== 'PASS').map(({ title }) => title)
-  if (limited.length > 0) terminal.out(...wrapText(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
-  const ready = cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : `${what} has everything it needs.`
+  if (limited.length > 0)
+    terminal.out(...wrapText(`Not required, but missing: ${limited.join(', ')}.`, terminal.columns))
+  const ready =
+    cluster === null ? 'This machine has what kdr needs. No cluster was checked.' : `${what} has everything it needs.`
   const verdict = missing.length === 0 ? ready : `${what} lacks: ${missing.map(({ title }) => title).join(', ')}.`
   terminal.out(verdict)
 }
@@ -70,7 +82,13 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
   const report = await runDoctorChecks(invocation)
   const missing = report.findings.filter(({ required, result }) => required && result !== 'PASS')
-  if (terminal.format === 'json') terminal.json({ schema: 'kdr/doctor/1', cluster: report.cluster, ready: missing.length === 0, findings: report.findings })
+  if (terminal.format === 'json')
+    terminal.json({
+      schema: 'kdr/doctor/1',
+      cluster: report.cluster,
+      ready: missing.length === 0,
+      findings: report.findings,
+    })
   else printDoctorReport(terminal, await loadTextStyle(terminal), report, missing)
   return missing.length === 0 ? 'ok' : 'failed'
 }

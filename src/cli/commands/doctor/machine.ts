@@ -1,4 +1,5 @@
-// The findings of kdr doctor, and the checks of this machine: for kdr itself, and for a lab of local processes. Each finding says how to fix the problem.
+// The findings of kdr doctor, and the checks of this machine: for kdr itself, and for a lab of local processes. Each
+// finding says how to fix the problem.
 import fs from 'node:fs'
 import os from 'node:os'
 import { dirname, join } from 'node:path'
@@ -28,17 +29,28 @@ export interface DoctorFinding {
 export const defineDoctorCheck = (id: string, title: string, need: 'required' | 'optional') => {
   const toFinding =
     (result: DoctorFinding['result']) =>
-    (detail: string, fix: string | null = null): DoctorFinding => ({ id, title, required: need === 'required', result, detail, fix })
+    (detail: string, fix: string | null = null): DoctorFinding => ({
+      id,
+      title,
+      required: need === 'required',
+      result,
+      detail,
+      fix,
+    })
   const [fail, unknown] = [toFinding('FAIL'), toFinding('UNKNOWN')]
   /** UNKNOWN, with `fix`, if kdr has examined nothing. */
   const pass = (examined: Evidence | null, detail: string, fix?: string) =>
     examined === null ? unknown(detail, fix) : toFinding(claimGoodNews('PASS', examined))(detail)
   /** For a single value that kdr has just read, such as the version of Node. */
-  const passIf = (isGood: boolean, what: string, detail: string, fix: string) => (isGood ? pass(toEvidence(1, what), detail) : fail(detail, fix))
+  const passIf = (isGood: boolean, what: string, detail: string, fix: string) =>
+    isGood ? pass(toEvidence(1, what), detail) : fail(detail, fix)
   return { fail, unknown, pass, passIf }
 }
 
-/** Measured: heaps, metaspace and page cache of three brokers and three ZooKeeper servers or controllers, with some reserve. */
+/**
+ * Measured: heaps, metaspace and page cache of three brokers and three ZooKeeper servers or controllers, with some
+ * reserve.
+ */
 const LAB_MEMORY_BYTES = 1.5 * GIB
 const LAB_DISK_BYTES = 2 * GIB
 
@@ -46,10 +58,16 @@ const checkNodeJsVersion = (): DoctorFinding => {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number)
   const supported = major >= 24 || (major === 22 && minor >= 13) || (major === 20 && minor >= 19)
   const fix = 'install Node 24, or at least 22.13 or 20.19'
-  return defineDoctorCheck('node', 'Node.js', 'required').passIf(supported, 'version', `Node ${process.versions.node}`, fix)
+  return defineDoctorCheck('node', 'Node.js', 'required').passIf(
+    supported,
+    'version',
+    `Node ${process.versions.node}`,
+    fix,
+  )
 }
 
-const findExistingAncestor = (path: string): string => (fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path)))
+const findExistingAncestor = (path: string): string =>
+  fs.existsSync(path) || dirname(path) === path ? path : findExistingAncestor(dirname(path))
 
 const checkStateFolder = async (env: Invocation['env']): Promise<readonly DoctorFinding[]> => {
   const { root, inMemory, ...state } = await inspectStateFolder(env)
@@ -58,10 +76,15 @@ const checkStateFolder = async (env: Invocation['env']): Promise<readonly Doctor
     defineDoctorCheck('state', 'State folder (runs, locks, labs)', 'required'),
     defineDoctorCheck('state-lasts', 'State folder on a disk', 'optional'),
   ]
-  if (problem !== null) return [writable.fail(problem.message, `${problem.hint ?? ''}; without a journal, kdr starts no recovery`)]
+  if (problem !== null)
+    return [writable.fail(problem.message, `${problem.hint ?? ''}; without a journal, kdr starts no recovery`)]
   return compact([
     writable.pass(toEvidence(1, 'folder'), `${root} accepts writes`),
-    inMemory && lasting.fail(`${root} is in memory (tmpfs): after a reboot, kdr cannot resume any run`, 'set XDG_STATE_HOME to a folder on a disk'),
+    inMemory &&
+      lasting.fail(
+        `${root} is in memory (tmpfs): after a reboot, kdr cannot resume any run`,
+        'set XDG_STATE_HOME to a folder on a disk',
+      ),
   ])
 }
 
@@ -79,7 +102,12 @@ const checkLabMemory = (): DoctorFinding => {
     ? Number(/^MemAvailable:\s+(\d+) kB/m.exec(fs.readFileSync('/proc/meminfo', 'utf8'))?.[1] ?? 0) * 1024
     : os.freemem()
   const fix = `a lab needs about ${formatBytes(LAB_MEMORY_BYTES)}; close other programs, or run kdr drill --simulated`
-  return defineDoctorCheck('lab-memory', 'Memory for a lab', 'optional').passIf(free >= LAB_MEMORY_BYTES, 'memory size', `${formatBytes(free)} available`, fix)
+  return defineDoctorCheck('lab-memory', 'Memory for a lab', 'optional').passIf(
+    free >= LAB_MEMORY_BYTES,
+    'memory size',
+    `${formatBytes(free)} available`,
+    fix,
+  )
 }
 
 const checkLabDisk = (root: string): DoctorFinding => {
@@ -87,7 +115,12 @@ const checkLabDisk = (root: string): DoctorFinding => {
   const { bavail, bsize } = fs.statfsSync(folder)
   const free = bavail * bsize
   const fix = `a lab needs about ${formatBytes(LAB_DISK_BYTES)}; set XDG_STATE_HOME to a larger disk`
-  return defineDoctorCheck('lab-disk', 'Disk for a lab', 'optional').passIf(free >= LAB_DISK_BYTES, 'disk', `${formatBytes(free)} free at ${folder}`, fix)
+  return defineDoctorCheck('lab-disk', 'Disk for a lab', 'optional').passIf(
+    free >= LAB_DISK_BYTES,
+    'disk',
+    `${formatBytes(free)} free at ${folder}`,
+    fix,
+  )
 }
 
 const checkLabTools = async (env: Invocation['env']): Promise<readonly DoctorFinding[]> => {
@@ -95,11 +128,20 @@ const checkLabTools = async (env: Invocation['env']): Promise<readonly DoctorFin
   const isJava = java !== null && java.major >= javaNeeded
   const kafkaHome = env['KAFKA_HOME'] || null
   const hasKafkaHome = kafkaHome !== null && fs.existsSync(join(kafkaHome, 'libs'))
-  const source = hasKafkaHome ? `KAFKA_HOME ${kafkaHome}` : maven === null ? 'mvn is not on the PATH, and KAFKA_HOME is not an unpacked Kafka' : maven
+  const source = hasKafkaHome
+    ? `KAFKA_HOME ${kafkaHome}`
+    : maven === null
+      ? 'mvn is not on the PATH, and KAFKA_HOME is not an unpacked Kafka'
+      : maven
   const javaFix = `install Java ${javaNeeded} or newer (apt-get install openjdk-17-jre-headless, brew install openjdk@17)`
   const kafkaFix = 'install Maven (apt-get install maven, brew install maven), or set KAFKA_HOME'
   return [
-    defineDoctorCheck('java', 'Java for a lab', 'optional').passIf(isJava, 'version', java === null ? 'none' : `Java ${java.major} (${java.path})`, javaFix),
+    defineDoctorCheck('java', 'Java for a lab', 'optional').passIf(
+      isJava,
+      'version',
+      java === null ? 'none' : `Java ${java.major} (${java.path})`,
+      javaFix,
+    ),
     defineDoctorCheck('kafka-source', 'Kafka for a lab (Maven or KAFKA_HOME)', 'optional').passIf(
       hasKafkaHome || maven !== null,
       'installation',
@@ -117,7 +159,12 @@ const checkLoopbackPorts = async (): Promise<DoctorFinding> => {
     server.listen(0, '127.0.0.1', () => server.close(() => done(null)))
   })
   const check = defineDoctorCheck('lab-ports', 'Loopback ports for a lab', 'optional')
-  return check.passIf(detail === null, 'port', detail ?? 'can listen on 127.0.0.1', 'allow this user to listen on 127.0.0.1')
+  return check.passIf(
+    detail === null,
+    'port',
+    detail ?? 'can listen on 127.0.0.1',
+    'allow this user to listen on 127.0.0.1',
+  )
 }
 
 export const checkLocalMachine = async (invocation: Invocation): Promise<readonly DoctorFinding[]> => [

@@ -19,14 +19,17 @@ import { openClusterJobRunner, type World } from '../../wiring/world.ts'
 import { type DoctorFinding, defineDoctorCheck } from './machine.ts'
 
 /**
- * `own`: topics that kdr creates and deletes itself, to check that records can be written and read. `schemas` and `group`: the Schema Registry's topic and
- * consumer group.
+ * `own`: topics that kdr creates and deletes itself, to check that records can be written and read. `schemas` and
+ * `group`: the Schema Registry's topic and consumer group.
  */
 type AclScope = 'cluster' | 'topics' | 'own' | 'schemas' | 'group'
 type RequiredAcl = readonly [operation: string, on: AclScope]
 type KafkaPortMethod = Exclude<keyof (KafkaReader & KafkaWriter & KafkaProbe), 'ping' | 'metadataOffset' | 'close'>
 
-/** The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). A method of the Kafka ports that is missing is a compile error. */
+/**
+ * The operations that Kafka checks for each method's request (KafkaApis, ControllerApis). A method of the Kafka ports
+ * that is missing is a compile error.
+ */
 const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> = {
   metadata: [['DESCRIBE', 'topics']],
   partialMetadata: [['DESCRIBE', 'topics']],
@@ -70,25 +73,40 @@ const ACLS_BY_METHOD: Readonly<Record<KafkaPortMethod, readonly RequiredAcl[]>> 
 const CANARY_TOPIC_PREFIX = '__kdr_canary_'
 const SAMPLE_CANARY_TOPIC = `${CANARY_TOPIC_PREFIX}000000000000`
 
-const isZooKeeperMode = ({ coordination }: Survey): boolean => coordination.known && coordination.value.kind === 'zookeeper'
+const isZooKeeperMode = ({ coordination }: Survey): boolean =>
+  coordination.known && coordination.value.kind === 'zookeeper'
 
 type RegistryAclTargets = Pick<RegistrySurveySettings, 'topic' | 'group'>
 
-const listTopicNames = ({ partitions }: Survey): readonly string[] => (partitions.known ? partitions.value.topics.map(({ name }) => name) : [])
+const listTopicNames = ({ partitions }: Survey): readonly string[] =>
+  partitions.known ? partitions.value.topics.map(({ name }) => name) : []
 
 /**
- * Each permission once. Leaves out those for KRaft controllers in ZooKeeper mode, and those for a Schema Registry if there is
- * none. Brokers answer for groups only once the offsets topic exists.
+ * Each permission once. Leaves out those for KRaft controllers in ZooKeeper mode, and those for a Schema Registry if
+ * there is none. Brokers answer for groups only once the offsets topic exists.
  */
 const listRequiredAcls = (survey: Survey, hasRegistry: boolean): readonly RequiredAcl[] => {
   const all = Object.values(ACLS_BY_METHOD).flat()
-  const applies = { schemas: hasRegistry, group: hasRegistry && listTopicNames(survey).includes(OFFSETS_TOPIC), cluster: true, topics: true, own: true }
-  const fits = ([operation, on]: RequiredAcl): boolean => applies[on] && (operation !== 'CLUSTER_ACTION' || !isZooKeeperMode(survey))
-  return all.filter((acl, at) => fits(acl) && all.findIndex(([operation, on]) => operation === acl[0] && on === acl[1]) === at)
+  const applies = {
+    schemas: hasRegistry,
+    group: hasRegistry && listTopicNames(survey).includes(OFFSETS_TOPIC),
+    cluster: true,
+    topics: true,
+    own: true,
+  }
+  const fits = ([operation, on]: RequiredAcl): boolean =>
+    applies[on] && (operation !== 'CLUSTER_ACTION' || !isZooKeeperMode(survey))
+  return all.filter(
+    (acl, at) => fits(acl) && all.findIndex(([operation, on]) => operation === acl[0] && on === acl[1]) === at,
+  )
 }
 
 /** Whether the permission exists everywhere it is needed; null if the brokers gave no answer. */
-const hasAcl = (permits: AuthorizedOperations, [operation, on]: RequiredAcl, { topic, group }: RegistryAclTargets): boolean | null => {
+const hasAcl = (
+  permits: AuthorizedOperations,
+  [operation, on]: RequiredAcl,
+  { topic, group }: RegistryAclTargets,
+): boolean | null => {
   const has = (answer: { readonly known: boolean; readonly value?: AclOperations } | undefined) =>
     answer?.known === true ? answer.value?.has(operation) === true : null
   if (on === 'cluster') return has(permits.cluster)
@@ -100,19 +118,34 @@ const hasAcl = (permits: AuthorizedOperations, [operation, on]: RequiredAcl, { t
 }
 
 const groupByScope = (acls: readonly RequiredAcl[]) =>
-  [...groupBy(acls, ([, scope]) => scope)].map(([scope, group]) => ({ scope, operations: group.map(([operation]) => operation) }))
+  [...groupBy(acls, ([, scope]) => scope)].map(([scope, group]) => ({
+    scope,
+    operations: group.map(([operation]) => operation),
+  }))
 
 const formatAcls = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclTargets): string => {
-  const names = { cluster: 'the cluster', topics: 'all topics', own: `topics ${CANARY_TOPIC_PREFIX}*`, schemas: `topic ${topic}`, group: `group ${group}` }
+  const names = {
+    cluster: 'the cluster',
+    topics: 'all topics',
+    own: `topics ${CANARY_TOPIC_PREFIX}*`,
+    schemas: `topic ${topic}`,
+    group: `group ${group}`,
+  }
   return groupByScope(acls)
     .map(({ scope, operations }) => `${operations.join(', ')} on ${names[scope]}`)
     .join('; ')
 }
 
 /** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
-const toAclOperationArg = (operation: string): string => operation.toLowerCase().replaceAll(/(?:^|_)(\w)/g, (_, letter: string) => letter.toUpperCase())
+const toAclOperationArg = (operation: string): string =>
+  operation.toLowerCase().replaceAll(/(?:^|_)(\w)/g, (_, letter: string) => letter.toUpperCase())
 
-const formatGrantCommands = (acls: readonly RequiredAcl[], { topic, group }: RegistryAclTargets, principal: string, commands: PlatformCommands): string[] => {
+const formatGrantCommands = (
+  acls: readonly RequiredAcl[],
+  { topic, group }: RegistryAclTargets,
+  principal: string,
+  commands: PlatformCommands,
+): string[] => {
   const scopes = {
     cluster: ['--cluster'],
     topics: ['--topic', '*'],
@@ -127,12 +160,23 @@ const formatGrantCommands = (acls: readonly RequiredAcl[], { topic, group }: Reg
 }
 
 /**
- * Why the cluster's policy (create.topic.policy.class.name) refuses a canary topic, although the ACLs allow it. null if the topic
- * would be created, or if the brokers gave no answer.
+ * Why the cluster's policy (create.topic.policy.class.name) refuses a canary topic, although the ACLs allow it. null if
+ * the topic would be created, or if the brokers gave no answer.
  */
-const findCanaryPolicyRefusal = async ({ ports }: World, survey: Survey, signal: AbortSignal): Promise<string | null> => {
-  const brokers = survey.brokers.known ? survey.brokers.value.filter(({ registered }) => registered.known && registered.value).length : 1
-  const canary = { name: SAMPLE_CANARY_TOPIC, partitions: 1, replicationFactor: Math.max(1, Math.min(3, brokers)), configs: { 'min.insync.replicas': '1' } }
+const findCanaryPolicyRefusal = async (
+  { ports }: World,
+  survey: Survey,
+  signal: AbortSignal,
+): Promise<string | null> => {
+  const brokers = survey.brokers.known
+    ? survey.brokers.value.filter(({ registered }) => registered.known && registered.value).length
+    : 1
+  const canary = {
+    name: SAMPLE_CANARY_TOPIC,
+    partitions: 1,
+    replicationFactor: Math.max(1, Math.min(3, brokers)),
+    configs: { 'min.insync.replicas': '1' },
+  }
   try {
     return (await ports.backup.validateTopics([canary], signal)).get(SAMPLE_CANARY_TOPIC) ?? null
   } catch (error) {
@@ -162,24 +206,46 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   const unanswered = acls.filter((acl) => hasAcl(permits, acl, registry) === null)
   if (missing.length > 0) {
     const secured = world.settings.tls !== null || world.settings.sasl !== null
-    const commands = formatGrantCommands(missing, registry, permits.principal ?? 'User:<kdr>', withCommandConfig(world.ports.platform.commands, world.settings))
-    const fix = `ask an administrator to run this${secured ? ', with a client.properties that logs in' : ''}:\n${commands.join('\n')}`
+    const commands = formatGrantCommands(
+      missing,
+      registry,
+      permits.principal ?? 'User:<kdr>',
+      withCommandConfig(world.ports.platform.commands, world.settings),
+    )
+    const fix =
+      'ask an administrator to run ' +
+      `this${secured ? ', with a client.properties that logs in' : ''}:\n${commands.join('\n')}`
     return check.fail(`missing: ${formatAcls(missing, registry)}`, fix)
   }
   if (unanswered.length > 0)
-    return check.unknown(`the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`, 'ask the administrator of the ACLs')
+    return check.unknown(
+      `the brokers do not say whether kdr has ${formatAcls(unanswered, registry)}`,
+      'ask the administrator of the ACLs',
+    )
   const refused = await findCanaryPolicyRefusal(world, survey, signal)
-  if (refused === null) return check.pass(toEvidence(acls.length, 'permission'), `kdr has all ${acls.length} permissions that recoveries need`)
+  if (refused === null)
+    return check.pass(
+      toEvidence(acls.length, 'permission'),
+      `kdr has all ${acls.length} permissions that recoveries need`,
+    )
   const fix = 'change the cluster policy for new topics (create.topic.policy.class.name) to accept them'
-  return check.fail(`the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refused}`, fix)
+  return check.fail(
+    `the cluster refuses topics named ${CANARY_TOPIC_PREFIX}*, and every recovery needs one for its checks: ${refused}`,
+    fix,
+  )
 }
 
 const { requests, limits } = KDR_POD_RESOURCES
-const POD_NEEDS_TEXT = `each pod runs as service account ${BACKUP_SERVICE_ACCOUNT}, and asks for ${requests.cpu} CPU and ${requests.memory} of memory, at most ${limits.memory}`
+const POD_NEEDS_TEXT =
+  `each pod runs as service account ${BACKUP_SERVICE_ACCOUNT}, ` +
+  `and asks for ${requests.cpu} CPU and ${requests.memory} of memory, at most ${limits.memory}`
 const INSTALL_WORKERS_HINT = 'kdr readiness install workers prints the account, its Role and a network policy'
 
 /** Whether kdr may run Jobs on Kubernetes, and what its pods need. Empty if the cluster does not run there. */
-export const checkJobPermissions = async ({ env, interruption }: Invocation, { settings, ports, surveyTimeout }: World): Promise<readonly DoctorFinding[]> => {
+export const checkJobPermissions = async (
+  { env, interruption }: Invocation,
+  { settings, ports, surveyTimeout }: World,
+): Promise<readonly DoctorFinding[]> => {
   const jobs = await openClusterJobRunner(settings, env)
   if (jobs === null) return []
   const check = defineDoctorCheck('in-cluster', 'Backups and restores in the cluster (--in-cluster)', 'optional')
@@ -188,8 +254,15 @@ export const checkJobPermissions = async ({ env, interruption }: Invocation, { s
     const missing = listMissingPermissions(all)
     const lack = missing.length === 0 ? '' : ', but it cannot see those that other machines have started'
     if (canRunJobsWithout(missing))
-      return [check.pass(toEvidence(all.length - missing.length, 'permission'), `kdr may run Jobs there${lack}; ${POD_NEEDS_TEXT}; ${INSTALL_WORKERS_HINT}`)]
-    const fix = `for --in-cluster, ask an administrator to apply this Role and to bind it; ${INSTALL_WORKERS_HINT}:\n${renderMissingRoles(missing).trimEnd()}`
+      return [
+        check.pass(
+          toEvidence(all.length - missing.length, 'permission'),
+          `kdr may run Jobs there${lack}; ${POD_NEEDS_TEXT}; ${INSTALL_WORKERS_HINT}`,
+        ),
+      ]
+    const fix =
+      'for --in-cluster, ask an administrator to apply this Role and to bind it; ' +
+      `${INSTALL_WORKERS_HINT}:\n${renderMissingRoles(missing).trimEnd()}`
     return [check.fail(`${formatMissingPermissions(missing)}; ${POD_NEEDS_TEXT}`, fix)]
   } catch (error) {
     interruption.signal.throwIfAborted()
@@ -201,23 +274,39 @@ export const checkJobPermissions = async ({ env, interruption }: Invocation, { s
 }
 
 /** Empty if the platform needs no permissions. */
-export const checkPlatformPermissions = async ({ ports }: World, signal: AbortSignal): Promise<readonly DoctorFinding[]> => {
+export const checkPlatformPermissions = async (
+  { ports }: World,
+  signal: AbortSignal,
+): Promise<readonly DoctorFinding[]> => {
   const all = await ports.platform.permissions('everything', signal)
   if (all.length === 0) return []
   const check = defineDoctorCheck('platform-permission', 'Permissions on the platform', 'required')
   const [first] = all
   if (first?.allowed.known === false && all.every(({ allowed }) => !allowed.known))
-    return [check.unknown(`could not ask: ${first.allowed.why}`, 'check that the API server answers, then run kdr doctor again')]
+    return [
+      check.unknown(
+        `could not ask: ${first.allowed.why}`,
+        'check that the API server answers, then run kdr doctor again',
+      ),
+    ]
   const missing = listMissingPermissions(all)
   const required = filterNamespaced(missing)
-  if (missing.length === 0) return [check.pass(toEvidence(all.length, 'permission'), `kdr has all ${all.length} permissions that a recovery needs`)]
+  if (missing.length === 0)
+    return [
+      check.pass(toEvidence(all.length, 'permission'), `kdr has all ${all.length} permissions that a recovery needs`),
+    ]
   const toFinding = required.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
-  const fix = `ask an administrator to apply this Role and to bind it to kdr's account (kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n${renderMissingRoles(missing)}`
+  const fix =
+    `ask an administrator to apply this Role and to bind it to kdr's account (kubectl create rolebinding ` +
+    `kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n${renderMissingRoles(missing)}`
   return [{ ...toFinding(formatMissingPermissions(missing), fix), required: required.length > 0 }]
 }
 
 /** Sends the same requests as a backup: a refused request would make the backup incomplete. */
-export const checkBackupAcls = async ({ ports, surveyTimeout }: World, interrupt: AbortSignal): Promise<DoctorFinding> => {
+export const checkBackupAcls = async (
+  { ports, surveyTimeout }: World,
+  interrupt: AbortSignal,
+): Promise<DoctorFinding> => {
   const { backup, clock } = ports
   const signal = clock.deadline(surveyTimeout, interrupt)
   const tryRead = async <T>(what: string, ask: () => Promise<Known<T>>): Promise<string | null> => {
@@ -236,8 +325,13 @@ export const checkBackupAcls = async ({ ports, surveyTimeout }: World, interrupt
     tryRead('SCRAM users', () => backup.scramUsers(signal)),
   ])
   const lacking = missing.filter((why) => why !== null)
-  const fix = 'grant the principal READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, DESCRIBE and DESCRIBE_CONFIGS on the cluster'
+  const fix =
+    'grant the principal READ and DESCRIBE_CONFIGS on all topics, DESCRIBE on all groups, ' +
+    'DESCRIBE and DESCRIBE_CONFIGS on the cluster'
   const check = defineDoctorCheck('backup-rights', 'Permissions for a backup', 'optional')
   if (lacking.length > 0) return check.fail(`kdr cannot see ${lacking.join('; ')}`, fix)
-  return check.pass(toEvidence(missing.length, 'list'), 'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records')
+  return check.pass(
+    toEvidence(missing.length, 'list'),
+    'kdr can see all topics, ACLs, quotas and users; only a backup shows whether it can read all records',
+  )
 }

@@ -65,7 +65,9 @@ export const createLabProgressPrinter =
     if (!terminal.quiet) terminal.err(`lab: ${line}`)
   }
 
-/** Opens a cluster that the drill has made. `cleanUp` runs after the drill, or at once if the cluster cannot be opened. */
+/**
+ * Opens a cluster that the drill has made. `cleanUp` runs after the drill, or at once if the cluster cannot be opened.
+ */
 export const openWithCleanUp = async (
   open: () => Promise<DrillCluster>,
   cleanUp: () => Promise<void>,

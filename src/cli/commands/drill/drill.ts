@@ -11,7 +11,13 @@ import { type ExitName, errorMessage, hasCode, usageError } from '../../../error
 import { shellQuote } from '../../../model/escaping.ts'
 import { LAB_PROFILES, LAB_VERSIONS } from '../../../model/lab.ts'
 import { ALL_FAULTS, type Fault } from '../../../ports/faults.ts'
-import { loadRunbook, NO_ARCHIVES, NO_SCENARIO_SOURCES, type RecoveryOptions, type Scenario } from '../../../scenarios/scenario.ts'
+import {
+  loadRunbook,
+  NO_ARCHIVES,
+  NO_SCENARIO_SOURCES,
+  type RecoveryOptions,
+  type Scenario,
+} from '../../../scenarios/scenario.ts'
 import { type Instant, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -32,15 +38,21 @@ export const spec = defineCommand({
   flags: {
     '--simulated': 'use a simulated cluster: takes seconds, needs no Java',
     '--platform <platform>': {
-      help: 'where to run it; kubernetes: in a new namespace of the current context, which must be labelled disposable, or on the cluster that --cluster names',
+      help:
+        'where to run it; kubernetes: in a new namespace of the current context, ' +
+        'which must be labelled disposable, or on the cluster that --cluster names',
       choices: ['process', 'docker', 'kubernetes', 'simulated'],
     },
     '--kafka <version>': { help: 'Kafka version', choices: LAB_VERSIONS },
-    '--fault [name]': { help: 'what to break (default: the usual cause); without a name, list the faults of this scenario', choices: ALL_FAULTS },
+    '--fault [name]': {
+      help: 'what to break (default: the usual cause); without a name, list the faults of this scenario',
+      choices: ALL_FAULTS,
+    },
     '--profile <profile>': { help: LAB_PROFILE_HELP, choices: LAB_PROFILES },
     '--image <images>': 'images for a drill on Kubernetes, separated by commas (default: those in deploy/)',
     '--allow <effect>': { help: 'required for lose-isr, whose recovery loses records', choices: ['lose-data'] },
-    '--store <where>': 'complete-loss: also write the backups to this folder or s3://bucket/prefix, and restore the cluster from there',
+    '--store <where>':
+      'complete-loss: also write the backups to this folder or s3://bucket/prefix, and restore the cluster from there',
     '--keep': 'keep the lab afterwards; a lab named by --cluster always stays',
     '--seed <number>': 'seed of a simulated drill; the same seed gives the same drill',
   },
@@ -61,22 +73,37 @@ export const spec = defineCommand({
 type DrillInvocation = InvocationOf<typeof spec>
 
 const formatAcceptedLoss = (names: readonly string[]): string =>
-  names.includes(ALL_PARTITIONS) ? 'records that no backup has, approved at the gate' : `records of ${names.length} partitions, each approved at the gate`
+  names.includes(ALL_PARTITIONS)
+    ? 'records that no backup has, approved at the gate'
+    : `records of ${names.length} partitions, each approved at the gate`
 
 /** `kept`: the run folder outlives the drill. */
-const formatDrillReport = (report: DrillReport, kept: boolean, style: TextStyle, columns: number): readonly string[] => {
+const formatDrillReport = (
+  report: DrillReport,
+  kept: boolean,
+  style: TextStyle,
+  columns: number,
+): readonly string[] => {
   const { ledger, diagnosis, problems, outcome, assessment } = report
   const unread = Object.keys(ledger.unread).length
-  const head = report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
+  const head =
+    report.result === 'PASS' ? style.green(`${style.ok} DRILL PASSED`) : style.red(`${style.bad} DRILL FAILED`)
   const atFirst = diagnosis.first === diagnosis.got ? '' : ` (at first ${diagnosis.first})`
-  const expected = outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
-  const rto = report.rtoSeconds === null || outcome !== 'recovered' ? '' : `, RTO ${formatDurationSeconds(report.rtoSeconds)}`
+  const expected =
+    outcome === 'refused' && report.expectedOutcome === 'refused' ? `, as expected of ${report.fault}` : ''
+  const rto =
+    report.rtoSeconds === null || outcome !== 'recovered' ? '' : `, RTO ${formatDurationSeconds(report.rtoSeconds)}`
   const notRead = unread === 0 ? '' : `; ${plural(unread, 'partition')} not read`
   const assessed =
-    assessment.lost === null ? 'unknown: kdr assess cannot tell what was lost' : `${assessment.lost} records lost since before the fault, by kdr assess`
+    assessment.lost === null
+      ? 'unknown: kdr assess cannot tell what was lost'
+      : `${assessment.lost} records lost since before the fault, by kdr assess`
   const rows = compact([
     ['Broken', `${report.broken.join(', ')} (${report.fault}), Kafka ${report.kafka}, ${report.platform}`],
-    ['Diagnosis', diagnosis.right ? `right: ${diagnosis.got}${atFirst}` : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`],
+    [
+      'Diagnosis',
+      diagnosis.right ? `right: ${diagnosis.got}${atFirst}` : `WRONG: ${diagnosis.got}, expected ${diagnosis.expected}`,
+    ],
     ['Recovery', `${outcome}${expected}${rto}`],
     ['Ledger', `${ledger.acknowledged} acknowledged, ${ledger.lost} lost, ${ledger.duplicated} duplicated${notRead}`],
     ['Assessed', assessed],
@@ -89,7 +116,13 @@ const formatDrillReport = (report: DrillReport, kept: boolean, style: TextStyle,
   return ['', `${head}: ${report.scenario}`, ...formatTable(rows), 'Phases', ...phases, ...problemLines]
 }
 
-const runDrillOn = async (invocation: DrillInvocation, drillCluster: DrillCluster, session: RunSession, entry: Scenario, fault: Fault): Promise<ExitName> => {
+const runDrillOn = async (
+  invocation: DrillInvocation,
+  drillCluster: DrillCluster,
+  session: RunSession,
+  entry: Scenario,
+  fault: Fault,
+): Promise<ExitName> => {
   const { terminal } = invocation
   const prepares = entry.drill.faults[fault]?.prepares
   const backups = prepares === 'backups' ? await openDrillBackups(invocation, drillCluster) : null
@@ -107,7 +140,8 @@ const runDrillOn = async (invocation: DrillInvocation, drillCluster: DrillCluste
     onPhase: (line) => printDrillProgress(invocation, session, line),
   })
   session.close()
-  if (terminal.format === 'text') printLines(terminal, formatDrillReport(report, drillCluster.store === null, session.style, terminal.columns))
+  if (terminal.format === 'text')
+    printLines(terminal, formatDrillReport(report, drillCluster.store === null, session.style, terminal.columns))
   else terminal.json(report)
   await recordDrillResult(invocation, drillCluster, report, session.localState.clock.now())
   if (report.result === 'PASS') return 'ok'
@@ -127,7 +161,8 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
   if (named !== undefined && !fitting.includes(named))
     throw usageError(`${named} does not lead to ${entry.id}`, `faults that fit ${entry.id}: ${fitting.join(', ')}`)
   if (named !== undefined) requireLossGrant(invocation, entry, named)
-  if (entry.rebuilds !== true && store !== undefined) throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
+  if (entry.rebuilds !== true && store !== undefined)
+    throw usageError(`a drill of ${entry.id} makes no backups`, 'remove --store, or drill complete-loss')
   const drillCluster = await openDrillCluster(invocation, entry.drill.services ?? [])
   try {
     const fault = named ?? chooseDefaultFault(entry, drillCluster)
@@ -141,10 +176,15 @@ export const run = async (invocation: DrillInvocation): Promise<ExitName> => {
 }
 
 /**
- * Stores the result, so that kdr readiness finds it from any machine: the pod of a CronJob ends with the drill. Only a configured test cluster has a store; a
- * drill on a cluster of its own touches nothing else.
+ * Stores the result, so that kdr readiness finds it from any machine: the pod of a CronJob ends with the drill. Only a
+ * configured test cluster has a store; a drill on a cluster of its own touches nothing else.
  */
-const recordDrillResult = async (invocation: Invocation, { world }: DrillCluster, report: DrillReport, at: Instant): Promise<void> => {
+const recordDrillResult = async (
+  invocation: Invocation,
+  { world }: DrillCluster,
+  report: DrillReport,
+  at: Instant,
+): Promise<void> => {
   const { terminal, interruption } = invocation
   if (world.kind !== 'config' || report.result === 'FAIL' || report.outcome !== 'recovered') return
   try {
@@ -162,9 +202,13 @@ const printDrillProgress = ({ terminal }: Invocation, session: RunSession, line:
   terminal.err(`drill: ${line}`)
 }
 
-const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] => ALL_FAULTS.filter((fault) => fault in faults)
+const listScenarioFaults = ({ drill: { faults } }: Scenario): readonly Fault[] =>
+  ALL_FAULTS.filter((fault) => fault in faults)
 
-/** The default fault. Kubernetes restarts killed pods itself, before kdr could recover them, so that it needs another one. */
+/**
+ * The default fault. Kubernetes restarts killed pods itself, before kdr could recover them, so that it needs another
+ * one.
+ */
 const chooseDefaultFault = ({ drill }: Scenario, { world: { ports } }: DrillCluster): Fault => {
   const fault = ports.platform.kind === 'kubernetes' ? (drill.revived ?? drill.usual) : drill.usual
   return ports.coordination === null ? (drill.kraft ?? fault) : fault
@@ -172,9 +216,15 @@ const chooseDefaultFault = ({ drill }: Scenario, { world: { ports } }: DrillClus
 
 /** The faults of the scenario that kdr can cause on this cluster and that the platform does not repair itself. */
 const listPossibleFaults = (entry: Scenario, { faults, world }: DrillCluster): readonly Fault[] =>
-  listScenarioFaults(entry).filter((fault) => faults.supported.includes(fault) && entry.drill.faults[fault]?.undoneOn !== world.ports.platform.kind)
+  listScenarioFaults(entry).filter(
+    (fault) => faults.supported.includes(fault) && entry.drill.faults[fault]?.undoneOn !== world.ports.platform.kind,
+  )
 
-const getExpectedResult = ({ drill: { faults } }: Scenario, fault: Fault, { world }: DrillCluster): NonNullable<DrillRequest<RecoveryOptions>['expects']> => {
+const getExpectedResult = (
+  { drill: { faults } }: Scenario,
+  fault: Fault,
+  { world }: DrillCluster,
+): NonNullable<DrillRequest<RecoveryOptions>['expects']> => {
   const { refusedOn = [], ...expected } = faults[fault] ?? {}
   return refusedOn.includes(world.ports.platform.kind) ? { ...expected, outcome: 'refused' } : expected
 }
@@ -184,21 +234,33 @@ const requirePossibleFault = (fault: Fault, entry: Scenario, drillCluster: Drill
   const possible = listPossibleFaults(entry, drillCluster)
   if (possible.includes(fault)) return
   const { name, ports } = drillCluster.world
-  const why = drillCluster.faults.supported.includes(fault) ? 'would be repaired by the platform on' : 'is not possible on'
+  const why = drillCluster.faults.supported.includes(fault)
+    ? 'would be repaired by the platform on'
+    : 'is not possible on'
   throw usageError(
     `${fault} ${why} ${name} (${ports.platform.kind})`,
-    possible.length === 0 ? `no fault of ${entry.id} is possible there` : `faults of ${entry.id} that are possible there: ${possible.join(', ')}`,
+    possible.length === 0
+      ? `no fault of ${entry.id} is possible there`
+      : `faults of ${entry.id} that are possible there: ${possible.join(', ')}`,
     'not-on-this-platform',
   )
 }
 
-/** If the recovery gives up records, the operator must allow that first, even on a drill's own cluster. Throws `usageError`. */
+/**
+ * If the recovery gives up records, the operator must allow that first, even on a drill's own cluster. Throws
+ * `usageError`.
+ */
 const requireLossGrant = ({ options }: DrillInvocation, { drill: { faults } }: Scenario, fault: Fault): void => {
   if (faults[fault]?.loses === true && options.allow !== 'lose-data')
-    throw usageError(`the recovery from ${fault} loses acknowledged records; even a drill needs your permission for that`, 'add --allow lose-data')
+    throw usageError(
+      `the recovery from ${fault} loses acknowledged records; even a drill needs your permission for that`,
+      'add --allow lose-data',
+    )
 }
 
-/** The same dependencies as in an incident, but without questions: the drill approves every change of its own cluster. */
+/**
+ * The same dependencies as in an incident, but without questions: the drill approves every change of its own cluster.
+ */
 const buildDrillDeps = async (
   invocation: DrillInvocation,
   drillCluster: DrillCluster,

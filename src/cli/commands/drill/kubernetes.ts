@@ -1,5 +1,5 @@
-// A drill on Kubernetes: in a new namespace of a Kubernetes cluster that is marked disposable, or on a configured Kafka cluster
-// that is marked so. kdr checks the mark before it writes a single record.
+// A drill on Kubernetes: in a new namespace of a Kubernetes cluster that is marked disposable, or on a configured Kafka
+// cluster that is marked so. kdr checks the mark before it writes a single record.
 import { usageError } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { LAB_APPLICATION_TOPIC, type LabService } from '../../../model/lab.ts'
@@ -28,26 +28,51 @@ const toDrillCluster = async (world: World, kafka: string, invocation: Invocatio
   const { platform } = world.settings
   if (world.write === null) throw new Error('a drill needs a world with a write half')
   if (platform.kind !== 'kubernetes')
-    throw usageError(`${world.name} runs on ${platform.kind}, not on kubernetes`, 'remove --platform, or name another cluster')
+    throw usageError(
+      `${world.name} runs on ${platform.kind}, not on kubernetes`,
+      'remove --platform, or name another cluster',
+    )
   const faults = await openDisposableFaults({ ...platform, cluster: world.name, env }, interruption.signal)
   const application = await findSampleApplication(world, interruption.signal)
   const saveFile = createDrillFileSaver(env, world.name)
   const deployment = world.settings.rebuild?.deployment ?? []
-  return { world, write: world.write, faults, kafka, application, deployment, store: null, saveFile, phases: [], close: () => world.close() }
+  return {
+    world,
+    write: world.write,
+    faults,
+    kafka,
+    application,
+    deployment,
+    store: null,
+    saveFile,
+    phases: [],
+    close: () => world.close(),
+  }
 }
 
 /** The broker's image: Kafka itself does not report its version. */
-const readKafkaImage = async ({ name, settings: { platform }, ports }: World, { env, interruption: { signal } }: Invocation): Promise<string> => {
+const readKafkaImage = async (
+  { name, settings: { platform }, ports }: World,
+  { env, interruption: { signal } }: Invocation,
+): Promise<string> => {
   const broker = (await ports.platform.members(signal)).find(({ roles }) => roles.includes('broker'))
-  return broker === undefined || platform.kind !== 'kubernetes' ? 'unknown' : readPodImage({ ...platform, cluster: name, env }, broker.name, signal)
+  return broker === undefined || platform.kind !== 'kubernetes'
+    ? 'unknown'
+    : readPodImage({ ...platform, cluster: name, env }, broker.name, signal)
 }
 
-/** Throws `not-disposable` (exit refused) before any change, and `usageError` if --cluster names a cluster that is not on Kubernetes. */
+/**
+ * Throws `not-disposable` (exit refused) before any change, and `usageError` if --cluster names a cluster that is not
+ * on Kubernetes.
+ */
 const openConfiguredCluster = async (invocation: DrillClusterInvocation): Promise<DrillCluster> => {
   const world = await openWorld(invocation, 'write')
   try {
-    const unused = (['kafka', 'image', 'profile'] as const).filter((name) => invocation.options[name] !== undefined).map((name) => `--${name}`)
-    if (unused.length > 0) invocation.terminal.err(`note: ${unused.join(' and ')} has no effect: ${world.name} already exists`)
+    const unused = (['kafka', 'image', 'profile'] as const)
+      .filter((name) => invocation.options[name] !== undefined)
+      .map((name) => `--${name}`)
+    if (unused.length > 0)
+      invocation.terminal.err(`note: ${unused.join(' and ')} has no effect: ${world.name} already exists`)
     const drillCluster = await toDrillCluster(world, '', invocation)
     return { ...drillCluster, kafka: await readKafkaImage(world, invocation) }
   } catch (error) {
@@ -57,13 +82,23 @@ const openConfiguredCluster = async (invocation: DrillClusterInvocation): Promis
 }
 
 /** Throws `not-disposable` (exit refused) before kdr creates anything, and the errors of `startNamespaceLab`. */
-const openNewNamespace = async (invocation: DrillClusterInvocation, services: readonly LabService[]): Promise<DrillCluster> => {
+const openNewNamespace = async (
+  invocation: DrillClusterInvocation,
+  services: readonly LabService[],
+): Promise<DrillCluster> => {
   const { env, terminal, interruption } = invocation
   const progress = createLabProgressPrinter(terminal)
   const { kafka = DEFAULT_DRILL_KAFKA_VERSION, image = '', keep } = invocation.options
   const images = image.split(',').filter((each) => each !== '')
   const start = performance.now()
-  const { lab, settings } = await createNamespaceLab({ env, kafka, images, services, progress, signal: interruption.signal })
+  const { lab, settings } = await createNamespaceLab({
+    env,
+    kafka,
+    images,
+    services,
+    progress,
+    signal: interruption.signal,
+  })
   const phases = [{ name: 'lab up', seconds: (performance.now() - start) / 1000 }]
   const cleanUp = async (): Promise<void> => {
     const remove = `kubectl --context ${shellQuote(lab.context)} delete namespace ${shellQuote(lab.namespace)}`
@@ -74,11 +109,17 @@ const openNewNamespace = async (invocation: DrillClusterInvocation, services: re
   const open = async (): Promise<DrillCluster> => {
     const world = await composeWorld({ name: lab.namespace, kind: 'lab', settings }, 'write', invocation)
     const drillCluster = await toDrillCluster(world, kafka, invocation)
-    const deployment = drillCluster.saveFile('deployment.json', JSON.stringify({ apiVersion: 'v1', kind: 'List', items: lab.objects }))
+    const deployment = drillCluster.saveFile(
+      'deployment.json',
+      JSON.stringify({ apiVersion: 'v1', kind: 'List', items: lab.objects }),
+    )
     return { ...drillCluster, deployment: [deployment], phases }
   }
   return openWithCleanUp(open, cleanUp, (error) => progress(String(error)))
 }
 
-export const openKubernetesDrillCluster = (invocation: DrillClusterInvocation, services: readonly LabService[]): Promise<DrillCluster> =>
+export const openKubernetesDrillCluster = (
+  invocation: DrillClusterInvocation,
+  services: readonly LabService[],
+): Promise<DrillCluster> =>
   invocation.globals.cluster === undefined ? openNewNamespace(invocation, services) : openConfiguredCluster(invocation)

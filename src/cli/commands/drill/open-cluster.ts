@@ -32,31 +32,49 @@ import {
 type DrillServices = readonly LabService[]
 
 /** The platform that the flags name; else local processes if Java and Maven (or KAFKA_HOME) exist; else simulated. */
-const chooseDrillPlatform = async ({ options: { platform, simulated }, env, terminal }: DrillClusterInvocation): Promise<DrillPlatform> => {
+const chooseDrillPlatform = async ({
+  options: { platform, simulated },
+  env,
+  terminal,
+}: DrillClusterInvocation): Promise<DrillPlatform> => {
   if (simulated && platform !== undefined && platform !== 'simulated')
     throw usageError(`--simulated and --platform ${platform} contradict each other`, 'use one of them')
   if (simulated) return 'simulated'
   if (platform !== undefined) return platform
   const missing = await describeProcessLabBlocker(env)
-  if (missing === null) terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
+  if (missing === null)
+    terminal.err('The drill uses local Kafka processes: this machine has Java and Maven (or KAFKA_HOME).')
   else terminal.err(`The drill is simulated: ${missing}. With Java 17 and Maven it runs on real Kafka.`)
   return missing === null ? 'process' : 'simulated'
 }
 
 /** Throws the errors of starting a lab, and `usageError`. */
-export const openDrillCluster = async (invocation: DrillClusterInvocation, services: DrillServices): Promise<DrillCluster> => {
+export const openDrillCluster = async (
+  invocation: DrillClusterInvocation,
+  services: DrillServices,
+): Promise<DrillCluster> => {
   const existing = await findNamedLab(invocation)
   // The lab stays afterwards, so that several drills can use it.
   if (existing !== null) return openLabCluster(invocation, existing)
   const platform = await chooseDrillPlatform(invocation)
   if (platform !== 'process' && invocation.options.profile === 'messy' && platform !== 'kubernetes')
     throw usageError(`--profile messy needs a lab of processes, not ${platform}`, 'remove --profile or --platform')
-  if (platform === 'kubernetes') return (await import('./kubernetes.ts')).openKubernetesDrillCluster(invocation, services)
-  return platform === 'simulated' ? openSimulatedCluster(invocation, services) : openDrillLab(invocation, platform, services)
+  if (platform === 'kubernetes')
+    return (await import('./kubernetes.ts')).openKubernetesDrillCluster(invocation, services)
+  return platform === 'simulated'
+    ? openSimulatedCluster(invocation, services)
+    : openDrillLab(invocation, platform, services)
 }
 
-/** The lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a cluster can be marked disposable. */
-const findNamedLab = async ({ globals: { cluster }, options: { simulated, platform }, env }: DrillClusterInvocation): Promise<string | null> => {
+/**
+ * The lab that --cluster names, or null. A drill never uses a configured cluster, except on Kubernetes, where a cluster
+ * can be marked disposable.
+ */
+const findNamedLab = async ({
+  globals: { cluster },
+  options: { simulated, platform },
+  env,
+}: DrillClusterInvocation): Promise<string | null> => {
   const elsewhere = simulated || platform === 'simulated' || platform === 'kubernetes'
   return cluster !== undefined && !elsewhere && (await openLabLookup(env)).list().includes(cluster) ? cluster : null
 }
@@ -64,19 +82,40 @@ const findNamedLab = async ({ globals: { cluster }, options: { simulated, platfo
 const openLabCluster = async (invocation: Invocation, name: string): Promise<DrillCluster> => {
   const { env } = invocation
   const { findLab, openLabFaults } = await loadLabApi()
-  const chosen = chooseNamedCluster({ ...invocation, globals: { ...invocation.globals, cluster: name } }, await openLabLookup(env))
+  const chosen = chooseNamedCluster(
+    { ...invocation, globals: { ...invocation.globals, cluster: name } },
+    await openLabLookup(env),
+  )
   const world = await composeWorld(chosen, 'write', invocation)
   const lab = findLab(name, getLabsFolder(env))
-  if (world.write === null || lab === null) throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })
-  const application = lab.application === null ? null : { name: lab.application.name, url: `http://${lab.application.address}`, topic: LAB_APPLICATION_TOPIC }
+  if (world.write === null || lab === null)
+    throw new KdrError(`lab ${name} is gone`, { code: 'lab-not-found', hint: 'run the drill again' })
+  const application =
+    lab.application === null
+      ? null
+      : { name: lab.application.name, url: `http://${lab.application.address}`, topic: LAB_APPLICATION_TOPIC }
   const [faults, saveFile] = [openLabFaults(lab.stateFile), createDrillFileSaver(env, name)]
-  return { world, write: world.write, faults, saveFile, application, kafka: lab.kafka, store: null, phases: [], close: () => world.close() }
+  return {
+    world,
+    write: world.write,
+    faults,
+    saveFile,
+    application,
+    kafka: lab.kafka,
+    store: null,
+    phases: [],
+    close: () => world.close(),
+  }
 }
 
-const openSimulatedCluster = async (invocation: DrillClusterInvocation, services: DrillServices): Promise<DrillCluster> => {
+const openSimulatedCluster = async (
+  invocation: DrillClusterInvocation,
+  services: DrillServices,
+): Promise<DrillCluster> => {
   const { kafka = DEFAULT_DRILL_KAFKA_VERSION, seed: text = '1' } = invocation.options
   const seed = Number(text)
-  if (!Number.isSafeInteger(seed) || seed < 0) throw usageError(`--seed ${text} is not a whole number`, 'give a seed such as 7')
+  if (!Number.isSafeInteger(seed) || seed < 0)
+    throw usageError(`--seed ${text} is not a whole number`, 'give a seed such as 7')
   const problem = (await inspectStateFolder(invocation.env)).problem()
   if (problem !== null) invocation.terminal.err(`note: this drill will have no record: ${problem.message}`)
   const { world, faults, write, store, saveFile } = await openSimulatedWorld({
@@ -88,12 +127,28 @@ const openSimulatedCluster = async (invocation: DrillClusterInvocation, services
     registries: services.includes('schema-registry') ? 2 : 0,
     applications: services.includes('application') ? [{ name: 'app1', topic: LAB_APPLICATION_TOPIC }] : [],
   })
-  const application = services.includes('application') ? { name: 'app1', url: 'http://app1', topic: LAB_APPLICATION_TOPIC } : null
-  return { world, faults, write, store: problem === null ? null : store, saveFile, application, kafka, phases: [], close: () => world.close() }
+  const application = services.includes('application')
+    ? { name: 'app1', url: 'http://app1', topic: LAB_APPLICATION_TOPIC }
+    : null
+  return {
+    world,
+    faults,
+    write,
+    store: problem === null ? null : store,
+    saveFile,
+    application,
+    kafka,
+    phases: [],
+    close: () => world.close(),
+  }
 }
 
 /** The drill's own lab, named after platform and version. Reuses a complete lab that runs; recreates any other. */
-const openDrillLab = async (invocation: DrillClusterInvocation, platform: 'process' | 'docker', services: DrillServices): Promise<DrillCluster> => {
+const openDrillLab = async (
+  invocation: DrillClusterInvocation,
+  platform: 'process' | 'docker',
+  services: DrillServices,
+): Promise<DrillCluster> => {
   const { env, terminal, interruption } = invocation
   const { startLab, takeLabDown, readLabStatus } = await loadLabApi()
   const home = getLabsFolder(env)
@@ -109,7 +164,17 @@ const openDrillLab = async (invocation: DrillClusterInvocation, platform: 'proce
   const start = performance.now()
   // The sample topics make a messy cluster complete.
   const sample = profile !== 'tidy'
-  await startLab({ name, platform, with: services, kafka, profile, sample, ...getLabPaths(env), progress, signal: interruption.signal })
+  await startLab({
+    name,
+    platform,
+    with: services,
+    kafka,
+    profile,
+    sample,
+    ...getLabPaths(env),
+    progress,
+    signal: interruption.signal,
+  })
   const phases = [{ name: isReusable ? 'lab (it was up)' : 'lab up', seconds: (performance.now() - start) / 1000 }]
   const keep = isReusable || invocation.options.keep
   const cleanUp = async (): Promise<void> => {
@@ -128,7 +193,10 @@ const clearStore = async (store: BackupStore, signal: AbortSignal): Promise<void
   await store.remove([...new Set(names)], signal)
 }
 
-/** Opens a folder of the drill's own in the store that `--store` names, so that the drill touches no other backups; null without `--store`. */
+/**
+ * Opens a folder of the drill's own in the store that `--store` names, so that the drill touches no other backups; null
+ * without `--store`.
+ */
 const openStoreFromFlag = async (invocation: Invocation, cluster: string): Promise<BackupStore | null> => {
   if (invocation.options.store === undefined) return null
   const chosen = chooseBackupStore(invocation)
@@ -148,7 +216,10 @@ export const openDrillBackups = async (
   const named = await openStoreFromFlag(invocation, cluster)
   const first = named ?? own
   const source: ArchiveSource = {
-    open: async (name, progress, signal) => ({ archives: await openVerifiedChain(first, name, null, progress, signal), lossy: null }),
+    open: async (name, progress, signal) => ({
+      archives: await openVerifiedChain(first, name, null, progress, signal),
+      lossy: null,
+    }),
   }
   const remove = async (): Promise<void> => {
     if (named !== null) await clearStore(named, AbortSignal.timeout(20_000))

@@ -13,17 +13,32 @@ import { formatFaultList, LAB_NAME_FLAG, resolveLabName } from './lab.ts'
 export const spec = defineCommand({
   flags: { ...LAB_NAME_FLAG, '--broker <id>': { help: 'the broker to break', parse: parseBrokerIdFlag } },
   moreHelp: () => ['', 'Faults:', ...formatFaultList(ALL_FAULTS)].join('\n'),
-  examples: ['kdr lab break kill-broker --broker 2', 'kdr lab break hang-broker', 'kdr lab break disconnect-broker --name boxes'],
+  examples: [
+    'kdr lab break kill-broker --broker 2',
+    'kdr lab break hang-broker',
+    'kdr lab break disconnect-broker --name boxes',
+  ],
 })
 
-export const run = async ({ terminal, interruption, args, options, env }: InvocationOf<typeof spec>): Promise<ExitName> => {
+export const run = async ({
+  terminal,
+  interruption,
+  args,
+  options,
+  env,
+}: InvocationOf<typeof spec>): Promise<ExitName> => {
   const name = await resolveLabName(options.name, env)
   const fault = ALL_FAULTS.find((known) => known === args[0])
   if (fault === undefined)
-    throw usageError(`there is no fault ${args[0]}${formatDidYouMean(args[0] ?? '', ALL_FAULTS)}`, `faults: ${ALL_FAULTS.join(', ')}`, 'fault-not-found')
+    throw usageError(
+      `there is no fault ${args[0]}${formatDidYouMean(args[0] ?? '', ALL_FAULTS)}`,
+      `faults: ${ALL_FAULTS.join(', ')}`,
+      'fault-not-found',
+    )
   const { findLab, openLabFaults } = await loadLabApi()
   const lab = findLab(name, getLabsFolder(env))
-  if (lab === null) throw usageError(`there is no lab named ${name}`, `kdr lab up --name ${shellQuote(name)}`, 'lab-not-found')
+  if (lab === null)
+    throw usageError(`there is no lab named ${name}`, `kdr lab up --name ${shellQuote(name)}`, 'lab-not-found')
   const members = await openLabFaults(lab.stateFile).inject(fault, pick(options, ['broker']), interruption.signal)
   if (terminal.format === 'json') terminal.json({ schema: 'kdr/lab-break/1', name, fault, members })
   else terminal.out(`${fault}: ${members.join(', ')}`)

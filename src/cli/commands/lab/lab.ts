@@ -11,9 +11,13 @@ import { openLabLookup } from '../../wiring/world.ts'
 export const DEFAULT_LAB_NAME = 'lab'
 export const LAB_NAME_FLAG = { '--name <lab>': 'name of the lab (default: the only lab)' } as const
 export const LAB_PROFILE_HELP =
-  'messy: as irregular as real clusters (ids from 101, racks, two log directories, topics with one replica, a chroot or combined nodes)'
+  'messy: as irregular as real clusters (ids from 101, racks, two log directories, topics with one replica, ' +
+  'a chroot or combined nodes)'
 
-/** The named lab, else the only one. Throws `lab-not-found` (exit usage) if there are several labs and none is called `lab`. */
+/**
+ * The named lab, else the only one. Throws `lab-not-found` (exit usage) if there are several labs and none is called
+ * `lab`.
+ */
 export const resolveLabName = async (named: string | undefined, env: Invocation['env']): Promise<string> => {
   if (named !== undefined) return named
   const labs = (await openLabLookup(env)).list()
@@ -25,9 +29,21 @@ export const resolveLabName = async (named: string | undefined, env: Invocation[
 export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
   const incomplete = lab.complete ? '' : ', INCOMPLETE: the lab is still starting, or its start was interrupted'
   const heading = `${lab.name}: Kafka ${lab.kafka} ${lab.platform === 'docker' ? 'in Docker' : 'as processes'}${incomplete}`
-  const rows = lab.members.map((node) => [node.name, node.role, `${node.id ?? '?'}`, `${node.pid ?? '-'}`, node.state, node.address])
+  const rows = lab.members.map((node) => [
+    node.name,
+    node.role,
+    `${node.id ?? '?'}`,
+    `${node.pid ?? '-'}`,
+    node.state,
+    node.address,
+  ])
   if (terminal.format === 'json') terminal.json(lab)
-  else terminal.out(heading, ...formatTable([['NODE', 'ROLE', 'ID', 'PID', 'STATE', 'ADDRESS'], ...rows]), `Bootstrap: ${lab.bootstrap}`)
+  else
+    terminal.out(
+      heading,
+      ...formatTable([['NODE', 'ROLE', 'ID', 'PID', 'STATE', 'ADDRESS'], ...rows]),
+      `Bootstrap: ${lab.bootstrap}`,
+    )
 }
 
 const FAULT_PLATFORMS = ['process', 'docker', 'kubernetes'] as const
@@ -41,5 +57,7 @@ const formatFaultPlatforms = (fault: Fault): string => {
 export const formatFaultList = (faults: readonly Fault[]): readonly string[] => {
   const help = new Help()
   const width = Math.max(...faults.map((fault) => fault.length))
-  return faults.flatMap((fault) => help.formatItem(fault, width, `${FAULT_DESCRIPTIONS[fault]}${formatFaultPlatforms(fault)}`, help).split('\n'))
+  return faults.flatMap((fault) =>
+    help.formatItem(fault, width, `${FAULT_DESCRIPTIONS[fault]}${formatFaultPlatforms(fault)}`, help).split('\n'),
+  )
 }

@@ -10,14 +10,23 @@ import { getLabsFolder } from '../../wiring/cluster-names.ts'
 import { getLabPaths, loadLabApi } from '../../wiring/labs.ts'
 import { DEFAULT_LAB_NAME, LAB_PROFILE_HELP, printLabStatus } from './lab.ts'
 
-const parseServicesFlag = createListParser(LAB_SERVICES, (word) => `A lab has no service ${word}; the services are ${LAB_SERVICES.join(', ')}.`)
+const parseServicesFlag = createListParser(
+  LAB_SERVICES,
+  (word) => `A lab has no service ${word}; the services are ${LAB_SERVICES.join(', ')}.`,
+)
 
 export const spec = defineCommand({
   flags: {
     '--name <lab>': { help: 'name of the lab, also its cluster name', default: DEFAULT_LAB_NAME },
     '--platform <platform>': { help: 'where to run it', choices: ['process', 'docker'], default: 'process' },
-    '--kafka <version>': { help: 'Kafka version: 3.5 has ZooKeeper, 3.9 and 4 have KRaft; a messy 3.9 also has ZooKeeper', choices: LAB_VERSIONS },
-    '--with <services>': { help: `also start, separated by commas: ${LAB_SERVICES.join(', ')} (Connect in Docker only)`, parse: parseServicesFlag },
+    '--kafka <version>': {
+      help: 'Kafka version: 3.5 has ZooKeeper, 3.9 and 4 have KRaft; a messy 3.9 also has ZooKeeper',
+      choices: LAB_VERSIONS,
+    },
+    '--with <services>': {
+      help: `also start, separated by commas: ${LAB_SERVICES.join(', ')} (Connect in Docker only)`,
+      parse: parseServicesFlag,
+    },
     '--profile <profile>': { help: LAB_PROFILE_HELP, choices: LAB_PROFILES, default: 'tidy' },
     '--empty': 'without the sample topic',
   },
@@ -31,23 +40,45 @@ export const spec = defineCommand({
   ],
 })
 
-export const run = async ({ env, terminal, interruption: { signal }, options }: InvocationOf<typeof spec>): Promise<ExitName> => {
+export const run = async ({
+  env,
+  terminal,
+  interruption: { signal },
+  options,
+}: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { name, platform, kafka = '4', profile, empty } = options
   const services = LAB_SERVICES.filter((service) => options.with?.includes(service))
   if (services.includes('kafka-connect') && platform !== 'docker')
     throw usageError('only a lab in Docker has Kafka Connect', 'add --platform docker, or remove --with kafka-connect')
-  if (profile !== 'tidy' && platform === 'docker') throw usageError(`--profile ${profile} needs a lab of processes`, 'remove --platform docker or --profile')
+  if (profile !== 'tidy' && platform === 'docker')
+    throw usageError(`--profile ${profile} needs a lab of processes`, 'remove --platform docker or --profile')
   const progress = terminal.quiet ? () => {} : (line: string) => terminal.err(line)
   const { startLab } = await loadLabApi()
-  const status = await startLab({ name, platform, kafka, profile, ...getLabPaths(env), progress, signal, with: services, sample: !empty })
+  const status = await startLab({
+    name,
+    platform,
+    kafka,
+    profile,
+    ...getLabPaths(env),
+    progress,
+    signal,
+    with: services,
+    sample: !empty,
+  })
   printLabStatus(terminal, status)
-  if (terminal.format === 'text') for (const line of formatNextSteps(join(getLabsFolder(env), name), status)) terminal.err(line)
+  if (terminal.format === 'text')
+    for (const line of formatNextSteps(join(getLabsFolder(env), name), status)) terminal.err(line)
   return 'ok'
 }
 
 /** Commands for the new lab, in the usual order. */
-const formatNextSteps = (folder: string, { name, platform, bootstrap }: { name: string; platform: string; bootstrap: string }): readonly string[] => {
-  const consumer = `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} --topic ${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
+const formatNextSteps = (
+  folder: string,
+  { name, platform, bootstrap }: { name: string; platform: string; bootstrap: string },
+): readonly string[] => {
+  const consumer =
+    `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} --topic ` +
+    `${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
   const rows = compact([
     platform === 'process' && ['Read', consumer],
     ['Look', `kdr diagnose --cluster ${shellQuote(name)}`],

@@ -43,11 +43,20 @@ const formatLabels = (labels: GaugeSample['labels']): string => {
   return pairs.length === 0 ? '' : `{${pairs.join(',')}}`
 }
 
-/** Metrics without a sample are left out. Two samples with the same labels would make the whole file invalid: the last one counts. */
+/**
+ * Metrics without a sample are left out. Two samples with the same labels would make the whole file invalid: the last
+ * one counts.
+ */
 export const formatPrometheusText = (metrics: readonly GaugeMetric[]): readonly string[] =>
   metrics.flatMap(({ name, help, samples }) => {
     const lines = new Map(samples.map(({ labels, value }) => [`${name}${formatLabels(labels)}`, value]))
-    return lines.size === 0 ? [] : [`# HELP ${name} ${help}`, `# TYPE ${name} gauge`, ...Array.from(lines, ([series, value]) => `${series} ${value}`)]
+    return lines.size === 0
+      ? []
+      : [
+          `# HELP ${name} ${help}`,
+          `# TYPE ${name} gauge`,
+          ...Array.from(lines, ([series, value]) => `${series} ${value}`),
+        ]
   })
 
 interface MetricsInput {
@@ -74,7 +83,8 @@ const countPartitionStates = ({ survey: { partitions } }: ReadinessFacts) => {
 /** Records that each group has not read yet, by topic. A partition without a leader has an alert of its own. */
 const sumLagByTopic = ({ group, partitions }: GroupProgress) => {
   const topics = new Map<string, number>()
-  for (const { topic, committed, end } of partitions) if (end !== null) topics.set(topic, (topics.get(topic) ?? 0) + Math.max(0, Number(end - committed)))
+  for (const { topic, committed, end } of partitions)
+    if (end !== null) topics.set(topic, (topics.get(topic) ?? 0) + Math.max(0, Number(end - committed)))
   return Array.from(topics, ([topic, records]) => ({ group, topic, records }))
 }
 
@@ -85,7 +95,9 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
   const brokers = valueOr(survey.brokers, [])
   const status = brokers.map(({ id }) => ({ broker: String(id), ...getBrokerStatus(survey, id) }))
   const partitions = countPartitionStates(facts)
-  const dirs = brokers.flatMap(({ id, logDirs }) => (logDirs.known ? logDirs.value.map((dir) => ({ broker: String(id), ...dir })) : []))
+  const dirs = brokers.flatMap(({ id, logDirs }) =>
+    logDirs.known ? logDirs.value.map((dir) => ({ broker: String(id), ...dir })) : [],
+  )
   const unseen = compact([
     !survey.brokers.known && 'brokers',
     ...status.flatMap(({ broker, status: is }) => (is === 'unknown' ? [`broker ${broker}`] : [])),
@@ -94,28 +106,50 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
     !backups.known && 'backups',
   ])
   return [
-    { name: 'kdr_look_timestamp_seconds', help: 'When kdr last looked at the cluster.', samples: one(toUnixSeconds(survey.takenAt)) },
-    { name: 'kdr_unseen', help: '1 for each thing that kdr could not see.', samples: unseen.flatMap((what) => one(1, { what })) },
+    {
+      name: 'kdr_look_timestamp_seconds',
+      help: 'When kdr last looked at the cluster.',
+      samples: one(toUnixSeconds(survey.takenAt)),
+    },
+    {
+      name: 'kdr_unseen',
+      help: '1 for each thing that kdr could not see.',
+      samples: unseen.flatMap((what) => one(1, { what })),
+    },
     {
       name: 'kdr_broker_up',
       help: '1 if the broker runs, is registered and answers, else 0.',
-      samples: status.flatMap(({ broker, status: is }) => (is === 'unknown' ? [] : one(is === 'up' ? 1 : 0, { broker }))),
+      samples: status.flatMap(({ broker, status: is }) =>
+        is === 'unknown' ? [] : one(is === 'up' ? 1 : 0, { broker }),
+      ),
     },
     { name: 'kdr_partitions', help: 'Partitions of the cluster.', samples: one(partitions?.all) },
-    { name: 'kdr_partitions_under_replicated', help: 'Partitions with a replica that is not in sync.', samples: one(partitions?.under) },
+    {
+      name: 'kdr_partitions_under_replicated',
+      help: 'Partitions with a replica that is not in sync.',
+      samples: one(partitions?.under),
+    },
     { name: 'kdr_partitions_offline', help: 'Partitions without a leader.', samples: one(partitions?.offline) },
-    { name: 'kdr_partitions_under_min_isr', help: 'Partitions that refuse writes with acks=all.', samples: one(partitions?.refusing) },
+    {
+      name: 'kdr_partitions_under_min_isr',
+      help: 'Partitions that refuse writes with acks=all.',
+      samples: one(partitions?.refusing),
+    },
     {
       name: 'kdr_disk_used_ratio',
       help: 'Used share of the disk of a log directory, 0 to 1.',
       samples: dirs.flatMap(({ broker, path, usableBytes, totalBytes }) =>
-        usableBytes === null || totalBytes === null || totalBytes === 0 ? [] : one(Number((1 - usableBytes / totalBytes).toFixed(4)), { broker, path }),
+        usableBytes === null || totalBytes === null || totalBytes === 0
+          ? []
+          : one(Number((1 - usableBytes / totalBytes).toFixed(4)), { broker, path }),
       ),
     },
     {
       name: 'kdr_consumer_lag_records',
       help: 'Records of a topic that a consumer group has not read yet.',
-      samples: groups.known ? groups.value.flatMap(sumLagByTopic).flatMap(({ group, topic, records }) => one(records, { group, topic })) : [],
+      samples: groups.known
+        ? groups.value.flatMap(sumLagByTopic).flatMap(({ group, topic, records }) => one(records, { group, topic }))
+        : [],
     },
     {
       name: 'kdr_backup_timestamp_seconds',
@@ -125,17 +159,24 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
     {
       name: 'kdr_backup_verified_timestamp_seconds',
       help: 'When a backup of the cluster was last found intact; 0 if never.',
-      samples: backups.known ? one(backups.value.verified?.outcome === 'intact' ? toUnixSeconds(backups.value.verified.at) : 0) : [],
+      samples: backups.known
+        ? one(backups.value.verified?.outcome === 'intact' ? toUnixSeconds(backups.value.verified.at) : 0)
+        : [],
     },
     {
       name: 'kdr_drill_timestamp_seconds',
       help: 'When the scenario was last drilled; 0 if never.',
-      samples: drillsUnseen === undefined ? drills.flatMap(({ scenario, last }) => one(toUnixSeconds(last ?? 0), { scenario })) : [],
+      samples:
+        drillsUnseen === undefined
+          ? drills.flatMap(({ scenario, last }) => one(toUnixSeconds(last ?? 0), { scenario }))
+          : [],
     },
     {
       name: 'kdr_readiness_check',
       help: 'Always 1; the label result has pass, fail, unknown or accepted.',
-      samples: judged.flatMap(({ id, severity, result, accepted }) => one(1, { check: id, severity, result: accepted ? 'accepted' : result.toLowerCase() })),
+      samples: judged.flatMap(({ id, severity, result, accepted }) =>
+        one(1, { check: id, severity, result: accepted ? 'accepted' : result.toLowerCase() }),
+      ),
     },
   ]
 }
@@ -143,10 +184,16 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
 const REFRESH_INTERVAL_MS = minutes(1)
 
 /**
- * Serves the metrics to Prometheus until a signal comes, for clusters without a node exporter. Each response has the last result of `measure`. If that keeps
- * failing, the metrics grow old, and an alert rule watches their age. Throws `port-taken`.
+ * Serves the metrics to Prometheus until a signal comes, for clusters without a node exporter. Each response has the
+ * last result of `measure`. If that keeps failing, the metrics grow old, and an alert rule watches their age. Throws
+ * `port-taken`.
  */
-export const serveMetrics = async (invocation: Invocation, clock: Clock, port: number, measure: () => Promise<string>): Promise<ExitName> => {
+export const serveMetrics = async (
+  invocation: Invocation,
+  clock: Clock,
+  port: number,
+  measure: () => Promise<string>,
+): Promise<ExitName> => {
   const { terminal } = invocation
   const { signal } = invocation.interruption
   let last: string | null = null
@@ -158,7 +205,12 @@ export const serveMetrics = async (invocation: Invocation, clock: Clock, port: n
   try {
     await once(server.listen(port), 'listening')
   } catch (cause) {
-    throw new KdrError(`kdr cannot serve on port ${port}: ${errorMessage(cause)}`, { code: 'port-taken', exit: 'usage', hint: 'name a free port', cause })
+    throw new KdrError(`kdr cannot serve on port ${port}: ${errorMessage(cause)}`, {
+      code: 'port-taken',
+      exit: 'usage',
+      hint: 'name a free port',
+      cause,
+    })
   }
   terminal.err(`Serving http://localhost:${port}/metrics, with a new look every minute`)
   try {

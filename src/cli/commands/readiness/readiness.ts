@@ -6,9 +6,20 @@ import { listVerifications } from '../../../backup/verify/results.ts'
 import { compact, groupBy } from '../../../collections.ts'
 import type { StoredDrill } from '../../../drill/report.ts'
 import { type ExitName, errorMessage, hasCode, KdrError, usageError } from '../../../errors.ts'
-import { type BackupFacts, DEFAULT_READINESS_LIMITS, type DrillFacts, type ReadinessFacts, type ReadinessLimits } from '../../../judgement/readiness/check.ts'
+import {
+  type BackupFacts,
+  DEFAULT_READINESS_LIMITS,
+  type DrillFacts,
+  type ReadinessFacts,
+  type ReadinessLimits,
+} from '../../../judgement/readiness/check.ts'
 import { READINESS_BROKER_CONFIGS } from '../../../judgement/readiness/cluster.ts'
-import { checkReadiness, READINESS_CHECK_IDS, type ReadinessResult, summarizeReadiness } from '../../../judgement/readiness/readiness.ts'
+import {
+  checkReadiness,
+  READINESS_CHECK_IDS,
+  type ReadinessResult,
+  summarizeReadiness,
+} from '../../../judgement/readiness/readiness.ts'
 import { type Known, known, unknown, valueOr } from '../../../model/known.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
@@ -55,9 +66,14 @@ const readOrUnknown = async <T>(interruption: AbortSignal, by: string, work: () 
   }
 }
 
-const readFromStore = <T>(invocation: Invocation, work: (store: BackupStoreReader, signal: AbortSignal) => Promise<T>): Promise<Known<T>> => {
+const readFromStore = <T>(
+  invocation: Invocation,
+  work: (store: BackupStoreReader, signal: AbortSignal) => Promise<T>,
+): Promise<Known<T>> => {
   const { signal } = invocation.interruption
-  return readOrUnknown(signal, 'backup store', () => withStore(chooseBackupStore(invocation), (store) => work(store, signal)))
+  return readOrUnknown(signal, 'backup store', () =>
+    withStore(chooseBackupStore(invocation), (store) => work(store, signal)),
+  )
 }
 
 const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Promise<Known<BackupFacts>> =>
@@ -87,10 +103,12 @@ const readStoredDrills = async (invocation: Invocation): Promise<Known<readonly 
 }
 
 /**
- * The last drill of each scenario, on this machine or in the store. Reads from the newest run back, and only until each scenario is found: metrics do this
- * every minute.
+ * The last drill of each scenario, on this machine or in the store. Reads from the newest run back, and only until each
+ * scenario is found: metrics do this every minute.
  */
-export const readDrillFacts = async (invocation: Invocation): Promise<Pick<ReadinessFacts, 'drills' | 'drillsUnseen'>> => {
+export const readDrillFacts = async (
+  invocation: Invocation,
+): Promise<Pick<ReadinessFacts, 'drills' | 'drillsUnseen'>> => {
   const [{ store }, stored] = await Promise.all([openLocalState(invocation.env), readStoredDrills(invocation)])
   const last = new Map<string, Instant>()
   for (const run of store.list()) {
@@ -119,7 +137,10 @@ const getClientCertExpiry = ({ settings: { tls } }: World): Instant | null => {
 export const buildReadinessLimits = ({ settings }: Pick<World, 'settings'>): ReadinessLimits => {
   const { backup, verified, drill, certificate, replicas } = settings.readiness ?? {}
   const given = { backup, verified, drill, certificate, replicas, diskUsed: settings.thresholds.diskUsed }
-  return { ...DEFAULT_READINESS_LIMITS, ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)) }
+  return {
+    ...DEFAULT_READINESS_LIMITS,
+    ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
+  }
 }
 
 const gatherReadinessFacts = async (invocation: Invocation, world: World): Promise<ReadinessFacts> => {
@@ -157,22 +178,33 @@ const INDENT = '          '
 /** A finding about many topics has a command for each: JSON has them all. */
 const MAX_COMMANDS_SHOWN = 3
 
-const formatSeverity = ({ result, severity }: ReadinessResult): string => (result === 'UNKNOWN' ? 'unknown' : severity).toUpperCase().padEnd(INDENT.length)
+const formatSeverity = ({ result, severity }: ReadinessResult): string =>
+  (result === 'UNKNOWN' ? 'unknown' : severity).toUpperCase().padEnd(INDENT.length)
 
 const getSeverityColour = (style: TextStyle, { result, severity }: ReadinessResult) =>
   severity === 'low' ? style.dim : result === 'UNKNOWN' || severity === 'medium' ? style.yellow : style.red
 
-/** One cause, such as brokers that do not answer, makes many checks unknown. kdr prints it once, at the worst of them. */
-const groupByCause = (open: readonly ReadinessResult[]) => [...groupBy(open, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values()]
+/**
+ * One cause, such as brokers that do not answer, makes many checks unknown. kdr prints it once, at the worst of them.
+ */
+const groupByCause = (open: readonly ReadinessResult[]) => [
+  ...groupBy(open, ({ result, evidence, id }) => (result === 'UNKNOWN' ? evidence : id)).values(),
+]
 
-const formatFindingGroup = (group: readonly ReadinessResult[], style: TextStyle, columns: number): readonly string[] => {
+const formatFindingGroup = (
+  group: readonly ReadinessResult[],
+  style: TextStyle,
+  columns: number,
+): readonly string[] => {
   const [finding, ...others] = group
   if (finding === undefined) return []
   const { id, title, evidence, fix, commands } = finding
   const more = commands.length - MAX_COMMANDS_SHOWN
   const word = getSeverityColour(style, finding)(formatSeverity(finding))
   return [
-    ...(others.length === 0 ? [`${word}${style.bold(title)} (${id})`] : wrapText(`${word}${group.map((each) => each.id).join(', ')}`, columns, '', INDENT)),
+    ...(others.length === 0
+      ? [`${word}${style.bold(title)} (${id})`]
+      : wrapText(`${word}${group.map((each) => each.id).join(', ')}`, columns, '', INDENT)),
     ...wrapText(evidence, columns, INDENT),
     ...(fix === null ? [] : wrapText(`fix: ${fix}${commands.length > 0 ? ':' : ''}`, columns, INDENT)),
     // Whole, so that they can be copied.
@@ -193,19 +225,34 @@ export const formatReadiness = (
   const passed = judged.filter(({ result }) => result === 'PASS')
   const accepted = judged.filter((each) => each.accepted)
   const found = open.filter(({ result }) => result === 'FAIL').length
-  const counts = compact([plural(found, 'finding'), open.length > found && `${open.length - found} unknown`, `${passed.length} checks passed`])
+  const counts = compact([
+    plural(found, 'finding'),
+    open.length > found && `${open.length - found} unknown`,
+    `${passed.length} checks passed`,
+  ])
   return [
     ...groupByCause(open).flatMap((group) => formatFindingGroup(group, style, columns)),
-    ...(verbose ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  ')) : []),
-    ...(accepted.length === 0 ? [] : wrapText(`Accepted by the configuration: ${joinWithLimit(accepted.map(({ id }) => id))}.`, columns)),
+    ...(verbose
+      ? passed.flatMap(({ title, evidence }) => wrapText(`${style.ok} ${title}: ${evidence}`, columns, '', '  '))
+      : []),
+    ...(accepted.length === 0
+      ? []
+      : wrapText(`Accepted by the configuration: ${joinWithLimit(accepted.map(({ id }) => id))}.`, columns)),
     ...wrapText(`${cluster}: ${counts.join(', ')}.`, columns),
   ]
 }
 
-const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, ExitName>> = { ready: 'ok', findings: 'failed', unknown: 'unknown' }
+const EXIT_BY_OUTCOME: Readonly<Record<ReturnType<typeof summarizeReadiness>, ExitName>> = {
+  ready: 'ok',
+  findings: 'failed',
+  unknown: 'unknown',
+}
 
 /** Opens a world, judges the cluster once, calls `work`, and closes the world again. */
-const withReadiness = <T>(invocation: Invocation, work: (world: World, facts: ReadinessFacts, judged: readonly ReadinessResult[]) => Promise<T>): Promise<T> =>
+const withReadiness = <T>(
+  invocation: Invocation,
+  work: (world: World, facts: ReadinessFacts, judged: readonly ReadinessResult[]) => Promise<T>,
+): Promise<T> =>
   withWorld(invocation, 'read', async (world) => {
     const { name, readiness: { accept = [] } = {} } = world.settings
     requireKnownCheckIds(name, accept, `the ids are ${READINESS_CHECK_IDS.join(', ')}`)
@@ -213,14 +260,18 @@ const withReadiness = <T>(invocation: Invocation, work: (world: World, facts: Re
     return work(world, facts, checkReadiness(facts, accept))
   })
 
-/** Exits 0 even with findings, which are in the metrics: a timer that fails every minute would only hide real failures. */
+/**
+ * Exits 0 even with findings, which are in the metrics: a timer that fails every minute would only hide real failures.
+ */
 const publishMetrics = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { terminal, interruption, env } = invocation
   const { file, serve: port } = invocation.options
   const text = () =>
     withReadiness(invocation, async ({ name: cluster, ports, surveyTimeout }, facts, judged) => {
       const { signal } = interruption
-      const groups = await readOrUnknown(signal, 'OffsetFetch', () => readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)))
+      const groups = await readOrUnknown(signal, 'OffsetFetch', () =>
+        readGroupProgress(ports, ports.clock.deadline(surveyTimeout, signal)),
+      )
       const lines = formatPrometheusText(buildReadinessMetrics({ cluster, facts, judged, groups }))
       return `${lines.map(terminal.redact).join('\n')}\n`
     })
@@ -234,15 +285,27 @@ const publishMetrics = async (invocation: InvocationOf<typeof spec>): Promise<Ex
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
   const { terminal } = invocation
   const { file, serve, format } = invocation.options
-  if (file !== undefined && serve !== undefined) throw usageError('--file and --serve contradict each other', 'use one of them')
+  if (file !== undefined && serve !== undefined)
+    throw usageError('--file and --serve contradict each other', 'use one of them')
   if (format === 'prometheus') return publishMetrics(invocation)
-  if (file !== undefined) throw usageError('--file is for metrics', 'add --format prometheus, or redirect the output: kdr readiness > FILE')
+  if (file !== undefined)
+    throw usageError('--file is for metrics', 'add --format prometheus, or redirect the output: kdr readiness > FILE')
   if (serve !== undefined) throw usageError('--serve is for metrics', 'add --format prometheus')
   return withReadiness(invocation, async (world, facts, judged) => {
     const outcome = summarizeReadiness(judged)
     if (terminal.format === 'json')
-      terminal.json({ schema: 'kdr/readiness/1', cluster: world.name, takenAt: formatInstant(facts.survey.takenAt), outcome, checks: judged })
-    else printLines(terminal, formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
+      terminal.json({
+        schema: 'kdr/readiness/1',
+        cluster: world.name,
+        takenAt: formatInstant(facts.survey.takenAt),
+        outcome,
+        checks: judged,
+      })
+    else
+      printLines(
+        terminal,
+        formatReadiness(world.name, judged, await loadTextStyle(terminal), terminal.columns, terminal.verbose),
+      )
     return EXIT_BY_OUTCOME[outcome]
   })
 }

@@ -44,15 +44,26 @@ const parseBackupNameTime = (name: string): Instant => {
 const damagedDefect = (why: string): BackupDefect => ({ kind: 'damaged', why })
 
 /** The backups of its chain that exist, itself first. */
-const listChainManifests = (manifest: BackupManifest, byName: ReadonlyMap<string, BackupManifest>): readonly BackupManifest[] => {
+const listChainManifests = (
+  manifest: BackupManifest,
+  byName: ReadonlyMap<string, BackupManifest>,
+): readonly BackupManifest[] => {
   const links = new Set<BackupManifest>()
-  for (let link: BackupManifest | undefined = manifest; link !== undefined && !links.has(link); link = byName.get(link.chain.parent?.name ?? ''))
+  for (
+    let link: BackupManifest | undefined = manifest;
+    link !== undefined && !links.has(link);
+    link = byName.get(link.chain.parent?.name ?? '')
+  )
     links.add(link)
   return [...links]
 }
 
 /** The first defect in the chain, by the backup manifests. */
-const findChainDefect = (links: readonly BackupManifest[], broken: ReadonlyMap<string, string>, missing: string | null): BackupDefect | null => {
+const findChainDefect = (
+  links: readonly BackupManifest[],
+  broken: ReadonlyMap<string, string>,
+  missing: string | null,
+): BackupDefect | null => {
   if (missing !== null) return damagedDefect(missing)
   for (const [at, link] of links.entries()) {
     const own = at === 0
@@ -67,24 +78,48 @@ const findChainDefect = (links: readonly BackupManifest[], broken: ReadonlyMap<s
 }
 
 /** Newest first, without unfinished archives. Throws the store's errors. */
-export const listRebuildCandidates = async (store: BackupStoreReader, signal: AbortSignal): Promise<readonly BackupCandidate[]> => {
+export const listRebuildCandidates = async (
+  store: BackupStoreReader,
+  signal: AbortSignal,
+): Promise<readonly BackupCandidate[]> => {
   const { backups, damaged: broken, loose } = await scanBackupStore(store, signal)
-  const { legacy, own } = loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
+  const { legacy, own } =
+    loose.length === 0 ? { legacy: [], own: [] } : await classifyLooseArchives(store, loose, signal)
   const byName = new Map(backups.map((manifest) => [manifest.name, manifest]))
   const reasons = new Map(broken.map(({ name, why }) => [name, why]))
-  const withoutManifest = (name: string, defect: BackupDefect) => ({ name, at: parseBackupNameTime(name), clusterId: null, links: [name], defect })
+  const withoutManifest = (name: string, defect: BackupDefect) => ({
+    name,
+    at: parseBackupNameTime(name),
+    clusterId: null,
+    links: [name],
+    defect,
+  })
   const found: BackupCandidate[] = [
     ...backups.map((manifest) => {
       const links = listChainManifests(manifest, byName)
       const defect = findChainDefect(links, reasons, findBrokenChainLink(manifest, backups))
-      return { name: manifest.name, at: parseInstant(manifest.date), clusterId: manifest.cluster_id, links: links.map(({ name }) => name), defect }
+      return {
+        name: manifest.name,
+        at: parseInstant(manifest.date),
+        clusterId: manifest.cluster_id,
+        links: links.map(({ name }) => name),
+        defect,
+      }
     }),
     ...broken.filter(({ name }) => !byName.has(name)).map(({ name, why }) => withoutManifest(name, damagedDefect(why))),
     ...own
       .filter(({ kind }) => kind === 'whole')
-      .map(({ name }) => withoutManifest(name, damagedDefect(`its manifest is missing; kdr backup verify ${shellQuote(name)} --relist writes it again`))),
+      .map(({ name }) =>
+        withoutManifest(
+          name,
+          damagedDefect(`its manifest is missing; kdr backup verify ${shellQuote(name)} --relist writes it again`),
+        ),
+      ),
     ...legacy.map(({ name }) =>
-      withoutManifest(name, { kind: 'old-script', why: 'an archive of the old script: text only, without headers and binary values' }),
+      withoutManifest(name, {
+        kind: 'old-script',
+        why: 'an archive of the old script: text only, without headers and binary values',
+      }),
     ),
   ]
   const instant = ({ at }: BackupCandidate): Instant => (Number.isNaN(at) ? Number.POSITIVE_INFINITY : at)
@@ -104,25 +139,48 @@ const DEFECT_BY_ERROR_CODE: Readonly<Record<string, BackupDefect['kind']>> = {
 
 const findLeftOutTopics = (manifest: ArchiveManifest | undefined): BackupDefect | null => {
   const topics = manifest === undefined ? [] : listTopicsLeftOutOfBackup(manifest)
-  return topics.length === 0 ? null : { kind: 'partial', why: `it leaves out ${plural(topics.length, 'topic')}: ${joinTruncated(topics)}` }
+  return topics.length === 0
+    ? null
+    : { kind: 'partial', why: `it leaves out ${plural(topics.length, 'topic')}: ${joinTruncated(topics)}` }
 }
 
 /** The backup's own manifest; undefined if it is damaged or the key does not fit. */
-const readOwnManifest = (store: BackupStoreReader, { name }: BackupCandidate, signal: AbortSignal): Promise<ArchiveManifest | undefined> =>
-  loadBackupManifests(store, name, signal).then(({ manifest }) => manifest, onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)))
+const readOwnManifest = (
+  store: BackupStoreReader,
+  { name }: BackupCandidate,
+  signal: AbortSignal,
+): Promise<ArchiveManifest | undefined> =>
+  loadBackupManifests(store, name, signal).then(
+    ({ manifest }) => manifest,
+    onCode(undefined, ...Object.keys(DEFECT_BY_ERROR_CODE)),
+  )
 
-/** Reads only one manifest, which is quick: a store may have a small backup for every few minutes. null if the backup has every topic or cannot be read. */
-export const checkForPartialBackup = async (store: BackupStoreReader, candidate: BackupCandidate, signal: AbortSignal): Promise<BackupDefect | null> =>
-  findLeftOutTopics(await readOwnManifest(store, candidate, signal))
+/**
+ * Reads only one manifest, which is quick: a store may have a small backup for every few minutes. null if the backup
+ * has every topic or cannot be read.
+ */
+export const checkForPartialBackup = async (
+  store: BackupStoreReader,
+  candidate: BackupCandidate,
+  signal: AbortSignal,
+): Promise<BackupDefect | null> => findLeftOutTopics(await readOwnManifest(store, candidate, signal))
 
-/** Reads the manifests of the chain and one encrypted entry of each backup, because the key may have changed between two of them. Throws the store's errors. */
-export const inspectCandidate = async ({ store, opener, signal }: BackupSearch, candidate: BackupCandidate): Promise<BackupCandidate> => {
+/**
+ * Reads the manifests of the chain and one encrypted entry of each backup, because the key may have changed between two
+ * of them. Throws the store's errors.
+ */
+export const inspectCandidate = async (
+  { store, opener, signal }: BackupSearch,
+  candidate: BackupCandidate,
+): Promise<BackupCandidate> => {
   let link: string | null = null
   try {
     const chain = await openBackupChain(store, candidate.name, opener, signal)
     for (const archive of chain) {
       link = archive.manifest.name
-      const sealed = archive.manifest.entries.filter(({ encrypted }) => encrypted).sort((one, other) => one.bytes - other.bytes)
+      const sealed = archive.manifest.entries
+        .filter(({ encrypted }) => encrypted)
+        .sort((one, other) => one.bytes - other.bytes)
       const [smallest] = sealed
       if (smallest !== undefined) await archive.entry(smallest.path, signal)
     }
@@ -147,7 +205,10 @@ export interface BackupCriteria {
   readonly toTime: Instant | null
   /** The advertised addresses of this cluster's brokers. */
   readonly endpoints: readonly string[]
-  /** The cluster that answers now, and when its first node started. If it was built after the loss, its backups have no more records than it has itself. */
+  /**
+   * The cluster that answers now, and when its first node started. If it was built after the loss, its backups have no
+   * more records than it has itself.
+   */
   readonly answering: { readonly id: string; readonly since: Instant } | null
   readonly now: Instant
   /** The command that restores a named backup. */
@@ -156,7 +217,10 @@ export interface BackupCriteria {
 
 interface BackedUpCluster {
   readonly id: string
-  /** Newest first, with the damaged ones: if all backups of this cluster are damaged, kdr must not take those of another. */
+  /**
+   * Newest first, with the damaged ones: if all backups of this cluster are damaged, kdr must not take those of
+   * another.
+   */
   readonly backups: readonly BackupCandidate[]
 }
 
@@ -168,8 +232,15 @@ const groupByCluster = (listed: readonly BackupCandidate[]): readonly BackedUpCl
 /** The most manifests that kdr tries before a cluster's addresses count as unknown. */
 const MAX_MANIFEST_ATTEMPTS = 5
 
-/** The advertised addresses of the cluster's brokers at the time of a backup; null if kdr can read no manifest that has them. */
-const readClusterAddresses = async (store: BackupStoreReader, { backups }: BackedUpCluster, signal: AbortSignal): Promise<readonly string[] | null> => {
+/**
+ * The advertised addresses of the cluster's brokers at the time of a backup; null if kdr can read no manifest that has
+ * them.
+ */
+const readClusterAddresses = async (
+  store: BackupStoreReader,
+  { backups }: BackedUpCluster,
+  signal: AbortSignal,
+): Promise<readonly string[] | null> => {
   const damaged = (candidate: BackupCandidate): boolean => candidate.defect?.kind === 'damaged'
   const inOrder = [...backups.filter((each) => !damaged(each)), ...backups.filter(damaged)]
   for (const candidate of inOrder.slice(0, MAX_MANIFEST_ATTEMPTS)) {
@@ -182,14 +253,21 @@ const readClusterAddresses = async (store: BackupStoreReader, { backups }: Backe
 /** Whether two clusters made backups at the same time. Then they ran side by side, and neither replaced the other. */
 const haveOverlappingBackups = (clusters: readonly BackedUpCluster[]): boolean => {
   const spans = clusters.map(({ backups }) => backups.map(({ at }) => at))
-  return spans.some((one, at) => spans.some((other, index) => index > at && Math.min(...one) <= Math.max(...other) && Math.min(...other) <= Math.max(...one)))
+  return spans.some((one, at) =>
+    spans.some(
+      (other, index) => index > at && Math.min(...one) <= Math.max(...other) && Math.min(...other) <= Math.max(...one),
+    ),
+  )
 }
 
 /**
- * The lost cluster, with its earlier ids if it was rebuilt before. The cluster that answers now is the lost one only if it made
- * backups before its nodes were started. null if kdr cannot tell.
+ * The lost cluster, with its earlier ids if it was rebuilt before. The cluster that answers now is the lost one only if
+ * it made backups before its nodes were started. null if kdr cannot tell.
  */
-const findLostClusters = (ours: readonly BackedUpCluster[], { answering }: BackupCriteria): readonly BackedUpCluster[] | null => {
+const findLostClusters = (
+  ours: readonly BackedUpCluster[],
+  { answering }: BackupCriteria,
+): readonly BackedUpCluster[] | null => {
   const built = ours.find(({ id }) => id === answering?.id)
   const others = ours.filter((each) => each !== built)
   const isOlder = answering !== null && built?.backups.some(({ at }) => at < answering.since)
@@ -197,18 +275,29 @@ const findLostClusters = (ours: readonly BackedUpCluster[], { answering }: Backu
   return others.length === 0 || haveOverlappingBackups(others) ? null : others
 }
 
-const severalClustersError = (clusters: readonly BackedUpCluster[], where: string, { command, endpoints }: BackupCriteria): KdrError => {
+const severalClustersError = (
+  clusters: readonly BackedUpCluster[],
+  where: string,
+  { command, endpoints }: BackupCriteria,
+): KdrError => {
   const newest = clusters.flatMap(({ backups }) => backups.slice(0, 1)).slice(0, 3)
   const what =
     clusters.length === 1
-      ? `the backups in ${where} come from a cluster with other broker addresses than ${joinTruncated([...new Set(endpoints)])}`
-      : `${where} has backups of ${clusters.length} clusters, and kdr cannot tell by the broker addresses which of them is this one`
-  const hint = `kdr backup show NAME prints the brokers of a backup; then name a backup: ${newest.map(({ name }) => command(name)).join(', or ')}`
+      ? `the backups in ${where} come from a cluster with other broker addresses than ` +
+        `${joinTruncated([...new Set(endpoints)])}`
+      : `${where} has backups of ${clusters.length} clusters, ` +
+        'and kdr cannot tell by the broker addresses which of them is this one'
+  const hint =
+    'kdr backup show NAME prints the brokers of a backup; then name a backup: ' +
+    `${newest.map(({ name }) => command(name)).join(', or ')}`
   return usageError(what, hint, 'several-clusters')
 }
 
 /** Throws `several-clusters` if kdr cannot tell which backups are of this cluster. */
-export const filterOwnBackups = async ({ store, criteria, signal }: BackupSearch, listed: readonly BackupCandidate[]): Promise<readonly BackupCandidate[]> => {
+export const filterOwnBackups = async (
+  { store, criteria, signal }: BackupSearch,
+  listed: readonly BackupCandidate[],
+): Promise<readonly BackupCandidate[]> => {
   const clusters = groupByCluster(listed)
   // All backups are of the cluster that answers: it was not rebuilt. This is a rehearsal on a healthy cluster.
   if (clusters.every(({ id }) => id === criteria.answering?.id)) return listed
@@ -225,9 +314,18 @@ export const filterOwnBackups = async ({ store, criteria, signal }: BackupSearch
 
 const NODE_LIST_TIMEOUT_MS: Millis = seconds(5)
 
-/** The configured addresses, which may be a load balancer, and those of the platform's nodes, even if they do not run. */
-export const listOwnBrokerAddresses = async ({ ports, settings, endpoints }: World, signal: AbortSignal): Promise<readonly string[]> => {
+/**
+ * The configured addresses, which may be a load balancer, and those of the platform's nodes, even if they do not run.
+ */
+export const listOwnBrokerAddresses = async (
+  { ports, settings, endpoints }: World,
+  signal: AbortSignal,
+): Promise<readonly string[]> => {
   const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, signal)).catch(() => [])
   signal.throwIfAborted()
-  return [...settings.bootstrap, ...endpoints, ...nodes.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : []))]
+  return [
+    ...settings.bootstrap,
+    ...endpoints,
+    ...nodes.flatMap(({ roles, addresses }) => (roles.includes('broker') ? addresses : [])),
+  ]
 }

@@ -9,7 +9,13 @@ import { shellQuote } from '../../../model/escaping.ts'
 import type { BackupStoreReader } from '../../../ports/backup-store.ts'
 import { formatDuration, type Millis, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
-import { type ChosenStore, chooseStoreAt, findBackupStore, loadDecryptionKeys, withStore } from '../../wiring/backup-store.ts'
+import {
+  type ChosenStore,
+  chooseStoreAt,
+  findBackupStore,
+  loadDecryptionKeys,
+  withStore,
+} from '../../wiring/backup-store.ts'
 import { formatKdrCommand } from '../../wiring/cluster-names.ts'
 import type { World } from '../../wiring/world.ts'
 import {
@@ -28,14 +34,19 @@ import {
 /** A lost cluster gives no answer. */
 const CLUSTER_ID_TIMEOUT_MS: Millis = seconds(5)
 
-const findAnsweringCluster = async ({ kafka, platform, clock }: World['ports'], signal: AbortSignal): Promise<BackupCriteria['answering']> => {
+const findAnsweringCluster = async (
+  { kafka, platform, clock }: World['ports'],
+  signal: AbortSignal,
+): Promise<BackupCriteria['answering']> => {
   const metadata = await kafka.metadata(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => null)
   signal.throwIfAborted()
   if (metadata === null || metadata.clusterId === null) return null
   const nodes = await platform.members(clock.deadline(CLUSTER_ID_TIMEOUT_MS, signal)).catch(() => [])
   signal.throwIfAborted()
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
-  const starts = brokers.flatMap(({ startedAt }) => (startedAt.known && startedAt.value !== null ? [startedAt.value] : []))
+  const starts = brokers.flatMap(({ startedAt }) =>
+    startedAt.known && startedAt.value !== null ? [startedAt.value] : [],
+  )
   return { id: metadata.clusterId, since: Math.min(clock.now(), ...starts) }
 }
 
@@ -43,7 +54,12 @@ interface CriteriaRequest extends Pick<BackupCriteria, 'name' | 'toTime'> {
   readonly lost: boolean
 }
 
-export const buildBackupCriteria = async (invocation: Invocation, world: World, chosen: ChosenStore, request: CriteriaRequest): Promise<BackupCriteria> => {
+export const buildBackupCriteria = async (
+  invocation: Invocation,
+  world: World,
+  chosen: ChosenStore,
+  request: CriteriaRequest,
+): Promise<BackupCriteria> => {
   const { name, toTime, lost } = request
   const { ports } = world
   const { signal } = invocation.interruption
@@ -51,8 +67,22 @@ export const buildBackupCriteria = async (invocation: Invocation, world: World, 
   const answering = lost ? await findAnsweringCluster(ports, signal) : null
   const isConfigured = findBackupStore({ ...invocation, options: {} })?.where === chosen.where
   const command = (backup: string): string =>
-    formatKdrCommand(['recover', 'complete-loss', '--cluster', world.name, '--backup', isConfigured ? backup : `${chosen.where}/${backup}`])
-  return { name, toTime, endpoints: await listOwnBrokerAddresses(world, signal), answering, now: ports.clock.now(), command }
+    formatKdrCommand([
+      'recover',
+      'complete-loss',
+      '--cluster',
+      world.name,
+      '--backup',
+      isConfigured ? backup : `${chosen.where}/${backup}`,
+    ])
+  return {
+    name,
+    toTime,
+    endpoints: await listOwnBrokerAddresses(world, signal),
+    answering,
+    now: ports.clock.now(),
+    command,
+  }
 }
 
 interface BackupChoice {
@@ -74,7 +104,10 @@ interface BackupSearchResult extends BackupChoice {
 }
 
 /** The defect that a backup inherits from an earlier backup of its chain. */
-const findInheritedDefect = ({ name, links }: BackupCandidate, bad: ReadonlyMap<string, BackupDefect>): BackupDefect | null => {
+const findInheritedDefect = (
+  { name, links }: BackupCandidate,
+  bad: ReadonlyMap<string, BackupDefect>,
+): BackupDefect | null => {
   const link = links.find((each) => bad.has(each))
   const fault = link === undefined ? undefined : bad.get(link)
   if (link === undefined || fault === undefined) return null
@@ -82,10 +115,13 @@ const findInheritedDefect = ({ name, links }: BackupCandidate, bad: ReadonlyMap<
 }
 
 /**
- * The newest backup that is good and has every topic. The newer ones come back with their defects. Counts chains, not single backups, so that one long broken
- * chain does not end the search.
+ * The newest backup that is good and has every topic. The newer ones come back with their defects. Counts chains, not
+ * single backups, so that one long broken chain does not end the search.
  */
-const findNewestUsableBackup = async (search: BackupSearch, all: readonly BackupCandidate[]): Promise<BackupSearchResult> => {
+const findNewestUsableBackup = async (
+  search: BackupSearch,
+  all: readonly BackupCandidate[],
+): Promise<BackupSearchResult> => {
   const seen: BackupCandidate[] = []
   const bad = new Map<string, BackupDefect>()
   const chains = new Set<string | undefined>()
@@ -93,7 +129,10 @@ const findNewestUsableBackup = async (search: BackupSearch, all: readonly Backup
   for (const candidate of all) {
     const knownDefect = candidate.defect ?? findInheritedDefect(candidate, bad)
     const chain = candidate.links.at(-1)
-    if (knownDefect === null && (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain))))
+    if (
+      knownDefect === null &&
+      (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain)))
+    )
       return { taken: null, all: [...seen, ...all.slice(seen.length)], next: candidate }
     const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
     const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
@@ -120,27 +159,42 @@ const EXIT_BY_DEFECT: Readonly<Record<BackupDefect['kind'], ExitName>> = {
 /** kdr can restore a part of a backup with one of these defects, if the operator names the backup. */
 const RESTORABLE_DEFECTS: readonly BackupDefect['kind'][] = ['incomplete', 'partial', 'old-script']
 
-/** The records of at most this time would be lost: those written since the backup began, or since the time to restore to. */
-export const computeBackupLossWindow = ({ at }: Pick<BackupCandidate, 'at'>, { now, toTime }: Pick<BackupCriteria, 'now' | 'toTime'>): Millis =>
-  Number.isNaN(at) ? Number.NaN : Math.max(0, now - Math.min(at, toTime ?? at))
+/**
+ * The records of at most this time would be lost: those written since the backup began, or since the time to restore
+ * to.
+ */
+export const computeBackupLossWindow = (
+  { at }: Pick<BackupCandidate, 'at'>,
+  { now, toTime }: Pick<BackupCriteria, 'now' | 'toTime'>,
+): Millis => (Number.isNaN(at) ? Number.NaN : Math.max(0, now - Math.min(at, toTime ?? at)))
 
 const describeNoUsableBackup = (all: readonly BackupCandidate[], unchecked: BackupCandidate | null): string =>
   unchecked === null
     ? 'there is no complete backup'
-    : `none of the newest ${all.indexOf(unchecked)} can be used; kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
+    : `none of the newest ${all.indexOf(unchecked)} can be used; ` +
+      `kdr stopped there and did not check ${all.length - all.indexOf(unchecked)} older ones`
 
 type DefectiveBackup = BackupCandidate & { readonly defect: BackupDefect }
 
-/** Says why the newest or the named backup cannot be used, and what to do. `all` has the rows of the table that kdr prints with it. */
+/**
+ * Says why the newest or the named backup cannot be used, and what to do. `all` has the rows of the table that kdr
+ * prints with it.
+ */
 export class UnusableBackupError extends KdrError {
   readonly all: readonly BackupCandidate[]
 
-  constructor(named: DefectiveBackup, { taken: best, all, next: unchecked }: BackupSearchResult, criteria: BackupCriteria) {
-    const what = criteria.name === null ? `the newest backup, ${named.name}, is not good` : `kdr cannot restore ${named.name}`
+  constructor(
+    named: DefectiveBackup,
+    { taken: best, all, next: unchecked }: BackupSearchResult,
+    criteria: BackupCriteria,
+  ) {
+    const what =
+      criteria.name === null ? `the newest backup, ${named.name}, is not good` : `kdr cannot restore ${named.name}`
     const next =
       best === null
         ? describeNoUsableBackup(all, unchecked)
-        : `the next best is ${best.name}; it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
+        : `the next best is ${best.name}; ` +
+          `it lacks the records of at most ${formatDuration(computeBackupLossWindow(best, criteria))}`
     const isRestorable = criteria.name === null && RESTORABLE_DEFECTS.includes(named.defect.kind)
     const commands = compact([
       best !== null && criteria.command(best.name),
@@ -150,7 +204,10 @@ export class UnusableBackupError extends KdrError {
     super(`${what}: ${named.defect.why}; ${next}`, {
       code: 'backup-not-usable',
       exit: EXIT_BY_DEFECT[named.defect.kind],
-      hint: commands.length === 0 ? 'repair the backup, or set backup.store in the configuration to another store' : commands.join('; '),
+      hint:
+        commands.length === 0
+          ? 'repair the backup, or set backup.store in the configuration to another store'
+          : commands.join('; '),
     })
     this.all = all
   }
@@ -158,7 +215,10 @@ export class UnusableBackupError extends KdrError {
 
 const hasDefect = (candidate: BackupCandidate): candidate is DefectiveBackup => candidate.defect !== null
 
-/** Throws `backup-not-usable` (the defect decides the exit), `several-clusters` (exit 2), `no-such-backup` (exit 23), and the store's errors. */
+/**
+ * Throws `backup-not-usable` (the defect decides the exit), `several-clusters` (exit 2), `no-such-backup` (exit 23),
+ * and the store's errors.
+ */
 export const chooseRebuildBackup = async (
   store: BackupStoreReader,
   criteria: BackupCriteria,
@@ -171,24 +231,35 @@ export const chooseRebuildBackup = async (
   const found = await findNewestUsableBackup(search, await filterOwnBackups(search, listed))
   const { taken, all } = found
   const newer = taken === null ? all : all.slice(0, all.indexOf(taken))
-  // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups of some topics only are skipped unless
-  // there is nothing else; the table shows them.
+  // With --to-time, a newer backup may have no more records than an older one: then its defect does not matter. Backups
+  // of some topics only are skipped unless there is nothing else; the table shows them.
   const defective = newer.filter(hasDefect)
   const whole = defective.filter(({ defect }) => defect.kind !== 'partial')
   const better =
     taken === null
       ? (whole[0] ?? defective[0])
-      : whole.find((candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(taken, criteria)))
+      : whole.find(
+          (candidate) => !(computeBackupLossWindow(candidate, criteria) >= computeBackupLossWindow(taken, criteria)),
+        )
   if (better !== undefined) throw new UnusableBackupError(better, found, criteria)
   return { taken, all }
 }
 
 /** The backup that the operator names, even if it is incomplete. Throws if it is damaged or the key does not fit. */
-const chooseNamedBackup = async (search: BackupSearch, listed: readonly BackupCandidate[], name: string): Promise<BackupChoice> => {
+const chooseNamedBackup = async (
+  search: BackupSearch,
+  listed: readonly BackupCandidate[],
+  name: string,
+): Promise<BackupChoice> => {
   const { location } = search.store
   const found = listed.find((candidate) => candidate.name === name)
   const hint = `kdr backup list --store ${shellQuote(location)}`
-  if (found === undefined) throw new KdrError(`there is no backup ${name} in ${location}`, { code: 'no-such-backup', exit: 'noSuchStore', hint })
+  if (found === undefined)
+    throw new KdrError(`there is no backup ${name} in ${location}`, {
+      code: 'no-such-backup',
+      exit: 'noSuchStore',
+      hint,
+    })
   const isReadable = found.defect === null || found.defect.kind === 'incomplete'
   const inspected = isReadable ? await inspectCandidate(search, found) : found
   if (hasDefect(inspected) && (inspected.defect.kind === 'damaged' || inspected.defect.kind === 'wrong-key'))
@@ -196,10 +267,17 @@ const chooseNamedBackup = async (search: BackupSearch, listed: readonly BackupCa
   return { taken: inspected, all: listed.map((each) => (each === found ? inspected : each)) }
 }
 
-/** The error for a bad backup, with the next best one: of the same cluster, and without the damaged link in its chain. */
-const buildUnusableBackupError = async (search: BackupSearch, listed: readonly BackupCandidate[], bad: DefectiveBackup): Promise<UnusableBackupError> => {
+/**
+ * The error for a bad backup, with the next best one: of the same cluster, and without the damaged link in its chain.
+ */
+const buildUnusableBackupError = async (
+  search: BackupSearch,
+  listed: readonly BackupCandidate[],
+  bad: DefectiveBackup,
+): Promise<UnusableBackupError> => {
   const culprit = findDefectiveLink(bad)
-  // Without a cluster id, the broker addresses tell the cluster's backups; there are none if the addresses do not decide.
+  // Without a cluster id, the broker addresses tell the cluster's backups; there are none if the addresses do not
+  // decide.
   const same =
     bad.clusterId === null
       ? await filterOwnBackups(search, listed).catch(onCode([], 'several-clusters'))
@@ -219,7 +297,12 @@ const explainReadFailure = async (search: BackupSearch, error: KdrError): Promis
 }
 
 /** Opens archives. The error for a damaged backup or a wrong key names the next best backup. */
-export const withNextBestBackupHint = (source: ArchiveSource, invocation: Invocation, world: World, backup: RestoreOptions): ArchiveSource => ({
+export const withNextBestBackupHint = (
+  source: ArchiveSource,
+  invocation: Invocation,
+  world: World,
+  backup: RestoreOptions,
+): ArchiveSource => ({
   open: async (name, progress, signal) => {
     try {
       return await source.open(name, progress, signal)
@@ -227,7 +310,11 @@ export const withNextBestBackupHint = (source: ArchiveSource, invocation: Invoca
       if (!(error instanceof KdrError) || (error.exit !== 'corrupt' && error.exit !== 'wrongKey')) throw error
       const chosen = chooseStoreAt(invocation, backup.store)
       throw await withStore(chosen, async (store) => {
-        const criteria = await buildBackupCriteria(invocation, world, chosen, { name, toTime: backup.toTime, lost: true })
+        const criteria = await buildBackupCriteria(invocation, world, chosen, {
+          name,
+          toTime: backup.toTime,
+          lost: true,
+        })
         return explainReadFailure({ store, criteria, opener: await loadDecryptionKeys(chosen), signal }, error)
       })
     }

@@ -14,10 +14,21 @@ import { COMPLETE_LOSS_ASPECTS } from '../../../steps/rebuild/complete-loss.ts'
 import { formatDuration, formatInstant, type Instant, type Millis, seconds } from '../../../units.ts'
 import type { Invocation } from '../../invocation.ts'
 import { formatTable, wrapText } from '../../output/text.ts'
-import { chooseBackupStore, findBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../wiring/backup-store.ts'
+import {
+  chooseBackupStore,
+  findBackupStore,
+  loadDecryptionKeys,
+  resolveBackupName,
+  withStore,
+} from '../../wiring/backup-store.ts'
 import type { World } from '../../wiring/world.ts'
 import type { BackupCandidate, BackupCriteria, BackupDefect } from './backup-candidates.ts'
-import { buildBackupCriteria, chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from './choose-backup.ts'
+import {
+  buildBackupCriteria,
+  chooseRebuildBackup,
+  computeBackupLossWindow,
+  UnusableBackupError,
+} from './choose-backup.ts'
 import type { RecoverInvocation } from './recover.ts'
 
 const MAX_CANDIDATE_ROWS = 8
@@ -30,9 +41,13 @@ const DEFECT_LABELS: Readonly<Record<BackupDefect['kind'], string>> = {
   'old-script': 'OLD SCRIPT',
 }
 
-const formatCandidateDate = (at: Instant): string => (Number.isNaN(at) ? '?' : formatInstant(at).slice(0, 16).replace('T', ' '))
+const formatCandidateDate = (at: Instant): string =>
+  Number.isNaN(at) ? '?' : formatInstant(at).slice(0, 16).replace('T', ' ')
 
-/** Newest first, in 80 columns. `getLossWindow` gives the longest time whose records a backup lacks. The table marks `taken`. */
+/**
+ * Newest first, in 80 columns. `getLossWindow` gives the longest time whose records a backup lacks. The table marks
+ * `taken`.
+ */
 export const formatCandidateTable = (
   all: readonly BackupCandidate[],
   taken: BackupCandidate | null,
@@ -43,22 +58,48 @@ export const formatCandidateTable = (
   const rows = shown.map((candidate) => {
     const loss = getLossWindow(candidate)
     const state = candidate.defect === null ? 'complete' : DEFECT_LABELS[candidate.defect.kind]
-    return [candidate.name, formatCandidateDate(candidate.at), Number.isNaN(loss) ? '?' : formatDuration(loss), candidate === taken ? `${state}, taken` : state]
+    return [
+      candidate.name,
+      formatCandidateDate(candidate.at),
+      Number.isNaN(loss) ? '?' : formatDuration(loss),
+      candidate === taken ? `${state}, taken` : state,
+    ]
   })
-  const defects = shown.flatMap(({ name, defect }) => (defect === null ? [] : wrapText(`${name}: ${defect.why}`, columns, '  ', '    ')))
+  const defects = shown.flatMap(({ name, defect }) =>
+    defect === null ? [] : wrapText(`${name}: ${defect.why}`, columns, '  ', '    '),
+  )
   const more = all.length - shown.length
-  return compact([...formatTable([['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]), ...defects, more > 0 && `and ${more} older: kdr backup list`])
+  return compact([
+    ...formatTable([['BACKUP', 'DATE (UTC)', 'LOSES', 'STATE'], ...rows]),
+    ...defects,
+    more > 0 && `and ${more} older: kdr backup list`,
+  ])
 }
 
-const buildFullRestoreOptions = (store: string, { name, defect }: BackupCandidate, toTime: number | null): RestoreOptions => {
+const buildFullRestoreOptions = (
+  store: string,
+  { name, defect }: BackupCandidate,
+  toTime: number | null,
+): RestoreOptions => {
   const { what, ...defaults } = DEFAULT_RESTORE_OPTIONS
   // The operator named this archive of the old script, which accepts its losses.
   return { store, name, what, topics: [], ...defaults, toTime, acceptLossy: defect?.kind === 'old-script' }
 }
 
-const printCandidates = ({ terminal }: Invocation, all: readonly BackupCandidate[], taken: BackupCandidate | null, criteria: BackupCriteria): void => {
+const printCandidates = (
+  { terminal }: Invocation,
+  all: readonly BackupCandidate[],
+  taken: BackupCandidate | null,
+  criteria: BackupCriteria,
+): void => {
   if (terminal.quiet || terminal.format !== 'text' || all.length === 0) return
-  for (const line of formatCandidateTable(all, taken, (each) => computeBackupLossWindow(each, criteria), terminal.columns)) terminal.err(line)
+  for (const line of formatCandidateTable(
+    all,
+    taken,
+    (each) => computeBackupLossWindow(each, criteria),
+    terminal.columns,
+  ))
+    terminal.err(line)
 }
 
 type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf'>
@@ -72,12 +113,15 @@ const pinBackup = async (invocation: RecoverInvocation, world: World, lost: bool
   if (chosen === null) return NO_BACKUP
   const { signal } = invocation.interruption
   return withStore(chosen, async (store) => {
-    const name = given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
+    const name =
+      given === undefined || basename(given) === 'latest' ? null : await resolveBackupName(store, given, signal)
     const criteria = await buildBackupCriteria(invocation, world, chosen, { name, toTime, lost })
     try {
       const { taken, all } = await chooseRebuildBackup(store, criteria, await loadDecryptionKeys(chosen), signal)
       printCandidates(invocation, all, taken, criteria)
-      return taken === null ? NO_BACKUP : { backup: buildFullRestoreOptions(chosen.where, taken, criteria.toTime), backupOf: taken.clusterId }
+      return taken === null
+        ? NO_BACKUP
+        : { backup: buildFullRestoreOptions(chosen.where, taken, criteria.toTime), backupOf: taken.clusterId }
     } catch (error) {
       if (error instanceof UnusableBackupError && lost) printCandidates(invocation, error.all, null, criteria)
       throw error
@@ -86,7 +130,11 @@ const pinBackup = async (invocation: RecoverInvocation, world: World, lost: bool
 }
 
 /** If data may still exist, a problem with backups does not stop the run: the run must say where the data is. */
-const pinBackupIfPossible = async (invocation: RecoverInvocation, world: World, lost: boolean): Promise<PinnedBackup> => {
+const pinBackupIfPossible = async (
+  invocation: RecoverInvocation,
+  world: World,
+  lost: boolean,
+): Promise<PinnedBackup> => {
   try {
     return await pinBackup(invocation, world, lost)
   } catch (error) {
@@ -97,21 +145,39 @@ const pinBackupIfPossible = async (invocation: RecoverInvocation, world: World, 
   }
 }
 
-/** Paths from the flag are relative to the current folder; those of the configuration are absolute. Throws `no-deployment`. */
-const resolveDeploymentPaths = ({ options: { deployment = [] } }: RecoverInvocation, { settings }: World): readonly string[] => {
+/**
+ * Paths from the flag are relative to the current folder; those of the configuration are absolute. Throws
+ * `no-deployment`.
+ */
+const resolveDeploymentPaths = (
+  { options: { deployment = [] } }: RecoverInvocation,
+  { settings }: World,
+): readonly string[] => {
   const flags = deployment.map((path) => resolve(path))
   const paths = flags.length > 0 ? flags : (settings.rebuild?.deployment ?? [])
   const missing = paths.find((path) => !existsSync(path))
   if (missing === undefined) return paths
-  throw usageError(`the deployment ${missing} does not exist`, 'name existing files or folders with --deployment', 'no-deployment')
+  throw usageError(
+    `the deployment ${missing} does not exist`,
+    'name existing files or folders with --deployment',
+    'no-deployment',
+  )
 }
 
 const NODE_LIST_TIMEOUT_MS: Millis = seconds(10)
 
-/** The names that follow from those that the operator gave. Directories imply their node only if the operator named every directory that kdr cannot see. */
-const listImpliedGoneNames = ({ name, id, roles, volumes }: ClusterNode, { gone, goneNodes }: DeclaredLosses): readonly string[] => {
+/**
+ * The names that follow from those that the operator gave. Directories imply their node only if the operator named
+ * every directory that kdr cannot see.
+ */
+const listImpliedGoneNames = (
+  { name, id, roles, volumes }: ClusterNode,
+  { gone, goneNodes }: DeclaredLosses,
+): readonly string[] => {
   // In containers, every node has the same paths, so a path does not identify a node.
-  const unmounted = volumes.filter(({ state, backing }) => backing === null && mayBeUnmounted(state)).map(({ path }) => path)
+  const unmounted = volumes
+    .filter(({ state, backing }) => backing === null && mayBeUnmounted(state))
+    .map(({ path }) => path)
   if (unmounted.length === 0) return []
   if (goneNodes.includes(name) || (roles.includes('broker') && id.known && gone.includes(id.value))) return unmounted
   const named = goneNodes.filter((each) => each.startsWith('/')).map((each) => resolve(each))
@@ -119,27 +185,46 @@ const listImpliedGoneNames = ({ name, id, roles, volumes }: ClusterNode, { gone,
   return unseen.every(({ path }) => named.includes(resolve(path))) ? [name, ...unmounted] : []
 }
 
-/** Completes `--gone`: a node that is gone takes its data directories with it, and a node whose directories are all gone is gone too. */
-export const expandGoneFlag = async ({ options, interruption }: RecoverInvocation, { ports }: Pick<World, 'ports'>): Promise<DeclaredLosses> => {
+/**
+ * Completes `--gone`: a node that is gone takes its data directories with it, and a node whose directories are all gone
+ * is gone too.
+ */
+export const expandGoneFlag = async (
+  { options, interruption }: RecoverInvocation,
+  { ports }: Pick<World, 'ports'>,
+): Promise<DeclaredLosses> => {
   const all = options.gone ?? []
-  const given = { gone: all.filter((each) => typeof each === 'number'), goneNodes: all.filter((each) => typeof each === 'string') }
+  const given = {
+    gone: all.filter((each) => typeof each === 'number'),
+    goneNodes: all.filter((each) => typeof each === 'string'),
+  }
   if (all.length === 0 || ports.platform.rebuild === null) return given
   // If the platform cannot list its nodes now, the next survey reports them.
-  const nodes = await ports.platform.members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, interruption.signal)).catch(() => [])
+  const nodes = await ports.platform
+    .members(ports.clock.deadline(NODE_LIST_TIMEOUT_MS, interruption.signal))
+    .catch(() => [])
   interruption.signal.throwIfAborted()
-  return { ...given, goneNodes: [...new Set([...given.goneNodes, ...nodes.flatMap((node) => listImpliedGoneNames(node, given))])] }
+  return {
+    ...given,
+    goneNodes: [...new Set([...given.goneNodes, ...nodes.flatMap((node) => listImpliedGoneNames(node, given))])],
+  }
 }
 
 /**
- * False if data exists or may exist: the run then names it and needs no backup. kdr asks this before it looks for a backup, because a
- * store that does not answer must not hide a volume that still has the data.
+ * False if data exists or may exist: the run then names it and needs no backup. kdr asks this before it looks for a
+ * backup, because a store that does not answer must not hide a volume that still has the data.
  */
 export const isClusterDataLost = async (
   { observe, ports }: Pick<World, 'observe' | 'ports'>,
   given: DeclaredLosses,
   about: RebuildQuery,
   signal: AbortSignal,
-): Promise<boolean> => classifyCompleteLoss(await observe(COMPLETE_LOSS_ASPECTS, null, signal, about), given, ports.platform.rebuild !== null).instead === null
+): Promise<boolean> =>
+  classifyCompleteLoss(
+    await observe(COMPLETE_LOSS_ASPECTS, null, signal, about),
+    given,
+    ports.platform.rebuild !== null,
+  ).instead === null
 
 /** Checks the deployment first, so that a wrong path fails before the survey. */
 export const buildRebuildOptions = async (invocation: RecoverInvocation, world: World): Promise<RebuildOptions> => {
@@ -149,5 +234,11 @@ export const buildRebuildOptions = async (invocation: RecoverInvocation, world: 
   const about = { applications: applications.map(({ name }) => name), deployment }
   const lost = await isClusterDataLost(world, given, about, invocation.interruption.signal)
   const pinned = await pinBackupIfPossible(invocation, world, lost)
-  return { ...pinned, deployment, applications, event: world.settings.rebuild?.event ?? null, goneNodes: given.goneNodes }
+  return {
+    ...pinned,
+    deployment,
+    applications,
+    event: world.settings.rebuild?.event ?? null,
+    goneNodes: given.goneNodes,
+  }
 }

@@ -6,10 +6,23 @@ import type { ExitName } from '../../../errors.ts'
 import { replayZooKeeperFiles } from '../../../model/zookeeper-data.ts'
 import { SCENARIOS_BY_RTO } from '../../../scenarios/index.ts'
 import type { RecoveryOptions, ScenarioFlag } from '../../../scenarios/scenario.ts'
-import { APPROVAL_FLAGS, CLUSTER_FLAGS, collectRepeated, DRY_RUN_FLAG, parseBrokerIdFlag, parseTimeFlag, STREAMING_FORMATS } from '../../flags.ts'
+import {
+  APPROVAL_FLAGS,
+  CLUSTER_FLAGS,
+  collectRepeated,
+  DRY_RUN_FLAG,
+  parseBrokerIdFlag,
+  parseTimeFlag,
+  STREAMING_FORMATS,
+} from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { parseForcedGuards, parseGrants } from '../../run/approval.ts'
-import { buildScenarioOptions, resolveScenario, validateScenarioFlags, withScenarioRunbook } from '../../run/scenario.ts'
+import {
+  buildScenarioOptions,
+  resolveScenario,
+  validateScenarioFlags,
+  withScenarioRunbook,
+} from '../../run/scenario.ts'
 import { buildRehearsalDeps, buildRunDeps, openRunSession } from '../../run/session.ts'
 import type { Terminal } from '../../terminal.ts'
 import { openLocalFileReader, openWorld } from '../../wiring/world.ts'
@@ -19,7 +32,10 @@ const parseGoneFlag = (value: string): readonly (number | string)[] =>
   value.split(',').map((each) => {
     if (/^\d+$/.test(each)) return parseBrokerIdFlag(each)
     if (/^(?:\/.+|[\w.][\w.-]*)$/.test(each)) return each
-    throw new InvalidArgumentError('Write broker ids, as 3,4; for complete-loss also names of nodes and data directories, as 3,zookeeper-1,/data/kafka.')
+    throw new InvalidArgumentError(
+      'Write broker ids, as 3,4; ' +
+        'for complete-loss also names of nodes and data directories, as 3,zookeeper-1,/data/kafka.',
+    )
   })
 
 /** The meaning of the flag in each scenario that takes it. */
@@ -39,20 +55,25 @@ export const spec = defineCommand({
     ...APPROVAL_FLAGS,
     ...CLUSTER_FLAGS,
   },
-  moreHelp: () => ['', 'Scenarios:', ...SCENARIOS_BY_RTO.map(({ id, title }) => `  ${id.padEnd(17)}${title}`)].join('\n'),
+  moreHelp: () =>
+    ['', 'Scenarios:', ...SCENARIOS_BY_RTO.map(({ id, title }) => `  ${id.padEnd(17)}${title}`)].join('\n'),
   examples: [
     'kdr recover single-broker --cluster prod --dry-run',
     'kdr recover single-broker --cluster prod --broker 2',
     'kdr recover multi-broker --cluster prod',
     'kdr recover complete-loss --cluster prod --dry-run',
-    'kdr recover single-broker --cluster prod --non-interactive --allow restart,change,stop --confirm prod --output ndjson',
+    'kdr recover single-broker --cluster prod --non-interactive --allow restart,change,stop --confirm ' +
+      'prod --output ndjson',
   ],
   formats: STREAMING_FORMATS,
 })
 
 export type RecoverInvocation = InvocationOf<typeof spec>
 
-/** Reads the `--schemas` file before the survey, so that a wrong file fails at once. The run keeps its path and digest. Throws `file-unreadable`, `bad-manifest`. */
+/**
+ * Reads the `--schemas` file before the survey, so that a wrong file fails at once. The run keeps its path and digest.
+ * Throws `file-unreadable`, `bad-manifest`.
+ */
 const readSchemasFlag = async (named: string | undefined, terminal: Terminal): Promise<RecoveryOptions['schemas']> => {
   if (named === undefined) return null
   const path = resolve(named)
@@ -79,12 +100,19 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
   validateScenarioFlags(entry, invocation.options)
   parseForcedGuards(invocation)
   parseGrants(invocation)
-  const files = { schemas: await readSchemasFlag(schemas, invocation.terminal), snapshot: await readSnapshotFlag(snapshot) }
+  const files = {
+    schemas: await readSchemasFlag(schemas, invocation.terminal),
+    snapshot: await readSnapshotFlag(snapshot),
+  }
   const world = await openWorld(invocation, dryRun ? 'read' : 'write')
-  if (world.settings.platform.kind === 'none') return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
+  if (world.settings.platform.kind === 'none')
+    return (await import('../show.ts')).printManualRecovery(invocation, world, entry).finally(() => world.close())
   const session = await openRunSession(invocation, world, dryRun)
   try {
-    const rebuild = entry.rebuilds === true ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) } : {}
+    const rebuild =
+      entry.rebuilds === true
+        ? { rebuild: await (await import('./rebuild-options.ts')).buildRebuildOptions(invocation, world) }
+        : {}
     const options = buildScenarioOptions(world.settings, invocation.options, { ...files, ...rebuild })
     return await withScenarioRunbook(invocation, world, { entry, options }, async (scenario) => {
       if (dryRun) {
@@ -92,7 +120,11 @@ export const run = async (invocation: RecoverInvocation): Promise<ExitName> => {
         return session.finish(await rehearse(buildRehearsalDeps(invocation, world, session, scenario, options)))
       }
       const { startRun } = await import('../../../engine/runner.ts')
-      return session.finish(await startRun(await buildRunDeps(invocation, world, session, { scenario, options, need: entry.need(options) })))
+      return session.finish(
+        await startRun(
+          await buildRunDeps(invocation, world, session, { scenario, options, need: entry.need(options) }),
+        ),
+      )
     })
   } finally {
     session.close()

@@ -1,4 +1,5 @@
-// kdr runs handover [run]: one screen for the next shift, from the journal of a run, a survey of the cluster, and its lock.
+// kdr runs handover [run]: one screen for the next shift, from the journal of a run, a survey of the cluster, and its
+// lock.
 import { type ExitName, errorMessage } from '../../../errors.ts'
 import { shellQuote } from '../../../model/escaping.ts'
 import { buildHandover, type Handover, type HandoverDiagnosis, type HandoverLock } from '../../../report/handover.ts'
@@ -8,7 +9,13 @@ import { formatInstant, seconds } from '../../../units.ts'
 import { defineCommand, type Invocation } from '../../invocation.ts'
 import { formatDurationSeconds } from '../../output/run-messages.ts'
 import { clipText, loadTextStyle, wrapText } from '../../output/text.ts'
-import { chooseRunToReport, describeUnreadableRun, isResumable, listRunSummaries, type RunSummary } from '../../run/history.ts'
+import {
+  chooseRunToReport,
+  describeUnreadableRun,
+  isResumable,
+  listRunSummaries,
+  type RunSummary,
+} from '../../run/history.ts'
 import { formatKdrCommand, substituteClusterFlags, withClusterOfRun } from '../../wiring/cluster-names.ts'
 import { openLocalState, surveyAllAspects, type World, withWorld } from '../../wiring/world.ts'
 
@@ -22,7 +29,10 @@ interface HandoverClusterState {
   readonly lock: HandoverLock | string | null
 }
 
-const readLockState = async (world: World, target: Parameters<World['lock']['inspect']>[0]): Promise<HandoverClusterState['lock']> => {
+const readLockState = async (
+  world: World,
+  target: Parameters<World['lock']['inspect']>[0],
+): Promise<HandoverClusterState['lock']> => {
   try {
     const held = await world.lock.inspect(target)
     if (held === null) return null
@@ -40,10 +50,18 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
   if (started.platform === 'store') return unavailable('the run worked on a backup store, and on no cluster')
   if (started.platform === 'simulated') return unavailable('a simulated cluster ends with its run')
   try {
-    const runInvocation = withClusterOfRun(invocation, { cluster: started.cluster, words: started.clusterFlags, config: started.config })
+    const runInvocation = withClusterOfRun(invocation, {
+      cluster: started.cluster,
+      words: started.clusterFlags,
+      config: started.config,
+    })
     return await withWorld(runInvocation, 'read', async (world) => {
-      const survey = await surveyAllAspects(world, world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal))
-      if (survey.target.identity !== started.identity) return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
+      const survey = await surveyAllAspects(
+        world,
+        world.ports.clock.deadline(SURVEY_TIMEOUT_MS, invocation.interruption.signal),
+      )
+      if (survey.target.identity !== started.identity)
+        return unavailable(`${started.cluster} is now another cluster, or kdr cannot identify it`)
       const { verdict, because, next, instead, doNot } = diagnoseCluster(survey)
       const command = next.length === 0 ? instead : formatKdrCommand(substituteClusterFlags(world.flags, next))
       return { now: { verdict, because, next: command, doNot }, lock: await readLockState(world, survey.target) }
@@ -59,7 +77,12 @@ const formatLockState = ({ lock, lockUnknown, now }: Handover, isShared: boolean
   // The line about the cluster has the same reason.
   if (lockUnknown !== null) return now[0]?.endsWith(lockUnknown) === true ? 'not known' : `not known: ${lockUnknown}`
   if (lock === null) return isShared ? 'free' : 'free on this machine'
-  const works = lock.alive === 'unknown' ? 'kdr cannot see from here whether it works' : lock.alive ? 'it is working' : 'its process is gone'
+  const works =
+    lock.alive === 'unknown'
+      ? 'kdr cannot see from here whether it works'
+      : lock.alive
+        ? 'it is working'
+        : 'its process is gone'
   return `${lock.user}@${lock.host}, pid ${lock.pid}, since ${lock.since.slice(11, 16)} UTC; ${works}`
 }
 
@@ -70,30 +93,48 @@ const MAX_ROWS_BY_SECTION = { heading: 2, happened: 6, now: 4, underWay: 2, next
 const fitToRows = (texts: readonly string[], rows: number, width: number): readonly string[] => {
   const wrapped = texts.slice(0, rows).map((text) => wrapText(text, width))
   const rowCounts = wrapped.map(({ length }) => length)
-  while (rowCounts.reduce((sum, each) => sum + each, 0) > rows) rowCounts[rowCounts.indexOf(Math.max(...rowCounts))] = Math.max(...rowCounts) - 1
+  while (rowCounts.reduce((sum, each) => sum + each, 0) > rows)
+    rowCounts[rowCounts.indexOf(Math.max(...rowCounts))] = Math.max(...rowCounts) - 1
   return wrapped.flatMap((lines, at) => {
     const kept = rowCounts[at] ?? 1
-    return lines.length <= kept ? lines : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), width)]
+    return lines.length <= kept
+      ? lines
+      : [...lines.slice(0, kept - 1), clipText(lines.slice(kept - 1).join(' '), width)]
   })
 }
 
-const formatHandover = (handover: Handover, isLockShared: boolean, columns: number, bold: (text: string) => string): readonly string[] => {
+const formatHandover = (
+  handover: Handover,
+  isLockShared: boolean,
+  columns: number,
+  bold: (text: string) => string,
+): readonly string[] => {
   const part = (name: string, texts: readonly string[], rows: number): readonly string[] =>
-    fitToRows(texts, rows, columns - 11).map((line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`)
+    fitToRows(texts, rows, columns - 11).map(
+      (line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`,
+    )
   const { elapsedSeconds: used, rtoTargetSeconds: target, startedAt } = handover
   const time =
     used === null || target === null
       ? ''
-      : `, ${formatDurationSeconds(Math.round(used))} of ${formatDurationSeconds(target)}${used > target && handover.state !== 'finished' ? ': target missed' : ''}`
+      : `, ${formatDurationSeconds(Math.round(used))} of ` +
+        `${formatDurationSeconds(target)}${used > target && handover.state !== 'finished' ? ': target missed' : ''}`
   const heading = `${handover.title ?? handover.run} on ${handover.cluster ?? 'an unknown cluster'}: ${handover.result}${time}`
   return [
     ...fitToRows([heading], MAX_ROWS_BY_SECTION.heading, columns).map((line) => bold(line)),
-    clipText(`Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`, columns),
+    clipText(
+      `Run ${handover.run}${startedAt === null ? '' : `, began ${startedAt.slice(0, 16).replace('T', ' ')} UTC`}`,
+      columns,
+    ),
     ...part('Happened', handover.happened, MAX_ROWS_BY_SECTION.happened),
     ...part('Now', handover.now, MAX_ROWS_BY_SECTION.now),
     ...part('Under way', [handover.underWay ?? 'nothing'], MAX_ROWS_BY_SECTION.underWay),
     ...part('Next', [handover.next ?? 'nothing'], MAX_ROWS_BY_SECTION.next),
-    ...part('Do not', handover.doNot.length === 0 ? ['-'] : handover.doNot.map((text) => text.replace(/^do not /, '')), MAX_ROWS_BY_SECTION.doNot),
+    ...part(
+      'Do not',
+      handover.doNot.length === 0 ? ['-'] : handover.doNot.map((text) => text.replace(/^do not /, '')),
+      MAX_ROWS_BY_SECTION.doNot,
+    ),
     ...part('Lock', [formatLockState(handover, isLockShared)], MAX_ROWS_BY_SECTION.lock),
   ]
 }
@@ -102,7 +143,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { args, env, terminal } = invocation
   const { store, clock } = await openLocalState(env)
   // The next shift takes over what is open; without that, the latest run.
-  const summary = (args[0] === undefined ? listRunSummaries(store).find(isResumable) : undefined) ?? chooseRunToReport(store, args[0])
+  const summary =
+    (args[0] === undefined ? listRunSummaries(store).find(isResumable) : undefined) ?? chooseRunToReport(store, args[0])
   const id = shellQuote(summary.run)
   const handover = buildHandover({
     ...summary,
@@ -115,6 +157,14 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     report: `kdr runs report ${id}`,
   })
   if (terminal.format === 'json') terminal.json(handover)
-  else terminal.out(...formatHandover(handover, summary.started?.platform === 'kubernetes', terminal.columns, (await loadTextStyle(terminal)).bold))
+  else
+    terminal.out(
+      ...formatHandover(
+        handover,
+        summary.started?.platform === 'kubernetes',
+        terminal.columns,
+        (await loadTextStyle(terminal)).bold,
+      ),
+    )
   return summary.broken === null ? 'ok' : 'corrupt'
 }

@@ -41,7 +41,8 @@ export const toRunListJson = (summary: RunSummary) => {
 }
 
 const formatRto = ({ state, started, finished }: RunSummary): string => {
-  const isTimed = state === 'finished' && started !== null && hasObjectives(getRunKind(started)) && hasVerifiedRecovery(finished)
+  const isTimed =
+    state === 'finished' && started !== null && hasObjectives(getRunKind(started)) && hasVerifiedRecovery(finished)
   return isTimed ? formatDurationSeconds(finished?.rtoSeconds ?? 0) : '-'
 }
 
@@ -64,7 +65,8 @@ export const run = async ({ env, terminal }: Invocation): Promise<ExitName> => {
     formatRto(summary),
     formatRunResult(summary),
   ])
-  if (rows.length > 0) printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows]))
+  if (rows.length > 0)
+    printLines(terminal, formatTable([['RUN', 'STARTED (UTC)', 'SCENARIO', 'CLUSTER', 'RTO', 'OUTCOME'], ...rows]))
   for (const summary of runs) {
     const why = describeUnreadableRun(summary)
     if (why !== null) printWrapped(terminal, `Skipped: ${summary.run}: ${why}`)

@@ -13,7 +13,14 @@ import { parseTimeFlag } from '../../flags.ts'
 import { defineCommand, type InvocationOf } from '../../invocation.ts'
 import { writeReportFile } from '../../output/atomic-file.ts'
 import { formatResumeCommand } from '../../output/run-messages.ts'
-import { chooseRunToReport, describeUnreadableRun, isResumable, listRunSummaries, type RunSummary, toPastRuns } from '../../run/history.ts'
+import {
+  chooseRunToReport,
+  describeUnreadableRun,
+  isResumable,
+  listRunSummaries,
+  type RunSummary,
+  toPastRuns,
+} from '../../run/history.ts'
 import { openLocalState } from '../../wiring/world.ts'
 
 export const spec = defineCommand({
@@ -21,14 +28,19 @@ export const spec = defineCommand({
     '--html <file>': 'write it as one HTML file with pictures; replaces an existing file',
     '--detected <time>': { help: 'when the first alert came, as 2026-11-23T03:15:00Z', parse: parseTimeFlag },
   },
-  examples: ['kdr runs report > report.md', 'kdr runs report d990a4 --html report.html', 'kdr runs report --output json'],
+  examples: [
+    'kdr runs report > report.md',
+    'kdr runs report d990a4 --html report.html',
+    'kdr runs report --output json',
+  ],
 })
 
 /** What is left to do, with its command; null: nothing. */
 export const formatNextAction = (summary: RunSummary): string | null => {
   const { started, finished, run } = summary
   if (isResumable(summary)) return `Finish the recovery: kdr runs resume ${shellQuote(run)}`
-  if (started?.platform === 'store' && getRunKind(started) !== 'call' && finished?.exitCode !== 0) return formatResumeCommand(started)
+  if (started?.platform === 'store' && getRunKind(started) !== 'call' && finished?.exitCode !== 0)
+    return formatResumeCommand(started)
   return finished?.hint ?? null
 }
 
@@ -38,7 +50,10 @@ const summariseEarlierRuns = (store: RunStore, { run, started }: RunSummary) => 
   const past = listRunSummaries(store)
     .filter((other) => other.run !== run && other.finished !== null && other.finished.at <= started.at)
     .flatMap(toPastRuns)
-  return { runs: computeAchievedObjectives(past, started.scenario, false), drills: computeAchievedObjectives(past, started.scenario, true) }
+  return {
+    runs: computeAchievedObjectives(past, started.scenario, false),
+    drills: computeAchievedObjectives(past, started.scenario, true),
+  }
 }
 
 export const run = async ({ args, options, env, terminal }: InvocationOf<typeof spec>): Promise<ExitName> => {
@@ -54,7 +69,8 @@ export const run = async ({ args, options, env, terminal }: InvocationOf<typeof 
   })
   // Before any markup is added: that could split a secret, which would then no longer be found.
   const report = mapStrings(drafted, terminal.redact) as IncidentReport
-  if (file !== undefined) writeReportFile(file, renderHtmlReport(report), { what: 'the report', code: 'file-unwritable', mode: 0o600 })
+  if (file !== undefined)
+    writeReportFile(file, renderHtmlReport(report), { what: 'the report', code: 'file-unwritable', mode: 0o600 })
   if (terminal.format === 'json') terminal.json(report)
   else if (file === undefined) terminal.out(...renderMarkdownReport(report))
   else terminal.err(`Wrote ${file}`)

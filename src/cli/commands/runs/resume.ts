@@ -25,24 +25,53 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { store } = await openLocalState(invocation.env)
   const [named] = invocation.args
   const past = named === undefined ? findLatestResumableRun(store) : readRunSummary(store, resolveRunId(store, named))
-  if (past.copyOf !== null) throw usageError(`${past.run} is a copy of run ${past.copyOf}`, `kdr runs resume ${shellQuote(past.copyOf)}`, 'not-resumable')
+  if (past.copyOf !== null)
+    throw usageError(
+      `${past.run} is a copy of run ${past.copyOf}`,
+      `kdr runs resume ${shellQuote(past.copyOf)}`,
+      'not-resumable',
+    )
   if (past.started?.platform === 'store') {
     const { started } = past
-    const what = getFollowJobCommand(started.options) === null ? `works on the store ${started.cluster}` : `follows a Job beside ${started.cluster}`
-    throw usageError(`run ${past.run} ${what}; kdr cannot resume such a run`, formatResumeCommand(started), 'not-resumable')
+    const what =
+      getFollowJobCommand(started.options) === null
+        ? `works on the store ${started.cluster}`
+        : `follows a Job beside ${started.cluster}`
+    throw usageError(
+      `run ${past.run} ${what}; kdr cannot resume such a run`,
+      formatResumeCommand(started),
+      'not-resumable',
+    )
   }
   if (past.started?.scenario === VERIFY_RUNBOOK_ID)
-    throw usageError(`run ${past.run} is a verification; kdr cannot resume it`, 'kdr verify begins a new one', 'not-resumable')
+    throw usageError(
+      `run ${past.run} is a verification; kdr cannot resume it`,
+      'kdr verify begins a new one',
+      'not-resumable',
+    )
   if (past.started?.platform === 'simulated')
-    throw usageError(`run ${past.run} was simulated, and its cluster ended with it`, `${formatResumeCommand(past.started)} begins a new one`, 'not-resumable')
+    throw usageError(
+      `run ${past.run} was simulated, and its cluster ended with it`,
+      `${formatResumeCommand(past.started)} begins a new one`,
+      'not-resumable',
+    )
   const { resumeRun, loadRunState } = await import('../../../engine/runner.ts')
   // Throws `journal-corrupt` before kdr connects to a cluster.
   const { cluster, scenario: id, options } = loadRunState(store.find(past.run))
   const { cluster: requested = cluster } = invocation.globals
   if (requested !== cluster)
-    throw usageError(`run ${past.run} recovers ${cluster}, not ${requested}`, 'remove --cluster: the journal has the name of the cluster', 'other-cluster')
-  const runInvocation = withClusterOfRun(invocation, { cluster, words: past.started?.clusterFlags, config: past.started?.config })
-  if (id === RESTORE_RUNBOOK_ID) return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
+    throw usageError(
+      `run ${past.run} recovers ${cluster}, not ${requested}`,
+      'remove --cluster: the journal has the name of the cluster',
+      'other-cluster',
+    )
+  const runInvocation = withClusterOfRun(invocation, {
+    cluster,
+    words: past.started?.clusterFlags,
+    config: past.started?.config,
+  })
+  if (id === RESTORE_RUNBOOK_ID)
+    return resumeRestore(runInvocation, decodeJournalValue(options) as RestoreOptions, past)
   const entry = resolveScenario(id)
   const world = await openWorld(runInvocation, 'write')
   const session = await openRunSession(runInvocation, world, false)
@@ -51,7 +80,12 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
     const given = await buildResumedOptions(options, world.settings, entry)
     const need = entry.need(given)
     return await withScenarioRunbook(runInvocation, world, { entry, options: given }, async (scenario) =>
-      session.finish(await resumeRun(await buildRunDeps(runInvocation, world, session, { scenario, options: given, need }), past.run)),
+      session.finish(
+        await resumeRun(
+          await buildRunDeps(runInvocation, world, session, { scenario, options: given, need }),
+          past.run,
+        ),
+      ),
     )
   } finally {
     session.close()

@@ -5,7 +5,13 @@ import { type ExitName, usageError } from '../../../errors.ts'
 import { getGuardName } from '../../../model/guards.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { poll } from '../../../ports/retry.ts'
-import { describeDrillScore, findDrillFailure, formatRunOutcome, hasRunSucceeded, type JournalLineOf } from '../../../report/journal-summary.ts'
+import {
+  describeDrillScore,
+  findDrillFailure,
+  formatRunOutcome,
+  hasRunSucceeded,
+  type JournalLineOf,
+} from '../../../report/journal-summary.ts'
 import { formatDuration, plural } from '../../../units.ts'
 import { STREAMING_FORMATS } from '../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../invocation.ts'
@@ -32,14 +38,21 @@ export const spec = defineCommand({
 
 const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'run.finished'>): string => {
   const evidence = line.examined ? ` (${plural(line.examined.count, line.examined.what)})` : ''
-  return `${hasRunSucceeded(line) ? 'finished' : 'ended'}: ${formatRunOutcome(lines, line)}, exit ${line.exitCode}${evidence}`
+  return (
+    `${hasRunSucceeded(line) ? 'finished' : 'ended'}: ` +
+    `${formatRunOutcome(lines, line)}, exit ${line.exitCode}${evidence}`
+  )
 }
 
 /** Nothing if the journal is damaged: its last good line may be the one that was changed. */
 const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
   if (finished === null || broken !== null) return []
   const failure = findDrillFailure(lines)
-  return compact(['', failure !== null && `${describeDrillScore(failure)}. The run itself said:`, ...formatRunEnding(finished, started)])
+  return compact([
+    '',
+    failure !== null && `${describeDrillScore(failure)}. The run itself said:`,
+    ...formatRunEnding(finished, started),
+  ])
 }
 
 /** A journal line as text; null if the lines around it already say the same. */
@@ -48,7 +61,10 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'run.started':
       return `${line.title} started on ${line.cluster} by ${line.actor.user}@${line.actor.host} (${line.mode})`
     case 'run.resumed':
-      return `resumed by ${line.actor.user}@${line.actor.host} (${line.mode})${line.reason === null ? '' : `: ${line.reason}`}`
+      return (
+        `resumed by ${line.actor.user}@${line.actor.host} ` +
+        `(${line.mode})${line.reason === null ? '' : `: ${line.reason}`}`
+      )
     case 'phase.started':
       return `-- ${line.title}`
     case 'phase.finished':
@@ -60,13 +76,19 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'gate.answered':
       return `${line.key} ${line.approved ? 'approved' : 'declined'} by ${line.by}: ${line.answer}`
     case 'guard.refused':
-      return `${line.key} ${getGuardName(line.guard)} ${line.forced ? 'was forced' : 'refused'}: ${line.because}${line.protects.length === 0 ? '' : ` (${joinWithLimit(line.protects)})`}`
+      return (
+        `${line.key} ${getGuardName(line.guard)} ${line.forced ? 'was forced' : 'refused'}: ` +
+        `${line.because}${line.protects.length === 0 ? '' : ` (${joinWithLimit(line.protects)})`}`
+      )
     case 'step.intent':
       return `${line.key} begins: ${line.preview.sentence}`
     case 'step.acted':
       return `${line.key} has acted, waiting for the effect`
     case 'step.settled':
-      return `${line.key} done in ${formatDurationSeconds(line.seconds)}: ${line.detail}${line.proves === null ? '' : ` [proves ${line.proves}]`}`
+      return (
+        `${line.key} done in ${formatDurationSeconds(line.seconds)}: ` +
+        `${line.detail}${line.proves === null ? '' : ` [proves ${line.proves}]`}`
+      )
     case 'step.nothing':
       return `${line.key} nothing to do: ${line.why}`
     case 'step.failed':
@@ -111,17 +133,24 @@ const printRun = (terminal: Terminal, style: TextStyle, summary: RunSummary, fol
   terminal.out(style.bold(`${summary.run}${started === null ? '' : `: ${started.title} on ${started.cluster}`}`))
   terminal.out(`${started?.at.slice(0, 10) ?? ''} (times are UTC); journal and evidence: ${summary.path}`)
   printTimeline(terminal, summary.lines)
-  if (torn) terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
+  if (torn)
+    terminal.out(style.yellow('A crash cut off the last line of the journal. The change in that line did not happen.'))
   if (broken !== null) terminal.out(style.red(`The journal is damaged from here on: ${broken}.`))
   if (finished !== null) printLines(terminal, formatRunSummary(summary))
   else if (summary.copyOf !== null) terminal.out(`This is a copy of run ${summary.copyOf}; kdr cannot resume a copy.`)
-  else if (broken === null && started !== null && !following) terminal.out(`Unfinished: ${formatResumeCommand(started)}`)
+  else if (broken === null && started !== null && !following)
+    terminal.out(`Unfinished: ${formatResumeCommand(started)}`)
 }
 
 const POLL_INTERVAL_MS = 500
 
 /** Prints new lines of the journal until the run has ended. */
-const followJournal = (readSummary: () => RunSummary, from: RunSummary, { terminal, interruption }: Invocation, clock: Clock): Promise<RunSummary> => {
+const followJournal = (
+  readSummary: () => RunSummary,
+  from: RunSummary,
+  { terminal, interruption }: Invocation,
+  clock: Clock,
+): Promise<RunSummary> => {
   let printed = from.lines.length
   const printNewLines = (): RunSummary => {
     const summary = readSummary()
@@ -130,7 +159,11 @@ const followJournal = (readSummary: () => RunSummary, from: RunSummary, { termin
     printed = summary.lines.length
     return summary
   }
-  return poll(clock, printNewLines, { until: ({ state }) => state !== 'unfinished', every: POLL_INTERVAL_MS, signal: interruption.signal })
+  return poll(clock, printNewLines, {
+    until: ({ state }) => state !== 'unfinished',
+    every: POLL_INTERVAL_MS,
+    signal: interruption.signal,
+  })
 }
 
 export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitName> => {
@@ -138,14 +171,23 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { store, clock } = await openLocalState(env)
   const following = invocation.options.follow === true
   if (following && terminal.format === 'json')
-    throw usageError('--follow cannot be used with --output json', 'use --output ndjson: it prints a line for each event')
+    throw usageError(
+      '--follow cannot be used with --output json',
+      'use --output ndjson: it prints a line for each event',
+    )
   const id = args[0] === undefined ? undefined : resolveRunId(store, args[0])
   const chosen = id ?? store.list().find((run) => readRunSummary(store, run).copyOf === null)
   if (chosen === undefined) throw usageError('there are no runs yet', 'kdr diagnose, then kdr recover', 'run-not-found')
   const summary = readRunSummary(store, chosen)
   if (terminal.format === 'ndjson') for (const line of summary.lines) terminal.json(line)
   else if (terminal.format === 'json')
-    terminal.json({ schema: 'kdr/runs/1', ...toRunListJson(summary), torn: summary.torn, broken: summary.broken, timeline: summary.lines })
+    terminal.json({
+      schema: 'kdr/runs/1',
+      ...toRunListJson(summary),
+      torn: summary.torn,
+      broken: summary.broken,
+      timeline: summary.lines,
+    })
   else printRun(terminal, await loadTextStyle(terminal), summary, following)
   if (following && summary.state === 'unfinished') {
     const ended = await followJournal(() => readRunSummary(store, chosen), summary, invocation, clock)

@@ -1,5 +1,5 @@
-// kdr schemas export [file]: writes every subject, version and id of the Schema Registry, and the records of its topic, to one
-// file. Only the owner can read the file. kdr overwrites an existing file only with --overwrite.
+// kdr schemas export [file]: writes every subject, version and id of the Schema Registry, and the records of its topic,
+// to one file. Only the owner can read the file. kdr overwrites an existing file only with --overwrite.
 import fs from 'node:fs'
 import { resolve } from 'node:path'
 import { serializeSchemaManifest } from '../../../backup/format/schema-manifest.ts'
@@ -29,29 +29,59 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
   const { overwrite = false } = invocation.options
   const [named] = args
   // Checked first: reading the registry may take minutes.
-  if (named !== undefined && !overwrite && fs.existsSync(resolve(named))) throw fileExistsError(resolve(named), undefined)
+  if (named !== undefined && !overwrite && fs.existsSync(resolve(named)))
+    throw fileExistsError(resolve(named), undefined)
   return withWorld(invocation, 'read', async (world) => {
     const survey = await surveyAllAspects(world, interruption.signal)
     if (!survey.registry.known)
-      throw new KdrError(`kdr could not see the Schema Registry: ${survey.registry.why}`, { code: 'nothing-seen', exit: 'unknown', hint: 'kdr doctor' })
+      throw new KdrError(`kdr could not see the Schema Registry: ${survey.registry.why}`, {
+        code: 'nothing-seen',
+        exit: 'unknown',
+        hint: 'kdr doctor',
+      })
     const view = survey.registry.value
-    if (view === null) throw usageError(`kdr knows no Schema Registry of ${world.name}`, `set clusters.${world.name}.schemaRegistry.urls`, 'no-registry')
+    if (view === null)
+      throw usageError(
+        `kdr knows no Schema Registry of ${world.name}`,
+        `set clusters.${world.name}.schemaRegistry.urls`,
+        'no-registry',
+      )
     const { exportSchemas } = await import('../../../survey/export-schemas.ts')
     const clusterId = valueOr(survey.clusterId, null)
-    const manifest = await exportSchemas(world.ports, view, clusterId, world.ports.clock.deadline(EXPORT_TIMEOUT_MS, interruption.signal))
+    const manifest = await exportSchemas(
+      world.ports,
+      view,
+      clusterId,
+      world.ports.clock.deadline(EXPORT_TIMEOUT_MS, interruption.signal),
+    )
     const path = resolve(named ?? buildExportFileName(world.name, manifest))
     writeOutputFile(path, serializeSchemaManifest(manifest), overwrite)
     const subjects = new Set(manifest.versions.map(({ subject }) => subject)).size
     const { versions } = manifest
-    // A registry that ever ran has written to its topic. Without a version and without a record, the file proves nothing.
+    // A registry that ever ran has written to its topic. Without a version and without a record, the file proves
+    // nothing.
     const records = manifest.raw?.records.length ?? null
     const evidence = toEvidence(versions.length, 'schema version') ?? toEvidence(records ?? 0, 'record')
-    const missing = evidence === null && manifest.missing.length === 0 ? [`neither the registry nor ${view.topic} has any schema or record`] : manifest.missing
+    const missing =
+      evidence === null && manifest.missing.length === 0
+        ? [`neither the registry nor ${view.topic} has any schema or record`]
+        : manifest.missing
     const status = evidence !== null && missing.length === 0 ? claimGoodNews('complete', evidence) : 'incomplete'
     if (terminal.format === 'json')
-      terminal.json({ schema: 'kdr/schemas-export/1', file: path, subjects, versions: versions.length, records, complete: status === 'complete', missing })
+      terminal.json({
+        schema: 'kdr/schemas-export/1',
+        file: path,
+        subjects,
+        versions: versions.length,
+        records,
+        complete: status === 'complete',
+        missing,
+      })
     else terminal.out(path)
-    terminal.err(`${versions.length} versions of ${subjects} subjects${manifest.raw === null ? ', without the records of the topic' : ''}`)
+    terminal.err(
+      `${versions.length} versions of ${subjects} ` +
+        `subjects${manifest.raw === null ? ', without the records of the topic' : ''}`,
+    )
     for (const what of missing) terminal.err(`incomplete: ${what}`)
     return status === 'complete' ? 'ok' : 'backupIncomplete'
   })

@@ -17,16 +17,26 @@ export interface VerificationView {
   readonly next: string
 }
 
-const PART_HEADINGS: Readonly<Record<VerifyPart, string>> = { system: 'System', application: 'Applications', performance: 'Performance' }
+const PART_HEADINGS: Readonly<Record<VerifyPart, string>> = {
+  system: 'System',
+  application: 'Applications',
+  performance: 'Performance',
+}
 const GRADE_COLUMN_WIDTH = 'INCONCLUSIVE'.length + 2
 
 const listChecks = ({ parts }: VerificationView): readonly ReportedCheck[] => parts.flatMap(({ checks }) => checks)
 
-const listGradedChecks = ({ checks }: VerifyPartReport): readonly ReportedCheck[] => checks.filter(({ result }) => result !== 'NOT_CHECKED')
+const listGradedChecks = ({ checks }: VerifyPartReport): readonly ReportedCheck[] =>
+  checks.filter(({ result }) => result !== 'NOT_CHECKED')
 
 /** What the cluster does not have, and the checks that had nothing to examine. */
-const listNotChecked = ({ checks, notChecked }: VerifyPartReport): readonly { readonly id?: string; readonly what: string; readonly why: string }[] => [
-  ...checks.flatMap(({ id, result, title, detail }) => (result === 'NOT_CHECKED' ? [{ id, what: title, why: detail }] : [])),
+const listNotChecked = ({
+  checks,
+  notChecked,
+}: VerifyPartReport): readonly { readonly id?: string; readonly what: string; readonly why: string }[] => [
+  ...checks.flatMap(({ id, result, title, detail }) =>
+    result === 'NOT_CHECKED' ? [{ id, what: title, why: detail }] : [],
+  ),
   ...notChecked,
 ]
 
@@ -36,10 +46,18 @@ const formatGrade = (grade: VerifyGrade, { green, red, yellow }: TextStyle): str
 }
 
 /** Shows the commands only for a failed or unknown check, or with -v. */
-const formatCheck = ({ result, title, detail, commands }: ReportedCheck, style: TextStyle, columns: number, verbose: boolean): readonly string[] => {
+const formatCheck = (
+  { result, title, detail, commands }: ReportedCheck,
+  style: TextStyle,
+  columns: number,
+  verbose: boolean,
+): readonly string[] => {
   const indent = ' '.repeat(GRADE_COLUMN_WIDTH)
   const [first = '', ...more] = wrapText(`${title}: ${detail}`, columns, indent)
-  const commandLines = !verbose && result !== 'FAIL' && result !== 'UNKNOWN' ? [] : commands.map((command) => `${indent}${style.dim(`$ ${command}`)}`)
+  const commandLines =
+    !verbose && result !== 'FAIL' && result !== 'UNKNOWN'
+      ? []
+      : commands.map((command) => `${indent}${style.dim(`$ ${command}`)}`)
   return [`${formatGrade(result, style)}${first.slice(GRADE_COLUMN_WIDTH)}`, ...more, ...commandLines]
 }
 
@@ -57,7 +75,8 @@ const formatVerdictLine = (view: VerificationView): string => {
     const count = checks.filter(({ result }) => result === grade).length
     return count === 0 ? [] : [`${count} ${word}`]
   })
-  const words = checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
+  const words =
+    checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
   return `${computeOverallGrade(listChecks(view))}: ${words}`
 }
 
@@ -70,12 +89,22 @@ export const formatVerificationLogLine = (view: VerificationView): string => {
   return `${formatInstant(view.at)} ${formatVerdictLine(view)}${words.length === 0 ? '' : `; ${words.join('; ')}`}`
 }
 
-export const formatVerification = (view: VerificationView, style: TextStyle, columns: number, verbose: boolean): readonly string[] => [
+export const formatVerification = (
+  view: VerificationView,
+  style: TextStyle,
+  columns: number,
+  verbose: boolean,
+): readonly string[] => [
   ...view.parts.flatMap((report) => [
     style.bold(PART_HEADINGS[report.part]),
     ...listGradedChecks(report).flatMap((check) => formatCheck(check, style, columns, verbose)),
     ...listNotChecked(report).flatMap(({ what, why }) =>
-      wrapText(`${'not checked'.padEnd(GRADE_COLUMN_WIDTH)}${what}: ${why}`, columns, '', ' '.repeat(GRADE_COLUMN_WIDTH)),
+      wrapText(
+        `${'not checked'.padEnd(GRADE_COLUMN_WIDTH)}${what}: ${why}`,
+        columns,
+        '',
+        ' '.repeat(GRADE_COLUMN_WIDTH),
+      ),
     ),
     '',
   ]),
@@ -84,7 +113,11 @@ export const formatVerification = (view: VerificationView, style: TextStyle, col
 ]
 
 /** The result first, then what has not passed: a terminal is too short for every check. */
-export const formatVerificationScreen = (view: VerificationView, style: TextStyle, columns: number): readonly string[] => [
+export const formatVerificationScreen = (
+  view: VerificationView,
+  style: TextStyle,
+  columns: number,
+): readonly string[] => [
   ...wrapText(formatVerdictLine(view), columns, '', '  '),
   ...formatNextStep(view, style),
   ...GRADE_LABELS.flatMap(([grade]) =>
@@ -95,7 +128,8 @@ export const formatVerificationScreen = (view: VerificationView, style: TextStyl
 ]
 
 /** Changes only with the result of a check, so that --watch prints only changes. */
-export const computeVerificationKey = (view: VerificationView): string => JSON.stringify(listChecks(view).map(({ id, result }) => [id, result]))
+export const computeVerificationKey = (view: VerificationView): string =>
+  JSON.stringify(listChecks(view).map(({ id, result }) => [id, result]))
 
 export const toVerificationJson = (view: VerificationView): unknown => {
   const { run, cluster, at, exitCode, parts } = view
@@ -108,7 +142,15 @@ export const toVerificationJson = (view: VerificationView): unknown => {
     result: computeOverallGrade(listChecks(view)),
     exitCode,
     checks: parts.flatMap((report) =>
-      listGradedChecks(report).map(({ id, title, result, detail, source, commands }) => ({ part: report.part, id, title, result, detail, source, commands })),
+      listGradedChecks(report).map(({ id, title, result, detail, source, commands }) => ({
+        part: report.part,
+        id,
+        title,
+        result,
+        detail,
+        source,
+        commands,
+      })),
     ),
     notChecked: parts.flatMap((report) => listNotChecked(report).map((each) => ({ part: report.part, ...each }))),
     groups: parts
@@ -135,7 +177,13 @@ const JUNIT_RESULT_BY_GRADE: Readonly<Record<PlainWord<VerifyGrade>, 'passed' | 
 /** A case for each check. UNKNOWN is an error, and a check without a result counts as skipped. */
 export const toVerificationJunit = (parts: readonly VerifyPartReport[]): string => {
   const toCase = (part: VerifyPart, { title, result, detail }: ReportedCheck) => {
-    return { name: title, group: `verify.${part}`, seconds: 0, result: JUNIT_RESULT_BY_GRADE[toPlainWord(result)], message: detail }
+    return {
+      name: title,
+      group: `verify.${part}`,
+      seconds: 0,
+      result: JUNIT_RESULT_BY_GRADE[toPlainWord(result)],
+      message: detail,
+    }
   }
   const cases = parts.flatMap(({ part, checks }) => checks.map((check) => toCase(part, check)))
   return formatJunitXml('verify', cases)

@@ -20,7 +20,12 @@ import type { RunLock } from '../../../ports/run-store.ts'
 import type { MetricsReader } from '../../../ports/services.ts'
 import { diagnoseCluster } from '../../../scenarios/diagnose.ts'
 import { VERIFY_PARTS, type VerifyPart } from '../../../scenarios/verify/id.ts'
-import { DEFAULT_VERIFY_THRESHOLDS, getVerifyStepId, type VerifyOptions, type VerifyPartReport } from '../../../scenarios/verify/report.ts'
+import {
+  DEFAULT_VERIFY_THRESHOLDS,
+  getVerifyStepId,
+  type VerifyOptions,
+  type VerifyPartReport,
+} from '../../../scenarios/verify/report.ts'
 import { buildVerifyRunbook } from '../../../scenarios/verify/runbook.ts'
 import { DEFAULT_LOAD_TEST_LIMITS } from '../../../steps/checks/verify-probes.ts'
 import { formatInstant, type Millis, parseInstant, seconds } from '../../../units.ts'
@@ -48,8 +53,12 @@ import {
 export const spec = defineCommand({
   arguments: { part: { help: 'what to check (default: everything)', choices: VERIFY_PARTS } },
   flags: {
-    '--watch [seconds]': { help: 'repeat (default: every 60 s); without a terminal, print a line per change', parse: parseIntervalFlag },
-    '--schemas <file>': 'the file that kdr schemas export wrote: the registry must have every subject, version and id in it',
+    '--watch [seconds]': {
+      help: 'repeat (default: every 60 s); without a terminal, print a line per change',
+      parse: parseIntervalFlag,
+    },
+    '--schemas <file>':
+      'the file that kdr schemas export wrote: the registry must have every subject, version and id in it',
     '--save-baseline': 'measure the speed of a healthy cluster, and keep it and the schemas for later verifications',
     '--junit <file>': 'write a JUnit report with a case per check',
     ...CLUSTER_FLAGS,
@@ -66,7 +75,8 @@ export const spec = defineCommand({
 
 type VerifyInvocation = InvocationOf<typeof spec>
 
-// A baseline has the speed, the schemas and the connectors of a healthy cluster. It stays on this machine, because the speed depends on where it is measured.
+// A baseline has the speed, the schemas and the connectors of a healthy cluster. It stays on this machine, because the
+// speed depends on where it is measured.
 
 export type VerifyBaseline = NonNullable<VerifyOptions['baseline']>
 
@@ -80,7 +90,9 @@ const baselineFileSchema = v.object({
   ),
   bytesPerSecond: v.pipe(v.number(), v.minValue(1)),
   p99Millis: v.pipe(v.number(), v.minValue(0)),
-  schemas: v.nullable(v.array(v.object({ subject: v.string(), version: v.number(), id: v.number(), deleted: v.boolean() }))),
+  schemas: v.nullable(
+    v.array(v.object({ subject: v.string(), version: v.number(), id: v.number(), deleted: v.boolean() })),
+  ),
   connectors: v.nullable(v.array(v.string())),
 })
 
@@ -96,36 +108,69 @@ export const readVerifyBaseline = (env: Invocation['env'], target: TargetIdentit
   if (!fs.existsSync(path)) return null
   try {
     const toError = (why: string) => new KdrError(why, { code: 'bad-baseline' })
-    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = parseChecksummedJson(baselineFileSchema, fs.readFileSync(path, 'utf8'), toError)
+    const { takenAt, bytesPerSecond, p99Millis, schemas, connectors } = parseChecksummedJson(
+      baselineFileSchema,
+      fs.readFileSync(path, 'utf8'),
+      toError,
+    )
     return { load: { at: parseInstant(takenAt), bytesPerSecond, p99: p99Millis }, schemas, connectors }
   } catch (cause) {
     const hint = 'delete the file, then keep a new baseline: kdr verify --save-baseline'
-    throw new KdrError(`the baseline ${path} cannot be read: ${errorMessage(cause)}`, { code: 'bad-baseline', exit: 'corrupt', hint, cause })
+    throw new KdrError(`the baseline ${path} cannot be read: ${errorMessage(cause)}`, {
+      code: 'bad-baseline',
+      exit: 'corrupt',
+      hint,
+      cause,
+    })
   }
 }
 
 /** Returns the path. */
-export const writeVerifyBaseline = (env: Invocation['env'], target: TargetIdentity, { load, schemas, connectors }: VerifyBaseline): string => {
+export const writeVerifyBaseline = (
+  env: Invocation['env'],
+  target: TargetIdentity,
+  { load, schemas, connectors }: VerifyBaseline,
+): string => {
   const path = getBaselinePath(env, target)
   fs.mkdirSync(join(path, '..'), { recursive: true, mode: 0o700 })
-  const document = { schema: BASELINE_FORMAT, takenAt: formatInstant(load.at), bytesPerSecond: load.bytesPerSecond, p99Millis: load.p99, schemas, connectors }
+  const document = {
+    schema: BASELINE_FORMAT,
+    takenAt: formatInstant(load.at),
+    bytesPerSecond: load.bytesPerSecond,
+    p99Millis: load.p99,
+    schemas,
+    connectors,
+  }
   writeOutputFile(path, `${JSON.stringify(withChecksum(document), null, 2)}\n`, true)
   return path
 }
 
 /** `before`: the old baseline, for what this verification did not check. Returns a message for the operator. */
-const saveBaselineIfHealthy = (env: Invocation['env'], target: TargetIdentity, before: VerifyBaseline | null, parts: readonly VerifyPartReport[]): string => {
-  const failed = parts.flatMap(({ checks }) => checks).find(({ id, result }) => result === 'FAIL' && id !== 'throughput' && id !== 'latency')
+const saveBaselineIfHealthy = (
+  env: Invocation['env'],
+  target: TargetIdentity,
+  before: VerifyBaseline | null,
+  parts: readonly VerifyPartReport[],
+): string => {
+  const failed = parts
+    .flatMap(({ checks }) => checks)
+    .find(({ id, result }) => result === 'FAIL' && id !== 'throughput' && id !== 'latency')
   if (failed !== undefined) return `No baseline kept, because a check has failed: ${failed.title}`
   const load = parts.find((part) => part.load !== null)?.load ?? null
   if (load === null) return 'No baseline kept, because the speed could not be measured'
   const now = parts.find(({ inventory }) => inventory !== null)?.inventory
-  const kept = { schemas: now?.schemas ?? before?.schemas ?? null, connectors: now?.connectors ?? before?.connectors ?? null }
+  const kept = {
+    schemas: now?.schemas ?? before?.schemas ?? null,
+    connectors: now?.connectors ?? before?.connectors ?? null,
+  }
   return `Baseline kept in ${writeVerifyBaseline(env, target, { load, ...kept })}`
 }
 
 /** Throws `file-unreadable`, `bad-manifest`. */
-const readSchemasFlag = async (named: string | undefined, { ports: { files } }: World): Promise<VerifyOptions['schemas']> => {
+const readSchemasFlag = async (
+  named: string | undefined,
+  { ports: { files } }: World,
+): Promise<VerifyOptions['schemas']> => {
   if (named === undefined) return null
   const path = resolve(named)
   const text = await files.read(path)
@@ -133,14 +178,22 @@ const readSchemasFlag = async (named: string | undefined, { ports: { files } }: 
   return { path, sha256: await files.digest(text) }
 }
 
-/** A test load slows other clients. kdr sends it only if there is a baseline to compare it with, or if the operator asked for it. */
+/**
+ * A test load slows other clients. kdr sends it only if there is a baseline to compare it with, or if the operator
+ * asked for it.
+ */
 const shouldSendLoad = ({ options }: VerifyInvocation, parts: readonly VerifyPart[], hasBaseline: boolean): boolean => {
   if (!parts.includes('performance')) return false
   if (parts.length === 1 || options.saveBaseline) return true
   return hasBaseline && options.watch === undefined
 }
 
-const buildVerifyOptions = async (invocation: VerifyInvocation, world: World, parts: readonly VerifyPart[], target: TargetIdentity): Promise<VerifyOptions> => {
+const buildVerifyOptions = async (
+  invocation: VerifyInvocation,
+  world: World,
+  parts: readonly VerifyPart[],
+  target: TargetIdentity,
+): Promise<VerifyOptions> => {
   const { settings } = world
   const { applications = [], event = null } = settings.rebuild ?? {}
   const baseline = readVerifyBaseline(invocation.env, target)
@@ -160,7 +213,10 @@ const buildVerifyOptions = async (invocation: VerifyInvocation, world: World, pa
 /** No step of a verification has an effect that needs an answer. */
 const NEVER_ASKED_APPROVER: Approver = { ask: () => Promise.reject(new Error('a verification asks nothing')) }
 
-/** A verification waits for a recovery, but never holds one up: it takes no lock. Its topics have names that other runs leave alone, or may delete. */
+/**
+ * A verification waits for a recovery, but never holds one up: it takes no lock. Its topics have names that other runs
+ * leave alone, or may delete.
+ */
 const createReadOnlyLock = (lock: RunLock, actor: LocalState['actor']): RunLock => ({
   covers: lock.covers,
   inspect: (target) => lock.inspect(target),
@@ -188,7 +244,10 @@ interface VerifyRunDeps {
 }
 
 /** `parts` is empty if the run ended before the first result. */
-const runVerification = async (invocation: Invocation, { world, localState, metrics, options, busy, signal }: VerifyRunDeps) => {
+const runVerification = async (
+  invocation: Invocation,
+  { world, localState, metrics, options, busy, signal }: VerifyRunDeps,
+) => {
   const { terminal, interruption } = invocation
   if (world.write === null) throw new Error('a verification needs a world with a write half')
   const parts: VerifyPartReport[] = []
@@ -231,16 +290,25 @@ const runVerification = async (invocation: Invocation, { world, localState, metr
 const WATCH_INTERVAL_MS: Millis = seconds(60)
 
 /** Commander has checked the name. */
-const selectParts = ({ args: [named] }: Invocation): readonly VerifyPart[] => VERIFY_PARTS.filter((part) => named === undefined || part === named)
+const selectParts = ({ args: [named] }: Invocation): readonly VerifyPart[] =>
+  VERIFY_PARTS.filter((part) => named === undefined || part === named)
 
 const EXIT_BY_GRADE = { FAIL: 'failed', UNKNOWN: 'unknown', PASS: 'ok', INCONCLUSIVE: 'ok' } as const
 
 type ClusterVerifier = (signal: AbortSignal) => Promise<VerificationView & { readonly exit: ExitName }>
 
 /** Opens what each verification needs, and returns a function that runs one. */
-const createVerifier = async (invocation: VerifyInvocation, world: World, parts: readonly VerifyPart[]): Promise<ClusterVerifier> => {
+const createVerifier = async (
+  invocation: VerifyInvocation,
+  world: World,
+  parts: readonly VerifyPart[],
+): Promise<ClusterVerifier> => {
   const { terminal, env, interruption } = invocation
-  const [localState, metrics, target] = await Promise.all([openLocalState(env), openClusterMetrics(world), world.ports.platform.identity(interruption.signal)])
+  const [localState, metrics, target] = await Promise.all([
+    openLocalState(env),
+    openClusterMetrics(world),
+    world.ports.platform.identity(interruption.signal),
+  ])
   const options = await buildVerifyOptions(invocation, world, parts, target)
   const { saveBaseline: saves, junit: file } = invocation.options
   // Written first, so that a wrong path is a usage error before kdr does anything.
@@ -248,17 +316,36 @@ const createVerifier = async (invocation: VerifyInvocation, world: World, parts:
   const style = await loadTextStyle(terminal)
   return async (signal) => {
     const busy = openBusyLine(terminal, style)
-    const { result, parts: found } = await runVerification(invocation, { world, localState, metrics, options, busy, signal }).finally(() => busy.close())
+    const { result, parts: found } = await runVerification(invocation, {
+      world,
+      localState,
+      metrics,
+      options,
+      busy,
+      signal,
+    }).finally(() => busy.close())
     if (found.length < parts.length) {
       signal.throwIfAborted()
-      throw new KdrError(result.why, { code: 'not-verified', exit: result.exit, ...(result.hint === null ? {} : { hint: result.hint }) })
+      throw new KdrError(result.why, {
+        code: 'not-verified',
+        exit: result.exit,
+        ...(result.hint === null ? {} : { hint: result.hint }),
+      })
     }
     const checks = found.flatMap((part) => part.checks)
     const exit = EXIT_BY_GRADE[toPlainWord(computeOverallGrade(checks))]
     if (file !== undefined) writeJunit(file, terminal.redact(toVerificationJunit(found)))
     if (saves) printWrapped(terminal, saveBaselineIfHealthy(env, target, options.baseline, found))
     const next = formatClusterCommand(invocation, world, 'diagnose')
-    return { next, run: result.run, cluster: world.name, at: world.ports.clock.now(), exit, exitCode: EXIT_CODES[exit].code, parts: found }
+    return {
+      next,
+      run: result.run,
+      cluster: world.name,
+      at: world.ports.clock.now(),
+      exit,
+      exitCode: EXIT_CODES[exit].code,
+      parts: found,
+    }
   }
 }
 
@@ -277,7 +364,10 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
   const { terminal } = invocation
   const [interval, parts] = [getWatchInterval(invocation, WATCH_INTERVAL_MS), selectParts(invocation)]
   if (invocation.options.saveBaseline && !parts.includes('performance'))
-    throw usageError('--save-baseline needs the performance part', 'kdr verify --save-baseline, or kdr verify performance --save-baseline')
+    throw usageError(
+      '--save-baseline needs the performance part',
+      'kdr verify --save-baseline, or kdr verify performance --save-baseline',
+    )
   if (invocation.options.schemas !== undefined && !parts.includes('system'))
     throw usageError('--schemas needs the system part', 'kdr verify system --schemas <file>')
   return withWorld(invocation, 'write', async (world) => {
@@ -293,7 +383,8 @@ export const run = async (invocation: VerifyInvocation): Promise<ExitName> => {
         exit: ({ exit }) => exit,
       })
     const view = await verify(invocation.interruption.signal)
-    if (terminal.format === 'text') printLines(terminal, formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
+    if (terminal.format === 'text')
+      printLines(terminal, formatVerification(view, await loadTextStyle(terminal), terminal.columns, terminal.verbose))
     else terminal.json(toVerificationJson(view))
     return view.exit
   })

@@ -27,18 +27,33 @@ const saying =
   }
 
 const dial = (host: string, port: number) => connectSocket({ host, port })
-const reader = (auth: { username: string; password: string } | null = null, timeout = 5000) => openConnect({ dial, ca: null, auth, timeout })
+const reader = (auth: { username: string; password: string } | null = null, timeout = 5000) =>
+  openConnect({ dial, ca: null, auth, timeout })
 const soon = () => AbortSignal.timeout(5000)
 
 const status = (state: string, ...tasks: readonly string[]) => ({
-  status: { name: 'x', connector: { state, worker_id: 'w' }, tasks: tasks.map((each, id) => ({ id, state: each, worker_id: 'w' })), type: 'sink' },
+  status: {
+    name: 'x',
+    connector: { state, worker_id: 'w' },
+    tasks: tasks.map((each, id) => ({ id, state: each, worker_id: 'w' })),
+    type: 'sink',
+  },
 })
 
 describe('the connectors of a worker', () => {
   it('are listed with every task', async () => {
-    const url = await listening(saying(200, JSON.stringify({ orders: status('RUNNING', 'RUNNING', 'FAILED'), idle: status('PAUSED') })))
+    const url = await listening(
+      saying(200, JSON.stringify({ orders: status('RUNNING', 'RUNNING', 'FAILED'), idle: status('PAUSED') })),
+    )
     expect(await reader().connectors(url, soon())).toEqual([
-      { name: 'orders', state: 'RUNNING', tasks: [expect.objectContaining({ id: 0, state: 'RUNNING' }), expect.objectContaining({ id: 1, state: 'FAILED' })] },
+      {
+        name: 'orders',
+        state: 'RUNNING',
+        tasks: [
+          expect.objectContaining({ id: 0, state: 'RUNNING' }),
+          expect.objectContaining({ id: 1, state: 'FAILED' }),
+        ],
+      },
       { name: 'idle', state: 'PAUSED', tasks: [] },
     ])
   })
@@ -68,7 +83,9 @@ describe('the connectors of a worker', () => {
   })
 
   it('are unknown if the port is closed or the answer takes too long', async () => {
-    await expect(reader().connectors(`http://${await findClosedAddress()}`, soon())).rejects.toMatchObject({ code: 'connect-unreachable' })
+    await expect(reader().connectors(`http://${await findClosedAddress()}`, soon())).rejects.toMatchObject({
+      code: 'connect-unreachable',
+    })
     const silent = await listening(() => {})
     await expect(reader(null, 200).connectors(silent, soon())).rejects.toMatchObject({ code: 'connect-silent' })
   })

@@ -1,6 +1,16 @@
-// Properties of a folder as a store: kdr creates it, only its owner can read the objects, and a lock ends with its process.
+// Properties of a folder as a store: kdr creates it, only its owner can read the objects, and a lock ends with its
+// process.
 import { spawnSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, beforeEach, describe, expect, it } from 'vitest'
@@ -43,7 +53,8 @@ describe('openDirectory', () => {
         () => listObjectNames(openDirectoryStore({ path: at })),
         () => openDirectoryStore({ path: at, create: true }).put('x', toSource('x'), signal),
       ]
-      for (const attempt of attempts) await expect(attempt()).rejects.toMatchObject({ code: 'no-such-store', exit: 'noSuchStore' })
+      for (const attempt of attempts)
+        await expect(attempt()).rejects.toMatchObject({ code: 'no-such-store', exit: 'noSuchStore' })
     }
   })
 
@@ -52,7 +63,8 @@ describe('openDirectory', () => {
     spawnSync('mkfifo', [path.join(folder, 'pipe')])
     symlinkSync('nowhere', path.join(folder, 'link'))
     expect(await listObjectNames(store)).toEqual([])
-    for (const name of ['folder', 'pipe', 'link']) await expect(readObject(store, name)).rejects.toMatchObject({ code: 'no-such-object' })
+    for (const name of ['folder', 'pipe', 'link'])
+      await expect(readObject(store, name)).rejects.toMatchObject({ code: 'no-such-object' })
     await expect(store.put('link', toSource('x'), signal)).rejects.toMatchObject({ code: 'object-exists' })
   })
 })
@@ -87,7 +99,11 @@ describe('its lock', () => {
 
   it('stays locked if its file cannot be read', async () => {
     writeFileSync(file(), '{')
-    await expect(store.lock('chain', 'bob', signal)).rejects.toMatchObject({ code: 'store-locked', exit: 'locked', hint: expect.stringContaining('remove') })
+    await expect(store.lock('chain', 'bob', signal)).rejects.toMatchObject({
+      code: 'store-locked',
+      exit: 'locked',
+      hint: expect.stringContaining('remove'),
+    })
   })
 
   it('is not removed by a process that has lost it', async () => {

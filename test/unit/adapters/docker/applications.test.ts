@@ -13,9 +13,19 @@ const BROKER = {
   KAFKA_ADVERTISED_LISTENERS: 'PLAINTEXT://kafka-1:29092,OUTSIDE://localhost:9092,VPN://kafka.example.com:9095',
 }
 
-const container = (service: string, variables: Readonly<Record<string, string>>, args: readonly string[] = [], network = 'shop_default'): DockerContainer => {
+const container = (
+  service: string,
+  variables: Readonly<Record<string, string>>,
+  args: readonly string[] = [],
+  network = 'shop_default',
+): DockerContainer => {
   const env = parseNodeEnvironment(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
-  const inspected = { Path: args[0] ?? 'run', Args: args.slice(1), Config: { Hostname: 'abc' }, HostConfig: { NetworkMode: network } }
+  const inspected = {
+    Path: args[0] ?? 'run',
+    Args: args.slice(1),
+    Config: { Hostname: 'abc' },
+    HostConfig: { NetworkMode: network },
+  }
   return {
     id: service,
     name: `shop-${service}-1`,
@@ -32,9 +42,18 @@ const container = (service: string, variables: Readonly<Record<string, string>>,
 
 const found = async (all: readonly DockerContainer[], named: readonly string[] = []) => {
   // No other project is involved, so kdr does not call the engine.
-  const look = { engine: {} as DockerEngine, containers: [container('kafka-1', BROKER), ...all], services: known([], 'files') }
+  const look = {
+    engine: {} as DockerEngine,
+    containers: [container('kafka-1', BROKER), ...all],
+    services: known([], 'files'),
+  }
   const users = await findClientServices(
-    { ...look, engineInfo: { name: 'n', reachesContainers: true }, readDisk: async () => ({ id: known(1, ''), volumes: [] }), exits: new Map() },
+    {
+      ...look,
+      engineInfo: { name: 'n', reachesContainers: true },
+      readDisk: async () => ({ id: known(1, ''), volumes: [] }),
+      exits: new Map(),
+    },
     'shop',
     named,
     AbortSignal.timeout(1000),
@@ -60,7 +79,9 @@ describe('services that use a cluster', () => {
 
   it('do not mean the cluster by localhost, unless they are on the host network', async () => {
     const variables = { BROKERS: 'localhost:9092' }
-    expect(await found([container('inside', variables), container('outside', variables, [], 'host')])).toEqual({ outside: 'BROKERS names localhost:9092' })
+    expect(await found([container('inside', variables), container('outside', variables, [], 'host')])).toEqual({
+      outside: 'BROKERS names localhost:9092',
+    })
   })
 
   it('are the named ones, and always Schema Registry and Connect', async () => {
@@ -70,6 +91,10 @@ describe('services that use a cluster', () => {
       container('registry', { SCHEMA_REGISTRY_HOST_NAME: 'registry' }),
       container('connect', { CONNECT_GROUP_ID: 'connect' }),
     ]
-    expect(Object.keys(await found(all, ['hidden', 'kafka-1', 'nobody'])).sort()).toEqual(['connect', 'hidden', 'registry'])
+    expect(Object.keys(await found(all, ['hidden', 'kafka-1', 'nobody'])).sort()).toEqual([
+      'connect',
+      'hidden',
+      'registry',
+    ])
   })
 })

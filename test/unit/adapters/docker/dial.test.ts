@@ -13,7 +13,10 @@ interface Cut {
   readonly mode?: string
 }
 
-const container = (service: string, { status = 'running', ip = '172.18.0.9', ports = {}, aliases = [], mode = 'lab_net' }: Cut = {}): DockerContainer =>
+const container = (
+  service: string,
+  { status = 'running', ip = '172.18.0.9', ports = {}, aliases = [], mode = 'lab_net' }: Cut = {},
+): DockerContainer =>
   ({
     id: `${service}0123456789ab`,
     name: `lab-${service}-1`,
@@ -24,24 +27,44 @@ const container = (service: string, { status = 'running', ip = '172.18.0.9', por
       HostConfig: { NetworkMode: mode, PortBindings: ports },
       NetworkSettings: {
         Ports: status === 'running' && ip !== null ? ports : {},
-        Networks: ip === null ? {} : { lab_net: { IPAddress: status === 'running' ? ip : '', GlobalIPv6Address: '', Aliases: aliases } },
+        Networks:
+          ip === null
+            ? {}
+            : { lab_net: { IPAddress: status === 'running' ? ip : '', GlobalIPv6Address: '', Aliases: aliases } },
       },
     },
   }) as unknown as DockerContainer
 
 const HOST_PORT = { '9092/tcp': [{ HostIp: '127.0.0.1', HostPort: '9093' }] }
 const OPEN_PORT = { '9092/tcp': [{ HostIp: '0.0.0.0', HostPort: '9093' }] }
-const here = { endpoint: resolveDockerEndpoint({ host: 'unix:///x.sock', context: null }, {}), reachesContainers: true, absent: [] }
-const far = { endpoint: resolveDockerEndpoint({ host: 'tcp://far.example:2376', context: null }, {}), reachesContainers: false, absent: [] }
+const here = {
+  endpoint: resolveDockerEndpoint({ host: 'unix:///x.sock', context: null }, {}),
+  reachesContainers: true,
+  absent: [],
+}
+const far = {
+  endpoint: resolveDockerEndpoint({ host: 'tcp://far.example:2376', context: null }, {}),
+  reachesContainers: false,
+  absent: [],
+}
 const desktop = { ...here, reachesContainers: false }
-const at = (text: string): SocketAddress => ({ host: text.slice(0, text.lastIndexOf(':')), port: Number(text.slice(text.lastIndexOf(':') + 1)) })
+const at = (text: string): SocketAddress => ({
+  host: text.slice(0, text.lastIndexOf(':')),
+  port: Number(text.slice(text.lastIndexOf(':') + 1)),
+})
 
 describe('the engine is on this host', () => {
-  const all = [container('kafka-1', { ip: '172.18.0.5' }), container('kafka-2', { ports: HOST_PORT, aliases: ['broker-two'] })]
+  const all = [
+    container('kafka-1', { ip: '172.18.0.5' }),
+    container('kafka-2', { ports: HOST_PORT, aliases: ['broker-two'] }),
+  ]
 
-  it.each(['kafka-2', 'lab-kafka-2-1', 'broker-two', 'KAFKA-2.', 'kafka-20123456789ab'.slice(0, 12), '172.18.0.9'])('finds the container by %s', (name) => {
-    expect(resolveContainerRoute({ host: name, port: 29092 }, all, here)).toEqual(at('172.18.0.9:29092'))
-  })
+  it.each(['kafka-2', 'lab-kafka-2-1', 'broker-two', 'KAFKA-2.', 'kafka-20123456789ab'.slice(0, 12), '172.18.0.9'])(
+    'finds the container by %s',
+    (name) => {
+      expect(resolveContainerRoute({ host: name, port: 29092 }, all, here)).toEqual(at('172.18.0.9:29092'))
+    },
+  )
 
   it('prefers the published port, otherwise dials the container', () => {
     expect(resolveContainerRoute(at('kafka-2:9092'), all, here)).toEqual(at('127.0.0.1:9093'))
@@ -56,7 +79,8 @@ describe('the engine is on this host', () => {
 
   it('refuses the address of a stopped or removed container: another server could answer there', () => {
     const stopped = [container('kafka-2', { status: 'exited', ports: HOST_PORT })]
-    for (const address of ['kafka-2:29092', 'localhost:9093']) expect(resolveContainerRoute(at(address), stopped, here)).toHaveProperty('refused')
+    for (const address of ['kafka-2:29092', 'localhost:9093'])
+      expect(resolveContainerRoute(at(address), stopped, here)).toHaveProperty('refused')
     expect(resolveContainerRoute(at('kafka-3:29092'), all, { ...here, absent: ['kafka-3'] })).toHaveProperty('refused')
   })
 
@@ -67,12 +91,17 @@ describe('the engine is on this host', () => {
   })
 
   it('dials the running container of a service, not the stopped one', () => {
-    const twins = [container('kafka', { status: 'exited' }), { ...container('kafka', { ip: '172.18.0.7' }), id: 'feedfeedfeedfeed', name: 'lab-kafka-2' }]
+    const twins = [
+      container('kafka', { status: 'exited' }),
+      { ...container('kafka', { ip: '172.18.0.7' }), id: 'feedfeedfeedfeed', name: 'lab-kafka-2' },
+    ]
     expect(resolveContainerRoute(at('kafka:9092'), twins, here)).toEqual(at('172.18.0.7:9092'))
   })
 
   it('dials a container on the host network at the address of its engine', () => {
-    expect(resolveContainerRoute(at('kafka-1:9092'), [container('kafka-1', { mode: 'host' })], far)).toEqual(at('far.example:9092'))
+    expect(resolveContainerRoute(at('kafka-1:9092'), [container('kafka-1', { mode: 'host' })], far)).toEqual(
+      at('far.example:9092'),
+    )
   })
 })
 
@@ -87,8 +116,12 @@ describe('the engine is remote, or its containers have no reachable address', ()
 
   it('cannot reach a port that is unpublished, or published on the remote loopback only', () => {
     expect(resolveContainerRoute(at('kafka-2:29092'), [container('kafka-2')], far)).toHaveProperty('unreachable')
-    expect(resolveContainerRoute(at('kafka-2:9092'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty('unreachable')
-    expect(resolveContainerRoute(at('localhost:9093'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty('unreachable')
+    expect(resolveContainerRoute(at('kafka-2:9092'), [container('kafka-2', { ports: HOST_PORT })], far)).toHaveProperty(
+      'unreachable',
+    )
+    expect(
+      resolveContainerRoute(at('localhost:9093'), [container('kafka-2', { ports: HOST_PORT })], far),
+    ).toHaveProperty('unreachable')
     expect(resolveContainerRoute(at('kafka-2:29092'), [container('kafka-2')], desktop)).toHaveProperty('unreachable')
   })
 })

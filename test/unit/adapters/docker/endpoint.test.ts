@@ -51,16 +51,33 @@ describe('choosing the engine', () => {
     expect(resolve({ context: 'asked' }, env).hostname).toBe('asked.example')
     expect(resolve({}, env)).toMatchObject({ hostname: 'host.example', context: null })
     expect(resolve({}, { DOCKER_CONTEXT: 'environment' }).hostname).toBe('environment.example')
-    expect(resolve()).toMatchObject({ hostname: 'current.example', port: 1234, context: 'current', by: 'the Docker context current' })
+    expect(resolve()).toMatchObject({
+      hostname: 'current.example',
+      port: 1234,
+      context: 'current',
+      by: 'the Docker context current',
+    })
     expect(resolve({}, { DOCKER_CONTEXT: 'default' }).kind).toBe('socket')
     expect(resolve({ context: 'default' }, env).hostname).toBe('host.example')
   })
 
   it('reads DOCKER_HOST as the docker command does', () => {
-    expect(resolve({}, { DOCKER_HOST: 'unix:///run/some.sock' })).toMatchObject({ kind: 'socket', socket: '/run/some.sock' })
-    expect(resolve({}, { DOCKER_HOST: '10.0.0.7:2375' })).toMatchObject({ kind: 'tcp', hostname: '10.0.0.7', port: 2375, certs: null })
+    expect(resolve({}, { DOCKER_HOST: 'unix:///run/some.sock' })).toMatchObject({
+      kind: 'socket',
+      socket: '/run/some.sock',
+    })
+    expect(resolve({}, { DOCKER_HOST: '10.0.0.7:2375' })).toMatchObject({
+      kind: 'tcp',
+      hostname: '10.0.0.7',
+      port: 2375,
+      certs: null,
+    })
     expect(resolve({}, { DOCKER_HOST: 'tcp://[::1]:2375' })).toMatchObject({ hostname: '::1' })
-    expect(resolve({}, { DOCKER_HOST: 'ssh://me@box.example:2222' })).toMatchObject({ kind: 'ssh', hostname: 'box.example', port: 2222 })
+    expect(resolve({}, { DOCKER_HOST: 'ssh://me@box.example:2222' })).toMatchObject({
+      kind: 'ssh',
+      hostname: 'box.example',
+      port: 2222,
+    })
     expect(codeOf(() => resolve({}, { DOCKER_HOST: 'gopher://x' }))).toBe('docker-endpoint-invalid usage')
     expect(codeOf(() => resolve({}, { DOCKER_HOST: 'tcp://' }))).toBe('docker-endpoint-invalid usage')
   })
@@ -68,7 +85,10 @@ describe('choosing the engine', () => {
   it('uses certificates if they are requested, then on port 2376', () => {
     const tls = { DOCKER_TLS_VERIFY: '1', DOCKER_CERT_PATH: '/certs' }
     expect(resolve({}, { DOCKER_HOST: 'tcp://far.example', ...tls })).toMatchObject({ certs: '/certs', port: 2376 })
-    expect(resolve({}, { DOCKER_HOST: 'tcp://far.example', DOCKER_CERT_PATH: '/certs' })).toMatchObject({ certs: null, port: 2375 })
+    expect(resolve({}, { DOCKER_HOST: 'tcp://far.example', DOCKER_CERT_PATH: '/certs' })).toMatchObject({
+      certs: null,
+      port: 2375,
+    })
     context('secure', { Host: 'tcp://far.example:2376', SkipTLSVerify: false }, true)
     expect(resolve({ context: 'secure' }).certs).toMatch(/\/contexts\/tls\/[0-9a-f]{64}\/docker$/)
   })
@@ -76,7 +96,8 @@ describe('choosing the engine', () => {
   it('refuses a context that does not exist, names no engine or does not verify it', () => {
     context('empty', {})
     context('careless', { Host: 'tcp://far.example:2376', SkipTLSVerify: true })
-    for (const name of ['missing', 'empty', 'careless']) expect(codeOf(() => resolve({ context: name }))).toBe('docker-endpoint-invalid usage')
+    for (const name of ['missing', 'empty', 'careless'])
+      expect(codeOf(() => resolve({ context: name }))).toBe('docker-endpoint-invalid usage')
   })
 })
 
@@ -84,7 +105,10 @@ describe('an engine behind ssh', () => {
   it.each([
     ['ssh://me@box', 'ssh://me@box docker system dial-stdio'],
     ['ssh://me@box:2222/', 'ssh://me@box:2222 docker system dial-stdio'],
-    ['ssh://me@box/run/user/1000/docker.sock', 'ssh://me@box docker --host unix:///run/user/1000/docker.sock system dial-stdio'],
+    [
+      'ssh://me@box/run/user/1000/docker.sock',
+      'ssh://me@box docker --host unix:///run/user/1000/docker.sock system dial-stdio',
+    ],
     ['ssh://me@box/run/my%20own.sock', "ssh://me@box docker --host 'unix:///run/my own.sock' system dial-stdio"],
   ])('%s is reached with %s', (host, words) => {
     expect(buildDialStdioArgs(host).join(' ')).toBe(`-o BatchMode=yes -T -- ${words}`)

@@ -32,12 +32,16 @@ it('waits until a node that stopped with it is forgotten, whose address it may g
 })
 
 it('waits until it is forgotten itself, where another one has started since', () => {
-  expect(computeStaleDnsWindow(stopped, [runs, stopped, container('3', [ago(2), ago(12)], 'running')], NOW)).toBe(20_000)
+  expect(computeStaleDnsWindow(stopped, [runs, stopped, container('3', [ago(2), ago(12)], 'running')], NOW)).toBe(
+    20_000,
+  )
 })
 
 it('waits no longer for what stopped long ago, or never ran', () => {
   const old = container('2', [ago(900), ago(31)])
-  expect(computeStaleDnsWindow(old, [old, container('3', [ago(900), ago(600)]), container('4', [0, null], 'created')], NOW)).toBe(0)
+  expect(
+    computeStaleDnsWindow(old, [old, container('3', [ago(900), ago(600)]), container('4', [0, null], 'created')], NOW),
+  ).toBe(0)
 })
 
 it('waits for nothing where compose gives it an address', () => {
@@ -51,6 +55,10 @@ it('never waits longer than names are remembered, whatever the clocks say', () =
 
 it('waits for nothing on the network of the machine, or for containers on another one', () => {
   const host = container('2', [ago(900), ago(10)], 'exited', undefined, 'host')
-  expect(computeStaleDnsWindow(host, [host, container('3', [ago(900), ago(4)], 'exited', undefined, 'host')], NOW)).toBe(0)
-  expect(computeStaleDnsWindow(stopped, [stopped, container('3', [ago(900), ago(4)], 'exited', undefined, 'web')], NOW)).toBe(0)
+  expect(
+    computeStaleDnsWindow(host, [host, container('3', [ago(900), ago(4)], 'exited', undefined, 'host')], NOW),
+  ).toBe(0)
+  expect(
+    computeStaleDnsWindow(stopped, [stopped, container('3', [ago(900), ago(4)], 'exited', undefined, 'web')], NOW),
+  ).toBe(0)
 })

@@ -5,7 +5,12 @@ import { listDockerPrecautions } from '../../../../src/adapters/docker/nodes.ts'
 import { createDockerFormatter } from '../../../../src/adapters/docker/open-docker.ts'
 import type { NodeRole } from '../../../../src/model/node.ts'
 
-const container = (roles: readonly NodeRole[], config: object, host: object, env: Readonly<Record<string, string>> = {}): DockerContainer =>
+const container = (
+  roles: readonly NodeRole[],
+  config: object,
+  host: object,
+  env: Readonly<Record<string, string>> = {},
+): DockerContainer =>
   ({
     name: 'kafka-1',
     service: 'kafka-1',
@@ -16,14 +21,26 @@ const container = (roles: readonly NodeRole[], config: object, host: object, env
 const docker = createDockerFormatter({ host: null, context: 'prod' })
 
 it("knows Docker's own 10 s, and a limit of memory", () => {
-  const [kafka] = listDockerPrecautions([container(['broker'], { StopTimeout: null }, { Memory: 2e9 }, { KAFKA_HEAP_OPTS: '-Xmx1G' })], docker)
-  expect(kafka).toMatchObject({ grace: { value: 10_000 }, memory: { value: 2e9 }, heap: { value: 1024 ** 3 }, boots: false })
+  const [kafka] = listDockerPrecautions(
+    [container(['broker'], { StopTimeout: null }, { Memory: 2e9 }, { KAFKA_HEAP_OPTS: '-Xmx1G' })],
+    docker,
+  )
+  expect(kafka).toMatchObject({
+    grace: { value: 10_000 },
+    memory: { value: 2e9 },
+    heap: { value: 1024 ** 3 },
+    boots: false,
+  })
   expect(kafka?.remedies.restart?.commands).toEqual(['docker --context prod update --restart unless-stopped kafka-1'])
 })
 
 it('takes what the container says, and no limit for none', () => {
-  const [zookeeper] = listDockerPrecautions([container(['zookeeper'], { StopTimeout: 120 }, { Memory: 0, RestartPolicy: { Name: 'unless-stopped' } })], docker)
+  const [zookeeper] = listDockerPrecautions(
+    [container(['zookeeper'], { StopTimeout: 120 }, { Memory: 0, RestartPolicy: { Name: 'unless-stopped' } })],
+    docker,
+  )
   expect(zookeeper).toMatchObject({ grace: { value: 120_000 }, memory: { value: null }, boots: true })
 })
 
-it('leaves out containers without data', () => expect(listDockerPrecautions([container(['schema-registry'], {}, {})], docker)).toEqual([]))
+it('leaves out containers without data', () =>
+  expect(listDockerPrecautions([container(['schema-registry'], {}, {})], docker)).toEqual([]))

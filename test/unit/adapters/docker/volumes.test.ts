@@ -10,8 +10,14 @@ import { parseNodeEnvironment } from '../../../../src/adapters/nodes/environment
 /** An engine on loopback that cannot inspect volumes and finds no path. */
 const server = createServer((request, response) => {
   const isInfo = request.url?.endsWith('/info') === true
-  response.writeHead(isInfo ? 200 : request.url?.includes('/volumes/') ? 500 : 404, { 'content-type': 'application/json' })
-  response.end(JSON.stringify(isInfo ? { ID: 'engine', Name: 'here', OSType: 'linux' } : { message: 'the volume driver does not answer' }))
+  response.writeHead(isInfo ? 200 : request.url?.includes('/volumes/') ? 500 : 404, {
+    'content-type': 'application/json',
+  })
+  response.end(
+    JSON.stringify(
+      isInfo ? { ID: 'engine', Name: 'here', OSType: 'linux' } : { message: 'the volume driver does not answer' },
+    ),
+  )
 })
 afterEach(() => {
   server.closeAllConnections()
@@ -29,7 +35,10 @@ it('the disk of a node is unknown if its volume cannot be inspected', async () =
     roles: ['broker'],
     status: 'exited',
     env: parseNodeEnvironment(['KAFKA_LOG_DIRS=/data', 'KAFKA_BROKER_ID=1']),
-    inspected: { State: { StartedAt: '' }, Mounts: [{ Type: 'volume', Name: 'data', Driver: 'nfs', Destination: '/data' }] },
+    inspected: {
+      State: { StartedAt: '' },
+      Mounts: [{ Type: 'volume', Name: 'data', Driver: 'nfs', Destination: '/data' }],
+    },
   } as unknown as DockerContainer
   const { id, volumes } = await createContainerDiskReader(engine)(container, 'here', AbortSignal.timeout(5000))
   engine.close()

@@ -26,7 +26,10 @@ const ssh = (dead: readonly string[] = []): SshClient => ({
 })
 
 /** A stopped service, as `systemctl show` has it. */
-const service = (settings: string, shown = 'ActiveState=failed\nResult=oom-kill\nExecMainCode=2\nExecMainStatus=9\nRestart=on-failure'): void => {
+const service = (
+  settings: string,
+  shown = 'ActiveState=failed\nResult=oom-kill\nExecMainCode=2\nExecMainStatus=9\nRestart=on-failure',
+): void => {
   mkdirSync(path.join(folder, 'bin'), { recursive: true })
   const file = path.join(folder, 'server.properties')
   writeFileSync(file, settings)
@@ -38,14 +41,17 @@ const service = (settings: string, shown = 'ActiveState=failed\nResult=oom-kill\
   chmodSync(path.join(folder, 'bin', 'systemctl'), 0o755)
 }
 
-const look = (hosts: readonly string[], dead?: readonly string[]) => listHostNodes(ssh(dead), hosts, [], AbortSignal.timeout(20_000))
+const look = (hosts: readonly string[], dead?: readonly string[]) =>
+  listHostNodes(ssh(dead), hosts, [], AbortSignal.timeout(20_000))
 
 describe('a service of systemd', () => {
   it('is known by its settings and its disk, with the way in which it ended', async () => {
     const data = path.join(folder, 'data')
     mkdirSync(path.join(data, 'orders-0'), { recursive: true })
     writeFileSync(path.join(data, 'meta.properties'), 'version=0\ncluster.id=abc\nbroker.id=7\n')
-    service(`broker.id=-1\nlog.dirs=${data}\nzookeeper.connect=zk:2181/kafka\nssl.key.password=hunter2\nlisteners=PLAINTEXT://kafka-1:9092\n`)
+    service(
+      `broker.id=-1\nlog.dirs=${data}\nzookeeper.connect=zk:2181/kafka\nssl.key.password=hunter2\nlisteners=PLAINTEXT://kafka-1:9092\n`,
+    )
     const [node, ...others] = await look(['kafka-1'])
     expect(others).toEqual([])
     expect(node?.view).toMatchObject({
@@ -73,7 +79,10 @@ describe('a service of systemd', () => {
     service('broker.id=1\nzookeeper.connect=zk:2181\n')
     const nodes = await look(['kafka-1', 'kafka-2'], ['kafka-2'])
     expect(nodes.map(({ name }) => name)).toEqual(['kafka-1/kafka', 'kafka-2/kafka'])
-    expect(nodes[1]?.view).toMatchObject({ roles: ['broker'], state: { known: false, why: 'ssh kafka-2 failed: no route to host' } })
+    expect(nodes[1]?.view).toMatchObject({
+      roles: ['broker'],
+      state: { known: false, why: 'ssh kafka-2 failed: no route to host' },
+    })
   })
 
   it('is not listed at all when no host answers', async () => {

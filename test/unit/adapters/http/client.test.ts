@@ -1,5 +1,5 @@
-// HTTP requests against mock servers: a wrong name, a login, a redirect, silence, half an answer. Schema Registry and Connect
-// clients both use this code.
+// HTTP requests against mock servers: a wrong name, a login, a redirect, silence, half an answer. Schema Registry and
+// Connect clients both use this code.
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
@@ -26,13 +26,25 @@ const listen = async (server: Server | PlainServer): Promise<number> => {
   await new Promise<void>((done) => server.listen(0, '127.0.0.1', done))
   return (server.address() as AddressInfo).port
 }
-const serving = async (answer: RequestListener): Promise<string> => `http://127.0.0.1:${await listen(createServer(answer))}`
+const serving = async (answer: RequestListener): Promise<string> =>
+  `http://127.0.0.1:${await listen(createServer(answer))}`
 
 /** Dials this machine for every host name. TLS still checks the name of the URL. */
-const here: HttpConnection = { dial: (_, port) => connect({ host: '127.0.0.1', port }), ca: null, auth: null, timeout: 1000 }
+const here: HttpConnection = {
+  dial: (_, port) => connect({ host: '127.0.0.1', port }),
+  ca: null,
+  auth: null,
+  timeout: 1000,
+}
 const soon = () => AbortSignal.timeout(5000)
 const get = (at: string, connection: Partial<HttpConnection> = {}, signal = soon()) =>
-  sendHttpRequest('it', at, { method: 'GET', path: '/x?y=z', accept: 'application/json' }, { ...here, ...connection }, signal)
+  sendHttpRequest(
+    'it',
+    at,
+    { method: 'GET', path: '/x?y=z', accept: 'application/json' },
+    { ...here, ...connection },
+    signal,
+  )
 
 describe('a request', () => {
   it('is sent unchanged, and its answer returned unchanged', async () => {
@@ -41,18 +53,31 @@ describe('a request', () => {
       request.on('data', (chunk: Buffer) => chunks.push(chunk))
       request.on('end', () => {
         const { method, url, headers } = request
-        response.writeHead(418).end(JSON.stringify({ method, url, type: headers['content-type'], body: Buffer.concat(chunks).toString() }))
+        response
+          .writeHead(418)
+          .end(JSON.stringify({ method, url, type: headers['content-type'], body: Buffer.concat(chunks).toString() }))
       })
     })
     const body = { type: 'application/thing', json: { snow: '雪' } }
-    const answer = await sendHttpRequest('it', at, { method: 'PUT', path: '/a%2Fb?c', accept: '*/*', body }, here, soon())
-    expect([answer.status, JSON.parse(answer.text)]).toEqual([418, { method: 'PUT', url: '/a%2Fb?c', type: 'application/thing', body: '{"snow":"雪"}' }])
+    const answer = await sendHttpRequest(
+      'it',
+      at,
+      { method: 'PUT', path: '/a%2Fb?c', accept: '*/*', body },
+      here,
+      soon(),
+    )
+    expect([answer.status, JSON.parse(answer.text)]).toEqual([
+      418,
+      { method: 'PUT', url: '/a%2Fb?c', type: 'application/thing', body: '{"snow":"雪"}' },
+    ])
   })
 
   it('has credentials if they are configured', async () => {
     const at = await serving((request, response) => response.end(request.headers.authorization ?? 'none'))
     expect((await get(at)).text).toBe('none')
-    expect((await get(at, { auth: { username: 'kdr', password: 'p:w' } })).text).toBe(`Basic ${Buffer.from('kdr:p:w').toString('base64')}`)
+    expect((await get(at, { auth: { username: 'kdr', password: 'p:w' } })).text).toBe(
+      `Basic ${Buffer.from('kdr:p:w').toString('base64')}`,
+    )
   })
 
   it('does not follow a redirect', async () => {
@@ -111,7 +136,9 @@ describe('a request', () => {
       }
       more()
     })
-    await expect(get(endless, { timeout: 5000 }, AbortSignal.timeout(30_000))).rejects.toMatchObject({ code: 'it-failed' })
+    await expect(get(endless, { timeout: 5000 }, AbortSignal.timeout(30_000))).rejects.toMatchObject({
+      code: 'it-failed',
+    })
   })
 
   it('with half an answer has failed', async () => {
@@ -119,8 +146,13 @@ describe('a request', () => {
       response.writeHead(200, { 'content-length': '1000' }).write('["orders-value"')
       setTimeout(() => response.socket?.destroy(), 30)
     })
-    await expect(get(at)).rejects.toMatchObject({ code: 'it-failed', message: expect.stringContaining('cut its answer short') })
-    await expect(openSchemaRegistry(here).subjects(at, { deleted: false }, soon())).rejects.toMatchObject({ code: 'registry-failed' })
+    await expect(get(at)).rejects.toMatchObject({
+      code: 'it-failed',
+      message: expect.stringContaining('cut its answer short'),
+    })
+    await expect(openSchemaRegistry(here).subjects(at, { deleted: false }, soon())).rejects.toMatchObject({
+      code: 'registry-failed',
+    })
   })
 })
 
@@ -133,15 +165,49 @@ describe('over TLS', () => {
     folder = mkdtempSync(path.join(tmpdir(), 'kdr-https-'))
     writeFileSync(path.join(folder, 'san'), 'subjectAltName=DNS:registry-1')
     for (const name of ['ca', 'other']) {
-      openssl('req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', '-subj', `/CN=${name}`, '-keyout', `${name}.key`, '-out', `${name}.pem`)
+      openssl(
+        'req',
+        '-x509',
+        '-newkey',
+        'rsa:2048',
+        '-nodes',
+        '-days',
+        '2',
+        '-subj',
+        `/CN=${name}`,
+        '-keyout',
+        `${name}.key`,
+        '-out',
+        `${name}.pem`,
+      )
     }
     openssl('req', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=registry-1', '-keyout', 'own.key', '-out', 'own.csr')
-    openssl('x509', '-req', '-in', 'own.csr', '-CA', 'ca.pem', '-CAkey', 'ca.key', '-CAcreateserial', '-days', '2', '-extfile', 'san', '-out', 'own.pem')
+    openssl(
+      'x509',
+      '-req',
+      '-in',
+      'own.csr',
+      '-CA',
+      'ca.pem',
+      '-CAkey',
+      'ca.key',
+      '-CAcreateserial',
+      '-days',
+      '2',
+      '-extfile',
+      'san',
+      '-out',
+      'own.pem',
+    )
   })
   afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
   const secure = async () => {
-    port = await listen(createSecure({ key: pem('own.key'), cert: pem('own.pem') }, (request, response) => response.end(request.headers.authorization ?? '')))
+    port = await listen(
+      createSecure({ key: pem('own.key'), cert: pem('own.pem') }, (request, response) =>
+        response.end(request.headers.authorization ?? ''),
+      ),
+    )
   }
   const failure = (attempt: Promise<unknown>): Promise<KdrError> =>
     attempt.then(
@@ -154,18 +220,30 @@ describe('over TLS', () => {
     const auth = { username: 'kdr', password: 'secret' }
     expect((await get(`https://registry-1:${port}`, { ca: pem('ca.pem'), auth })).text).toMatch(/^Basic /)
     const named = await failure(get(`https://registry-2:${port}`, { ca: pem('ca.pem'), auth }))
-    expect([named.code, named.message]).toEqual(['it-failed', expect.stringContaining("does not match certificate's altnames")])
+    expect([named.code, named.message]).toEqual([
+      'it-failed',
+      expect.stringContaining("does not match certificate's altnames"),
+    ])
     const address = await failure(get(`https://127.0.0.1:${port}`, { ca: pem('ca.pem'), auth }))
-    expect([address.code, address.message]).toEqual(['it-failed', expect.stringContaining("IP: 127.0.0.1 is not in the cert's list")])
+    expect([address.code, address.message]).toEqual([
+      'it-failed',
+      expect.stringContaining("IP: 127.0.0.1 is not in the cert's list"),
+    ])
     const signed = await failure(get(`https://registry-1:${port}`, { ca: pem('other.pem'), auth }))
-    expect([signed.code, signed.message]).toEqual(['it-failed', expect.stringMatching(/unable to (verify|get local issuer)|self.signed/i)])
+    expect([signed.code, signed.message]).toEqual([
+      'it-failed',
+      expect.stringMatching(/unable to (verify|get local issuer)|self.signed/i),
+    ])
     const unknown = await failure(get(`https://registry-1:${port}`, { auth }))
     expect(unknown.code).toBe('it-failed')
-    for (const error of [named, address, signed, unknown]) expect(JSON.stringify([error.message, error.hint])).not.toContain('secret')
+    for (const error of [named, address, signed, unknown])
+      expect(JSON.stringify([error.message, error.hint])).not.toContain('secret')
   })
 
   it('fails if the server does not speak TLS', async () => {
     const at = await serving((_, response) => response.end('[]'))
-    expect((await failure(get(at.replace('http:', 'https:'), { auth: { username: 'kdr', password: 'secret' } }))).code).toMatch(/^it-(failed|unreachable)$/)
+    expect(
+      (await failure(get(at.replace('http:', 'https:'), { auth: { username: 'kdr', password: 'secret' } }))).code,
+    ).toMatch(/^it-(failed|unreachable)$/)
   })
 })

@@ -1,5 +1,5 @@
-// Small decisions of the Kafka adapter: which Metadata answer is fresher, which topic names cover all ACLs, how far a voter lags
-// behind, which names canary topics may have.
+// Small decisions of the Kafka adapter: which Metadata answer is fresher, which topic names cover all ACLs, how far a
+// voter lags behind, which names canary topics may have.
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
 import { toQuorumVoters } from '../../../../src/adapters/kafka/admin/controller.ts'
@@ -22,7 +22,14 @@ const answer = (topics: Readonly<Record<string, readonly number[]>>): MetadataRe
     id: null,
     internal: false,
     count: epochs.length,
-    partitions: epochs.map((leaderEpoch, partition) => ({ error: 0, partition, leader: 1, leaderEpoch, replicas: [1], isr: [1] })),
+    partitions: epochs.map((leaderEpoch, partition) => ({
+      error: 0,
+      partition,
+      leader: 1,
+      leaderEpoch,
+      replicas: [1],
+      isr: [1],
+    })),
     leaderRows: Int32Array.from(epochs.flatMap((leaderEpoch, partition) => [partition, 1, leaderEpoch])),
   })),
 })
@@ -44,7 +51,9 @@ describe('the fresher Metadata', () => {
     const topics = fc.dictionary(fc.constantFrom('a', 'b', 'c'), fc.array(fc.nat(9), { maxLength: 3 }))
     fc.assert(
       fc.property(topics, topics, (a, b) => {
-        expect(Math.sign(compareFreshness(answer(a), answer(b))) + Math.sign(compareFreshness(answer(b), answer(a)))).toBe(0)
+        expect(
+          Math.sign(compareFreshness(answer(a), answer(b))) + Math.sign(compareFreshness(answer(b), answer(a))),
+        ).toBe(0)
       }),
     )
   })
@@ -54,7 +63,9 @@ describe('sample names for topic ACLs', () => {
   /** The patterns that apply to a name. */
   const deciding = (patterns: readonly { name: string; prefixed: boolean }[], name: string) =>
     patterns
-      .filter((pattern) => (pattern.prefixed ? name.startsWith(pattern.name) : pattern.name === '*' || pattern.name === name))
+      .filter((pattern) =>
+        pattern.prefixed ? name.startsWith(pattern.name) : pattern.name === '*' || pattern.name === name,
+      )
       .map((pattern) => `${pattern.prefixed} ${pattern.name}`)
       .sort()
       .join()
@@ -71,10 +82,18 @@ describe('sample names for topic ACLs', () => {
 })
 
 describe('voters', () => {
-  const replica = (id: number, lastFetch: bigint, lastCaughtUp: bigint) => ({ id, logEndOffset: 10n, lastFetch, lastCaughtUp })
+  const replica = (id: number, lastFetch: bigint, lastCaughtUp: bigint) => ({
+    id,
+    logEndOffset: 10n,
+    lastFetch,
+    lastCaughtUp,
+  })
 
   test("lag behind the latest time in the leader's answer; the leader does not", () => {
-    const voters = toQuorumVoters({ leaderId: 1, voters: [replica(1, -1n, -1n), replica(2, 5000n, 4900n), replica(3, 2000n, -1n)] })
+    const voters = toQuorumVoters({
+      leaderId: 1,
+      voters: [replica(1, -1n, -1n), replica(2, 5000n, 4900n), replica(3, 2000n, -1n)],
+    })
     expect(voters.map((voter) => [voter.id, voter.lastFetchAgo, voter.lastCaughtUpAgo])).toEqual([
       [1, 0, 0],
       [2, 0, 100],
@@ -84,8 +103,15 @@ describe('voters', () => {
 })
 
 test('Kafka errors have their names, or their number if kdr does not know them', () => {
-  expect([getKafkaErrorName(41), getKafkaErrorName(-1), getKafkaErrorName(999)]).toEqual(['NOT_CONTROLLER', 'UNKNOWN_SERVER_ERROR', 'ERROR_999'])
-  expect(kafkaResponseError('x', 19)).toMatchObject({ code: 'kafka-not-enough-replicas', message: 'x: NOT_ENOUGH_REPLICAS' })
+  expect([getKafkaErrorName(41), getKafkaErrorName(-1), getKafkaErrorName(999)]).toEqual([
+    'NOT_CONTROLLER',
+    'UNKNOWN_SERVER_ERROR',
+    'ERROR_999',
+  ])
+  expect(kafkaResponseError('x', 19)).toMatchObject({
+    code: 'kafka-not-enough-replicas',
+    message: 'x: NOT_ENOUGH_REPLICAS',
+  })
 })
 
 test('endpoints are split into host and port, also with an IPv6 address', () => {

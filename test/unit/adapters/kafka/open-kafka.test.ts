@@ -73,7 +73,9 @@ describe('a broker that', () => {
   test('does not exist is refused, over a socket and over any other stream', async () => {
     const endpoint = await gone()
     const kafka = open(endpoint)
-    expect(await kafka.ping([endpoint], patient())).toMatchObject([{ answer: 'refused', detail: expect.stringContaining('ECONNREFUSED') }])
+    expect(await kafka.ping([endpoint], patient())).toMatchObject([
+      { answer: 'refused', detail: expect.stringContaining('ECONNREFUSED') },
+    ])
     const failing = () => {
       const stream = new Duplex({ read: () => {}, write: (_chunk, _encoding, done) => done() })
       setImmediate(() => stream.destroy(Object.assign(new Error('connect ECONNREFUSED'), { code: 'ECONNREFUSED' })))
@@ -110,11 +112,15 @@ describe('a broker that', () => {
       dialled += 1
       if (dialled > 1) return connect({ host, port })
       const old = new Duplex({ read: () => {}, write: (_chunk, _encoding, done) => done() })
-      setImmediate(() => old.destroy(Object.assign(new Error('write after end'), { code: 'ERR_STREAM_WRITE_AFTER_END' })))
+      setImmediate(() =>
+        old.destroy(Object.assign(new Error('write after end'), { code: 'ERR_STREAM_WRITE_AFTER_END' })),
+      )
       return old
     }
     const kafka = open(endpoint, { dial })
-    expect(await kafka.ping([endpoint], patient())).toMatchObject([{ answer: 'refused', detail: expect.stringContaining('ECONNREFUSED') }])
+    expect(await kafka.ping([endpoint], patient())).toMatchObject([
+      { answer: 'refused', detail: expect.stringContaining('ECONNREFUSED') },
+    ])
     await kafka.close()
   })
 
@@ -125,7 +131,9 @@ describe('a broker that', () => {
       return one
     }
     const kafka = open('kafka-1:9092', { dial: stream })
-    expect(await kafka.ping(['kafka-1:9092'], patient())).toMatchObject([{ answer: 'silent', detail: expect.stringContaining('ENOTFOUND') }])
+    expect(await kafka.ping(['kafka-1:9092'], patient())).toMatchObject([
+      { answer: 'silent', detail: expect.stringContaining('ENOTFOUND') },
+    ])
   })
 })
 
@@ -179,7 +187,9 @@ describe('stopping', () => {
     const kafka = open(endpoint)
     await expect(kafka.createTopic('orders', [[1]], {}, patient())).rejects.toMatchObject({ code: 'not-a-canary' })
     await expect(kafka.deleteTopic('orders', patient())).rejects.toMatchObject({ code: 'not-a-canary' })
-    await expect(kafka.produce({ topic: 'orders', partition: 0 }, [], patient())).rejects.toMatchObject({ code: 'not-a-canary' })
+    await expect(kafka.produce({ topic: 'orders', partition: 0 }, [], patient())).rejects.toMatchObject({
+      code: 'not-a-canary',
+    })
     expect(sockets).toHaveLength(0)
     await kafka.close()
   })

@@ -1,4 +1,5 @@
-// What Kubernetes says of workers that do not start, in words: as kubelet 1.34, the scheduler and the Job controller write it.
+// What Kubernetes says of workers that do not start, in words: as kubelet 1.34, the scheduler and the Job controller
+// write it.
 import type { CoreV1Event, V1Pod, V1PodStatus } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import { findWorkerStartProblems } from '../../../../src/adapters/kubernetes/job-pods.ts'
@@ -14,17 +15,31 @@ const podOf = (index: number, status: V1PodStatus): V1Pod => ({
 const waiting = (reason: string, message?: string): V1PodStatus => ({
   phase: 'Pending',
   containerStatuses: [
-    { name: 'kdr', image: '', imageID: '', ready: false, restartCount: 0, state: { waiting: { reason, ...(message === undefined ? {} : { message }) } } },
+    {
+      name: 'kdr',
+      image: '',
+      imageID: '',
+      ready: false,
+      restartCount: 0,
+      state: { waiting: { reason, ...(message === undefined ? {} : { message }) } },
+    },
   ],
 })
-const event = (name: string, reason: string, message: string): CoreV1Event => ({ metadata: {}, involvedObject: { name }, reason, message })
+const event = (name: string, reason: string, message: string): CoreV1Event => ({
+  metadata: {},
+  involvedObject: { name },
+  reason,
+  message,
+})
 
 const judged = (pods: readonly V1Pod[], events: readonly CoreV1Event[] = [], workers = pods.length) =>
-  findWorkerStartProblems({ job: JOB, pods, events, workers, kubectl: (command) => `kubectl -n kafka ${command}` }).map(({ worker, code, message, hint }) => ({
-    worker,
-    code,
-    words: `${message} → ${hint}`,
-  }))
+  findWorkerStartProblems({ job: JOB, pods, events, workers, kubectl: (command) => `kubectl -n kafka ${command}` }).map(
+    ({ worker, code, message, hint }) => ({
+      worker,
+      code,
+      words: `${message} → ${hint}`,
+    }),
+  )
 
 it('a pod that is created, or pulls its image, has no obstacle', () => {
   const pods = [podOf(0, waiting('ContainerCreating')), podOf(1, { phase: 'Pending' })]
@@ -32,14 +47,21 @@ it('a pod that is created, or pulls its image, has no obstacle', () => {
 })
 
 it('an image that cannot be pulled, with the reason of the registry', () => {
-  const [missing] = judged([podOf(1, waiting('ImagePullBackOff', 'Back-off pulling image "registry.example/kdr:1": ErrImagePull: manifest unknown'))])
+  const [missing] = judged([
+    podOf(
+      1,
+      waiting('ImagePullBackOff', 'Back-off pulling image "registry.example/kdr:1": ErrImagePull: manifest unknown'),
+    ),
+  ])
   expect(missing).toMatchObject({
     worker: 2,
     code: 'image-missing',
     words: expect.stringMatching(/registry\.example\/kdr:1 cannot be pulled: .*manifest unknown → .*--image/),
   })
   const denied = event(`${JOB}-0-x7k2p`, 'Failed', 'Failed to pull image "registry.example/kdr:1": 401 Unauthorized')
-  expect(judged([podOf(0, waiting('ErrImagePull'))], [denied])[0]?.words).toMatch(/401 Unauthorized → .*create secret docker-registry.*kdr-backup/)
+  expect(judged([podOf(0, waiting('ErrImagePull'))], [denied])[0]?.words).toMatch(
+    /401 Unauthorized → .*create secret docker-registry.*kdr-backup/,
+  )
 })
 
 it.each([
@@ -47,30 +69,58 @@ it.each([
   [
     'as a file',
     waiting('ContainerCreating'),
-    [event(`${JOB}-0-x7k2p`, 'FailedMount', 'MountVolume.SetUp failed for volume "config" : references non-existent secret key: ca.pem')],
+    [
+      event(
+        `${JOB}-0-x7k2p`,
+        'FailedMount',
+        'MountVolume.SetUp failed for volume "config" : references non-existent secret key: ca.pem',
+      ),
+    ],
   ],
 ])('a missing Secret, %s', (_, status, events) => {
   expect(judged([podOf(0, status)], events)).toMatchObject([{ worker: 1, code: 'secret-missing' }])
 })
 
 it('a container that cannot start: the image is not one of kdr', () => {
-  const terminated = { reason: 'StartError', exitCode: 128, message: 'exec: "--cluster": executable file not found in $PATH' }
-  const ended = { phase: 'Failed', containerStatuses: [{ name: 'kdr', image: '', imageID: '', ready: false, restartCount: 0, state: { terminated } }] }
-  expect(judged([podOf(0, ended)])).toMatchObject([{ code: 'start-failed', words: expect.stringContaining('executable file not found') }])
+  const terminated = {
+    reason: 'StartError',
+    exitCode: 128,
+    message: 'exec: "--cluster": executable file not found in $PATH',
+  }
+  const ended = {
+    phase: 'Failed',
+    containerStatuses: [{ name: 'kdr', image: '', imageID: '', ready: false, restartCount: 0, state: { terminated } }],
+  }
+  expect(judged([podOf(0, ended)])).toMatchObject([
+    { code: 'start-failed', words: expect.stringContaining('executable file not found') },
+  ])
 })
 
 it('no free Kubernetes node, unless one is on its way', () => {
   const unplaced = podOf(0, {
     phase: 'Pending',
-    conditions: [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message: '0/3 nodes are available: 3 Insufficient cpu.' }],
+    conditions: [
+      {
+        type: 'PodScheduled',
+        status: 'False',
+        reason: 'Unschedulable',
+        message: '0/3 nodes are available: 3 Insufficient cpu.',
+      },
+    ],
   })
   expect(judged([unplaced])).toMatchObject([{ code: 'no-room', words: expect.stringContaining('3 Insufficient cpu') }])
   expect(judged([unplaced], [event(`${JOB}-0-x7k2p`, 'TriggeredScaleUp', 'pod triggered scale-up')])).toEqual([])
 })
 
 it.each([
-  ['quota-exceeded', 'Error creating: pods "x" is forbidden: exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2'],
-  ['account-missing', 'Error creating: pods "x" is forbidden: error looking up service account kafka/kdr-backup: serviceaccount "kdr-backup" not found'],
+  [
+    'quota-exceeded',
+    'Error creating: pods "x" is forbidden: exceeded quota: small, requested: pods=1, used: pods=2, limited: pods=2',
+  ],
+  [
+    'account-missing',
+    'Error creating: pods "x" is forbidden: error looking up service account kafka/kdr-backup: serviceaccount "kdr-backup" not found',
+  ],
   ['pods-refused', 'Error creating: pods "x" is forbidden: violates PodSecurity "restricted:latest"'],
 ])('%s, although there is no pod', (code, message) => {
   expect(judged([], [event(JOB, 'FailedCreate', message)], 4)).toMatchObject([{ worker: null, code }])

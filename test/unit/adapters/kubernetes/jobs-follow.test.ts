@@ -13,14 +13,23 @@ const silent = { call: async () => '' } as unknown as KubeClient
 const podOf = (index: number, state: NonNullable<V1PodStatus['containerStatuses']>[number]['state']): V1Pod => ({
   metadata: { name: `job-${index}`, annotations: { 'batch.kubernetes.io/job-completion-index': String(index) } },
   spec: { containers: [{ name: 'kdr', image: 'kdr:1' }] },
-  status: { phase: 'Pending', containerStatuses: [{ name: 'kdr', image: '', imageID: '', ready: false, restartCount: 0, ...(state && { state }) }] },
+  status: {
+    phase: 'Pending',
+    containerStatuses: [
+      { name: 'kdr', image: '', imageID: '', ready: false, restartCount: 0, ...(state && { state }) },
+    ],
+  },
 })
 const unpulled = podOf(1, { waiting: { reason: 'ImagePullBackOff', message: 'toomanyrequests' } })
 
 beforeEach(() => void vi.useFakeTimers({ toFake: ['performance'] }))
 afterEach(() => void vi.useRealTimers())
 
-const lookedTwice = async (pods: readonly V1Pod[], client = silent, status: V1JobStatus = {}): Promise<readonly WorkerEvent[]> => {
+const lookedTwice = async (
+  pods: readonly V1Pod[],
+  client = silent,
+  status: V1JobStatus = {},
+): Promise<readonly WorkerEvent[]> => {
   const news: WorkerEvent[] = []
   const following = new KubeJobFollower(
     client,
@@ -28,7 +37,8 @@ const lookedTwice = async (pods: readonly V1Pod[], client = silent, status: V1Jo
     'job',
     (each) => void news.push(each),
   )
-  const look = () => following.update({ job: { spec: { completions: pods.length, template: {} }, status }, pods, events: [] }, signal)
+  const look = () =>
+    following.update({ job: { spec: { completions: pods.length, template: {} }, status }, pods, events: [] }, signal)
   await look()
   vi.advanceTimersByTime(minutes(11))
   await look()
@@ -40,14 +50,18 @@ it('ends a Job that cannot begin', async () => {
 })
 
 it('lets a Job go on whose other workers have begun', async () => {
-  expect(await lookedTwice([podOf(0, { running: {} }), unpulled])).toMatchObject([{ type: 'note', text: expect.stringContaining('worker 2 waits: ') }])
+  expect(await lookedTwice([podOf(0, { running: {} }), unpulled])).toMatchObject([
+    { type: 'note', text: expect.stringContaining('worker 2 waits: ') },
+  ])
 })
 
 it('names the worker whose log it cannot read, and not the API server', async () => {
   const unreachable = new KdrError('dial tcp 10.0.0.3:10250: i/o timeout', { code: 'kubernetes-unreachable' })
   const dead = { call: () => Promise.reject(unreachable) } as unknown as KubeClient
   const words = 'kdr cannot read the log of worker 1: dial tcp 10.0.0.3:10250: i/o timeout'
-  expect(await lookedTwice([podOf(0, { running: {} })], dead)).toEqual([{ type: 'note', text: `${words}; its Kubernetes node may be down` }])
+  expect(await lookedTwice([podOf(0, { running: {} })], dead)).toEqual([
+    { type: 'note', text: `${words}; its Kubernetes node may be down` },
+  ])
   const ended = { conditions: [{ type: 'Complete', status: 'True' }] }
   await expect(lookedTwice([podOf(0, { running: {} })], dead, ended)).rejects.toMatchObject({
     code: 'outcome-unknown',

@@ -9,6 +9,9 @@ it('hands out each line once', () => {
   const first = `${at(1)} one\n${at(2)} two\n`
   expect(takeNewLogLines(first, read)).toEqual(['one', 'two'])
   expect(takeNewLogLines(first, read)).toEqual([])
-  expect(takeNewLogLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual(['two again', 'three {"a": 1}'])
+  expect(takeNewLogLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual([
+    'two again',
+    'three {"a": 1}',
+  ])
   expect(takeNewLogLines(`${at(2)} two\n${at(2)} two again\n${at(3)} three {"a": 1}\n`, read)).toEqual([])
 })

@@ -12,7 +12,9 @@ import { startFakeApiServer } from '../../../helpers/api-server.ts'
 const ASK = { verb: 'list', resource: 'statefulsets.apps' }
 
 const listSets = (client: KubeClient, within = 5_000) =>
-  client.call(AbortSignal.timeout(within), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
+  client.call(AbortSignal.timeout(within), ASK, (options) =>
+    client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options),
+  )
 
 /** A client whose token file has the token `old`. */
 const withFile = async (accepts: (header: string) => boolean) => {
@@ -31,7 +33,9 @@ describe('tokenFile', () => {
     const server = await startFakeApiServer({}, { tokenFile: 'token', token: 'other' })
     writeFileSync(path.join(server.folder, 'token'), 'from-file\n')
     const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
-    await client.call(AbortSignal.timeout(5_000), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
+    await client.call(AbortSignal.timeout(5_000), ASK, (options) =>
+      client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options),
+    )
     expect(server.headers.at(-1)?.authorization).toBe('Bearer from-file')
     client.close()
     await server.close()
@@ -41,7 +45,9 @@ describe('tokenFile', () => {
     const server = await startFakeApiServer({}, { tokenFile, token: 'other' })
     const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
     try {
-      await client.call(AbortSignal.timeout(5_000), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
+      await client.call(AbortSignal.timeout(5_000), ASK, (options) =>
+        client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options),
+      )
       return server.headers.at(-1)?.authorization
     } finally {
       client.close()
@@ -54,14 +60,20 @@ describe('tokenFile', () => {
 
   it('is read again if its token is no longer accepted', async () => {
     const { server, client, close } = await withFile((header) => header === 'Bearer new')
-    await expect(listSets(client)).rejects.toMatchObject({ code: 'forbidden', hint: expect.stringContaining('log in again') })
+    await expect(listSets(client)).rejects.toMatchObject({
+      code: 'forbidden',
+      hint: expect.stringContaining('log in again'),
+    })
     writeFileSync(path.join(server.folder, 'token'), 'new')
     await listSets(client)
     await close()
   })
 
   it('is named in the error if it cannot be read', async () => {
-    await expect(tokenOf('nowhere')).rejects.toMatchObject({ code: 'login-failed', message: expect.stringMatching(/tokenFile .*\/nowhere/) })
+    await expect(tokenOf('nowhere')).rejects.toMatchObject({
+      code: 'login-failed',
+      message: expect.stringMatching(/tokenFile .*\/nowhere/),
+    })
   })
 })
 
@@ -75,13 +87,28 @@ echo "{\\"apiVersion\\":\\"client.authentication.k8s.io/v1\\",\\"kind\\":\\"Exec
 
 const withProgram = async (accepts: (header: string) => boolean, before = '') => {
   const env = [{ name: 'HERE', value: 'yes' }]
-  const server = await startFakeApiServer({}, { exec: { apiVersion: 'client.authentication.k8s.io/v1', command: './login', env } }, accepts)
-  writeFileSync(path.join(server.folder, 'login'), PROGRAM.replaceAll(/\b(runs|info)\b/g, `${server.folder}/$1`).replace('\n', `\n${before}\n`))
+  const server = await startFakeApiServer(
+    {},
+    { exec: { apiVersion: 'client.authentication.k8s.io/v1', command: './login', env } },
+    accepts,
+  )
+  writeFileSync(
+    path.join(server.folder, 'login'),
+    PROGRAM.replaceAll(/\b(runs|info)\b/g, `${server.folder}/$1`).replace('\n', `\n${before}\n`),
+  )
   chmodSync(path.join(server.folder, 'login'), 0o755)
-  const choice = { kubeconfig: server.kubeconfig, context: null, env: { PATH: process.env['PATH'] }, namespace: 'kafka' }
+  const choice = {
+    kubeconfig: server.kubeconfig,
+    context: null,
+    env: { PATH: process.env['PATH'] },
+    namespace: 'kafka',
+  }
   const client = openKubeClient(choice)
   const look = (within = 5_000) => listSets(client, within)
-  const runs = () => (existsSync(path.join(server.folder, 'runs')) ? readFileSync(path.join(server.folder, 'runs'), 'utf8').trim().split('\n').length : 0)
+  const runs = () =>
+    existsSync(path.join(server.folder, 'runs'))
+      ? readFileSync(path.join(server.folder, 'runs'), 'utf8').trim().split('\n').length
+      : 0
   const close = async () => {
     client.close()
     await server.close()
@@ -95,7 +122,10 @@ describe('exec', () => {
     await Promise.all(Array.from({ length: 12 }, () => look()))
     await look()
     expect(runs()).toBe(1)
-    expect(JSON.parse(readFileSync(path.join(server.folder, 'info'), 'utf8'))).toMatchObject({ kind: 'ExecCredential', spec: { interactive: false } })
+    expect(JSON.parse(readFileSync(path.join(server.folder, 'info'), 'utf8'))).toMatchObject({
+      kind: 'ExecCredential',
+      spec: { interactive: false },
+    })
     await close()
   })
 
@@ -121,7 +151,9 @@ describe('exec', () => {
       await awaitKubeLogin(choice)
       await look(500)
       const lock = openKubeClient(choice)
-      await lock.call(AbortSignal.timeout(500), ASK, (options) => lock.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
+      await lock.call(AbortSignal.timeout(500), ASK, (options) =>
+        lock.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options),
+      )
       lock.close()
     } finally {
       process.stdin.isTTY = isTTY
@@ -131,9 +163,14 @@ describe('exec', () => {
   })
 
   it('shows its install hint if it is missing', async () => {
-    const server = await startFakeApiServer({}, { exec: { command: 'no-such-program', installHint: 'install it from there' } })
+    const server = await startFakeApiServer(
+      {},
+      { exec: { command: 'no-such-program', installHint: 'install it from there' } },
+    )
     const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
-    const look = client.call(AbortSignal.timeout(5_000), ASK, (options) => client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options))
+    const look = client.call(AbortSignal.timeout(5_000), ASK, (options) =>
+      client.apps.listNamespacedStatefulSet({ namespace: 'kafka' }, options),
+    )
     await expect(look).rejects.toMatchObject({ code: 'login-failed', hint: 'install it from there' })
     client.close()
     await server.close()
@@ -176,7 +213,11 @@ describe('a login that is no longer accepted', () => {
 
   it('leads to a hint to log in again, not to change a Role, if the new one is refused too', async () => {
     const { client, runs, close } = await withProgram(() => false)
-    await expect(inPod(client)).rejects.toMatchObject({ code: 'forbidden', message: expect.stringContaining('(401)'), hint: expect.stringContaining('log in') })
+    await expect(inPod(client)).rejects.toMatchObject({
+      code: 'forbidden',
+      message: expect.stringContaining('(401)'),
+      hint: expect.stringContaining('log in'),
+    })
     expect(runs()).toBe(2)
     await close()
   })
@@ -204,6 +245,8 @@ describe('the proxy of the environment', () => {
     ['[fd00::7]', 'https://[fd00::7]:6443'],
   ])('is not used if NO_PROXY is %s', (except, server) => {
     expect(resolveProxyUrl(server, { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBeNull()
-    expect(resolveProxyUrl('https://api.elsewhere.example:6443', { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBe('http://proxy:3128')
+    expect(resolveProxyUrl('https://api.elsewhere.example:6443', { HTTPS_PROXY: 'proxy:3128', NO_PROXY: except })).toBe(
+      'http://proxy:3128',
+    )
   })
 })

@@ -25,7 +25,12 @@ const typed = (parts: Partial<KubectlNode> = {}): KubectlNode => ({
   ...parts,
 })
 const kubectl = (seen: Readonly<Record<string, KubectlNode>>) =>
-  buildKubectlCommands({ namespace: 'kafka', context: null, kubeconfig: null, seen: () => new Map(Object.entries(seen)) })
+  buildKubectlCommands({
+    namespace: 'kafka',
+    context: null,
+    kubeconfig: null,
+    seen: () => new Map(Object.entries(seen)),
+  })
 
 describe('kubectl commands', () => {
   it('give a pod at least 2 min for a controlled shutdown', () => {
@@ -38,18 +43,30 @@ describe('kubectl commands', () => {
     expect(commands.kafka('kafka-topics', ['--describe', '--topic', 'a b'])).toBe(
       "kubectl -n kafka exec kafka-1 -c kafka -- env -u JMX_PORT -u KAFKA_JMX_OPTS -u KAFKA_OPTS KAFKA_HEAP_OPTS=-Xmx256M kafka-topics --bootstrap-server kafka-1.kafka-headless:9092 --describe --topic 'a b'",
     )
-    expect(kubectl({ 'kafka-0': typed({ image: 'apache/kafka:4.3.1' }) }).kafka('kafka-configs', [])).toContain('/opt/kafka/bin/kafka-configs.sh')
-    expect(kubectl({ 'kafka-0': typed({ image: 'quay.io/strimzi/kafka:0.45' }) }).kafka('kafka-configs', [])).toContain('bin/kafka-configs.sh')
+    expect(kubectl({ 'kafka-0': typed({ image: 'apache/kafka:4.3.1' }) }).kafka('kafka-configs', [])).toContain(
+      '/opt/kafka/bin/kafka-configs.sh',
+    )
+    expect(kubectl({ 'kafka-0': typed({ image: 'quay.io/strimzi/kafka:0.45' }) }).kafka('kafka-configs', [])).toContain(
+      'bin/kafka-configs.sh',
+    )
   })
 
   it('start a node through its StatefulSet if that is scaled down, otherwise through its pod', () => {
-    const commands = kubectl({ 'kafka-2': typed({ scale: { kind: 'statefulset', name: 'kafka', replicas: 3, first: null } }), 'kafka-1': typed() })
+    const commands = kubectl({
+      'kafka-2': typed({ scale: { kind: 'statefulset', name: 'kafka', replicas: 3, first: null } }),
+      'kafka-1': typed(),
+    })
     expect(commands.start('kafka-2')).toBe('kubectl -n kafka scale statefulset kafka --replicas=3')
     expect(commands.start('kafka-1')).toContain('kubectl -n kafka delete pod kafka-1')
   })
 
   it('name context and kubeconfig if the user chose them', () => {
-    const commands = buildKubectlCommands({ namespace: 'kafka', context: 'prod', kubeconfig: '/home/a b/config', seen: () => new Map() })
+    const commands = buildKubectlCommands({
+      namespace: 'kafka',
+      context: 'prod',
+      kubeconfig: '/home/a b/config',
+      seen: () => new Map(),
+    })
     expect(commands.list()).toBe("kubectl -n kafka --context prod --kubeconfig '/home/a b/config' get pods -o wide")
   })
 })
@@ -60,10 +77,18 @@ describe('the kubeconfig', () => {
   const file = (name: string, current: string, contexts: readonly string[]): string => {
     const at = path.join(home, name)
     const entries = contexts.map((context) => ({ name: context, context: { cluster: context, user: context } }))
-    const clusters = contexts.map((context) => ({ name: context, cluster: { server: `https://${context}.${name}:6443` } }))
+    const clusters = contexts.map((context) => ({
+      name: context,
+      cluster: { server: `https://${context}.${name}:6443` },
+    }))
     writeFileSync(
       at,
-      JSON.stringify({ 'current-context': current, contexts: entries, clusters, users: contexts.map((context) => ({ name: context, user: {} })) }),
+      JSON.stringify({
+        'current-context': current,
+        contexts: entries,
+        clusters,
+        users: contexts.map((context) => ({ name: context, user: {} })),
+      }),
     )
     return at
   }
@@ -85,21 +110,38 @@ describe('the kubeconfig', () => {
   })
 
   it('may be several files; as for kubectl, the first file with a value wins', () => {
-    const KUBECONFIG = [file('first', '', ['a']), path.join(home, 'missing'), file('second', 'b', ['a', 'b'])].join(path.delimiter)
-    expect(loadKubeconfig({ kubeconfig: null, context: null, env: { KUBECONFIG } })).toMatchObject({ context: 'b', server: 'https://b.second:6443' })
-    expect(loadKubeconfig({ kubeconfig: null, context: 'a', env: { KUBECONFIG } })).toMatchObject({ server: 'https://a.first:6443' })
+    const KUBECONFIG = [file('first', '', ['a']), path.join(home, 'missing'), file('second', 'b', ['a', 'b'])].join(
+      path.delimiter,
+    )
+    expect(loadKubeconfig({ kubeconfig: null, context: null, env: { KUBECONFIG } })).toMatchObject({
+      context: 'b',
+      server: 'https://b.second:6443',
+    })
+    expect(loadKubeconfig({ kubeconfig: null, context: 'a', env: { KUBECONFIG } })).toMatchObject({
+      server: 'https://a.first:6443',
+    })
   })
 
   it('is an error if it is missing, or lacks the chosen context', () => {
     const kubeconfig = file('known', 'a', ['a'])
     expect(codeOf(() => loadKubeconfig({ kubeconfig: null, context: null, env: { HOME: home } }))).toBe('no-kubeconfig')
-    expect(codeOf(() => loadKubeconfig({ kubeconfig: path.join(home, 'missing'), context: null, env: {} }))).toBe('kubeconfig-unreadable')
+    expect(codeOf(() => loadKubeconfig({ kubeconfig: path.join(home, 'missing'), context: null, env: {} }))).toBe(
+      'kubeconfig-unreadable',
+    )
     expect(codeOf(() => loadKubeconfig({ kubeconfig, context: 'nope', env: {} }))).toBe('no-such-context')
   })
 })
 
 describe('a Lease', () => {
-  const holder = { run: 'run-1', user: 'ann', host: 'laptop', pid: 7, processStart: 'boot/9', since: Date.parse('2026-01-15T03:00:00Z'), fence: 4 }
+  const holder = {
+    run: 'run-1',
+    user: 'ann',
+    host: 'laptop',
+    pid: 7,
+    processStart: 'boot/9',
+    since: Date.parse('2026-01-15T03:00:00Z'),
+    fence: 4,
+  }
   const target = (identity: string) => ({ platform: 'kubernetes' as const, cluster: 'prod', identity })
 
   it('has a holder, none after its release, and always keeps its fence', () => {
@@ -110,13 +152,20 @@ describe('a Lease', () => {
   })
 
   it('is the same for every context and address of its namespace', () => {
-    expect(buildLeaseName(target('prod|https://a:6443|uid-1'))).toBe(buildLeaseName(target('admin|https://b:443|uid-1')))
-    expect(buildLeaseName(target('prod|https://a:6443|uid-1'))).not.toBe(buildLeaseName(target('prod|https://a:6443|uid-2')))
+    expect(buildLeaseName(target('prod|https://a:6443|uid-1'))).toBe(
+      buildLeaseName(target('admin|https://b:443|uid-1')),
+    )
+    expect(buildLeaseName(target('prod|https://a:6443|uid-1'))).not.toBe(
+      buildLeaseName(target('prod|https://a:6443|uid-2')),
+    )
   })
 
   it('gets its age from the clock of the API server, not from those of its holders', () => {
     const written = new Date('2026-01-15T03:00:00Z')
-    const lease: V1Lease = { ...buildHeldLease(holder, 'kdr-x', 'kafka', null), metadata: { managedFields: [{ manager: 'kdr', time: written }] } }
+    const lease: V1Lease = {
+      ...buildHeldLease(holder, 'kdr-x', 'kafka', null),
+      metadata: { managedFields: [{ manager: 'kdr', time: written }] },
+    }
     expect(computeRenewalAge(lease, written.getTime() + 45_000)).toBe(45_000)
     expect(computeRenewalAge(lease, written.getTime() + 45_000)).toBeGreaterThan(LEASE_DURATION_MS)
   })

@@ -7,7 +7,11 @@ import { listRequiredRbacVerbs } from '../../../../src/adapters/kubernetes/permi
 
 interface Role {
   readonly kind: string
-  readonly rules?: readonly { readonly apiGroups: readonly string[]; readonly resources: readonly string[]; readonly verbs: readonly string[] }[]
+  readonly rules?: readonly {
+    readonly apiGroups: readonly string[]
+    readonly resources: readonly string[]
+    readonly verbs: readonly string[]
+  }[]
 }
 
 /** `deployments/scale` of API group `apps` → `deployments.apps/scale`. */
@@ -21,14 +25,22 @@ const granted = (file: string): readonly string[] => {
   const roles = parseAllDocuments(text).map((document) => document.toJS() as Role)
   const verbs = roles.flatMap(({ kind, rules = [] }) =>
     rules.flatMap(({ apiGroups, resources, verbs: all }) =>
-      apiGroups.flatMap((group) => resources.flatMap((resource) => all.map((verb) => `${kind}: ${verb} ${named(group, resource)}`))),
+      apiGroups.flatMap((group) =>
+        resources.flatMap((resource) => all.map((verb) => `${kind}: ${verb} ${named(group, resource)}`)),
+      ),
     ),
   )
   return [...new Set(verbs)].sort()
 }
 
 const asked = (need: Parameters<typeof listRequiredRbacVerbs>[0]): readonly string[] =>
-  [...new Set(listRequiredRbacVerbs(need).map(({ verb, resource, scope }) => `${scope === 'cluster' ? 'ClusterRole' : 'Role'}: ${verb} ${resource}`))].sort()
+  [
+    ...new Set(
+      listRequiredRbacVerbs(need).map(
+        ({ verb, resource, scope }) => `${scope === 'cluster' ? 'ClusterRole' : 'Role'}: ${verb} ${resource}`,
+      ),
+    ),
+  ].sort()
 
 describe('the shipped roles', () => {
   it('rbac-read-only.yaml', () => expect(granted('rbac-read-only.yaml')).toEqual(asked('look')))

@@ -1,5 +1,5 @@
-// Which pods kdr may delete so that their workload recreates them, when a node counts as started, and which errors a wait
-// tolerates.
+// Which pods kdr may delete so that their workload recreates them, when a node counts as started, and which errors a
+// wait tolerates.
 import { ApiException, type V1ContainerStatus } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
 import { checkPodReplaceable, getPodStartProgress } from '../../../../src/adapters/kubernetes/pod-writes.ts'
@@ -9,7 +9,13 @@ import { makePod } from '../../../helpers/kubernetes-objects.ts'
 
 const ofKind = (kind: string) => {
   const subject = makePod()
-  return { ...subject, metadata: { ...subject.metadata, ownerReferences: [{ apiVersion: 'apps/v1', kind, name: 'kafka-7f9', uid: 'x', controller: true }] } }
+  return {
+    ...subject,
+    metadata: {
+      ...subject.metadata,
+      ownerReferences: [{ apiVersion: 'apps/v1', kind, name: 'kafka-7f9', uid: 'x', controller: true }],
+    },
+  }
 }
 
 describe('deleting a pod so that its workload recreates it', () => {
@@ -27,16 +33,27 @@ describe('deleting a pod so that its workload recreates it', () => {
 
   it('is refused if no workload would recreate it', () => {
     const subject = makePod()
-    expect(checkPodReplaceable({ ...subject, metadata: { ...subject.metadata, ownerReferences: [] } }, ['broker'])).toMatchObject({ code: 'no-controller' })
+    expect(
+      checkPodReplaceable({ ...subject, metadata: { ...subject.metadata, ownerReferences: [] } }, ['broker']),
+    ).toMatchObject({ code: 'no-controller' })
   })
 })
 
 describe('a node that kdr has started', () => {
   const ended = (id: string) => ({ exitCode: 1, containerID: `containerd://${id}` })
   const backOff = (id: string) =>
-    makePod({ status: { state: { waiting: { reason: 'CrashLoopBackOff' } }, lastState: { terminated: ended(id) }, containerID: `containerd://${id}` } })
+    makePod({
+      status: {
+        state: { waiting: { reason: 'CrashLoopBackOff' } },
+        lastState: { terminated: ended(id) },
+        containerID: `containerd://${id}`,
+      },
+    })
   const of = (status: Partial<V1ContainerStatus>) => makePod({ status })
-  const renamed = (subject: ReturnType<typeof makePod>) => ({ ...subject, metadata: { ...subject.metadata, uid: 'another' } })
+  const renamed = (subject: ReturnType<typeof makePod>) => ({
+    ...subject,
+    metadata: { ...subject.metadata, uid: 'another' },
+  })
 
   it.each([
     ['not if this container had exited before', backOff('one'), backOff('one'), false],
@@ -51,12 +68,15 @@ describe('a node that kdr has started', () => {
 
   it('does not count as started while its pod is being deleted', () => {
     const subject = makePod()
-    expect(getPodStartProgress({ ...subject, metadata: { ...subject.metadata, deletionTimestamp: new Date() } }, null)).toMatchObject({ started: false })
+    expect(
+      getPodStartProgress({ ...subject, metadata: { ...subject.metadata, deletionTimestamp: new Date() } }, null),
+    ).toMatchObject({ started: false })
   })
 })
 
 describe('an error during a wait', () => {
-  const answered = (code: number) => new KdrError('no', { code: 'kubernetes-error', cause: new ApiException(code, 'no', '', {}) })
+  const answered = (code: number) =>
+    new KdrError('no', { code: 'kubernetes-error', cause: new ApiException(code, 'no', '', {}) })
 
   it.each([
     ['no answer', new KdrError('no', { code: 'kubernetes-unreachable' }), true],

@@ -1,4 +1,5 @@
-// kdr deletes a StatefulSet and creates it again. It must exist at the end, even if the API server answers a request badly.
+// kdr deletes a StatefulSet and creates it again. It must exist at the end, even if the API server answers a request
+// badly.
 import { describe, expect, it } from 'vitest'
 import { openKubeClient } from '../../../../src/adapters/kubernetes/client.ts'
 import { recreateKubeStatefulSet } from '../../../../src/adapters/kubernetes/workload-writes.ts'
@@ -11,7 +12,13 @@ const recreated = async (bad: Parameters<typeof startFakeApiServer>[0]) => {
   const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
   const kept: string[] = []
   try {
-    await recreateKubeStatefulSet(client, { name: 'kafka', version: 'u1/3' }, CHANGE, (manifest) => kept.push(manifest), AbortSignal.timeout(20_000))
+    await recreateKubeStatefulSet(
+      client,
+      { name: 'kafka', version: 'u1/3' },
+      CHANGE,
+      (manifest) => kept.push(manifest),
+      AbortSignal.timeout(20_000),
+    )
     return { set: server.set(), kept, log: server.log }
   } finally {
     client.close()
@@ -31,19 +38,29 @@ describe('recreating a StatefulSet', () => {
     ['503 for a deletion that was done', { DELETE: { code: 503, after: '0', done: true } }],
   ] as const)('succeeds after %s', async (_, bad) => {
     const { set, kept } = await recreated(bad)
-    expect(set).toMatchObject({ metadata: { name: 'kafka', uid: 'u2' }, spec: { podManagementPolicy: 'Parallel', replicas: 3 } })
+    expect(set).toMatchObject({
+      metadata: { name: 'kafka', uid: 'u2' },
+      spec: { podManagementPolicy: 'Parallel', replicas: 3 },
+    })
     expect(JSON.parse(kept[0] ?? '')).toMatchObject({ kind: 'StatefulSet', spec: { serviceName: 'k' } })
   })
 
   it('keeps a field that the client library does not know, also in the saved manifest', async () => {
     const { set, kept } = await recreated({})
-    for (const each of [set, JSON.parse(kept[0] ?? '')]) expect(each).toHaveProperty('spec.fieldOfLaterKubernetes', 'kept')
+    for (const each of [set, JSON.parse(kept[0] ?? '')])
+      expect(each).toHaveProperty('spec.fieldOfLaterKubernetes', 'kept')
   })
 
   it('leaves it unchanged if its deletion is forbidden', async () => {
     const server = await startFakeApiServer({ DELETE: { code: 403 } })
     const client = openKubeClient({ kubeconfig: server.kubeconfig, context: null, env: {}, namespace: 'kafka' })
-    const work = recreateKubeStatefulSet(client, { name: 'kafka', version: 'u1/3' }, CHANGE, () => {}, AbortSignal.timeout(20_000))
+    const work = recreateKubeStatefulSet(
+      client,
+      { name: 'kafka', version: 'u1/3' },
+      CHANGE,
+      () => {},
+      AbortSignal.timeout(20_000),
+    )
     await expect(work).rejects.toMatchObject({ code: 'forbidden' })
     expect(server.set()).toMatchObject({ metadata: { uid: 'u1' } })
     client.close()

@@ -1,4 +1,5 @@
-// In a pod or on a host, kdr deletes the same files as on a local disk: its script runs here in this machine's own shell.
+// In a pod or on a host, kdr deletes the same files as on a local disk: its script runs here in this machine's own
+// shell.
 import { execFileSync } from 'node:child_process'
 import { existsSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -23,9 +24,16 @@ const KEPT = [
   'backup-delete/orders.log',
   'notes/old.deleted',
 ]
-const LEFTOVERS = ['orders-0/00000000000000000003.log.deleted', 'old.orders-4.3b1f0c22d1e54b0f8a5e0d2c7b7a1e11-delete/00000000000000000000.log']
+const LEFTOVERS = [
+  'orders-0/00000000000000000003.log.deleted',
+  'old.orders-4.3b1f0c22d1e54b0f8a5e0d2c7b7a1e11-delete/00000000000000000000.log',
+]
 
-const here: DiskShell = async ([program = '', ...args]) => ({ code: 0, stdout: execFileSync(program, args), stderr: '' })
+const here: DiskShell = async ([program = '', ...args]) => ({
+  code: 0,
+  stdout: execFileSync(program, args),
+  stderr: '',
+})
 
 it.each([
   ['the mount itself', ''],

@@ -27,7 +27,11 @@ beforeAll(() => {
 })
 afterAll(() => rmSync(root, { recursive: true }))
 
-const here: DiskShell = async ([program = '', ...args]) => ({ code: 0, stdout: execFileSync(program, args), stderr: '' })
+const here: DiskShell = async ([program = '', ...args]) => ({
+  code: 0,
+  stdout: execFileSync(program, args),
+  stderr: '',
+})
 
 it.each([
   ['the mount itself', 'data'],

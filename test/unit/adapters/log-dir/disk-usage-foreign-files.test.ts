@@ -33,5 +33,10 @@ it.skipIf(!existsSync(MEMORY))('names the largest files and folders in and besid
 })
 
 it.skipIf(!existsSync(MEMORY))('measures nothing if the files of Kafka explain how full the disk is', async () => {
-  expect(await findLargeForeignFiles([MEMORY], Number.MAX_SAFE_INTEGER, new AbortController().signal, { minUsed: 0, minReported: 1e-9 })).toEqual([])
+  expect(
+    await findLargeForeignFiles([MEMORY], Number.MAX_SAFE_INTEGER, new AbortController().signal, {
+      minUsed: 0,
+      minReported: 1e-9,
+    }),
+  ).toEqual([])
 })

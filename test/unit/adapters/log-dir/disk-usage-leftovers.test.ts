@@ -63,5 +63,7 @@ it('does not follow links out of the log directory', async () => {
 })
 
 it('fails if a log directory cannot be read', async () => {
-  await expect(measureDiskUsage([path.join(root, 'unmounted')], false, never)).rejects.toMatchObject({ code: 'data-unreachable' })
+  await expect(measureDiskUsage([path.join(root, 'unmounted')], false, never)).rejects.toMatchObject({
+    code: 'data-unreachable',
+  })
 })

@@ -1,5 +1,5 @@
-// Reads the log directories of a broker with shell commands, as in a pod, and from a tar, as from a Docker engine. The result must equal a direct read of the files, for
-// short segments and, through their index, for long ones.
+// Reads the log directories of a broker with shell commands, as in a pod, and from a tar, as from a Docker engine. The
+// result must equal a direct read of the files, for short segments and, through their index, for long ones.
 import { execFile, spawn } from 'node:child_process'
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir, uptime } from 'node:os'
@@ -41,7 +41,10 @@ const partition = (folder: string, name: string, files: Readonly<Record<string, 
   for (const [file, content] of Object.entries(files)) writeFileSync(path.join(root, folder, name, file), content)
 }
 
-/** Without the times of files, and without `machineSince`: only the machine of the broker knows its boot time, and a volume claim may come from another one. */
+/**
+ * Without the times of files, and without `machineSince`: only the machine of the broker knows its boot time, and a
+ * volume claim may come from another one.
+ */
 const sorted = (replicas: Awaited<ReturnType<typeof readLogDirReplicas>>) =>
   replicas
     .map(({ modifiedAt: _, ...replica }) => ({ ...replica, machineSince: null }))
@@ -60,59 +63,86 @@ const index = (base: number): Buffer => {
   return base === 0 ? content : content.subarray(0, (LONG - 1) * 8)
 }
 
-const long = (base: number) => Buffer.concat([...Array.from({ length: LONG }, (_, at) => batch(base + at, 1, 5n, BODY)), batch(base + LONG, 3, 8n, 20)])
+const long = (base: number) =>
+  Buffer.concat([
+    ...Array.from({ length: LONG }, (_, at) => batch(base + at, 1, 5n, BODY)),
+    batch(base + LONG, 3, 8n, 20),
+  ])
 
 describe('a log directory in a pod', () => {
-  it.each(['', 'data'])('gives the same for each partition as a direct read, at the mount or below it: %j', async (folder) => {
-    mkdirSync(path.join(root, folder), { recursive: true })
-    writeFileSync(path.join(root, folder, 'meta.properties'), 'broker.id=1\n')
-    writeFileSync(path.join(root, folder, 'replication-offset-checkpoint'), '0\n3\norders 0 14\nremoved 0 7\nlong 0 12')
-    partition(folder, 'orders-0', {
-      [segment(0)]: batch(0, 10, -1n, 30),
-      [segment(10)]: Buffer.concat([batch(10, 3, 7n, 30), batch(13, 2, 4n, 30), batch(15, 5, 9n, 30).subarray(0, 80)]),
-      'leader-epoch-checkpoint': '0\n2\n0 0\n4 12',
-      'partition.metadata': 'version: 0\ntopic_id: Wq3tYxk2QxWmJwHk0sZ1uA',
-    })
-    partition(folder, 'orders-1', { [segment(20)]: '' })
-    partition(folder, 'my-topic.v2-11', { [segment(0)]: Buffer.concat([batch(0, 1, -1n, 30), Buffer.alloc(500)]) })
-    partition(folder, 'orders-2.0f3a-delete', { [segment(0)]: '' })
-    partition(folder, '__cluster_metadata-0', { [segment(0)]: '' })
-    for (const base of [0, 100]) partition(folder, `long-${base}`, { [segment(base)]: long(base), [segment(base, 'index')]: index(base) })
-    // Its index names batches beyond its end.
-    partition(folder, 'cut-0', { [segment(0)]: long(0).subarray(0, 30.5 * BODY), [segment(0, 'index')]: index(0) })
-    const expected = sorted(await readLogDirReplicas(path.join(root, folder)))
-    expect(expected).toHaveLength(7)
-    const seen = await readReplicasByShell(here, [root])
-    expect(seen.map(({ machineSince }) => machineSince)).toEqual(expected.map(() => null))
-    expect(sorted(seen)).toEqual(expected)
-    const directory = path.join(root, folder)
-    const tar = spawn('tar', ['--format=posix', '-cf', '-', '-C', path.dirname(directory), path.basename(directory)])
-    const checkpoint = readFileSync(path.join(directory, 'replication-offset-checkpoint'), 'utf8')
-    expect(sorted(await readTarReplicas(tar.stdout, checkpoint, null))).toEqual(expected)
-    const [onHost] = await readReplicasByShell(here, [root], true)
-    expect(Math.abs((onHost?.machineSince ?? 0) - (Date.now() - uptime() * 1000))).toBeLessThan(5000)
-  })
+  it.each(['', 'data'])(
+    'gives the same for each partition as a direct read, at the mount or below it: %j',
+    async (folder) => {
+      mkdirSync(path.join(root, folder), { recursive: true })
+      writeFileSync(path.join(root, folder, 'meta.properties'), 'broker.id=1\n')
+      writeFileSync(
+        path.join(root, folder, 'replication-offset-checkpoint'),
+        '0\n3\norders 0 14\nremoved 0 7\nlong 0 12',
+      )
+      partition(folder, 'orders-0', {
+        [segment(0)]: batch(0, 10, -1n, 30),
+        [segment(10)]: Buffer.concat([
+          batch(10, 3, 7n, 30),
+          batch(13, 2, 4n, 30),
+          batch(15, 5, 9n, 30).subarray(0, 80),
+        ]),
+        'leader-epoch-checkpoint': '0\n2\n0 0\n4 12',
+        'partition.metadata': 'version: 0\ntopic_id: Wq3tYxk2QxWmJwHk0sZ1uA',
+      })
+      partition(folder, 'orders-1', { [segment(20)]: '' })
+      partition(folder, 'my-topic.v2-11', { [segment(0)]: Buffer.concat([batch(0, 1, -1n, 30), Buffer.alloc(500)]) })
+      partition(folder, 'orders-2.0f3a-delete', { [segment(0)]: '' })
+      partition(folder, '__cluster_metadata-0', { [segment(0)]: '' })
+      for (const base of [0, 100])
+        partition(folder, `long-${base}`, { [segment(base)]: long(base), [segment(base, 'index')]: index(base) })
+      // Its index names batches beyond its end.
+      partition(folder, 'cut-0', { [segment(0)]: long(0).subarray(0, 30.5 * BODY), [segment(0, 'index')]: index(0) })
+      const expected = sorted(await readLogDirReplicas(path.join(root, folder)))
+      expect(expected).toHaveLength(7)
+      const seen = await readReplicasByShell(here, [root])
+      expect(seen.map(({ machineSince }) => machineSince)).toEqual(expected.map(() => null))
+      expect(sorted(seen)).toEqual(expected)
+      const directory = path.join(root, folder)
+      const tar = spawn('tar', ['--format=posix', '-cf', '-', '-C', path.dirname(directory), path.basename(directory)])
+      const checkpoint = readFileSync(path.join(directory, 'replication-offset-checkpoint'), 'utf8')
+      expect(sorted(await readTarReplicas(tar.stdout, checkpoint, null))).toEqual(expected)
+      const [onHost] = await readReplicasByShell(here, [root], true)
+      expect(Math.abs((onHost?.machineSince ?? 0) - (Date.now() - uptime() * 1000))).toBeLessThan(5000)
+    },
+  )
 
   it('reads the whole index of a segment only where its entries are closer than by default', async () => {
     writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
     const count = 20_000
     const dense = Buffer.alloc(10 << 20)
     for (let at = 1; at < count; at += 1) dense.writeBigUInt64BE((BigInt(at) << 32n) | BigInt(at * 100), (at - 1) * 8)
-    partition('', 'dense-0', { [segment(0)]: Buffer.concat(Array.from({ length: count }, (_, at) => batch(at, 1, -1n, 39))), [segment(0, 'index')]: dense })
-    for (let at = 0; at < 5; at += 1) partition('', `long-${at}`, { [segment(0)]: long(0), [segment(0, 'index')]: Buffer.concat([index(0)], 10 << 20) })
+    partition('', 'dense-0', {
+      [segment(0)]: Buffer.concat(Array.from({ length: count }, (_, at) => batch(at, 1, -1n, 39))),
+      [segment(0, 'index')]: dense,
+    })
+    for (let at = 0; at < 5; at += 1)
+      partition('', `long-${at}`, { [segment(0)]: long(0), [segment(0, 'index')]: Buffer.concat([index(0)], 10 << 20) })
     let commands = 0
     const counted: DiskShell = (argv) => {
       commands += 1
       return here(argv)
     }
-    expect(sorted(await readReplicasByShell(counted, [root])).map(({ end }) => end)).toEqual([count, ...Array(5).fill(LONG + 3)])
+    expect(sorted(await readReplicasByShell(counted, [root])).map(({ end }) => end)).toEqual([
+      count,
+      ...Array(5).fill(LONG + 3),
+    ])
     expect(commands).toBe(4)
   })
 
   it('is unreadable if it is missing, or if a long segment has an empty index', async () => {
-    await expect(readReplicasByShell(here, [path.join(root, 'nowhere')])).rejects.toMatchObject({ code: 'data-unreachable' })
+    await expect(readReplicasByShell(here, [path.join(root, 'nowhere')])).rejects.toMatchObject({
+      code: 'data-unreachable',
+    })
     writeFileSync(path.join(root, 'meta.properties'), 'broker.id=1\n')
     partition('', 'long-0', { [segment(0)]: Buffer.alloc(33 << 20), [segment(0, 'index')]: Buffer.alloc(1 << 20) })
-    await expect(readReplicasByShell(here, [root])).rejects.toMatchObject({ code: 'data-unreachable', message: expect.stringContaining('has no usable index') })
+    await expect(readReplicasByShell(here, [root])).rejects.toMatchObject({
+      code: 'data-unreachable',
+      message: expect.stringContaining('has no usable index'),
+    })
   })
 })

@@ -37,7 +37,11 @@ describe("a broker's log directory", () => {
     partition('orders-0', {
       [segment(0)]: batch(0, 10, -1n),
       // The last batch is incomplete: the broker is still writing it, or it was cut off.
-      [segment(10)]: Buffer.concat([batch(10, 3, 7n, 30, 2, 1_700_000_000_000), batch(13, 2, 4n, 30, 2, 1_699_000_000_000), batch(15, 5, 9n).subarray(0, 80)]),
+      [segment(10)]: Buffer.concat([
+        batch(10, 3, 7n, 30, 2, 1_700_000_000_000),
+        batch(13, 2, 4n, 30, 2, 1_699_000_000_000),
+        batch(15, 5, 9n).subarray(0, 80),
+      ]),
       'leader-epoch-checkpoint': '0\n2\n0 0\n4 12\n',
       'partition.metadata': 'version: 0\ntopic_id: Wq3tYxk2QxWmJwHk0sZ1uA\n',
     })
@@ -45,9 +49,18 @@ describe("a broker's log directory", () => {
     partition('my-topic.v2-11', { [segment(0)]: Buffer.concat([batch(0, 1, -1n), Buffer.alloc(500)]) })
     partition('orders-2.0f3a-delete', { [segment(0)]: '' })
     partition('__cluster_metadata-0', { [segment(0)]: '' })
-    const found = [...(await readLogDirReplicas(root))].sort((a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition)
+    const found = [...(await readLogDirReplicas(root))].sort(
+      (a, b) => a.topic.localeCompare(b.topic) || a.partition - b.partition,
+    )
     const machineSince = expect.toSatisfy((since: number) => since > 0 && since <= Date.now() + 1000)
-    const none = { epoch: null, epochStart: null, writtenAt: null, producerId: null, machineSince, modifiedAt: machineSince }
+    const none = {
+      epoch: null,
+      epochStart: null,
+      writtenAt: null,
+      producerId: null,
+      machineSince,
+      modifiedAt: machineSince,
+    }
     expect(found).toEqual([
       { ...none, topic: 'my-topic.v2', partition: 11, topicId: null, end: 1, highWatermark: null, written: 3 },
       {
@@ -88,7 +101,9 @@ describe("a broker's log directory", () => {
     const one = batch(0, 1, 7n, 9)
     const small = Buffer.alloc(many * one.length, one)
     for (let at = 0; at < many; at += 1) small.writeBigInt64BE(BigInt(at), at * one.length)
-    partition('orders-0', { [segment(0)]: Buffer.concat([small, batch(many, 5, 4000n, long), batch(many + 5, 1, -1n)]) })
+    partition('orders-0', {
+      [segment(0)]: Buffer.concat([small, batch(many, 5, 4000n, long), batch(many + 5, 1, -1n)]),
+    })
     expect(await readLogDirReplicas(root)).toMatchObject([{ end: many + 6, producerId: 4000n }])
   }, 5_000)
 

@@ -1,6 +1,11 @@
 // The state of a container's data folders. A host folder that is missing or empty may be a disk that is not mounted.
 import { describe, expect, it } from 'vitest'
-import { classifyDataFolders, type DataFolder, type DirectoryReader, readDataFolder } from '../../../../src/adapters/nodes/data-folders.ts'
+import {
+  classifyDataFolders,
+  type DataFolder,
+  type DirectoryReader,
+  readDataFolder,
+} from '../../../../src/adapters/nodes/data-folders.ts'
 import { parseNodeEnvironment } from '../../../../src/adapters/nodes/environment.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
 import type { NodeRole } from '../../../../src/model/node.ts'
@@ -13,7 +18,9 @@ const shelf = (files: Readonly<Record<string, string>>): DirectoryReader => ({
   text: async (path) => files[path] ?? null,
   names: async (path) => {
     const inside = Object.keys(files).filter((file) => file.startsWith(`${path}/`))
-    return inside.length === 0 && files[path] === undefined ? null : [...new Set(inside.map((file) => file.slice(path.length + 1).split('/')[0] ?? ''))]
+    return inside.length === 0 && files[path] === undefined
+      ? null
+      : [...new Set(inside.map((file) => file.slice(path.length + 1).split('/')[0] ?? ''))]
   },
   space: async () => ({ usable: unknown('not asked', 'test'), total: unknown('not asked', 'test') }),
 })
@@ -26,7 +33,9 @@ const statesOf = async (
   env: readonly string[] = [],
 ) => {
   const of = { name: 'kafka-1', roles, env: parseNodeEnvironment(env) }
-  const read = await Promise.all(paths.map((path) => readDataFolder(Promise.resolve(shelf(files)), of, { path, own }, AbortSignal.timeout(1000))))
+  const read = await Promise.all(
+    paths.map((path) => readDataFolder(Promise.resolve(shelf(files)), of, { path, own }, AbortSignal.timeout(1000))),
+  )
   return classifyDataFolders(of, read).map(({ state }) => (state.known ? state.value : state.why))
 }
 
@@ -59,11 +68,25 @@ describe('the data folder of a ZooKeeper', () => {
 })
 
 describe('the data folders of a node that lost one of its volumes', () => {
-  const lost: DataFolder = { path: '/b', state: known('gone', 'docker volume inspect'), clusterId: known(null, 'docker volume inspect'), id: null }
+  const lost: DataFolder = {
+    path: '/b',
+    state: known('gone', 'docker volume inspect'),
+    clusterId: known(null, 'docker volume inspect'),
+    id: null,
+  }
   const unseen: DataFolder = { ...lost, state: unknown('no container has it mounted', 'docker volume inspect') }
-  const statesBeside = async (roles: readonly NodeRole[], other: DataFolder, files: Readonly<Record<string, string>>) => {
+  const statesBeside = async (
+    roles: readonly NodeRole[],
+    other: DataFolder,
+    files: Readonly<Record<string, string>>,
+  ) => {
     const of = { name: 'kafka-1', roles, env: parseNodeEnvironment([]) }
-    const read = await readDataFolder(Promise.resolve(shelf(files)), of, { path: '/a', own: true }, AbortSignal.timeout(1000))
+    const read = await readDataFolder(
+      Promise.resolve(shelf(files)),
+      of,
+      { path: '/a', own: true },
+      AbortSignal.timeout(1000),
+    )
     return classifyDataFolders(of, [read, other]).map(({ state }) => (state.known ? state.value : state.why))
   }
   it('still have a state', async () => {
@@ -76,9 +99,14 @@ describe('the data folders of a node that lost one of its volumes', () => {
 describe('the data folders of a controller', () => {
   const files = { '/d/meta.properties': META, '/m/meta.properties': META, '/m/__cluster_metadata-0/0.log': '' }
   it('are intact if metadata.log.dir has its log', async () => {
-    expect(await statesOf(['controller'], true, ['/d', '/m'], files, ['KAFKA_METADATA_LOG_DIR=/m'])).toEqual(['intact', 'intact'])
+    expect(await statesOf(['controller'], true, ['/d', '/m'], files, ['KAFKA_METADATA_LOG_DIR=/m'])).toEqual([
+      'intact',
+      'intact',
+    ])
   })
   it('are blank if the first of log.dirs has no log', async () => {
-    expect(await statesOf(['controller'], true, ['/d', '/m'], { '/d/meta.properties': META, '/m/meta.properties': META })).toEqual(['blank', 'blank'])
+    expect(
+      await statesOf(['controller'], true, ['/d', '/m'], { '/d/meta.properties': META, '/m/meta.properties': META }),
+    ).toEqual(['blank', 'blank'])
   })
 })

@@ -19,6 +19,8 @@ it.each<readonly [string, number | null]>([
   ['2min', 120_000],
   ['500ms', 500],
   ['infinity', null],
-])('reads %s as systemd prints it', (text, length) => expect(parseSystemdTimespan(text)).toMatchObject({ known: true, value: length }))
+])('reads %s as systemd prints it', (text, length) =>
+  expect(parseSystemdTimespan(text)).toMatchObject({ known: true, value: length }),
+)
 
 it.each(['', 'a while'])('does not guess what %j means', (text) => expect(parseSystemdTimespan(text).known).toBe(false))

@@ -15,9 +15,11 @@ const BROKER = {
   KAFKA_ADVERTISED_LISTENERS: 'PLAINTEXT_HOST://localhost:9093,PLAINTEXT://kafka-2:29092',
   KAFKA_INTER_BROKER_LISTENER_NAME: 'PLAINTEXT',
 }
-const env = (variables: Readonly<Record<string, string>>) => parseNodeEnvironment(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
+const env = (variables: Readonly<Record<string, string>>) =>
+  parseNodeEnvironment(Object.entries(variables).map(([key, value]) => `${key}=${value}`))
 const roles = (variables: Readonly<Record<string, string>>) => detectNodeRoles(env(variables))
-const addresses = (variables: Readonly<Record<string, string>>, service: string) => listNodeAddresses(env(variables), roles(variables), service)
+const addresses = (variables: Readonly<Record<string, string>>, service: string) =>
+  listNodeAddresses(env(variables), roles(variables), service)
 
 describe('what the environment of a container says', () => {
   it('keeps an = inside a value', () => {
@@ -65,15 +67,24 @@ describe('what the environment of a container says', () => {
       KAFKA_LISTENERS: 'CONTROLLER://:9093,INSIDE://:9092',
     }
     expect(addresses(combined, 'broker')).toEqual(['broker:9092'])
-    expect(addresses({ ...combined, KAFKA_PROCESS_ROLES: 'controller', KAFKA_LISTENERS: 'CONTROLLER://:9093' }, 'controller-1')).toEqual(['controller-1:9093'])
-    expect(addresses({ ...BROKER, KAFKA_ADVERTISED_LISTENERS: 'PLAINTEXT://[fd00::2]:29092' }, 'kafka-2')).toEqual(['[fd00::2]:29092'])
+    expect(
+      addresses(
+        { ...combined, KAFKA_PROCESS_ROLES: 'controller', KAFKA_LISTENERS: 'CONTROLLER://:9093' },
+        'controller-1',
+      ),
+    ).toEqual(['controller-1:9093'])
+    expect(addresses({ ...BROKER, KAFKA_ADVERTISED_LISTENERS: 'PLAINTEXT://[fd00::2]:29092' }, 'kafka-2')).toEqual([
+      '[fd00::2]:29092',
+    ])
     expect(addresses({ ZOOKEEPER_CLIENT_PORT: '12181' }, 'zookeeper-1')).toEqual(['zookeeper-1:12181'])
   })
 
   it('finds data in the configured folders, otherwise in the usual ones of the images', () => {
     expect(listNodeDataPaths(env({ ...BROKER, KAFKA_LOG_DIRS: '/a, /b' }), ['broker']).configured).toEqual(['/a', '/b'])
     expect(listNodeDataPaths(env(BROKER), ['broker']).defaults).toContain('/var/lib/kafka/data')
-    expect(listNodeDataPaths(env({ ZOO_DATA_DIR: '/data', ZOO_DATA_LOG_DIR: '/datalog' }), ['zookeeper']).configured).toEqual(['/data', '/datalog'])
+    expect(
+      listNodeDataPaths(env({ ZOO_DATA_DIR: '/data', ZOO_DATA_LOG_DIR: '/datalog' }), ['zookeeper']).configured,
+    ).toEqual(['/data', '/datalog'])
     expect(listNodeDataPaths(env({}), ['service'])).toEqual({ said: [], usual: [] })
   })
 })

@@ -25,7 +25,11 @@ const server = createServer((request, response) => {
   const chunks: Buffer[] = []
   request.on('data', (chunk: Buffer) => chunks.push(chunk))
   request.on('end', () => {
-    heard.push({ path: request.url ?? '', headers: request.headers, json: JSON.parse(Buffer.concat(chunks).toString('utf8')) })
+    heard.push({
+      path: request.url ?? '',
+      headers: request.headers,
+      json: JSON.parse(Buffer.concat(chunks).toString('utf8')),
+    })
     response.writeHead(status, headers).end(status === 202 ? accepted : 'no such key')
   })
 })
@@ -67,11 +71,19 @@ const page: PageMessage = {
 const resolving: PageMessage = { ...page, cause: 'over', outcome: 'recovered', alert: null, resolves: ['kdr-abc123-2'] }
 
 const send = (channel: NotifierChannel, sent = page, limit = 5000) =>
-  openChannelNotifier({ patience: 1000, levels: [{ role: 'one', contacts: [], at: 50, channels: [channel] }] }, {}).send(0, 0, sent, AbortSignal.timeout(limit))
+  openChannelNotifier(
+    { patience: 1000, levels: [{ role: 'one', contacts: [], at: 50, channels: [channel] }] },
+    {},
+  ).send(0, 0, sent, AbortSignal.timeout(limit))
 
 it('sends Slack text, with its own markup escaped', async () => {
   await send({ kind: 'slack', url: () => `${url}/services/T0/B0/secret` })
-  expect(heard).toMatchObject([{ path: '/services/T0/B0/secret', json: { text: expect.stringContaining('on &lt;prod&gt; &amp; more has used 80 %') } }])
+  expect(heard).toMatchObject([
+    {
+      path: '/services/T0/B0/secret',
+      json: { text: expect.stringContaining('on &lt;prod&gt; &amp; more has used 80 %') },
+    },
+  ])
 })
 
 it('opens a PagerDuty alert by the key of the call, and resolves it', async () => {
@@ -80,7 +92,12 @@ it('opens a PagerDuty alert by the key of the call, and resolves it', async () =
   expect(heard).toMatchObject([
     {
       path: '/v2/enqueue',
-      json: { routing_key: 'R0UTE', event_action: 'trigger', dedup_key: page.alert, payload: { source: 'prod', severity: 'error' } },
+      json: {
+        routing_key: 'R0UTE',
+        event_action: 'trigger',
+        dedup_key: page.alert,
+        payload: { source: 'prod', severity: 'error' },
+      },
     },
     { path: '/v2/enqueue', json: { event_action: 'resolve', dedup_key: page.alert } },
   ])
@@ -89,7 +106,11 @@ it('opens a PagerDuty alert by the key of the call, and resolves it', async () =
 it('opens and closes an Opsgenie alert', async () => {
   await send({ kind: 'opsgenie', url, key: () => 'G3NIE' })
   await send({ kind: 'opsgenie', url, key: () => 'G3NIE' }, resolving)
-  expect(heard[0]).toMatchObject({ path: '/v2/alerts', headers: { authorization: 'GenieKey G3NIE' }, json: { alias: page.alert, priority: 'P2' } })
+  expect(heard[0]).toMatchObject({
+    path: '/v2/alerts',
+    headers: { authorization: 'GenieKey G3NIE' },
+    json: { alias: page.alert, priority: 'P2' },
+  })
   expect(heard[1]?.path).toBe(`/v2/alerts/${page.alert}/close?identifierType=alias`)
 })
 
@@ -100,11 +121,15 @@ it('gives a webhook the documented JSON', async () => {
 
 it('says why a message did not arrive, without the secret part of the address', async () => {
   status = 500
-  const refused = await send({ kind: 'slack', url: () => `${url}/services/secret` }).catch((error: unknown) => String(error))
+  const refused = await send({ kind: 'slack', url: () => `${url}/services/secret` }).catch((error: unknown) =>
+    String(error),
+  )
   expect(refused).toContain('answered 500: no such key')
   expect(refused).not.toContain('secret')
   const closed = await findClosedAddress()
-  await expect(send({ kind: 'webhook', url: () => `http://${closed}/secret` })).rejects.toThrow(/^127\.0\.0\.1:\d+ cannot be reached: .*ECONNREFUSED/)
+  await expect(send({ kind: 'webhook', url: () => `http://${closed}/secret` })).rejects.toThrow(
+    /^127\.0\.0\.1:\d+ cannot be reached: .*ECONNREFUSED/,
+  )
 })
 
 const errorOf = (channel: NotifierChannel): Promise<unknown> => send(channel).catch((error: unknown) => error)
@@ -155,8 +180,12 @@ const program = (name: string, text: string): string => {
 it('gives a command the JSON on its standard input, and reports its last words', async () => {
   await send({ kind: 'command', command: [program('page', 'cat > "$1"'), path.join(folder, 'got.json')] })
   expect(JSON.parse(readFileSync(path.join(folder, 'got.json'), 'utf8'))).toEqual(page)
-  await expect(send({ kind: 'command', command: [program('refuses', 'echo "no carrier" >&2; exit 3')] })).rejects.toThrow('it ended with 3: no carrier')
-  await expect(send({ kind: 'command', command: [path.join(folder, 'none')] })).rejects.toThrow('there is no such program')
+  await expect(
+    send({ kind: 'command', command: [program('refuses', 'echo "no carrier" >&2; exit 3')] }),
+  ).rejects.toThrow('it ended with 3: no carrier')
+  await expect(send({ kind: 'command', command: [path.join(folder, 'none')] })).rejects.toThrow(
+    'there is no such program',
+  )
 })
 
 it('retries a command only if it asks for that', async () => {
@@ -169,7 +198,10 @@ it('sends mail through sendmail, with one subject line whatever the cluster is c
   const before = process.env['PATH']
   process.env['PATH'] = `${folder}:${before}`
   try {
-    await send({ kind: 'email', to: ['a@example.com', 'b@example.com'] }, { ...page, cluster: 'Zürich\nBcc: c@example.com' })
+    await send(
+      { kind: 'email', to: ['a@example.com', 'b@example.com'] },
+      { ...page, cluster: 'Zürich\nBcc: c@example.com' },
+    )
   } finally {
     process.env['PATH'] = before
   }
@@ -177,7 +209,9 @@ it('sends mail through sendmail, with one subject line whatever the cluster is c
   const [head = '', body = ''] = readFileSync(path.join(folder, 'mail'), 'utf8').split('\r\n\r\n')
   expect(head).toContain('To: a@example.com, b@example.com\r\n')
   expect(head).not.toMatch(/^Bcc/m)
-  const subject = [...head.matchAll(/=\?UTF-8\?B\?([^?]+)\?=/g)].map(([, word = '']) => Buffer.from(word, 'base64').toString('utf8')).join('')
+  const subject = [...head.matchAll(/=\?UTF-8\?B\?([^?]+)\?=/g)]
+    .map(([, word = '']) => Buffer.from(word, 'base64').toString('utf8'))
+    .join('')
   expect(subject).toBe('Kafka recovery: Zürich Bcc: c@example.com')
   expect(Buffer.from(body, 'base64').toString('utf8')).toContain('has used 80 % of its 10 min\nRun 20261224-031500')
 })

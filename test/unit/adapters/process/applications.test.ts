@@ -1,4 +1,5 @@
-// Applications beside a cluster of processes: kdr stops them and starts them again, and stores their count in their folders.
+// Applications beside a cluster of processes: kdr stops them and starts them again, and stores their count in their
+// folders.
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
 import { type AddressInfo, createServer } from 'node:net'
@@ -31,10 +32,16 @@ const start = () => startNodeProcess(one.node('app1'), { name: 'app1', uid: null
 
 it('applications are all services of the state file or the named ones, and always every Schema Registry', async () => {
   const { nodes } = readProcessState(one.stateFile)
-  const registry = { ...one.node('app1'), name: 'schema-registry1', roles: ['schema-registry' as const], file: join(one.folder, 'registry.properties') }
+  const registry = {
+    ...one.node('app1'),
+    name: 'schema-registry1',
+    roles: ['schema-registry' as const],
+    file: join(one.folder, 'registry.properties'),
+  }
   one.write({ nodes: [...nodes, { ...registry, argv: ['node', 'main', registry.file] }] })
   const { rebuild } = open()
-  const names = async (...named: readonly string[]) => (await rebuild.applications(named, never)).map(({ name, role }) => `${name} ${role}`)
+  const names = async (...named: readonly string[]) =>
+    (await rebuild.applications(named, never)).map(({ name, role }) => `${name} ${role}`)
   expect(await names()).toEqual(['app1 application', 'schema-registry1 schema-registry'])
   expect(await names('app1')).toEqual(await names())
   expect(await names('billing', 'kafka1')).toEqual(['schema-registry1 schema-registry'])
@@ -50,7 +57,10 @@ it('applications are stopped, and started again from the stored count', async ()
   // A later run of kdr.
   const held = await open().app()
   expect(held).toMatchObject({ replicas: 0, held: 1, ready: { value: 0 } })
-  await expect(builder.release(before, 1, never)).rejects.toMatchObject({ code: 'application-changed', exit: 'refused' })
+  await expect(builder.release(before, 1, never)).rejects.toMatchObject({
+    code: 'application-changed',
+    exit: 'refused',
+  })
   await builder.release(held, 1, never)
   expect(await app()).toMatchObject({ replicas: 1, held: null })
 })
@@ -76,7 +86,11 @@ it('applications count as wanted if they crashed, not if an operator stopped the
   expect(await app()).toMatchObject({ replicas: 0, held: 1 })
   await builder.release(await app(), 1, never)
   await builder.release(await app(), 1, never)
-  await openProcess(one.stateFile).stop({ name: 'app1', uid: (await readNodeProcess(one.node('app1')))?.uid ?? null }, { grace: 10_000 }, never)
+  await openProcess(one.stateFile).stop(
+    { name: 'app1', uid: (await readNodeProcess(one.node('app1')))?.uid ?? null },
+    { grace: 10_000 },
+    never,
+  )
   await builder.hold(await app(), never)
   expect(existsSync(join(one.node('app1').home, 'held'))).toBe(false)
   expect(await app()).toMatchObject({ replicas: 0, held: null })
@@ -104,10 +118,13 @@ it('volumes that may not be mounted are listed, each with its mount command', as
 })
 
 it('the mount command names the file system if fstab has it', () => {
-  const fstab = '# /dev/sdz /data/kafka ext4\nUUID=1 / ext4 defaults 0 1\nUUID=2 /data ext4\n/dev/sdb1\t/data/my\\040disk xfs defaults 0 2\n'
+  const fstab =
+    '# /dev/sdz /data/kafka ext4\nUUID=1 / ext4 defaults 0 1\nUUID=2 /data ext4\n/dev/sdb1\t/data/my\\040disk xfs defaults 0 2\n'
   const mounts = '/dev/sda1 / ext4 rw 0 0\n'
   expect(formatMountCommand('/data/my disk/kafka', fstab, mounts)).toBe("mount '/data/my disk'")
   expect(formatMountCommand('/data/kafka', fstab, mounts)).toBe('mount /data')
-  expect(formatMountCommand('/data/kafka', fstab, `${mounts}/dev/sdb2 /data ext4 rw 0 0\n`)).toBe('mount /dev/______ /data/kafka')
+  expect(formatMountCommand('/data/kafka', fstab, `${mounts}/dev/sdb2 /data ext4 rw 0 0\n`)).toBe(
+    'mount /dev/______ /data/kafka',
+  )
   expect(formatMountCommand('/database', fstab, mounts)).toBe('mount /dev/______ /database')
 })

@@ -3,7 +3,12 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, describe, expect, it } from 'vitest'
-import { killNodeProcess, readNodeProcess, startNodeProcess, stopNodeProcess } from '../../../../src/adapters/process/control.ts'
+import {
+  killNodeProcess,
+  readNodeProcess,
+  startNodeProcess,
+  stopNodeProcess,
+} from '../../../../src/adapters/process/control.ts'
 import { listProcessNodes } from '../../../../src/adapters/process/nodes.ts'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
 import { findNodeProcess, isNodeProcess, readProcessTable } from '../../../../src/adapters/process/process-table.ts'
@@ -51,14 +56,19 @@ describe('starting a node', () => {
   it('never starts a second process of a running node', async () => {
     const one = make()
     const uid = await start(one)
-    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: null }, never)).rejects.toMatchObject({ code: 'member-changed', exit: 'refused' })
+    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: null }, never)).rejects.toMatchObject({
+      code: 'member-changed',
+      exit: 'refused',
+    })
     const running = (await readProcessTable()).filter((row) => isNodeProcess(row, one.node))
     expect(running.map((row) => `${row.pid}@${row.start}`)).toEqual([uid])
   })
 
   it('refuses if the node has stopped since kdr looked', async () => {
     const one = make()
-    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, never)).rejects.toMatchObject({ code: 'member-changed' })
+    await expect(startNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, never)).rejects.toMatchObject({
+      code: 'member-changed',
+    })
     expect(await readNodeProcess(one.node)).toBeNull()
   })
 
@@ -83,12 +93,19 @@ describe('starting a node', () => {
 
   it('formats the disk first if it is blank, and only then', async () => {
     const one = make('willing', 'ok')
-    expect((await listProcessNodes(one.state))[0]).toMatchObject({ id: { value: 7, by: `${one.node.file}, as no meta.properties was found` } })
+    expect((await listProcessNodes(one.state))[0]).toMatchObject({
+      id: { value: 7, by: `${one.node.file}, as no meta.properties was found` },
+    })
     await start(one)
     const meta = join(one.node.dataDirs[0] ?? '', 'meta.properties')
     expect((await listProcessNodes(one.state))[0]).toMatchObject({
       id: { value: 7, by: meta },
-      volumes: [{ state: { value: 'blank', by: expect.stringContaining('formatted, without data') }, clusterId: { value: 'abc' } }],
+      volumes: [
+        {
+          state: { value: 'blank', by: expect.stringContaining('formatted, without data') },
+          clusterId: { value: 'abc' },
+        },
+      ],
     })
     await killNodeProcess(one.node, never)
     writeFileSync(meta, 'node.id=8\ncluster.id=kept\n')
@@ -143,7 +160,10 @@ describe('stopping a node', () => {
     await stopNodeProcess(one.node, { name: 'kafka1', uid }, 10_000, never)
     expect(log(one)).toContain('bye')
     expect(await readNodeProcess(one.node)).toBeNull()
-    expect(await lastExit(one)).toMatchObject({ known: true, value: { code: 143, signal: 'SIGTERM', oomKilled: false } })
+    expect(await lastExit(one)).toMatchObject({
+      known: true,
+      value: { code: 143, signal: 'SIGTERM', oomKilled: false },
+    })
   })
 
   it('sends SIGKILL after the grace period', async () => {
@@ -171,8 +191,12 @@ describe('stopping a node', () => {
   it('refuses if the process is not the one that kdr saw, and leaves it running', async () => {
     const one = make()
     const uid = await start(one)
-    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, 1000, never)).rejects.toMatchObject({ code: 'member-changed' })
-    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid: null }, 1000, never)).rejects.toMatchObject({ code: 'member-changed' })
+    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid: '1@1' }, 1000, never)).rejects.toMatchObject({
+      code: 'member-changed',
+    })
+    await expect(stopNodeProcess(one.node, { name: 'kafka1', uid: null }, 1000, never)).rejects.toMatchObject({
+      code: 'member-changed',
+    })
     expect((await readNodeProcess(one.node))?.uid).toBe(uid)
   })
 
@@ -232,7 +256,8 @@ describe('logs and exits', () => {
     const shell = (await readProcessTable()).find((row) => row.args?.[1] === join(one.node.home, 'start.sh'))
     process.kill(shell?.pid ?? 0, 'SIGKILL')
     process.kill(Number.parseInt(uid, 10), 'SIGKILL')
-    for (let tries = 0; findNodeProcess(await readProcessTable(), one.node) !== null && tries < 100; tries += 1) await sleep(20)
+    for (let tries = 0; findNodeProcess(await readProcessTable(), one.node) !== null && tries < 100; tries += 1)
+      await sleep(20)
     expect(await lastExit(one)).toMatchObject({ known: false, why: 'its exit was not recorded' })
   })
 })

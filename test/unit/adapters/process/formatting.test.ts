@@ -1,4 +1,5 @@
-// kdr formats new directories when it starts a broker. It never formats one with data, or one whose disk may not be mounted.
+// kdr formats new directories when it starts a broker. It never formats one with data, or one whose disk may not be
+// mounted.
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { afterEach, describe, expect, it } from 'vitest'

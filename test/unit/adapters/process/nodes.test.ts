@@ -26,7 +26,9 @@ describe('what prevents a start', () => {
     await once(server, 'listening')
     const { port } = server.address() as { port: number }
     writeFileSync(one.node.file, `node.id=7\nlisteners=PLAINTEXT://127.0.0.1:0,CONTROLLER://:${port}\n`)
-    expect(await waiting()).toMatchObject({ value: { reason: 'PortInUse', message: expect.stringContaining(`127.0.0.1:${port}`) } })
+    expect(await waiting()).toMatchObject({
+      value: { reason: 'PortInUse', message: expect.stringContaining(`127.0.0.1:${port}`) },
+    })
     server.close()
     await once(server, 'close')
     expect(await waiting()).toMatchObject({ value: null })
@@ -39,7 +41,9 @@ describe('what prevents a start', () => {
       `import fcntl,time; f=open(${JSON.stringify(file)},"w"); fcntl.lockf(f,fcntl.LOCK_EX); print("held",flush=True); time.sleep(60)`,
     ])
     await once(holder.stdout, 'data')
-    expect(await waiting()).toMatchObject({ value: { reason: 'DirectoryInUse', message: expect.stringContaining(`process ${holder.pid}`) } })
+    expect(await waiting()).toMatchObject({
+      value: { reason: 'DirectoryInUse', message: expect.stringContaining(`process ${holder.pid}`) },
+    })
     holder.kill()
     await once(holder, 'close')
     expect(await waiting()).toMatchObject({ value: null })

@@ -1,6 +1,12 @@
 import { spawnSync } from 'node:child_process'
 import { describe, expect, it } from 'vitest'
-import { findNodeProcess, isNodeProcess, type ProcessTableRow, parsePsLine, readProcessTable } from '../../../../src/adapters/process/process-table.ts'
+import {
+  findNodeProcess,
+  isNodeProcess,
+  type ProcessTableRow,
+  parsePsLine,
+  readProcessTable,
+} from '../../../../src/adapters/process/process-table.ts'
 import type { ProcessNode } from '../../../../src/adapters/process/state-file.ts'
 
 const FILE = '/labs/a/kafka1/node.properties'
@@ -50,7 +56,13 @@ describe('finding the process of a node', () => {
   })
 
   it('identifies a process by its id and start time', () => {
-    expect(findNodeProcess([row(OURS)], NODE)).toEqual({ pid: 42, uid: '42@1000', startedAt: 5000, paused: false, shell: false })
+    expect(findNodeProcess([row(OURS)], NODE)).toEqual({
+      pid: 42,
+      uid: '42@1000',
+      startedAt: 5000,
+      paused: false,
+      shell: false,
+    })
     expect(findNodeProcess([row(OURS, { state: 'T' })], NODE)?.paused).toBe(true)
     expect(findNodeProcess([], NODE)).toBeNull()
   })
@@ -71,7 +83,10 @@ describe('the process table', () => {
   })
 
   it('agrees with ps, which kdr uses on systems without /proc', async () => {
-    const { stdout } = spawnSync('ps', ['-axo', 'pid=,lstart=,state=,command='], { encoding: 'utf8', env: { PATH: process.env.PATH, LC_ALL: 'C' } })
+    const { stdout } = spawnSync('ps', ['-axo', 'pid=,lstart=,state=,command='], {
+      encoding: 'utf8',
+      env: { PATH: process.env.PATH, LC_ALL: 'C' },
+    })
     const line = stdout.split('\n').find((each) => Number.parseInt(each, 10) === process.pid) ?? ''
     const [ps, own] = [parsePsLine(line), (await readProcessTable()).find((each) => each.pid === process.pid)]
     expect(ps?.command.split(' ')[0]).toBe(own?.command.split(' ')[0])
@@ -79,7 +94,9 @@ describe('the process table', () => {
   })
 
   it('reads the output of ps', () => {
-    expect(parsePsLine('  501 Sun Nov 22 17:20:10 2026     Ss+  /usr/bin/java -cp x kafka.Kafka /a b/node.properties')).toEqual({
+    expect(
+      parsePsLine('  501 Sun Nov 22 17:20:10 2026     Ss+  /usr/bin/java -cp x kafka.Kafka /a b/node.properties'),
+    ).toEqual({
       pid: 501,
       start: `${Date.parse('Sun Nov 22 17:20:10 2026') / 1000}s`,
       startedAt: Date.parse('Sun Nov 22 17:20:10 2026'),

@@ -18,11 +18,14 @@ afterEach(() => one.remove())
 const open = () => {
   const { rebuild, builder } = openProcess(one.stateFile)
   if (rebuild === null || builder === null) throw new Error('a cluster of processes can be built again')
-  const deploy = async (told: Partial<DeployRequest> = {}) => builder.deploy([], { ...(await rebuild.plan([], never)), ...told }, never)
+  const deploy = async (told: Partial<DeployRequest> = {}) =>
+    builder.deploy([], { ...(await rebuild.plan([], never)), ...told }, never)
   return { rebuild, builder, deploy }
 }
-const clusterId = (name: string) => parseServerProperties(readFileSync(join(one.data(name), 'meta.properties'), 'utf8')).get('cluster.id')
-const running = async (...names: readonly string[]) => Promise.all(names.map(async (name) => (await readNodeProcess(one.node(name))) !== null))
+const clusterId = (name: string) =>
+  parseServerProperties(readFileSync(join(one.data(name), 'meta.properties'), 'utf8')).get('cluster.id')
+const running = async (...names: readonly string[]) =>
+  Promise.all(names.map(async (name) => (await readNodeProcess(one.node(name))) !== null))
 const put = (name: string, files: Readonly<Record<string, string>>) => {
   for (const [file, text] of Object.entries(files)) {
     mkdirSync(join(one.data(name), file, '..'), { recursive: true })
@@ -88,7 +91,11 @@ describe('with KRaft', () => {
     one = createClusterFixture('kraft')
     one.write(change)
     put('kafka2', { 'meta.properties': 'cluster.id=old\n', 'orders-0/00000000000000000000.log': 'x' })
-    await expect(open().deploy()).rejects.toMatchObject({ code: 'old-data', exit: 'refused', message: expect.stringContaining(one.data('kafka2')) })
+    await expect(open().deploy()).rejects.toMatchObject({
+      code: 'old-data',
+      exit: 'refused',
+      message: expect.stringContaining(one.data('kafka2')),
+    })
     expect(one.formatted()).toEqual([])
     expect(await running(...NODES)).toEqual([false, false, false, false])
   })
@@ -97,7 +104,10 @@ describe('with KRaft', () => {
     one = createClusterFixture('kraft')
     const { disks: _, ...state } = readProcessState(one.stateFile)
     writeFileSync(one.stateFile, JSON.stringify({ ...state, tools: '/opt/kafka/bin' }))
-    await expect(open().deploy()).rejects.toMatchObject({ code: 'old-data', message: expect.stringContaining('is its disk not mounted?') })
+    await expect(open().deploy()).rejects.toMatchObject({
+      code: 'old-data',
+      message: expect.stringContaining('is its disk not mounted?'),
+    })
   })
 
   it('accepts that the operator declares an unmounted disk lost, but not a disk with data', async () => {
@@ -115,7 +125,10 @@ describe('with KRaft', () => {
       hint: expect.stringContaining(`--gone ${shellQuote(lost[0] ?? '')}`),
     })
     put('kafka2', { 'orders-0/00000000000000000000.log': 'x' })
-    await expect(open().deploy({ lost })).rejects.toMatchObject({ code: 'old-data', message: expect.stringContaining(one.data('kafka2')) })
+    await expect(open().deploy({ lost })).rejects.toMatchObject({
+      code: 'old-data',
+      message: expect.stringContaining(one.data('kafka2')),
+    })
     expect(one.formatted()).toEqual([])
     rmSync(one.data('kafka2'), { recursive: true })
     await open().deploy({ lost })
@@ -128,16 +141,26 @@ describe('with KRaft', () => {
     one = createClusterFixture('kraft')
     put('kafka1', { 'meta.properties': 'cluster.id=old\n' })
     await startNodeProcess(one.node('kafka1'), { name: 'kafka1', uid: null }, never, null)
-    for (let tries = 0; !existsSync(join(one.data('kafka1'), '__cluster_metadata-0', 'quorum-state')) && tries < 200; tries += 1) await sleep(50)
+    for (
+      let tries = 0;
+      !existsSync(join(one.data('kafka1'), '__cluster_metadata-0', 'quorum-state')) && tries < 200;
+      tries += 1
+    )
+      await sleep(50)
     rmSync(one.data('kafka1'), { recursive: true })
-    await expect(open().deploy()).rejects.toMatchObject({ code: 'still-running', exit: 'refused', hint: expect.stringContaining('pkill -TERM') })
+    await expect(open().deploy()).rejects.toMatchObject({
+      code: 'still-running',
+      exit: 'refused',
+      hint: expect.stringContaining('pkill -TERM'),
+    })
     await killNodeProcess(one.node('kafka1'), never)
     await open().deploy()
   })
 
   it('only starts the nodes if every disk still has its data', async () => {
     one = createClusterFixture('kraft')
-    for (const name of NODES) put(name, { 'meta.properties': 'cluster.id=old\n', '__cluster_metadata-0/quorum-state': '{"leaderId":1}' })
+    for (const name of NODES)
+      put(name, { 'meta.properties': 'cluster.id=old\n', '__cluster_metadata-0/quorum-state': '{"leaderId":1}' })
     await open().deploy()
     expect(one.formatted()).toEqual([])
     expect(NODES.map(clusterId)).toEqual(['old', 'old', 'old', 'old'])
@@ -184,7 +207,10 @@ describe('a rebuild', () => {
     const properties = readFileSync(file, 'utf8')
     writeFileSync(file, `${properties}fails=yes\n`)
     const registered = async () => existsSync(join(one.data('kafka1'), 'meta.properties'))
-    await expect(open().deploy({ registered })).rejects.toMatchObject({ code: 'start-failed', message: expect.stringContaining('Address already in use') })
+    await expect(open().deploy({ registered })).rejects.toMatchObject({
+      code: 'start-failed',
+      message: expect.stringContaining('Address already in use'),
+    })
     expect(readProcessState(one.stateFile).rebuilding).toBeDefined()
     writeFileSync(file, properties)
     expect(await open().rebuild.plan([], never)).toMatchObject({ begun: true })
@@ -198,7 +224,9 @@ describe('a rebuild', () => {
     const stopped = async () => Promise.reject(new Error('stopped'))
     await expect(open().deploy({ registered: stopped })).rejects.toThrow('stopped')
     expect(await running('kafka1', 'kafka2')).toEqual([true, true])
-    expect((await open().rebuild.plan([], never)).changes).toMatchObject([{ what: expect.stringContaining('every broker is registered') }])
+    expect((await open().rebuild.plan([], never)).changes).toMatchObject([
+      { what: expect.stringContaining('every broker is registered') },
+    ])
     await open().deploy({ registered: async () => true })
     expect((await open().rebuild.plan([], never)).changes).toEqual([])
   })
@@ -211,10 +239,17 @@ describe('the deployment', () => {
     const plan = await rebuild.plan([], never)
     expect(await rebuild.plan([one.stateFile], never)).toEqual(plan)
     expect(await rebuild.plan([one.folder], never)).toEqual(plan)
-    await expect(rebuild.plan([one.node('kafka1').file], never)).rejects.toMatchObject({ code: 'bad-deployment', exit: 'usage' })
+    await expect(rebuild.plan([one.node('kafka1').file], never)).rejects.toMatchObject({
+      code: 'bad-deployment',
+      exit: 'usage',
+    })
     await expect(rebuild.plan([join(one.folder, 'none.yaml')], never)).rejects.toMatchObject({ code: 'bad-deployment' })
     rmSync(one.node('kafka2').file)
-    await expect(rebuild.plan([], never)).rejects.toMatchObject({ code: 'no-deployment', exit: 'usage', message: expect.stringContaining('kafka2') })
+    await expect(rebuild.plan([], never)).rejects.toMatchObject({
+      code: 'no-deployment',
+      exit: 'usage',
+      message: expect.stringContaining('kafka2'),
+    })
   })
 
   it('is refused if it has changed since kdr showed it', async () => {

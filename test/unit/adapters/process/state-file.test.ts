@@ -4,7 +4,12 @@ import { type AddressInfo, createServer } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { openProcess } from '../../../../src/adapters/process/open-process.ts'
-import { hasFolderDisks, type ProcessState, readProcessState, writeProcessState } from '../../../../src/adapters/process/state-file.ts'
+import {
+  hasFolderDisks,
+  type ProcessState,
+  readProcessState,
+  writeProcessState,
+} from '../../../../src/adapters/process/state-file.ts'
 import { createProcessFixture, type ProcessFixture } from '../../../helpers/process-fixture.ts'
 import { unpackReleasedSamples } from '../../../released/release-samples.ts'
 
@@ -18,10 +23,22 @@ const node = () => one.state.nodes[0] as ProcessState['nodes'][number]
 const INVALID: readonly (readonly [string, (state: ProcessState) => unknown, RegExp])[] = [
   ['another schema', (state) => ({ ...state, schema: 'kdr/process/2' }), /schema/],
   ['no nodes', (state) => ({ ...state, nodes: [] }), /nodes/],
-  ['a relative home', (state) => ({ ...state, nodes: [{ ...node(), home: 'home' }] }), /nodes\.0\.home: must be an absolute path/],
-  ['an argv without the file', (state) => ({ ...state, nodes: [{ ...node(), argv: ['java', 'a', 'b'] }] }), /argv must hold the properties file/],
+  [
+    'a relative home',
+    (state) => ({ ...state, nodes: [{ ...node(), home: 'home' }] }),
+    /nodes\.0\.home: must be an absolute path/,
+  ],
+  [
+    'an argv without the file',
+    (state) => ({ ...state, nodes: [{ ...node(), argv: ['java', 'a', 'b'] }] }),
+    /argv must hold the properties file/,
+  ],
   ['two nodes with the same name', (state) => ({ ...state, nodes: [node(), node()] }), /two nodes have the same name/],
-  ['a listener without a port', (state) => ({ ...state, nodes: [{ ...node(), listeners: ['localhost'] }] }), /listeners\.0: must be host:port/],
+  [
+    'a listener without a port',
+    (state) => ({ ...state, nodes: [{ ...node(), listeners: ['localhost'] }] }),
+    /listeners\.0: must be host:port/,
+  ],
 ]
 
 describe('the state file', () => {
@@ -53,7 +70,9 @@ describe('the state file', () => {
     const file = join(one.folder, 'half.json')
     writeFileSync(file, readFileSync(one.stateFile, 'utf8').slice(0, 100))
     expect(() => readProcessState(file)).toThrow(expect.objectContaining({ code: 'state-file-invalid' }))
-    expect(() => readProcessState(join(one.folder, 'none.json'))).toThrow(expect.objectContaining({ code: 'state-file-unreadable', exit: 'usage' }))
+    expect(() => readProcessState(join(one.folder, 'none.json'))).toThrow(
+      expect.objectContaining({ code: 'state-file-unreadable', exit: 'usage' }),
+    )
   })
 
   it('is refused while the lab is starting', () => {
@@ -67,8 +86,14 @@ describe('the platform', () => {
   it('names its target by folder and id, and refuses unknown nodes', async () => {
     const platform = openProcess(one.stateFile)
     const signal = new AbortController().signal
-    expect(await platform.identity(signal)).toEqual({ platform: 'process', cluster: 'toy', identity: `${one.stateFile}#abc-1` })
-    await expect(platform.logs('kafka9', { tail: 1, previous: false }, signal)).rejects.toMatchObject({ code: 'no-such-member' })
+    expect(await platform.identity(signal)).toEqual({
+      platform: 'process',
+      cluster: 'toy',
+      identity: `${one.stateFile}#abc-1`,
+    })
+    await expect(platform.logs('kafka9', { tail: 1, previous: false }, signal)).rejects.toMatchObject({
+      code: 'no-such-member',
+    })
     await expect(platform.members(AbortSignal.abort())).rejects.toThrow()
     expect(await platform.events(0, signal)).toEqual([])
   })

@@ -26,31 +26,56 @@ describe('the volume of a broker', () => {
     put('meta.properties', '#\n#Sun Nov 22\nbroker.id=3\nversion=0\ncluster.id=a\\=b\n')
     put(CHECKPOINT)
     expect(await volume()).toMatchObject({ state: { value: 'intact' }, clusterId: { value: 'a=b' } })
-    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 3, by: join(data, 'meta.properties') })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({
+      value: 3,
+      by: join(data, 'meta.properties'),
+    })
   })
 
-  it.each([[[]], [['bootstrap.checkpoint', 'meta.properties.tmp']]])('with %j is blank if folders are disks, otherwise perhaps not mounted', async (names) => {
-    for (const name of names) put(name)
-    expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
-    expect(await volume()).toMatchObject({ state: { known: false, why: `${data} is empty: is its disk not mounted?` } })
-    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 7, by: expect.stringContaining('no meta.properties') })
-  })
+  it.each([[[]], [['bootstrap.checkpoint', 'meta.properties.tmp']]])(
+    'with %j is blank if folders are disks, otherwise perhaps not mounted',
+    async (names) => {
+      for (const name of names) put(name)
+      expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({
+        state: { value: 'blank' },
+        clusterId: { value: null },
+      })
+      expect(await volume()).toMatchObject({
+        state: { known: false, why: `${data} is empty: is its disk not mounted?` },
+      })
+      expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({
+        value: 7,
+        by: expect.stringContaining('no meta.properties'),
+      })
+    },
+  )
 
   it('without its directory is gone if folders are disks, otherwise perhaps not mounted', async () => {
     rmSync(data, { recursive: true })
-    expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({ state: { value: 'gone' }, usableBytes: { known: false } })
-    expect(await volume()).toMatchObject({ state: { known: false, why: `${data} is missing: is its disk not mounted?` } })
+    expect((await readProcessVolumes(one.node, true))[0]).toMatchObject({
+      state: { value: 'gone' },
+      usableBytes: { known: false },
+    })
+    expect(await volume()).toMatchObject({
+      state: { known: false, why: `${data} is missing: is its disk not mounted?` },
+    })
   })
 
   it('is unknown if it has data but no meta.properties; the broker id is then the configured one', async () => {
     mkdirSync(join(data, 'orders-0'))
-    expect(await volume()).toMatchObject({ state: { known: false, why: expect.stringContaining('orders-0') }, clusterId: { known: false } })
+    expect(await volume()).toMatchObject({
+      state: { known: false, why: expect.stringContaining('orders-0') },
+      clusterId: { known: false },
+    })
     expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 7 })
   })
 
   it('is the only place with a generated broker id', async () => {
     writeFileSync(one.node.file, 'broker.id=-1\nzookeeper.connect=localhost:2181\n')
-    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ known: false, why: expect.stringContaining('generated') })
+    expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({
+      known: false,
+      why: expect.stringContaining('generated'),
+    })
     put('meta.properties', 'broker.id=1003\n')
     expect(await readProcessNodeId(one.node, await readProcessVolumes(one.node))).toMatchObject({ value: 1003 })
   })
@@ -64,7 +89,10 @@ describe('the volume of a broker', () => {
     writeFileSync(one.node.file, `node.id=7\nlog.dirs=${data}, ${second}\nmetadata.log.dir=${third}\n`)
     const volumes = await readProcessVolumes(one.node)
     expect(volumes.map(({ path }) => path)).toEqual([data, second, third])
-    expect(await readProcessNodeId(one.node, volumes)).toMatchObject({ known: false, why: 'its directories belong to broker 7 and broker 8' })
+    expect(await readProcessNodeId(one.node, volumes)).toMatchObject({
+      known: false,
+      why: 'its directories belong to broker 7 and broker 8',
+    })
   })
 
   it('the broker id is unknown if meta.properties has none', async () => {
@@ -95,8 +123,13 @@ describe('the volume of a ZooKeeper server', () => {
 
   it('with only myid is blank if folders are disks, otherwise perhaps not mounted', async () => {
     put('myid', '2\n')
-    expect((await readProcessVolumes(zooKeeper(), true))[0]).toMatchObject({ state: { value: 'blank' }, clusterId: { value: null } })
-    expect(await volume(zooKeeper())).toMatchObject({ state: { known: false, why: `${data} is empty: is its disk not mounted?` } })
+    expect((await readProcessVolumes(zooKeeper(), true))[0]).toMatchObject({
+      state: { value: 'blank' },
+      clusterId: { value: null },
+    })
+    expect(await volume(zooKeeper())).toMatchObject({
+      state: { known: false, why: `${data} is empty: is its disk not mounted?` },
+    })
   })
 
   it('without myid, the server id is unknown', async () => {

@@ -26,13 +26,17 @@ const isInstalled = (): boolean => {
 const WEEK = 7 * 24 * 3600
 const NOW = Math.floor(Date.now() / 1000)
 /** A sample a minute: the hour around the same time of last week, and the last ten minutes. */
-const TIMES = [...Array.from({ length: 80 }, (_, at) => NOW - WEEK - 2400 + at * 60), ...Array.from({ length: 10 }, (_, at) => NOW - 600 + at * 60)]
+const TIMES = [
+  ...Array.from({ length: 80 }, (_, at) => NOW - WEEK - 2400 + at * 60),
+  ...Array.from({ length: 10 }, (_, at) => NOW - 600 + at * 60),
+]
 const isNow = (time: number) => time > NOW - 3600
 
 /** `rate`: bytes in a second, last week and now. */
 const counter = (cluster: string, rate: readonly [number, number]): readonly string[] =>
   TIMES.map(
-    (time) => `kafka_server_brokertopicmetrics_bytesin_total{cluster="${cluster}"} ${(isNow(time) ? rate[1] : rate[0]) * (time - NOW + 2 * WEEK)} ${time}`,
+    (time) =>
+      `kafka_server_brokertopicmetrics_bytesin_total{cluster="${cluster}"} ${(isNow(time) ? rate[1] : rate[0]) * (time - NOW + 2 * WEEK)} ${time}`,
   )
 const gauge = (name: string, labels: string, values: readonly [number, number]): readonly string[] =>
   TIMES.map((time) => `${name}{${labels}} ${isNow(time) ? values[1] : values[0]} ${time}`)
@@ -56,7 +60,13 @@ describe.skipIf(!isInstalled())('a real Prometheus', () => {
   beforeAll(async () => {
     writeFileSync(path.join(home, 'metrics.txt'), METRICS)
     writeFileSync(path.join(home, 'prometheus.yml'), 'global: {}\n')
-    execFileSync('promtool', ['tsdb', 'create-blocks-from', 'openmetrics', path.join(home, 'metrics.txt'), path.join(home, 'data')])
+    execFileSync('promtool', [
+      'tsdb',
+      'create-blocks-from',
+      'openmetrics',
+      path.join(home, 'metrics.txt'),
+      path.join(home, 'data'),
+    ])
     const port = await new Promise<number>((resolve) => {
       const probe = createServer().listen(0, '127.0.0.1', () => {
         const { port: free } = probe.address() as AddressInfo
@@ -64,7 +74,11 @@ describe.skipIf(!isInstalled())('a real Prometheus', () => {
       })
     })
     url = `http://127.0.0.1:${port}`
-    const flags = [`--config.file=${home}/prometheus.yml`, `--storage.tsdb.path=${home}/data`, '--storage.tsdb.retention.time=30d']
+    const flags = [
+      `--config.file=${home}/prometheus.yml`,
+      `--storage.tsdb.path=${home}/data`,
+      '--storage.tsdb.retention.time=30d',
+    ]
     server = spawn('prometheus', [...flags, `--web.listen-address=127.0.0.1:${port}`], { stdio: 'ignore' })
     for (const end = Date.now() + 60_000; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 200)))
       if (
@@ -121,7 +135,10 @@ describe('another server', () => {
 
   it('is no Prometheus', async () => {
     await expect(open(url).value('up', signal)).rejects.toMatchObject({ code: 'prometheus-odd-answer' })
-    expect(await readMetricTrends(open(url), signal)).toMatchObject({ known: false, why: expect.stringContaining('does not answer like Prometheus') })
+    expect(await readMetricTrends(open(url), signal)).toMatchObject({
+      known: false,
+      why: expect.stringContaining('does not answer like Prometheus'),
+    })
   })
 
   it('wants a login', async () => {

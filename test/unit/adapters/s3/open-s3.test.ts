@@ -14,7 +14,11 @@ beforeEach(async () => {
   server = createServer((_, response) => response.writeHead(200, { 'content-type': 'application/xml' }).end(answer))
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const address = server.address()
-  store = openS3Store({ bucket: 'backups', region: 'us-east-1', endpoint: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}` })
+  store = openS3Store({
+    bucket: 'backups',
+    region: 'us-east-1',
+    endpoint: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}`,
+  })
 })
 afterEach(async () => {
   await store.close()
@@ -32,7 +36,10 @@ const all = async () => {
 
 it('a listing without its second part is an error', async () => {
   answer = listing(true)
-  await expect(all()).rejects.toMatchObject({ code: 'store-failed', message: expect.stringContaining('sent only part of the list of s3://backups') })
+  await expect(all()).rejects.toMatchObject({
+    code: 'store-failed',
+    message: expect.stringContaining('sent only part of the list of s3://backups'),
+  })
 })
 
 it('an object without a date counts as new', async () => {

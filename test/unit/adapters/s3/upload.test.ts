@@ -1,6 +1,12 @@
 // Parts of an upload: large enough for the largest file of an archive, small enough for little memory.
 import { describe, expect, it } from 'vitest'
-import { computeMaxPartsInFlight, MAX_S3_OBJECT_BYTES, MAX_UPLOAD_PARTS, UPLOAD_PART_BYTES, UploadBufferPool } from '../../../../src/adapters/s3/upload.ts'
+import {
+  computeMaxPartsInFlight,
+  MAX_S3_OBJECT_BYTES,
+  MAX_UPLOAD_PARTS,
+  UPLOAD_PART_BYTES,
+  UploadBufferPool,
+} from '../../../../src/adapters/s3/upload.ts'
 
 const MIB = 1024 * 1024
 

@@ -26,10 +26,20 @@ const listening = async (answer: (path: URL) => readonly [number, unknown]): Pro
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-const registry = openSchemaRegistry({ dial: (host, port) => connect({ host, port }), ca: null, auth: null, timeout: 5000 })
+const registry = openSchemaRegistry({
+  dial: (host, port) => connect({ host, port }),
+  ca: null,
+  auth: null,
+  timeout: 5000,
+})
 const soon = () => AbortSignal.timeout(20_000)
 
-const versions = Array.from({ length: 2345 }, (_, at) => ({ subject: `s${at % 7}`, version: 1 + Math.floor(at / 7), id: at + 1, schema: '"string"' }))
+const versions = Array.from({ length: 2345 }, (_, at) => ({
+  subject: `s${at % 7}`,
+  version: 1 + Math.floor(at / 7),
+  id: at + 1,
+  schema: '"string"',
+}))
 
 /** Answers like newer registries: at most `most` versions a page, whatever limit was requested. */
 const pages = (most: number) => (url: URL) => {
@@ -65,15 +75,27 @@ describe('all versions of a registry', () => {
 describe('an answer', () => {
   it('with another id stops an import', async () => {
     const at = await listening(() => [200, { id: 12 }])
-    const version = { subject: 's', version: 1, id: 7, deleted: false, type: 'AVRO', schema: '"string"', references: [] }
+    const version = {
+      subject: 's',
+      version: 1,
+      id: 7,
+      deleted: false,
+      type: 'AVRO',
+      schema: '"string"',
+      references: [],
+    }
     await expect(registry.importVersion(at, version, soon())).rejects.toMatchObject({ code: 'registry-other-id' })
   })
 
   it('that is empty does not come from a registry, and a refused login has its own error', async () => {
     const at = await listening(() => [401, { error_code: 401, message: 'Unauthorized' }])
-    await expect(registry.subjects(at, { deleted: false }, soon())).rejects.toMatchObject({ code: 'registry-unauthorized' })
+    await expect(registry.subjects(at, { deleted: false }, soon())).rejects.toMatchObject({
+      code: 'registry-unauthorized',
+    })
     const page = await listening(() => [200, undefined])
-    expect(await registry.subjects(page, { deleted: false }, soon()).catch(({ code }: { code: string }) => code)).toBe('registry-failed')
+    expect(await registry.subjects(page, { deleted: false }, soon()).catch(({ code }: { code: string }) => code)).toBe(
+      'registry-failed',
+    )
   })
 
   it('is never requested by a probe for a subject that is not a canary', async () => {

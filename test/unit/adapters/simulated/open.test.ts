@@ -1,5 +1,5 @@
-// The promises of the simulation: it repeats exactly, it dies where a test wants it, it misbehaves only as told, and it knows
-// every lost record.
+// The promises of the simulation: it repeats exactly, it dies where a test wants it, it misbehaves only as told, and it
+// knows every lost record.
 import { describe, expect, it } from 'vitest'
 import { ProcessKilledError } from '../../../../src/adapters/simulated/clock.ts'
 import { createSimulation, type Simulation } from '../../../simulated/simulation.ts'
@@ -7,11 +7,16 @@ import { createSimulation, type Simulation } from '../../../simulated/simulation
 const still = new AbortController().signal
 const value = (text: string) => [{ key: null, value: Buffer.from(text) }]
 
-const startBroker = (world: Simulation, id: number) => world.write.platform.start({ name: `kafka${id}`, uid: null }, still)
+const startBroker = (world: Simulation, id: number) =>
+  world.write.platform.start({ name: `kafka${id}`, uid: null }, still)
 
 /** A background producer while a broker is killed and started again. Returns everything that happened, as text. */
 const story = async (seed: number, mode: 'zookeeper' | 'kraft'): Promise<string> => {
-  const world = createSimulation({ seed, mode, faults: { slowCatchUp: { probability: 0.3, by: 900 }, silentPing: { probability: 0.1 } } })
+  const world = createSimulation({
+    seed,
+    mode,
+    faults: { slowCatchUp: { probability: 0.3, by: 900 }, silentPing: { probability: 0.1 } },
+  })
   const seen: string[] = [world.clock.randomHex(4)]
   const note = (words: string) => seen.push(`${world.clock.monotonic()} ${words}`)
   await world.write.probe.createTopic('__kdr_ledger', [[1, 2, 3]], { 'min.insync.replicas': '2' }, still)
@@ -40,7 +45,10 @@ const story = async (seed: number, mode: 'zookeeper' | 'kraft'): Promise<string>
   }
   going = false
   await Promise.all(background)
-  seen.push(JSON.stringify(await world.ports.platform.logs('kafka1', { tail: 100, previous: false }, still)), JSON.stringify(world.world.elections))
+  seen.push(
+    JSON.stringify(await world.ports.platform.logs('kafka1', { tail: 100, previous: false }, still)),
+    JSON.stringify(world.world.elections),
+  )
   expect(world.world.lost()).toEqual([])
   expect(world.world.acknowledged().length).toBeGreaterThan(50)
   return seen.join('\n')
@@ -178,18 +186,34 @@ describe('misbehaviour', () => {
   })
 
   it('makes a broker exit again after its start', async () => {
-    const world = createSimulation({ seed: 1, mode: 'zookeeper', faults: { exitAfterStart: { times: 1, after: 8000, broker: 2 } } })
+    const world = createSimulation({
+      seed: 1,
+      mode: 'zookeeper',
+      faults: { exitAfterStart: { times: 1, after: 8000, broker: 2 } },
+    })
     await world.faults.inject('stop-broker', { broker: 2 }, still)
     await startBroker(world, 2)
     await world.clock.sleep(9000)
-    expect(world.world.members().find((member) => member.name === 'kafka2')).toMatchObject({ state: 'stopped', lastExit: { code: 1 } })
+    expect(world.world.members().find((member) => member.name === 'kafka2')).toMatchObject({
+      state: 'stopped',
+      lastExit: { code: 1 },
+    })
   })
 
   it('delays a replica that catches up, and loses one ping', async () => {
-    const world = createSimulation({ seed: 1, mode: 'kraft', partitions: 1, faults: { slowCatchUp: { probability: 1, by: 30_000 }, silentPing: { times: 1 } } })
+    const world = createSimulation({
+      seed: 1,
+      mode: 'kraft',
+      partitions: 1,
+      faults: { slowCatchUp: { probability: 1, by: 30_000 }, silentPing: { times: 1 } },
+    })
     const answers = (await world.ports.kafka.ping(world.endpoints, still)).map((ping) => ping.answer)
     expect(answers).toEqual(['silent', 'ready', 'ready'])
-    expect((await world.ports.kafka.ping(world.endpoints, still)).map((ping) => ping.answer)).toEqual(['ready', 'ready', 'ready'])
+    expect((await world.ports.kafka.ping(world.endpoints, still)).map((ping) => ping.answer)).toEqual([
+      'ready',
+      'ready',
+      'ready',
+    ])
     await world.faults.inject('stop-broker', { broker: 2 }, still)
     await startBroker(world, 2)
     await world.clock.sleep(20_000)
@@ -209,7 +233,9 @@ describe('virtual time', () => {
   })
 
   it('begins at 3 a.m.', () => {
-    expect(new Date(createSimulation({ seed: 1, mode: 'kraft' }).clock.now()).toISOString()).toBe('2026-01-15T03:00:00.000Z')
+    expect(new Date(createSimulation({ seed: 1, mode: 'kraft' }).clock.now()).toISOString()).toBe(
+      '2026-01-15T03:00:00.000Z',
+    )
   })
 
   it('has no sockets to dial', async () => {

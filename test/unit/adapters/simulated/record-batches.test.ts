@@ -23,7 +23,9 @@ const stand = async (mode: 'zookeeper' | 'kraft') => {
     const { batches } = await backup.fetchRaw(AT, 0n, { maxBytes: 1 << 20, rack: null }, never)
     return [...walkBatches(batches)].flatMap((batch) => decodeRecords(batch)).map(({ value }) => `${value}`)
   }
-  const leader = () => simulation.world.partitions().find(({ topic, index }) => topic.name === AT.topic && index === AT.partition)?.leader ?? -1
+  const leader = () =>
+    simulation.world.partitions().find(({ topic, index }) => topic.name === AT.topic && index === AT.partition)
+      ?.leader ?? -1
   return { simulation, send, read, leader, clock }
 }
 
@@ -62,11 +64,21 @@ describe.each(['zookeeper', 'kraft'] as const)('raw batches of a simulated %s cl
       operation: 'READ',
       permission: 'ALLOW',
     }
-    const rights = { acls: [acl], users: [{ user: 'a', mechanisms: [{ mechanism: 'SCRAM-SHA-512', iterations: 4096 }] }] }
-    const { ports } = createSimulation({ seed: 7, mode, rights, groups: [{ group: 'g', state: 'Stable', protocolType: 'consumer', offsets }] })
+    const rights = {
+      acls: [acl],
+      users: [{ user: 'a', mechanisms: [{ mechanism: 'SCRAM-SHA-512', iterations: 4096 }] }],
+    }
+    const { ports } = createSimulation({
+      seed: 7,
+      mode,
+      rights,
+      groups: [{ group: 'g', state: 'Stable', protocolType: 'consumer', offsets }],
+    })
     expect(await ports.backup.acls(never)).toMatchObject({ known: true, value: [acl] })
     expect(await ports.backup.scramUsers(never)).toMatchObject({ known: true, value: rights.users })
-    expect(await ports.backup.groupOffsets(null, never)).toEqual([{ group: 'g', state: 'Stable', protocolType: 'consumer', offsets }])
+    expect(await ports.backup.groupOffsets(null, never)).toEqual([
+      { group: 'g', state: 'Stable', protocolType: 'consumer', offsets },
+    ])
     expect(await ports.kafka.groups(never)).toEqual([{ id: 'g', state: 'Stable' }])
   })
 })

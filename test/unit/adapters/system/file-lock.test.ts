@@ -21,7 +21,14 @@ beforeEach(() => {
 })
 afterEach(() => fs.rmSync(root, { recursive: true }))
 
-const taking = (run: string): readonly string[] => [...FROM_SOURCE_FLAGS, '-e', TAKE, getSourceUrl('adapters/system/file-lock.ts'), root, run]
+const taking = (run: string): readonly string[] => [
+  ...FROM_SOURCE_FLAGS,
+  '-e',
+  TAKE,
+  getSourceUrl('adapters/system/file-lock.ts'),
+  root,
+  run,
+]
 /** Takes the lock in a separate process, which exits without releasing it. */
 const crashWith = (run: string): string => spawnSync(process.execPath, taking(run), { encoding: 'utf8' }).stdout.trim()
 
@@ -73,7 +80,9 @@ it('the lock is separate for each target', async () => {
 })
 
 it('the lock goes to exactly one of many processes', async () => {
-  const attempts = Array.from({ length: 6 }, (_, index) => promisify(execFile)(process.execPath, taking(`run-${index}`)))
+  const attempts = Array.from({ length: 6 }, (_, index) =>
+    promisify(execFile)(process.execPath, taking(`run-${index}`)),
+  )
   const said = (await Promise.all(attempts)).map(({ stdout }) => stdout.trim()).sort()
   expect(said).toEqual(['1', 'locked', 'locked', 'locked', 'locked', 'locked'])
   expect(fs.readdirSync(join(root, 'locks')).filter((name) => !/\.(lock|fence)$/.test(name))).toEqual([])

@@ -44,7 +44,15 @@ it('copies of a directory that was never purged have only the files that a serve
     writeFileSync(join(folder, 'version-2', `log.${at}1`), `entry ${at}`)
   }
   const { files } = await readZooKeeperCopy([folder])
-  expect(files.map(({ name }) => name)).toEqual(['log.61', 'log.71', 'log.81', 'log.91', 'snapshot.70', 'snapshot.80', 'snapshot.90'])
+  expect(files.map(({ name }) => name)).toEqual([
+    'log.61',
+    'log.71',
+    'log.81',
+    'log.91',
+    'snapshot.70',
+    'snapshot.80',
+    'snapshot.90',
+  ])
 })
 
 it('copies are refused if a snapshot is too large', async () => {
@@ -64,5 +72,8 @@ it('copies in an archive are read, and refused if the archive was cut off', asyn
   expect((await readZooKeeperCopy([path])).files.map(({ name }) => name)).toEqual(['log.1', 'snapshot.0'])
   // Cut between two files, then compressed completely.
   writeFileSync(path, gzipSync(tar.subarray(0, 1024)))
-  await expect(readZooKeeperCopy([path])).rejects.toMatchObject({ code: 'file-unreadable', message: expect.stringContaining('cut off') })
+  await expect(readZooKeeperCopy([path])).rejects.toMatchObject({
+    code: 'file-unreadable',
+    message: expect.stringContaining('cut off'),
+  })
 })

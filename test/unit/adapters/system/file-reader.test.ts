@@ -23,7 +23,10 @@ it('a byte-order mark is no text, and text in another encoding is refused', asyn
   writeFileSync(path, '\ufeff{}')
   expect(await createFileReader().read(path)).toBe('{}')
   writeFileSync(path, Buffer.from('Größe', 'latin1'))
-  await expect(createFileReader().read(path)).rejects.toMatchObject({ code: 'file-unreadable', message: expect.stringContaining('not UTF-8') })
+  await expect(createFileReader().read(path)).rejects.toMatchObject({
+    code: 'file-unreadable',
+    message: expect.stringContaining('not UTF-8'),
+  })
 })
 
 it('files of 3 GB and folders are refused at once', async () => {

@@ -1,14 +1,28 @@
-// The module that runs other programs must hide execa's defaults: callers get the bytes, the environment and the errors of Node itself.
+// The module that runs other programs must hide execa's defaults: callers get the bytes, the environment and the errors
+// of Node itself.
 import { once } from 'node:events'
 import { describe, expect, it } from 'vitest'
-import { openProgramStream, runProgram, runProgramOrThrow, startDetachedProgram, startProgram } from '../../../../src/adapters/system/programs.ts'
+import {
+  openProgramStream,
+  runProgram,
+  runProgramOrThrow,
+  startDetachedProgram,
+  startProgram,
+} from '../../../../src/adapters/system/programs.ts'
 
 const MISSING = '/nonexistent/program'
 
 describe('a program that runs to its end', () => {
   it('returns its output with the last line end, and its exit code', async () => {
     const result = await runProgram('sh', ['-c', 'cat; echo why >&2; exit 3'], { input: 'text\n' })
-    expect(result).toEqual({ code: 3, signal: null, error: null, stdout: Buffer.from('text\n'), stderr: 'why\n', overflowed: false })
+    expect(result).toEqual({
+      code: 3,
+      signal: null,
+      error: null,
+      stdout: Buffer.from('text\n'),
+      stderr: 'why\n',
+      overflowed: false,
+    })
   })
 
   it('gets only the environment that is given', async () => {
@@ -16,8 +30,13 @@ describe('a program that runs to its end', () => {
   })
 
   it('fails with the messages of Node', async () => {
-    await expect(runProgramOrThrow(MISSING, [])).rejects.toMatchObject({ code: 'ENOENT', message: `spawn ${MISSING} ENOENT` })
-    await expect(runProgramOrThrow('sh', ['-c', 'echo no >&2; false'])).rejects.toThrow('Command failed: sh -c echo no >&2; false\nno\n')
+    await expect(runProgramOrThrow(MISSING, [])).rejects.toMatchObject({
+      code: 'ENOENT',
+      message: `spawn ${MISSING} ENOENT`,
+    })
+    await expect(runProgramOrThrow('sh', ['-c', 'echo no >&2; false'])).rejects.toThrow(
+      'Command failed: sh -c echo no >&2; false\nno\n',
+    )
   })
 
   it('is killed when it writes too much, or takes too long', async () => {
@@ -26,7 +45,9 @@ describe('a program that runs to its end', () => {
   })
 
   it('returns the output so far at an abort, even if the program ignores SIGTERM', async () => {
-    const { code, stdout } = await runProgram('sh', ['-c', 'trap "" TERM; echo begun; exec sleep 4'], { signal: AbortSignal.timeout(1500) })
+    const { code, stdout } = await runProgram('sh', ['-c', 'trap "" TERM; echo begun; exec sleep 4'], {
+      signal: AbortSignal.timeout(1500),
+    })
     expect([code, String(stdout)]).toEqual([null, 'begun\n'])
   })
 })
@@ -47,7 +68,9 @@ describe('a program that keeps running', () => {
   })
 
   it('reports that it did not start', async () => {
-    const stream = openProgramStream(MISSING, [], ({ child }, own) => child.once('error', (error) => own.destroy(error)))
+    const stream = openProgramStream(MISSING, [], ({ child }, own) =>
+      child.once('error', (error) => own.destroy(error)),
+    )
     await expect(stream.toArray()).rejects.toMatchObject({ code: 'ENOENT' })
     expect(await startDetachedProgram(MISSING, [], { env: {}, cwd: '/' })).toMatchObject({ code: 'ENOENT' })
   })

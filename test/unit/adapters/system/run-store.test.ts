@@ -19,7 +19,8 @@ const mode = (path: string): string => (fs.statSync(path).mode & 0o777).toString
 it('only the owner of a run can read it', () => {
   const run = createFileRunStore(root).create('one')
   const file = run.evidence('logs/kafka1.log', 'x')
-  for (const folder of [run.path, join(run.path, 'evidence'), join(run.path, 'evidence/logs')]) expect(mode(folder)).toBe('700')
+  for (const folder of [run.path, join(run.path, 'evidence'), join(run.path, 'evidence/logs')])
+    expect(mode(folder)).toBe('700')
   for (const path of ['journal.ndjson', file]) expect(mode(join(run.path, path))).toBe('600')
 })
 

@@ -39,10 +39,19 @@ it.each([
   ['EROFS', 'is read-only'],
 ])('reports the state folder after %s, and leaves no files', async (code, words) => {
   await full(code)
-  const refused = { message: expect.stringContaining(`the state folder ${root} ${words}`), hint: expect.stringContaining('XDG_STATE_HOME=') }
-  expect(thrownBy(() => createFileRunStore(root).create('one'))).toMatchObject({ code: 'run-store-unwritable', ...refused })
+  const refused = {
+    message: expect.stringContaining(`the state folder ${root} ${words}`),
+    hint: expect.stringContaining('XDG_STATE_HOME='),
+  }
+  expect(thrownBy(() => createFileRunStore(root).create('one'))).toMatchObject({
+    code: 'run-store-unwritable',
+    ...refused,
+  })
   expect(checkStateFolderWritable(root)).toMatchObject(refused)
-  await expect(createFileLock(root).acquire(target, 'one', null)).rejects.toMatchObject({ code: 'lock-unwritable', ...refused })
+  await expect(createFileLock(root).acquire(target, 'one', null)).rejects.toMatchObject({
+    code: 'lock-unwritable',
+    ...refused,
+  })
   expect(fs.readdirSync(join(root, 'runs'))).toEqual([])
   expect(fs.readdirSync(join(root, 'locks'))).toEqual([])
   expect(fs.readdirSync(root).sort()).toEqual(['locks', 'runs'])

@@ -64,7 +64,9 @@ describe('a socket that is returned before it is connected', () => {
   })
 
   it('fails with the error of the lookup or of the connection', async () => {
-    const lost = createDeferredSocket(() => Promise.reject(Object.assign(new Error('nobody of that name'), { code: 'ECONNREFUSED' })))
+    const lost = createDeferredSocket(() =>
+      Promise.reject(Object.assign(new Error('nobody of that name'), { code: 'ECONNREFUSED' })),
+    )
     expect((await once(lost, 'error'))[0]).toMatchObject({ message: 'nobody of that name', code: 'ECONNREFUSED' })
     const port = await listen(() => {})
     server?.close()

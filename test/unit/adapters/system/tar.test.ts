@@ -16,7 +16,8 @@ beforeAll(() => {
 })
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
-const archive = (format: string): Buffer => execFileSync('tar', ['-C', folder, `--format=${format}`, '--sort=name', '-c', 'data'])
+const archive = (format: string): Buffer =>
+  execFileSync('tar', ['-C', folder, `--format=${format}`, '--sort=name', '-c', 'data'])
 
 /** Yields pieces of an odd size; `given` counts them. */
 async function* pieces(whole: Buffer, given = { count: 0 }): AsyncGenerator<Buffer> {
@@ -33,7 +34,12 @@ describe('tar', () => {
     const found: TarEntry[] = []
     for await (const entry of readTarEntries(pieces(archive(format)))) found.push(entry)
     if (long === null) mkdirSync(join(folder, 'data', `${'long-'.repeat(40)}topic-0`))
-    expect(found.map(({ name }) => name)).toEqual(['data/', 'data/a-large', ...(long === null ? [] : [long]), 'data/meta.properties'])
+    expect(found.map(({ name }) => name)).toEqual([
+      'data/',
+      'data/a-large',
+      ...(long === null ? [] : [long]),
+      'data/meta.properties',
+    ])
     expect(found[0]).toMatchObject({ folder: true, size: 0 })
     expect(found[1]).toMatchObject({ folder: false, size: 300_000 })
     // Too large to be an identity file: kdr skips its content.

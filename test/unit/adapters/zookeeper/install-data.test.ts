@@ -1,6 +1,16 @@
 // Writes a copy into the directories of a ZooKeeper server, and reads it back as the copy that an operator names.
 import { execFileSync } from 'node:child_process'
-import { chownSync, existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
+import {
+  chownSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -15,7 +25,12 @@ beforeEach(() => {
 afterEach(() => rmSync(root, { recursive: true, force: true }))
 
 const file = (name: string, content: string) => ({ name, content: Buffer.from(content) })
-const FILES = [file('acceptedEpoch', '3'), file('currentEpoch', '3'), file('log.300000001', 'logged'), file('snapshot.200000009', 'snapped')]
+const FILES = [
+  file('acceptedEpoch', '3'),
+  file('currentEpoch', '3'),
+  file('log.300000001', 'logged'),
+  file('snapshot.200000009', 'snapped'),
+]
 
 describe('a copy written to a node', () => {
   it('is complete; the old files and myid are kept', async () => {
@@ -29,7 +44,9 @@ describe('a copy written to a node', () => {
     expect(readdirSync(folder('data')).sort()).toEqual(['myid', 'version-2', 'version-2.kept-1'])
     expect(readFileSync(path.join(folder('data'), 'version-2.kept-1', 'snapshot.0'), 'utf8')).toBe('begun')
     expect(readdirSync(path.join(folder('data'), 'version-2')).sort()).toEqual(FILES.map(({ name }) => name))
-    expect(await installZkData({ data: folder('data'), log: folder('data') }, FILES)).toBe(path.join(folder('data'), 'version-2.kept-2'))
+    expect(await installZkData({ data: folder('data'), log: folder('data') }, FILES)).toBe(
+      path.join(folder('data'), 'version-2.kept-2'),
+    )
   })
 
   it('has its logs in the log directory, if the node has one', async () => {
@@ -45,7 +62,9 @@ describe('a copy written to a node', () => {
     chownSync(path.join(folder('data'), 'myid'), id, process.getgid?.() ?? 0)
     await installZkData({ data: folder('data'), log: folder('log') }, FILES)
     const placed = ['data', 'log'].flatMap((name) =>
-      ['', ...readdirSync(path.join(folder(name), 'version-2'))].map((file) => path.join(folder(name), 'version-2', file)),
+      ['', ...readdirSync(path.join(folder(name), 'version-2'))].map((file) =>
+        path.join(folder(name), 'version-2', file),
+      ),
     )
     expect(placed).toHaveLength(6)
     expect(placed.map((file) => statSync(file).uid)).toEqual(placed.map(() => id))
@@ -57,7 +76,10 @@ describe('a copy that an operator names', () => {
 
   it('reads the same from a data directory, its version-2, a tar of it, or separate data and log directories', async () => {
     await installZkData({ data: folder('data'), log: folder('data') }, FILES)
-    writeFileSync(path.join(folder('data'), 'version-2', 'log.300000001'), Buffer.concat([Buffer.from('logged'), Buffer.alloc(1 << 20)]))
+    writeFileSync(
+      path.join(folder('data'), 'version-2', 'log.300000001'),
+      Buffer.concat([Buffer.from('logged'), Buffer.alloc(1 << 20)]),
+    )
     writeFileSync(path.join(folder('data'), 'version-2', '.snapshot.ignore'), '')
     execFileSync('tar', ['-czf', folder('zk.tar.gz'), '-C', root, 'data'])
     const whole = await readZooKeeperFiles([folder('data')])
@@ -70,7 +92,9 @@ describe('a copy that an operator names', () => {
 
   it('is refused if it mixes two nodes, cannot be read, or is not a tar', async () => {
     await installZkData({ data: folder('data'), log: folder('data') }, FILES)
-    await expect(readZooKeeperFiles([folder('data'), path.join(folder('data'), 'version-2')])).rejects.toMatchObject({ code: 'bad-snapshot' })
+    await expect(readZooKeeperFiles([folder('data'), path.join(folder('data'), 'version-2')])).rejects.toMatchObject({
+      code: 'bad-snapshot',
+    })
     await expect(readZooKeeperFiles([folder('nowhere')])).rejects.toMatchObject({ code: 'file-unreadable' })
     writeFileSync(folder('plain.tar.gz'), 'not gzip')
     await expect(readZooKeeperFiles([folder('plain.tar.gz')])).rejects.toMatchObject({ code: 'file-unreadable' })

@@ -17,7 +17,9 @@ const hex = (text: string): Buffer => Buffer.from(text.replace(/\s/g, ''), 'hex'
 describe('requests, byte by byte', () => {
   it('opens a session that is not read-only', () => {
     expect(encodeConnectRequest(10_000).toString('hex')).toBe(
-      hex('0000002d 00000000 0000000000000000 00002710 0000000000000000 00000010 00000000000000000000000000000000 00').toString('hex'),
+      hex(
+        '0000002d 00000000 0000000000000000 00002710 0000000000000000 00000010 00000000000000000000000000000000 00',
+      ).toString('hex'),
     )
   })
 
@@ -34,21 +36,37 @@ describe('requests, byte by byte', () => {
 
 describe('answers, byte by byte', () => {
   it('reads a session and a refusal', () => {
-    expect(readConnectResponse(hex('00000000 00001770 0100000000000001 00000010 00000000000000000000000000000000 00'))).toEqual({
+    expect(
+      readConnectResponse(hex('00000000 00001770 0100000000000001 00000010 00000000000000000000000000000000 00')),
+    ).toEqual({
       timeout: 6000,
       session: 0x0100000000000001n,
     })
-    expect(readConnectResponse(hex('00000000 00000000 0000000000000000 00000010 00000000000000000000000000000000')).session).toBe(0n)
+    expect(
+      readConnectResponse(hex('00000000 00000000 0000000000000000 00000010 00000000000000000000000000000000')).session,
+    ).toBe(0n)
   })
 
   it('reads a header with its error', () => {
-    expect(readReplyHeader(new JuteReader(hex('00000007 0000000100000050 ffffff9b')))).toEqual({ xid: 7, zxid: 0x100000050n, error: -101 })
+    expect(readReplyHeader(new JuteReader(hex('00000007 0000000100000050 ffffff9b')))).toEqual({
+      xid: 7,
+      zxid: 0x100000050n,
+      error: -101,
+    })
   })
 
   it('reads data, its creating transaction and its version', () => {
-    const body = hex('00000002 6869 0000000100000020 0000000100000021 0000000000000001 0000000000000002 00000003 00000000')
-    expect(readGetDataResponse(new JuteReader(body))).toEqual({ data: Buffer.from('hi'), czxid: 0x100000020n, version: 3 })
-    expect(readGetDataResponse(new JuteReader(hex(`ffffffff ${'0000000000000000'.repeat(4)} 00000000`))).data).toHaveLength(0)
+    const body = hex(
+      '00000002 6869 0000000100000020 0000000100000021 0000000000000001 0000000000000002 00000003 00000000',
+    )
+    expect(readGetDataResponse(new JuteReader(body))).toEqual({
+      data: Buffer.from('hi'),
+      czxid: 0x100000020n,
+      version: 3,
+    })
+    expect(
+      readGetDataResponse(new JuteReader(hex(`ffffffff ${'0000000000000000'.repeat(4)} 00000000`))).data,
+    ).toHaveLength(0)
   })
 
   it('reads children, and an empty list of them', () => {
@@ -69,7 +87,8 @@ describe('frames', () => {
   it.each([1, 2, 3, 5, 100])('are complete even if %i bytes arrive at a time', (size) => {
     const cut = createJuteFrameSplitter()
     const bodies: string[] = []
-    for (let at = 0; at < stream.length; at += size) bodies.push(...cut(stream.subarray(at, at + size)).map((body) => body.toString('hex')))
+    for (let at = 0; at < stream.length; at += size)
+      bodies.push(...cut(stream.subarray(at, at + size)).map((body) => body.toString('hex')))
     expect(bodies).toEqual(whole)
   })
 

@@ -31,9 +31,13 @@ const nobody = async (): Promise<string> => {
   await new Promise((resolve) => server.close(resolve))
   return `127.0.0.1:${typeof address === 'object' ? address?.port : 0}`
 }
-const reader = (servers: readonly string[], timeout = 400) => openZooKeeper({ servers, timeout, dial: (host, port) => connect({ host, port }) })
+const reader = (servers: readonly string[], timeout = 400) =>
+  openZooKeeper({ servers, timeout, dial: (host, port) => connect({ host, port }) })
 
-const SESSION = Buffer.from(`00000025000000000000177001000000000000010000001000000000000000000000000000000000 00`.replace(' ', ''), 'hex')
+const SESSION = Buffer.from(
+  `00000025000000000000177001000000000000010000001000000000000000000000000000000000 00`.replace(' ', ''),
+  'hex',
+)
 const reply = (xid: number, error: number, body = ''): Buffer => {
   const bytes = Buffer.alloc(16)
   bytes.writeInt32BE(xid, 0)
@@ -63,7 +67,10 @@ const good = zooKeeper((xid, op, socket) => socket.write(reply(xid, 0, op === 4 
 
 describe('finding a server', () => {
   it('skips a closed port, a server that hangs up and one that stays silent', async () => {
-    const zk = reader([await nobody(), await serve((socket) => socket.end()), await serve(() => {}), await serve(good)], 2000)
+    const zk = reader(
+      [await nobody(), await serve((socket) => socket.end()), await serve(() => {}), await serve(good)],
+      2000,
+    )
     const before = performance.now()
     expect((await zk.get('/a', never))?.data.toString()).toBe('hi')
     expect(performance.now() - before).toBeLessThan(1500)
@@ -104,7 +111,10 @@ describe('reading', () => {
     const silent = await serve(zooKeeper(() => {}))
     const zk = reader([silent])
     const before = performance.now()
-    await expect(zk.get('/a', never)).rejects.toMatchObject({ code: 'zookeeper-unreachable', message: expect.stringContaining('no answer within') })
+    await expect(zk.get('/a', never)).rejects.toMatchObject({
+      code: 'zookeeper-unreachable',
+      message: expect.stringContaining('no answer within'),
+    })
     // Two timeouts: kdr retries once after the first lost connection.
     expect(performance.now() - before).toBeLessThan(2000)
   })
@@ -133,7 +143,8 @@ describe('reading', () => {
   })
 
   it('tells missing nodes, missing permissions and errors apart', async () => {
-    const answering = (error: number) => serve(zooKeeper((xid, op, socket) => socket.write(reply(xid, op === 9 ? 0 : error))))
+    const answering = (error: number) =>
+      serve(zooKeeper((xid, op, socket) => socket.write(reply(xid, op === 9 ? 0 : error))))
     const missing = reader([await answering(-101)])
     expect(await missing.get('/a', never)).toBeNull()
     expect(await missing.children('/a', never)).toBeNull()
@@ -174,7 +185,9 @@ it('removes the brackets of an IPv6 address: sockets do not accept them', () => 
 describe('four-letter words', () => {
   it('returns the answers, and a reason for every server without one', async () => {
     const answers = await serve((socket) => socket.once('data', (word) => socket.end(`you said ${word}`)))
-    const barred = await serve((socket) => socket.once('data', () => socket.end('mntr is not executed because it is not in the whitelist.\n')))
+    const barred = await serve((socket) =>
+      socket.once('data', () => socket.end('mntr is not executed because it is not in the whitelist.\n')),
+    )
     const [mute, closed, gone] = [await serve(() => {}), await serve((socket) => socket.end()), await nobody()]
     const zk = reader([], 300)
     const before = performance.now()
@@ -190,6 +203,8 @@ describe('four-letter words', () => {
   it('stops on an abort', async () => {
     const zk = reader([], 10_000)
     const server = await serve(() => {})
-    expect((await zk.fourLetterWord('srvr', [server], AbortSignal.timeout(50))).get(server)).toMatchObject({ known: false })
+    expect((await zk.fourLetterWord('srvr', [server], AbortSignal.timeout(50))).get(server)).toMatchObject({
+      known: false,
+    })
   })
 })

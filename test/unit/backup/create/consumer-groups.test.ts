@@ -9,13 +9,17 @@ const group = (name: string, offset: string): GroupBackup => ({
   group: name,
   state: 'Empty',
   protocolType: 'consumer',
-  offsets: [{ topic: 'orders', partition: 0, offset, leaderEpoch: -1, metadata: 'two\nlines "quoted" ü', archivedIndex: null }],
+  offsets: [
+    { topic: 'orders', partition: 0, offset, leaderEpoch: -1, metadata: 'two\nlines "quoted" ü', archivedIndex: null },
+  ],
 })
 
 it.each([[[]], [[group('a', '1')]], [[group('a\nb', '1'), { ...group('c', '2'), offsets: [] }, group('d', '3')]]])(
   'is the JSON of all of them',
   (groups: readonly GroupBackup[]) => {
-    expect(Buffer.concat([...serializeGroupBackups(groups)]).toString('utf8')).toBe(`${JSON.stringify(groups, null, 1)}\n`)
+    expect(Buffer.concat([...serializeGroupBackups(groups)]).toString('utf8')).toBe(
+      `${JSON.stringify(groups, null, 1)}\n`,
+    )
   },
 )
 

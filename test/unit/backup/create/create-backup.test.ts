@@ -1,11 +1,16 @@
-// Makes complete backups in a folder and reads them back: they must have the committed records, chains must have no gaps, and a
-// stopped backup must leave no files.
+// Makes complete backups in a folder and reads them back: they must have the committed records, chains must have no
+// gaps, and a stopped backup must leave no files.
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { openDirectoryStore } from '../../../../src/adapters/directory/open-directory.ts'
-import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
+import {
+  createSeededRandom,
+  createSimClock,
+  ProcessLife,
+  VirtualTime,
+} from '../../../../src/adapters/simulated/clock.ts'
 import { createBackup } from '../../../../src/backup/create/create-backup.ts'
 import type { BackupEvent, CreateBackupOptions, CreateBackupPorts } from '../../../../src/backup/create/options.ts'
 import { openBackupChain } from '../../../../src/backup/read/chain.ts'
@@ -15,7 +20,14 @@ import { KdrError } from '../../../../src/errors.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
 import { decodeRecords } from '../../../../src/model/batches/records.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
-import { FakeCluster, makeBatch, makeCompactedBatch, makeFakePartition, makeTransactionMarker, TRANSACTIONAL_BIT } from '../../../helpers/fake-cluster.ts'
+import {
+  FakeCluster,
+  makeBatch,
+  makeCompactedBatch,
+  makeFakePartition,
+  makeTransactionMarker,
+  TRANSACTIONAL_BIT,
+} from '../../../helpers/fake-cluster.ts'
 import { makeNoise } from '../../../helpers/sample-archive.ts'
 
 const signal = new AbortController().signal
@@ -42,7 +54,11 @@ afterEach(async () => {
   fs.rmSync(folder, { recursive: true })
 })
 
-const create = async (change: Partial<CreateBackupOptions> = {}, change2: Partial<CreateBackupPorts> = {}, until = signal) => {
+const create = async (
+  change: Partial<CreateBackupOptions> = {},
+  change2: Partial<CreateBackupPorts> = {},
+  until = signal,
+) => {
   const options: CreateBackupOptions = {
     type: 'auto',
     topics: [],
@@ -105,7 +121,16 @@ describe('a full backup', () => {
     cluster.topic('_schemas', makeFakePartition(makeBatch(0, 1)))
     cluster.groups = [group('billing', 'orders', 13n), group('old', 'gone', 3n)]
     const result = await create()
-    expect(result).toMatchObject({ type: 'full', status: 'complete', topics: 2, records: 23, gaps: [], incomplete: [], forcedFull: null, parent: null })
+    expect(result).toMatchObject({
+      type: 'full',
+      status: 'complete',
+      topics: 2,
+      records: 23,
+      gaps: [],
+      incomplete: [],
+      forcedFull: null,
+      parent: null,
+    })
     expect(result.name).toBe('full_backup_20260115_030000')
     const { archive, kept, metadata } = await contentOf(result.name)
     expect(kept).toEqual({ '_schemas-0': [0], 'orders-0': range(0, 20), 'orders-1': [1, 3], 'orders-2': [] })
@@ -116,7 +141,9 @@ describe('a full backup', () => {
         group: 'billing',
         state: 'Empty',
         protocolType: 'consumer',
-        offsets: [{ topic: 'orders', partition: 0, offset: '13', leaderEpoch: -1, metadata: 'kept', archivedIndex: 13 }],
+        offsets: [
+          { topic: 'orders', partition: 0, offset: '13', leaderEpoch: -1, metadata: 'kept', archivedIndex: 13 },
+        ],
       },
     ])
     expect(metadata.topics).toMatchObject([
@@ -167,14 +194,22 @@ describe('timestamps after the latest possible date', () => {
     const nanoseconds = 1_790_000_000_000_000_001n
     cluster.topic(
       't',
-      makeFakePartition(makeBatch(0, 3, { timestamp: nanoseconds }), makeBatch(3, 4, { timestamp: 2 ** 53 }), makeBatch(4, 5, { timestamp: 1000 })),
+      makeFakePartition(
+        makeBatch(0, 3, { timestamp: nanoseconds }),
+        makeBatch(3, 4, { timestamp: 2 ** 53 }),
+        makeBatch(4, 5, { timestamp: 1000 }),
+      ),
     )
     const { name, status } = await create()
     const { archive } = await contentOf(name)
     expect({ status, latest: archive.backupManifest.max_timestamp }).toEqual({ status: 'complete', latest: 8.64e15 })
     expect(archive.manifest.partitions[0]).toMatchObject({ minTimestamp: 1000, maxTimestamp: 8.64e15 })
     expect(await verifyArchiveRecords(archive, () => {}, signal)).toMatchObject({ found: [] })
-    const { bytes, release } = await archive.segment(archive.manifest.partitions[0]!, archive.manifest.partitions[0]!.segments[0]!, signal)
+    const { bytes, release } = await archive.segment(
+      archive.manifest.partitions[0]!,
+      archive.manifest.partitions[0]!.segments[0]!,
+      signal,
+    )
     expect([...walkBatches(bytes)].flatMap(decodeRecords)[0]?.timestamp).toBe(nanoseconds)
     release()
   })
@@ -184,13 +219,18 @@ describe('memory', () => {
   const large = (from: number) => makeBatch(from, from + 1, { value: Buffer.alloc(40 << 20) })
 
   it('has only a few of the largest batches at once, even with many partitions', async () => {
-    cluster.topic('t', ...Array.from({ length: 8 }, () => makeFakePartition(large(0), large(1)))).configs = { 'max.message.bytes': '50000000' }
+    cluster.topic('t', ...Array.from({ length: 8 }, () => makeFakePartition(large(0), large(1)))).configs = {
+      'max.message.bytes': '50000000',
+    }
     expect(await create({ parallel: 8, compression: 'none' })).toMatchObject({ status: 'complete', records: 16 })
     expect(cluster.largestHeld).toBeLessThan(120 << 20)
   }, 60_000)
 
   it('does not limit small batches, even if the topic allows large ones', async () => {
-    cluster.topic('t', ...Array.from({ length: 8 }, () => makeFakePartition(makeBatch(0, 5), makeBatch(5, 9)))).configs = { 'max.message.bytes': '1000000000' }
+    cluster.topic(
+      't',
+      ...Array.from({ length: 8 }, () => makeFakePartition(makeBatch(0, 5), makeBatch(5, 9))),
+    ).configs = { 'max.message.bytes': '1000000000' }
     let [underWay, most] = [0, 0]
     cluster.onFetch = async () => {
       underWay += 1
@@ -211,19 +251,35 @@ describe('an incremental backup', () => {
     cluster.topic('new', makeFakePartition(makeBatch(0, 3)))
     cluster.groups = [group('billing', 't', 12n), group('late', 't', 3n)]
     const second = await create()
-    expect(second).toMatchObject({ type: 'incremental', parent: first.name, forcedFull: null, chain: { id: first.chain.id, sequence: 1 } })
+    expect(second).toMatchObject({
+      type: 'incremental',
+      parent: first.name,
+      forcedFull: null,
+      chain: { id: first.chain.id, sequence: 1 },
+    })
     const { kept, archive, metadata } = await contentOf(second.name)
     expect(kept).toEqual({ 't-0': range(10, 25), 'new-0': [0, 1, 2] })
-    expect(archive.manifest.partitions.find(({ topic: name }) => name === 't')).toMatchObject({ start: '10', end: '25' })
-    expect(archive.manifest.since_timestamp).toBe((await openArchive(store, first.name, null, signal)).manifest.backup_date)
-    expect(metadata.groups.flatMap(({ offsets }) => offsets.map(({ archivedIndex }) => archivedIndex))).toEqual([2, null])
+    expect(archive.manifest.partitions.find(({ topic: name }) => name === 't')).toMatchObject({
+      start: '10',
+      end: '25',
+    })
+    expect(archive.manifest.since_timestamp).toBe(
+      (await openArchive(store, first.name, null, signal)).manifest.backup_date,
+    )
+    expect(metadata.groups.flatMap(({ offsets }) => offsets.map(({ archivedIndex }) => archivedIndex))).toEqual([
+      2,
+      null,
+    ])
     const third = await create({ type: 'incremental' })
     expect(third).toMatchObject({ type: 'incremental', records: 0, parent: second.name, chain: { sequence: 2 } })
   })
 
   it('becomes a full one with a reason if there is no backup to continue', async () => {
     cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
-    expect(await create({ type: 'incremental' })).toMatchObject({ type: 'full', forcedFull: expect.stringContaining('no backup of this cluster') })
+    expect(await create({ type: 'incremental' })).toMatchObject({
+      type: 'full',
+      forcedFull: expect.stringContaining('no backup of this cluster'),
+    })
     cluster.clusterId = 'cluster-2'
     expect(await create({ type: 'auto' })).toMatchObject({ type: 'full', forcedFull: null })
     cluster.clusterId = 'cluster-1'
@@ -255,10 +311,18 @@ describe('an incremental backup', () => {
     a.partitions[0] = makeFakePartition(makeBatch(0, 10), makeBatch(10, 12))
     b.partitions[0] = makeFakePartition(makeBatch(0, 5), makeBatch(5, 6))
     const againA = await create({ topics: ['a'], type: 'incremental' })
-    expect(againA).toMatchObject({ type: 'incremental', parent: ofA.name, chain: { id: ofA.chain.id, sequence: 1 }, records: 2 })
+    expect(againA).toMatchObject({
+      type: 'incremental',
+      parent: ofA.name,
+      chain: { id: ofA.chain.id, sequence: 1 },
+      records: 2,
+    })
     const againB = await create({ topics: ['b'] })
     expect(againB).toMatchObject({ type: 'incremental', parent: ofB.name, records: 1 })
-    expect((await openBackupChain(store, againB.name, null, signal)).map(({ manifest }) => manifest.name)).toEqual([ofB.name, againB.name])
+    expect((await openBackupChain(store, againB.name, null, signal)).map(({ manifest }) => manifest.name)).toEqual([
+      ofB.name,
+      againB.name,
+    ])
     expect(notes).toEqual([])
   })
 
@@ -288,7 +352,11 @@ describe('an incremental backup', () => {
     expect(await create()).toMatchObject({ type: 'incremental', topics: 1 })
     expect(await create()).toMatchObject({ type: 'incremental', topics: 1 })
     cluster.topic('t', makeFakePartition(makeBatch(0, 4))).id = 'another'
-    expect(await create()).toMatchObject({ type: 'full', forcedFull: expect.stringContaining(`t is in ${first.name}, was then deleted`), records: 14 })
+    expect(await create()).toMatchObject({
+      type: 'full',
+      forcedFull: expect.stringContaining(`t is in ${first.name}, was then deleted`),
+      records: 14,
+    })
   })
 
   it('becomes a full one if a backup of the chain is missing', async () => {
@@ -309,7 +377,12 @@ describe('an incomplete backup', () => {
       if (topic === 'a') partition.logStart = 10n
     }
     const result = await create()
-    expect(result).toMatchObject({ status: 'complete', records: 15, gaps: [{ topic: 'a', partition: 0, from: '0', to: '10' }], incomplete: [] })
+    expect(result).toMatchObject({
+      status: 'complete',
+      records: 15,
+      gaps: [{ topic: 'a', partition: 0, from: '0', to: '10' }],
+      incomplete: [],
+    })
     expect((await openArchive(store, result.name, null, signal)).backupManifest.status).toBe('complete')
   })
 
@@ -325,7 +398,8 @@ describe('an incomplete backup', () => {
       },
       topicOverrides: async () => new Map([['t', unknown('refused as well', 'fake')]]),
       groupOffsets: async (groups: readonly string[] | null) => {
-        if (groups === null || groups.includes('lost')) throw new KdrError('lost did not answer', { code: 'groups-incomplete' })
+        if (groups === null || groups.includes('lost'))
+          throw new KdrError('lost did not answer', { code: 'groups-incomplete' })
         return cluster.groups.filter((one) => groups.includes(one.group))
       },
     }
@@ -351,7 +425,9 @@ describe('an incomplete backup', () => {
   it('says that groups may be missing if a coordinator does not answer', async () => {
     cluster.topic('t', makeFakePartition(makeBatch(0, 1)))
     cluster.groups = [group('fine', 't', 1n)]
-    const gone = new KdrError('cannot read the groups in __consumer_offsets-7: the partition has no leader', { code: 'groups-incomplete' })
+    const gone = new KdrError('cannot read the groups in __consumer_offsets-7: the partition has no leader', {
+      code: 'groups-incomplete',
+    })
     const backup = {
       ...cluster.backup,
       groupOffsets: async (groups: readonly string[] | null) => {
@@ -360,7 +436,10 @@ describe('an incomplete backup', () => {
       },
     }
     const result = await create({}, { backup })
-    expect(result).toMatchObject({ status: 'incomplete', incomplete: [expect.stringContaining('cannot read the groups in __consumer_offsets-7')] })
+    expect(result).toMatchObject({
+      status: 'incomplete',
+      incomplete: [expect.stringContaining('cannot read the groups in __consumer_offsets-7')],
+    })
     expect((await contentOf(result.name)).metadata.groups.map((one) => one.group)).toEqual(['fine'])
   })
 
@@ -373,7 +452,10 @@ describe('an incomplete backup', () => {
       if (asked === 1) throw new KdrError('the connection broke', { code: 'groups-incomplete' })
       return cluster.groups
     }
-    expect(await create({}, { backup: { ...cluster.backup, groupOffsets } })).toMatchObject({ status: 'complete', incomplete: [] })
+    expect(await create({}, { backup: { ...cluster.backup, groupOffsets } })).toMatchObject({
+      status: 'complete',
+      incomplete: [],
+    })
   })
 
   it('does not result from a single late answer of a leader', async () => {
@@ -381,9 +463,15 @@ describe('an incomplete backup', () => {
     const late = new Set(['last-stable', 'high-watermark', 'log-start'])
     const offsets: typeof cluster.kafka.offsets = async (question, rows) => {
       const answers = await cluster.kafka.offsets(question, rows)
-      return late.delete(question.ask) ? answers.map((answer) => ({ ...answer, offset: unknown('no answer within 2 s', 'ListOffsets') })) : answers
+      return late.delete(question.ask)
+        ? answers.map((answer) => ({ ...answer, offset: unknown('no answer within 2 s', 'ListOffsets') }))
+        : answers
     }
-    expect(await create({}, { kafka: { ...cluster.kafka, offsets } })).toMatchObject({ status: 'complete', incomplete: [], records: 1 })
+    expect(await create({}, { kafka: { ...cluster.kafka, offsets } })).toMatchObject({
+      status: 'complete',
+      incomplete: [],
+      records: 1,
+    })
   })
 
   it('names a topic that the cluster has but does not describe', async () => {
@@ -399,7 +487,9 @@ describe('an incomplete backup', () => {
       status: 'incomplete',
       incomplete: ['kdr could not describe dark: KAFKA_STORAGE_ERROR'],
     })
-    expect(await create({ topics: ['t'] }, { backup: { ...cluster.backup, topics } })).toMatchObject({ status: 'complete' })
+    expect(await create({ topics: ['t'] }, { backup: { ...cluster.backup, topics } })).toMatchObject({
+      status: 'complete',
+    })
   })
 
   it('names a log that was truncated meanwhile, even if it is longer now', async () => {
@@ -427,7 +517,10 @@ describe('an incomplete backup', () => {
       throw new KdrError('broker 1 is silent', { code: 'broker-silent' })
     }
     const result = await create({}, { kafka: { ...cluster.kafka, endOfEpoch } })
-    expect(result).toMatchObject({ status: 'incomplete', gaps: [{ from: '10', to: '10', why: expect.stringContaining('broker 1 is silent') }] })
+    expect(result).toMatchObject({
+      status: 'incomplete',
+      gaps: [{ from: '10', to: '10', why: expect.stringContaining('broker 1 is silent') }],
+    })
   })
 
   it('waits for the answer of a new leader', async () => {
@@ -438,25 +531,40 @@ describe('an incomplete backup', () => {
       if (asked > 5) return cluster.kafka.endOfEpoch(rows)
       return [{ topic: 't', partition: 0, endOffset: unknown('the partition has no leader', 'fake'), epoch: null }]
     }
-    expect(await create({}, { kafka: { ...cluster.kafka, endOfEpoch } })).toMatchObject({ status: 'complete', gaps: [] })
+    expect(await create({}, { kafka: { ...cluster.kafka, endOfEpoch } })).toMatchObject({
+      status: 'complete',
+      gaps: [],
+    })
   })
 
   it('does not result from a topic that was deleted after kdr had read it', async () => {
     cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
-    const endOfEpoch = async () => [{ topic: 't', partition: 0, endOffset: unknown('UNKNOWN_TOPIC_OR_PARTITION', 'fake'), epoch: null }]
-    expect(await create({}, { kafka: { ...cluster.kafka, endOfEpoch } })).toMatchObject({ status: 'complete', records: 10 })
+    const endOfEpoch = async () => [
+      { topic: 't', partition: 0, endOffset: unknown('UNKNOWN_TOPIC_OR_PARTITION', 'fake'), epoch: null },
+    ]
+    expect(await create({}, { kafka: { ...cluster.kafka, endOfEpoch } })).toMatchObject({
+      status: 'complete',
+      records: 10,
+    })
   })
 
   it('names unread records if a leader did not know the topic for a while', async () => {
     cluster.topic('t', { ...makeFakePartition(makeBatch(0, 10)), error: 'UNKNOWN_TOPIC_OR_PARTITION' })
     const result = await create()
-    expect(result).toMatchObject({ status: 'incomplete', records: 0, gaps: [{ from: '0', to: '10', why: expect.stringContaining('the topic exists') }] })
+    expect(result).toMatchObject({
+      status: 'incomplete',
+      records: 0,
+      gaps: [{ from: '0', to: '10', why: expect.stringContaining('the topic exists') }],
+    })
   })
 
   it('does not result from a topic that was deleted while kdr read it', async () => {
     cluster.topic('t', makeFakePartition(makeBatch(0, 10)))
     cluster.onFetch = () => cluster.topics.delete('t')
-    expect(await create()).toMatchObject({ status: 'complete', gaps: [{ from: '0', to: '10', why: expect.stringContaining('deleted') }] })
+    expect(await create()).toMatchObject({
+      status: 'complete',
+      gaps: [{ from: '0', to: '10', why: expect.stringContaining('deleted') }],
+    })
   })
 
   it('has no records of a topic that was recreated while kdr read it', async () => {
@@ -466,16 +574,27 @@ describe('an incomplete backup', () => {
       topic.id = 'another'
     }
     const result = await create()
-    expect(result).toMatchObject({ status: 'incomplete', records: 0, gaps: [{ from: '0', to: '10', why: expect.stringContaining('recreated') }] })
+    expect(result).toMatchObject({
+      status: 'incomplete',
+      records: 0,
+      gaps: [{ from: '0', to: '10', why: expect.stringContaining('recreated') }],
+    })
     expect((await contentOf(result.name)).metadata.groups[0]?.offsets[0]?.archivedIndex).toBe(0)
   })
 })
 
 describe('an open transaction', () => {
   const open = async (lastWrite: number, kept: readonly string[] = []) => {
-    const partition = makeFakePartition(makeBatch(0, 10), makeBatch(10, 12, { producerId: 7n, attributes: TRANSACTIONAL_BIT }), makeBatch(12, 15))
+    const partition = makeFakePartition(
+      makeBatch(0, 10),
+      makeBatch(10, 12, { producerId: 7n, attributes: TRANSACTIONAL_BIT }),
+      makeBatch(12, 15),
+    )
     partition.lastStable = 10n
-    partition.producers = known([{ producerId: 7n, producerEpoch: 0, lastTimestamp: clock.now() - lastWrite, openSince: 10n }], 'fake')
+    partition.producers = known(
+      [{ producerId: 7n, producerEpoch: 0, lastTimestamp: clock.now() - lastWrite, openSince: 10n }],
+      'fake',
+    )
     cluster.topic('t', partition)
     cluster.transactions = [{ transactionalId: 'payments', producerId: 7n, state: 'Ongoing', partitions: kept }]
     return create()
@@ -486,7 +605,17 @@ describe('an open transaction', () => {
     expect(result).toMatchObject({
       status: 'complete',
       records: 10,
-      openTransactions: [{ topic: 't', partition: 0, from: '10', to: '15', producerId: '7', transactionalId: 'payments', hanging: false }],
+      openTransactions: [
+        {
+          topic: 't',
+          partition: 0,
+          from: '10',
+          to: '15',
+          producerId: '7',
+          transactionalId: 'payments',
+          hanging: false,
+        },
+      ],
     })
     expect((await contentOf(result.name)).kept).toEqual({ 't-0': range(0, 10) })
   })
@@ -494,7 +623,9 @@ describe('an open transaction', () => {
   it('makes the backup incomplete if it hangs', async () => {
     const result = await open(3_600_000)
     expect(result).toMatchObject({ status: 'incomplete', gaps: [] })
-    expect(result.incomplete).toEqual([expect.stringMatching(/t-0: a transaction of producer 7 \(payments\).* hangs and keeps offsets 10 to 15 out/)])
+    expect(result.incomplete).toEqual([
+      expect.stringMatching(/t-0: a transaction of producer 7 \(payments\).* hangs and keeps offsets 10 to 15 out/),
+    ])
   })
 
   it('does not hang while its coordinator knows it, even without recent writes', async () => {
@@ -587,11 +718,16 @@ describe('after a backup that was killed', () => {
     fs.rmSync(sidecar)
     expect(await create()).toMatchObject({ type: 'incremental', parent: first.name })
     expect(fs.readFileSync(sidecar, 'utf8')).toBe(text)
-    expect(notes).toEqual([`${first.name} was complete but had no backup manifest, because kdr was killed: kdr has written it`])
+    expect(notes).toEqual([
+      `${first.name} was complete but had no backup manifest, because kdr was killed: kdr has written it`,
+    ])
   })
 
   it('between two parts, kdr keeps the first part, which may have the only copy of its records, and names it', async () => {
-    cluster.topic('t', ...range(0, 3).map((at) => makeFakePartition(makeBatch(0, 1, { value: makeNoise(`value ${at}`, 5000) }))))
+    cluster.topic(
+      't',
+      ...range(0, 3).map((at) => makeFakePartition(makeBatch(0, 1, { value: makeNoise(`value ${at}`, 5000) }))),
+    )
     const parts = { ...store, partLimit: 4000 }
     const { name } = await create({ parallel: 1 }, { store: parts })
     const [first = '', second = '', ...rest] = files()

@@ -1,7 +1,11 @@
 // The reasons for a full backup: every case in which an incremental one would be wrong.
 import { describe, expect, it } from 'vitest'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
-import { findFullBackupReason, type IncrementalFacts, planIncrementalReads } from '../../../../src/backup/create/incremental.ts'
+import {
+  findFullBackupReason,
+  type IncrementalFacts,
+  planIncrementalReads,
+} from '../../../../src/backup/create/incremental.ts'
 import { ARCHIVE_FORMAT, type ArchiveManifest, type PartitionBackup } from '../../../../src/backup/format/manifest.ts'
 import { known, unknown } from '../../../../src/model/known.ts'
 import { parseInstant } from '../../../../src/units.ts'
@@ -87,22 +91,43 @@ describe('whyFull', () => {
     ['there are only new records', {}, {}],
     ['there are no changes', {}, { plans: [plan({ end: 100n })], epochEnds: new Map([['t-0', known(100n, 'test')]]) }],
     ['the topic was deleted', {}, { plans: [], present: new Set() }],
-    ['another topic is new', {}, { plans: [plan(), plan({ topic: 'new', topicId: 'two' })], present: new Set(['t', 'new']) }],
-    ['the leader has changed without loss', {}, { plans: [plan({ leaderEpoch: 4 })], epochEnds: new Map([['t-0', known(100n, 'test')]]) }],
-    ['a partition was empty', { end: '0', records: 0 }, { epochEnds: new Map([['t-0', unknown('no epoch', 'test')]]), plans: [plan({ logStart: 0n })] }],
+    [
+      'another topic is new',
+      {},
+      { plans: [plan(), plan({ topic: 'new', topicId: 'two' })], present: new Set(['t', 'new']) },
+    ],
+    [
+      'the leader has changed without loss',
+      {},
+      { plans: [plan({ leaderEpoch: 4 })], epochEnds: new Map([['t-0', known(100n, 'test')]]) },
+    ],
+    [
+      'a partition was empty',
+      { end: '0', records: 0 },
+      { epochEnds: new Map([['t-0', unknown('no epoch', 'test')]]), plans: [plan({ logStart: 0n })] },
+    ],
     [
       'there are no topic ids, and the last backup has no records of it',
       { end: '0', records: 0, topicId: null },
       { plans: [plan({ topicId: null, logStart: 0n })] },
     ],
     ['a partition has no leader now', {}, { plans: [plan({ problem: 'no leader', end: 0n, logStart: 0n })] }],
-    ['the cluster has also lost the records of a gap', { gaps: [{ from: '0', to: '15', why: 'deleted by retention' }] }, {}],
+    [
+      'the cluster has also lost the records of a gap',
+      { gaps: [{ from: '0', to: '15', why: 'deleted by retention' }] },
+      {},
+    ],
     ['a gap comes from damaged batches', { gaps: [{ from: '40', to: '45', why: 'undecodable: …' }] }, {}],
     ['it is compacted, and still has its tombstones', {}, { cleaning: compacted }],
     [
       'it is compacted and has no new records',
       {},
-      { cleaning: new Map(), now: parseInstant('2027-01-01T00:00:00Z'), plans: [plan({ end: 100n })], epochEnds: new Map([['t-0', known(100n, 'test')]]) },
+      {
+        cleaning: new Map(),
+        now: parseInstant('2027-01-01T00:00:00Z'),
+        plans: [plan({ end: 100n })],
+        epochEnds: new Map([['t-0', known(100n, 'test')]]),
+      },
     ],
   ])('allows an incremental backup if %s', (_, change, seen) => {
     expect(findFullBackupReason(parentOf(before(change)), facts(seen))).toBeNull()
@@ -114,10 +139,23 @@ describe('whyFull', () => {
       'an older backup of the chain has a topic of the same name',
       /new is in full_backup_20260101_000000, was then deleted/,
       {},
-      { plans: [plan(), plan({ topic: 'new', topicId: 'two' })], former: known(new Map([['new', 'full_backup_20260101_000000']]), 'test') },
+      {
+        plans: [plan(), plan({ topic: 'new', topicId: 'two' })],
+        former: known(new Map([['new', 'full_backup_20260101_000000']]), 'test'),
+      },
     ],
-    ['kdr cannot read an older backup of the chain', /had a new topic before: damaged/, {}, { former: unknown('damaged', 'test') }],
-    ['the cluster gives topics no ids', /cannot tell whether t was deleted.*no ids/, {}, { plans: [plan({ topicId: null })] }],
+    [
+      'kdr cannot read an older backup of the chain',
+      /had a new topic before: damaged/,
+      {},
+      { former: unknown('damaged', 'test') },
+    ],
+    [
+      'the cluster gives topics no ids',
+      /cannot tell whether t was deleted.*no ids/,
+      {},
+      { plans: [plan({ topicId: null })] },
+    ],
     ['the last backup does not have its id', /cannot tell whether t was deleted.*last backup/, { topicId: null }, {}],
     ['its log ends earlier now', /truncated.*ends at 90/, {}, { plans: [plan({ end: 90n })] }],
     [
@@ -126,13 +164,28 @@ describe('whyFull', () => {
       {},
       { epochEnds: new Map([['t-0', known(90n, 'test')]]) },
     ],
-    ['the end of the epoch is unknown', /cannot tell whether t-0/, {}, { epochEnds: new Map([['t-0', unknown('no leader', 'test')]]) }],
+    [
+      'the end of the epoch is unknown',
+      /cannot tell whether t-0/,
+      {},
+      { epochEnds: new Map([['t-0', unknown('no leader', 'test')]]) },
+    ],
     ['the leader did not answer about the epoch', /cannot tell whether t-0/, {}, { epochEnds: new Map() }],
     ['it has more partitions', /2 partitions now and had 1/, {}, { plans: [plan(), plan({ partition: 1 })] }],
     ['this backup leaves it out', /this one leaves it out/, {}, { plans: [] }],
-    ['the last backup lacks records that the cluster still has', /lacks offsets 40 to 100/, { gaps: [{ from: '40', to: '100', why: 'no leader' }] }, {}],
+    [
+      'the last backup lacks records that the cluster still has',
+      /lacks offsets 40 to 100/,
+      { gaps: [{ from: '40', to: '100', why: 'no leader' }] },
+      {},
+    ],
     ['tombstones may be gone', /compacted/, {}, { cleaning: compacted, now: parseInstant('2026-01-15T04:00:00.000Z') }],
-    ['its cleanup policy is unknown', /cannot tell whether t is compacted/, {}, { cleaning: new Map([['t', unknown('refused', 'test')]]) }],
+    [
+      'its cleanup policy is unknown',
+      /cannot tell whether t is compacted/,
+      {},
+      { cleaning: new Map([['t', unknown('refused', 'test')]]) },
+    ],
   ])('requires a full backup if %s', (_, reason, change, seen) => {
     expect(findFullBackupReason(parentOf(before(change)), facts(seen))).toMatch(reason)
   })

@@ -1,6 +1,11 @@
 // Decisions of a backup without I/O: topics, rate, memory and compression.
 import { describe, expect, it } from 'vitest'
-import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
+import {
+  createSeededRandom,
+  createSimClock,
+  ProcessLife,
+  VirtualTime,
+} from '../../../../src/adapters/simulated/clock.ts'
 import { createRateLimiter, FetchMemoryLimiter } from '../../../../src/backup/create/fetcher.ts'
 import { createCompressionPolicy } from '../../../../src/backup/format/compression.ts'
 import { selectTopicsToBackUp } from '../../../../src/backup/topic-selection.ts'
@@ -9,13 +14,23 @@ const signal = new AbortController().signal
 const clockOf = () => createSimClock(new VirtualTime(), createSeededRandom(1, 'clock'), new ProcessLife(1))
 
 describe('selectTopics', () => {
-  const topics = ['orders', 'orders.eu', 'ordersXeu', 'pay', '_schemas', '__consumer_offsets', '__transaction_state', '__kdr_canary_12'].map((name) => ({
+  const topics = [
+    'orders',
+    'orders.eu',
+    'ordersXeu',
+    'pay',
+    '_schemas',
+    '__consumer_offsets',
+    '__transaction_state',
+    '__kdr_canary_12',
+  ].map((name) => ({
     name,
     id: null,
     internal: name.startsWith('__'),
     partitions: [],
   }))
-  const names = (globs: readonly string[]) => selectTopicsToBackUp(topics, globs, '_schemas').kept.map(({ name }) => name)
+  const names = (globs: readonly string[]) =>
+    selectTopicsToBackUp(topics, globs, '_schemas').kept.map(({ name }) => name)
 
   it('keeps all topics except internal ones and canaries, with the schemas topic first', () => {
     const { kept, leftOut } = selectTopicsToBackUp(topics, [], '_schemas')

@@ -1,7 +1,12 @@
-// Reads one partition: the backup must have every committed record between start and end once, and a gap with a reason for each
-// unreadable part.
+// Reads one partition: the backup must have every committed record between start and end once, and a gap with a reason
+// for each unreadable part.
 import { beforeEach, describe, expect, it } from 'vitest'
-import { createSeededRandom, createSimClock, ProcessLife, VirtualTime } from '../../../../src/adapters/simulated/clock.ts'
+import {
+  createSeededRandom,
+  createSimClock,
+  ProcessLife,
+  VirtualTime,
+} from '../../../../src/adapters/simulated/clock.ts'
 import { GroupPositionCounter } from '../../../../src/backup/create/consumer-groups.ts'
 import type { PartitionReadPlan } from '../../../../src/backup/create/end-offsets.ts'
 import { createRateLimiter, FetchMemoryLimiter, FetchSizeEstimator } from '../../../../src/backup/create/fetcher.ts'
@@ -39,7 +44,11 @@ const signal = new AbortController().signal
 
 const read = async (
   partition: FakePartition,
-  change: Partial<PartitionReadPlan> & { readonly committed?: readonly bigint[]; readonly maxBytes?: number; readonly rack?: string } = {},
+  change: Partial<PartitionReadPlan> & {
+    readonly committed?: readonly bigint[]
+    readonly maxBytes?: number
+    readonly rack?: string
+  } = {},
 ) => {
   if (!cluster.topics.has('t')) cluster.topic('t', partition)
   const { committed = [], maxBytes = 4 << 20, rack = null, ...rest } = change
@@ -89,9 +98,19 @@ const range = (from: number, to: number): number[] => Array.from({ length: to - 
 
 describe('the backup of a partition', () => {
   it('has every record, and totals from the batch headers', async () => {
-    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10), makeBatch(10, 30, { codec: 1 }), makeBatch(30, 31)))
+    const { backup, offsets } = await read(
+      makeFakePartition(makeBatch(0, 10), makeBatch(10, 30, { codec: 1 }), makeBatch(30, 31)),
+    )
     expect(offsets).toEqual(range(0, 31))
-    expect(backup).toMatchObject({ records: 31, start: '0', end: '31', minTimestamp: 1000, maxTimestamp: 1030, holes: 0, gaps: [] })
+    expect(backup).toMatchObject({
+      records: 31,
+      start: '0',
+      end: '31',
+      minTimestamp: 1000,
+      maxTimestamp: 1030,
+      holes: 0,
+      gaps: [],
+    })
     expect(backup.segments).toMatchObject([{ baseOffset: '0', lastOffset: '30', records: 31, batches: 3 }])
   })
 
@@ -102,14 +121,18 @@ describe('the backup of a partition', () => {
 
   it('has segments in order, for any size of fetches', async () => {
     const value = Buffer.alloc(1 << 20, 7)
-    const { backup, offsets } = await read(makeFakePartition(...range(0, 20).map((at) => makeBatch(at, at + 1, { value }))))
+    const { backup, offsets } = await read(
+      makeFakePartition(...range(0, 20).map((at) => makeBatch(at, at + 1, { value }))),
+    )
     expect(offsets).toEqual(range(0, 20))
     expect(backup.segments.length).toBeGreaterThan(3)
     expect(backup.segments.reduce((sum, { bytes }) => sum + bytes, 0)).toBe(backup.bytes)
   })
 
   it('has a batch that is larger than a fetch', async () => {
-    const { offsets } = await read(makeFakePartition(makeBatch(0, 1, { value: Buffer.alloc(10 << 20) }), makeBatch(1, 2)))
+    const { offsets } = await read(
+      makeFakePartition(makeBatch(0, 1, { value: Buffer.alloc(10 << 20) }), makeBatch(1, 2)),
+    )
     expect(offsets).toEqual([0, 1])
   })
 
@@ -153,13 +176,19 @@ describe('the backup of a partition', () => {
   })
 
   it('cuts batches at the start and at the end', async () => {
-    const { backup, offsets } = await read(makeFakePartition(makeBatch(0, 10, { codec: 1 }), makeBatch(10, 20, { codec: 1 })), { start: 4n, end: 17n })
+    const { backup, offsets } = await read(
+      makeFakePartition(makeBatch(0, 10, { codec: 1 }), makeBatch(10, 20, { codec: 1 })),
+      { start: 4n, end: 17n },
+    )
     expect(offsets).toEqual(range(4, 17))
     expect(backup).toMatchObject({ records: 13, holes: 0 })
   })
 
   it('cuts a batch with holes exactly', async () => {
-    const { offsets, places } = await read(makeFakePartition(makeCompactedBatch(0, 10, [1, 2, 7])), { start: 2n, committed: [0n, 2n, 3n, 8n] })
+    const { offsets, places } = await read(makeFakePartition(makeCompactedBatch(0, 10, [1, 2, 7])), {
+      start: 2n,
+      committed: [0n, 2n, 3n, 8n],
+    })
     expect(offsets).toEqual([2, 7])
     expect(places).toEqual([null, 0, 1, 2])
   })
@@ -168,7 +197,8 @@ describe('the backup of a partition', () => {
 describe('a compacted log', () => {
   const appended = (partition: FakePartition, batch: Buffer): void => {
     partition.batches = [...partition.batches, batch]
-    partition.highWatermark = partition.lastStable = BigInt(batch.readBigInt64BE(0)) + BigInt(batch.readInt32BE(23)) + 1n
+    partition.highWatermark = partition.lastStable =
+      BigInt(batch.readBigInt64BE(0)) + BigInt(batch.readInt32BE(23)) + 1n
   }
 
   it('is read to its new end, because the newer versions of deleted records are there', async () => {
@@ -182,7 +212,12 @@ describe('a compacted log', () => {
       if (fetches === 1) appended(partition, makeBatch(20, 25))
       if (fetches === 1) partition.epoch = 3
     }
-    const { backup, offsets, places } = await read(partition, { committed: [12n, 20n], maxBytes: 1, end: 20n, highWatermark: 20n })
+    const { backup, offsets, places } = await read(partition, {
+      committed: [12n, 20n],
+      maxBytes: 1,
+      end: 20n,
+      highWatermark: 20n,
+    })
     expect(offsets).toEqual([...range(0, 12), 13, 19, ...range(20, 25)])
     expect(backup).toMatchObject({ end: '25', highWatermark: '25', leaderEpoch: 3, gaps: [] })
     expect(places).toEqual([12, 14])
@@ -202,9 +237,12 @@ describe('a compacted log', () => {
   it('is incomplete if compaction is faster than kdr can read', async () => {
     const partition = makeFakePartition(makeCompactedBatch(0, 10, [1, 9]))
     cluster.topic('t', partition).configs = COMPACTED
-    cluster.onFetch = (_, offset) => appended(partition, makeCompactedBatch(Number(offset) + 10, Number(offset) + 20, [Number(offset) + 12]))
+    cluster.onFetch = (_, offset) =>
+      appended(partition, makeCompactedBatch(Number(offset) + 10, Number(offset) + 20, [Number(offset) + 12]))
     const { backup } = await read(partition, { end: 10n })
-    expect(backup.gaps).toEqual([{ from: backup.end, to: backup.end, why: expect.stringContaining('compaction is faster than kdr can read') }])
+    expect(backup.gaps).toEqual([
+      { from: backup.end, to: backup.end, why: expect.stringContaining('compaction is faster than kdr can read') },
+    ])
   })
 
   it.each([
@@ -215,13 +253,18 @@ describe('a compacted log', () => {
     ['longer, and nothing was taken from it', {}, 61_000, { batches: [makeBatch(0, 10)] }, false],
     ['longer than a cleaner pauses, where tombstones go at once', { 'delete.retention.ms': '0' }, 61_000, {}, true],
     ['shorter than that', { 'delete.retention.ms': '0' }, 2000, {}, false],
-  ])('may lack deletes if it is read %s: %o', async (_, configs, took, { age = 0, batches = [makeCompactedBatch(0, 10, [1, 9])] }: Late, missed) => {
-    const partition = makeFakePartition(...batches)
-    cluster.topic('t', partition).configs = { ...COMPACTED, 'delete.retention.ms': '60000', ...configs }
-    cluster.onFetch = () => clock.sleep(took, signal)
-    const { backup } = await read(partition, age === 0 ? {} : { since: clock.now() - age })
-    expect(backup.gaps).toEqual(missed ? [{ from: '10', to: '10', why: expect.stringContaining('deletes may be missing') }] : [])
-  })
+  ])(
+    'may lack deletes if it is read %s: %o',
+    async (_, configs, took, { age = 0, batches = [makeCompactedBatch(0, 10, [1, 9])] }: Late, missed) => {
+      const partition = makeFakePartition(...batches)
+      cluster.topic('t', partition).configs = { ...COMPACTED, 'delete.retention.ms': '60000', ...configs }
+      cluster.onFetch = () => clock.sleep(took, signal)
+      const { backup } = await read(partition, age === 0 ? {} : { since: clock.now() - age })
+      expect(backup.gaps).toEqual(
+        missed ? [{ from: '10', to: '10', why: expect.stringContaining('deletes may be missing') }] : [],
+      )
+    },
+  )
 
   it('is incomplete if kdr could not read its end', async () => {
     const partition = makeFakePartition(makeCompactedBatch(0, 10, [1, 9]))
@@ -240,7 +283,9 @@ describe('an unreadable part', () => {
     partition.highWatermark = partition.lastStable = 30n
     const { backup, offsets } = await read(partition)
     expect(offsets).toEqual(range(0, 10))
-    expect(backup.gaps).toEqual([{ from: '10', to: '30', why: 'the broker returned no records, although its log is stable to offset 30' }])
+    expect(backup.gaps).toEqual([
+      { from: '10', to: '30', why: 'the broker returned no records, although its log is stable to offset 30' },
+    ])
   })
 
   it('is no gap if the broker is only slow', async () => {
@@ -322,7 +367,14 @@ describe('an unreadable part', () => {
     bad.writeUInt8(0xff, BATCH_FIELD_OFFSET.records)
     const aborted = makeBatch(8, 10, { producerId: 5n, attributes: TRANSACTIONAL_BIT })
     const later = makeBatch(11, 13, { producerId: 5n, attributes: TRANSACTIONAL_BIT })
-    const partition = makeFakePartition(makeBatch(0, 8), aborted, resealBatch(bad), later, makeTransactionMarker(13, 5n, true), makeBatch(14, 15))
+    const partition = makeFakePartition(
+      makeBatch(0, 8),
+      aborted,
+      resealBatch(bad),
+      later,
+      makeTransactionMarker(13, 5n, true),
+      makeBatch(14, 15),
+    )
     cluster.onFetch = (_, offset) => {
       partition.aborted = offset <= 10n ? [{ producerId: 5n, firstOffset: 8n }] : []
     }

@@ -21,7 +21,8 @@ const writtenAfter = async (segments: number): Promise<readonly number[]> => {
   }
   const written = new SegmentWriter('t', 0, sink)
   const payload = makeNoise('payload', MIB)
-  for (let at = 0; at < 32; at += 1) await written.add([...walkBatches(makeRawBatch(BigInt(at), 1, payload))], { bytes: 0, release: () => undefined })
+  for (let at = 0; at < 32; at += 1)
+    await written.add([...walkBatches(makeRawBatch(BigInt(at), 1, payload))], { bytes: 0, release: () => undefined })
   await written.flush()
   return bytes.map((one) => Math.floor(one / MIB))
 }
@@ -33,7 +34,10 @@ it('segments begin with one fetch each and grow up to the limit of the reader', 
   expect(await writtenAfter(5_000_000)).toEqual([11, 11, 10])
 })
 
-/** The bytes of a segment in the manifest: one row in `entries` and one in `segments`, with a topic name of usual length. */
+/**
+ * The bytes of a segment in the manifest: one row in `entries` and one in `segments`, with a topic name of usual
+ * length.
+ */
 const ROW = 450
 const LONGEST_STRING = 512 * MIB
 

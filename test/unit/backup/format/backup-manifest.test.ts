@@ -1,6 +1,10 @@
 // Reads the backup manifest beside an archive, and rejects every other file.
 import { describe, expect, it } from 'vitest'
-import { parseBackupManifest, parseManifestFileName, toManifestFileName } from '../../../../src/backup/format/backup-manifest.ts'
+import {
+  parseBackupManifest,
+  parseManifestFileName,
+  toManifestFileName,
+} from '../../../../src/backup/format/backup-manifest.ts'
 import { makeFullManifestFile, makeIncrementalManifestFile, SAMPLE_SHA256 } from '../../../helpers/manifest-files.ts'
 
 const first = makeFullManifestFile('full_backup_20261123_031500', '2026-11-23T03:15:00.000Z')
@@ -8,7 +12,10 @@ const second = makeIncrementalManifestFile('incremental_backup_20261124_031500',
 
 const wordsFor = (change: object | string): string => {
   try {
-    parseBackupManifest(typeof change === 'string' ? change : JSON.stringify({ ...first, ...change }), 's3://b/x.manifest.json')
+    parseBackupManifest(
+      typeof change === 'string' ? change : JSON.stringify({ ...first, ...change }),
+      's3://b/x.manifest.json',
+    )
   } catch (error) {
     expect(error).toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
     return (error as Error).message
@@ -18,7 +25,8 @@ const wordsFor = (change: object | string): string => {
 
 describe('parseSidecar', () => {
   it('returns the written values, and ignores new fields of a later kdr', () => {
-    for (const sidecar of [first, second]) expect(parseBackupManifest(JSON.stringify({ ...sidecar, later: 1 }), 'x')).toEqual(sidecar)
+    for (const sidecar of [first, second])
+      expect(parseBackupManifest(JSON.stringify({ ...sidecar, later: 1 }), 'x')).toEqual(sidecar)
   })
 
   it('names the file and the fault', () => {
@@ -38,7 +46,10 @@ describe('parseSidecar', () => {
     ['a manifest outside of the archive', { manifest: { offset: 901, length: 100, bytes: 50, sha256: SAMPLE_SHA256 } }],
     ['a full backup with a parent', { chain: second.chain }],
     ['an incremental backup without a parent', { ...second, chain: { id: 'x', sequence: 1, parent: null } }],
-    ['a backup that is its own parent', { ...second, chain: { id: 'x', sequence: 1, parent: { name: second.name, sha256: SAMPLE_SHA256 } } }],
+    [
+      'a backup that is its own parent',
+      { ...second, chain: { id: 'x', sequence: 1, parent: { name: second.name, sha256: SAMPLE_SHA256 } } },
+    ],
     ['a date that is only a word', { date: 'yesterday' }],
     ['the status of a running backup', { status: 'in-progress' }],
     ['a number above 2^53', { records: 2 ** 60 }],
@@ -51,6 +62,7 @@ describe('parseSidecar', () => {
 describe('names', () => {
   it('tell a manifest file from all other files', () => {
     expect(parseManifestFileName(toManifestFileName('full_backup_1'))).toBe('full_backup_1')
-    for (const other of ['full_backup_1.tar.gz', '.manifest.json', 'manifest.json']) expect(parseManifestFileName(other)).toBeNull()
+    for (const other of ['full_backup_1.tar.gz', '.manifest.json', 'manifest.json'])
+      expect(parseManifestFileName(other)).toBeNull()
   })
 })

@@ -22,6 +22,8 @@ describe.each(['zst', 'gz'] as const)('content in %s', (codec) => {
 
   it('that is too large or damaged is rejected', async () => {
     await expect(decompressSegment(codec, packed[codec], 1000)).rejects.toThrow('larger than the 1000 bytes')
-    await expect(decompressSegment(codec, Buffer.from('nothing of the kind'), 1000)).rejects.toThrow('cannot be decompressed')
+    await expect(decompressSegment(codec, Buffer.from('nothing of the kind'), 1000)).rejects.toThrow(
+      'cannot be decompressed',
+    )
   })
 })

@@ -1,21 +1,30 @@
 // Encrypted archives: only the manifest is readable without the key, and a wrong key is not reported as damage.
 import { Decrypter, generateX25519Identity, identityToRecipient } from 'age-encryption'
 import { describe, expect, it } from 'vitest'
-import { createArchiveEncrypter, createArchiveKeyring, parseAgeIdentities } from '../../../../src/backup/format/encryption.ts'
+import {
+  createArchiveEncrypter,
+  createArchiveKeyring,
+  parseAgeIdentities,
+} from '../../../../src/backup/format/encryption.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT, SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20261123_031500'
-const openerOf = (identities: readonly string[], passphrases: readonly string[] = []) => createArchiveKeyring({ identities, passphrases })
+const openerOf = (identities: readonly string[], passphrases: readonly string[] = []) =>
+  createArchiveKeyring({ identities, passphrases })
 
 describe.each(['none', 'gzip'] as const)('an archive for recipients, with compression %s', (compression) => {
   it('opens with each of their identities and with no other', async () => {
     const keys = [await generateX25519Identity(), await generateX25519Identity()]
     const recipients = await Promise.all(keys.map((key) => identityToRecipient(key)))
     const store = createMemoryStore()
-    const { manifest, sidecar } = await writeSampleArchive({ store, compression, sealer: await createArchiveEncrypter({ recipients, passphrase: null }) })
+    const { manifest, sidecar } = await writeSampleArchive({
+      store,
+      compression,
+      sealer: await createArchiveEncrypter({ recipients, passphrase: null }),
+    })
     expect(sidecar.encrypted).toBe(true)
     expect(store.objects.get(`${NAME}.tar.gz`)!.includes('retention.ms')).toBe(false)
     for (const key of keys) {
@@ -23,13 +32,17 @@ describe.each(['none', 'gzip'] as const)('an archive for recipients, with compre
       const archive = await openArchive(store, NAME, opener, NO_ABORT)
       expect(await archive.metadata(NO_ABORT)).toEqual(SAMPLE_METADATA)
       const [partition] = manifest.partitions
-      expect((await archive.segment(partition!, partition!.segments[0]!, NO_ABORT)).bytes.length).toBe(partition!.segments[0]!.bytes)
+      expect((await archive.segment(partition!, partition!.segments[0]!, NO_ABORT)).bytes.length).toBe(
+        partition!.segments[0]!.bytes,
+      )
       expect(await verifyArchiveFiles(store, NAME, opener, () => {}, NO_ABORT)).toEqual([])
     }
     const other = await openerOf([await generateX25519Identity()])
     const archive = await openArchive(store, NAME, other, NO_ABORT)
     await expect(archive.metadata(NO_ABORT)).rejects.toMatchObject({ code: 'wrong-key', exit: 'wrongKey' })
-    await expect(verifyArchiveFiles(store, NAME, other, () => {}, NO_ABORT)).rejects.toMatchObject({ code: 'wrong-key' })
+    await expect(verifyArchiveFiles(store, NAME, other, () => {}, NO_ABORT)).rejects.toMatchObject({
+      code: 'wrong-key',
+    })
     const locked = await openArchive(store, NAME, null, NO_ABORT)
     expect(locked.manifest.encryption?.recipients).toEqual(recipients)
     await expect(locked.metadata(NO_ABORT)).rejects.toMatchObject({ code: 'wrong-key' })
@@ -83,11 +96,16 @@ describe('keys', () => {
       expect(error).toMatchObject({ code: 'bad-key', exit: 'usage' })
       expect(String(error?.message)).not.toContain(recipient)
     }
-    await expect(openerOf(['AGE-SECRET-KEY-1NONSENSE'])).rejects.toMatchObject({ code: 'bad-key', message: expect.not.stringContaining('NONSENSE') })
+    await expect(openerOf(['AGE-SECRET-KEY-1NONSENSE'])).rejects.toMatchObject({
+      code: 'bad-key',
+      message: expect.not.stringContaining('NONSENSE'),
+    })
     await expect(createArchiveEncrypter({ recipients: [], passphrase: '' })).rejects.toMatchObject({ code: 'bad-key' })
   })
 
   it('are found in an identity file', () => {
-    expect(parseAgeIdentities('# created\n# public key: age1x\nAGE-SECRET-KEY-1ABC\n\n')).toEqual(['AGE-SECRET-KEY-1ABC'])
+    expect(parseAgeIdentities('# created\n# public key: age1x\nAGE-SECRET-KEY-1ABC\n\n')).toEqual([
+      'AGE-SECRET-KEY-1ABC',
+    ])
   })
 })

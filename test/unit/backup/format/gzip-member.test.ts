@@ -2,10 +2,20 @@
 import { gunzipSync } from 'node:zlib'
 import { expect, it } from 'vitest'
 import { ArchiveDamageError } from '../../../../src/backup/format/errors.ts'
-import { buildDeflatedMember, deflateMemberStream, inflateMemberStream, readGzipMember } from '../../../../src/backup/format/gzip-member.ts'
+import {
+  buildDeflatedMember,
+  deflateMemberStream,
+  inflateMemberStream,
+  readGzipMember,
+} from '../../../../src/backup/format/gzip-member.ts'
 import { makeNoise } from '../../../helpers/sample-archive.ts'
 
-const PIECES = [Buffer.from('head'), makeNoise('content', 300_000), Buffer.alloc(3_000_000, 'text that repeats '), Buffer.alloc(0)]
+const PIECES = [
+  Buffer.from('head'),
+  makeNoise('content', 300_000),
+  Buffer.alloc(3_000_000, 'text that repeats '),
+  Buffer.alloc(0),
+]
 const CONTENT = Buffer.concat(PIECES)
 
 async function* inPieces(bytes: Buffer, size: number): AsyncGenerator<Buffer> {

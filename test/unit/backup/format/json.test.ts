@@ -11,7 +11,8 @@ const read = (text: string, size: number): unknown => {
   let segments: unknown[] = []
   const lists = new StreamingJsonParser({
     partitions: (rows) => {
-      for (const row of rows as { segments: unknown[] }[]) partitions.push('segments' in row ? { ...row, segments: [...row.segments, ...segments] } : row)
+      for (const row of rows as { segments: unknown[] }[])
+        partitions.push('segments' in row ? { ...row, segments: [...row.segments, ...segments] } : row)
       segments = []
     },
     'partitions.segments': (rows) => segments.push(...rows),
@@ -24,15 +25,23 @@ const read = (text: string, size: number): unknown => {
   return { ...rest, ...('partitions' in rest ? { partitions } : {}), ...('entries' in rest ? { entries } : {}) }
 }
 
-const words = fc.oneof(fc.string(), fc.constantFrom('"', '\\', '[', ']', '{,}', 'segments', 'entries', 'ünï \u2028', '\\"'))
-const rows = fc.array(fc.record({ path: words, segments: fc.array(words, { maxLength: 2 }), at: fc.nat() }), { maxLength: 5 })
+const words = fc.oneof(
+  fc.string(),
+  fc.constantFrom('"', '\\', '[', ']', '{,}', 'segments', 'entries', 'ünï \u2028', '\\"'),
+)
+const rows = fc.array(fc.record({ path: words, segments: fc.array(words, { maxLength: 2 }), at: fc.nat() }), {
+  maxLength: 5,
+})
 const documents = fc.record({
   before: fc.dictionary(
     words.filter((word) => !['partitions', 'entries', '__proto__'].includes(word)),
     fc.jsonValue(),
     { maxKeys: 3 },
   ),
-  partitions: fc.array(fc.record({ why: words, gaps: fc.array(words, { maxLength: 2 }), segments: rows, after: words }), { maxLength: 4 }),
+  partitions: fc.array(
+    fc.record({ why: words, gaps: fc.array(words, { maxLength: 2 }), segments: rows, after: words }),
+    { maxLength: 4 },
+  ),
   entries: rows,
 })
 

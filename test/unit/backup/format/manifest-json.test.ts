@@ -37,19 +37,37 @@ const manifestOf = (counts: readonly number[]): ArchiveManifest => {
   }))
   const entries = partitions
     .flatMap(({ segments }) => segments)
-    .map(({ path }, at) => ({ path, part: 1, offset: at * 200, length: 200, bytes: 100, sha256: 'a'.repeat(64), encrypted: false }))
-  return { ...makeEmptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }), partitions, entries }
+    .map(({ path }, at) => ({
+      path,
+      part: 1,
+      offset: at * 200,
+      length: 200,
+      bytes: 100,
+      sha256: 'a'.repeat(64),
+      encrypted: false,
+    }))
+  return {
+    ...makeEmptyManifest('full_backup_20261123_031500', { id: 'chain', sequence: 0, parent: null }),
+    partitions,
+    entries,
+  }
 }
 
-it.each([[], [0], [1], [999, 1000, 1001, 0, 3], [12_000]].map((counts) => [counts]))('the text is right with segments %j', (counts) => {
-  const manifest = manifestOf(counts)
-  const text = Buffer.concat([...serializeArchiveManifest(manifest)])
-  expect(text.toString('utf8')).toBe(`${JSON.stringify(manifest)}\n`)
-  expect(parseArchiveManifest(text, 'it')).toEqual(manifest)
-})
+it.each([[], [0], [1], [999, 1000, 1001, 0, 3], [12_000]].map((counts) => [counts]))(
+  'the text is right with segments %j',
+  (counts) => {
+    const manifest = manifestOf(counts)
+    const text = Buffer.concat([...serializeArchiveManifest(manifest)])
+    expect(text.toString('utf8')).toBe(`${JSON.stringify(manifest)}\n`)
+    expect(parseArchiveManifest(text, 'it')).toEqual(manifest)
+  },
+)
 
 it.each([
-  ['partitions.1.segments.2.records', (manifest: ArchiveManifest) => Object.assign(manifest.partitions[1]?.segments[2] ?? {}, { records: -1 })],
+  [
+    'partitions.1.segments.2.records',
+    (manifest: ArchiveManifest) => Object.assign(manifest.partitions[1]?.segments[2] ?? {}, { records: -1 }),
+  ],
   ['partitions.0.end', (manifest: ArchiveManifest) => Object.assign(manifest.partitions[0] ?? {}, { end: '-1' })],
   ['entries.3.sha256', (manifest: ArchiveManifest) => Object.assign(manifest.entries[3] ?? {}, { sha256: 'none' })],
   ['entries.0.more', (manifest: ArchiveManifest) => Object.assign(manifest.entries[0] ?? {}, { more: 1 })],

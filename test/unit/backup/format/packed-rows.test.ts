@@ -46,9 +46,21 @@ const rowsIn = (scratch: ScratchMemory) =>
 const names = fc.constantFrom('orders', 'a.b_c-d', 'x'.repeat(249))
 const paths = fc.oneof(
   fc
-    .record({ name: names, partition: fc.nat(9_999_999), base: fc.bigInt({ min: 0n, max: 2n ** 63n - 1n }), codec: fc.constantFrom('', '.zst', '.gz') })
-    .map(({ name, partition, base, codec }) => `data/${name}/${partition}/${String(base).padStart(20, '0')}.seg${codec}`),
-  fc.constantFrom('metadata/topics.json', 'data/orders/0/99999999999999999999.seg', 'data/../0/00000000000000000000.seg', ''),
+    .record({
+      name: names,
+      partition: fc.nat(9_999_999),
+      base: fc.bigInt({ min: 0n, max: 2n ** 63n - 1n }),
+      codec: fc.constantFrom('', '.zst', '.gz'),
+    })
+    .map(
+      ({ name, partition, base, codec }) => `data/${name}/${partition}/${String(base).padStart(20, '0')}.seg${codec}`,
+    ),
+  fc.constantFrom(
+    'metadata/topics.json',
+    'data/orders/0/99999999999999999999.seg',
+    'data/../0/00000000000000000000.seg',
+    '',
+  ),
 )
 const anyRow: fc.Arbitrary<Row> = fc.record({
   path: paths,
@@ -92,17 +104,36 @@ describe('packed rows', () => {
       },
     })
     for (let at = 0; at < 20_000; at += 1) (at % 3 === 0 ? one : other).push(row(at))
-    for (let at = 0; at < 20_000; at += 7) expect((at % 3 === 0 ? one : other).get(at % 3 === 0 ? at / 3 : at - Math.ceil(at / 3))).toEqual(row(at))
+    for (let at = 0; at < 20_000; at += 7)
+      expect((at % 3 === 0 ? one : other).get(at % 3 === 0 ? at / 3 : at - Math.ceil(at / 3))).toEqual(row(at))
   })
 })
 
 it('partitions keep their segments, also after a change', () => {
   const segment = (at: number): ArchiveSegment => ({
     path: `data/orders/0/${String(at).padStart(20, '0')}.seg`,
-    ...{ baseOffset: String(at), lastOffset: String(at), records: 1, batches: 1, minTimestamp: -1, maxTimestamp: at, bytes: 100 },
+    ...{
+      baseOffset: String(at),
+      lastOffset: String(at),
+      records: 1,
+      batches: 1,
+      minTimestamp: -1,
+      maxTimestamp: at,
+      bytes: 100,
+    },
   })
   const partition = (number: number, segments: readonly ArchiveSegment[]): PartitionBackup => ({
-    ...{ topic: 'orders', partition: number, topicId: null, leaderEpoch: 0, logStart: '0', start: '0', end: '9', highWatermark: '9', records: segments.length },
+    ...{
+      topic: 'orders',
+      partition: number,
+      topicId: null,
+      leaderEpoch: 0,
+      logStart: '0',
+      start: '0',
+      end: '9',
+      highWatermark: '9',
+      records: segments.length,
+    },
     ...{ bytes: 0, minTimestamp: -1, maxTimestamp: -1, largestBatch: 0, holes: 0, gaps: [], segments },
   })
   const rows = new PartitionBackupRows()
@@ -110,7 +141,9 @@ it('partitions keep their segments, also after a change', () => {
   for (const at of [2, 0, 1]) rows.set(at, all[at] as PartitionBackup)
   expect(rows.list()).toEqual(all)
   const gap = { from: '0', to: '9', why: 'lost' }
-  rows.change((one) => (one.partition === 0 ? { ...one, gaps: [gap] } : one.partition === 2 ? { ...one, segments: [] } : one))
+  rows.change((one) =>
+    one.partition === 0 ? { ...one, gaps: [gap] } : one.partition === 2 ? { ...one, segments: [] } : one,
+  )
   expect(rows.list()).toEqual([{ ...all[0], gaps: [gap] }, all[1], { ...all[2], segments: [] }])
 })
 
@@ -125,12 +158,24 @@ it('a lazy array works like an array', () => {
   const lazy = createLazyArray(5, (at) => ({ at }))
   const plain = Array.from({ length: 5 }, (_, at) => ({ at }))
   expect(lazy).toEqual(plain)
-  expect([lazy.length, lazy[4], lazy[5], lazy.at(-1), [...lazy].length, 3 in lazy, 5 in lazy]).toEqual([5, { at: 4 }, undefined, { at: 4 }, 5, true, false])
-  expect([lazy.slice(1, 3), lazy.map(({ at }) => at), lazy.filter(({ at }) => at > 3), lazy.flatMap(({ at }) => [at, at]).length]).toEqual([
-    plain.slice(1, 3),
-    [0, 1, 2, 3, 4],
-    [{ at: 4 }],
-    10,
+  expect([lazy.length, lazy[4], lazy[5], lazy.at(-1), [...lazy].length, 3 in lazy, 5 in lazy]).toEqual([
+    5,
+    { at: 4 },
+    undefined,
+    { at: 4 },
+    5,
+    true,
+    false,
   ])
-  expect([JSON.stringify(lazy), Array.isArray(lazy), Object.keys(lazy)]).toEqual([JSON.stringify(plain), true, ['0', '1', '2', '3', '4']])
+  expect([
+    lazy.slice(1, 3),
+    lazy.map(({ at }) => at),
+    lazy.filter(({ at }) => at > 3),
+    lazy.flatMap(({ at }) => [at, at]).length,
+  ]).toEqual([plain.slice(1, 3), [0, 1, 2, 3, 4], [{ at: 4 }], 10])
+  expect([JSON.stringify(lazy), Array.isArray(lazy), Object.keys(lazy)]).toEqual([
+    JSON.stringify(plain),
+    true,
+    ['0', '1', '2', '3', '4'],
+  ])
 })

@@ -1,6 +1,10 @@
 // A schema manifest keeps schemas of several contexts, and the additional fields of newer registries.
 import { describe, expect, it } from 'vitest'
-import { parseSchemaManifest, serializeSchemaManifest, sortSchemasForImport } from '../../../../src/backup/format/schema-manifest.ts'
+import {
+  parseSchemaManifest,
+  serializeSchemaManifest,
+  sortSchemasForImport,
+} from '../../../../src/backup/format/schema-manifest.ts'
 import type { SchemaManifest, SchemaVersion } from '../../../../src/model/schema-registry.ts'
 
 const version = (subject: string, change: Partial<SchemaVersion> = {}): SchemaVersion => ({
@@ -35,7 +39,11 @@ describe('a schema manifest', () => {
   it('resolves a reference without a context in the context of the referring schema', () => {
     const references = [{ name: 'Common', subject: 'common', version: 1 }]
     const order = sortSchemasForImport(
-      [version(':.orders:order-value', { references }), version(':.orders:common', { id: 2 }), version('common', { id: 3 })],
+      [
+        version(':.orders:order-value', { references }),
+        version(':.orders:common', { id: 2 }),
+        version('common', { id: 3 }),
+      ],
       'm.json',
     )
     expect(order.map(({ subject }) => subject)).toEqual([':.orders:common', ':.orders:order-value', 'common'])

@@ -64,7 +64,8 @@ const packed = (format = 'gnu') => {
 const recordsOf = async (store: ReturnType<typeof createMemoryStore>, name: string) => {
   const records = []
   const bad: number[] = []
-  for await (const record of streamLegacyRecords(store, NAME, name, (line) => bad.push(line), NO_ABORT)) records.push(record)
+  for await (const record of streamLegacyRecords(store, NAME, name, (line) => bad.push(line), NO_ABORT))
+    records.push(record)
   return { records, bad }
 }
 
@@ -84,7 +85,9 @@ describe('an archive of the old script', () => {
       replicationFactor: 2,
       configs: { 'retention.ms': '1000', 'cleanup.policy': 'compact,delete' },
     })
-    expect(legacy.groups).toMatchObject([{ group: 'billing', offsets: [{ topic: 'orders', partition: 0, offset: '7' }] }])
+    expect(legacy.groups).toMatchObject([
+      { group: 'billing', offsets: [{ topic: 'orders', partition: 0, offset: '7' }] },
+    ])
     expect([...legacy.withRecords].sort()).toEqual(['orders', LONG].sort())
     expect(legacy.unreadable).toEqual([])
     expect(await recordsOf(store, 'orders')).toEqual({
@@ -94,20 +97,25 @@ describe('an archive of the old script', () => {
       ],
       bad: [],
     })
-    expect((await recordsOf(store, LONG)).records).toEqual([{ partition: 0, offset: 0n, timestamp: 5, key: Buffer.alloc(0), value: Buffer.alloc(0) }])
+    expect((await recordsOf(store, LONG)).records).toEqual([
+      { partition: 0, offset: 0n, timestamp: 5, key: Buffer.alloc(0), value: Buffer.alloc(0) },
+    ])
   })
 
   it('can be restored like an archive of kdr', async () => {
     const value = 'v'.repeat(3000)
     const lines = [...Array(1200).keys()].map(
-      (index) => `CreateTime:${index}\tPartition:${index % 2}\tOffset:${50 + (index >> 1) + (index > 600 ? 5 : 0)}\tk${index}\t${value}`,
+      (index) =>
+        `CreateTime:${index}\tPartition:${index % 2}\tOffset:${50 + (index >> 1) + (index > 600 ? 5 : 0)}\tk${index}\t${value}`,
     )
     topic('orders', `${lines.join('\n')}\nnot a record\n`)
     const { archive, lossy } = await openLegacyArchive(packed(), NAME, NO_ABORT)
     expect(lossy).toContain('topic orders: kdr cannot read 1 lines of its text as records')
     expect(archive.manifest).toMatchObject({ status: 'incomplete', topics: ['orders'] })
     expect((await archive.metadata(NO_ABORT)).groups).toHaveLength(1)
-    expect(archive.manifest.partitions.map(({ start, end, records, holes }) => ({ start, end, records, holes }))).toEqual([
+    expect(
+      archive.manifest.partitions.map(({ start, end, records, holes }) => ({ start, end, records, holes })),
+    ).toEqual([
       { start: '50', end: '655', records: 600, holes: 5 },
       { start: '50', end: '655', records: 600, holes: 5 },
       { start: '0', end: '0', records: 0, holes: 0 },
@@ -118,7 +126,8 @@ describe('an archive of the old script', () => {
       for (const segment of [...partition.segments].reverse()) {
         const { bytes, release } = await archive.segment(partition, segment, NO_ABORT)
         expect(findSegmentProblems(bytes, segment)).toEqual([])
-        for (const batch of walkBatches(bytes)) for (const { key, offset } of decodeRecords(batch)) keys.set(`${partition.partition} ${key}`, Number(offset))
+        for (const batch of walkBatches(bytes))
+          for (const { key, offset } of decodeRecords(batch)) keys.set(`${partition.partition} ${key}`, Number(offset))
         release()
       }
     }
@@ -127,14 +136,24 @@ describe('an archive of the old script', () => {
   })
 
   it('reports lines that are not records', async () => {
-    topic('orders', 'CreateTime:5\tPartition:0\tOffset:0\tk\tone\ntwo\nProcessed a total of 1 messages\nCreateTime:5\tPartition:0\tOffset:1\tk\tlast')
+    topic(
+      'orders',
+      'CreateTime:5\tPartition:0\tOffset:0\tk\tone\ntwo\nProcessed a total of 1 messages\nCreateTime:5\tPartition:0\tOffset:1\tk\tlast',
+    )
     const { records, bad } = await recordsOf(packed(), 'orders')
     expect(records.map(({ value }) => String(value))).toEqual(['one', 'last'])
     expect(bad).toEqual([2, 3])
   })
 
   it('keeps bytes that are not text', async () => {
-    topic('orders', Buffer.concat([Buffer.from('CreateTime:5\tPartition:0\tOffset:0\tk\t'), Buffer.from([0xff, 0xfe, 0, 0x80]), Buffer.from('\n')]))
+    topic(
+      'orders',
+      Buffer.concat([
+        Buffer.from('CreateTime:5\tPartition:0\tOffset:0\tk\t'),
+        Buffer.from([0xff, 0xfe, 0, 0x80]),
+        Buffer.from('\n'),
+      ]),
+    )
     expect((await recordsOf(packed(), 'orders')).records[0]?.value).toEqual(Buffer.from([0xff, 0xfe, 0, 0x80]))
   })
 
@@ -163,7 +182,10 @@ describe('an archive of the old script', () => {
       Buffer.concat([bytes.subarray(0, 300), Buffer.alloc(20), bytes.subarray(320)]),
     ]) {
       store.objects.set(`${NAME}.tar.gz`, changed)
-      await expect(readLegacyBackup(store, NAME, NO_ABORT)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
+      await expect(readLegacyBackup(store, NAME, NO_ABORT)).rejects.toMatchObject({
+        code: 'archive-corrupt',
+        exit: 'corrupt',
+      })
     }
   })
 
@@ -175,7 +197,11 @@ describe('an archive of the old script', () => {
       message: expect.stringContaining('SymbolicLink'),
     })
     for (const to of ['/etc', '../../../..', 'elsewhere', `${NAME}/../..`]) {
-      execFileSync('tar', ['-P', '--format=gnu', `--transform=s,^${NAME},${to},`, '-czf', 'evil.tar.gz', `${NAME}/backup-manifest.json`], { cwd: folder })
+      execFileSync(
+        'tar',
+        ['-P', '--format=gnu', `--transform=s,^${NAME},${to},`, '-czf', 'evil.tar.gz', `${NAME}/backup-manifest.json`],
+        { cwd: folder },
+      )
       store.objects.set(`${NAME}.tar.gz`, readFileSync(join(folder, 'evil.tar.gz')))
       await expect(readLegacyBackup(store, NAME, NO_ABORT)).rejects.toMatchObject({ code: 'archive-corrupt' })
       expect(await isLegacyArchive(store, NAME, NO_ABORT)).toBe(false)

@@ -1,8 +1,12 @@
-// With any rules, a plan keeps the last usable copy and the last complete copy of every partition. It never deletes the parent of
-// a kept backup, or an unreadable backup.
+// With any rules, a plan keeps the last usable copy and the last complete copy of every partition. It never deletes the
+// parent of a kept backup, or an unreadable backup.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type ArchiveManifest, type BackupManifest, GAP_REASON_EXPIRED } from '../../../../src/backup/format/manifest.ts'
+import {
+  type ArchiveManifest,
+  type BackupManifest,
+  GAP_REASON_EXPIRED,
+} from '../../../../src/backup/format/manifest.ts'
 import {
   type CoverageByTopic,
   computeCoverage,
@@ -31,8 +35,15 @@ type Holes = Readonly<Record<number, readonly (readonly [number, number])[] | 'a
 const heldOf = (text: string, holes: Holes = {}): TopicCoverage => {
   const [topic = '', id = 'one'] = text.split('@')
   const lackOf = (ranges: Holes[number]): MissingOffsets =>
-    ranges === 'all' ? { ranges: [[0n, BigInt(OFFSETS)]], all: true } : { ranges: ranges.map(([from, to]) => [BigInt(from), BigInt(to)]), all: false }
-  return { topic, id: id === 'none' ? null : id, partitions: 2, missing: new Map(Object.entries(holes).map(([at, ranges]) => [Number(at), lackOf(ranges)])) }
+    ranges === 'all'
+      ? { ranges: [[0n, BigInt(OFFSETS)]], all: true }
+      : { ranges: ranges.map(([from, to]) => [BigInt(from), BigInt(to)]), all: false }
+  return {
+    topic,
+    id: id === 'none' ? null : id,
+    partitions: 2,
+    missing: new Map(Object.entries(holes).map(([at, ranges]) => [Number(at), lackOf(ranges)])),
+  }
 }
 const held = (topics: readonly string[], holes: Holes = {}): CoverageByTopic =>
   new Map(topics.map((text) => [toCoverageKey(heldOf(text)), heldOf(text, holes)]))
@@ -46,13 +57,28 @@ const chain = (
   change: Partial<BackupManifest> = {},
 ): readonly InventoriedBackup[] => {
   const backups = [makeFullManifestFile(name, ago(days), change)]
-  for (let at = 1; at < length; at += 1) backups.push(makeIncrementalManifestFile(`${name}-${at}`, ago(days - at), backups[at - 1] as BackupManifest, change))
+  for (let at = 1; at < length; at += 1)
+    backups.push(
+      makeIncrementalManifestFile(`${name}-${at}`, ago(days - at), backups[at - 1] as BackupManifest, change),
+    )
   return backups.map((backupManifest) => ({ backupManifest, topics: held(topics), recipients: '', broken: null }))
 }
 /** A chain with holes in the full backup, which make the whole chain incomplete. */
-const holed = (name: string, days: number, length: number, holes: Holes, topics?: readonly string[]): readonly InventoriedBackup[] =>
+const holed = (
+  name: string,
+  days: number,
+  length: number,
+  holes: Holes,
+  topics?: readonly string[],
+): readonly InventoriedBackup[] =>
   chain(name, days, length, topics).map((one, at) =>
-    at > 0 ? one : { ...one, backupManifest: { ...one.backupManifest, status: 'incomplete' as const }, topics: held(topics ?? ['orders'], holes) },
+    at > 0
+      ? one
+      : {
+          ...one,
+          backupManifest: { ...one.backupManifest, status: 'incomplete' as const },
+          topics: held(topics ?? ['orders'], holes),
+        },
   )
 const broken = (backups: readonly InventoriedBackup[], at: number): readonly InventoriedBackup[] =>
   backups.map((one, index) => (index === at ? { ...one, topics: held([]), broken: 'its part is missing' } : one))
@@ -103,23 +129,45 @@ describe('planPrune', () => {
     [GAP_REASON_EXPIRED, ['a']],
     ['the leader answered KAFKA_STORAGE_ERROR', []],
   ] as const)('keeps no older chain for records that the cluster has lost: %s', (why, gone) => {
-    const row = { topic: 'orders', topicId: 'one', partition: 0, start: '50', end: '90', gaps: [{ from: '50', to: '80', why }] }
+    const row = {
+      topic: 'orders',
+      topicId: 'one',
+      partition: 0,
+      start: '50',
+      end: '90',
+      gaps: [{ from: '50', to: '80', why }],
+    }
     const [first, second] = chain('b', 10, 2)
     const late = [
       first as InventoriedBackup,
-      { ...(second as InventoriedBackup), topics: computeCoverage({ partitions: [row, { ...row, partition: 1, gaps: [] }] } as unknown as ArchiveManifest) },
+      {
+        ...(second as InventoriedBackup),
+        topics: computeCoverage({
+          partitions: [row, { ...row, partition: 1, gaps: [] }],
+        } as unknown as ArchiveManifest),
+      },
     ]
     expect(going([...chain('a', 60, 3), ...late], { keepFull: 1 })).toEqual(gone)
   })
 
   it('does not count a backup as complete if an earlier one of its chain is incomplete', () => {
     const [gap, ...rest] = chain('e', 3, 3)
-    const late = [{ ...(gap as InventoriedBackup), backupManifest: { ...(gap as InventoriedBackup).backupManifest, status: 'incomplete' as const } }, ...rest]
+    const late = [
+      {
+        ...(gap as InventoriedBackup),
+        backupManifest: { ...(gap as InventoriedBackup).backupManifest, status: 'incomplete' as const },
+      },
+      ...rest,
+    ]
     expect(going([...four, ...late], { keepFull: 0 })).toEqual(['a', 'b', 'c'])
   })
 
   it('counts the chains of each cluster separately', () => {
-    expect(going([...chain('x', 90, 2, ['orders'], { cluster_id: 'other' }), ...four], { keepFull: 1 })).toEqual(['a', 'b', 'c'])
+    expect(going([...chain('x', 90, 2, ['orders'], { cluster_id: 'other' }), ...four], { keepFull: 1 })).toEqual([
+      'a',
+      'b',
+      'c',
+    ])
   })
 
   it('counts the chains of different topics separately', () => {
@@ -151,7 +199,9 @@ describe('planPrune', () => {
       { topic: 'tmp-1', cluster: 'c', copies: 2, going: 1 },
       { topic: 'tmp-2', cluster: 'c', copies: 1, going: 0 },
     ])
-    expect(plan(store2, { keepFull: 1, forget: ['tmp-*', 'kept'] }).forgotten.map(({ copies, going }) => [copies, going])).toEqual([
+    expect(
+      plan(store2, { keepFull: 1, forget: ['tmp-*', 'kept'] }).forgotten.map(({ copies, going }) => [copies, going]),
+    ).toEqual([
       [1, 1],
       [2, 2],
       [1, 1],
@@ -160,16 +210,27 @@ describe('planPrune', () => {
   })
 
   it('does not confuse a recreated topic with the old one', () => {
-    const again = [...chain('old', 90, 2, ['orders@a']), ...chain('new', 40, 1, ['orders@b']), ...chain('newer', 20, 1, ['orders@b'])]
+    const again = [
+      ...chain('old', 90, 2, ['orders@a']),
+      ...chain('new', 40, 1, ['orders@b']),
+      ...chain('newer', 20, 1, ['orders@b']),
+    ]
     expect(going(again, { keepFull: 1 })).toEqual(['new'])
     expect(whyOf(again, { keepFull: 1 }, 'old')).toBe('the newest of orders@a')
-    expect(plan(again, { keepFull: 1 }).notes).toEqual([expect.stringMatching(/^orders@a was deleted and recreated: .* --forget-topic '\*@former'$/)])
+    expect(plan(again, { keepFull: 1 }).notes).toEqual([
+      expect.stringMatching(/^orders@a was deleted and recreated: .* --forget-topic '\*@former'$/),
+    ])
     expect(going(again, { keepFull: 1, forget: ['orders@b'] })).toEqual(['new'])
     expect(going(again, { keepFull: 1, forget: ['orders@a'] })).toEqual(['old', 'new'])
     expect(going(again, { keepFull: 1, forget: ['*@former'] })).toEqual(['old', 'new'])
-    // Without ids, kdr cannot tell them apart. If only newer backups have ids, a topic without an id counts as another one.
-    expect(going([...chain('old', 90, 2, ['orders@none']), ...chain('new', 40, 1, ['orders@none'])], { keepFull: 1 })).toEqual(['old'])
-    expect(going([...chain('old', 90, 2, ['orders@none']), ...chain('new', 40, 1, ['orders@b'])], { keepFull: 1 })).toEqual([])
+    // Without ids, kdr cannot tell them apart. If only newer backups have ids, a topic without an id counts as another
+    // one.
+    expect(
+      going([...chain('old', 90, 2, ['orders@none']), ...chain('new', 40, 1, ['orders@none'])], { keepFull: 1 }),
+    ).toEqual(['old'])
+    expect(
+      going([...chain('old', 90, 2, ['orders@none']), ...chain('new', 40, 1, ['orders@b'])], { keepFull: 1 }),
+    ).toEqual([])
   })
 
   it('counts copies for each partition: a copy with a hole does not replace the missing records', () => {
@@ -180,8 +241,9 @@ describe('planPrune', () => {
     expect(going(gap, { keepDays: 0 })).toEqual([])
     expect(whyOf(gap, { keepDays: 0 }, 'a')).toBe('the last complete copy')
     // b has a hole in another topic, so only a is a complete backup. But b is the last complete copy of orders.
-    const other = [...holed('b', 40, 1, { 0: [[5, 9]] }, ['payments']), ...holed('c', 20, 1, { 1: [[7, 8]] })].map((one) =>
-      one.backupManifest.name === 'b' ? { ...one, topics: new Map([...one.topics, ...held(['orders'])]) } : one,
+    const other = [...holed('b', 40, 1, { 0: [[5, 9]] }, ['payments']), ...holed('c', 20, 1, { 1: [[7, 8]] })].map(
+      (one) =>
+        one.backupManifest.name === 'b' ? { ...one, topics: new Map([...one.topics, ...held(['orders'])]) } : one,
     )
     expect(going([...other, ...holed('d', 5, 1, { 1: [[7, 8]] })], { keepDays: 0 })).toEqual(['c'])
     expect(whyOf(other, { keepDays: 0 }, 'b')).toBe('the last copy of payments')
@@ -220,7 +282,11 @@ describe('planPrune', () => {
   })
 
   it('keeps the last copy of a partition that is missing in the newest one', () => {
-    const gone = [...holed('a', 60, 1, { 1: [[3, 4]] }), ...holed('b', 40, 1, { 1: 'all' }), ...holed('c', 20, 1, { 1: 'all' })]
+    const gone = [
+      ...holed('a', 60, 1, { 1: [[3, 4]] }),
+      ...holed('b', 40, 1, { 1: 'all' }),
+      ...holed('c', 20, 1, { 1: 'all' }),
+    ]
     expect(going(gone, { keepDays: 0 })).toEqual(['b'])
   })
 
@@ -237,12 +303,21 @@ describe('planPrune', () => {
 
   it('does not delete a backup that a restore is reading', () => {
     expect(going(four, { keepFull: 1, inUse: [{ backup: 'b-3', run: 'r' }] })).toEqual(['a', 'c'])
-    expect(whyOf(four, { keepFull: 1, inUse: [{ backup: 'b-3', run: 'r' }] }, 'b')).toMatch(/^run r still restores from it/)
+    expect(whyOf(four, { keepFull: 1, inUse: [{ backup: 'b-3', run: 'r' }] }, 'b')).toMatch(
+      /^run r still restores from it/,
+    )
   })
 
   it('does not delete a backup without a cluster id', () => {
     expect(
-      going([...chain('x', 90, 1, ['orders'], { cluster_id: null }), ...chain('y', 80, 1, ['orders'], { cluster_id: null }), ...four], { keepFull: 1 }),
+      going(
+        [
+          ...chain('x', 90, 1, ['orders'], { cluster_id: null }),
+          ...chain('y', 80, 1, ['orders'], { cluster_id: null }),
+          ...four,
+        ],
+        { keepFull: 1 },
+      ),
     ).toEqual(['a', 'b', 'c'])
   })
 
@@ -251,7 +326,9 @@ describe('planPrune', () => {
     expect(plan([...four, ...sealed], { keepFull: 2 }).notes).toEqual([])
     const opened = four.map((one) => ({ ...one, recipients: 'age1abc' }))
     expect(plan([...opened, ...chain('e', 1, 1)], { keepFull: 1 }).notes).toEqual([])
-    expect(plan([...four, ...sealed], { keepFull: 1 }).notes).toEqual([expect.stringMatching(/opened without a key: .* with the key of age1abc/)])
+    expect(plan([...four, ...sealed], { keepFull: 1 }).notes).toEqual([
+      expect.stringMatching(/opened without a key: .* with the key of age1abc/),
+    ])
   })
 
   it('does not delete unreadable backups, names the reason, and does not count them as copies', () => {
@@ -271,7 +348,11 @@ describe('planPrune', () => {
 
   it('names backups without a parent and invalid manifests, and does not count them', () => {
     const lost = chain('z', 1, 3).slice(1)
-    const made = planPrune(store([...four, ...lost], { unreadable: [{ name: 'full_9', why: 'it is not JSON', chain: null }] }), { keepFull: 1 }, NOW)
+    const made = planPrune(
+      store([...four, ...lost], { unreadable: [{ name: 'full_9', why: 'it is not JSON', chain: null }] }),
+      { keepFull: 1 },
+      NOW,
+    )
     expect(made.broken.map(({ name }) => name)).toEqual(['z-1', 'z-2', 'full_9'])
     expect(made.chains.at(-1)).toMatchObject({ name: 'd', action: 'keep', bytes: 2000 })
   })
@@ -286,11 +367,23 @@ describe('planPrune', () => {
         .chains.filter(({ action }) => action === 'delete')
         .map(({ name }) => name)
     expect(going2({ unreadable: [{ name: 'inc', why: 'it is not JSON', chain: 'chain-of-b' }] })).toEqual(['a', 'c'])
-    expect(going2({ loose: [{ ...loose('inc', 99), kind: 'whole', chain: { id: 'chain-of-b', sequence: 3, parent: null } }] })).toEqual(['a', 'c'])
+    expect(
+      going2({
+        loose: [{ ...loose('inc', 99), kind: 'whole', chain: { id: 'chain-of-b', sequence: 3, parent: null } }],
+      }),
+    ).toEqual(['a', 'c'])
   })
 
   it('deletes unfinished archives after a day, but no other archives without a manifest', () => {
-    const rest = { loose: [loose('old', 25), loose('new', 23), loose('mine', 9999, 'foreign'), loose('whole', 99, 'whole'), loose('cut', 99, 'unclear')] }
+    const rest = {
+      loose: [
+        loose('old', 25),
+        loose('new', 23),
+        loose('mine', 9999, 'foreign'),
+        loose('whole', 99, 'whole'),
+        loose('cut', 99, 'unclear'),
+      ],
+    }
     const made = planPrune(store(four, rest), { keepFull: 9 }, NOW)
     expect(made.loose.map(({ name, action }) => `${action} ${name}`)).toEqual([
       'delete old.tar.gz',
@@ -299,18 +392,24 @@ describe('planPrune', () => {
       'keep whole.tar.gz',
       'keep cut.tar.gz',
     ])
-    expect(made.loose[3]?.why).toMatch(/^complete, but its backup manifest is missing; kdr backup verify whole --relist/)
+    expect(made.loose[3]?.why).toMatch(
+      /^complete, but its backup manifest is missing; kdr backup verify whole --relist/,
+    )
   })
 
   it('keeps an incomplete archive without a manifest if a backup continues it', () => {
     const lost = chain('z', 90, 2).slice(1)
     expect(planPrune(store([...four, ...lost], { loose: [loose('z', 99)] }), { keepFull: 9 }, NOW).loose).toEqual([
-      expect.objectContaining({ action: 'keep', why: 'z-1 continues it; it has no backup manifest and is not complete' }),
+      expect.objectContaining({
+        action: 'keep',
+        why: 'z-1 continues it; it has no backup manifest and is not complete',
+      }),
     ])
   })
 
   it('needs a retention rule', () => {
-    for (const policy of [{}, { keepDays: -1 }, { keepFull: Number.NaN }]) expect(() => plan(four, policy)).toThrow(KdrError)
+    for (const policy of [{}, { keepDays: -1 }, { keepFull: Number.NaN }])
+      expect(() => plan(four, policy)).toThrow(KdrError)
   })
 })
 
@@ -337,18 +436,28 @@ const anyStore = fc.array(anyChain, { maxLength: 7 }).map((chains) =>
     const status = bad || holes !== null ? 'incomplete' : 'complete'
     const backups = broken(chain(`f${at}`, days, length, topics, { cluster_id: cluster, status }), torn)
     return backups
-      .map((one, link) => (link === 0 && holes !== null && one.broken === null ? { ...one, topics: held(topics, holes) } : one))
+      .map((one, link) =>
+        link === 0 && holes !== null && one.broken === null ? { ...one, topics: held(topics, holes) } : one,
+      )
       .filter((_, link) => link !== lost)
       .map((one, link) =>
-        link === swapped ? { ...one, backupManifest: { ...one.backupManifest, manifest: { ...one.backupManifest.manifest, sha256: 'b'.repeat(64) } } } : one,
+        link === swapped
+          ? {
+              ...one,
+              backupManifest: {
+                ...one.backupManifest,
+                manifest: { ...one.backupManifest.manifest, sha256: 'b'.repeat(64) },
+              },
+            }
+          : one,
       )
   }),
 )
 const anyPolicy = fc.record({ keepDays: fc.integer({ min: 0, max: 100 }), keepFull: fc.nat(3) })
 
 /**
- * Everything that these backups can restore, computed independently: topics, complete topics, complete partitions, single
- * offsets.
+ * Everything that these backups can restore, computed independently: topics, complete topics, complete partitions,
+ * single offsets.
  */
 const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> => {
   const found = new Set<string>()
@@ -372,13 +481,16 @@ const restorable = (backups: readonly InventoriedBackup[]): ReadonlySet<string> 
       if (all) found.add(`${name} complete`)
       if (line.every(({ topics }) => topics.get(key)?.missing.size === 0)) found.add(`${name} whole`)
       for (const partition of [0, 1]) {
-        if (line.every(({ topics }) => !topics.get(key)?.missing.has(partition))) found.add(`${name} ${partition} whole`)
-        for (let at = 0; at < 7; at += 1) if (!lacking(line[0] as InventoriedBackup, key, partition, at)) found.add(`${name} ${partition} ${at}`)
+        if (line.every(({ topics }) => !topics.get(key)?.missing.has(partition)))
+          found.add(`${name} ${partition} whole`)
+        for (let at = 0; at < 7; at += 1)
+          if (!lacking(line[0] as InventoriedBackup, key, partition, at)) found.add(`${name} ${partition} ${at}`)
       }
     }
     for (const child of backups) {
       const { parent } = child.backupManifest.chain
-      if (parent?.name === one.backupManifest.name && parent.sha256 === one.backupManifest.manifest.sha256) walk(child, line)
+      if (parent?.name === one.backupManifest.name && parent.sha256 === one.backupManifest.manifest.sha256)
+        walk(child, line)
     }
   }
   for (const one of backups) if (one.backupManifest.type === 'full') walk(one, [])
@@ -389,11 +501,15 @@ it('a plan never deletes the last copy of a topic, the last complete one, the pa
   fc.assert(
     fc.property(anyStore, anyPolicy, (backups, policy) => {
       const made = plan(backups, policy)
-      const deleted = new Set(made.chains.filter(({ action }) => action === 'delete').flatMap((each) => each.backups.map(({ name }) => name)))
+      const deleted = new Set(
+        made.chains.filter(({ action }) => action === 'delete').flatMap((each) => each.backups.map(({ name }) => name)),
+      )
       const left = backups.filter(({ backupManifest }) => !deleted.has(backupManifest.name))
       expect(restorable(left)).toEqual(restorable(backups))
-      for (const { backupManifest } of left) if (backupManifest.chain.parent !== null) expect(deleted.has(backupManifest.chain.parent.name)).toBe(false)
-      for (const { backupManifest, broken: why } of backups) if (why !== null) expect(deleted.has(backupManifest.name)).toBe(false)
+      for (const { backupManifest } of left)
+        if (backupManifest.chain.parent !== null) expect(deleted.has(backupManifest.chain.parent.name)).toBe(false)
+      for (const { backupManifest, broken: why } of backups)
+        if (why !== null) expect(deleted.has(backupManifest.name)).toBe(false)
       expect(made.chains.flatMap((each) => each.backups).length + made.broken.length).toBe(backups.length)
     }),
     { numRuns: 1000 },

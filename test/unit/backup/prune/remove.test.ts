@@ -1,5 +1,5 @@
-// Prunes a real folder: kdr deletes only the backups in the plan and announces each deletion. After an interruption, all listed
-// backups are still complete.
+// Prunes a real folder: kdr deletes only the backups in the plan and announces each deletion. After an interruption,
+// all listed backups are still complete.
 import { mkdtempSync, readFileSync, rmSync, utimesSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -27,8 +27,18 @@ const stored = async () => {
   const folder = mkdtempSync(path.join(scratch, 'store-'))
   const store = openDirectoryStore({ path: folder })
   const { sidecar } = await writeSampleArchive({ store, name: A, chain: { id: 'a', sequence: 0, parent: null } })
-  await writeSampleArchive({ store, name: A1, chain: { id: 'a', sequence: 1, parent: { name: A, sha256: sidecar.manifest.sha256 } }, start: 20n })
-  await writeSampleArchive({ store, name: B, chain: { id: 'b', sequence: 0, parent: null }, date: '2026-11-25T03:15:00.250Z' })
+  await writeSampleArchive({
+    store,
+    name: A1,
+    chain: { id: 'a', sequence: 1, parent: { name: A, sha256: sidecar.manifest.sha256 } },
+    start: 20n,
+  })
+  await writeSampleArchive({
+    store,
+    name: B,
+    chain: { id: 'b', sequence: 0, parent: null },
+    date: '2026-11-25T03:15:00.250Z',
+  })
   return { folder, store }
 }
 const planOf = async (store: BackupStore) => planPrune(await readStoreInventory(store, signal), { keepFull: 1 }, NOW)
@@ -47,8 +57,17 @@ describe('prune', () => {
     const { store } = await stored()
     await store.put('notes.txt', toSource('mine'), signal)
     const { lines, record } = recording()
-    const { removed, locked, stopped } = await removeBackups(store, listBackupRemovals(await planOf(store)), record, signal)
-    expect({ removed: removed.map(({ name }) => name), locked, stopped }).toEqual({ removed: [A1, A], locked: [], stopped: false })
+    const { removed, locked, stopped } = await removeBackups(
+      store,
+      listBackupRemovals(await planOf(store)),
+      record,
+      signal,
+    )
+    expect({ removed: removed.map(({ name }) => name), locked, stopped }).toEqual({
+      removed: [A1, A],
+      locked: [],
+      stopped: false,
+    })
     expect(lines).toEqual([`delete ${A1}`, `gone ${A1}`, `delete ${A}`, `gone ${A}`])
     expect(await listObjectNames(store)).toEqual([`${B}.manifest.json`, `${B}.tar.gz`, 'notes.txt'])
   })
@@ -56,7 +75,12 @@ describe('prune', () => {
   it('deletes the manifest file before the archive', async () => {
     const { store } = await stored()
     const order: string[] = []
-    await removeBackups({ ...store, remove: async (names) => void order.push(...names) }, listBackupRemovals(await planOf(store)), recording().record, signal)
+    await removeBackups(
+      { ...store, remove: async (names) => void order.push(...names) },
+      listBackupRemovals(await planOf(store)),
+      recording().record,
+      signal,
+    )
     expect(order).toEqual([`${A1}.manifest.json`, `${A1}.tar.gz`, `${A}.manifest.json`, `${A}.tar.gz`])
   })
 
@@ -69,7 +93,9 @@ describe('prune', () => {
         throw new Error('the journal cannot be written')
       },
     }
-    await expect(removeBackups(store, listBackupRemovals(await planOf(store)), record, signal)).rejects.toThrow('the journal')
+    await expect(removeBackups(store, listBackupRemovals(await planOf(store)), record, signal)).rejects.toThrow(
+      'the journal',
+    )
     expect(await listObjectNames(store)).toEqual(before)
   })
 
@@ -95,7 +121,10 @@ describe('prune', () => {
     }
     const { lines, record } = recording()
     const pruned = await removeBackups(locking, listBackupRemovals(await planOf(store)), record, signal)
-    expect(pruned).toMatchObject({ removed: [], locked: [{ name: A1, why: 'it is kept until next year' }, { name: A }] })
+    expect(pruned).toMatchObject({
+      removed: [],
+      locked: [{ name: A1, why: 'it is kept until next year' }, { name: A }],
+    })
     expect(lines).toEqual([`delete ${A1}`, `stays ${A1}`])
     expect((await scanBackupStore(store, signal)).backups.map(({ name }) => name)).toEqual([A, A1, B])
   })
@@ -109,7 +138,9 @@ describe('holdingsOf', () => {
     writeFileSync(path.join(folder, `${B}.tar.gz`), bytes)
     await store.put('full_backup_20261130_000000.manifest.json', toSource('{'), signal)
     const { backups, unreadable } = await readStoreInventory(store, signal)
-    expect(backups.map(({ backupManifest, topics, broken }) => [backupManifest.name, [...topics.keys()], broken === null])).toEqual([
+    expect(
+      backups.map(({ backupManifest, topics, broken }) => [backupManifest.name, [...topics.keys()], broken === null]),
+    ).toEqual([
       [A, ['orders abcdefghijklmnopqrstuw'], true],
       [A1, ['orders abcdefghijklmnopqrstuw'], true],
       [B, [], false],
@@ -125,21 +156,28 @@ describe('holdingsOf', () => {
     // As from an older kdr: a checksum would show the change at once.
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), checksum: undefined, records: 41 }))
     const { backups } = await readStoreInventory(store, signal)
-    expect(backups.map(({ broken }) => broken)).toEqual([null, null, expect.stringContaining('it differs from the manifest in the archive: records')])
+    expect(backups.map(({ broken }) => broken)).toEqual([
+      null,
+      null,
+      expect.stringContaining('it differs from the manifest in the archive: records'),
+    ])
     expect(listBackupRemovals(await planOf(store))).toEqual([])
   })
 
   it('finds the chain of a backup with a damaged manifest file from its archive', async () => {
     const { store, folder } = await stored()
     writeFileSync(path.join(folder, `${A1}.manifest.json`), '{')
-    expect((await readStoreInventory(store, signal)).unreadable).toEqual([expect.objectContaining({ name: A1, chain: 'a' })])
+    expect((await readStoreInventory(store, signal)).unreadable).toEqual([
+      expect.objectContaining({ name: A1, chain: 'a' }),
+    ])
     // A1 still continues A.
     expect(listBackupRemovals(await planOf(store))).toEqual([])
   })
 
   it('tells unfinished archives from complete, cut-off and foreign ones', async () => {
     const { store, folder } = await stored()
-    // An archive of a killed backup, one that lost its manifest file, one that was copied only in part, and a foreign one.
+    // An archive of a killed backup, one that lost its manifest file, one that was copied only in part, and a foreign
+    // one.
     const small: BackupStore = { ...store, partLimit: 6000 }
     const torn = 'full_backup_20261126_000000'
     const { sidecar } = await writeSampleArchive({ store: small, name: torn, payload: 4000, inTurn: true })
@@ -165,7 +203,9 @@ describe('holdingsOf', () => {
     // One file of the archive is younger than a day.
     expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), policy, now))).toEqual([])
     utimesSync(path.join(folder, files[1] ?? ''), new Date(now - 25 * 3_600_000), new Date(now - 25 * 3_600_000))
-    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), policy, now)).map(({ objects }) => objects)).toEqual([files])
+    expect(
+      listBackupRemovals(planPrune(await readStoreInventory(store, signal), policy, now)).map(({ objects }) => objects),
+    ).toEqual([files])
   })
 
   it('keeps what several kdr have begun within a week: the slowest may need longer than a day', async () => {
@@ -176,27 +216,43 @@ describe('holdingsOf', () => {
     await store.put(`${name}.shards.json`, toSource('{}'), signal)
     const now = Date.now()
     const planAt = async (later: number) =>
-      listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, now + later)).map((each) => each.name)
+      listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, now + later)).map(
+        (each) => each.name,
+      )
     expect(await planAt(3 * 86_400_000)).toEqual([])
     expect(await planAt(8 * 86_400_000)).toEqual([`${name}.tar.gz`])
   })
 
-  it.each([0, 3, 20, 200])('treats an archive of %i bytes as unfinished, but no archive of the old script', async (bytes) => {
-    const { store, folder } = await stored()
-    const killed = 'full_backup_20261126_000000'
-    writeFileSync(path.join(folder, `${killed}.tar.gz`), readFileSync(path.join(folder, `${A}.tar.gz`)).subarray(0, bytes))
-    writeFileSync(path.join(folder, 'full_backup_20250101_000000.tar.gz'), gzipSync('folder/').subarray(0, 20))
-    const { loose } = await readStoreInventory(store, signal)
-    expect(loose.map(({ name, kind }) => [name, kind])).toEqual([
-      ['full_backup_20250101_000000', 'foreign'],
-      [killed, 'unfinished'],
-    ])
-    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, Date.now()))).toEqual([])
-    utimesSync(path.join(folder, `${killed}.tar.gz`), new Date(Date.now() - 25 * 3_600_000), new Date(Date.now() - 25 * 3_600_000))
-    expect(listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, Date.now())).map(({ objects }) => objects)).toEqual([
-      [`${killed}.tar.gz`],
-    ])
-  })
+  it.each([0, 3, 20, 200])(
+    'treats an archive of %i bytes as unfinished, but no archive of the old script',
+    async (bytes) => {
+      const { store, folder } = await stored()
+      const killed = 'full_backup_20261126_000000'
+      writeFileSync(
+        path.join(folder, `${killed}.tar.gz`),
+        readFileSync(path.join(folder, `${A}.tar.gz`)).subarray(0, bytes),
+      )
+      writeFileSync(path.join(folder, 'full_backup_20250101_000000.tar.gz'), gzipSync('folder/').subarray(0, 20))
+      const { loose } = await readStoreInventory(store, signal)
+      expect(loose.map(({ name, kind }) => [name, kind])).toEqual([
+        ['full_backup_20250101_000000', 'foreign'],
+        [killed, 'unfinished'],
+      ])
+      expect(
+        listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, Date.now())),
+      ).toEqual([])
+      utimesSync(
+        path.join(folder, `${killed}.tar.gz`),
+        new Date(Date.now() - 25 * 3_600_000),
+        new Date(Date.now() - 25 * 3_600_000),
+      )
+      expect(
+        listBackupRemovals(planPrune(await readStoreInventory(store, signal), { keepDays: 36_500 }, Date.now())).map(
+          ({ objects }) => objects,
+        ),
+      ).toEqual([[`${killed}.tar.gz`]])
+    },
+  )
 
   it('never deletes a full backup without a manifest file while incremental backups continue it', async () => {
     const { store } = await stored()
@@ -206,7 +262,9 @@ describe('holdingsOf', () => {
     expect(made.loose).toEqual([
       expect.objectContaining({
         name: `${A}.tar.gz`,
-        why: expect.stringMatching(`^${A1} continues it; complete, but its backup manifest is missing; kdr backup verify ${A} --relist`),
+        why: expect.stringMatching(
+          `^${A1} continues it; complete, but its backup manifest is missing; kdr backup verify ${A} --relist`,
+        ),
       }),
     ])
   })

@@ -21,7 +21,9 @@ beforeEach(() => {
 
 const first = makeFullManifestFile('full_backup_20261120_000000', '2026-11-20T00:00:00Z')
 const second = makeIncrementalManifestFile('incremental_backup_20261121_000000', '2026-11-21T00:00:00Z', first)
-const third = makeIncrementalManifestFile('incremental_backup_20261122_000000', '2026-11-22T00:00:00Z', second, { status: 'incomplete' })
+const third = makeIncrementalManifestFile('incremental_backup_20261122_000000', '2026-11-22T00:00:00Z', second, {
+  status: 'incomplete',
+})
 
 const put = async (sidecar: BackupManifest, { part = true, as = sidecar.name } = {}): Promise<void> => {
   if (part) for (const { name, bytes } of sidecar.parts) await store.put(name, toSource(Buffer.alloc(bytes)), signal)
@@ -46,7 +48,12 @@ describe('scanStore', () => {
     await put(first, { part: false, as: 'renamed' })
     await store.put(toManifestFileName('huge'), toSource(Buffer.alloc(2 ** 20 + 1)), signal)
     await put(
-      { ...third, bytes: 9, parts: [{ name: `${third.name}.tar.gz`, bytes: 9 }], manifest: { ...third.manifest, offset: 0, length: 9 } },
+      {
+        ...third,
+        bytes: 9,
+        parts: [{ name: `${third.name}.tar.gz`, bytes: 9 }],
+        manifest: { ...third.manifest, offset: 0, length: 9 },
+      },
       { part: false },
     )
     await store.put(`${third.name}.tar.gz`, toSource('too short'.slice(2)), signal)
@@ -87,11 +94,15 @@ describe('scanStore', () => {
 describe('findBackup', () => {
   it('finds a backup by its name and by the names of its files', async () => {
     await put(first)
-    for (const name of [first.name, `${first.name}.tar.gz`, `${first.name}.manifest.json`]) expect(await findBackup(store, name, signal)).toEqual(first)
+    for (const name of [first.name, `${first.name}.tar.gz`, `${first.name}.manifest.json`])
+      expect(await findBackup(store, name, signal)).toEqual(first)
   })
 
   it('takes the newest backup with a complete chain as the latest, even if it has gaps', async () => {
-    await expect(findBackup(store, 'latest', signal)).rejects.toMatchObject({ code: 'no-such-backup', exit: 'noSuchStore' })
+    await expect(findBackup(store, 'latest', signal)).rejects.toMatchObject({
+      code: 'no-such-backup',
+      exit: 'noSuchStore',
+    })
     for (const each of [first, second, third]) await put(each)
     expect(await findBackup(store, 'latest', signal)).toEqual(third)
     await store.remove([`${second.name}.tar.gz`], signal)
@@ -102,8 +113,12 @@ describe('findBackup', () => {
 
   it('says why an archive is not a backup', async () => {
     await store.put('half.tar.gz', toSource('x'), signal)
-    await expect(findBackup(store, 'half', signal)).rejects.toMatchObject({ exit: 'noSuchStore', message: expect.stringContaining('half.manifest.json') })
-    for (const name of ['none', '../none', '']) await expect(findBackup(store, name, signal)).rejects.toMatchObject({ code: 'no-such-backup' })
+    await expect(findBackup(store, 'half', signal)).rejects.toMatchObject({
+      exit: 'noSuchStore',
+      message: expect.stringContaining('half.manifest.json'),
+    })
+    for (const name of ['none', '../none', ''])
+      await expect(findBackup(store, name, signal)).rejects.toMatchObject({ code: 'no-such-backup' })
     await put(first, { as: 'other' })
     await expect(findBackup(store, 'other', signal)).rejects.toMatchObject({ code: 'archive-corrupt', exit: 'corrupt' })
   })

@@ -5,7 +5,11 @@ import { openBackupChain } from '../../../../src/backup/read/chain.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { NO_ABORT, writeSampleArchive } from '../../../helpers/sample-archive.ts'
 
-const NAMES = ['full_backup_20261123_000000', 'incremental_backup_20261123_010000', 'incremental_backup_20261123_020000']
+const NAMES = [
+  'full_backup_20261123_000000',
+  'incremental_backup_20261123_010000',
+  'incremental_backup_20261123_020000',
+]
 
 const linkTo = ({ name, chain, manifest }: BackupManifest): BackupChainLink => ({
   id: chain.id,
@@ -20,7 +24,13 @@ const writeChain = async (
 ) => {
   let chain: BackupChainLink = { id: 'chain', sequence: 0, parent: null }
   for (const [index, name] of NAMES.entries()) {
-    const { sidecar } = await writeSampleArchive({ store, name, chain, start: starts[index]!, change: (manifest) => change(manifest, index) })
+    const { sidecar } = await writeSampleArchive({
+      store,
+      name,
+      chain,
+      start: starts[index]!,
+      change: (manifest) => change(manifest, index),
+    })
     chain = linkTo(sidecar)
   }
 }
@@ -32,7 +42,9 @@ describe('a chain', () => {
     const store = createMemoryStore()
     await writeChain(store)
     expect((await open(store)).map(({ manifest }) => manifest.name)).toEqual(NAMES)
-    expect((await openBackupChain(store, NAMES[0]!, null, NO_ABORT)).map(({ manifest }) => manifest.name)).toEqual([NAMES[0]])
+    expect((await openBackupChain(store, NAMES[0]!, null, NO_ABORT)).map(({ manifest }) => manifest.name)).toEqual([
+      NAMES[0],
+    ])
   })
 
   it.each([0, 1])('without backup %i is rejected with the name of the missing backup', async (missing) => {
@@ -53,7 +65,10 @@ describe('a chain', () => {
     store.objects.delete(`${NAMES[1]}.tar.gz`)
     const { sidecar } = await writeSampleArchive({ store, name: 'full_backup_20261122_000000' })
     await writeSampleArchive({ store, name: NAMES[1]!, chain: linkTo(sidecar), start: 20n })
-    await expect(open(store)).rejects.toMatchObject({ code: 'chain-broken', message: expect.stringContaining('SHA-256') })
+    await expect(open(store)).rejects.toMatchObject({
+      code: 'chain-broken',
+      message: expect.stringContaining('SHA-256'),
+    })
   })
 
   it('with missing offsets between two backups is rejected', async () => {
@@ -69,11 +84,22 @@ describe('a chain', () => {
     ['of another cluster', (manifest: ArchiveManifest) => ({ ...manifest, cluster_id: 'other' }), 'cluster'],
     [
       'of a recreated topic',
-      (manifest: ArchiveManifest) => ({ ...manifest, partitions: manifest.partitions.map((row) => ({ ...row, topicId: 'other' })) }),
+      (manifest: ArchiveManifest) => ({
+        ...manifest,
+        partitions: manifest.partitions.map((row) => ({ ...row, topicId: 'other' })),
+      }),
       'another topic',
     ],
-    ['of another chain', (manifest: ArchiveManifest) => ({ ...manifest, chain: { ...manifest.chain, id: 'other' } }), 'different chains'],
-    ['of another number', (manifest: ArchiveManifest) => ({ ...manifest, chain: { ...manifest.chain, sequence: 7 } }), 'number'],
+    [
+      'of another chain',
+      (manifest: ArchiveManifest) => ({ ...manifest, chain: { ...manifest.chain, id: 'other' } }),
+      'different chains',
+    ],
+    [
+      'of another number',
+      (manifest: ArchiveManifest) => ({ ...manifest, chain: { ...manifest.chain, sequence: 7 } }),
+      'number',
+    ],
   ])('with a backup %s is rejected', async (_, change, words) => {
     const store = createMemoryStore()
     await writeChain(store, (manifest, index) => (index === 2 ? change(manifest) : manifest))

@@ -23,7 +23,8 @@ beforeEach(() => {
   read = createReadAhead(store, [{ name: 'a', bytes: FILE.length }])
 })
 
-const reads = async (start: number, end: number, until = signal): Promise<boolean> => FILE.subarray(start, end).equals(await read('a', { start, end }, until))
+const reads = async (start: number, end: number, until = signal): Promise<boolean> =>
+  FILE.subarray(start, end).equals(await read('a', { start, end }, until))
 
 describe('small entries of an archive', () => {
   it('that follow each other come in few requests, also when several are read at once', async () => {

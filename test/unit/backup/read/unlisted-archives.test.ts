@@ -21,14 +21,18 @@ const lost = async (how: Partial<SampleArchiveOptions> & { readonly partLimit?: 
 const kinds: readonly (readonly [string, () => Promise<Parameters<typeof lost>[0]>])[] = [
   ['deflated', async () => ({ compression: 'gzip' })],
   ['stored', async () => ({ compression: 'none' })],
-  ['sealed', async () => ({ sealer: await createArchiveEncrypter({ recipients: [], passphrase: 'a long passphrase' }) })],
+  [
+    'sealed',
+    async () => ({ sealer: await createArchiveEncrypter({ recipients: [], passphrase: 'a long passphrase' }) }),
+  ],
   ['of several files', async () => ({ partLimit: 6000, payload: 4000, inTurn: true })],
   [
     'with a manifest that is longer than a first look',
     async () => ({ change: (manifest) => ({ ...manifest, incomplete: noisy(4000), status: 'incomplete' }) }),
   ],
 ]
-const noisy = (count: number): string[] => Array.from({ length: count }, (_, at) => `${(at * 2654435761) % 4294967291} ${(at * 40503) % 65521} is missing`)
+const noisy = (count: number): string[] =>
+  Array.from({ length: count }, (_, at) => `${(at * 2654435761) % 4294967291} ${(at * 40503) % 65521} is missing`)
 
 describe('an archive', () => {
   it.each(kinds)('%s gets its lost manifest file back unchanged', async (_, how) => {
@@ -46,7 +50,10 @@ describe('an archive', () => {
     const last = `${NAME}.part-${parts.length}.tar.gz`
     const bytes = store.objects.get(last) ?? Buffer.alloc(0)
     store.objects.delete(last)
-    await expect(rebuildManifestFile(store, NAME, NO_ABORT)).rejects.toMatchObject({ exit: 'corrupt', message: expect.stringContaining('never finished') })
+    await expect(rebuildManifestFile(store, NAME, NO_ABORT)).rejects.toMatchObject({
+      exit: 'corrupt',
+      message: expect.stringContaining('never finished'),
+    })
     store.objects.set(last, bytes)
     const second = store.objects.get(`${NAME}.part-2.tar.gz`) ?? Buffer.alloc(0)
     store.objects.set(`${NAME}.part-2.tar.gz`, second.subarray(0, -1))
@@ -58,14 +65,17 @@ describe('an archive', () => {
   it('that was renamed gets no manifest file', async () => {
     const { store } = await lost()
     store.objects.set('full_backup_20300101_000000.tar.gz', store.objects.get(`${NAME}.tar.gz`) ?? Buffer.alloc(0))
-    await expect(rebuildManifestFile(store, 'full_backup_20300101_000000', NO_ABORT)).rejects.toMatchObject({ exit: 'corrupt' })
+    await expect(rebuildManifestFile(store, 'full_backup_20300101_000000', NO_ABORT)).rejects.toMatchObject({
+      exit: 'corrupt',
+    })
   })
 
   it('does not get its manifest file overwritten if another process wrote one meanwhile', async () => {
     const { store } = await lost()
     const found = await rebuildManifestFile(store, NAME, NO_ABORT)
     store.objects.set(SIDECAR, Buffer.from('{}'))
-    if (found !== null) await expect(relistBackup(store, found, NO_ABORT)).rejects.toMatchObject({ code: 'archive-changed' })
+    if (found !== null)
+      await expect(relistBackup(store, found, NO_ABORT)).rejects.toMatchObject({ code: 'archive-changed' })
     expect(store.objects.get(SIDECAR)?.toString()).toBe('{}')
   })
 })

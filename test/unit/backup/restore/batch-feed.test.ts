@@ -2,7 +2,12 @@
 import { createHash } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
 import { prepareSegmentBatches, type RecordFilter } from '../../../../src/backup/restore/batch-feed.ts'
-import { BATCH_ATTRIBUTE, BATCH_FIELD_OFFSET, type BatchView, walkBatches } from '../../../../src/model/batches/batch.ts'
+import {
+  BATCH_ATTRIBUTE,
+  BATCH_FIELD_OFFSET,
+  type BatchView,
+  walkBatches,
+} from '../../../../src/model/batches/batch.ts'
 import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 
 const T0 = 1_767_225_600_000
@@ -33,7 +38,13 @@ const inFrame = (plain: Buffer, offset: number): Buffer => {
   const records = plain.subarray(BATCH_FIELD_OFFSET.records)
   const size = Buffer.alloc(4)
   size.writeUInt32LE(records.length + 0x80000000)
-  const bytes = Buffer.concat([plain.subarray(0, BATCH_FIELD_OFFSET.records), Buffer.from('04224d18604082', 'hex'), size, records, Buffer.alloc(4)])
+  const bytes = Buffer.concat([
+    plain.subarray(0, BATCH_FIELD_OFFSET.records),
+    Buffer.from('04224d18604082', 'hex'),
+    size,
+    records,
+    Buffer.alloc(4),
+  ])
   bytes.writeInt32BE(bytes.length - BATCH_FIELD_OFFSET.leaderEpoch, BATCH_FIELD_OFFSET.length)
   bytes.writeInt16BE(3, BATCH_FIELD_OFFSET.attributes)
   bytes.writeBigInt64BE(BigInt(offset), BATCH_FIELD_OFFSET.baseOffset)
@@ -50,20 +61,33 @@ const read = (batches: readonly Buffer[], shape: Partial<RecordFilter> = {}) => 
   const pieces = [...prepareSegmentBatches(Buffer.concat(batches), batches.length, { skip: 0, toTime: null, ...shape })]
   const views = pieces.flatMap(({ batch: bytes }) => [...walkBatches(bytes)])
   expect(views.map(({ count }) => count)).toEqual(pieces.map(({ count }) => count))
-  return { pieces, views, times: views.flatMap((view: BatchView) => decodeRecords(view).map(({ timestamp }) => Number(timestamp) - T0)) }
+  return {
+    pieces,
+    views,
+    times: views.flatMap((view: BatchView) => decodeRecords(view).map(({ timestamp }) => Number(timestamp) - T0)),
+  }
 }
 
 const range = (from: number, to: number): readonly number[] => Array.from({ length: to - from }, (_, at) => from + at)
 
 describe('pieces of a segment', () => {
   it('are the unchanged batches', () => {
-    const batches = [batch(0, 3, { size: 80_000 }), batch(3, 9, { codec: 1, size: 80_000 }), batch(9, 12, { size: 80_000 })]
+    const batches = [
+      batch(0, 3, { size: 80_000 }),
+      batch(3, 9, { codec: 1, size: 80_000 }),
+      batch(9, 12, { size: 80_000 }),
+    ]
     expect(read(batches).pieces.map(({ batch: bytes }) => bytes)).toEqual(batches)
   })
 
   it('are merged if they are small and uncompressed, and keep their order among compressed ones', () => {
     const packed = batch(60, 66, { codec: 1, size: 5000 })
-    const { pieces, times } = read([...range(0, 20).map((at) => batch(at * 3, at * 3 + 3)), packed, batch(66, 69), batch(69, 72)])
+    const { pieces, times } = read([
+      ...range(0, 20).map((at) => batch(at * 3, at * 3 + 3)),
+      packed,
+      batch(66, 69),
+      batch(69, 72),
+    ])
     expect(pieces.map(({ count }) => count)).toEqual([60, 6, 6])
     expect(pieces[1]?.batch).toEqual(packed)
     expect(times).toEqual(range(0, 72))
@@ -72,7 +96,10 @@ describe('pieces of a segment', () => {
 
   it('are merged if lz4 could not compress them, but not if it could', () => {
     const random = (from: number, to: number): DecodedRecord[] =>
-      range(from, to).map((at) => ({ ...record(at), value: Buffer.concat(range(0, 250).map((part) => createHash('sha256').update(`${at} ${part}`).digest())) }))
+      range(from, to).map((at) => ({
+        ...record(at),
+        value: Buffer.concat(range(0, 250).map((part) => createHash('sha256').update(`${at} ${part}`).digest())),
+      }))
     const noise = range(0, 10).map((at) => {
       const [only] = encodeBatches(random(at * 2, at * 2 + 2), { codec: 0, maxBytes: 1 << 24 })
       return inFrame(only?.batch ?? Buffer.alloc(0), at * 2)
@@ -101,7 +128,9 @@ describe('pieces of a segment', () => {
   it('have consecutive offsets if a batch has holes, and keep their order', () => {
     const { views, times } = read([batch(0, 3), hollow(batch(3, 6)), batch(7, 9)])
     expect(times).toEqual([...range(0, 6), 7, 8])
-    expect(views.map(({ count, lastOffset, baseOffset }) => BigInt(count) === lastOffset - baseOffset + 1n)).not.toContain(false)
+    expect(
+      views.map(({ count, lastOffset, baseOffset }) => BigInt(count) === lastOffset - baseOffset + 1n),
+    ).not.toContain(false)
   })
 
   it('have the timestamps of the broker as create time', () => {
@@ -117,7 +146,12 @@ describe('pieces of a segment', () => {
   })
 
   it.each(range(0, 13))('begin after %i skipped records', (skip) => {
-    const batches = [batch(0, 3), hollow(batch(3, 6)), batch(7, 12), withAttribute(batch(12, 13), BATCH_ATTRIBUTE.logAppendTime)]
+    const batches = [
+      batch(0, 3),
+      hollow(batch(3, 6)),
+      batch(7, 12),
+      withAttribute(batch(12, 13), BATCH_ATTRIBUTE.logAppendTime),
+    ]
     expect(read(batches, { skip }).times).toEqual([...range(0, 6), ...range(7, 13)].slice(skip))
   })
 

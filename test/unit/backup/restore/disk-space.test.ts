@@ -1,11 +1,20 @@
 // Checks the disks of each broker: a certain lack of space stops a restore, a possible one causes a note.
 import { describe, expect, it } from 'vitest'
-import { type BrokerFreeSpace, checkRestoreDiskSpace, computeLogDirFreeBytes, type PartitionSpaceNeed } from '../../../../src/backup/restore/disk-space.ts'
+import {
+  type BrokerFreeSpace,
+  checkRestoreDiskSpace,
+  computeLogDirFreeBytes,
+  type PartitionSpaceNeed,
+} from '../../../../src/backup/restore/disk-space.ts'
 
 const GB = 2 ** 30
 const disks = (...free: readonly (number | null)[]): readonly BrokerFreeSpace[] =>
   free.map((gb, broker) => ({ broker, freeBytes: gb === null ? null : gb * GB }))
-const need = (gb: number, replicationFactor: number, replicas: readonly number[] | null = null): PartitionSpaceNeed => ({
+const need = (
+  gb: number,
+  replicationFactor: number,
+  replicas: readonly number[] | null = null,
+): PartitionSpaceNeed => ({
   bytes: gb * GB,
   replicationFactor,
   replicas,
@@ -17,7 +26,10 @@ const room = (needs: readonly PartitionSpaceNeed[], free: readonly BrokerFreeSpa
 
 describe('the disk space', () => {
   it('is enough if every broker has enough', () => {
-    expect(room([need(3, 2), need(1, 1, [0])], disks(10, 10, 10))).toEqual({ notes: [expect.stringMatching(/7.* of 30.* free$/)], refused: null })
+    expect(room([need(3, 2), need(1, 1, [0])], disks(10, 10, 10))).toEqual({
+      notes: [expect.stringMatching(/7.* of 30.* free$/)],
+      refused: null,
+    })
   })
 
   it.each<[string, readonly PartitionSpaceNeed[], readonly BrokerFreeSpace[], RegExp]>([
@@ -35,7 +47,10 @@ describe('the disk space', () => {
   })
 
   it('is unknown for an unseen disk, and kdr still checks the others', () => {
-    expect(room([need(5, 3)], disks(null, 100, 100))).toEqual({ notes: [expect.stringContaining('the free space of broker 0 is unknown')], refused: null })
+    expect(room([need(5, 3)], disks(null, 100, 100))).toEqual({
+      notes: [expect.stringContaining('the free space of broker 0 is unknown')],
+      refused: null,
+    })
     expect(room([need(5, 3)], disks(null, 4, 100)).refused).toMatch(/broker 1 has 4/)
     expect(room([need(5, 3)], null).notes.join()).toContain('the free space is unknown')
   })
@@ -48,7 +63,9 @@ describe('the disk space', () => {
 
   it('stops a restore if it is too small for the other topics', () => {
     const { refused } = room([need(5, 3), replaced(need(1, 3))], disks(4, 100, 100), 1)
-    expect(refused).toMatch(/^without the topics that kdr deletes first, the restore needs about 15.*broker 0 has 4.*needs 5/)
+    expect(refused).toMatch(
+      /^without the topics that kdr deletes first, the restore needs about 15.*broker 0 has 4.*needs 5/,
+    )
     const { notes, refused: none } = room([need(3, 3), replaced(need(2, 3))], disks(4, 100, 100), 1)
     expect(none).toBeNull()
     expect(notes.join()).toMatch(/broker 0 has 4.*needs 5/)
@@ -57,12 +74,21 @@ describe('the disk space', () => {
 
 describe('the free space of a broker', () => {
   const GB = 1_000_000_000
-  const dir = (usableBytes: number | null, totalBytes: number | null, error: string | null = null) => ({ path: '/data', usableBytes, totalBytes, error })
+  const dir = (usableBytes: number | null, totalBytes: number | null, error: string | null = null) => ({
+    path: '/data',
+    usableBytes,
+    totalBytes,
+    error,
+  })
 
   it.each([
     ['two disks', [dir(40 * GB, 100 * GB), dir(30 * GB, 100 * GB)], 70 * GB],
     ['one disk under two directories', [dir(40 * GB, 100 * GB), dir(40 * GB, 100 * GB)], 40 * GB],
-    ['one disk under three, while it is written to', [dir(40 * GB, 100 * GB), dir(40 * GB - 4096, 100 * GB), dir(40 * GB - 8192, 100 * GB)], 40 * GB],
+    [
+      'one disk under three, while it is written to',
+      [dir(40 * GB, 100 * GB), dir(40 * GB - 4096, 100 * GB), dir(40 * GB - 8192, 100 * GB)],
+      40 * GB,
+    ],
     ['disks of other sizes with as much room', [dir(40 * GB, 100 * GB), dir(40 * GB, 200 * GB)], 80 * GB],
     ['a directory that failed', [dir(40 * GB, 100 * GB), dir(null, null, 'KAFKA_STORAGE_ERROR')], 40 * GB],
     ['a directory that does not say', [dir(40 * GB, 100 * GB), dir(null, null)], null],

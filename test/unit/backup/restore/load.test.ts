@@ -1,7 +1,12 @@
 // How partitions share requests, on a simulated cluster that checks sequence numbers as brokers do.
 import { describe, expect, it } from 'vitest'
 import type { ArchiveSegment, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
-import { estimateFeedMemory, estimateFillerMemory, openFillerFeed, openPartitionFeed } from '../../../../src/backup/restore/batch-feed.ts'
+import {
+  estimateFeedMemory,
+  estimateFillerMemory,
+  openFillerFeed,
+  openPartitionFeed,
+} from '../../../../src/backup/restore/batch-feed.ts'
 import { loadPartitions, type RecordLoadOptions } from '../../../../src/backup/restore/load.ts'
 import type { RestoreArchive } from '../../../../src/backup/restore/options.ts'
 import type { PartitionToLoad } from '../../../../src/backup/restore/sender.ts'
@@ -15,16 +20,26 @@ import { createSimulation, type Simulation } from '../../../simulated/simulation
 const signal = new AbortController().signal
 const TOPIC = 'orders'
 
-const open = (partitions: number): Simulation => createSimulation({ seed: 1, mode: 'kraft', topics: [{ name: TOPIC, partitions, configs: {} }] })
+const open = (partitions: number): Simulation =>
+  createSimulation({ seed: 1, mode: 'kraft', topics: [{ name: TOPIC, partitions, configs: {} }] })
 
 const batchOf = (records: number, value: string): Buffer =>
   encodeBatches(
-    Array.from({ length: records }, (_, at) => ({ offset: BigInt(at), timestamp: 1_767_225_600_000, key: null, value: Buffer.from(value), headers: [] })),
+    Array.from({ length: records }, (_, at) => ({
+      offset: BigInt(at),
+      timestamp: 1_767_225_600_000,
+      key: null,
+      value: Buffer.from(value),
+      headers: [],
+    })),
     { codec: 0, maxBytes: 1 << 24 },
   )[0]?.batch as Buffer
 
 /** A partition whose segments have these batches, and a count of the segments that are in use. */
-const storedWith = (segments: readonly (readonly Buffer[])[], held = { now: 0, most: 0 }): Pick<StoredPartition, 'segments' | 'largestSegment'> => ({
+const storedWith = (
+  segments: readonly (readonly Buffer[])[],
+  held = { now: 0, most: 0 },
+): Pick<StoredPartition, 'segments' | 'largestSegment'> => ({
   largestSegment: Math.max(...segments.map((batches) => Buffer.concat(batches).length)),
   segments: segments.map((batches) => {
     const bytes = Buffer.concat(batches)
@@ -48,7 +63,11 @@ interface Loaded {
   readonly took: number
 }
 
-const load = async (simulation: Simulation, partitions: readonly PartitionToLoad[], options: Partial<RecordLoadOptions> = {}): Promise<Loaded> => {
+const load = async (
+  simulation: Simulation,
+  partitions: readonly PartitionToLoad[],
+  options: Partial<RecordLoadOptions> = {},
+): Promise<Loaded> => {
   const requests: (readonly RawProduceBatch[])[] = []
   let [underWay, most, records] = [0, 0, 0]
   const { restore } = simulation.write
@@ -69,7 +88,9 @@ const load = async (simulation: Simulation, partitions: readonly PartitionToLoad
 
 const endsOf = async (simulation: Simulation, count: number): Promise<readonly bigint[]> => {
   const rows = Array.from({ length: count }, (_, partition) => ({ topic: TOPIC, partition }))
-  return (await simulation.ports.kafka.offsets({ ask: 'high-watermark' }, rows, signal)).map(({ offset }) => (offset.known ? offset.value : -1n))
+  return (await simulation.ports.kafka.offsets({ ask: 'high-watermark' }, rows, signal)).map(({ offset }) =>
+    offset.known ? offset.value : -1n,
+  )
 }
 
 const leadersOf = async ({ ports }: Simulation): Promise<readonly number[]> =>
@@ -84,7 +105,15 @@ describe('many small partitions', () => {
       simulation,
       leaders.map((leader, partition) => {
         const stored = storedWith([[batch]])
-        return { topic: TOPIC, partition, leader, next: 0n, end: 5n, memory: estimateFeedMemory(stored), feed: () => openPartitionFeed(stored, 0, null) }
+        return {
+          topic: TOPIC,
+          partition,
+          leader,
+          next: 0n,
+          end: 5n,
+          memory: estimateFeedMemory(stored),
+          feed: () => openPartitionFeed(stored, 0, null),
+        }
       }),
     )
     expect(requests.length).toBeLessThanOrEqual(12)
@@ -99,7 +128,15 @@ describe('many small partitions', () => {
     const batch = batchOf(1, 'x'.repeat(300_000))
     const partitions = Array.from({ length: 40 }, (_, partition): PartitionToLoad => {
       const stored = storedWith([[batch], [batch]], held)
-      return { topic: TOPIC, partition, leader: -1, next: 0n, end: 2n, memory: 16 << 20, feed: () => openPartitionFeed(stored, 0, null) }
+      return {
+        topic: TOPIC,
+        partition,
+        leader: -1,
+        next: 0n,
+        end: 2n,
+        memory: 16 << 20,
+        feed: () => openPartitionFeed(stored, 0, null),
+      }
     })
     await load(simulation, partitions)
     expect(held).toEqual({ now: 0, most: 12 })
@@ -110,7 +147,15 @@ describe('many small partitions', () => {
     const simulation = open(3)
     const partitions = [0, 1, 2].map((partition): PartitionToLoad => {
       const stored = storedWith([[batchOf(1, 'x')]])
-      return { topic: TOPIC, partition, leader: -1, next: 0n, end: 1n, memory: partition === 1 ? 1 << 30 : 1, feed: () => openPartitionFeed(stored, 0, null) }
+      return {
+        topic: TOPIC,
+        partition,
+        leader: -1,
+        next: 0n,
+        end: 1n,
+        memory: partition === 1 ? 1 << 30 : 1,
+        feed: () => openPartitionFeed(stored, 0, null),
+      }
     })
     await load(simulation, partitions)
     expect(await endsOf(simulation, 3)).toEqual([1n, 1n, 1n])
@@ -148,7 +193,15 @@ describe('a partition with many batches', () => {
 describe('a request that is under way when kdr may no longer write', () => {
   const partitionIn = (): PartitionToLoad => {
     const stored = storedWith([[batchOf(1, 'x')]])
-    return { topic: TOPIC, partition: 0, leader: 1, next: 0n, end: 1n, memory: estimateFeedMemory(stored), feed: () => openPartitionFeed(stored, 0, null) }
+    return {
+      topic: TOPIC,
+      partition: 0,
+      leader: 1,
+      next: 0n,
+      end: 1n,
+      memory: estimateFeedMemory(stored),
+      feed: () => openPartitionFeed(stored, 0, null),
+    }
   }
   /** The first request waits for its broker until it is cut. */
   const slow = (simulation: Simulation, cut: number[]) => {
@@ -177,7 +230,9 @@ describe('a request that is under way when kdr may no longer write', () => {
       if (clock.monotonic() > began + seconds(5)) throw taken
       return true
     }
-    await expect(loadPartitions([partitionIn()], slow(simulation, cut), { ...told, mayWrite }, signal)).rejects.toBe(taken)
+    await expect(loadPartitions([partitionIn()], slow(simulation, cut), { ...told, mayWrite }, signal)).rejects.toBe(
+      taken,
+    )
     expect(cut[0]).toBeLessThanOrEqual(began + seconds(37))
   })
 
@@ -197,10 +252,19 @@ it('a rate limit also spreads small partitions over time', async () => {
   const simulation = open(100)
   const partitions = Array.from({ length: 100 }, (_, partition): PartitionToLoad => {
     const stored = storedWith([[batchOf(1, 'x'.repeat(10_000))]])
-    return { topic: TOPIC, partition, leader: -1, next: 0n, end: 1n, memory: estimateFeedMemory(stored), feed: () => openPartitionFeed(stored, 0, null) }
+    return {
+      topic: TOPIC,
+      partition,
+      leader: -1,
+      next: 0n,
+      end: 1n,
+      memory: estimateFeedMemory(stored),
+      feed: () => openPartitionFeed(stored, 0, null),
+    }
   })
   const { requests, took } = await load(simulation, partitions, { bytesPerSecond: 100_000 })
-  for (const rows of requests) expect(rows.reduce((sum, { batch }) => sum + batch.length, 0)).toBeLessThanOrEqual(100_000)
+  for (const rows of requests)
+    expect(rows.reduce((sum, { batch }) => sum + batch.length, 0)).toBeLessThanOrEqual(100_000)
   expect(took).toBeGreaterThan(9000)
 })
 
@@ -208,7 +272,15 @@ it('empty records fill many partitions at once', async () => {
   const simulation = open(200)
   const fills = Array.from({ length: 200 }, (_, partition): PartitionToLoad => {
     const count = partition === 0 ? 250_000n : 30n
-    return { topic: TOPIC, partition, leader: -1, next: 0n, end: count, memory: estimateFillerMemory(count), feed: () => openFillerFeed(count) }
+    return {
+      topic: TOPIC,
+      partition,
+      leader: -1,
+      next: 0n,
+      end: count,
+      memory: estimateFillerMemory(count),
+      feed: () => openFillerFeed(count),
+    }
   })
   const { requests } = await load(simulation, fills)
   expect(requests.length).toBeLessThanOrEqual(6)

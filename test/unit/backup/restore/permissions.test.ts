@@ -18,11 +18,21 @@ const permits = (more: Partial<AuthorizedOperations>): AuthorizedOperations => (
   groups: new Map(),
   ...more,
 })
-const need = (operation: string, more: Partial<RequiredPermission> = {}): RequiredPermission => ({ resource: 'TOPIC', name: 'a', operation, ...more })
+const need = (operation: string, more: Partial<RequiredPermission> = {}): RequiredPermission => ({
+  resource: 'TOPIC',
+  name: 'a',
+  operation,
+  ...more,
+})
 
 describe('permissions for a restore', () => {
   it('are missing if a broker denies them, and unknown without an answer', () => {
-    const needs = [need('WRITE'), need('READ'), need('WRITE', { name: 'b' }), need('ALTER', { resource: 'CLUSTER', name: '' })]
+    const needs = [
+      need('WRITE'),
+      need('READ'),
+      need('WRITE', { name: 'b' }),
+      need('ALTER', { resource: 'CLUSTER', name: '' }),
+    ]
     const judged = findPermissionGaps(
       permits({
         topics: new Map([
@@ -42,7 +52,9 @@ describe('permissions for a restore', () => {
     ['not on the topic, and unknown on the cluster', may(), unknown<AclOperations>('no', 'test'), 'unknown'],
     ['unknown on the topic, and not on the cluster', unknown<AclOperations>('no', 'test'), may(), 'unknown'],
   ])('to create, %s', (_, topic, cluster, verdict) => {
-    const { missing, unknown: open } = findPermissionGaps(permits({ cluster, topics: new Map([['a', topic]]) }), [need('CREATE', { orOnCluster: true })])
+    const { missing, unknown: open } = findPermissionGaps(permits({ cluster, topics: new Map([['a', topic]]) }), [
+      need('CREATE', { orOnCluster: true }),
+    ])
     expect(missing.length > 0 ? 'missing' : open.length > 0 ? 'unknown' : 'held').toBe(verdict)
   })
 
@@ -53,7 +65,11 @@ describe('permissions for a restore', () => {
       need('ALTER', { resource: 'CLUSTER', name: '' }),
       need('READ', { resource: 'GROUP', name: 'g' }),
     ])
-    expect(grants.map(describeAclGrant)).toEqual(['AlterConfigs, Write on topics a, b, c, d, e and 1 more', 'Alter on the cluster', 'Read on group g'])
+    expect(grants.map(describeAclGrant)).toEqual([
+      'AlterConfigs, Write on topics a, b, c, d, e and 1 more',
+      'Alter on the cluster',
+      'Read on group g',
+    ])
     expect(grants.map((grant) => buildKafkaAclsArgs(grant, 'User:kdr').join(' '))).toEqual([
       `--add --allow-principal User:kdr --operation AlterConfigs --operation Write ${names.map((name) => `--topic ${name}`).join(' ')}`,
       '--add --allow-principal User:kdr --operation Alter --cluster',

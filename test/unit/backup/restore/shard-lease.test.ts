@@ -1,6 +1,11 @@
 // Who may write a shard of a restore: the last kdr that took it, as long as it sees that this is so.
 import { describe, expect, it } from 'vitest'
-import { acquireRestoreShard, LoadWriteLease, type ShardedLoadPorts, stopShardedLoads } from '../../../../src/backup/restore/shard-lease.ts'
+import {
+  acquireRestoreShard,
+  LoadWriteLease,
+  type ShardedLoadPorts,
+  stopShardedLoads,
+} from '../../../../src/backup/restore/shard-lease.ts'
 import {
   type LoadMarkerStore,
   listShardedLoads,
@@ -34,7 +39,13 @@ it('gives every partition to exactly one shard, and each shard about the same nu
 })
 
 it('reads from file names who has taken which shard', () => {
-  const names = [`${ID}.plan.json`, `${ID}.shard-2.1.json`, `${ID}.shard-2.1.left.json`, `${ID}.shard-2.2.json`, `${ID}.shard-10.1.json`]
+  const names = [
+    `${ID}.plan.json`,
+    `${ID}.shard-2.1.json`,
+    `${ID}.shard-2.1.left.json`,
+    `${ID}.shard-2.2.json`,
+    `${ID}.shard-10.1.json`,
+  ]
   expect(parseLoadMarkers([...names, 'restores/cluster.run-0.shard-2.1.json', 'restores/other'])).toEqual([
     {
       id: ID,
@@ -103,7 +114,10 @@ describe('a shard', () => {
     await tryClaimShard(notes, ID, 2, 1, signal)
     await markLoadEnded(notes, ID, signal)
     const denied = () => Promise.reject(new KdrError('access denied', { code: 'store-denied' }))
-    const reading: ShardedLoadPorts = { ...ports, markers: { ...notes, store: { ...store, put: denied, remove: denied } } }
+    const reading: ShardedLoadPorts = {
+      ...ports,
+      markers: { ...notes, store: { ...store, put: denied, remove: denied } },
+    }
     const began = clock.monotonic()
     await stopShardedLoads(reading, await listShardedLoads(notes, 'cluster', signal), nobody, signal)
     expect(clock.monotonic() - began).toBe(minutes(2))

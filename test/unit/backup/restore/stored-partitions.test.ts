@@ -1,6 +1,10 @@
 // The records of a partition in a chain: from every backup, but not from a deleted topic of the same name.
 import { describe, expect, it } from 'vitest'
-import { type ArchiveManifest, type BackupChainLink, GAP_REASON_EXPIRED } from '../../../../src/backup/format/manifest.ts'
+import {
+  type ArchiveManifest,
+  type BackupChainLink,
+  GAP_REASON_EXPIRED,
+} from '../../../../src/backup/format/manifest.ts'
 import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { describeZstdFallback } from '../../../../src/backup/restore/batch-feed.ts'
 import {
@@ -23,7 +27,11 @@ const shaped =
   ({ id, gap }: LinkShape) =>
   (manifest: ArchiveManifest): ArchiveManifest => ({
     ...manifest,
-    partitions: manifest.partitions.map((row) => ({ ...row, topicId: id ?? row.topicId, gaps: gap === undefined ? [] : [{ from: '0', to: '1', why: gap }] })),
+    partitions: manifest.partitions.map((row) => ({
+      ...row,
+      topicId: id ?? row.topicId,
+      gaps: gap === undefined ? [] : [{ from: '0', to: '1', why: gap }],
+    })),
   })
 
 const chainOf = async (...links: readonly LinkShape[]) => {
@@ -32,7 +40,14 @@ const chainOf = async (...links: readonly LinkShape[]) => {
   const archives = []
   for (const [at, link] of links.entries()) {
     const name = `${at === 0 ? 'full' : 'incremental'}_backup_20261123_0${at}0000`
-    const { sidecar } = await writeSampleArchive({ store, name, chain, topic: link.gone ? 'invoices' : 'orders', start: link.start, change: shaped(link) })
+    const { sidecar } = await writeSampleArchive({
+      store,
+      name,
+      chain,
+      topic: link.gone ? 'invoices' : 'orders',
+      start: link.start,
+      change: shaped(link),
+    })
     archives.push({ ...(await openArchive(store, name, null, NO_ABORT)) })
     chain = { id: 'chain', sequence: at + 1, parent: { name, sha256: sidecar.manifest.sha256 } }
   }
@@ -45,7 +60,9 @@ describe('re-encoded batches', () => {
     expect(describeZstdFallback(stored, true)).toBeNull()
     expect(describeZstdFallback(stored, false)).toMatch(/2 partitions .* become gzip/)
     expect(describeZstdFallback([{ ...stored[0]!, segments: [] }], false)).toBeNull()
-    expect(describeZstdFallback([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(/^kdr must re-encode batches of 1 partition/)
+    expect(describeZstdFallback([{ ...stored[0]!, segments: [], dense: false }], false)).toMatch(
+      /^kdr must re-encode batches of 1 partition/,
+    )
   })
 })
 
@@ -59,11 +76,18 @@ describe('a partition of a chain', () => {
   })
 
   it('has no records of a deleted topic with the same name', async () => {
-    const archives = await chainOf({ start: 0n, gap: 'of the other' }, { start: 0n, gone: true }, { start: 0n, id: 'other' }, { start: 20n, id: 'other' })
+    const archives = await chainOf(
+      { start: 0n, gap: 'of the other' },
+      { start: 0n, gone: true },
+      { start: 0n, id: 'other' },
+      { start: 20n, id: 'other' },
+    )
     const stored = listStoredPartitions(archives, ['orders'])
     expect(stored).toHaveLength(2)
     expect(stored[0]).toMatchObject({ records: 40, first: 0n, end: 40n, dense: true, gaps: [] })
-    expect(findRecreatedInChain(archives, ['orders'])).toEqual(new Map([['orders', 'incremental_backup_20261123_020000']]))
+    expect(findRecreatedInChain(archives, ['orders'])).toEqual(
+      new Map([['orders', 'incremental_backup_20261123_020000']]),
+    )
     // The last archive does not have a topic that was deleted before it.
     expect(listStoredPartitions(archives.slice(0, 2), ['orders'])).toEqual([])
   })
@@ -84,7 +108,9 @@ describe('a partition with records that expired before a backup read them', () =
   })
 
   it('has the right number of records before every offset', () => {
-    const places = [5n, 10n, 15n, 20n, 30n, 50n, 55n].map((offset) => countDenseRecordsBefore({ first: 10n, gaps: [gap(0, 10), gap(20, 50)] }, offset))
+    const places = [5n, 10n, 15n, 20n, 30n, 50n, 55n].map((offset) =>
+      countDenseRecordsBefore({ first: 10n, gaps: [gap(0, 10), gap(20, 50)] }, offset),
+    )
     expect(places).toEqual([-5n, 0n, 5n, 10n, 10n, 10n, 15n])
   })
 

@@ -1,7 +1,12 @@
-// The settings of a restored topic: kdr names settings that the new cluster does not accept, and no record can expire during the
-// load.
+// The settings of a restored topic: kdr names settings that the new cluster does not accept, and no record can expire
+// during the load.
 import { describe, expect, it } from 'vitest'
-import { buildFinalTopicConfigs, buildLoadModeConfigs, diffTopicConfigs, hasLoadModeConfigs } from '../../../../src/backup/restore/topic-configs.ts'
+import {
+  buildFinalTopicConfigs,
+  buildLoadModeConfigs,
+  diffTopicConfigs,
+  hasLoadModeConfigs,
+} from '../../../../src/backup/restore/topic-configs.ts'
 
 const KAFKA_4 = new Map<string, string | null>([
   ['log.message.timestamp.difference.max.ms', null],
@@ -12,11 +17,21 @@ const KAFKA_4 = new Map<string, string | null>([
   ['min.insync.replicas', '2'],
   ['log.retention.hours', '168'],
 ])
-const KAFKA_3 = new Map([...KAFKA_4, ['log.message.timestamp.difference.max.ms', '9223372036854775807'], ['log.message.timestamp.after.max.ms', null]] as const)
+const KAFKA_3 = new Map([
+  ...KAFKA_4,
+  ['log.message.timestamp.difference.max.ms', '9223372036854775807'],
+  ['log.message.timestamp.after.max.ms', null],
+] as const)
 
 describe('settings of a restored topic', () => {
   it('names settings without a meaning in this cluster and leaves them out', () => {
-    const given = { 'retention.ms': '1', 'message.format.version': '3.0', 'follower.replication.throttled.replicas': '*', 'x.own': '1', 'segment.ms': null }
+    const given = {
+      'retention.ms': '1',
+      'message.format.version': '3.0',
+      'follower.replication.throttled.replicas': '*',
+      'x.own': '1',
+      'segment.ms': null,
+    }
     const { configs, notRestored } = buildFinalTopicConfigs('orders', given, 3, KAFKA_4)
     expect(configs).toEqual({ 'retention.ms': '1' })
     expect(notRestored.map(({ what }) => what)).toEqual([
@@ -37,23 +52,35 @@ describe('settings of a restored topic', () => {
     const given = { 'compression.gzip.level': '9' }
     expect(buildFinalTopicConfigs('orders', given, 3, KAFKA_4).configs).toEqual(given)
     const older = new Map([...KAFKA_3].filter(([key]) => key !== 'compression.zstd.level'))
-    expect(buildFinalTopicConfigs('orders', given, 3, older)).toMatchObject({ configs: {}, notRestored: [{ what: 'topic orders: compression.gzip.level' }] })
+    expect(buildFinalTopicConfigs('orders', given, 3, older)).toMatchObject({
+      configs: {},
+      notRestored: [{ what: 'topic orders: compression.gzip.level' }],
+    })
   })
 
   it('raises segment.bytes to the least value of Kafka 4', () => {
     const given = { 'segment.bytes': '65536' }
     expect(buildFinalTopicConfigs('orders', given, 3, KAFKA_4).configs).toEqual({ 'segment.bytes': '1048576' })
-    expect(buildFinalTopicConfigs('orders', given, 3, new Map([...KAFKA_3, ['log.message.downconversion.enable', 'true']])).configs).toEqual(given)
+    expect(
+      buildFinalTopicConfigs('orders', given, 3, new Map([...KAFKA_3, ['log.message.downconversion.enable', 'true']]))
+        .configs,
+    ).toEqual(given)
   })
 
   it('limits min.insync.replicas to the number of replicas', () => {
-    expect(buildFinalTopicConfigs('orders', { 'min.insync.replicas': '2' }, 1, KAFKA_4)).toMatchObject({ configs: { 'min.insync.replicas': '1' } })
+    expect(buildFinalTopicConfigs('orders', { 'min.insync.replicas': '2' }, 1, KAFKA_4)).toMatchObject({
+      configs: { 'min.insync.replicas': '1' },
+    })
     expect(buildFinalTopicConfigs('orders', {}, 1, KAFKA_4).notRestored).toHaveLength(1)
     expect(buildFinalTopicConfigs('orders', {}, 2, KAFKA_4)).toEqual({ configs: {}, notRestored: [] })
   })
 
   it('lets no record expire during the load', () => {
-    const load = buildLoadModeConfigs({ 'retention.ms': '1000', 'cleanup.policy': 'compact', 'min.insync.replicas': '2' }, 10_000_000, KAFKA_4)
+    const load = buildLoadModeConfigs(
+      { 'retention.ms': '1000', 'cleanup.policy': 'compact', 'min.insync.replicas': '2' },
+      10_000_000,
+      KAFKA_4,
+    )
     expect(load).toMatchObject({
       'retention.ms': '-1',
       'cleanup.policy': 'delete',
@@ -72,7 +99,9 @@ describe('settings of a restored topic', () => {
       ['cleanup.policy', 'delete'],
       ['x.own', '1'],
     ])
-    expect(diffTopicConfigs(have, { 'cleanup.policy': 'compact' }, ['retention.ms', 'cleanup.policy', 'retention.bytes'])).toEqual({
+    expect(
+      diffTopicConfigs(have, { 'cleanup.policy': 'compact' }, ['retention.ms', 'cleanup.policy', 'retention.bytes']),
+    ).toEqual({
       'retention.ms': null,
       'cleanup.policy': 'compact',
     })

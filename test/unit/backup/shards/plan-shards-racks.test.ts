@@ -52,7 +52,8 @@ describe('200,000 partitions', () => {
   it('no worker has too much, although all partitions are near to one', () => {
     const items = skewed(50)
     const loads = new Float64Array(4)
-    for (const [at, shard] of assignShardsBySize(items, 4, () => [2]).entries()) loads[shard] = (loads[shard] as number) + (items[at]?.bytes ?? 0)
+    for (const [at, shard] of assignShardsBySize(items, 4, () => [2]).entries())
+      loads[shard] = (loads[shard] as number) + (items[at]?.bytes ?? 0)
     const share = loads.reduce((sum, load) => sum + load, 0) / 4
     expect(Math.max(...loads) / share).toBeLessThanOrEqual(1.2)
     expect(loads.indexOf(Math.max(...loads))).toBe(2)
@@ -82,21 +83,39 @@ describe('in a cluster with racks', () => {
       { name: 'wide', partitions: 12, configs: {} },
     ]
     simulation = await openSourceCluster({ topics, racks: ['a', 'b', 'c'] })
-    for (let partition = 0; partition < 12; partition += 1) await produceSampleRecords(simulation, 'wide', partition, 0, 50, 10)
+    for (let partition = 0; partition < 12; partition += 1)
+      await produceSampleRecords(simulation, 'wide', partition, 0, 50, 10)
     store = createMemoryStore()
-    ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock }
+    ports = {
+      backup: simulation.ports.backup,
+      kafka: simulation.ports.kafka,
+      schemas: async () => null,
+      store,
+      clock: simulation.clock,
+    }
   })
 
   /** The racks of the leaders in each shard of a new plan. */
   const leadersOf = async (racks: readonly (string | null)[]): Promise<readonly (readonly string[])[]> => {
     const { topics, brokers } = await ports.backup.topics(null, signal)
     const rackOf = new Map(brokers.map(({ id, rack }) => [id, rack ?? '']))
-    const name = await planShardedBackup(OPTIONS, ports, { of: racks.length, lockTimeout: 0, racks: async () => racks }, () => {}, signal)
+    const name = await planShardedBackup(
+      OPTIONS,
+      ports,
+      { of: racks.length, lockTimeout: 0, racks: async () => racks },
+      () => {},
+      signal,
+    )
     return racks.map((_, shard) => {
-      const [, ...rows] = (store.objects.get(`${name}.shard-${shard + 1}.plan.json`) ?? '').toString().trim().split('\n')
+      const [, ...rows] = (store.objects.get(`${name}.shard-${shard + 1}.plan.json`) ?? '')
+        .toString()
+        .trim()
+        .split('\n')
       return rows
         .map((row) => (JSON.parse(row) as { plan: { topic: string; partition: number } }).plan)
-        .map(({ topic, partition }) => topics.find(({ name: own }) => own === topic)?.partitions[partition]?.leader ?? -1)
+        .map(
+          ({ topic, partition }) => topics.find(({ name: own }) => own === topic)?.partitions[partition]?.leader ?? -1,
+        )
         .map((leader) => rackOf.get(leader) ?? 'none')
     })
   }
@@ -104,7 +123,8 @@ describe('in a cluster with racks', () => {
   it('each shard has the partitions whose leader is in its rack', async () => {
     const racks = ['c', 'a', 'b']
     const leaders = await leadersOf(racks)
-    for (const [shard, rack] of racks.entries()) expect(leaders[shard]?.filter((own) => own === rack).length).toBeGreaterThanOrEqual(4)
+    for (const [shard, rack] of racks.entries())
+      expect(leaders[shard]?.filter((own) => own === rack).length).toBeGreaterThanOrEqual(4)
     expect(leaders.flat()).toHaveLength(15)
   })
 
@@ -116,7 +136,8 @@ describe('in a cluster with racks', () => {
 
   it('a follower counts, too, if the brokers send readers to it', async () => {
     const plans = [{ topic: 'wide', partition: 0 }] as unknown as Parameters<typeof readRackAffinity>[1]['plans']
-    const nearby = async () => (await readRackAffinity(ports, { topics: ['wide'], plans }, ['a', 'b', 'c'], signal))?.(0)
+    const nearby = async () =>
+      (await readRackAffinity(ports, { topics: ['wide'], plans }, ['a', 'b', 'c'], signal))?.(0)
     expect(await nearby()).toHaveLength(1)
     const selector = { 'replica.selector.class': 'org.apache.kafka.common.replica.RackAwareReplicaSelector' }
     const kafka = {
@@ -135,9 +156,18 @@ describe('in a cluster with racks', () => {
     const said: BackupEvent[] = []
     const tell = (event: BackupEvent) => void said.push(event)
     const began = simulation.clock.monotonic()
-    expect(await waitForRacks({ options: { rack: 'a' }, ports, report: tell, signal }, { jobToken: 'job', shard: 1, of: 3 })).toEqual(['a', null, 'zone/b.1'])
-    expect(said).toMatchObject([{ type: 'note', text: expect.stringContaining('waiting up to 20 s for the zone of worker 2;') }])
+    expect(
+      await waitForRacks({ options: { rack: 'a' }, ports, report: tell, signal }, { jobToken: 'job', shard: 1, of: 3 }),
+    ).toEqual(['a', null, 'zone/b.1'])
+    expect(said).toMatchObject([
+      { type: 'note', text: expect.stringContaining('waiting up to 20 s for the zone of worker 2;') },
+    ])
     expect(simulation.clock.monotonic() - began).toBeLessThan(30_000)
-    expect(await waitForRacks({ options: { rack: null }, ports, report: tell, signal }, { jobToken: 'job', shard: 1, of: 3 })).toEqual([null, null, null])
+    expect(
+      await waitForRacks(
+        { options: { rack: null }, ports, report: tell, signal },
+        { jobToken: 'job', shard: 1, of: 3 },
+      ),
+    ).toEqual([null, null, null])
   })
 })

@@ -12,7 +12,13 @@ import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts
 import { startRun } from '../../../../src/engine/runner.ts'
 import { createMemoryStore, type MemoryStore } from '../../../helpers/memory-store.ts'
 import { openSimulation } from '../../../simulated/harness.ts'
-import { backUpSimulation, composeRestore, dumpAllPartitions, openSourceCluster, signal } from '../../../simulated/restore-setup.ts'
+import {
+  backUpSimulation,
+  composeRestore,
+  dumpAllPartitions,
+  openSourceCluster,
+  signal,
+} from '../../../simulated/restore-setup.ts'
 import type { Simulation } from '../../../simulated/simulation.ts'
 
 const OPTIONS: CreateBackupOptions = {
@@ -34,7 +40,13 @@ let ports: CreateBackupPorts
 beforeEach(async () => {
   simulation = await openSourceCluster()
   store = createMemoryStore()
-  ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock }
+  ports = {
+    backup: simulation.ports.backup,
+    kafka: simulation.ports.kafka,
+    schemas: async () => null,
+    store,
+    clock: simulation.clock,
+  }
 })
 
 const plan = (of: number) => planShardedBackup(OPTIONS, ports, { of, lockTimeout: 0 }, () => {}, signal)
@@ -42,7 +54,17 @@ const read = (name: string, shard: number) => backUpShard(OPTIONS, ports, { name
 const contentOf = async (name: string) => {
   const { manifest, metadata } = await openArchive(store, name, null, signal)
   const { groups } = await metadata(signal)
-  return [groups, ...manifest.partitions.map(({ topic, partition, start, end, records, segments }) => [topic, partition, start, end, records, segments.length])]
+  return [
+    groups,
+    ...manifest.partitions.map(({ topic, partition, start, end, records, segments }) => [
+      topic,
+      partition,
+      start,
+      end,
+      records,
+      segments.length,
+    ]),
+  ]
 }
 
 it('has what one kdr would have stored, and restores the same', async () => {
@@ -53,7 +75,9 @@ it('has what one kdr would have stored, and restores the same', async () => {
   expect(result).toMatchObject({ name, status: 'complete', gaps: [] })
   expect(await contentOf(name)).toEqual(await contentOf(whole))
   // The records before each committed offset.
-  expect((await contentOf(name))[0]).toMatchObject([{ group: 'billing', offsets: [{ archivedIndex: 55 }, { archivedIndex: 16 }, { archivedIndex: 57 }] }])
+  expect((await contentOf(name))[0]).toMatchObject([
+    { group: 'billing', offsets: [{ archivedIndex: 55 }, { archivedIndex: 16 }, { archivedIndex: 57 }] },
+  ])
   expect([...store.objects.keys()].filter((file) => file.includes('shard'))).toEqual([])
 
   const other = openSimulation({ topics: [], groups: [] })
@@ -98,7 +122,10 @@ describe('until every shard is stored', () => {
     for (const shard of [1, 2]) await read(name, shard)
     const part = `${name}.part-2.tar.gz`
     store.objects.set(part, store.objects.get(part)?.subarray(1) ?? Buffer.alloc(0))
-    await expect(sealBackup(OPTIONS, ports, name, signal)).rejects.toMatchObject({ code: 'shard-damaged', message: expect.stringContaining(part) })
+    await expect(sealBackup(OPTIONS, ports, name, signal)).rejects.toMatchObject({
+      code: 'shard-damaged',
+      message: expect.stringContaining(part),
+    })
   })
 
   it('a shard finds the backup that waits for it', async () => {
@@ -113,7 +140,9 @@ describe('until every shard is stored', () => {
 })
 
 it('gives no shard more than 1.2 times its share of 200,000 partitions, few of them large', () => {
-  const items = Array.from({ length: 200_000 }, (_, at) => ({ bytes: at % 5 === 0 ? 0 : 1e6 / (1 + (at % 997)) ** 0.8 }))
+  const items = Array.from({ length: 200_000 }, (_, at) => ({
+    bytes: at % 5 === 0 ? 0 : 1e6 / (1 + (at % 997)) ** 0.8,
+  }))
   for (const shards of [2, 7, 32]) {
     const loads = new Float64Array(shards)
     const counts = new Uint32Array(shards)

@@ -32,11 +32,23 @@ let ports: CreateBackupPorts
 beforeEach(async () => {
   simulation = await openSourceCluster()
   store = createMemoryStore()
-  ports = { backup: simulation.ports.backup, kafka: simulation.ports.kafka, schemas: async () => null, store, clock: simulation.clock }
+  ports = {
+    backup: simulation.ports.backup,
+    kafka: simulation.ports.kafka,
+    schemas: async () => null,
+    store,
+    clock: simulation.clock,
+  }
 })
 
 const work = (shard: number, over: BackupStore = store, jobToken = 'job') =>
-  runBackupWorker(OPTIONS, { ...ports, store: over }, { jobToken, shard, of: OF }, { report: () => {}, onNamed: () => {} }, signal)
+  runBackupWorker(
+    OPTIONS,
+    { ...ports, store: over },
+    { jobToken, shard, of: OF },
+    { report: () => {}, onNamed: () => {} },
+    signal,
+  )
 
 /** Dies at the given change of the store, and changes nothing afterwards. */
 const mortal = (change: number): BackupStore => {
@@ -84,7 +96,8 @@ const keeping = (): BackupStore => ({
   ...store,
   remove: async (names, stop, how) => {
     if (how?.hide === true) return store.remove(names, stop)
-    if (names.some((name) => store.objects.has(name))) throw new KdrError('kept until tomorrow', { code: 'object-locked', exit: 'refused' })
+    if (names.some((name) => store.objects.has(name)))
+      throw new KdrError('kept until tomorrow', { code: 'object-locked', exit: 'refused' })
   },
 })
 
@@ -165,5 +178,8 @@ it('makes no backup if a shard has lost a partition', async () => {
   const rows = JSON.parse(String(store.objects.get(file))) as { partitions: unknown[] }
   rows.partitions.shift()
   store.objects.set(file, Buffer.from(JSON.stringify(rows)))
-  await expect(work(3)).rejects.toMatchObject({ code: 'shard-unreadable', message: expect.stringContaining(`${file} in memory cannot be read`) })
+  await expect(work(3)).rejects.toMatchObject({
+    code: 'shard-unreadable',
+    message: expect.stringContaining(`${file} in memory cannot be read`),
+  })
 })

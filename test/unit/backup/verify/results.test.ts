@@ -1,4 +1,5 @@
-// A verification is seen from any machine that reaches the store; only the last one of each backup that is still there counts.
+// A verification is seen from any machine that reaches the store; only the last one of each backup that is still there
+// counts.
 import { expect, it } from 'vitest'
 import { toManifestFileName } from '../../../../src/backup/format/backup-manifest.ts'
 import { listVerifications, recordVerification } from '../../../../src/backup/verify/results.ts'
@@ -29,5 +30,7 @@ it('keeps the last result of each backup, and forgets backups that are gone', as
   ])
   await store.remove([toManifestFileName('full_backup_a')], soon())
   await recordVerification(store, { backup: 'full_backup_b', at: AT + 2 * HOUR, outcome: 'incomplete' }, {}, soon())
-  expect(await listVerifications(store, soon())).toEqual([{ backup: 'full_backup_b', at: AT + 2 * HOUR, outcome: 'incomplete' }])
+  expect(await listVerifications(store, soon())).toEqual([
+    { backup: 'full_backup_b', at: AT + 2 * HOUR, outcome: 'incomplete' },
+  ])
 })

@@ -1,6 +1,11 @@
 // Compares the records of an archive with its manifest: kdr must find and name every difference.
 import { describe, expect, it } from 'vitest'
-import type { ArchiveManifest, ArchiveSegment, BackupMetadata, PartitionBackup } from '../../../../src/backup/format/manifest.ts'
+import type {
+  ArchiveManifest,
+  ArchiveSegment,
+  BackupMetadata,
+  PartitionBackup,
+} from '../../../../src/backup/format/manifest.ts'
 import type { BackupArchive } from '../../../../src/backup/read/read-archive.ts'
 import { flattenFindings } from '../../../../src/backup/verify/results.ts'
 import { verifyArchiveRecords } from '../../../../src/backup/verify/verify-records.ts'
@@ -39,7 +44,10 @@ const flipped = (bytes: Buffer): Buffer => {
 }
 
 /** Two batches of orders-0 with the offsets 0 to 4 and 7 to 9, so two offsets are missing. */
-const archive = (change: Change = {}, records: readonly DecodedRecord[] = [0, 1, 2, 3, 4].map((at) => record(at))): BackupArchive => {
+const archive = (
+  change: Change = {},
+  records: readonly DecodedRecord[] = [0, 1, 2, 3, 4].map((at) => record(at)),
+): BackupArchive => {
   const first = batchesOf(records)
   const second = batchesOf([7, 8, 9].map((at) => record(at)))
   const bytes = Buffer.concat([first, second])
@@ -73,13 +81,20 @@ const archive = (change: Change = {}, records: readonly DecodedRecord[] = [0, 1,
     segments: [segment],
     ...change.partition,
   }
-  const manifest: ArchiveManifest = { ...makeEmptyManifest(NAME, { id: 'c', sequence: 0, parent: null }), partitions: [partition] }
+  const manifest: ArchiveManifest = {
+    ...makeEmptyManifest(NAME, { id: 'c', sequence: 0, parent: null }),
+    partitions: [partition],
+  }
   return {
     backupManifest: { name: NAME } as BackupArchive['backupManifest'],
     manifest,
     entry: async () => Buffer.alloc(0),
     segment: async () => ({ bytes: change.bytes?.(Buffer.from(bytes)) ?? bytes, release: () => {} }),
-    metadata: async () => ({ ...SAMPLE_METADATA, topics: SAMPLE_METADATA.topics.map((topic) => ({ ...topic, id: null, partitions: 1 })), ...change.metadata }),
+    metadata: async () => ({
+      ...SAMPLE_METADATA,
+      topics: SAMPLE_METADATA.topics.map((topic) => ({ ...topic, id: null, partitions: 1 })),
+      ...change.metadata,
+    }),
   }
 }
 
@@ -107,14 +122,34 @@ describe('finds', () => {
     ['a truncated segment', { bytes: (bytes) => bytes.subarray(0, -3) }, 'bytes are not a complete batch'],
     ['a wrong count of a segment', { segment: { records: 9 } }, 'the manifest says 9 records, but kdr found 8'],
     ['a wrong count of batches', { segment: { batches: 3 } }, 'the manifest says 3 batches, but kdr found 2'],
-    ['a wrong count of a partition', { partition: { records: 7 } }, 'orders-0: the manifest says 7 records, but kdr found 8'],
-    ['a wrong timestamp', { segment: { maxTimestamp: TIME } }, `the manifest says ${TIME} as its latest timestamp, but kdr found ${TIME + 9}`],
-    ['a wrong count of offsets without a record', { partition: { holes: 0 } }, 'the manifest says 0 offsets without a record, but kdr found 2'],
+    [
+      'a wrong count of a partition',
+      { partition: { records: 7 } },
+      'orders-0: the manifest says 7 records, but kdr found 8',
+    ],
+    [
+      'a wrong timestamp',
+      { segment: { maxTimestamp: TIME } },
+      `the manifest says ${TIME} as its latest timestamp, but kdr found ${TIME + 9}`,
+    ],
+    [
+      'a wrong count of offsets without a record',
+      { partition: { holes: 0 } },
+      'the manifest says 0 offsets without a record, but kdr found 2',
+    ],
     ['records after the end', { partition: { end: '9' } }, 'its last offset is 9, after its end 9'],
     ['records before the start', { partition: { start: '3' } }, 'the batch at offset 0 begins before 3'],
     ['a topic without a description', { metadata: { topics: [] } }, 'metadata/topics.json: it lacks orders'],
-    ['an offset in a partition that is not in the backup', { metadata: { groups: groups('3', 3, 7) } }, 'group billing has an offset in orders-7'],
-    ['an offset that would skip records', { metadata: { groups: groups('8', 8) } }, 'group billing should have 8 records before its offset 8, but there are 6'],
+    [
+      'an offset in a partition that is not in the backup',
+      { metadata: { groups: groups('3', 3, 7) } },
+      'group billing has an offset in orders-7',
+    ],
+    [
+      'an offset that would skip records',
+      { metadata: { groups: groups('8', 8) } },
+      'group billing should have 8 records before its offset 8, but there are 6',
+    ],
   ]
   it.each(cases)('%s', async (_, change, says) => {
     expect(await said(archive(change))).toContain(says)
@@ -143,11 +178,16 @@ describe('warns', () => {
     const value = Buffer.concat([Buffer.from([0, 0, 0, 0, 42]), Buffer.from('avro')])
     const records = [0, 1, 2, 3, 4].map((at) => record(at, value))
     const first = batchesOf(records).length
-    const sized = { segment: { bytes: 0 }, partition: { bytes: first + batchesOf([7, 8, 9].map((at) => record(at))).length, largestBatch: first } }
+    const sized = {
+      segment: { bytes: 0 },
+      partition: { bytes: first + batchesOf([7, 8, 9].map((at) => record(at))).length, largestBatch: first },
+    }
     expect(await warnings(archive({ ...sized, metadata: { schemas: { versions: [{ id: 7 }] } } }, records))).toEqual([
       expect.stringContaining('5 keys or values seem to use schemas'),
     ])
-    expect(await warnings(archive({ ...sized, metadata: { schemas: { versions: [{ id: 42 }] } } }, records))).toEqual([])
+    expect(await warnings(archive({ ...sized, metadata: { schemas: { versions: [{ id: 42 }] } } }, records))).toEqual(
+      [],
+    )
     expect(await warnings(archive(sized, records))).toEqual([])
   })
 })

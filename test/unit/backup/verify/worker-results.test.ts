@@ -1,4 +1,5 @@
-// Several kdr verify one backup: the result is that of a single one, and a part that no worker has read means no result.
+// Several kdr verify one backup: the result is that of a single one, and a part that no worker has read means no
+// result.
 import { beforeEach, describe, expect, it } from 'vitest'
 import { METADATA_ENTRY_PATHS } from '../../../../src/backup/format/layout.ts'
 import { loadBackupManifests } from '../../../../src/backup/read/read-archive.ts'
@@ -9,7 +10,12 @@ import {
   type VerifyFindings,
   type VerifyShard,
 } from '../../../../src/backup/verify/results.ts'
-import { agreeOnBackupToVerify, collectVerifyFindings, hasSubmittedFindings, submitVerifyFindings } from '../../../../src/backup/verify/worker-results.ts'
+import {
+  agreeOnBackupToVerify,
+  collectVerifyFindings,
+  hasSubmittedFindings,
+  submitVerifyFindings,
+} from '../../../../src/backup/verify/worker-results.ts'
 import { checkBackupChain, readChainLinks } from '../../../../src/cli/commands/backup/verify/chain.ts'
 import { VerifyWorkersProgress } from '../../../../src/cli/commands/backup/verify/in-cluster.ts'
 import type { PlainWord } from '../../../../src/model/evidence.ts'
@@ -29,8 +35,15 @@ beforeEach(async () => {
   await writeSampleArchive({ store, name: INCREMENTAL, chain: { id: 'chain', sequence: 1, parent }, start: 20n })
 })
 
-const find = async (level: BackupVerifyResult['level'], share: VerifyShard, name = INCREMENTAL): Promise<VerifyFindings> =>
-  checkBackupChain({ store, opener: null, level, share, line: { update: () => {} }, signal }, await readChainLinks(store, name, signal))
+const find = async (
+  level: BackupVerifyResult['level'],
+  share: VerifyShard,
+  name = INCREMENTAL,
+): Promise<VerifyFindings> =>
+  checkBackupChain(
+    { store, opener: null, level, share, line: { update: () => {} }, signal },
+    await readChainLinks(store, name, signal),
+  )
 const sharesOf = (level: BackupVerifyResult['level'], of: number, name?: string): Promise<readonly VerifyFindings[]> =>
   Promise.all(Array.from({ length: of }, (_, index) => find(level, { index, of }, name)))
 
@@ -40,18 +53,36 @@ const flip = (name: string, ...places: readonly number[]): void => {
 }
 
 const grow = (name: string): void => {
-  store.objects.set(`${name}.tar.gz`, Buffer.concat([store.objects.get(`${name}.tar.gz`) ?? Buffer.alloc(0), Buffer.from('x')]))
+  store.objects.set(
+    `${name}.tar.gz`,
+    Buffer.concat([store.objects.get(`${name}.tar.gz`) ?? Buffer.alloc(0), Buffer.from('x')]),
+  )
 }
 
 describe('have the result of a single kdr', () => {
-  const cases: readonly [what: string, level: BackupVerifyResult['level'], outcome: PlainWord<BackupVerifyResult['outcome']>, damage: () => void][] = [
+  const cases: readonly [
+    what: string,
+    level: BackupVerifyResult['level'],
+    outcome: PlainWord<BackupVerifyResult['outcome']>,
+    damage: () => void,
+  ][] = [
     ['an intact chain', 'file', 'intact', () => {}],
     ['damage in several places', 'file', 'corrupt', () => flip(FULL, 900, 2500, 5000)],
     ['damage in both archives', 'record', 'corrupt', () => [FULL, INCREMENTAL].map((name) => flip(name, 3000))],
     ['batches that cannot be decoded', 'record', 'corrupt', () => {}],
-    ['a manifest that is cut off', 'file', 'corrupt', () => store.objects.set(`${FULL}.manifest.json`, Buffer.from('{'))],
+    [
+      'a manifest that is cut off',
+      'file',
+      'corrupt',
+      () => store.objects.set(`${FULL}.manifest.json`, Buffer.from('{')),
+    ],
     ['an archive that has grown', 'record', 'corrupt', () => grow(FULL)],
-    ['a chain without its beginning', 'file', 'corrupt', () => [...store.objects.keys()].map((file) => file.startsWith(FULL) && store.objects.delete(file))],
+    [
+      'a chain without its beginning',
+      'file',
+      'corrupt',
+      () => [...store.objects.keys()].map((file) => file.startsWith(FULL) && store.objects.delete(file)),
+    ],
   ]
   it.each(cases)('%s (%s level)', async (_, level, outcome, damage) => {
     damage()
@@ -64,7 +95,10 @@ describe('have the result of a single kdr', () => {
     const { index } = await loadBackupManifests(store, FULL, signal)
     flip(FULL, (index.find(METADATA_ENTRY_PATHS.groups)?.entry.offset ?? 0) + 30)
     const single = mergeVerifyFindings([await find('record', SINGLE_VERIFY_SHARD)], 'record')
-    expect(single).toMatchObject({ outcome: 'corrupt', problems: [{ where: expect.stringContaining(METADATA_ENTRY_PATHS.groups) }] })
+    expect(single).toMatchObject({
+      outcome: 'corrupt',
+      problems: [{ where: expect.stringContaining(METADATA_ENTRY_PATHS.groups) }],
+    })
     for (const of of [2, 3]) expect(mergeVerifyFindings(await sharesOf('record', of), 'record')).toEqual(single)
   })
 
@@ -103,7 +137,9 @@ it('workers of a Job agree on a backup, and the last one to finish has the findi
   const worker = (index: number) => ({ jobToken: 'job', index, of: 2 })
   const choose = (name: string) => async (): Promise<string> => name
   expect(await agreeOnBackupToVerify(store, worker(0), choose(INCREMENTAL), 0, signal)).toBe(INCREMENTAL)
-  expect(await agreeOnBackupToVerify(store, worker(1), choose('full_backup_20270101_000000'), 0, signal)).toBe(INCREMENTAL)
+  expect(await agreeOnBackupToVerify(store, worker(1), choose('full_backup_20270101_000000'), 0, signal)).toBe(
+    INCREMENTAL,
+  )
   const [first, second] = (await sharesOf('file', 2)) as [VerifyFindings, VerifyFindings]
   await submitVerifyFindings(store, worker(1), second, signal)
   expect(await collectVerifyFindings(store, worker(1), signal)).toBeNull()
@@ -117,5 +153,10 @@ it('shows the progress of all workers as one', () => {
   const progress = new VerifyWorkersProgress()
   const at = (share: number) => ({ doing: 'reading x', bytes: 100 * share, records: null, share })
   progress.update(1, at(1), 4)
-  expect(progress.update(3, at(0.5), 4)).toEqual({ doing: 'reading x; workers at 100, 0, 50, 0 %', bytes: 150, records: null, share: 0.375 })
+  expect(progress.update(3, at(0.5), 4)).toEqual({
+    doing: 'reading x; workers at 100, 0, 50, 0 %',
+    bytes: 150,
+    records: null,
+    share: 0.375,
+  })
 })

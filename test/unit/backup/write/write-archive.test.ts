@@ -11,7 +11,13 @@ import { openArchive } from '../../../../src/backup/read/read-archive.ts'
 import { verifyArchiveFiles } from '../../../../src/backup/verify/verify-file.ts'
 import { openArchiveWriter } from '../../../../src/backup/write/write-archive.ts'
 import { createMemoryStore } from '../../../helpers/memory-store.ts'
-import { makeEmptyManifest, makeNoise, NO_ABORT, SAMPLE_METADATA, writeSampleArchive } from '../../../helpers/sample-archive.ts'
+import {
+  makeEmptyManifest,
+  makeNoise,
+  NO_ABORT,
+  SAMPLE_METADATA,
+  writeSampleArchive,
+} from '../../../helpers/sample-archive.ts'
 
 const NAME = 'full_backup_20261123_031500'
 const chain = { id: 'chain', sequence: 0, parent: null }
@@ -25,7 +31,8 @@ afterEach(() => {
   rmSync(folder, { recursive: true })
 })
 
-const shell = (line: string): string => execFileSync('bash', ['-euo', 'pipefail', '-c', line], { cwd: folder, encoding: 'utf8' })
+const shell = (line: string): string =>
+  execFileSync('bash', ['-euo', 'pipefail', '-c', line], { cwd: folder, encoding: 'utf8' })
 
 const onDisk = (store: ReturnType<typeof createMemoryStore>): void => {
   for (const [name, bytes] of store.objects) writeFileSync(join(folder, name), bytes)
@@ -37,9 +44,16 @@ describe('an archive', () => {
     const { manifest } = await writeSampleArchive({ store })
     onDisk(store)
     shell(`gzip -t ${NAME}.tar.gz && tar -xzf ${NAME}.tar.gz`)
-    expect(JSON.parse(shell(`tar -xzf ${NAME}.tar.gz ${MANIFEST_ENTRY_PATH} && jq .topics ${MANIFEST_ENTRY_PATH}`))).toEqual(['orders'])
-    expect(shell(`jq -r .backup_date ${MANIFEST_ENTRY_PATH}; jq -r .status ${MANIFEST_ENTRY_PATH}`)).toBe('2026-11-23T03:15:00.250Z\ncomplete\n')
-    expect(shell(`tar -tzf ${NAME}.tar.gz`).split('\n').slice(0, 2)).toEqual([MANIFEST_ENTRY_PATH, 'metadata/topics.json'])
+    expect(
+      JSON.parse(shell(`tar -xzf ${NAME}.tar.gz ${MANIFEST_ENTRY_PATH} && jq .topics ${MANIFEST_ENTRY_PATH}`)),
+    ).toEqual(['orders'])
+    expect(shell(`jq -r .backup_date ${MANIFEST_ENTRY_PATH}; jq -r .status ${MANIFEST_ENTRY_PATH}`)).toBe(
+      '2026-11-23T03:15:00.250Z\ncomplete\n',
+    )
+    expect(shell(`tar -tzf ${NAME}.tar.gz`).split('\n').slice(0, 2)).toEqual([
+      MANIFEST_ENTRY_PATH,
+      'metadata/topics.json',
+    ])
     const archive = await openArchive(store, NAME, null, NO_ABORT)
     for (const partition of manifest.partitions) {
       for (const segment of partition.segments) {
@@ -67,7 +81,13 @@ describe('an archive', () => {
     expect(archive.backupManifest).toEqual(sidecar)
     expect(archive.manifest).toEqual({ ...manifest, entries: archive.manifest.entries })
     expect(archive.manifest.entries).toHaveLength(11)
-    expect(sidecar).toMatchObject({ records: 40, topics: 1, max_timestamp: 1_700_000_000_500, status: 'complete', encrypted: false })
+    expect(sidecar).toMatchObject({
+      records: 40,
+      topics: 1,
+      max_timestamp: 1_700_000_000_500,
+      status: 'complete',
+      encrypted: false,
+    })
     expect(await archive.metadata(NO_ABORT)).toEqual(SAMPLE_METADATA)
   })
 
@@ -76,7 +96,9 @@ describe('an archive', () => {
     const { sidecar, manifest } = await writeSampleArchive({ store, inTurn: true })
     expect(sidecar.parts.length).toBeGreaterThan(2)
     expect(sidecar.parts.map(({ name }) => name).slice(0, 2)).toEqual([`${NAME}.tar.gz`, `${NAME}.part-2.tar.gz`])
-    expect([...store.objects].map(([name]) => name).sort()).toEqual([...sidecar.parts.map(({ name }) => name), `${NAME}.manifest.json`].sort())
+    expect([...store.objects].map(([name]) => name).sort()).toEqual(
+      [...sidecar.parts.map(({ name }) => name), `${NAME}.manifest.json`].sort(),
+    )
     expect(await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)).toEqual([])
     const archive = await openArchive(store, NAME, null, NO_ABORT)
     expect(new Set(archive.manifest.entries.map(({ part }) => part)).size).toBeGreaterThan(1)
@@ -98,10 +120,13 @@ describe('an archive', () => {
     await writeSampleArchive({ store, inTurn: true })
     const second = `${NAME}.part-2.tar.gz`
     const whole = store.objects.get(second) as Buffer
-    const problems = async () => (await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)).map(({ where, what }) => `${where} ${what}`)
+    const problems = async () =>
+      (await verifyArchiveFiles(store, NAME, null, () => {}, NO_ABORT)).map(({ where, what }) => `${where} ${what}`)
     store.objects.delete(second)
     expect(await problems()).toEqual([expect.stringMatching(/part-2\.tar\.gz it is missing/)])
-    expect((await scanBackupStore(store, NO_ABORT)).damaged).toEqual([{ name: NAME, why: `its part ${second} is missing` }])
+    expect((await scanBackupStore(store, NO_ABORT)).damaged).toEqual([
+      { name: NAME, why: `its part ${second} is missing` },
+    ])
     store.objects.set(second, whole.subarray(1))
     expect(await problems()).toEqual([expect.stringMatching(/part-2\.tar\.gz it has \d+ bytes/)])
     const flipped = Buffer.from(whole)
@@ -112,9 +137,14 @@ describe('an archive', () => {
 
   it('leaves no files if the caller abandons it', async () => {
     const store = createMemoryStore({ partLimit: 1000 })
-    const writer = openArchiveWriter({ store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null }, NO_ABORT)
+    const writer = openArchiveWriter(
+      { store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null },
+      NO_ABORT,
+    )
     for (let at = 0; at < 5; at += 1)
-      await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [makeNoise(String(at), 900)], { compression: 'none' })
+      await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [makeNoise(String(at), 900)], {
+        compression: 'none',
+      })
     expect([...store.objects.keys()]).toContain(`${NAME}.part-2.tar.gz`)
     await writer.abandon(new Error('enough'))
     expect([...store.objects.keys()]).toEqual([])
@@ -127,10 +157,15 @@ describe('an archive', () => {
       if (!name.includes('part-3')) return put(name, source, signal)
       throw new Error('the disk is full')
     }
-    const writer = openArchiveWriter({ store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null }, NO_ABORT)
+    const writer = openArchiveWriter(
+      { store, name: NAME, provisional: makeEmptyManifest(NAME, chain), encryption: null },
+      NO_ABORT,
+    )
     const adding = async () => {
       for (let at = 0; at < 9; at += 1)
-        await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [makeNoise(String(at), 900)], { compression: 'none' })
+        await writer.addSegment(`data/orders/0/${String(at).padStart(20, '0')}.seg`, [makeNoise(String(at), 900)], {
+          compression: 'none',
+        })
     }
     await expect(adding()).rejects.toThrow('the disk is full')
     expect([...store.objects.keys()]).toContain(`${NAME}.tar.gz`)
@@ -147,19 +182,26 @@ describe('an archive', () => {
     const archive = await openArchive(store, NAME, null, NO_ABORT)
     const [partition] = manifest.partitions
     for (const segment of partition!.segments) {
-      expect(readFileSync(join(folder, segment.path)).equals((await archive.segment(partition!, segment, NO_ABORT)).bytes)).toBe(true)
+      expect(
+        readFileSync(join(folder, segment.path)).equals((await archive.segment(partition!, segment, NO_ABORT)).bytes),
+      ).toBe(true)
     }
   })
 
-  it.each(['none', 'gzip'] as const)('with compression %s can have large segments in shared memory', async (compression) => {
-    const store = createMemoryStore()
-    const { manifest } = await writeSampleArchive({ store, compression, payload: 3 << 20 })
-    onDisk(store)
-    shell(`gzip -t ${NAME}.tar.gz && tar -tzf ${NAME}.tar.gz`)
-    const archive = await openArchive(store, NAME, null, NO_ABORT)
-    const [partition] = manifest.partitions
-    expect((await archive.segment(partition!, partition!.segments[1]!, NO_ABORT)).bytes.subarray(61, 61 + 1000)).toEqual(makeNoise('orders 1 0', 1000))
-  })
+  it.each(['none', 'gzip'] as const)(
+    'with compression %s can have large segments in shared memory',
+    async (compression) => {
+      const store = createMemoryStore()
+      const { manifest } = await writeSampleArchive({ store, compression, payload: 3 << 20 })
+      onDisk(store)
+      shell(`gzip -t ${NAME}.tar.gz && tar -tzf ${NAME}.tar.gz`)
+      const archive = await openArchive(store, NAME, null, NO_ABORT)
+      const [partition] = manifest.partitions
+      expect(
+        (await archive.segment(partition!, partition!.segments[1]!, NO_ABORT)).bytes.subarray(61, 61 + 1000),
+      ).toEqual(makeNoise('orders 1 0', 1000))
+    },
+  )
 
   const opensZstd = async () => {
     const store = createMemoryStore()
@@ -169,10 +211,15 @@ describe('an archive', () => {
     const archive = await openArchive(store, NAME, null, NO_ABORT)
     const segment = manifest.partitions[1]!.segments[0]!
     expect(segment.path).toMatch(/\.seg\.zst$/)
-    expect((await archive.segment(manifest.partitions[1]!, segment, NO_ABORT)).bytes).toEqual(readFileSync(join(folder, segment.path.slice(0, -4))))
+    expect((await archive.segment(manifest.partitions[1]!, segment, NO_ABORT)).bytes).toEqual(
+      readFileSync(join(folder, segment.path.slice(0, -4))),
+    )
   }
   const refusesZstd = async () => {
-    await expect(writeSampleArchive({ store: createMemoryStore(), compression: 'zstd' })).rejects.toMatchObject({ code: 'zstd-unsupported', exit: 'usage' })
+    await expect(writeSampleArchive({ store: createMemoryStore(), compression: 'zstd' })).rejects.toMatchObject({
+      code: 'zstd-unsupported',
+      exit: 'usage',
+    })
   }
   it(
     `with compression zstd has segments that zstd opens, or is refused: ${hasZstd ? 'this Node has it' : 'this Node has none'}`,
@@ -187,8 +234,12 @@ describe('the writer', () => {
   it('writes in the order of the calls, even if a later entry is ready first', async () => {
     const store = createMemoryStore()
     const writer = open(store)
-    const slow = writer.addSegment('data/orders/0/00000000000000000000.seg', [Buffer.alloc(4 << 20, 'slow')], { compression: 'gzip' })
-    const quick = writer.addSegment('data/orders/1/00000000000000000000.seg', [Buffer.from('quick')], { compression: 'none' })
+    const slow = writer.addSegment('data/orders/0/00000000000000000000.seg', [Buffer.alloc(4 << 20, 'slow')], {
+      compression: 'gzip',
+    })
+    const quick = writer.addSegment('data/orders/1/00000000000000000000.seg', [Buffer.from('quick')], {
+      compression: 'none',
+    })
     const [first, second] = await Promise.all([slow, quick])
     expect(second.offset).toBe(first.offset + first.length)
     await writer.abandon(new Error('enough'))
@@ -215,10 +266,16 @@ describe('the writer', () => {
       (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, finished_at: '+012345-01-01T00:00:00.000Z' }),
       /finished_at: must be a time/,
     ],
-    ['its number of topics', (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, topics_count: 7 }), /its number of topics is wrong/],
+    [
+      'its number of topics',
+      (manifest: ArchiveManifest): ArchiveManifest => ({ ...manifest, topics_count: 7 }),
+      /its number of topics is wrong/,
+    ],
   ])('does not keep an archive that its reader would reject: %s', async (_, change, why) => {
     const store = createMemoryStore()
-    await expect(open(store).finish({ ...change(makeEmptyManifest(NAME, chain)), status: 'complete' })).rejects.toMatchObject({
+    await expect(
+      open(store).finish({ ...change(makeEmptyManifest(NAME, chain)), status: 'complete' }),
+    ).rejects.toMatchObject({
       code: 'archive-unreadable',
       message: expect.stringMatching(why),
     })
@@ -239,7 +296,8 @@ describe('the writer', () => {
   it('leaves no files if the store fails for the manifest file', async () => {
     const store = createMemoryStore()
     const put = store.put
-    store.put = (name, source, signal) => (name.endsWith('.json') ? Promise.reject(new Error('disk full')) : put(name, source, signal))
+    store.put = (name, source, signal) =>
+      name.endsWith('.json') ? Promise.reject(new Error('disk full')) : put(name, source, signal)
     await expect(writeSampleArchive({ store })).rejects.toThrow('disk full')
     expect([...store.objects.keys()]).toEqual([])
   })
@@ -252,7 +310,14 @@ describe('the writer', () => {
 
   it('rejects paths that a reader would reject', async () => {
     const writer = open(createMemoryStore())
-    for (const path of ['/etc/passwd', '../x', 'data/../../x', 'data/a/0/1.seg', 'data/../0/00000000000000000000.seg', 'other.json']) {
+    for (const path of [
+      '/etc/passwd',
+      '../x',
+      'data/../../x',
+      'data/a/0/1.seg',
+      'data/../0/00000000000000000000.seg',
+      'other.json',
+    ]) {
       await expect(writer.add(path, Buffer.alloc(0))).rejects.toThrow('an archive cannot have an entry')
     }
     await writer.abandon(new Error('over'))

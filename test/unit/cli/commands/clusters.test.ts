@@ -28,18 +28,33 @@ const EVENTS = {
   flags: ['--context', 'production', '--namespace', 'events'],
   default: false,
 }
-const STREAMS = { name: 'streams', source: 'found', platform: 'docker', flags: ['--project', 'streams'], default: false }
+const STREAMS = {
+  name: 'streams',
+  source: 'found',
+  platform: 'docker',
+  flags: ['--project', 'streams'],
+  default: false,
+}
 
 it('kdr clusters lists what is there, with the flags that name it', async () => {
   expect(await list()).toEqual([EVENTS, STREAMS])
   const { out } = await kdr(['clusters'], around.env)
-  expect(out).toMatch(/^CLUSTER +WHERE +FLAGS\nproduction\/events +Kubernetes, 1 pod +--context production --namespace events\nstreams /)
+  expect(out).toMatch(
+    /^CLUSTER +WHERE +FLAGS\nproduction\/events +Kubernetes, 1 pod +--context production --namespace events\nstreams /,
+  )
 })
 
 it('kdr config init writes it, and each cluster is listed once', async () => {
   const path = join(around.home, 'kdr.yaml')
-  expect(await kdr(['config', 'init', path], around.env)).toMatchObject({ code: 0, out: `${path}\n`, err: expect.stringContaining('found: events') })
-  expect(await kdr(['config', 'check', '--config', path], around.env)).toMatchObject({ code: 0, out: expect.stringContaining('events, streams') })
+  expect(await kdr(['config', 'init', path], around.env)).toMatchObject({
+    code: 0,
+    out: `${path}\n`,
+    err: expect.stringContaining('found: events'),
+  })
+  expect(await kdr(['config', 'check', '--config', path], around.env)).toMatchObject({
+    code: 0,
+    out: expect.stringContaining('events, streams'),
+  })
   expect(await list('--config', path)).toEqual([
     { ...EVENTS, name: 'events', source: 'configuration', flags: ['--cluster', 'events', '--config', path] },
     { ...STREAMS, source: 'configuration', flags: ['--cluster', 'streams', '--config', path] },
@@ -50,8 +65,14 @@ it('kdr config init writes it, and each cluster is listed once', async () => {
 })
 
 it('names with signs of YAML are written as text', () => {
-  const kubernetes = (context: string, namespace: string) => ({ what: 'Kubernetes, 1 pod', platform: { kind: 'kubernetes' as const, context, namespace } })
-  const text = renderDiscoveredConfig([kubernetes('arn:aws:eks:eu: #1', '123'), { what: 'Docker', platform: { kind: 'docker', project: '123' } }])
+  const kubernetes = (context: string, namespace: string) => ({
+    what: 'Kubernetes, 1 pod',
+    platform: { kind: 'kubernetes' as const, context, namespace },
+  })
+  const text = renderDiscoveredConfig([
+    kubernetes('arn:aws:eks:eu: #1', '123'),
+    { what: 'Docker', platform: { kind: 'docker', project: '123' } },
+  ])
   writeFileSync(join(around.home, 'odd.yaml'), text)
   expect(parseConfig(text, 'odd.yaml', () => {}).clusters).toMatchObject({
     '123-arn-aws-eks-eu-1': { platform: { kubernetes: { context: 'arn:aws:eks:eu: #1', namespace: '123' } } },

@@ -16,7 +16,8 @@ const FOUND: Readonly<Record<string, readonly string[]>> = {
   runs: ['run-1'],
   faults: ['kill-broker'],
 }
-const names: CompletionNameSource = async (lookup) => (FOUND[lookup] ?? ['single-broker', 'restart', 'change']).map((word) => ({ word }))
+const names: CompletionNameSource = async (lookup) =>
+  (FOUND[lookup] ?? ['single-broker', 'restart', 'change']).map((word) => ({ word }))
 const offered = async (line: string) => {
   const { words, files } = await completeCommandLine(program, line.split(' ').slice(1), names)
   return [...words.map(({ word }) => word), ...(files ? [':files'] : [])]
@@ -58,13 +59,24 @@ describe('Tab', () => {
     kdr = createKdrRunner()
     folder = path.join(kdr.home, 'shells')
     mkdirSync(folder)
-    for (const shell of ['bash', 'zsh', 'fish']) writeFileSync(path.join(folder, shell), (await kdr(['completion', shell])).out)
+    for (const shell of ['bash', 'zsh', 'fish'])
+      writeFileSync(path.join(folder, shell), (await kdr(['completion', shell])).out)
     const bin = path.join(import.meta.dirname, '..', '..', '..', '..', 'bin', 'kdr.js')
-    writeFileSync(path.join(folder, 'kdr'), `#!/bin/sh\n[ "$1" = completion ] && exec '${process.execPath}' '${bin}' "$@"\nprintf 'RAN[%s]\\n' "$*"\n`, {
-      mode: 0o755,
-    })
+    writeFileSync(
+      path.join(folder, 'kdr'),
+      `#!/bin/sh\n[ "$1" = completion ] && exec '${process.execPath}' '${bin}' "$@"\nprintf 'RAN[%s]\\n' "$*"\n`,
+      {
+        mode: 0o755,
+      },
+    )
     writeFileSync(path.join(folder, 'schemas.json'), '')
-    env = { PATH: `${folder}:${process.env['PATH']}`, HOME: folder, XDG_STATE_HOME: folder, TERM: 'dumb', LANG: 'C.UTF-8' }
+    env = {
+      PATH: `${folder}:${process.env['PATH']}`,
+      HOME: folder,
+      XDG_STATE_HOME: folder,
+      TERM: 'dumb',
+      LANG: 'C.UTF-8',
+    }
   })
   afterAll(() => kdr.remove())
 

@@ -23,11 +23,19 @@ beforeAll(async () => {
   await once(server.listen(0, '127.0.0.1'), 'listening')
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const levels = [
-    { role: 'On call', contacts: ['a@example.com'], notify: [{ webhook: `${url}/works` }, { webhook: `${url}/broken` }] },
+    {
+      role: 'On call',
+      contacts: ['a@example.com'],
+      notify: [{ webhook: `${url}/works` }, { webhook: `${url}/broken` }],
+    },
     { role: 'Boss', contacts: ['+49 30 1234567'] },
   ]
   writeFileSync(path.join(kdr.home, 'kdr.yaml'), JSON.stringify({ escalation: { levels } }))
-  const pagers = ['On call', 'Boss'].map((role) => ({ role, contacts: ['a@example.com'], notify: [{ pagerduty: { env: 'PAGER' }, url }] }))
+  const pagers = ['On call', 'Boss'].map((role) => ({
+    role,
+    contacts: ['a@example.com'],
+    notify: [{ pagerduty: { env: 'PAGER' }, url }],
+  }))
   writeFileSync(path.join(kdr.home, 'pagers.yaml'), JSON.stringify({ escalation: { levels: pagers } }))
 })
 afterAll(() => {
@@ -38,7 +46,9 @@ afterAll(() => {
 it('shows whom to call, and when kdr calls', async () => {
   const { code, out } = await kdr(['contacts'])
   expect(code).toBe(0)
-  expect(out).toMatch(/1\. On call\n +a@example\.com\n +kdr calls at 50 % of the time target: .*\n[\s\S]*2\. Boss\n +\+49 30 1234567\n +kdr does not call them/)
+  expect(out).toMatch(
+    /1\. On call\n +a@example\.com\n +kdr calls at 50 % of the time target: .*\n[\s\S]*2\. Boss\n +\+49 30 1234567\n +kdr does not call them/,
+  )
 })
 
 it('sends nothing in a dry run, and shows what it would send', async () => {
@@ -58,7 +68,8 @@ it('sends one message marked as a test, says which did not arrive, and keeps bot
 
 it('gives each test, call and level a key of its own, retries a 429, and resolves only the tests', async () => {
   heard.length = 0
-  const escalate = (...args: readonly string[]) => kdr(['escalate', '--config', 'pagers.yaml', ...args], { PAGER: 'R0UTE' })
+  const escalate = (...args: readonly string[]) =>
+    kdr(['escalate', '--config', 'pagers.yaml', ...args], { PAGER: 'R0UTE' })
   expect(await escalate('--test', '--role', 'all')).toMatchObject({
     code: 0,
     out: expect.stringContaining('Boss, PagerDuty: delivered, and its alert is resolved'),

@@ -14,17 +14,38 @@ const reach = async (broken: boolean): Promise<World> => {
   if (broken) await faults.inject('kill-broker', { broker: 3 }, signal)
   const { endpoints, settings } = world
   await world.ports.clock.sleep(30_000, signal)
-  const platform = withKafkaNodeList({ ...openNoPlatform('far:9092', endpoints), dial: world.ports.platform.dial }, world.ports.kafka)
+  const platform = withKafkaNodeList(
+    { ...openNoPlatform('far:9092', endpoints), dial: world.ports.platform.dial },
+    world.ports.kafka,
+  )
   const ports = { ...world.ports, platform, coordination: null }
   const observe = createSurveyTaker(ports, { endpoints, zookeeper: [], deadline: 8000 })
-  return { ...world, ports, observe, settings: { ...settings, platform: { kind: 'none' } }, flags: ['--bootstrap', 'far:9092'] }
+  return {
+    ...world,
+    ports,
+    observe,
+    settings: { ...settings, platform: { kind: 'none' } },
+    flags: ['--bootstrap', 'far:9092'],
+  }
 }
 
 it.each(SCENARIOS)('$id: prints the steps, then says what kdr cannot do', async (entry) => {
   const lines: string[] = []
-  const terminal = { format: 'text', out: (...more: string[]) => lines.push(...more), err: () => {}, redact: (text: string) => text }
+  const terminal = {
+    format: 'text',
+    out: (...more: string[]) => lines.push(...more),
+    err: () => {},
+    redact: (text: string) => text,
+  }
   const interruption = { signal: new AbortController().signal, cause: () => null }
-  const invocation = { args: [entry.id], options: {}, globals: {}, env: { HOME: '/nonexistent' }, terminal, interruption } as unknown as Invocation
+  const invocation = {
+    args: [entry.id],
+    options: {},
+    globals: {},
+    env: { HOME: '/nonexistent' },
+    terminal,
+    interruption,
+  } as unknown as Invocation
   await expect(printManualRecovery(invocation, await reach(true), entry)).rejects.toMatchObject({
     code: 'no-platform',
     exit: 'refused',

@@ -13,12 +13,30 @@ it('says that a Job is still there, and how to delete it', async () => {
   const host = { stdin, stderr, on: () => {}, exit: () => {} } as unknown as NodeJS.Process
   const interruption = listenForSignals(host, () => {})
   interruption.raise('SIGINT')
-  const terminal = { columns: 200, colour: false, unicode: true, interactive: true, err: (...lines: readonly string[]) => said.push(...lines) }
+  const terminal = {
+    columns: 200,
+    colour: false,
+    unicode: true,
+    interactive: true,
+    err: (...lines: readonly string[]) => said.push(...lines),
+  }
   const jobs = {
-    remove: () => Promise.reject(new KdrError('Job one still has pods 90 s after kdr deleted it', { code: 'not-removed' })),
+    remove: () =>
+      Promise.reject(new KdrError('Job one still has pods 90 s after kdr deleted it', { code: 'not-removed' })),
     commands: { remove: (job: string) => `kubectl delete job ${job}` },
   } as unknown as JobRunner
   const errand = { clearProgress: () => {}, deleteWarning: '', cleanUp: async () => '' }
-  expect(await detachOrDeleteJob({ terminal, interruption } as unknown as Invocation, jobs, 'one', errand, 'kdr runs resume', host)).toBe(false)
-  expect(said.at(-1)).toBe('kdr could not remove Job one: Job one still has pods 90 s after kdr deleted it; remove it: kubectl delete job one')
+  expect(
+    await detachOrDeleteJob(
+      { terminal, interruption } as unknown as Invocation,
+      jobs,
+      'one',
+      errand,
+      'kdr runs resume',
+      host,
+    ),
+  ).toBe(false)
+  expect(said.at(-1)).toBe(
+    'kdr could not remove Job one: Job one still has pods 90 s after kdr deleted it; remove it: kubectl delete job one',
+  )
 })

@@ -16,11 +16,18 @@ import type { JobRunner } from '../../../../src/ports/workers.ts'
 
 const never = new AbortController().signal
 const errand = { words: ['backup', 'create'], hear: () => null, note: () => {} } as unknown as JobTask<string>
-const followed = (runner: JobRunner['follow']) => followJobToResult({ follow: runner }, 'job', errand, 'kdr … --follow job', never)
+const followed = (runner: JobRunner['follow']) =>
+  followJobToResult({ follow: runner }, 'job', errand, 'kdr … --follow job', never)
 
 it('a kdr that may no longer look says nothing about the Job', async () => {
-  const forbidden = new KdrError('cannot list pods: the API server does not accept the credentials', { code: 'forbidden' })
-  await expect(followed(() => Promise.reject(forbidden))).rejects.toMatchObject({ code: 'outcome-unknown', exit: 'unknown', hint: 'kdr … --follow job' })
+  const forbidden = new KdrError('cannot list pods: the API server does not accept the credentials', {
+    code: 'forbidden',
+  })
+  await expect(followed(() => Promise.reject(forbidden))).rejects.toMatchObject({
+    code: 'outcome-unknown',
+    exit: 'unknown',
+    hint: 'kdr … --follow job',
+  })
 })
 
 it('a Job that cannot begin has ended, and so has one whose worker gave up', async () => {
@@ -36,7 +43,10 @@ it('a Job that cannot begin has ended, and so has one whose worker gave up', asy
 
 it('follows no Job that does something else, because it removes a Job at its end', async () => {
   const invocation = { options: { follow: 'nightly-etl' }, interruption: { signal: never } } as unknown as Invocation
-  await expect(runInClusterJob(invocation, errand)).rejects.toMatchObject({ exit: 'usage', message: 'nightly-etl is no Job of kdr backup create' })
+  await expect(runInClusterJob(invocation, errand)).rejects.toMatchObject({
+    exit: 'usage',
+    message: 'nightly-etl is no Job of kdr backup create',
+  })
 })
 
 it('a Job that a killed kdr has left is in the journal before it exists, and the next kdr names it', async () => {
@@ -47,14 +57,24 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
   const there = new Set<string>()
   const jobs = {
     state: async (job: string) => (there.has(job) ? 'at-work' : null),
-    list: async () => [...there, 'kdr-backup-create-far', 'kdr-backup-verify-far'].map((job) => ({ job, by: 'ada@laptop' })),
+    list: async () =>
+      [...there, 'kdr-backup-create-far', 'kdr-backup-verify-far'].map((job) => ({ job, by: 'ada@laptop' })),
     remove: async (job: string) => void there.delete(job),
     commands: { remove: (job: string) => `kubectl delete job ${job}` },
   } as unknown as JobRunner
   const interruption = { signal: never, setBackgroundWork: () => {}, watch: () => {} }
-  const invocation = { options: {}, globals: {}, interruption, terminal: { interactive: false, redact: (text: string) => text } } as unknown as Invocation
+  const invocation = {
+    options: {},
+    globals: {},
+    interruption,
+    terminal: { interactive: false, redact: (text: string) => text },
+  } as unknown as Invocation
   const chosen = { name: 'prod' } as ChosenCluster
-  const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as KdrPodSettings
+  const setting = {
+    namespace: 'kafka',
+    config: { options: [], variables: [], settings: {} },
+    folder: null,
+  } as unknown as KdrPodSettings
   const notes: string[] = []
   const working: JobTask<string> = {
     ...errand,
@@ -68,7 +88,12 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
   const work = (job: string, more: Partial<JobRunner>) =>
     startAndFollowJob(
       invocation,
-      { job, jobs: createJobSupervisor({ ...jobs, ...more }, setting, localState.actor, working.note), localState, chosen },
+      {
+        job,
+        jobs: createJobSupervisor({ ...jobs, ...more }, setting, localState.actor, working.note),
+        localState,
+        chosen,
+      },
       working,
     )
 
@@ -83,7 +108,10 @@ it('a Job that a killed kdr has left is in the journal before it exists, and the
     void work('kdr-backup-create-one', { start })
   })
   await killed
-  await expect(run({ ...invocation, env, args: localState.store.list() })).rejects.toMatchObject({ code: 'not-resumable', hint: command })
+  await expect(run({ ...invocation, env, args: localState.store.list() })).rejects.toMatchObject({
+    code: 'not-resumable',
+    hint: command,
+  })
   const said = JSON.stringify({ schema: 'kdr/backup/1' })
   const ending: Partial<JobRunner> = {
     start: async (manifest) => void there.add((manifest as { metadata: { name: string } }).metadata.name),

@@ -17,7 +17,16 @@ const screen = (given: Partial<Terminal> = {}): Screen => {
   const write = (line: string): void => {
     text += line
   }
-  const base = { format: 'text', interactive: true, live: true, colour: false, unicode: true, columns: 80, quiet: false, verbose: false } as const
+  const base = {
+    format: 'text',
+    interactive: true,
+    live: true,
+    colour: false,
+    unicode: true,
+    columns: 80,
+    quiet: false,
+    verbose: false,
+  } as const
   return {
     ...base,
     out: (...lines) => write(lines.map((line) => `${line}\n`).join('')),
@@ -38,7 +47,13 @@ const preview: StepPreview = {
   changes: ['broker 2 registers again and catches up'],
   commands: ['nohup sh /srv/labs/lab/kafka2/start.sh > /dev/null 2>&1 &'],
 }
-const gate: Gate = { effect: 'restart', ask: 'yes', challenge: 'y', text: ['start kafka2 (restart, on prod)'], flags: ['--allow restart'] }
+const gate: Gate = {
+  effect: 'restart',
+  ask: 'yes',
+  challenge: 'y',
+  text: ['start kafka2 (restart, on prod)'],
+  flags: ['--allow restart'],
+}
 const key = { step: 'start-broker', key: 'start-broker' }
 
 const started: RunEvent = {
@@ -64,7 +79,15 @@ const started: RunEvent = {
 const RUN: readonly RunEvent[] = [
   started,
   { ...at(1), type: 'phase.started', phase: 'look', title: 'Look before touching anything' },
-  { ...at(1), type: 'step.started', step: 'check', key: 'check', title: 'Check cluster status', why: '', effect: 'read' },
+  {
+    ...at(1),
+    type: 'step.started',
+    step: 'check',
+    key: 'check',
+    title: 'Check cluster status',
+    why: '',
+    effect: 'read',
+  },
   {
     ...at(2),
     type: 'step.settled',
@@ -95,9 +118,32 @@ const RUN: readonly RunEvent[] = [
     remainingSeconds: 20,
     deadlineSeconds: 180,
   },
-  { ...at(30), type: 'step.settled', ...key, effect: 'restart', target: null, detail: 'broker 2 is registered again', seconds: 19, proves: null },
-  { ...at(31), type: 'step.started', step: 'skew', key: 'skew[2]', title: 'Give it back its leaders', why: '', effect: 'change' },
-  { ...at(31), type: 'step.nothing', step: 'skew', key: 'skew[2]', why: 'every partition that prefers it is led by it' },
+  {
+    ...at(30),
+    type: 'step.settled',
+    ...key,
+    effect: 'restart',
+    target: null,
+    detail: 'broker 2 is registered again',
+    seconds: 19,
+    proves: null,
+  },
+  {
+    ...at(31),
+    type: 'step.started',
+    step: 'skew',
+    key: 'skew[2]',
+    title: 'Give it back its leaders',
+    why: '',
+    effect: 'change',
+  },
+  {
+    ...at(31),
+    type: 'step.nothing',
+    step: 'skew',
+    key: 'skew[2]',
+    why: 'every partition that prefers it is led by it',
+  },
   {
     ...at(32),
     type: 'run.finished',
@@ -122,7 +168,14 @@ const REFUSED: readonly RunEvent[] = [
     protects: Array.from({ length: 30 }, (_, index) => `orders-${index}`),
     forced: false,
   },
-  { ...at(3), type: 'step.failed', ...key, why: 'min-isr refuses: broker 3 is down too', hint: 'bring broker 3 back first', kind: 'refused' },
+  {
+    ...at(3),
+    type: 'step.failed',
+    ...key,
+    why: 'min-isr refuses: broker 3 is down too',
+    hint: 'bring broker 3 back first',
+    kind: 'refused',
+  },
 ]
 
 const style = await loadTextStyle({ colour: false, unicode: true })
@@ -149,7 +202,13 @@ describe('on a terminal', () => {
 
   it('writes no status line over a question when it calls people', () => {
     const asked = RUN.slice(0, RUN.findIndex(({ type }) => type === 'gate.asked') + 1)
-    const call = { at: asked.at(-1)?.at ?? '', role: 'On call', by: 'PagerDuty', cause: 'waiting', alert: 'kdr-1' } as const
+    const call = {
+      at: asked.at(-1)?.at ?? '',
+      role: 'On call',
+      by: 'PagerDuty',
+      cause: 'waiting',
+      alert: 'kdr-1',
+    } as const
     const calls: readonly RunEvent[] = [
       { type: 'page.begun', ...call, text: 'waits' },
       { type: 'page.ended', ...call, delivered: true, why: null },
@@ -200,14 +259,26 @@ describe('on a terminal', () => {
 
   it('shows the clock, the progress and the time left while it waits', () => {
     const text = play(RUN.slice(0, 12))
-    expect(text.split('\r').at(-2)).toBe('\u001b[2K  … RTO 0:11/10:00  not registered yet, 3/12 replicas, about 20 s left, 1 s, g…')
+    expect(text.split('\r').at(-2)).toBe(
+      '\u001b[2K  … RTO 0:11/10:00  not registered yet, 3/12 replicas, about 20 s left, 1 s, g…',
+    )
   })
 
   it('reports how much of the time target is used, but not during a question', () => {
-    const used = { ...at(8), type: 'rto.used', percent: 80, elapsedSeconds: 480, rtoTargetSeconds: 600, rpoSeconds: null, rpoTargetSeconds: null } as const
+    const used = {
+      ...at(8),
+      type: 'rto.used',
+      percent: 80,
+      elapsedSeconds: 480,
+      rtoTargetSeconds: 600,
+      rpoSeconds: null,
+      rpoTargetSeconds: null,
+    } as const
     const asked = RUN.findIndex(({ type }) => type === 'gate.asked') + 1
     expect(remains(play([...RUN.slice(0, asked), used]))).not.toContain('RTO 8')
-    expect(remains(play([...RUN.slice(0, asked), used, ...RUN.slice(asked, asked + 1)]))).toContain('  RTO 8 min of 10 min: 80 % used\n')
+    expect(remains(play([...RUN.slice(0, asked), used, ...RUN.slice(asked, asked + 1)]))).toContain(
+      '  RTO 8 min of 10 min: 80 % used\n',
+    )
     expect(remains(play([...RUN.slice(0, asked + 1), { ...used, percent: 100, elapsedSeconds: 600 }]))).toContain(
       '  RTO 10 min of 10 min: TARGET MISSED, the run goes on\n',
     )
@@ -268,11 +339,34 @@ it('a plan has numbers, gates, commands and refusals', () => {
     RUN[5] as RunEvent,
     { ...at(3), type: 'step.preview', ...key, preview, effect: 'restart', projected: true },
     { ...at(3), type: 'step.withheld', ...key, gate, evaluated: true, why: 'withheld' },
-    { ...at(4), type: 'choice.previewed', choose: 'skew', title: 'Are leaders skewed?', branch: 'yes', when: 'it leads fewer than it should' },
+    {
+      ...at(4),
+      type: 'choice.previewed',
+      choose: 'skew',
+      title: 'Are leaders skewed?',
+      branch: 'yes',
+      when: 'it leads fewer than it should',
+    },
     { ...at(4), type: 'step.started', step: 'verify', key: 'verify', title: 'Verify', why: '', effect: 'read' },
-    { ...at(4), type: 'step.withheld', step: 'verify', key: 'verify', gate: null, evaluated: false, why: 'not evaluated: a plan cannot verify' },
+    {
+      ...at(4),
+      type: 'step.withheld',
+      step: 'verify',
+      key: 'verify',
+      gate: null,
+      evaluated: false,
+      why: 'not evaluated: a plan cannot verify',
+    },
     { ...at(4), type: 'step.started', step: 'stable', key: 'stable', title: 'Watch', why: '', effect: 'read' },
-    { ...at(4), type: 'step.withheld', step: 'stable', key: 'stable', gate: null, evaluated: false, why: 'not evaluated: a plan cannot verify' },
+    {
+      ...at(4),
+      type: 'step.withheld',
+      step: 'stable',
+      key: 'stable',
+      gate: null,
+      evaluated: false,
+      why: 'not evaluated: a plan cannot verify',
+    },
   ]
   for (const event of dry) sink(event)
   expect(terminal.text()).toMatchInlineSnapshot(`
@@ -316,9 +410,18 @@ describe('the ending', () => {
   it.each([
     [finished, 'RECOVERED and verified'],
     [{ ...finished, exitCode: 9, rtoSeconds: 700 }, 'RECOVERED and verified, but a target was missed'],
-    [{ ...finished, outcome: 'declined', exitCode: 3, why: 'declined: Start', rtoSeconds: null }, 'DECLINED, nothing changed: Start'],
-    [{ ...finished, outcome: 'refused', exitCode: 4, why: 'approval is missing', rtoSeconds: null }, 'APPROVAL MISSING, nothing changed: approval is missing'],
-    [{ ...finished, outcome: 'stopped', exitCode: 130, why: 'stopped by SIGINT', rtoSeconds: null }, 'INTERRUPTED before anything changed'],
+    [
+      { ...finished, outcome: 'declined', exitCode: 3, why: 'declined: Start', rtoSeconds: null },
+      'DECLINED, nothing changed: Start',
+    ],
+    [
+      { ...finished, outcome: 'refused', exitCode: 4, why: 'approval is missing', rtoSeconds: null },
+      'APPROVAL MISSING, nothing changed: approval is missing',
+    ],
+    [
+      { ...finished, outcome: 'stopped', exitCode: 130, why: 'stopped by SIGINT', rtoSeconds: null },
+      'INTERRUPTED before anything changed',
+    ],
     [
       { ...finished, outcome: 'unknown', exitCode: 7, why: 'it cannot be seen', rtoSeconds: null },
       'UNKNOWN: check the cluster before you do anything else: it cannot be seen',
@@ -335,7 +438,9 @@ describe('the ending', () => {
   })
 
   it('a failed run does not claim to have met its time target', () => {
-    expect(formatRunEnding({ ...finished, outcome: 'failed', exitCode: 6, why: 'billing is not back' }, begun).join()).not.toContain('RTO')
+    expect(
+      formatRunEnding({ ...finished, outcome: 'failed', exitCode: 6, why: 'billing is not back' }, begun).join(),
+    ).not.toContain('RTO')
   })
 
   it('compares the time with the target and with past runs', () => {
@@ -346,7 +451,12 @@ describe('the ending', () => {
 
 it('JUnit has a case for each step, each guard and the run', () => {
   const report = createJunitReport()
-  for (const event of [...RUN.slice(0, 4), ...REFUSED, { ...(RUN.at(-1) as RunEvent), exitCode: 5, why: '<refused> & "over"' } as RunEvent]) report.sink(event)
+  for (const event of [
+    ...RUN.slice(0, 4),
+    ...REFUSED,
+    { ...(RUN.at(-1) as RunEvent), exitCode: 5, why: '<refused> & "over"' } as RunEvent,
+  ])
+    report.sink(event)
   expect(report.text()).toMatchInlineSnapshot(`
     "<?xml version="1.0" encoding="UTF-8"?>
     <testsuites name="kdr" tests="4" failures="3" errors="0" skipped="0">
@@ -363,7 +473,11 @@ it('JUnit has a case for each step, each guard and the run', () => {
 
 describe('text', () => {
   it('wraps at blanks and keeps long words whole', () => {
-    expect(wrapText('one two three-is-a-long-word four', 12, '> ', '  ')).toEqual(['> one two', '  three-is-a-long-word', '  four'])
+    expect(wrapText('one two three-is-a-long-word four', 12, '> ', '  ')).toEqual([
+      '> one two',
+      '  three-is-a-long-word',
+      '  four',
+    ])
   })
   it('clips to one line', () => {
     expect(clipText('one\ntwo three', 8)).toBe('one two…')

@@ -7,9 +7,12 @@ it('names every partition of an accepted loss', () => {
   expect(parseAcceptedLoss('a.b_c-d:7')).toEqual(['a.b_c-d-7'])
 })
 
-it.each(['orders', ':1', 'orders:', 'orders:1-', 'orders:*', 'orders:2-1', 'or ders:1', 'orders:1,,2'])('rejects %j as partitions', (text) => {
-  expect(() => parseAcceptedLoss(text)).toThrow('does not name partitions')
-})
+it.each(['orders', ':1', 'orders:', 'orders:1-', 'orders:*', 'orders:2-1', 'or ders:1', 'orders:1,,2'])(
+  'rejects %j as partitions',
+  (text) => {
+    expect(() => parseAcceptedLoss(text)).toThrow('does not name partitions')
+  },
+)
 
 it.each([
   ['bootstrp', 'bootstrap'],

@@ -9,8 +9,20 @@ import type { Gate } from '../../../../src/engine/events.ts'
 import type { Effect } from '../../../../src/engine/step.ts'
 
 const style = await loadTextStyle({ colour: false, unicode: true })
-const yes: Gate = { effect: 'restart', ask: 'yes', challenge: 'y', text: ['start kafka2 (restart, on prod)'], flags: ['--allow restart'] }
-const type: Gate = { effect: 'stop', ask: 'type', challenge: 'kafka2', text: ['stop kafka2 (stop, on prod)'], flags: ['--allow stop', '--confirm prod'] }
+const yes: Gate = {
+  effect: 'restart',
+  ask: 'yes',
+  challenge: 'y',
+  text: ['start kafka2 (restart, on prod)'],
+  flags: ['--allow restart'],
+}
+const type: Gate = {
+  effect: 'stop',
+  ask: 'type',
+  challenge: 'kafka2',
+  text: ['stop kafka2 (stop, on prod)'],
+  flags: ['--allow stop', '--confirm prod'],
+}
 const [ENTER, CTRL_C, CTRL_D] = ['\r', '\u0003', '\u0004']
 
 /** Types an answer when each question is on the screen. */
@@ -33,7 +45,12 @@ const atTerminal = (answers: readonly string[], allow: readonly Effect[] = []) =
   const said: string[] = []
   const terminal = { columns: 80, err: (...lines: readonly string[]) => said.push(...lines) } as unknown as Terminal
   const interruption = listenForSignals(host, (text) => said.push(text))
-  return { ...createPrompter({ terminal, style, interruption, clearProgress: () => {}, host, allow }), interruption, said, shown: () => shown }
+  return {
+    ...createPrompter({ terminal, style, interruption, clearProgress: () => {}, host, allow }),
+    interruption,
+    said,
+    shown: () => shown,
+  }
 }
 
 describe('y/N', () => {
@@ -52,7 +69,10 @@ describe('y/N', () => {
 
   it('Ctrl-C is an interrupt, never an answer', async () => {
     const { approver, interruption } = atTerminal([CTRL_C])
-    await expect(approver.ask(yes, interruption.signal)).rejects.toMatchObject({ code: 'interrupted', exit: 'interrupted' })
+    await expect(approver.ask(yes, interruption.signal)).rejects.toMatchObject({
+      code: 'interrupted',
+      exit: 'interrupted',
+    })
     expect(interruption.cause()).toBe('SIGINT')
   })
 
@@ -114,7 +134,13 @@ describe('a typed challenge', () => {
 })
 
 describe('after a failure', () => {
-  const failure = { key: 'k', title: 'Start the failed broker', why: 'it exited', hint: null, choices: ['retry', 'look', 'skip', 'stop'] } as const
+  const failure = {
+    key: 'k',
+    title: 'Start the failed broker',
+    why: 'it exited',
+    hint: null,
+    choices: ['retry', 'look', 'skip', 'stop'],
+  } as const
   const [DOWN, UP] = ['\u001b[B', '\u001b[A']
   it.each([
     ['Enter alone stops', [ENTER], { choice: 'stop' }],
@@ -131,12 +157,29 @@ describe('after a failure', () => {
 it('the second signal exits at once and says what is still going on', () => {
   const exits: number[] = []
   const said: string[] = []
-  const interruption = listenForSignals({ on: () => {}, exit: (code: number) => exits.push(code) } as unknown as NodeJS.Process, (text) => said.push(text))
+  const interruption = listenForSignals(
+    { on: () => {}, exit: (code: number) => exits.push(code) } as unknown as NodeJS.Process,
+    (text) => said.push(text),
+  )
   const at = { at: '', step: 's', key: 's' }
-  interruption.watch({ at: '', type: 'step.started', step: 's', key: 's', title: 'Start it', why: '', effect: 'restart' })
+  interruption.watch({
+    at: '',
+    type: 'step.started',
+    step: 's',
+    key: 's',
+    title: 'Start it',
+    why: '',
+    effect: 'restart',
+  })
   interruption.raise('SIGINT')
   expect(exits).toEqual([])
-  interruption.watch({ ...at, type: 'step.intent', effect: 'restart', target: null, preview: { sentence: 'start kafka2', changes: [], commands: [] } })
+  interruption.watch({
+    ...at,
+    type: 'step.intent',
+    effect: 'restart',
+    target: null,
+    preview: { sentence: 'start kafka2', changes: [], commands: [] },
+  })
   interruption.raise('SIGTERM')
   expect(exits).toEqual([6])
   expect(said.join('\n')).toContain('start kafka2')

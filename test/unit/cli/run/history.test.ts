@@ -4,7 +4,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { createFileRunStore } from '../../../../src/adapters/system/run-store.ts'
-import { describeUnreadableRun, findLatestResumableRun, listPastRtoSeconds, listRunSummaries } from '../../../../src/cli/run/history.ts'
+import {
+  describeUnreadableRun,
+  findLatestResumableRun,
+  listPastRtoSeconds,
+  listRunSummaries,
+} from '../../../../src/cli/run/history.ts'
 import { makeRunFinished, makeRunStarted, writeRunJournal } from '../../../helpers/runs.ts'
 
 let root = ''
@@ -31,7 +36,9 @@ it('skips copies, renamed folders and files that are not journals, and names the
   const store = createFileRunStore(root)
   expect(listPastRtoSeconds(store, 'single-broker', 'x')).toEqual([12])
   expect(findLatestResumableRun(store).run).toBe('20261202-b')
-  expect(Object.fromEntries(listRunSummaries(store).map((summary) => [summary.run, describeUnreadableRun(summary)]))).toEqual({
+  expect(
+    Object.fromEntries(listRunSummaries(store).map((summary) => [summary.run, describeUnreadableRun(summary)])),
+  ).toEqual({
     '20261201-a': null,
     '20261202-b': null,
     '20261201-a (copy)': 'it holds the journal of run 20261201-a',

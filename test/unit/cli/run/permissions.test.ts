@@ -7,7 +7,8 @@ import { type Known, known, unknown } from '../../../../src/model/known.ts'
 
 const never = new AbortController().signal
 const asked = (...allowed: readonly Known<boolean>[]) => {
-  const permissions = async () => allowed.map((each, at) => ({ verb: 'get', resource: `kind${at}`, namespace: 'kafka', allowed: each }))
+  const permissions = async () =>
+    allowed.map((each, at) => ({ verb: 'get', resource: `kind${at}`, namespace: 'kafka', allowed: each }))
   return checkPlatformPermissions({ ports: { platform: { permissions } } } as unknown as World, never)
 }
 const silent = unknown<boolean>('connect ECONNREFUSED', 'the API server')
@@ -27,8 +28,16 @@ it('lists refused permissions and those without an answer separately', async () 
 it('runs Jobs without the permission to list them, which an earlier deploy/rbac-workers.yaml does not grant', async () => {
   const without = (refused: string) => ({
     permissions: async () =>
-      ['create', 'get', 'list', 'delete'].map((verb) => ({ verb, resource: 'jobs.batch', namespace: 'kafka', allowed: known(verb !== refused, 'review') })),
+      ['create', 'get', 'list', 'delete'].map((verb) => ({
+        verb,
+        resource: 'jobs.batch',
+        namespace: 'kafka',
+        allowed: known(verb !== refused, 'review'),
+      })),
   })
   await requireJobPermissions('prod', without('list'), never)
-  await expect(requireJobPermissions('prod', without('create'), never)).rejects.toMatchObject({ code: 'permission-missing', exit: 'refused' })
+  await expect(requireJobPermissions('prod', without('create'), never)).rejects.toMatchObject({
+    code: 'permission-missing',
+    exit: 'refused',
+  })
 })

@@ -1,7 +1,11 @@
 // A resumed run has the options that it began with, although its journal has no secrets.
 import { expect, it } from 'vitest'
 import { buildResumedOptions, buildScenarioOptions } from '../../../../src/cli/run/scenario.ts'
-import { type ClusterSettings, DEFAULT_REGISTRY_SETTINGS, DEFAULT_STABILITY_WAIT_MS } from '../../../../src/config/load.ts'
+import {
+  type ClusterSettings,
+  DEFAULT_REGISTRY_SETTINGS,
+  DEFAULT_STABILITY_WAIT_MS,
+} from '../../../../src/config/load.ts'
 import { Journal } from '../../../../src/engine/journal.ts'
 import { encodeJournalValue } from '../../../../src/engine/journal-values.ts'
 import { createRedactor } from '../../../../src/engine/redact.ts'
@@ -35,7 +39,11 @@ const settings = (rebuild: ClusterSettings['rebuild']): ClusterSettings => ({
 
 /** The options as read from a journal that hides the password `kafka`. */
 const journalled = async () => {
-  const rebuild: RebuildOptions = { ...REBUILD, backup: { ...DEFAULT_RESTORE_OPTIONS, store: 's3://kafka-backups/prod' }, goneNodes: ['kafka2'] }
+  const rebuild: RebuildOptions = {
+    ...REBUILD,
+    backup: { ...DEFAULT_RESTORE_OPTIONS, store: 's3://kafka-backups/prod' },
+    goneNodes: ['kafka2'],
+  }
   const options = await buildScenarioOptions(settings(REBUILD), {}, { rebuild })
   const { store, clock } = createSimulation({ seed: 1, mode: 'kraft' })
   const folder = store.create('run-1')
@@ -72,5 +80,8 @@ it('reads URLs with a token from the configuration, and names from the journal',
 it('names a URL that is missing in the configuration, and does not use the redacted one', async () => {
   const { kept } = await journalled()
   const gone = buildResumedOptions(kept, settings({ ...REBUILD, event: null }), { rebuilds: true })
-  await expect(gone).rejects.toMatchObject({ code: 'url-lacking', message: expect.stringContaining('http://shop/events?token=') })
+  await expect(gone).rejects.toMatchObject({
+    code: 'url-lacking',
+    message: expect.stringContaining('http://shop/events?token='),
+  })
 })

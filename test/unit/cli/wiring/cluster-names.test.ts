@@ -26,7 +26,13 @@ const choose = (text: string | null, { has = labs(), cluster = undefined as stri
   const config = join(folder, 'kdr.yaml')
   if (text !== null) writeFileSync(config, text)
   const globals = { config: text === null ? undefined : config, cluster }
-  const invocation = { args: [], options: {}, globals, env: { XDG_CONFIG_HOME: folder }, terminal: { learn: () => {} } } as unknown as Invocation
+  const invocation = {
+    args: [],
+    options: {},
+    globals,
+    env: { XDG_CONFIG_HOME: folder },
+    terminal: { learn: () => {} },
+  } as unknown as Invocation
   return chooseNamedCluster(invocation, has)
 }
 const one = (name: string) => `  ${name}: { platform: { docker: { project: kafka } } }\n`
@@ -47,12 +53,17 @@ describe('without --cluster, kdr', () => {
 
   it('says that an unchanged example has no cluster yet', () => {
     expect(() => choose(EXAMPLE_CONFIG)).toThrow(
-      expect.objectContaining({ message: expect.stringContaining('kdr.yaml has no cluster yet'), hint: expect.stringContaining('remove the #') }),
+      expect.objectContaining({
+        message: expect.stringContaining('kdr.yaml has no cluster yet'),
+        hint: expect.stringContaining('remove the #'),
+      }),
     )
   })
 
   it('takes no property of a JavaScript object for a cluster', () => {
-    expect(() => choose(`clusters:\n${one('prod')}`, { cluster: 'constructor' })).toThrow('there is no cluster constructor')
+    expect(() => choose(`clusters:\n${one('prod')}`, { cluster: 'constructor' })).toThrow(
+      'there is no cluster constructor',
+    )
   })
 })
 
@@ -69,7 +80,10 @@ describe('a cluster without a platform', () => {
     const platform = openNoPlatform('far', ['a:9092'])
     const never = new AbortController().signal
     await expect(platform.members(never)).rejects.toMatchObject({ code: 'no-platform' })
-    await expect(platform.start({ name: 'kafka-1', uid: null }, never)).rejects.toMatchObject({ code: 'no-platform', exit: 'refused' })
+    await expect(platform.start({ name: 'kafka-1', uid: null }, never)).rejects.toMatchObject({
+      code: 'no-platform',
+      exit: 'refused',
+    })
     expect(platform.commands.kafka('kafka-topics', ['--list'])).toBe('kafka-topics.sh --bootstrap-server a:9092 --list')
   })
 
@@ -80,9 +94,15 @@ describe('a cluster without a platform', () => {
     const { ports, endpoints } = world
     await ports.clock.sleep(30_000, signal)
     const platform = withKafkaNodeList({ ...openNoPlatform('far', endpoints), dial: ports.platform.dial }, ports.kafka)
-    expect(await platform.identity(signal)).toMatchObject({ cluster: 'far', identity: expect.stringMatching(/^kafka cluster \S+$/) })
+    expect(await platform.identity(signal)).toMatchObject({
+      cluster: 'far',
+      identity: expect.stringMatching(/^kafka cluster \S+$/),
+    })
     const observe = createSurveyTaker({ ...ports, platform }, { endpoints, zookeeper: [], deadline: 8000 })
-    const told = withManualRecovery(diagnoseCluster(await observe(STANDARD_ASPECTS, null, signal)), ['--bootstrap', 'far:9092'])
+    const told = withManualRecovery(diagnoseCluster(await observe(STANDARD_ASPECTS, null, signal)), [
+      '--bootstrap',
+      'far:9092',
+    ])
     expect(told).toMatchObject({
       verdict: 'single-broker',
       brokers: [3],

@@ -3,14 +3,23 @@ import { expect, it } from 'vitest'
 import { withCommandConfig } from '../../../../src/cli/wiring/compose-world.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 
-const commands = { kafka: (tool: string, args: readonly string[]) => [tool, '--bootstrap-server', 'kafka1:9093', ...args].join(' ') } as PlatformCommands
+const commands = {
+  kafka: (tool: string, args: readonly string[]) => [tool, '--bootstrap-server', 'kafka1:9093', ...args].join(' '),
+} as PlatformCommands
 const sasl = { mechanism: 'plain', username: 'kdr', password: 'x' } as const
 
 it.each([
   ['a login', { sasl, tls: null, bootstrap: [] }, 'kafka-acls', '--command-config client.properties'],
-  ['a tool with another option', { sasl, tls: null, bootstrap: ['kafka9:9093'] }, 'kafka-leader-election', '--admin.config client.properties'],
+  [
+    'a tool with another option',
+    { sasl, tls: null, bootstrap: ['kafka9:9093'] },
+    'kafka-leader-election',
+    '--admin.config client.properties',
+  ],
 ])('names the file with the login: %s', (_, secured, tool, wanted) => {
-  expect(withCommandConfig(commands, secured).kafka(tool, ['--list'])).toBe(`${tool} --bootstrap-server kafka1:9093 ${wanted} --list`)
+  expect(withCommandConfig(commands, secured).kafka(tool, ['--list'])).toBe(
+    `${tool} --bootstrap-server kafka1:9093 ${wanted} --list`,
+  )
 })
 
 it.each([

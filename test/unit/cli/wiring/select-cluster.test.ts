@@ -21,7 +21,10 @@ const KAFKA = { app: 'kafka' }
 const labs = (...names: readonly string[]): LabLookup => ({
   list: () => names,
   find: (name) => ({
-    settings: name === 'boxes' ? { kind: 'docker', project: 'kdr-boxes', host: null, context: null, files: [] } : { kind: 'process', state: '/lab.json' },
+    settings:
+      name === 'boxes'
+        ? { kind: 'docker', project: 'kdr-boxes', host: null, context: null, files: [] }
+        : { kind: 'process', state: '/lab.json' },
     bootstrap: [],
     zookeeper: [],
   }),
@@ -33,7 +36,11 @@ const find = (
 ) => {
   const terminal = { learn: () => {}, err: (line: string) => told.push(line), quiet: false }
   const interruption = { signal: new AbortController().signal }
-  return selectCluster({ args: [], options, globals: { cluster }, env: around.env, terminal, interruption } as unknown as Invocation, has, half)
+  return selectCluster(
+    { args: [], options, globals: { cluster }, env: around.env, terminal, interruption } as unknown as Invocation,
+    has,
+    half,
+  )
 }
 
 describe('one Kafka', () => {
@@ -56,12 +63,19 @@ describe('one Kafka', () => {
       ['shop', ['PORT=80']],
       ['streams', BROKER],
     ])
-    expect(await find()).toMatchObject({ name: 'streams', settings: { platform: { kind: 'docker', project: 'streams' } } })
+    expect(await find()).toMatchObject({
+      name: 'streams',
+      settings: { platform: { kind: 'docker', project: 'streams' } },
+    })
   })
 
   it('is changed only if the operator names it', async () => {
     await around.docker([['streams', BROKER]])
-    await expect(find({}, { half: 'write' })).rejects.toMatchObject({ code: 'no-cluster', exit: 'usage', hint: expect.stringContaining('--project streams') })
+    await expect(find({}, { half: 'write' })).rejects.toMatchObject({
+      code: 'no-cluster',
+      exit: 'usage',
+      hint: expect.stringContaining('--project streams'),
+    })
     expect(await find({ project: 'streams' }, { half: 'write' })).toMatchObject({ name: 'streams' })
     expect(await find({}, { half: 'write', cluster: 'streams' })).toMatchObject({ name: 'streams' })
   })
@@ -101,7 +115,10 @@ describe('no Kafka', () => {
   })
 
   it('says that the API server refuses connections, or does not answer', async () => {
-    writeFileSync(join(around.home, 'kubeconfig'), renderKubeconfig('production', `http://${await findClosedAddress()}`))
+    writeFileSync(
+      join(around.home, 'kubeconfig'),
+      renderKubeconfig('production', `http://${await findClosedAddress()}`),
+    )
     await expect(find()).rejects.toThrow(/context production: the API server http:\S+ does not answer \(ECONNREFUSED\)/)
     await around.kubernetes([], { silent: true })
     await expect(find()).rejects.toThrow(/context production: no answer within 1 s/)
@@ -113,7 +130,9 @@ it('a dead API server does not hold up a lab', async () => {
   const start = performance.now()
   expect(await find({}, { has: labs('lab'), half: 'write' })).toMatchObject({ name: 'lab', kind: 'lab' })
   expect(performance.now() - start).toBeLessThan(5000)
-  expect(told).toEqual([expect.stringMatching(/the lab lab\. It could not search everything: Kubernetes, context production/)])
+  expect(told).toEqual([
+    expect.stringMatching(/the lab lab\. It could not search everything: Kubernetes, context production/),
+  ])
 })
 
 describe('flags', () => {
@@ -129,11 +148,15 @@ describe('flags', () => {
     expect(around.requests).toEqual([])
   })
 
-  it('--cluster excludes the others', () => expect(find({ namespace: 'kafka' }, { cluster: 'prod' })).rejects.toThrow('--namespace and --cluster'))
+  it('--cluster excludes the others', () =>
+    expect(find({ namespace: 'kafka' }, { cluster: 'prod' })).rejects.toThrow('--namespace and --cluster'))
 
   it('--namespace means the current context, and needs no search', async () => {
     await around.kubernetes([])
-    expect(await find({ namespace: 'kafka' }, { half: 'write' })).toMatchObject({ name: 'production/kafka', kind: 'found' })
+    expect(await find({ namespace: 'kafka' }, { half: 'write' })).toMatchObject({
+      name: 'production/kafka',
+      kind: 'found',
+    })
     expect(await find({ namespace: 'kafka', bootstrap: 'kafka-1:9093' })).toMatchObject({
       settings: { bootstrap: ['kafka-1:9093'], platform: { kind: 'kubernetes' } },
       flags: ['--context', 'production', '--namespace', 'kafka', '--bootstrap', 'kafka-1:9093'],
@@ -144,14 +167,19 @@ describe('flags', () => {
   it('--context alone finds the namespace, and names the Kafka of others', async () => {
     await around.kubernetes([['events', KAFKA]])
     expect(await find({ context: 'production' })).toMatchObject({ name: 'production/events' })
-    await expect(find({ context: 'production' }, { half: 'write' })).rejects.toMatchObject({ hint: expect.stringContaining('--namespace events') })
+    await expect(find({ context: 'production' }, { half: 'write' })).rejects.toMatchObject({
+      hint: expect.stringContaining('--namespace events'),
+    })
     await expect(find({ context: 'gone' })).rejects.toThrow(/no context gone/)
   })
 
   it('win over the configuration, which wins over a search', async () => {
     await around.kubernetes([['events', KAFKA]])
     mkdirSync(join(around.home, 'kdr'))
-    writeFileSync(join(around.home, 'kdr', 'config.yaml'), 'default: prod\nclusters: { prod: { kafka: { bootstrap: a:1 } } }\n')
+    writeFileSync(
+      join(around.home, 'kdr', 'config.yaml'),
+      'default: prod\nclusters: { prod: { kafka: { bootstrap: a:1 } } }\n',
+    )
     expect(await find()).toMatchObject({ name: 'prod', kind: 'config' })
     expect(await find({ project: 'streams' })).toMatchObject({ name: 'streams' })
   })
@@ -168,8 +196,14 @@ describe('--bootstrap', () => {
   })
 
   it('uses TLS if the address has the protocol SSL, and never a plain connection instead', async () => {
-    expect(await find({ bootstrap: 'SSL://a:9093' })).toMatchObject({ name: 'a:9093', settings: { tls: { ca: null, cert: null, key: null } } })
-    await expect(find({ bootstrap: 'SASL_SSL://a:9093' })).rejects.toMatchObject({ exit: 'usage', message: expect.stringContaining('needs a login') })
+    expect(await find({ bootstrap: 'SSL://a:9093' })).toMatchObject({
+      name: 'a:9093',
+      settings: { tls: { ca: null, cert: null, key: null } },
+    })
+    await expect(find({ bootstrap: 'SASL_SSL://a:9093' })).rejects.toMatchObject({
+      exit: 'usage',
+      message: expect.stringContaining('needs a login'),
+    })
   })
 })
 
@@ -188,7 +222,9 @@ describe('--command-config', () => {
       settings: { bootstrap: ['a:9093'], sasl, tls: { ca: null } },
       flags: ['--bootstrap', 'a:9093', '--command-config', commandConfig],
     })
-    expect(await find({ project: 'streams', commandConfig })).toMatchObject({ settings: { platform: { kind: 'docker' }, sasl } })
+    expect(await find({ project: 'streams', commandConfig })).toMatchObject({
+      settings: { platform: { kind: 'docker' }, sasl },
+    })
     expect(await find({ commandConfig }, { has: labs('lab'), cluster: 'lab' })).toMatchObject({
       kind: 'lab',
       settings: { sasl, commandConfig },
@@ -206,21 +242,35 @@ describe('--command-config', () => {
     expect(await find({ commandConfig, bootstrap: 'c:9093' })).toMatchObject({ name: 'c:9093' })
     mkdirSync(join(around.home, 'kdr'))
     writeFileSync(join(around.home, 'kdr', 'config.yaml'), 'clusters: { prod: { kafka: { bootstrap: c:9093 } } }\n')
-    await expect(find({ commandConfig })).rejects.toMatchObject({ exit: 'usage', hint: expect.stringContaining('--cluster prod or --bootstrap a:9093,b:9093') })
-    expect(await find({ commandConfig }, { cluster: 'prod' })).toMatchObject({ name: 'prod', settings: { bootstrap: ['c:9093'], sasl } })
+    await expect(find({ commandConfig })).rejects.toMatchObject({
+      exit: 'usage',
+      hint: expect.stringContaining('--cluster prod or --bootstrap a:9093,b:9093'),
+    })
+    expect(await find({ commandConfig }, { cluster: 'prod' })).toMatchObject({
+      name: 'prod',
+      settings: { bootstrap: ['c:9093'], sasl },
+    })
   })
 
   it('must have the protocol of the address', async () => {
     const commandConfig = write()
-    await expect(find({ bootstrap: 'SSL://a:9093', commandConfig })).rejects.toThrow(/names SSL, but security.protocol in \S+ is SASL_SSL/)
+    await expect(find({ bootstrap: 'SSL://a:9093', commandConfig })).rejects.toThrow(
+      /names SSL, but security.protocol in \S+ is SASL_SSL/,
+    )
     await expect(find({ commandConfig: ' ' })).rejects.toThrow('--command-config is empty')
-    await expect(find({ commandConfig: join(around.home, 'gone') })).rejects.toMatchObject({ code: 'bad-client-config', exit: 'usage' })
+    await expect(find({ commandConfig: join(around.home, 'gone') })).rejects.toMatchObject({
+      code: 'bad-client-config',
+      exit: 'usage',
+    })
   })
 })
 
 describe('a resumed run', () => {
   const resumed = (options: Readonly<Record<string, string>>, words: readonly string[] | undefined) => {
-    const { options: all, globals } = withClusterOfRun({ options, globals: {} } as unknown as Invocation, { cluster: 'production/events', words })
+    const { options: all, globals } = withClusterOfRun({ options, globals: {} } as unknown as Invocation, {
+      cluster: 'production/events',
+      words,
+    })
     return { ...all, ...globals }
   }
   it('finds its cluster by the flags in its journal', () => {
@@ -229,7 +279,10 @@ describe('a resumed run', () => {
       namespace: 'events',
       commandConfig: '/c',
     })
-    expect(resumed({ commandConfig: '/new' }, ['--cluster', 'lab', '--command-config', '/c'])).toEqual({ cluster: 'lab', commandConfig: '/new' })
+    expect(resumed({ commandConfig: '/new' }, ['--cluster', 'lab', '--command-config', '/c'])).toEqual({
+      cluster: 'lab',
+      commandConfig: '/new',
+    })
     expect(resumed({}, undefined)).toEqual({ cluster: 'production/events' })
   })
 
@@ -243,7 +296,11 @@ describe('a resumed run', () => {
 
 it('takes the names that kdr prints as --cluster', async () => {
   await around.kubernetes([])
-  expect(await find({}, { cluster: 'production/events', half: 'write' })).toMatchObject({ settings: { platform: { namespace: 'events' } } })
-  expect(await find({}, { cluster: 'kafka-1:9092' })).toMatchObject({ settings: { bootstrap: ['kafka-1:9092'], platform: { kind: 'none' } } })
+  expect(await find({}, { cluster: 'production/events', half: 'write' })).toMatchObject({
+    settings: { platform: { namespace: 'events' } },
+  })
+  expect(await find({}, { cluster: 'kafka-1:9092' })).toMatchObject({
+    settings: { bootstrap: ['kafka-1:9092'], platform: { kind: 'none' } },
+  })
   await expect(find({}, { cluster: 'other/events' })).rejects.toMatchObject({ code: 'cluster-not-found' })
 })

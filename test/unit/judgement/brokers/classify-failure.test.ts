@@ -22,44 +22,106 @@ import {
 } from '../../../helpers/survey.ts'
 
 const down = withDeadBroker(makeHealthySurvey(), 2)
-const said = (survey: Survey, ...kinds: readonly LogSignal['kind'][]): Survey => changeNode(survey, 'kafka2', { signals: makeLogSignals(...kinds) })
+const said = (survey: Survey, ...kinds: readonly LogSignal['kind'][]): Survey =>
+  changeNode(survey, 'kafka2', { signals: makeLogSignals(...kinds) })
 const exit = (survey: Survey, code: number | null, signal: string | null = null, oomKilled = false): Survey =>
   changeNode(survey, 'kafka2', { lastExit: asKnown({ code, signal, oomKilled }) })
 const waits = (reason: string, message = ''): Survey =>
-  changeNode(down, 'kafka2', { state: asKnown('pending'), waiting: asKnown({ reason, message }), node: asKnown('node-b') })
-const runs = (survey: Survey, age = 3_600_000): Survey => changeNode(survey, 'kafka2', { state: asKnown('running'), startedAt: asKnown(SURVEY_TIME - age) })
-const fatal = (line: string): Survey => changeNode(down, 'kafka2', { signals: known([{ kind: 'fatal', line }], 'log of kafka2') })
+  changeNode(down, 'kafka2', {
+    state: asKnown('pending'),
+    waiting: asKnown({ reason, message }),
+    node: asKnown('node-b'),
+  })
+const runs = (survey: Survey, age = 3_600_000): Survey =>
+  changeNode(survey, 'kafka2', { state: asKnown('running'), startedAt: asKnown(SURVEY_TIME - age) })
+const fatal = (line: string): Survey =>
+  changeNode(down, 'kafka2', { signals: known([{ kind: 'fatal', line }], 'log of kafka2') })
 
-const crashing = changeNode(down, 'kafka2', { waiting: asKnown({ reason: 'CrashLoopBackOff', message: 'back-off 40s' }) })
-const lost = (phase: string): Survey =>
-  changeVolume(said(down), 'kafka2', { state: asKnown('gone'), backing: { claim: 'data-kafka-2', phase, volume: 'pv-2', reclaim: 'Retain', node: null } })
-
-const waitsFor = (reason: string, message: string) => changeNode(down, 'kafka2', { waiting: asKnown({ reason, message }) })
-const going = changeVolume(changeNode(runs(said(changeBroker(down, 2, { reachable: UNKNOWN_VALUE }))), 'kafka2', { revives: 'always' }), 'kafka2', {
-  backing: { claim: 'data-kafka-2', phase: 'Terminating', volume: 'pv-2', reclaim: 'Delete', node: null },
+const crashing = changeNode(down, 'kafka2', {
+  waiting: asKnown({ reason: 'CrashLoopBackOff', message: 'back-off 40s' }),
 })
+const lost = (phase: string): Survey =>
+  changeVolume(said(down), 'kafka2', {
+    state: asKnown('gone'),
+    backing: { claim: 'data-kafka-2', phase, volume: 'pv-2', reclaim: 'Retain', node: null },
+  })
+
+const waitsFor = (reason: string, message: string) =>
+  changeNode(down, 'kafka2', { waiting: asKnown({ reason, message }) })
+const going = changeVolume(
+  changeNode(runs(said(changeBroker(down, 2, { reachable: UNKNOWN_VALUE }))), 'kafka2', { revives: 'always' }),
+  'kafka2',
+  {
+    backing: { claim: 'data-kafka-2', phase: 'Terminating', volume: 'pv-2', reclaim: 'Delete', node: null },
+  },
+)
 
 const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailure['restart'], RegExp?])[] = [
   ['killed, registration still there', withKilledBroker(makeHealthySurvey(), 2), 'killed', 'yes'],
   ['exit 137', exit(said(down), 137), 'killed', 'yes'],
-  ['gone without a last word, exit not seen', changeNode(said(down), 'kafka2', { lastExit: UNKNOWN_VALUE }), 'killed', 'yes'],
+  [
+    'gone without a last word, exit not seen',
+    changeNode(said(down), 'kafka2', { lastExit: UNKNOWN_VALUE }),
+    'killed',
+    'yes',
+  ],
   ['stopped on request', exit(said(down, 'started', 'controlled-shutdown'), 0), 'exited', 'yes'],
   ['exited with a code', exit(said(down), 3), 'exited', 'yes'],
-  ['neither exit nor log seen', changeNode(down, 'kafka2', { lastExit: UNKNOWN_VALUE, signals: UNKNOWN_VALUE }), 'unknown', 'no', /log/],
+  [
+    'neither exit nor log seen',
+    changeNode(down, 'kafka2', { lastExit: UNKNOWN_VALUE, signals: UNKNOWN_VALUE }),
+    'unknown',
+    'no',
+    /log/,
+  ],
   ['killed for memory by the kernel', exit(said(down), 137, 'SIGKILL', true), 'oom', 'yes', /memory/],
-  ['started again after it was killed for memory', exit(runs(said(down), 1000), 137, 'SIGKILL', true), 'oom', 'wait', /memory/],
+  [
+    'started again after it was killed for memory',
+    exit(runs(said(down), 1000), 137, 'SIGKILL', true),
+    'oom',
+    'wait',
+    /memory/,
+  ],
   ['out of heap', exit(said(down, 'started', 'out-of-memory'), 3), 'oom', 'yes', /memory/],
-  ['disk full by its size', changeVolume(said(down), 'kafka2', { usableBytes: asKnown(5e8), totalBytes: asKnown(100e9) }), 'disk-full', 'no', /space/],
-  ['a configuration error that a client provoked, then SIGKILL', exit(said(down, 'bad-configuration'), null, 'SIGKILL'), 'killed', 'yes'],
-  ['NODEEXISTS, registration expired', said(down, 'node-exists', 'fatal', 'node-exists'), 'fatal-start-up', 'yes', /expired/],
-  ['NODEEXISTS, registration still there', said(withKilledBroker(makeHealthySurvey(), 2), 'node-exists', 'fatal'), 'fatal-start-up', 'yes', /wait/],
+  [
+    'disk full by its size',
+    changeVolume(said(down), 'kafka2', { usableBytes: asKnown(5e8), totalBytes: asKnown(100e9) }),
+    'disk-full',
+    'no',
+    /space/,
+  ],
+  [
+    'a configuration error that a client provoked, then SIGKILL',
+    exit(said(down, 'bad-configuration'), null, 'SIGKILL'),
+    'killed',
+    'yes',
+  ],
+  [
+    'NODEEXISTS, registration expired',
+    said(down, 'node-exists', 'fatal', 'node-exists'),
+    'fatal-start-up',
+    'yes',
+    /expired/,
+  ],
+  [
+    'NODEEXISTS, registration still there',
+    said(withKilledBroker(makeHealthySurvey(), 2), 'node-exists', 'fatal'),
+    'fatal-start-up',
+    'yes',
+    /wait/,
+  ],
   [
     'duplicate registration under KRaft, which keeps trying',
     runs(said(withDeadBroker(makeHealthySurvey('kraft'), 2), 'node-exists'), 1000),
     'fatal-start-up',
     'wait',
   ],
-  ['no ZooKeeper at start-up, quorum held again', fatal('kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out'), 'fatal-start-up', 'yes'],
+  [
+    'no ZooKeeper at start-up, quorum held again',
+    fatal('kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out'),
+    'fatal-start-up',
+    'yes',
+  ],
   [
     'no ZooKeeper at start-up, quorum not seen',
     changeZooKeeper(fatal('kafka.zookeeper.ZooKeeperClientTimeoutException: Timed out'), { quorum: UNKNOWN_VALUE }),
@@ -68,34 +130,67 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
     /quorum/,
   ],
   ['a fatal line after it had come up', said(down, 'started', 'fatal'), 'exited', 'yes'],
-  ['a fatal line that it survived', exit(said(down, 'fatal', 'inconsistent-cluster-id', 'started'), null, 'SIGKILL'), 'killed', 'yes'],
+  [
+    'a fatal line that it survived',
+    exit(said(down, 'fatal', 'inconsistent-cluster-id', 'started'), null, 'SIGKILL'),
+    'killed',
+    'yes',
+  ],
   ['corrupt data that it repaired', exit(said(down, 'corrupt-data'), null, 'SIGKILL'), 'killed', 'yes'],
   ['log recovery under way', runs(said(down, 'log-recovery')), 'log-recovery', 'wait'],
   ['killed during log recovery', exit(said(down, 'log-recovery'), null, 'SIGKILL'), 'killed', 'yes'],
   [
     'scaled down',
-    changeNode(down, 'kafka2', { waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet kafka wants 2 replicas' }) }),
+    changeNode(down, 'kafka2', {
+      waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet kafka wants 2 replicas' }),
+    }),
     'scaled-down',
     'yes',
   ],
   [
     'cut off its network',
-    changeNode(down, 'kafka2', { state: asKnown('running'), waiting: asKnown({ reason: 'NoNetwork', message: 'is on no network' }) }),
+    changeNode(down, 'kafka2', {
+      state: asKnown('running'),
+      waiting: asKnown({ reason: 'NoNetwork', message: 'is on no network' }),
+    }),
     'network',
     'yes',
   ],
   [
     'on a node that does not report',
-    changeNode(down, 'kafka2', { state: UNKNOWN_VALUE, uid: UNKNOWN_VALUE, node: asKnown('node-b'), nodeTrouble: asKnown('NotReady since noon') }),
+    changeNode(down, 'kafka2', {
+      state: UNKNOWN_VALUE,
+      uid: UNKNOWN_VALUE,
+      node: asKnown('node-b'),
+      nodeTrouble: asKnown('NotReady since noon'),
+    }),
     'node',
     'no',
     /bring node-b back/,
   ],
   ['a claim that is gone while its volume is not', lost('Released'), 'volume', 'no', /claimRef/],
   ['a claim that is gone with its data', lost('Lost'), 'blank-disk', 'yes'],
-  ['crash looping with its last words', said(crashing, 'fatal', 'bad-configuration'), 'fatal-start-up', 'yes', /configuration/],
-  ['restarting over and over with its last words', said(waits('Restarting'), 'fatal', 'bad-configuration'), 'fatal-start-up', 'yes', /configuration/],
-  ['not created, its controller refused', waitsFor('NotCreated', 'kafka wants kafka-2; FailedCreate: exceeded quota'), 'scheduling', 'no', /quota/],
+  [
+    'crash looping with its last words',
+    said(crashing, 'fatal', 'bad-configuration'),
+    'fatal-start-up',
+    'yes',
+    /configuration/,
+  ],
+  [
+    'restarting over and over with its last words',
+    said(waits('Restarting'), 'fatal', 'bad-configuration'),
+    'fatal-start-up',
+    'yes',
+    /configuration/,
+  ],
+  [
+    'not created, its controller refused',
+    waitsFor('NotCreated', 'kafka wants kafka-2; FailedCreate: exceeded quota'),
+    'scheduling',
+    'no',
+    /quota/,
+  ],
   ['not created yet', waitsFor('NotCreated', 'kafka wants kafka-2, but there is no such pod'), 'scheduling', 'wait'],
   ['an init container that dies', waits('CrashLoopBackOff', 'init container format'), 'fatal-start-up', 'no', /log/],
   ['a claim on its way out', going, 'volume', 'no', /Retain/],
@@ -103,9 +198,21 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
   ['paused', withPausedBroker(makeHealthySurvey(), 2), 'hung', 'yes'],
   ['runs, unregistered, silent', runs(said(changeBroker(down, 2, { reachable: UNKNOWN_VALUE }))), 'hung', 'yes'],
   ['runs, unregistered, refuses', runs(said(down)), 'running-unregistered', 'yes'],
-  ['runs, unregistered, log not seen', runs(changeNode(down, 'kafka2', { signals: UNKNOWN_VALUE })), 'running-unregistered', 'wait', /recover/],
+  [
+    'runs, unregistered, log not seen',
+    runs(changeNode(down, 'kafka2', { signals: UNKNOWN_VALUE })),
+    'running-unregistered',
+    'wait',
+    /recover/,
+  ],
   ['just started', runs(said(down), 1000), 'running-unregistered', 'wait'],
-  ['runs, registered, silent', changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }), 'unknown', 'no', /again/],
+  [
+    'runs, registered, silent',
+    changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }),
+    'unknown',
+    'no',
+    /again/,
+  ],
   ['healthy', makeHealthySurvey(), 'healthy', 'yes'],
   ['image', waits('ImagePullBackOff', 'Back-off pulling image'), 'image', 'no', /image/],
   [
@@ -118,10 +225,21 @@ const CASES: readonly (readonly [string, Survey, BrokerFailureKind, BrokerFailur
   ['volume not attached', waits('FailedAttachVolume', 'Multi-Attach error'), 'volume', 'no', /claim/],
   ['pending without a reason', changeNode(down, 'kafka2', { state: asKnown('pending') }), 'scheduling', 'wait'],
   ['a lost disk', changeVolume(said(down), 'kafka2', { state: asKnown('gone') }), 'blank-disk', 'yes'],
-  ['a disk that may not be mounted', changeVolume(said(down), 'kafka2', { state: unknownIfUnmounted('/data', 'empty', 'test') }), 'volume', 'no', /mount/],
+  [
+    'a disk that may not be mounted',
+    changeVolume(said(down), 'kafka2', { state: unknownIfUnmounted('/data', 'empty', 'test') }),
+    'volume',
+    'no',
+    /mount/,
+  ],
   ['a port that is busy now', waitsFor('PortInUse', '127.0.0.1:19002 is in use'), 'fatal-start-up', 'no', /port/],
   ['blank disk beside ZooKeeper', changeVolume(said(down), 'kafka2', { state: asKnown('blank') }), 'blank-disk', 'yes'],
-  ['blank disk under KRaft', changeVolume(said(withDeadBroker(makeHealthySurvey('kraft'), 2)), 'kafka2', { state: asKnown('blank') }), 'blank-disk', 'yes'],
+  [
+    'blank disk under KRaft',
+    changeVolume(said(withDeadBroker(makeHealthySurvey('kraft'), 2)), 'kafka2', { state: asKnown('blank') }),
+    'blank-disk',
+    'yes',
+  ],
   ['member not matched', changeBroker(down, 2, { member: UNKNOWN_VALUE }), 'unknown', 'no'],
   ['brokers not seen', { ...down, brokers: UNKNOWN_VALUE }, 'unknown', 'no'],
 ]
@@ -156,17 +274,41 @@ const line = (survey: Survey, kind: LogSignal['kind'], text: string): Survey =>
   })
 const room = (usable: number, total: number) => ({ usableBytes: asKnown(usable), totalBytes: asKnown(total) })
 const full = line(down, 'disk-full', 'java.io.IOException: No space left on device')
-const bound = line(down, 'port-in-use', 'KafkaException: Socket server failed to bind to 127.0.0.1:19002: Address already in use.')
-const stranger = line(down, 'inconsistent-cluster-id', 'InconsistentClusterIdException: The Cluster ID A does not match B')
-const otherId = line(down, 'inconsistent-broker-id', 'InconsistentBrokerIdException: Configured broker.id 2 does not match stored 9')
-const bare = line(withDeadBroker(makeHealthySurvey('kraft'), 2), 'not-formatted', 'RuntimeException: No readable meta.properties files found.')
+const bound = line(
+  down,
+  'port-in-use',
+  'KafkaException: Socket server failed to bind to 127.0.0.1:19002: Address already in use.',
+)
+const stranger = line(
+  down,
+  'inconsistent-cluster-id',
+  'InconsistentClusterIdException: The Cluster ID A does not match B',
+)
+const otherId = line(
+  down,
+  'inconsistent-broker-id',
+  'InconsistentBrokerIdException: Configured broker.id 2 does not match stored 9',
+)
+const bare = line(
+  withDeadBroker(makeHealthySurvey('kraft'), 2),
+  'not-formatted',
+  'RuntimeException: No readable meta.properties files found.',
+)
 const inDocker = (survey: Survey): Survey => ({ ...survey, target: { ...survey.target, platform: 'docker' } })
-const locked = line(down, 'log-dir-failure', 'KafkaException: Failed to acquire lock on file .lock in /var/lib/kafka/kafka2')
+const locked = line(
+  down,
+  'log-dir-failure',
+  'KafkaException: Failed to acquire lock on file .lock in /var/lib/kafka/kafka2',
+)
 
 /** `ask`: a start is allowed, and its gate asks whether the cause was repaired. */
 const REPAIRS: readonly (readonly [string, Survey, 'yes' | 'no' | 'ask'])[] = [
   ['a full disk with room now', changeVolume(full, 'kafka2', room(370e6, 400e6)), 'yes'],
-  ['a full disk with little left by its share, and a lot by its size', changeVolume(full, 'kafka2', room(100e9, 16e12)), 'yes'],
+  [
+    'a full disk with little left by its share, and a lot by its size',
+    changeVolume(full, 'kafka2', room(100e9, 16e12)),
+    'yes',
+  ],
   ['a full disk that is still full', changeVolume(full, 'kafka2', room(0, 30e6)), 'no'],
   ['a full disk with little room', changeVolume(full, 'kafka2', room(1e6, 30e6)), 'ask'],
   ['a full disk whose size was not seen', changeVolume(full, 'kafka2', { usableBytes: UNKNOWN_VALUE }), 'ask'],
@@ -174,22 +316,46 @@ const REPAIRS: readonly (readonly [string, Survey, 'yes' | 'no' | 'ask'])[] = [
   ['another cluster, and the disk is of this one now', stranger, 'yes'],
   ['another cluster still', changeVolume(stranger, 'kafka2', { clusterId: asKnown('another') }), 'no'],
   ['another cluster, disk not seen', changeVolume(stranger, 'kafka2', { clusterId: UNKNOWN_VALUE }), 'ask'],
-  ['another broker, and the disk is its own now', changeNode(otherId, 'kafka2', { configured: asKnown({ 'broker.id': '2' }) }), 'yes'],
+  [
+    'another broker, and the disk is its own now',
+    changeNode(otherId, 'kafka2', { configured: asKnown({ 'broker.id': '2' }) }),
+    'yes',
+  ],
   ['another broker still', changeNode(otherId, 'kafka2', { configured: asKnown({ 'broker.id': '9' }) }), 'no'],
   ['another broker, configuration not seen', otherId, 'ask'],
   ['not formatted, and formatted now', bare, 'yes'],
-  ['not formatted where its start does that', changeVolume(bare, 'kafka2', { state: asKnown('blank'), clusterId: asKnown(null) }), 'yes'],
-  ['not formatted still', changeVolume(inDocker(bare), 'kafka2', { state: asKnown('blank'), clusterId: asKnown(null) }), 'no'],
+  [
+    'not formatted where its start does that',
+    changeVolume(bare, 'kafka2', { state: asKnown('blank'), clusterId: asKnown(null) }),
+    'yes',
+  ],
+  [
+    'not formatted still',
+    changeVolume(inDocker(bare), 'kafka2', { state: asKnown('blank'), clusterId: asKnown(null) }),
+    'no',
+  ],
   ['not formatted, disk not seen', changeVolume(bare, 'kafka2', { clusterId: UNKNOWN_VALUE }), 'ask'],
   ['a busy port that is free now', bound, 'yes'],
   ['a busy port that nobody looked at', inDocker(bound), 'ask'],
-  ['a busy port that is no listener', line(down, 'port-in-use', 'java.net.BindException: Address already in use'), 'ask'],
+  [
+    'a busy port that is no listener',
+    line(down, 'port-in-use', 'java.net.BindException: Address already in use'),
+    'ask',
+  ],
   ['a directory that can be written now', locked, 'yes'],
   ['a directory that nobody tried to write', inDocker(locked), 'ask'],
-  ['a file elsewhere that it may not read', line(down, 'log-dir-failure', 'AccessDeniedException: /etc/kafka/keystore.jks'), 'ask'],
+  [
+    'a file elsewhere that it may not read',
+    line(down, 'log-dir-failure', 'AccessDeniedException: /etc/kafka/keystore.jks'),
+    'ask',
+  ],
   ['a wrong configuration', line(down, 'bad-configuration', 'ConfigException: Invalid value abc'), 'ask'],
   ['corrupt data', line(down, 'corrupt-data', 'CorruptRecordException: Record size is too small'), 'ask'],
-  ['anything else', line(down, 'fatal', 'java.lang.SecurityException: /etc/kafka/jaas.conf (No such file or directory)'), 'ask'],
+  [
+    'anything else',
+    line(down, 'fatal', 'java.lang.SecurityException: /etc/kafka/jaas.conf (No such file or directory)'),
+    'ask',
+  ],
 ]
 
 describe('what a dead broker wrote, against what is measured now', () => {
@@ -210,7 +376,11 @@ describe('a broker that serves', () => {
   const dir = { path: '/var/lib/kafka/kafka2', error: 'KAFKA_STORAGE_ERROR', usableBytes: null, totalBytes: null }
   const failed = changeBroker(makeHealthySurvey(), 2, { logDirs: asKnown([dir]) })
   it('is restarted for a failed log directory that is there again', () => {
-    expect(classifyFailure(failed, 2)).toMatchObject({ kind: 'volume', restart: 'yes', because: expect.stringContaining('needs a restart') })
+    expect(classifyFailure(failed, 2)).toMatchObject({
+      kind: 'volume',
+      restart: 'yes',
+      because: expect.stringContaining('needs a restart'),
+    })
   })
   it.each([
     ['gone', { state: asKnown('gone' as const) }],
@@ -219,15 +389,29 @@ describe('a broker that serves', () => {
     ['read-only', { usableBytes: asKnown(0), readOnly: true }],
   ] as const)('is not, while that is %s', (_, change) => {
     const found = classifyFailure(changeVolume(failed, 'kafka2', change), 2)
-    expect(found).toMatchObject({ kind: 'volume', restart: 'no', instead: expect.stringContaining('then run this again') })
+    expect(found).toMatchObject({
+      kind: 'volume',
+      restart: 'no',
+      instead: expect.stringContaining('then run this again'),
+    })
   })
   it('needs room first, if its log directory has failed because the disk is full', () => {
     const found = classifyFailure(changeVolume(failed, 'kafka2', room(0, 100e9)), 2)
-    expect(found).toMatchObject({ kind: 'disk-full', restart: 'no', because: expect.stringContaining('serves without its log directory') })
+    expect(found).toMatchObject({
+      kind: 'disk-full',
+      restart: 'no',
+      because: expect.stringContaining('serves without its log directory'),
+    })
   })
   it('is left alone where it could not start again', () => {
-    expect(classifyFailure(changeVolume(makeHealthySurvey(), 'kafka2', room(0, 100e9)), 2)).toMatchObject({ kind: 'disk-full', restart: 'no' })
-    expect(classifyFailure(changeVolume(makeHealthySurvey(), 'kafka2', { state: asKnown('gone') }), 2)).toMatchObject({ kind: 'volume', restart: 'no' })
+    expect(classifyFailure(changeVolume(makeHealthySurvey(), 'kafka2', room(0, 100e9)), 2)).toMatchObject({
+      kind: 'disk-full',
+      restart: 'no',
+    })
+    expect(classifyFailure(changeVolume(makeHealthySurvey(), 'kafka2', { state: asKnown('gone') }), 2)).toMatchObject({
+      kind: 'volume',
+      restart: 'no',
+    })
   })
 })
 
@@ -237,7 +421,12 @@ describe('a generated broker id', () => {
     {
       ...zooKeeper,
       brokers: asKnown([
-        { ...(zooKeeper.brokers.known ? zooKeeper.brokers.value[1] : null), id: 1002, registered: asKnown(false), reachable: asKnown(false) } as never,
+        {
+          ...(zooKeeper.brokers.known ? zooKeeper.brokers.value[1] : null),
+          id: 1002,
+          registered: asKnown(false),
+          reachable: asKnown(false),
+        } as never,
       ]),
     },
     'kafka2',

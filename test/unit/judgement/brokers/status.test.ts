@@ -1,6 +1,11 @@
 // The two-witness rule, state by state.
 import { describe, expect, it } from 'vitest'
-import { BROKER_STARTUP_MS, type BrokerState, getBrokerStatus, isOutOfService } from '../../../../src/judgement/brokers/status.ts'
+import {
+  BROKER_STARTUP_MS,
+  type BrokerState,
+  getBrokerStatus,
+  isOutOfService,
+} from '../../../../src/judgement/brokers/status.ts'
 import type { LogSignal } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import {
@@ -19,9 +24,15 @@ import {
 } from '../../../helpers/survey.ts'
 
 const running = (survey: Survey, age: number, log: readonly LogSignal['kind'][] = []): Survey =>
-  changeNode(survey, 'kafka2', { state: asKnown('running'), startedAt: asKnown(SURVEY_TIME - age), signals: makeLogSignals(...log) })
+  changeNode(survey, 'kafka2', {
+    state: asKnown('running'),
+    startedAt: asKnown(SURVEY_TIME - age),
+    signals: makeLogSignals(...log),
+  })
 const unregistered = (reachable: boolean | null): Survey =>
-  changeBroker(withExpiredBroker(makeHealthySurvey(), 2), 2, { reachable: reachable === null ? UNKNOWN_VALUE : asKnown(reachable) })
+  changeBroker(withExpiredBroker(makeHealthySurvey(), 2), 2, {
+    reachable: reachable === null ? UNKNOWN_VALUE : asKnown(reachable),
+  })
 const registered = (reachable: boolean | null): Survey =>
   changeBroker(makeHealthySurvey(), 2, { reachable: reachable === null ? UNKNOWN_VALUE : asKnown(reachable) })
 const LONG = BROKER_STARTUP_MS * 10
@@ -32,7 +43,12 @@ const CASES: readonly (readonly [string, Survey, BrokerState, boolean])[] = [
   ['stopped, still registered', withKilledBroker(makeHealthySurvey(), 2), 'down', true],
   ['stopped, unregistered', withDeadBroker(makeHealthySurvey(), 2), 'down', true],
   ['paused, still registered', withPausedBroker(makeHealthySurvey(), 2), 'hung', true],
-  ['pending', changeNode(withDeadBroker(makeHealthySurvey(), 2), 'kafka2', { state: asKnown('pending') }), 'down', true],
+  [
+    'pending',
+    changeNode(withDeadBroker(makeHealthySurvey(), 2), 'kafka2', { state: asKnown('pending') }),
+    'down',
+    true,
+  ],
   ['runs, registered, silent', registered(null), 'unknown', false],
   ['runs for long, registered, refuses', registered(false), 'unknown', false],
   ['just started, registered by its predecessor, refuses', running(registered(false), 1000), 'starting', false],
@@ -40,18 +56,48 @@ const CASES: readonly (readonly [string, Survey, BrokerState, boolean])[] = [
   ['runs for long, unregistered, refuses', running(unregistered(false), LONG), 'down', true],
   ['runs for long, unregistered, answers: fenced', running(unregistered(true), LONG), 'down', true],
   ['just started, unregistered, silent', running(unregistered(null), 1000), 'starting', true],
-  ['runs for long, unregistered, in log recovery', running(unregistered(false), LONG, ['log-recovery']), 'starting', true],
+  [
+    'runs for long, unregistered, in log recovery',
+    running(unregistered(false), LONG, ['log-recovery']),
+    'starting',
+    true,
+  ],
   ['log recovery of before it came up', running(unregistered(false), LONG, ['log-recovery', 'started']), 'down', true],
-  ['unregistered, but no quorum stands behind that', changeZooKeeper(running(unregistered(null), LONG), { quorum: UNKNOWN_VALUE }), 'unknown', false],
+  [
+    'unregistered, but no quorum stands behind that',
+    changeZooKeeper(running(unregistered(null), LONG), { quorum: UNKNOWN_VALUE }),
+    'unknown',
+    false,
+  ],
   ['answers, and no controller has told it anything for long', running(uninformed(), LONG), 'hung', false],
   ['answers, and no controller has told it anything yet', running(uninformed(), 1000), 'starting', false],
   ['registration not seen', changeBroker(makeHealthySurvey(), 2, { registered: UNKNOWN_VALUE }), 'unknown', false],
-  ['member not matched, registered, answers', changeBroker(makeHealthySurvey(), 2, { member: UNKNOWN_VALUE }), 'unknown', false],
-  ['member not matched, unregistered, silent', changeBroker(unregistered(null), 2, { member: UNKNOWN_VALUE }), 'down', true],
+  [
+    'member not matched, registered, answers',
+    changeBroker(makeHealthySurvey(), 2, { member: UNKNOWN_VALUE }),
+    'unknown',
+    false,
+  ],
+  [
+    'member not matched, unregistered, silent',
+    changeBroker(unregistered(null), 2, { member: UNKNOWN_VALUE }),
+    'down',
+    true,
+  ],
   ['platform not seen, unregistered, refuses', { ...unregistered(false), members: UNKNOWN_VALUE }, 'down', true],
   ['platform not seen, registered, silent', { ...registered(null), members: UNKNOWN_VALUE }, 'unknown', false],
-  ['state not seen, registered, answers', changeNode(makeHealthySurvey(), 'kafka2', { state: UNKNOWN_VALUE }), 'up', false],
-  ['state not seen, registered, silent', changeNode(registered(null), 'kafka2', { state: UNKNOWN_VALUE }), 'unknown', false],
+  [
+    'state not seen, registered, answers',
+    changeNode(makeHealthySurvey(), 'kafka2', { state: UNKNOWN_VALUE }),
+    'up',
+    false,
+  ],
+  [
+    'state not seen, registered, silent',
+    changeNode(registered(null), 'kafka2', { state: UNKNOWN_VALUE }),
+    'unknown',
+    false,
+  ],
   [
     'state not seen, answers, no quorum behind its registration',
     changeZooKeeper(changeNode(makeHealthySurvey(), 'kafka2', { state: UNKNOWN_VALUE }), { quorum: UNKNOWN_VALUE }),
@@ -61,16 +107,20 @@ const CASES: readonly (readonly [string, Survey, BrokerState, boolean])[] = [
 ]
 
 describe('brokerStatus', () => {
-  it.each(CASES.map(([name, survey, status, out]) => ({ name, survey, status, out })))('$name → $status', ({ survey, status, out }) => {
-    const judged = getBrokerStatus(survey, 2)
-    expect(judged.status, judged.because).toBe(status)
-    expect(judged.because).not.toBe('')
-    expect(judged.evidence).toHaveLength(3)
-    expect(isOutOfService(survey, 2)).toBe(out)
-  })
+  it.each(CASES.map(([name, survey, status, out]) => ({ name, survey, status, out })))(
+    '$name → $status',
+    ({ survey, status, out }) => {
+      const judged = getBrokerStatus(survey, 2)
+      expect(judged.status, judged.because).toBe(status)
+      expect(judged.because).not.toBe('')
+      expect(judged.evidence).toHaveLength(3)
+      expect(isOutOfService(survey, 2)).toBe(out)
+    },
+  )
 
   it('leaves the others alone', () => {
-    for (const [, survey] of CASES) if (survey.members.known) expect(getBrokerStatus(survey, 1).status === 'up' || !survey.members.known).toBe(true)
+    for (const [, survey] of CASES)
+      if (survey.members.known) expect(getBrokerStatus(survey, 1).status === 'up' || !survey.members.known).toBe(true)
   })
 
   it('is unknown for a broker that kdr does not know', () => {

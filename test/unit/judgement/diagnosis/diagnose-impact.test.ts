@@ -23,13 +23,24 @@ const mixed = (survey: Survey): Survey => ({
   ...survey,
   partitions: makeTable(
     [makeTopic('payments'), makeTopic('single', { minIsr: asKnown(1) }), makeTopic('logs', { minIsr: asKnown(1) })],
-    [makeRow('payments', 0, [1, 2, 3]), makeRow('payments', 1, [2, 3, 1]), makeRow('single', 0, [3]), makeRow('logs', 0, [1, 2])],
+    [
+      makeRow('payments', 0, [1, 2, 3]),
+      makeRow('payments', 1, [2, 3, 1]),
+      makeRow('single', 0, [3]),
+      makeRow('logs', 0, [1, 2]),
+    ],
   ),
 })
 
 describe('the impact', () => {
   it('is nothing on a healthy cluster', () =>
-    expect(impactOf(makeHealthySurvey())).toMatchObject({ level: 'no impact', leaderless: 0, refusingWrites: 0, underReplicated: 0, topics: [] }))
+    expect(impactOf(makeHealthySurvey())).toMatchObject({
+      level: 'no impact',
+      leaderless: 0,
+      refusingWrites: 0,
+      underReplicated: 0,
+      topics: [],
+    }))
 
   it('counts partitions that refuse writes or have no leader, and names the topics, the worst first', () => {
     const two = withKilledBroker(withKilledBroker(mixed(makeHealthySurvey()), 2), 3)
@@ -44,7 +55,10 @@ describe('the impact', () => {
   })
 
   it('counts what is led by a broker that no client finds', () => {
-    expect(impactOf(changeBroker(mixed(makeHealthySurvey()), 3, { advertised: asKnown(false) }))).toMatchObject({ leaderless: 1, topics: ['single'] })
+    expect(impactOf(changeBroker(mixed(makeHealthySurvey()), 3, { advertised: asKnown(false) }))).toMatchObject({
+      leaderless: 1,
+      topics: ['single'],
+    })
   })
 
   it('says so where no broker is up', () => {
@@ -75,7 +89,10 @@ describe('the impact', () => {
   })
 
   it('is not none while a transaction hangs', () => {
-    const hanging = { ...makeHealthySurvey(), transactions: asKnown([{ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null }]) }
+    const hanging = {
+      ...makeHealthySurvey(),
+      transactions: asKnown([{ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null }]),
+    }
     expect(impactOf(hanging)).toMatchObject({ level: 'unknown', text: expect.stringMatching(/^not known/) })
   })
 
@@ -86,7 +103,13 @@ describe('the impact', () => {
       topics: [],
     })
     const short = changeRows(mixed(makeHealthySurvey()), (one) => ({ ...one, isr: one.isr.slice(0, 1) }))
-    const unread = { ...short, partitions: makeTable([makeTopic('payments', { minIsr: UNKNOWN_VALUE })], [makeRow('payments', 0, [1, 2, 3], { isr: [1, 2] })]) }
+    const unread = {
+      ...short,
+      partitions: makeTable(
+        [makeTopic('payments', { minIsr: UNKNOWN_VALUE })],
+        [makeRow('payments', 0, [1, 2, 3], { isr: [1, 2] })],
+      ),
+    }
     expect(impactOf(unread).text).toMatch(/1 has an unknown state/)
   })
 })

@@ -1,9 +1,20 @@
 // What the platform's other masters are asked: nothing is forced on them unless it is named.
 import { describe, expect, it } from 'vitest'
-import { canRestartGuard, disruptionBudgetGuard, unmanagedNodeGuard } from '../../../../src/judgement/guards/platform.ts'
+import {
+  canRestartGuard,
+  disruptionBudgetGuard,
+  unmanagedNodeGuard,
+} from '../../../../src/judgement/guards/platform.ts'
 import { brokerStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import type { ClusterNode, ManagingTool } from '../../../../src/model/node.ts'
-import { asKnown, changeNode, changeVolume, makeHealthySurvey, UNKNOWN_VALUE, withDeadBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeNode,
+  changeVolume,
+  makeHealthySurvey,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const strimzi: ManagingTool = {
   name: 'Strimzi (Kafka prod)',
@@ -11,7 +22,12 @@ const strimzi: ManagingTool = {
   instead: 'kubectl annotate pod kafka2 strimzi.io/manual-rolling-update=true',
   pause: 'kubectl annotate kafka prod strimzi.io/pause-reconciliation=true',
 }
-const argo: ManagingTool = { name: 'Argo CD', minds: 'spec', instead: 'argocd app sync kafka', pause: 'argocd app set kafka --sync-policy none' }
+const argo: ManagingTool = {
+  name: 'Argo CD',
+  minds: 'spec',
+  instead: 'argocd app sync kafka',
+  pause: 'argocd app set kafka --sync-policy none',
+}
 const with2 = (change: Partial<ClusterNode>) => changeNode(makeHealthySurvey(), 'kafka2', change)
 const scaledDown = { reason: 'ScaledDown', message: 'the StatefulSet wants 2 replicas' }
 const at = { broker: 2 }
@@ -35,7 +51,8 @@ describe('OWNER', () => {
     expect(check({ owner: asKnown(argo), waiting: asKnown(scaledDown) })).toMatchObject({ guard: 'OWNER' })
   })
 
-  it('refuses blind when the owner could not be read', () => expect(check({ owner: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
+  it('refuses blind when the owner could not be read', () =>
+    expect(check({ owner: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
 })
 
 describe('RETURN', () => {
@@ -49,15 +66,28 @@ describe('RETURN', () => {
     deletesClaims: { whenScaled: false, whenDeleted: false },
   }
   const pods = (change: Partial<ClusterNode> = {}, first: Partial<ClusterNode> = {}) => {
-    const of = (ordinal: number): Partial<ClusterNode> => ({ name: `kafka-${ordinal}`, revives: 'always', workload: asKnown(set) })
-    const named = changeNode(changeNode(makeHealthySurvey(), 'kafka1', { ...of(0), ...first }), 'kafka2', { ...of(1), ...change })
+    const of = (ordinal: number): Partial<ClusterNode> => ({
+      name: `kafka-${ordinal}`,
+      revives: 'always',
+      workload: asKnown(set),
+    })
+    const named = changeNode(changeNode(makeHealthySurvey(), 'kafka1', { ...of(0), ...first }), 'kafka2', {
+      ...of(1),
+      ...change,
+    })
     if (!named.brokers.known) throw new Error('no brokers')
-    return { ...named, brokers: asKnown(named.brokers.value.map((broker) => (broker.id === 2 ? { ...broker, member: asKnown('kafka-1') } : broker))) }
+    return {
+      ...named,
+      brokers: asKnown(
+        named.brokers.value.map((broker) => (broker.id === 2 ? { ...broker, member: asKnown('kafka-1') } : broker)),
+      ),
+    }
   }
   const check = (...given: Parameters<typeof pods>) => canRestartGuard().check(pods(...given), at)
 
   it('lets through what would come back', () => expect(check()).toBeNull())
-  it('passes a node that the platform does not restart', () => expect(check({ revives: 'never', nodeTrouble: asKnown('cordoned') })).toBeNull())
+  it('passes a node that the platform does not restart', () =>
+    expect(check({ revives: 'never', nodeTrouble: asKnown('cordoned') })).toBeNull())
   it('refuses while its node would not take it', () => {
     expect(check({ nodeTrouble: asKnown('cordoned by ada') })).toMatchObject({
       guard: 'RETURN',
@@ -73,7 +103,8 @@ describe('RETURN', () => {
   it('never lets a successor start beside it, forced or not', () => {
     expect(check({ workload: asKnown({ ...set, kind: 'ReplicaSet' }) })).toMatchObject({ guard: 'RETURN', force: null })
   })
-  it('refuses blind when its controller could not be read', () => expect(check({ workload: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
+  it('refuses blind when its controller could not be read', () =>
+    expect(check({ workload: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
 })
 
 describe('PDB', () => {
@@ -81,14 +112,19 @@ describe('PDB', () => {
   const why = 'PodDisruptionBudget kafka allows no disruption: 2 of 3 are healthy, 3 wanted'
 
   it('lets through what no budget covers', () => expect(check({})).toBeNull())
-  it('refuses in the words of the budget', () => expect(check({ disruption: asKnown(why) })).toMatchObject({ guard: 'PDB', because: why }))
-  it('refuses blind when the budgets could not be read', () => expect(check({ disruption: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
-  it('has nothing to say where nothing runs', () => expect(check({ disruption: asKnown(why), state: asKnown('stopped') })).toBeNull())
+  it('refuses in the words of the budget', () =>
+    expect(check({ disruption: asKnown(why) })).toMatchObject({ guard: 'PDB', because: why }))
+  it('refuses blind when the budgets could not be read', () =>
+    expect(check({ disruption: UNKNOWN_VALUE })).toMatchObject({ lacksData: true }))
+  it('has nothing to say where nothing runs', () =>
+    expect(check({ disruption: asKnown(why), state: asKnown('stopped') })).toBeNull())
 })
 
 describe('where the platform restarts every stopped node', () => {
   const blank = (revives: ClusterNode['revives']) => {
-    const down = changeVolume(withDeadBroker(withDeadBroker(makeHealthySurvey(), 1), 3), 'kafka2', { state: asKnown('blank') })
+    const down = changeVolume(withDeadBroker(withDeadBroker(makeHealthySurvey(), 1), 3), 'kafka2', {
+      state: asKnown('blank'),
+    })
     return changeNode(down, 'kafka2', { revives })
   }
   const g2 = (revives: ClusterNode['revives']) =>
@@ -106,7 +142,10 @@ describe('where the platform restarts every stopped node', () => {
 
   it('the disk has to outlive the pod', () => {
     expect(lastOfIsr(bound)).toBeNull()
-    expect(lastOfIsr({ ...bound, phase: 'Terminating' })).toMatchObject({ guard: 'G2', because: expect.stringContaining('Terminating') })
+    expect(lastOfIsr({ ...bound, phase: 'Terminating' })).toMatchObject({
+      guard: 'G2',
+      because: expect.stringContaining('Terminating'),
+    })
     expect(lastOfIsr(null)).toMatchObject({ guard: 'G2', because: expect.stringContaining('no volume claim') })
   })
 

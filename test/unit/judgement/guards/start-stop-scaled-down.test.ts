@@ -14,7 +14,17 @@ import {
 } from '../../../../src/model/node.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
-import { asKnown, makeHealthySurvey, makeNode, makeRow, makeTable, makeTopic, TEST_SOURCE, UNKNOWN_VALUE, withDeadBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  makeHealthySurvey,
+  makeNode,
+  makeRow,
+  makeTable,
+  makeTopic,
+  TEST_SOURCE,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const SET: NodeWorkload = {
   kind: 'StatefulSet',
@@ -26,7 +36,13 @@ const SET: NodeWorkload = {
   deletesClaims: { whenScaled: false, whenDeleted: false },
 }
 const unlooked = unknown('it does not run', TEST_SOURCE)
-const bound = (name: string) => ({ claim: `data-${name}`, phase: 'Bound', volume: `pv-${name}`, reclaim: 'Delete', node: null })
+const bound = (name: string) => ({
+  claim: `data-${name}`,
+  phase: 'Bound',
+  volume: `pv-${name}`,
+  reclaim: 'Delete',
+  node: null,
+})
 
 const pod = (ordinal: number, change: Partial<ClusterNode> = {}): ClusterNode => {
   const name = `kafka-${ordinal}`
@@ -48,7 +64,9 @@ const pod = (ordinal: number, change: Partial<ClusterNode> = {}): ClusterNode =>
 const scaled = (kind: 'zookeeper' | 'kraft', pods: readonly ClusterNode[] = [pod(0), pod(1), pod(2)]): Survey => {
   const down = [1, 2, 3].reduce(withDeadBroker, makeHealthySurvey(kind))
   const rest = down.members.known ? down.members.value.filter(({ roles }) => !roles.includes('broker')) : []
-  const brokers = down.brokers.known ? down.brokers.value.map((each) => ({ ...each, member: unknown('no member carries its id', TEST_SOURCE) })) : []
+  const brokers = down.brokers.known
+    ? down.brokers.value.map((each) => ({ ...each, member: unknown('no member carries its id', TEST_SOURCE) }))
+    : []
   return {
     ...down,
     clusterId: unknown('no broker answers', TEST_SOURCE),
@@ -59,17 +77,28 @@ const scaled = (kind: 'zookeeper' | 'kraft', pods: readonly ClusterNode[] = [pod
 }
 
 describe('the diagnosis of a cluster that was scaled to nothing', () => {
-  it.each(['zookeeper', 'kraft'] as const)('is a lost majority of a %s cluster, not a complete loss: the claims are there', (kind) => {
-    expect(diagnoseCluster(scaled(kind))).toMatchObject({ verdict: 'multi-broker', next: ['recover', 'multi-broker', '--cluster', 'lab'] })
-  })
+  it.each(['zookeeper', 'kraft'] as const)(
+    'is a lost majority of a %s cluster, not a complete loss: the claims are there',
+    (kind) => {
+      expect(diagnoseCluster(scaled(kind))).toMatchObject({
+        verdict: 'multi-broker',
+        next: ['recover', 'multi-broker', '--cluster', 'lab'],
+      })
+    },
+  )
 
-  it.each(['zookeeper', 'kraft'] as const)('is a complete loss of a %s cluster where every claim was looked at, and is empty', (kind) => {
-    const empty = [0, 1, 2].map((at) =>
-      pod(at, { volumes: pod(at).volumes.map((volume) => ({ ...volume, state: asKnown('blank'), clusterId: asKnown(null) })) }),
-    )
-    expect(diagnoseCluster(scaled(kind, empty)).verdict).not.toBe('healthy')
-    if (kind === 'zookeeper') expect(diagnoseCluster(scaled(kind, empty)).verdict).toBe('complete-loss')
-  })
+  it.each(['zookeeper', 'kraft'] as const)(
+    'is a complete loss of a %s cluster where every claim was looked at, and is empty',
+    (kind) => {
+      const empty = [0, 1, 2].map((at) =>
+        pod(at, {
+          volumes: pod(at).volumes.map((volume) => ({ ...volume, state: asKnown('blank'), clusterId: asKnown(null) })),
+        }),
+      )
+      expect(diagnoseCluster(scaled(kind, empty)).verdict).not.toBe('healthy')
+      if (kind === 'zookeeper') expect(diagnoseCluster(scaled(kind, empty)).verdict).toBe('complete-loss')
+    },
+  )
 
   it('is a lost majority while only the last of them is on record: nothing says yet how many there are', () => {
     const all = scaled('zookeeper')
@@ -81,7 +110,11 @@ describe('the diagnosis of a cluster that was scaled to nothing', () => {
   })
 
   it('is unknown where the claims are not known to be there', () => {
-    const lost = [0, 1, 2].map((at) => pod(at, { volumes: pod(at).volumes.map((volume) => ({ ...volume, backing: { ...bound('x'), phase: 'Unknown' } })) }))
+    const lost = [0, 1, 2].map((at) =>
+      pod(at, {
+        volumes: pod(at).volumes.map((volume) => ({ ...volume, backing: { ...bound('x'), phase: 'Unknown' } })),
+      }),
+    )
     expect(diagnoseCluster(scaled('zookeeper', lost)).verdict).toBe('unknown')
     expect(lost.some(hasUninspectedDisks)).toBe(false)
   })
@@ -91,7 +124,10 @@ describe('what a start brings along', () => {
   it('is nothing for brokers that are all scaled away, and every lower ordinal for a quorum', () => {
     expect(extendOrdinalRange(SET, { name: 'kafka-2', roles: ['broker'] })).toEqual({ first: 2, replicas: 1 })
     expect(extendOrdinalRange(SET, { name: 'zookeeper-2', roles: ['zookeeper'] })).toEqual({ first: 0, replicas: 3 })
-    expect(extendOrdinalRange({ first: 2, replicas: 1 }, { name: 'kafka-0', roles: ['broker'] })).toEqual({ first: 0, replicas: 3 })
+    expect(extendOrdinalRange({ first: 2, replicas: 1 }, { name: 'kafka-0', roles: ['broker'] })).toEqual({
+      first: 0,
+      replicas: 3,
+    })
   })
 
   it('is every pod that exists afterwards and did not before', () => {
@@ -100,9 +136,12 @@ describe('what a start brings along', () => {
       fc.property(ordinals, fc.integer({ min: 0, max: 5 }), ordinals, (first, replicas, wanted) => {
         const set = { ...SET, first, replicas }
         const all = Array.from({ length: 10 }, (_, at) => pod(at, { workload: asKnown(set), revives: 'never' }))
-        const made = (range: { first: number; replicas: number }, at: number) => at >= range.first && at < range.first + range.replicas
+        const made = (range: { first: number; replicas: number }, at: number) =>
+          at >= range.first && at < range.first + range.replicas
         const after = extendOrdinalRange(set, { name: `kafka-${wanted}`, roles: ['broker'] })
-        const company = listNodesStartedWith(pod(wanted, { workload: asKnown(set), revives: 'never' }), all).map(({ name }) => name)
+        const company = listNodesStartedWith(pod(wanted, { workload: asKnown(set), revives: 'never' }), all).map(
+          ({ name }) => name,
+        )
         expect(made(after, wanted)).toBe(true)
         for (let at = 0; at < 10; at += 1) {
           if (made(set, at)) expect(made(after, at)).toBe(true)
@@ -120,19 +159,36 @@ describe('what a start brings along', () => {
       ...change,
     })
   const two = (between: ClusterNode, unclean: boolean | null): Survey => {
-    const base = scaled('zookeeper', [known(0), between, known(2, { state: asKnown('running'), uid: asKnown('u'), waiting: asKnown(null), revives: 'always' })])
-    const matched = base.brokers.known ? base.brokers.value.map((each) => ({ ...each, member: asKnown(`kafka-${each.id - 1}`) })) : []
+    const base = scaled('zookeeper', [
+      known(0),
+      between,
+      known(2, { state: asKnown('running'), uid: asKnown('u'), waiting: asKnown(null), revives: 'always' }),
+    ])
+    const matched = base.brokers.known
+      ? base.brokers.value.map((each) => ({ ...each, member: asKnown(`kafka-${each.id - 1}`) }))
+      : []
     const orders = makeTopic('orders', { uncleanElection: unclean === null ? UNKNOWN_VALUE : asKnown(unclean) })
-    return { ...base, brokers: asKnown(matched), partitions: makeTable([orders], [makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [1] })]) }
+    return {
+      ...base,
+      brokers: asKnown(matched),
+      partitions: makeTable([orders], [makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [1] })]),
+    }
   }
-  const refusals = (survey: Survey) => outageStartGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }) ?? [])
+  const refusals = (survey: Survey) =>
+    outageStartGuards<{ broker: number }>().flatMap((guard) => guard.check(survey, { broker: 1 }) ?? [])
 
   it('is refused if G2 refuses a broker that would start too', () => {
     expect(refusals(two(known(1), false))).toEqual([])
     expect(refusals(two(known(1), null))).toMatchObject([
-      { guard: 'UNCLEAN', lacksData: true, because: expect.stringMatching(/kafka-0 can start only together with kafka-1: .*lacks records/) },
+      {
+        guard: 'UNCLEAN',
+        lacksData: true,
+        because: expect.stringMatching(/kafka-0 can start only together with kafka-1: .*lacks records/),
+      },
     ])
-    expect(refusals(two(pod(1, { workload: asKnown({ ...SET, first: 2, replicas: 1 }), roles: ['broker'] }), false))).toMatchObject([])
+    expect(
+      refusals(two(pod(1, { workload: asKnown({ ...SET, first: 2, replicas: 1 }), roles: ['broker'] }), false)),
+    ).toMatchObject([])
   })
 })
 
@@ -164,6 +220,9 @@ describe('a StatefulSet that kdr will recreate', () => {
       force: null,
       instead: expect.stringContaining('Retain'),
     })
-    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)).toMatchObject({ lacksData: true, force: null })
+    expect(claimRetentionGuard().check(survey({ workload: UNKNOWN_VALUE }), at)).toMatchObject({
+      lacksData: true,
+      force: null,
+    })
   })
 })

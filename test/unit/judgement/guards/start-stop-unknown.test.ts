@@ -1,4 +1,5 @@
-// Where a fact is unknown instead of bad, every guard refuses and every row of the diagnosis says so, each with what makes it known.
+// Where a fact is unknown instead of bad, every guard refuses and every row of the diagnosis says so, each with what
+// makes it known.
 import { describe, expect, it } from 'vitest'
 import { formatRefusalHint } from '../../../../src/engine/approval.ts'
 import { type Guard, type GuardRefusal, isWriteStep } from '../../../../src/engine/step.ts'
@@ -11,7 +12,12 @@ import {
   unexpectedSchemasGuard,
   uniqueUrlsGuard,
 } from '../../../../src/judgement/guards/registry.ts'
-import { brokerStartGuards, brokerStopGuards, quorumStartGuards, quorumStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
+import {
+  brokerStartGuards,
+  brokerStopGuards,
+  quorumStartGuards,
+  quorumStopGuards,
+} from '../../../../src/judgement/guards/start-stop.ts'
 import { GUARDS } from '../../../../src/model/guards.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
@@ -44,7 +50,10 @@ const ofQuorum = { member: 'zk1', clusterId: null }
 const [stopNode, startNode] = [by(quorumStopGuards(), ofQuorum), by(quorumStartGuards(), ofQuorum)]
 const ofSet = by([claimRetentionGuard()], { members: ['kafka2'] })
 const moves = by([noReassignmentGuard(() => ['orders-0'])], {})
-const restartRegistry = by([registryDependencyGuard(), uniqueUrlsGuard(), registryReadsGuard(), inMemorySchemasGuard(() => [])], { member: 'sr1' })
+const restartRegistry = by(
+  [registryDependencyGuard(), uniqueUrlsGuard(), registryReadsGuard(), inMemorySchemasGuard(() => [])],
+  { member: 'sr1' },
+)
 const restoreSchemas = by([registryStoppedGuard(), unexpectedSchemasGuard(() => [])], {})
 const build = applyDeployment([], { gone: [], goneNodes: [] })
 const rebuild = by(isWriteStep(build) ? build.guards : [], { source: '', digest: '', changes: [] })
@@ -55,7 +64,12 @@ const down = withDeadBroker(makeHealthySurvey(), 2)
 const alone = changeRows(down, (row) => ({ ...row, leader: -1, isr: [2] }))
 const with2 = (change: Parameters<typeof changeNode>[2]) => changeNode(makeHealthySurvey(), 'kafka2', change)
 
-const CASES: readonly (readonly [guard: string, fact: string, check: (name: string, now: Survey) => readonly GuardRefusal[], now: Survey])[] = [
+const CASES: readonly (readonly [
+  guard: string,
+  fact: string,
+  check: (name: string, now: Survey) => readonly GuardRefusal[],
+  now: Survey,
+])[] = [
   ['G1', 'the partitions', stopBroker, { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE }],
   ['G1', 'what is being reassigned', stopBroker, { ...makeHealthySurvey(), reassigning: UNKNOWN_VALUE }],
   ['G2', 'the disk of the only one in sync', startBroker, changeVolume(alone, 'kafka2', { state: UNKNOWN_VALUE })],
@@ -64,7 +78,12 @@ const CASES: readonly (readonly [guard: string, fact: string, check: (name: stri
   ['G5', 'whether the node serves', stopNode, changeZooKeeper(makeHealthySurvey(), { servers: [] })],
   ['UNCLEAN', 'the partitions', startBroker, { ...down, partitions: UNKNOWN_VALUE }],
   ['MOVING', 'what is being reassigned', moves, { ...makeHealthySurvey(), reassigning: UNKNOWN_VALUE }],
-  ['CLUSTER', 'the cluster id in ZooKeeper', startNode, changeZooKeeper(makeHealthySurvey(), { clusterId: UNKNOWN_VALUE })],
+  [
+    'CLUSTER',
+    'the cluster id in ZooKeeper',
+    startNode,
+    changeZooKeeper(makeHealthySurvey(), { clusterId: UNKNOWN_VALUE }),
+  ],
   ['CLAIMS', 'the platform', ofSet, { ...makeHealthySurvey(), members: UNKNOWN_VALUE }],
   ['CLAIMS', 'the StatefulSet', ofSet, with2({ workload: UNKNOWN_VALUE })],
   ['OLD-DATA', 'volumes that no node uses', rebuild, { ...makeHealthySurvey(), volumes: UNKNOWN_VALUE }],
@@ -109,10 +128,16 @@ describe('a guard', () => {
   })
 })
 
-const allDown = [1, 2, 3].reduce((now, id) => changeVolume(withDeadBroker(now, id), `kafka${id}`, { state: UNKNOWN_VALUE }), makeHealthySurvey())
+const allDown = [1, 2, 3].reduce(
+  (now, id) => changeVolume(withDeadBroker(now, id), `kafka${id}`, { state: UNKNOWN_VALUE }),
+  makeHealthySurvey(),
+)
 const service = (state: typeof UNKNOWN_VALUE): Survey => {
   const { members } = makeHealthySurvey()
-  return { ...makeHealthySurvey(), members: members.known ? asKnown([...members.value, makeNode('orders-app', ['service'], 90, { state })]) : members }
+  return {
+    ...makeHealthySurvey(),
+    members: members.known ? asKnown([...members.value, makeNode('orders-app', ['service'], 90, { state })]) : members,
+  }
 }
 const ensemble = makeHealthySurvey().coordination
 const servers = ensemble.known && ensemble.value.kind === 'zookeeper' ? ensemble.value.servers : []
@@ -120,7 +145,11 @@ const servers = ensemble.known && ensemble.value.kind === 'zookeeper' ? ensemble
 /** In the order of the table: each one is the first that cannot be told. */
 const ROWS: readonly (readonly [row: string, now: Survey, because: RegExp])[] = [
   ['everything is lost', allDown, /volumes of the brokers still have their data/],
-  ['the metadata is lost', { ...changeZooKeeper(makeHealthySurvey(), { clusterId: UNKNOWN_VALUE }), clusterId: UNKNOWN_VALUE }, /the current cluster\.id/],
+  [
+    'the metadata is lost',
+    { ...changeZooKeeper(makeHealthySurvey(), { clusterId: UNKNOWN_VALUE }), clusterId: UNKNOWN_VALUE },
+    /the current cluster\.id/,
+  ],
   ['the quorum is lost', changeZooKeeper(makeHealthySurvey(), { quorum: UNKNOWN_VALUE }), /the ZooKeeper quorum/],
   [
     'several brokers are down',
@@ -151,7 +180,9 @@ describe('the diagnosis', () => {
 
   it('passes on what the port that looked says', () => {
     const hint = 'renew the certificate of the registry'
-    expect(diagnoseCluster({ ...makeHealthySurvey(), registry: { ...UNKNOWN_VALUE, hint } as typeof UNKNOWN_VALUE })).toMatchObject({
+    expect(
+      diagnoseCluster({ ...makeHealthySurvey(), registry: { ...UNKNOWN_VALUE, hint } as typeof UNKNOWN_VALUE }),
+    ).toMatchObject({
       verdict: 'unknown',
       instead: hint,
     })

@@ -62,15 +62,43 @@ describe('G1, restart safety', () => {
       withRow(withDeadBroker(makeHealthySurvey(), 2), 2, makeRow('pairs', 0, [1, 2], { isr: [1] })),
       2,
     ],
-    ['a dead broker that is the only replica', withRow(withDeadBroker(makeHealthySurvey(), 2), 1, makeRow('single', 0, [2], { leader: -1 })), 2],
-    ['a hung broker that is still in every ISR at the bar', withRow(withPausedBroker(makeHealthySurvey(), 2), 2, makeRow('pairs', 0, [1, 2])), 2],
-    ['a dead broker while another is silent', changeBroker(withDeadBroker(makeHealthySurvey(), 2), 1, { reachable: UNKNOWN_VALUE }), 2],
+    [
+      'a dead broker that is the only replica',
+      withRow(withDeadBroker(makeHealthySurvey(), 2), 1, makeRow('single', 0, [2], { leader: -1 })),
+      2,
+    ],
+    [
+      'a hung broker that is still in every ISR at the bar',
+      withRow(withPausedBroker(makeHealthySurvey(), 2), 2, makeRow('pairs', 0, [1, 2])),
+      2,
+    ],
+    [
+      'a dead broker while another is silent',
+      changeBroker(withDeadBroker(makeHealthySurvey(), 2), 1, { reachable: UNKNOWN_VALUE }),
+      2,
+    ],
     ['a dead broker while another is dead', withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3), 2],
-    ['a dead broker for which a reassignment waits', { ...withDeadBroker(makeHealthySurvey(), 2), reassigning: makeReassignments('orders-4') }, 2],
-    ['a dead broker whose partitions were not seen', { ...withDeadBroker(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE }, 2],
+    [
+      'a dead broker for which a reassignment waits',
+      { ...withDeadBroker(makeHealthySurvey(), 2), reassigning: makeReassignments('orders-4') },
+      2,
+    ],
+    [
+      'a dead broker whose partitions were not seen',
+      { ...withDeadBroker(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE },
+      2,
+    ],
     ['a broker without replicas', withRow(makeHealthySurvey(), 2, makeRow('elsewhere', 0, [1, 2])), 3],
-    ['ISR of two with min ISR one', withRow(makeHealthySurvey(), 1, makeRow('orders', 0, [1, 2, 3], { isr: [1, 2] })), 1],
-    ['out of the ISR, which is at the bar without it', withRow(makeHealthySurvey(), 2, makeRow('orders', 0, [1, 2, 3], { isr: [1, 2] })), 3],
+    [
+      'ISR of two with min ISR one',
+      withRow(makeHealthySurvey(), 1, makeRow('orders', 0, [1, 2, 3], { isr: [1, 2] })),
+      1,
+    ],
+    [
+      'out of the ISR, which is at the bar without it',
+      withRow(makeHealthySurvey(), 2, makeRow('orders', 0, [1, 2, 3], { isr: [1, 2] })),
+      3,
+    ],
   ]
   it.each(passes)('passes %s', (_, survey, broker) => {
     expect(G1.check(survey, { broker })).toBeNull()
@@ -81,19 +109,52 @@ describe('G1, restart safety', () => {
     ['platform not seen', { ...makeHealthySurvey(), members: UNKNOWN_VALUE }, 1, ['broker 1']],
     ['partitions not seen', { ...makeHealthySurvey(), partitions: UNKNOWN_VALUE }, 1, ['broker 1']],
     ['reassignments not seen', { ...makeHealthySurvey(), reassigning: UNKNOWN_VALUE }, 1, ['broker 1']],
-    ['a reassignment under way', { ...makeHealthySurvey(), reassigning: makeReassignments('orders-4') }, 1, ['orders-4']],
+    [
+      'a reassignment under way',
+      { ...makeHealthySurvey(), reassigning: makeReassignments('orders-4') },
+      1,
+      ['orders-4'],
+    ],
     ['a broker that does not exist', makeHealthySurvey(), 7, ['broker 7']],
     [
       'min ISR not seen',
-      { ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders', { minIsr: UNKNOWN_VALUE })], [makeRow('orders', 0, [1, 2, 3])]) },
+      {
+        ...makeHealthySurvey(),
+        partitions: makeTable([makeTopic('orders', { minIsr: UNKNOWN_VALUE })], [makeRow('orders', 0, [1, 2, 3])]),
+      },
       1,
       ['orders-0'],
     ],
-    ['ISR − 1 below min ISR', withRow(makeHealthySurvey(), 2, makeRow('orders', 0, [1, 2, 3], { isr: [1, 2] })), 1, ['orders-0']],
-    ['ISR below min ISR with the broker outside it', withRow(makeHealthySurvey(), 2, makeRow('orders', 0, [1, 2, 3], { isr: [1] })), 3, ['orders-0']],
-    ['min ISR zero, one replica left', withRow(makeHealthySurvey(), 0, makeRow('orders', 0, [1, 2, 3], { isr: [1] })), 1, ['orders-0']],
-    ['an empty ISR (4.x)', withRow(makeHealthySurvey('kraft'), 1, makeRow('orders', 0, [1, 2, 3], { isr: [], leader: -1, elr: [2] })), 1, ['orders-0']],
-    ['a broker while another is silent', changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }), 1, /orders-/],
+    [
+      'ISR − 1 below min ISR',
+      withRow(makeHealthySurvey(), 2, makeRow('orders', 0, [1, 2, 3], { isr: [1, 2] })),
+      1,
+      ['orders-0'],
+    ],
+    [
+      'ISR below min ISR with the broker outside it',
+      withRow(makeHealthySurvey(), 2, makeRow('orders', 0, [1, 2, 3], { isr: [1] })),
+      3,
+      ['orders-0'],
+    ],
+    [
+      'min ISR zero, one replica left',
+      withRow(makeHealthySurvey(), 0, makeRow('orders', 0, [1, 2, 3], { isr: [1] })),
+      1,
+      ['orders-0'],
+    ],
+    [
+      'an empty ISR (4.x)',
+      withRow(makeHealthySurvey('kraft'), 1, makeRow('orders', 0, [1, 2, 3], { isr: [], leader: -1, elr: [2] })),
+      1,
+      ['orders-0'],
+    ],
+    [
+      'a broker while another is silent',
+      changeBroker(makeHealthySurvey(), 2, { reachable: UNKNOWN_VALUE }),
+      1,
+      /orders-/,
+    ],
     ['a broker while another is dead', withDeadBroker(makeHealthySurvey(), 2), 1, /orders-/],
   ]
   it.each(refusals)('refuses: %s', (_, survey, broker, protects) => {
@@ -105,18 +166,32 @@ describe('G1, restart safety', () => {
   })
 
   it('names every partition that both brokers host while another is missing', () => {
-    const rows = [makeRow('orders', 0, [1, 3]), makeRow('orders', 1, [1, 2]), makeRow('orders', 2, [3, 1, 2]), makeRow('orders', 3, [2, 3])]
-    const survey = withDeadBroker({ ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders', { minIsr: asKnown(1) })], rows) }, 3)
+    const rows = [
+      makeRow('orders', 0, [1, 3]),
+      makeRow('orders', 1, [1, 2]),
+      makeRow('orders', 2, [3, 1, 2]),
+      makeRow('orders', 3, [2, 3]),
+    ]
+    const survey = withDeadBroker(
+      { ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders', { minIsr: asKnown(1) })], rows) },
+      3,
+    )
     expect(refused(G1.check(survey, { broker: 1 })).protects).toEqual(['orders-0', 'orders-2'])
   })
 
   it('names all partitions it hosts when it shares none with the missing broker, else the broker', () => {
     const survey = withDeadBroker(
-      { ...makeHealthySurvey(), partitions: makeTable([makeTopic('orders', { minIsr: asKnown(1) })], [makeRow('orders', 0, [1, 2])]) },
+      {
+        ...makeHealthySurvey(),
+        partitions: makeTable([makeTopic('orders', { minIsr: asKnown(1) })], [makeRow('orders', 0, [1, 2])]),
+      },
       3,
     )
     expect(refused(G1.check(survey, { broker: 1 })).protects).toEqual(['orders-0'])
-    expect(refused(G1.check(withDeadBroker({ ...makeHealthySurvey(), partitions: makeTable([], []) }, 3), { broker: 1 })).protects).toEqual(['broker 3'])
+    expect(
+      refused(G1.check(withDeadBroker({ ...makeHealthySurvey(), partitions: makeTable([], []) }, 3), { broker: 1 }))
+        .protects,
+    ).toEqual(['broker 3'])
   })
 
   it('may be forced for single-replica partitions only, as loss, each named', () => {
@@ -124,18 +199,28 @@ describe('G1, restart safety', () => {
     expect(refused(G1.check(single, { broker: 2 })).force).toEqual({ as: 'lose-data', partitions: ['single-0'] })
     const both = {
       ...makeHealthySurvey(),
-      partitions: makeTable([makeTopic('single', { minIsr: asKnown(1) }), makeTopic('pairs')], [makeRow('single', 0, [2]), makeRow('pairs', 0, [1, 2])]),
+      partitions: makeTable(
+        [makeTopic('single', { minIsr: asKnown(1) }), makeTopic('pairs')],
+        [makeRow('single', 0, [2]), makeRow('pairs', 0, [1, 2])],
+      ),
     }
     expect(refused(G1.check(both, { broker: 2 })).force).toBeNull()
   })
 
   it('never allows an ISR below min ISR', () => {
     const subset = fc.subarray([1, 2, 3, 4], { minLength: 1 })
-    const arbitrary = fc.record({ replicas: subset, isr: subset, minIsr: fc.integer({ min: 0, max: 4 }), broker: fc.constantFrom(1, 2, 3, 4) })
+    const arbitrary = fc.record({
+      replicas: subset,
+      isr: subset,
+      minIsr: fc.integer({ min: 0, max: 4 }),
+      broker: fc.constantFrom(1, 2, 3, 4),
+    })
     fc.assert(
       fc.property(fc.array(arbitrary, { minLength: 1, maxLength: 4 }), fc.constantFrom(1, 2, 3, 4), (specs, broker) => {
         const topics = specs.map((spec, at) => makeTopic(`t${at}`, { minIsr: asKnown(spec.minIsr) }))
-        const rows = specs.map((spec, at) => makeRow(`t${at}`, 0, spec.replicas, { isr: spec.isr.filter((id) => spec.replicas.includes(id)) }))
+        const rows = specs.map((spec, at) =>
+          makeRow(`t${at}`, 0, spec.replicas, { isr: spec.isr.filter((id) => spec.replicas.includes(id)) }),
+        )
         const survey: Survey = { ...makeHealthySurvey('zookeeper', 4), partitions: makeTable(topics, rows) }
         if (G1.check(survey, { broker }) !== null) return
         specs.forEach((spec, at) => {
@@ -151,14 +236,25 @@ describe('G1, restart safety', () => {
 describe('before a start', () => {
   const refusals = (survey: Survey, broker: number, guards = brokerStartGuards<BrokerTarget>()) =>
     guards.flatMap((guard) => guard.check(survey, { broker }) ?? [])
-  const alone = (kind: 'zookeeper' | 'kraft'): Survey => ({ ...withKilledBroker(makeHealthySurvey(kind, 1), 1), partitions: UNKNOWN_VALUE })
+  const alone = (kind: 'zookeeper' | 'kraft'): Survey => ({
+    ...withKilledBroker(makeHealthySurvey(kind, 1), 1),
+    partitions: UNKNOWN_VALUE,
+  })
   const combined = (...ids: readonly number[]): Survey => ({
-    ...changeQuorum(ids.reduce(withKilledBroker, makeHealthySurvey('combined')), { quorum: asKnown(false), voters: UNKNOWN_VALUE, leaderId: UNKNOWN_VALUE }),
+    ...changeQuorum(ids.reduce(withKilledBroker, makeHealthySurvey('combined')), {
+      quorum: asKnown(false),
+      voters: UNKNOWN_VALUE,
+      leaderId: UNKNOWN_VALUE,
+    }),
     partitions: UNKNOWN_VALUE,
     reassigning: UNKNOWN_VALUE,
   })
   const intact: readonly (readonly [string, Survey, number])[] = [
-    ['a reassignment waits for it', { ...withDeadBroker(makeHealthySurvey(), 2), reassigning: makeReassignments('orders-4') }, 2],
+    [
+      'a reassignment waits for it',
+      { ...withDeadBroker(makeHealthySurvey(), 2), reassigning: makeReassignments('orders-4') },
+      2,
+    ],
     ['reassignments were not seen', { ...withDeadBroker(makeHealthySurvey(), 2), reassigning: UNKNOWN_VALUE }, 2],
     ['another broker is down', withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3), 2],
     [
@@ -166,14 +262,22 @@ describe('before a start', () => {
       changeBroker(withDeadBroker(withDeadBroker(makeHealthySurvey(), 2), 3), 3, { member: UNKNOWN_VALUE }),
       2,
     ],
-    ['whether another broker is up was not seen', changeBroker(withDeadBroker(makeHealthySurvey(), 2), 3, { reachable: UNKNOWN_VALUE }), 2],
+    [
+      'whether another broker is up was not seen',
+      changeBroker(withDeadBroker(makeHealthySurvey(), 2), 3, { reachable: UNKNOWN_VALUE }),
+      2,
+    ],
     ['every broker is down', [1, 2, 3].reduce(withDeadBroker, makeHealthySurvey()), 2],
     ['it is the only broker, under ZooKeeper', alone('zookeeper'), 1],
     ['it is the only broker, under KRaft', alone('kraft'), 1],
     ['it is cut off from its network and still registered', cutOff(makeHealthySurvey(), 2), 2],
     ['it is a combined node, and the quorum is lost with it', combined(2, 3), 2],
     ['it is a combined node, and no voter is left', combined(1, 2, 3), 1],
-    ['it is a combined node while a voter is silent', changeQuorum(withDeadBroker(makeHealthySurvey('combined'), 2), { voters: silentVoters(3) }), 2],
+    [
+      'it is a combined node while a voter is silent',
+      changeQuorum(withDeadBroker(makeHealthySurvey('combined'), 2), { voters: silentVoters(3) }),
+      2,
+    ],
   ]
   it.each(intact)('refuses nothing on an intact disk though %s', (_, survey, broker) => {
     expect(refusals(survey, broker)).toEqual([])
@@ -183,7 +287,13 @@ describe('before a start', () => {
   const unknown: readonly (readonly [string, Survey, number, string, RegExp])[] = [
     ['the brokers', { ...withDeadBroker(makeHealthySurvey(), 2), brokers: UNKNOWN_VALUE }, 2, 'G1', /kdr doctor/],
     ['the platform', { ...withDeadBroker(makeHealthySurvey(), 2), members: UNKNOWN_VALUE }, 2, 'G1', /kdr doctor/],
-    ['whether it runs', changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { state: UNKNOWN_VALUE }), 2, 'G1', /kdr diagnose/],
+    [
+      'whether it runs',
+      changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { state: UNKNOWN_VALUE }),
+      2,
+      'G1',
+      /kdr diagnose/,
+    ],
     [
       'the partitions, with other brokers that may have more',
       { ...withDeadBroker(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE },
@@ -191,15 +301,39 @@ describe('before a start', () => {
       'UNCLEAN',
       /kdr doctor/,
     ],
-    ['its disk, and it alone is in sync', changeVolume(onlyInSync(2), 'kafka2', { state: UNKNOWN_VALUE }), 2, 'G2', /attach and mount its disk/],
-    ['its disk, with the quorum lost', changeVolume(combined(2, 3), 'kafka2', { state: UNKNOWN_VALUE }), 2, 'G2', /attach and mount its disk/],
+    [
+      'its disk, and it alone is in sync',
+      changeVolume(onlyInSync(2), 'kafka2', { state: UNKNOWN_VALUE }),
+      2,
+      'G2',
+      /attach and mount its disk/,
+    ],
+    [
+      'its disk, with the quorum lost',
+      changeVolume(combined(2, 3), 'kafka2', { state: UNKNOWN_VALUE }),
+      2,
+      'G2',
+      /attach and mount its disk/,
+    ],
     ['the quorum', { ...withDeadBroker(makeHealthySurvey(), 2), coordination: UNKNOWN_VALUE }, 2, 'G5', /kdr doctor/],
-    ['whether the quorum is held', changeZooKeeper(withDeadBroker(makeHealthySurvey(), 2), { quorum: UNKNOWN_VALUE }), 2, 'G5', /try again.*kdr diagnose/],
+    [
+      'whether the quorum is held',
+      changeZooKeeper(withDeadBroker(makeHealthySurvey(), 2), { quorum: UNKNOWN_VALUE }),
+      2,
+      'G5',
+      /try again.*kdr diagnose/,
+    ],
   ]
-  it.each(unknown)('refuses if this could not be read, and says how to make it readable: %s', (_, survey, broker, guard, instead) => {
-    const told = refusals(survey, broker).map((refusal) => ({ guard: refusal.guard, hint: formatRefusalHint(refusal) }))
-    expect(told).toContainEqual({ guard, hint: expect.stringMatching(instead) })
-  })
+  it.each(unknown)(
+    'refuses if this could not be read, and says how to make it readable: %s',
+    (_, survey, broker, guard, instead) => {
+      const told = refusals(survey, broker).map((refusal) => ({
+        guard: refusal.guard,
+        hint: formatRefusalHint(refusal),
+      }))
+      expect(told).toContainEqual({ guard, hint: expect.stringMatching(instead) })
+    },
+  )
 
   it('names the command that brings a lost quorum back', () => {
     const lost = changeZooKeeper(withDeadBroker(makeHealthySurvey(), 2), { quorum: asKnown(false) })
@@ -207,29 +341,45 @@ describe('before a start', () => {
   })
 
   it('starts no combined node by itself whose quorum is lost where a file lets a stale replica win: that has to be typed', () => {
-    const survey = changeNode(combined(2, 3), 'kafka1', { configured: asKnown({ 'unclean.leader.election.enable': 'true' }) })
-    expect(refusals(survey, 2)).toMatchObject([{ guard: 'UNCLEAN', force: { as: 'lose-data' }, because: expect.stringContaining('kafka1') }])
+    const survey = changeNode(combined(2, 3), 'kafka1', {
+      configured: asKnown({ 'unclean.leader.election.enable': 'true' }),
+    })
+    expect(refusals(survey, 2)).toMatchObject([
+      { guard: 'UNCLEAN', force: { as: 'lose-data' }, because: expect.stringContaining('kafka1') },
+    ])
   })
 
   it('lets an empty voter join only a majority that has the log', () => {
     const empty = (survey: Survey) => changeVolume(survey, 'kafka2', { state: asKnown('blank') })
     expect(quorumOnly(refusals(empty(withDeadBroker(makeHealthySurvey('combined'), 2)), 2))).toEqual([])
     expect(quorumOnly(refusals(empty(combined(2, 3)), 2))).toMatchObject([{ guard: 'G5' }])
-    expect(quorumOnly(refusals(empty(withDeadBroker(withDeadBroker(makeHealthySurvey('combined'), 2), 3)), 2))).toMatchObject([{ guard: 'G5' }])
+    expect(
+      quorumOnly(refusals(empty(withDeadBroker(withDeadBroker(makeHealthySurvey('combined'), 2), 3)), 2)),
+    ).toMatchObject([{ guard: 'G5' }])
   })
 })
 
-const quorumOnly = (refusals: readonly GuardRefusal[]): readonly GuardRefusal[] => refusals.filter(({ guard }) => guard === 'G5')
-const silentVoters = (silent: number) => asKnown([1, 2, 3].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === silent ? null : 1, lastCaughtUpAgo: 1 })))
+const quorumOnly = (refusals: readonly GuardRefusal[]): readonly GuardRefusal[] =>
+  refusals.filter(({ guard }) => guard === 'G5')
+const silentVoters = (silent: number) =>
+  asKnown([1, 2, 3].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === silent ? null : 1, lastCaughtUpAgo: 1 })))
 const cutOff = (survey: Survey, id: number): Survey =>
-  changeBroker(changeNode(survey, `kafka${id}`, { waiting: asKnown({ reason: 'NoNetwork', message: 'no network' }) }), id, { reachable: UNKNOWN_VALUE })
-const onlyInSync = (id: number): Survey => changeRows(withDeadBroker(makeHealthySurvey(), id), (one) => ({ ...one, leader: -1, isr: [id] }))
+  changeBroker(
+    changeNode(survey, `kafka${id}`, { waiting: asKnown({ reason: 'NoNetwork', message: 'no network' }) }),
+    id,
+    { reachable: UNKNOWN_VALUE },
+  )
+const onlyInSync = (id: number): Survey =>
+  changeRows(withDeadBroker(makeHealthySurvey(), id), (one) => ({ ...one, leader: -1, isr: [id] }))
 
 describe('UNCLEAN', () => {
   const UNCLEAN = of(outageStartGuards(), 'UNCLEAN')
   /** Nobody lives; two partitions, ISRs apart. */
   const apart = (unclean: Known<boolean>): Survey => {
-    const rows = [makeRow('orders', 0, [1, 2, 3], { isr: [1], leader: -1 }), makeRow('orders', 1, [1, 2, 3], { isr: [2], leader: -1 })]
+    const rows = [
+      makeRow('orders', 0, [1, 2, 3], { isr: [1], leader: -1 }),
+      makeRow('orders', 1, [1, 2, 3], { isr: [2], leader: -1 }),
+    ]
     const dead3 = [1, 2, 3].reduce((survey, id) => withKilledBroker(survey, id), makeHealthySurvey())
     return { ...dead3, partitions: makeTable([makeTopic('orders', { uncleanElection: unclean })], rows) }
   }
@@ -239,33 +389,53 @@ describe('UNCLEAN', () => {
   })
   it('refuses a stale broker while kdr cannot tell whether unclean election is on; the possible loss can be typed', () => {
     const refusal = refused(UNCLEAN.check(apart(UNKNOWN_VALUE), { broker: 1 }))
-    expect(refusal).toMatchObject({ guard: 'UNCLEAN', lacksData: true, protects: ['orders-1'], force: { as: 'lose-data', partitions: ['orders-1'] } })
+    expect(refusal).toMatchObject({
+      guard: 'UNCLEAN',
+      lacksData: true,
+      protects: ['orders-1'],
+      force: { as: 'lose-data', partitions: ['orders-1'] },
+    })
     expect(UNCLEAN.check(apart(asKnown(false)), { broker: 1 })).toBeNull()
   })
   it('passes a broker in the last known ISR of all its partitions without a leader', () => {
     const both = {
       ...apart(UNKNOWN_VALUE),
-      partitions: makeTable([makeTopic('orders', { uncleanElection: UNKNOWN_VALUE })], [makeRow('orders', 0, [1, 2, 3], { isr: [1, 2], leader: -1 })]),
+      partitions: makeTable(
+        [makeTopic('orders', { uncleanElection: UNKNOWN_VALUE })],
+        [makeRow('orders', 0, [1, 2, 3], { isr: [1, 2], leader: -1 })],
+      ),
     }
     expect([1, 2, 3].map((broker) => UNCLEAN.check(both, { broker })?.guard ?? null)).toEqual([null, null, 'UNCLEAN'])
   })
   it('leaves known dangers to G2, which cannot be forced', () => {
     expect(UNCLEAN.check(apart(asKnown(true)), { broker: 1 })).toBeNull()
-    expect(refused(of(outageStartGuards(), 'G2').check(apart(asKnown(true)), { broker: 1 }))).toMatchObject({ force: null, protects: ['orders-1'] })
+    expect(refused(of(outageStartGuards(), 'G2').check(apart(asKnown(true)), { broker: 1 }))).toMatchObject({
+      force: null,
+      protects: ['orders-1'],
+    })
   })
 })
 
 describe('G2, blank disk', () => {
-  const blank = (survey: Survey, id: number, state: Parameters<typeof changeVolume>[2]['state'] = asKnown('blank')): Survey =>
-    changeVolume(withKilledBroker(survey, id), `kafka${id}`, { state })
+  const blank = (
+    survey: Survey,
+    id: number,
+    state: Parameters<typeof changeVolume>[2]['state'] = asKnown('blank'),
+  ): Survey => changeVolume(withKilledBroker(survey, id), `kafka${id}`, { state })
   const only = (survey: Survey, isr: readonly number[]): Survey =>
     withRow(survey, 2, makeRow('orders', 0, [1, 2, 3], { isr, leader: isr[0] === 2 ? -1 : (isr[0] ?? -1) }))
   /** Broker 2 is dead on an intact disk; orders-0 has no leader although broker 3, alone on record, is up. */
   const stale = (unclean: boolean): Survey => {
-    const survey = withRow(withKilledBroker(makeHealthySurvey(), 2), 2, makeRow('orders', 0, [1, 2, 3], { isr: [3], leader: -1 }))
+    const survey = withRow(
+      withKilledBroker(makeHealthySurvey(), 2),
+      2,
+      makeRow('orders', 0, [1, 2, 3], { isr: [3], leader: -1 }),
+    )
     if (!survey.partitions.known) throw new Error('the fixture has partitions')
     const { topics } = survey.partitions.value
-    const changed = topics.map((topic) => (topic.name === 'orders' ? { ...topic, uncleanElection: asKnown(unclean) } : topic))
+    const changed = topics.map((topic) =>
+      topic.name === 'orders' ? { ...topic, uncleanElection: asKnown(unclean) } : topic,
+    )
     return { ...survey, partitions: asKnown(PartitionTable.of(changed, [...survey.partitions.value.rows()])) }
   }
   const passes: readonly (readonly [string, Survey])[] = [
@@ -288,13 +458,27 @@ describe('G2, blank disk', () => {
     ['a volume that is gone, sole ISR member', only(blank(makeHealthySurvey(), 2, asKnown('gone')), [2])],
     ['an unknown volume, sole ISR member', only(blank(makeHealthySurvey(), 2, UNKNOWN_VALUE), [2])],
     ['a blank volume, the other ISR member dead', only(withDeadBroker(blank(makeHealthySurvey(), 2), 3), [2, 3])],
-    ['a blank volume, the other ISR member silent', only(changeBroker(blank(makeHealthySurvey(), 2), 3, { reachable: UNKNOWN_VALUE }), [2, 3])],
-    ['a blank volume, ISR on record not readable', changeRows(only(blank(makeHealthySurvey('kraft'), 2), [2]), (one) => ({ ...one, isr: [], elr: null }))],
+    [
+      'a blank volume, the other ISR member silent',
+      only(changeBroker(blank(makeHealthySurvey(), 2), 3, { reachable: UNKNOWN_VALUE }), [2, 3]),
+    ],
+    [
+      'a blank volume, ISR on record not readable',
+      changeRows(only(blank(makeHealthySurvey('kraft'), 2), [2]), (one) => ({ ...one, isr: [], elr: null })),
+    ],
     [
       'a blank volume, last known ELR is it (4.x)',
-      changeRows(only(blank(makeHealthySurvey('kraft'), 2), [2]), (one) => ({ ...one, isr: [], elr: [], lastKnownElr: [2] })),
+      changeRows(only(blank(makeHealthySurvey('kraft'), 2), [2]), (one) => ({
+        ...one,
+        isr: [],
+        elr: [],
+        lastKnownElr: [2],
+      })),
     ],
-    ['one blank volume of two', only(changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { volumes: twoVolumes() }), [2])],
+    [
+      'one blank volume of two',
+      only(changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { volumes: twoVolumes() }), [2]),
+    ],
     ['no volume shown', only(changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { volumes: [] }), [2])],
     ['member not matched', only(changeBroker(blank(makeHealthySurvey(), 2), 2, { member: UNKNOWN_VALUE }), [2])],
   ]
@@ -304,20 +488,26 @@ describe('G2, blank disk', () => {
   })
   it('may be forced for partitions with a single replica on a disk that is seen to be lost, each named', () => {
     const single = withRow(withKilledBroker(makeHealthySurvey(), 2), 1, makeRow('single', 0, [2], { leader: -1 }))
-    expect(refused(G2.check(changeVolume(single, 'kafka2', { state: asKnown('blank') }), { broker: 2 })).force).toEqual({
-      as: 'lose-data',
-      partitions: ['single-0'],
-    })
+    expect(refused(G2.check(changeVolume(single, 'kafka2', { state: asKnown('blank') }), { broker: 2 })).force).toEqual(
+      {
+        as: 'lose-data',
+        partitions: ['single-0'],
+      },
+    )
     expect(refused(G2.check(changeVolume(single, 'kafka2', { state: UNKNOWN_VALUE }), { broker: 2 })).force).toBeNull()
   })
   it('refuses an empty volume if the partitions could not be read', () => {
-    expect(refused(G2.check({ ...blank(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE }, { broker: 2 })).protects).toEqual(['broker 2'])
+    expect(
+      refused(G2.check({ ...blank(makeHealthySurvey(), 2), partitions: UNKNOWN_VALUE }, { broker: 2 })).protects,
+    ).toEqual(['broker 2'])
   })
 })
 
 function twoVolumes() {
   const { members } = makeHealthySurvey()
-  const [one] = members.known ? members.value.filter((member) => member.name === 'kafka2').flatMap((member) => member.volumes) : []
+  const [one] = members.known
+    ? members.value.filter((member) => member.name === 'kafka2').flatMap((member) => member.volumes)
+    : []
   if (one === undefined) throw new Error('no volume')
   return [one, { ...one, name: 'second', state: asKnown('blank' as const) }]
 }
@@ -340,16 +530,28 @@ describe('G5, the quorum', () => {
     ['controller quorum lost', changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false) }), 1],
     ['a combined node while another does not run', withKilledBroker(combined, 2), 1],
     ['a combined node while another is paused', withPausedBroker(combined, 2), 1],
-    ['a combined node while a voter has not fetched from this leader', changeQuorum(combined, { voters: silentVoters(3) }), 1],
+    [
+      'a combined node while a voter has not fetched from this leader',
+      changeQuorum(combined, { voters: silentVoters(3) }),
+      1,
+    ],
     [
       'a combined node while a voter no longer fetches',
-      changeQuorum(combined, { voters: asKnown([1, 2, 3].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === 3 ? 60_000 : 1, lastCaughtUpAgo: 1 }))) }),
+      changeQuorum(combined, {
+        voters: asKnown(
+          [1, 2, 3].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === 3 ? 60_000 : 1, lastCaughtUpAgo: 1 })),
+        ),
+      }),
       1,
     ],
     ['the voters were not seen', changeQuorum(combined, { voters: UNKNOWN_VALUE }), 1],
     ['its member was not matched', changeBroker(combined, 1, { member: UNKNOWN_VALUE }), 1],
     ['the only combined node', makeHealthySurvey('combined', 1), 1],
-    ['a member that is also a ZooKeeper server', changeNode(makeHealthySurvey(), 'kafka1', { roles: ['broker', 'zookeeper'] }), 1],
+    [
+      'a member that is also a ZooKeeper server',
+      changeNode(makeHealthySurvey(), 'kafka1', { roles: ['broker', 'zookeeper'] }),
+      1,
+    ],
   ]
   it.each(refusals)('refuses: %s', (_, survey, broker) => {
     expect(refused(G5.check(survey, { broker }))).toMatchObject({ guard: 'G5', force: null })
@@ -384,7 +586,8 @@ describe('values that could not be read', () => {
           }))
           for (const guard of [G1, G2, G5]) {
             if (guard.check(survey, { broker }) === null) continue
-            for (const dim of listUnknownVariants(survey)) expect(guard.check(dim.survey, { broker }), `${guard.name} without ${dim.path}`).not.toBeNull()
+            for (const dim of listUnknownVariants(survey))
+              expect(guard.check(dim.survey, { broker }), `${guard.name} without ${dim.path}`).not.toBeNull()
           }
         },
       ),
@@ -393,7 +596,8 @@ describe('values that could not be read', () => {
   }, 60_000)
 
   it('never puts a broker out of service', () => {
-    for (const dim of listUnknownVariants(makeHealthySurvey())) for (const id of [1, 2, 3]) expect(isOutOfService(dim.survey, id), dim.path).toBe(false)
+    for (const dim of listUnknownVariants(makeHealthySurvey()))
+      for (const id of [1, 2, 3]) expect(isOutOfService(dim.survey, id), dim.path).toBe(false)
   })
 
   it('is never refused without a word on what to do', () => {
@@ -414,14 +618,23 @@ describe('values that could not be read', () => {
       for (const { survey, path } of listUnknownVariants(base)) {
         for (const guard of guards) {
           const refusal = guard.check(survey, { broker: 2 })
-          if (refusal !== null) expect(formatRefusalHint(refusal), `${guard.name} without ${path}: ${refusal.because}`).not.toBeNull()
+          if (refusal !== null)
+            expect(formatRefusalHint(refusal), `${guard.name} without ${path}: ${refusal.because}`).not.toBeNull()
         }
       }
     }
   }, 60_000)
 
   it('is guarded in this order', () => {
-    expect(brokerStopGuards().map((guard) => guard.name)).toEqual(['OWNER', 'PDB', 'RETURN', 'G1', 'UNCLEAN', 'G2', 'G5'])
+    expect(brokerStopGuards().map((guard) => guard.name)).toEqual([
+      'OWNER',
+      'PDB',
+      'RETURN',
+      'G1',
+      'UNCLEAN',
+      'G2',
+      'G5',
+    ])
     expect(brokerStartGuards().map((guard) => guard.name)).toEqual(['OWNER', 'G1', 'UNCLEAN', 'G2', 'G2', 'G5'])
   })
 })

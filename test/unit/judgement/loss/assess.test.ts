@@ -1,6 +1,11 @@
 // What counts as a loss, and what only looks like one.
 import { describe, expect, it } from 'vitest'
-import { assessLoss, listBaselineDoubts, mergeAssessments, type PastRecovery } from '../../../../src/judgement/loss/assess.ts'
+import {
+  assessLoss,
+  listBaselineDoubts,
+  mergeAssessments,
+  type PastRecovery,
+} from '../../../../src/judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../../../../src/judgement/loss/partition.ts'
 import { known } from '../../../../src/model/known.ts'
 import type { SavedGroup, SavedSurvey } from '../../../../src/model/saved-survey.ts'
@@ -23,7 +28,18 @@ interface Log {
 /** Topics of one partition each. */
 const survey = (takenAt: number, logs: Readonly<Record<string, Log>>, more: Partial<SavedSurvey> = {}): SavedSurvey => {
   const rows = Object.entries(logs).map(
-    ([name, { id = `${name}-id`, policy = 'delete', start = 0n, end = 100n, stable = end ?? 0n, epoch = 3, last = THEN - 1000 }]) => ({
+    ([
+      name,
+      {
+        id = `${name}-id`,
+        policy = 'delete',
+        start = 0n,
+        end = 100n,
+        stable = end ?? 0n,
+        epoch = 3,
+        last = THEN - 1000,
+      },
+    ]) => ({
       topic: { name, id, cleanupPolicy: policy, partitions: 1 },
       start: end === null ? null : start,
       end,
@@ -86,32 +102,61 @@ const judged = (then: Log, now: Log | null, { kind = 'survey', before, after, tr
 
 describe('the same topic', () => {
   it('is intact when the log has every offset, however much came since', () => {
-    expect(judged({}, { end: 500n })).toMatchObject({ state: 'intact', lost: 0, records: { lost: 0, sure: true }, window: null })
+    expect(judged({}, { end: 500n })).toMatchObject({
+      state: 'intact',
+      lost: 0,
+      records: { lost: 0, sure: true },
+      window: null,
+    })
   })
 
   it('is truncated where a later leader lacked records, even if its log has grown past them', () => {
     const found = judged({}, { end: 500n, epoch: 5 }, { trace: { end: 90n, until: THEN - 61_000 } })
-    expect(found).toMatchObject({ state: 'truncated', lost: 10, records: { lost: 10, sure: true }, window: { from: THEN - 61_000, to: THEN - 1000 } })
+    expect(found).toMatchObject({
+      state: 'truncated',
+      lost: 10,
+      records: { lost: 10, sure: true },
+      window: { from: THEN - 61_000, to: THEN - 1000 },
+    })
   })
 
   it('loses nothing to retention', () => {
     expect(judged({}, { start: 60n, end: 500n })).toMatchObject({ state: 'expired', lost: 0 })
-    expect(judged({}, { start: 200n, end: 500n, epoch: 5 }, { trace: { end: 200n } })).toMatchObject({ state: 'expired', lost: 0 })
+    expect(judged({}, { start: 200n, end: 500n, epoch: 5 }, { trace: { end: 200n } })).toMatchObject({
+      state: 'expired',
+      lost: 0,
+    })
   })
 
   it('loses nothing where it had nothing', () => {
-    expect(judged({ end: 0n }, { end: 5n, epoch: 5 }, { trace: { end: null, why: 'no such epoch' } })).toMatchObject({ state: 'intact', lost: 0 })
+    expect(judged({ end: 0n }, { end: 5n, epoch: 5 }, { trace: { end: null, why: 'no such epoch' } })).toMatchObject({
+      state: 'intact',
+      lost: 0,
+    })
   })
 
   it('loses nothing with a transaction that was open', () => {
-    expect(judged({ stable: 95n }, { end: 500n, epoch: 5 }, { trace: { end: 95n } })).toMatchObject({ lost: 0, records: { lost: 0 } })
+    expect(judged({ stable: 95n }, { end: 500n, epoch: 5 }, { trace: { end: 95n } })).toMatchObject({
+      lost: 0,
+      records: { lost: 0 },
+    })
     expect(judged({ stable: 95n }, { end: 500n, epoch: 5 }, { trace: { end: 90n } })).toMatchObject({ lost: 5 })
   })
 
   it('says where a number is only a bound: compaction and markers of transactions take offsets', () => {
-    expect(judged({ policy: 'compact' }, { end: 500n, policy: 'compact' })).toMatchObject({ state: 'compacted', lost: 0 })
-    expect(judged({ policy: 'compact' }, { end: 90n, epoch: 5 }, { trace: { end: 90n } })).toMatchObject({ state: 'truncated', lost: 10, sure: false })
-    expect(judged({}, { end: 90n, epoch: 5 }, { trace: { end: 90n }, before: { transactions: true } })).toMatchObject({ lost: 10, sure: false })
+    expect(judged({ policy: 'compact' }, { end: 500n, policy: 'compact' })).toMatchObject({
+      state: 'compacted',
+      lost: 0,
+    })
+    expect(judged({ policy: 'compact' }, { end: 90n, epoch: 5 }, { trace: { end: 90n } })).toMatchObject({
+      state: 'truncated',
+      lost: 10,
+      sure: false,
+    })
+    expect(judged({}, { end: 90n, epoch: 5 }, { trace: { end: 90n }, before: { transactions: true } })).toMatchObject({
+      lost: 10,
+      sure: false,
+    })
   })
 })
 
@@ -119,14 +164,24 @@ describe('values that could not be read never mean that nothing was lost', () =>
   it.each([
     ['a partition without a leader', {}, { end: null }, {}, 'offline'],
     ['one that had none when the survey was saved', { end: null }, {}, {}, 'not-comparable'],
-    ['a log of which nobody says where it was cut', {}, { epoch: 5 }, { trace: { end: null, why: 'silent' } }, 'not-comparable'],
+    [
+      'a log of which nobody says where it was cut',
+      {},
+      { epoch: 5 },
+      { trace: { end: null, why: 'silent' } },
+      'not-comparable',
+    ],
     ['a topic that may be hidden', {}, null, { after: { complete: false } }, 'not-comparable'],
   ] as const)('%s', (_, then, now, given, state) => {
     expect(judged(then, now, given)).toMatchObject({ state, lost: null, records: { lost: null, sure: false } })
   })
 
   it('topics that an incomplete survey or backup did not see', () => {
-    expect(judged({}, {}, { before: { complete: false } })).toMatchObject({ state: 'intact', lost: 0, records: { lost: null, sure: false } })
+    expect(judged({}, {}, { before: { complete: false } })).toMatchObject({
+      state: 'intact',
+      lost: 0,
+      records: { lost: null, sure: false },
+    })
     const { partitions, records } = assessLoss({
       against: { kind: 'backup', name: 'a', survey: survey(THEN, { audit: {} }, { complete: false }) },
       now: survey(NOW, { audit: { end: 90n, epoch: 5 }, orders: {} }),
@@ -153,30 +208,56 @@ describe('values that could not be read never mean that nothing was lost', () =>
 
 describe('a topic that is gone or was created again', () => {
   it('has lost everything that had not expired', () => {
-    expect(judged({ start: 40n }, null)).toMatchObject({ state: 'missing', lost: 60, records: { lost: 60, sure: true }, window: null })
-    expect(judged({ start: 40n }, { id: 'new-id', end: 7n }, { trace: { end: 0n } })).toMatchObject({ state: 'recreated', lost: 60, sure: true })
+    expect(judged({ start: 40n }, null)).toMatchObject({
+      state: 'missing',
+      lost: 60,
+      records: { lost: 60, sure: true },
+      window: null,
+    })
+    expect(judged({ start: 40n }, { id: 'new-id', end: 7n }, { trace: { end: 0n } })).toMatchObject({
+      state: 'recreated',
+      lost: 60,
+      sure: true,
+    })
   })
 
   it('is never subtracted by offsets: the report of its restore counts', () => {
     const found = judged({ start: 40n }, { id: 'new-id', end: 500n }, { restored: {}, trace: { end: 90n } })
-    expect(found).toMatchObject({ state: 'recreated', lost: 10, records: { lost: 10, sure: true }, window: { from: THEN - 50_000, to: THEN - 1000 } })
+    expect(found).toMatchObject({
+      state: 'recreated',
+      lost: 10,
+      records: { lost: 10, sure: true },
+      window: { from: THEN - 50_000, to: THEN - 1000 },
+    })
     expect(judged({}, { id: 'new-id' }, { restored: { through: 100n } })).toMatchObject({ lost: 0, window: null })
     expect(judged({}, { id: 'new-id' }, { restored: { through: 100n, lacking: 4 } })).toMatchObject({ lost: 4 })
   })
 
   it('goes by the times of its records where no report is of this very topic', () => {
     const given = { restored: { topicId: 'older-id' }, trace: { end: 45n, until: THEN - 61_000 } }
-    expect(judged({ start: 40n }, { id: 'new-id', end: 500n }, given)).toMatchObject({ lost: 15, sure: false, records: { lost: 15, sure: false } })
+    expect(judged({ start: 40n }, { id: 'new-id', end: 500n }, given)).toMatchObject({
+      lost: 15,
+      sure: false,
+      records: { lost: 15, sure: false },
+    })
   })
 
   it('against a backup alone, is a window and no number', () => {
     const found = judged({ end: 90n }, { id: 'new-id', end: 500n }, { kind: 'backup', restored: {} })
-    expect(found).toMatchObject({ lost: null, records: { lost: null, sure: false }, window: { from: THEN - 50_000, to: THEN + 600_000 } })
+    expect(found).toMatchObject({
+      lost: null,
+      records: { lost: null, sure: false },
+      window: { from: THEN - 50_000, to: THEN + 600_000 },
+    })
   })
 })
 
 it('a backup says nothing about later records once the leader has changed', () => {
-  expect(judged({}, { end: 500n }, { kind: 'backup' })).toMatchObject({ state: 'intact', lost: 0, records: { lost: 0, sure: true } })
+  expect(judged({}, { end: 500n }, { kind: 'backup' })).toMatchObject({
+    state: 'intact',
+    lost: 0,
+    records: { lost: 0, sure: true },
+  })
   expect(judged({}, { end: 500n, epoch: 5 }, { kind: 'backup', trace: { end: 400n } })).toMatchObject({
     state: 'intact',
     records: { lost: null, sure: false },
@@ -203,12 +284,21 @@ describe('a cluster that may be a mirror is never compared by offsets', () => {
 
   it('also under the same name, if it has topics of MirrorMaker', () => {
     const now = survey(NOW, { 'a.orders': {}, 'a.checkpoints.internal': {} }, { clusterId: 'c2' })
-    const { verdict } = assessLoss({ against: { kind: 'backup', name: 'a', survey: survey(THEN, { orders: {} }) }, now, traces: new Map(), restored: [] })
+    const { verdict } = assessLoss({
+      against: { kind: 'backup', name: 'a', survey: survey(THEN, { orders: {} }) },
+      now,
+      traces: new Map(),
+      restored: [],
+    })
     expect(verdict).toBe('unknown')
   })
 
   it('but a topic that kdr has restored there is counted by the report', () => {
-    expect(judged({}, { id: 'new-id' }, { kind: 'cluster', after: other, restored: {} })).toMatchObject({ state: 'recreated', lost: 10, verdict: 'lost' })
+    expect(judged({}, { id: 'new-id' }, { kind: 'cluster', after: other, restored: {} })).toMatchObject({
+      state: 'recreated',
+      lost: 10,
+      verdict: 'lost',
+    })
   })
 })
 
@@ -221,9 +311,24 @@ describe('nothing lost', () => {
     ['no partition had a record', { end: 0n }, {}, {}],
     ['the topic has no id', { id: null }, {}, {}],
     ['the leader has changed, and the end of the old epoch was not read', {}, { end: 500n, epoch: 5 }, {}],
-    ['a recreated topic has as many old records, which may be other ones', {}, { id: 'new-id' }, { trace: { end: 100n, until: THEN - 1000 } }],
-    ['a recreated compacted topic has a record that is late enough', { policy: 'compact' }, { id: 'new-id' }, { trace: { end: 1n, until: THEN } }],
-    ['the log is shorter than its restore has left it', {}, { id: 'new-id', end: 40n }, { restored: { through: 100n, end: 100n } }],
+    [
+      'a recreated topic has as many old records, which may be other ones',
+      {},
+      { id: 'new-id' },
+      { trace: { end: 100n, until: THEN - 1000 } },
+    ],
+    [
+      'a recreated compacted topic has a record that is late enough',
+      { policy: 'compact' },
+      { id: 'new-id' },
+      { trace: { end: 1n, until: THEN } },
+    ],
+    [
+      'the log is shorter than its restore has left it',
+      {},
+      { id: 'new-id', end: 40n },
+      { restored: { through: 100n, end: 100n } },
+    ],
   ] as const)('is not said if %s', (_, then, now, given) => {
     expect(judged(then, now, given)).toMatchObject({ verdict: 'unknown', records: { lost: null, sure: false } })
   })
@@ -248,9 +353,15 @@ it.each([
   ['is in the log', 3, 105n, 105n],
   ['is gone, and a stale replica has more records of the one before', 2, 105n, null],
 ])('finds the end of the earlier log if its leader epoch %s', async (_, epoch, answered, end) => {
-  const endOfEpoch: KafkaReader['endOfEpoch'] = async (asked) => asked.map((at) => ({ ...at, epoch, endOffset: known(answered, 'leader') }))
+  const endOfEpoch: KafkaReader['endOfEpoch'] = async (asked) =>
+    asked.map((at) => ({ ...at, epoch, endOffset: known(answered, 'leader') }))
   const now = survey(NOW, { orders: { end: 500n, epoch: 5 } })
-  const traces = await readDivergencePoints({ endOfEpoch } as KafkaReader, survey(THEN, { orders: {} }), now, new AbortController().signal)
+  const traces = await readDivergencePoints(
+    { endOfEpoch } as KafkaReader,
+    survey(THEN, { orders: {} }),
+    now,
+    new AbortController().signal,
+  )
   expect(traces.get('orders-0')?.end).toBe(end)
 })
 
@@ -266,12 +377,18 @@ describe('several baselines', () => {
   const old = against('old', THEN, 100n, 100n)
 
   it('show a loss that only the newer one can see', () => {
-    expect(mergeAssessments(old, [against('new', THEN + 60_000, 203n, 200n)], [])).toMatchObject({ against: { name: 'new' }, records: { lost: 3, sure: true } })
+    expect(mergeAssessments(old, [against('new', THEN + 60_000, 203n, 200n)], [])).toMatchObject({
+      against: { name: 'new' },
+      records: { lost: 3, sure: true },
+    })
   })
 
   it('add up losses at different offsets, and count the same one once', () => {
     const first = against('old', THEN, 100n, 90n)
-    expect(mergeAssessments(first, [against('new', THEN + 60_000, 203n, 200n)], []).records).toEqual({ lost: 13, sure: false })
+    expect(mergeAssessments(first, [against('new', THEN + 60_000, 203n, 200n)], []).records).toEqual({
+      lost: 13,
+      sure: false,
+    })
     expect(mergeAssessments(first, [against('new', THEN + 60_000, 120n, 90n)], []).records.lost).toBe(30)
   })
 
@@ -283,10 +400,22 @@ describe('several baselines', () => {
 
   it.each([
     ['it is fresh', [run('r', 2, losing)], null],
-    ['a second run has finished what a first one began', [run('q', 2, { verified: false }), run('r', 90, losing)], null],
+    [
+      'a second run has finished what a first one began',
+      [run('q', 2, { verified: false }), run('r', 90, losing)],
+      null,
+    ],
     ['it is much older than the run', [run('r', 60)], 'is 1 h older than run r'],
-    ['the cluster has served after an earlier recovery', [run('q', 2), run('r', 5, losing)], 'from before the earlier run q'],
-    ['the run has restored a newer backup', [run('r', 5, { ...losing, backedUpAt: THEN + 1000 })], 'older than the backup'],
+    [
+      'the cluster has served after an earlier recovery',
+      [run('q', 2), run('r', 5, losing)],
+      'from before the earlier run q',
+    ],
+    [
+      'the run has restored a newer backup',
+      [run('r', 5, { ...losing, backedUpAt: THEN + 1000 })],
+      'older than the backup',
+    ],
     ['the run has counted a loss', [run('r', 1, { lost: 4 })], 'the loss of 4 records'],
   ])('a baseline without a loss, if %s', (_, runs, doubt) => {
     const doubts = runs.slice(-1).flatMap((last) => listBaselineDoubts(old, last, runs))
@@ -297,7 +426,12 @@ describe('several baselines', () => {
 
 it('leaves out what Kafka and kdr keep for themselves', () => {
   const then = survey(THEN, { __consumer_offsets: {}, __transaction_state: {}, __kdr_canary_1: {}, orders: {} })
-  const { partitions } = assessLoss({ against: { kind: 'survey', name: 'a', survey: then }, now: survey(NOW, {}), traces: new Map(), restored: [] })
+  const { partitions } = assessLoss({
+    against: { kind: 'survey', name: 'a', survey: then },
+    now: survey(NOW, {}),
+    traces: new Map(),
+    restored: [],
+  })
   expect(partitions.map(({ topic }) => topic)).toEqual(['orders'])
 })
 
@@ -320,7 +454,11 @@ describe('consumer groups', () => {
   })
 
   it('that have committed since go on where they are, and those without an offset are missed', () => {
-    const found = judged({}, { end: 500n, epoch: 5 }, { trace: { end: 90n }, before: { groups: committed(95n, 50n) }, after: { groups: committed(96n) } })
+    const found = judged(
+      {},
+      { end: 500n, epoch: 5 },
+      { trace: { end: 90n }, before: { groups: committed(95n, 50n) }, after: { groups: committed(96n) } },
+    )
     expect(found.groups?.map(({ group, state }) => [group, state])).toEqual([['g1', 'missing']])
   })
 

@@ -1,14 +1,28 @@
-// Which broker may start, by the disks of a partition's replicas: what counts as lacking records, the guard, and the start order.
+// Which broker may start, by the disks of a partition's replicas: what counts as lacking records, the guard, and the
+// start order.
 import { describe, expect, it } from 'vitest'
 import { checkForeignFolders, recordLossAtStartGuard } from '../../../../src/judgement/guards/replicas.ts'
-import { applyDiskEpochs, compareOfflinePartitions, type ReplicaFacts } from '../../../../src/judgement/loss/compare-replicas.ts'
+import {
+  applyDiskEpochs,
+  compareOfflinePartitions,
+  type ReplicaFacts,
+} from '../../../../src/judgement/loss/compare-replicas.ts'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { hours, minutes, seconds } from '../../../../src/units.ts'
 import { makeRemovedReplica, makeReplicaFacts, makeReplicaLog } from '../../../helpers/replicas.ts'
-import { asKnown, type ClusterKind, makeHealthySurvey, makeRow, makeTable, makeTopic, UNKNOWN_VALUE, withDeadBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  type ClusterKind,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 type Disks = readonly (readonly ReplicaOnDisk[] | null)[]
 
@@ -16,13 +30,16 @@ const allDown = (kind: ClusterKind, ...rows: readonly PartitionRow[]): Survey =>
   ...[1, 2, 3].reduce(withDeadBroker, makeHealthySurvey(kind)),
   partitions: makeTable([makeTopic('orders')], rows),
 })
-const waitingFor = (isr: readonly number[], partition = 0, replicas = [1, 2, 3]): PartitionRow => makeRow('orders', partition, replicas, { leader: -1, isr })
+const waitingFor = (isr: readonly number[], partition = 0, replicas = [1, 2, 3]): PartitionRow =>
+  makeRow('orders', partition, replicas, { leader: -1, isr })
 const LAST_IN_SYNC = allDown('zookeeper', waitingFor([1]))
 const CRASHED_ROW = makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [], elr: [], lastKnownElr: [3] })
 const CRASHED = allDown('kraft', CRASHED_ROW)
 
-const refusalOf = (now: Survey, facts: ReplicaFacts, broker: number) => recordLossAtStartGuard(() => facts).check(now, { broker })
-const refused = (now: Survey, disks: Disks): readonly number[] => [1, 2, 3].filter((broker) => refusalOf(now, makeReplicaFacts(disks), broker) !== null)
+const refusalOf = (now: Survey, facts: ReplicaFacts, broker: number) =>
+  recordLossAtStartGuard(() => facts).check(now, { broker })
+const refused = (now: Survey, disks: Disks): readonly number[] =>
+  [1, 2, 3].filter((broker) => refusalOf(now, makeReplicaFacts(disks), broker) !== null)
 const planOf = (now: Survey, disks: Disks, blank: 'held' | 'too' = 'held') =>
   planStartOrder(now, [1, 2, 3], blank, compareOfflinePartitions(now, makeReplicaFacts(disks), [1, 2, 3]))
 const orderOf = (now: Survey, disks: Disks): readonly number[] => planOf(now, disks).order.map(({ broker }) => broker)
@@ -36,11 +53,19 @@ describe('the last broker in sync', () => {
   })
 
   it.each<[string, readonly ReplicaOnDisk[], string]>([
-    ['its folder was removed', makeRemovedReplica(1000), 'has no folder of the partition, and lacks 1000 records of broker 2'],
+    [
+      'its folder was removed',
+      makeRemovedReplica(1000),
+      'has no folder of the partition, and lacks 1000 records of broker 2',
+    ],
     ['its folder and its checkpoint were removed', [], 'has no folder of the partition'],
     ['its log was cut', makeReplicaLog(400, { highWatermark: 1000 }), 'was cut short, and lacks 600 records'],
     ['its disk is an older copy', makeReplicaLog(400, { highWatermark: 400 }), 'is behind, and lacks 600 records'],
-    ['its folder is of another topic', makeReplicaLog(2000, { topicId: 'other' }), 'has a folder without the id of this topic'],
+    [
+      'its folder is of another topic',
+      makeReplicaLog(2000, { topicId: 'other' }),
+      'has a folder without the id of this topic',
+    ],
   ])('starts after a broker that has the records if %s', (_, own, words) => {
     const disks = [own, whole, makeReplicaLog(900)]
     expect(refused(LAST_IN_SYNC, disks)).toEqual([1])
@@ -78,10 +103,15 @@ describe('the last broker in sync', () => {
   })
 
   it('does not start on a disk that could not be read, unless it has the only replica', () => {
-    expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([null, whole, whole]), 1)).toMatchObject({ lacksData: true, force: { partitions: ['orders-0'] } })
+    expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([null, whole, whole]), 1)).toMatchObject({
+      lacksData: true,
+      force: { partitions: ['orders-0'] },
+    })
     expect(refused(LAST_IN_SYNC, [whole, null, null])).toEqual([])
     for (const damaged of [makeReplicaLog(40, { highWatermark: 100 }), []])
-      expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([damaged, null, null]), 1)?.because).toContain('the disk of broker 2, 3 may have records that it lacks')
+      expect(refusalOf(LAST_IN_SYNC, makeReplicaFacts([damaged, null, null]), 1)?.because).toContain(
+        'the disk of broker 2, 3 may have records that it lacks',
+      )
     expect(refused(allDown('zookeeper', waitingFor([1], 0, [1])), [null])).toEqual([])
   })
 
@@ -100,7 +130,11 @@ describe('several brokers in sync', () => {
   const now = allDown('zookeeper', waitingFor([1, 2, 3]))
 
   it('start with the one that reaches furthest, and without a question for records that may have been in transit', () => {
-    const disks = [makeReplicaLog(100, { highWatermark: 90 }), makeReplicaLog(100, { highWatermark: 90 }), makeReplicaLog(103, { highWatermark: 90 })]
+    const disks = [
+      makeReplicaLog(100, { highWatermark: 90 }),
+      makeReplicaLog(100, { highWatermark: 90 }),
+      makeReplicaLog(103, { highWatermark: 90 }),
+    ]
     expect(refused(now, disks)).toEqual([])
     expect(orderOf(now, disks)[0]).toBe(3)
   })
@@ -110,12 +144,18 @@ describe('several brokers in sync', () => {
     ['its machine has started again', { machineSince: hours(3) }],
   ])('do not start with a shorter one if %s', (_, sign) => {
     const longer = makeReplicaLog(100, { highWatermark: 0, writtenAt: hours(2), modifiedAt: hours(2), machineSince: 0 })
-    expect(refused(now, [makeReplicaLog(50, { highWatermark: 0, writtenAt: hours(2), ...sign }), longer, longer])).toEqual([1])
+    expect(
+      refused(now, [makeReplicaLog(50, { highWatermark: 0, writtenAt: hours(2), ...sign }), longer, longer]),
+    ).toEqual([1])
   })
 
   it('hold back two brokers that each lack what only the other has, and name what a forced start loses', () => {
     const crossed = allDown('zookeeper', waitingFor([1], 0, [1, 2]), waitingFor([2], 1, [1, 2]))
-    const disks = [[...makeRemovedReplica(10), ...makeReplicaLog(10, { partition: 1 })], [...makeReplicaLog(10), ...makeRemovedReplica(10, 1)], []]
+    const disks = [
+      [...makeRemovedReplica(10), ...makeReplicaLog(10, { partition: 1 })],
+      [...makeReplicaLog(10), ...makeRemovedReplica(10, 1)],
+      [],
+    ]
     expect(planOf(crossed, disks).held.map(({ broker }) => broker)).toEqual([1, 2])
     expect(planOf(crossed, disks, 'too').atRisk).toEqual(['orders-0'])
   })
@@ -130,7 +170,9 @@ describe('the last leader of a partition whose replicas all crashed', () => {
     expect(lacks(makeReplicaLog(12, { written: 3 }), makeReplicaLog(9), makeReplicaLog(9))).toBe(false)
     // Led once more before it died, and nothing was written by then.
     expect(lacks(makeReplicaLog(9, { epoch: 5, epochStart: 9 }), makeReplicaLog(9), makeReplicaLog(9))).toBe(false)
-    expect(lacks(makeReplicaLog(9, { written: null, epoch: 5, epochStart: 9 }), makeReplicaLog(9), makeReplicaLog(9))).toBe(false)
+    expect(
+      lacks(makeReplicaLog(9, { written: null, epoch: 5, epochStart: 9 }), makeReplicaLog(9), makeReplicaLog(9)),
+    ).toBe(false)
     expect(lacks(makeReplicaLog(9), [], [])).toBe(true)
   })
 
@@ -141,7 +183,10 @@ describe('the last leader of a partition whose replicas all crashed', () => {
     expect(lacks(makeReplicaLog(12), makeReplicaLog(9), makeReplicaLog(9, { epoch: 5, epochStart: 10 }))).toBe(true)
     // Some of them were committed, or may have been: it was elected without them.
     expect(lacks(makeReplicaLog(12, { highWatermark: 11 }), makeReplicaLog(9), tookOver)).toBe(true)
-    const loose = { ...CRASHED, partitions: makeTable([makeTopic('orders', { uncleanElection: asKnown(true) })], [CRASHED_ROW]) }
+    const loose = {
+      ...CRASHED,
+      partitions: makeTable([makeTopic('orders', { uncleanElection: asKnown(true) })], [CRASHED_ROW]),
+    }
     expect(refused(loose, [makeReplicaLog(12), makeReplicaLog(9), tookOver])).toEqual([3])
     // Elected again after the partition had no leader, which after a power cut proves nothing.
     expect(lacks(makeReplicaLog(12), makeReplicaLog(9), makeReplicaLog(9, { epoch: 6, epochStart: 9 }))).toBe(true)
@@ -149,7 +194,8 @@ describe('the last leader of a partition whose replicas all crashed', () => {
 
   it('has all that was committed where its machine runs on since before the last records: it was killed, not cut off from power', () => {
     const at = Date.parse('2026-12-01T03:00:00Z')
-    const of = (change: Partial<ReplicaOnDisk>) => makeReplicaLog(9, { highWatermark: 9, writtenAt: at, machineSince: at - hours(1), ...change })
+    const of = (change: Partial<ReplicaOnDisk>) =>
+      makeReplicaLog(9, { highWatermark: 9, writtenAt: at, machineSince: at - hours(1), ...change })
     expect(lacks(of({ end: 12 }), of({}), of({}))).toBe(false)
     // Nothing was written to this one for long; another partition shows that its broker lived.
     expect(lacks(of({ end: 12 }), of({}), [...of({ writtenAt: at - hours(2) }), ...of({ partition: 1 })])).toBe(false)
@@ -163,7 +209,8 @@ describe('the last leader of a partition whose replicas all crashed', () => {
       ['more of them was committed', { highWatermark: 10 }],
       ['how many were committed is not known', { highWatermark: null }],
     ]
-    for (const [why, other, last = {}] of unsure) expect(lacks(of({ end: 12, ...other }), of({}), of(last)), why).toBe(true)
+    for (const [why, other, last = {}] of unsure)
+      expect(lacks(of({ end: 12, ...other }), of({}), of(last)), why).toBe(true)
   })
 
   it('starts after the broker that has more', () => {
@@ -179,12 +226,18 @@ describe('a broker whose partition has a running leader', () => {
   const withLeaderAt = (end: number, change: Partial<ReplicaFacts> = {}) =>
     refusalOf(
       now,
-      makeReplicaFacts([null, makeReplicaLog(1003, { highWatermark: 1000 })], { leaderEnds: new Map([[2, new Map([['orders-0', end]])]]), ...change }),
+      makeReplicaFacts([null, makeReplicaLog(1003, { highWatermark: 1000 })], {
+        leaderEnds: new Map([[2, new Map([['orders-0', end]])]]),
+        ...change,
+      }),
       2,
     )
 
   it('does not start either while a broker that lacks them runs and is about to be elected', () => {
-    const electing = { ...now, partitions: makeTable([makeTopic('orders')], [makeRow('orders', 0, [1, 2], { leader: -1, isr: [1] })]) }
+    const electing = {
+      ...now,
+      partitions: makeTable([makeTopic('orders')], [makeRow('orders', 0, [1, 2], { leader: -1, isr: [1] })]),
+    }
     const whole = makeReplicaLog(1000, { highWatermark: 1000 })
     expect(refusalOf(electing, makeReplicaFacts([makeReplicaLog(0), whole]), 2)?.instead).toContain('stop broker 1')
     expect(refusalOf(electing, makeReplicaFacts([whole, whole]), 2)).toBeNull()
@@ -203,8 +256,12 @@ describe('without a partition table', () => {
 
   it('no broker with the records starts while one runs that has lost them', () => {
     const oneRuns = { ...[1, 2].reduce(withDeadBroker, makeHealthySurvey('combined')), partitions: UNKNOWN_VALUE }
-    expect(refusalOf(oneRuns, makeReplicaFacts([whole, whole, makeRemovedReplica(1000)]), 1)?.instead).toContain('stop broker 3')
-    expect(refusalOf(oneRuns, makeReplicaFacts([whole, whole, makeReplicaLog(10, { highWatermark: 10 })]), 1)).toBeNull()
+    expect(refusalOf(oneRuns, makeReplicaFacts([whole, whole, makeRemovedReplica(1000)]), 1)?.instead).toContain(
+      'stop broker 3',
+    )
+    expect(
+      refusalOf(oneRuns, makeReplicaFacts([whole, whole, makeReplicaLog(10, { highWatermark: 10 })]), 1),
+    ).toBeNull()
   })
 
   it('only a damaged copy keeps its broker from starting: a shorter one may be stale', () => {
@@ -216,7 +273,10 @@ describe('without a partition table', () => {
 
 it('takes the last epoch of a log from its disk, where a broker knows only that of its latest timestamp', () => {
   const local = [1, 2, 3].map((broker) => ({ broker, end: 9, epoch: 2 }))
-  const now = { ...LAST_IN_SYNC, logs: asKnown(new Map([['orders-0', { highWatermark: null, leaderEpoch: 5, local }]])) }
+  const now = {
+    ...LAST_IN_SYNC,
+    logs: asKnown(new Map([['orders-0', { highWatermark: null, leaderEpoch: 5, local }]])),
+  }
   const { logs } = applyDiskEpochs(now, makeReplicaFacts([makeReplicaLog(9), makeReplicaLog(7), null]))
   expect(logs.known && logs.value.get('orders-0')?.local.map(({ epoch }) => epoch)).toEqual([4, 2, 2])
 })

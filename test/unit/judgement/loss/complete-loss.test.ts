@@ -1,14 +1,23 @@
-// A loss is proven by the state of every disk, or by the operator's word if a disk cannot be read: never by missing information.
+// A loss is proven by the state of every disk, or by the operator's word if a disk cannot be read: never by missing
+// information.
 import { describe, expect, it } from 'vitest'
 import { classifyCompleteLoss } from '../../../../src/judgement/loss/complete-loss.ts'
 import type { UnusedVolume } from '../../../../src/model/rebuild.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { asKnown, changeNode, changeVolume, listUnknownVariants, makeHealthySurvey, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeNode,
+  changeVolume,
+  listUnknownVariants,
+  makeHealthySurvey,
+  UNKNOWN_VALUE,
+} from '../../../helpers/survey.ts'
 
 const NOBODY = { gone: [], goneNodes: [] }
 const NODES = ['zk1', 'zk2', 'zk3', 'kafka1', 'kafka2', 'kafka3']
 
-const stopped = (survey: Survey, name: string): Survey => changeNode(survey, name, { state: asKnown('stopped'), uid: asKnown(null), startedAt: asKnown(null) })
+const stopped = (survey: Survey, name: string): Survey =>
+  changeNode(survey, name, { state: asKnown('stopped'), uid: asKnown(null), startedAt: asKnown(null) })
 
 const lostCluster = (): Survey => {
   const empty = NODES.reduce(
@@ -18,7 +27,14 @@ const lostCluster = (): Survey => {
   return {
     ...empty,
     brokers: empty.brokers.known
-      ? asKnown(empty.brokers.value.map((broker) => ({ ...broker, registered: UNKNOWN_VALUE, reachable: asKnown(false), incarnation: UNKNOWN_VALUE })))
+      ? asKnown(
+          empty.brokers.value.map((broker) => ({
+            ...broker,
+            registered: UNKNOWN_VALUE,
+            reachable: asKnown(false),
+            incarnation: UNKNOWN_VALUE,
+          })),
+        )
       : empty.brokers,
     coordination: UNKNOWN_VALUE,
     partitions: UNKNOWN_VALUE,
@@ -31,13 +47,18 @@ const lostCluster = (): Survey => {
 
 const loose = (state: UnusedVolume['state']): Survey => ({
   ...lostCluster(),
-  volumes: asKnown([{ name: 'pv-7', what: 'Released, formerly of volume claim data-kafka-0', state, giveBack: 'kubectl patch pv pv-7' }]),
+  volumes: asKnown([
+    { name: 'pv-7', what: 'Released, formerly of volume claim data-kafka-0', state, giveBack: 'kubectl patch pv pv-7' },
+  ]),
 })
 
 describe('complete loss', () => {
   it('is one where every disk is empty or gone', () => {
     expect(classifyCompleteLoss(lostCluster(), NOBODY)).toMatchObject({ state: 'lost' })
-    expect(classifyCompleteLoss({ ...lostCluster(), members: asKnown([]) }, NOBODY)).toMatchObject({ state: 'lost', because: 'no node and no volume is left' })
+    expect(classifyCompleteLoss({ ...lostCluster(), members: asKnown([]) }, NOBODY)).toMatchObject({
+      state: 'lost',
+      because: 'no node and no volume is left',
+    })
   })
 
   it.each(NODES)('is none where %s has its data, or may have it', (name) => {
@@ -47,7 +68,10 @@ describe('complete loss', () => {
       because: expect.stringContaining(name),
     })
     const hidden = stopped(changeVolume(lostCluster(), name, { state: UNKNOWN_VALUE }), name)
-    expect(classifyCompleteLoss(hidden, NOBODY)).toMatchObject({ state: 'unseen', instead: expect.stringMatching(/--gone \w+$/) })
+    expect(classifyCompleteLoss(hidden, NOBODY)).toMatchObject({
+      state: 'unseen',
+      instead: expect.stringMatching(/--gone \w+$/),
+    })
     expect(classifyCompleteLoss(hidden, { gone: [], goneNodes: [name] })).toMatchObject({ state: 'lost' })
   })
 
@@ -56,13 +80,20 @@ describe('complete loss', () => {
       state: 'kept',
       instead: expect.stringContaining('kubectl patch pv pv-7'),
     })
-    expect(classifyCompleteLoss(loose(UNKNOWN_VALUE), NOBODY)).toMatchObject({ state: 'unseen', instead: expect.stringContaining('--gone pv-7') })
-    expect(classifyCompleteLoss(loose(UNKNOWN_VALUE), { gone: [], goneNodes: ['pv-7'] })).toMatchObject({ state: 'lost' })
+    expect(classifyCompleteLoss(loose(UNKNOWN_VALUE), NOBODY)).toMatchObject({
+      state: 'unseen',
+      instead: expect.stringContaining('--gone pv-7'),
+    })
+    expect(classifyCompleteLoss(loose(UNKNOWN_VALUE), { gone: [], goneNodes: ['pv-7'] })).toMatchObject({
+      state: 'lost',
+    })
     expect(classifyCompleteLoss(loose(asKnown('blank')), NOBODY)).toMatchObject({ state: 'lost' })
   })
 
   it('is never proven by values that could not be read', () => {
-    const parts = listUnknownVariants(lostCluster()).filter(({ path }) => /^(members|volumes)$|\.state$/.test(path) && !/members\[\d\]\.state/.test(path))
+    const parts = listUnknownVariants(lostCluster()).filter(
+      ({ path }) => /^(members|volumes)$|\.state$/.test(path) && !/members\[\d\]\.state/.test(path),
+    )
     expect(parts.length).toBeGreaterThan(6)
     for (const { path, survey } of parts) expect(classifyCompleteLoss(survey, NOBODY).state, path).toBe('unseen')
     for (const kind of ['zookeeper', 'kraft', 'combined'] as const) {

@@ -1,4 +1,5 @@
-// The loss figure of a recovery: a number only with a replica that served throughout, or with log ends from before and after.
+// The loss figure of a recovery: a number only with a replica that served throughout, or with log ends from before and
+// after.
 import { describe, expect, it } from 'vitest'
 import { buildRunningIsrLookup, compareOfflinePartitions } from '../../../../src/judgement/loss/compare-replicas.ts'
 import {
@@ -32,9 +33,16 @@ const withOrders = (now: Survey, change: Partial<PartitionRow> = {}, info: Parti
 })
 
 const baselineOf = (before: Survey, disks: readonly (readonly ReplicaOnDisk[] | null)[] = []): RecordLossBaseline => ({
-  processes: valueOr(before.members, []).flatMap(({ name, uid }) => (uid.known && uid.value !== null ? [{ member: name, uid: uid.value }] : [])),
+  processes: valueOr(before.members, []).flatMap(({ name, uid }) =>
+    uid.known && uid.value !== null ? [{ member: name, uid: uid.value }] : [],
+  ),
   inSync: before.partitions.known ? buildIsrBaseline(before.partitions.value, buildRunningIsrLookup(before, [])) : null,
-  ends: Object.fromEntries(compareOfflinePartitions(before, makeReplicaFacts(disks), []).map((compared) => [compared.name, buildPartitionBaseline(compared)])),
+  ends: Object.fromEntries(
+    compareOfflinePartitions(before, makeReplicaFacts(disks), []).map((compared) => [
+      compared.name,
+      buildPartitionBaseline(compared),
+    ]),
+  ),
 })
 
 /** `answer`: where the leader says that epoch 4 ends. */
@@ -53,16 +61,34 @@ describe('a partition whose replica in sync served throughout', () => {
   const before = baselineOf(withOrders(withDeadBroker(makeHealthySurvey(), 2), { isr: [1] }))
 
   it('has lost nothing, and the figure says what it rests on', () => {
-    expect(lossOf(before, AFTER)).toEqual({ known: true, value: 0, by: '1 partition: 1 served throughout, 0 compared with the disks' })
-    expect(lossOf(before, withOrders(makeHealthySurvey(), {}, { uncleanElection: asKnown(true) }))).toMatchObject({ value: 0 })
-    expect(lossOf(before, withOrders(makeHealthySurvey(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject({ value: 0 })
+    expect(lossOf(before, AFTER)).toEqual({
+      known: true,
+      value: 0,
+      by: '1 partition: 1 served throughout, 0 compared with the disks',
+    })
+    expect(lossOf(before, withOrders(makeHealthySurvey(), {}, { uncleanElection: asKnown(true) }))).toMatchObject({
+      value: 0,
+    })
+    expect(lossOf(before, withOrders(makeHealthySurvey(), { replicas: [2, 3], isr: [2, 3], leader: 2 }))).toMatchObject(
+      { value: 0 },
+    )
   })
 
   const doubtful: readonly (readonly [string, RecordLossBaseline, Survey, string])[] = [
-    ['the partitions could not be read before', baselineOf({ ...makeHealthySurvey(), partitions: UNKNOWN_VALUE }), AFTER, 'before'],
+    [
+      'the partitions could not be read before',
+      baselineOf({ ...makeHealthySurvey(), partitions: UNKNOWN_VALUE }),
+      AFTER,
+      'before',
+    ],
     ['the partitions cannot be read now', before, { ...AFTER, partitions: UNKNOWN_VALUE }, 'could not be read'],
     ['its broker has restarted', before, changeNode(AFTER, 'kafka1', { uid: asKnown('another') }), 'served throughout'],
-    ['its broker has left the ISR', before, withOrders(makeHealthySurvey(), { isr: [2, 3], leader: 2 }), 'served throughout'],
+    [
+      'its broker has left the ISR',
+      before,
+      withOrders(makeHealthySurvey(), { isr: [2, 3], leader: 2 }),
+      'served throughout',
+    ],
     ['it has lost its leader', before, withOrders(makeHealthySurvey(), { isr: [1], leader: -1 }), 'served throughout'],
     ['its topic is gone', before, { ...AFTER, partitions: makeTable([], []) }, 'no longer exists'],
     ['its topic was recreated', before, withOrders(makeHealthySurvey(), {}, { id: 'new' }), 'recreated'],
@@ -72,7 +98,12 @@ describe('a partition whose replica in sync served throughout', () => {
       withOrders(makeHealthySurvey(), { leader: 2 }),
       'unclean',
     ],
-    ['unclean election is on, and another broker leads', before, withOrders(makeHealthySurvey(), { leader: 2 }, { uncleanElection: asKnown(true) }), 'unclean'],
+    [
+      'unclean election is on, and another broker leads',
+      before,
+      withOrders(makeHealthySurvey(), { leader: 2 }, { uncleanElection: asKnown(true) }),
+      'unclean',
+    ],
     [
       'unclean election cannot be read, and another broker leads',
       before,
@@ -88,37 +119,55 @@ describe('a partition whose replica in sync served throughout', () => {
   it("does not count kdr's own topics", () => {
     const withCanary = {
       ...AFTER,
-      partitions: makeTable([makeTopic('canary'), makeTopic('orders')], [makeRow('canary', 0, [1]), makeRow('orders', 0, [1, 2, 3])]),
+      partitions: makeTable(
+        [makeTopic('canary'), makeTopic('orders')],
+        [makeRow('canary', 0, [1]), makeRow('orders', 0, [1, 2, 3])],
+      ),
     }
     expect(lossOf(baselineOf(withCanary), AFTER)).toMatchObject({ known: true, value: 0 })
   })
 })
 
 describe('a partition without a running replica in sync', () => {
-  const down = (isr: readonly number[]) => withOrders([1, 2, 3].reduce(withDeadBroker, makeHealthySurvey()), { leader: -1, isr })
+  const down = (isr: readonly number[]) =>
+    withOrders([1, 2, 3].reduce(withDeadBroker, makeHealthySurvey()), { leader: -1, isr })
   const whole = makeReplicaLog(1000, { highWatermark: 1000 })
   const before = baselineOf(down([1]), [whole, whole, makeReplicaLog(900)])
 
   it('has lost what its last epoch ends earlier, however far the log has grown since', () => {
-    expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toEqual({ known: true, value: 0, by: '1 partition: 0 served throughout, 1 compared with the disks' })
+    expect(lossOf(before, AFTER, { epoch: 4, end: 1000 })).toEqual({
+      known: true,
+      value: 0,
+      by: '1 partition: 0 served throughout, 1 compared with the disks',
+    })
     expect(lossOf(before, AFTER, { epoch: 4, end: 900 })).toMatchObject({ known: true, value: 100 })
     expect(lossOf(before, AFTER, { epoch: 4, end: 0 })).toMatchObject({ known: true, value: 1000 })
   })
 
   it('has lost the whole epoch if the leader has other records of an earlier one there', () => {
     const late = makeReplicaLog(1000, { highWatermark: 1000, epochStart: 990 })
-    expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({ known: true, value: 10 })
+    expect(lossOf(baselineOf(down([1]), [late, late, late]), AFTER, { epoch: 3, end: 1200 })).toMatchObject({
+      known: true,
+      value: 10,
+    })
   })
 
   it('has lost nothing if its last epoch had no records, and Kafka has replaced it', () => {
     const idle = makeReplicaLog(100, { highWatermark: 100, written: null, epoch: 4, epochStart: 100 })
-    expect(lossOf(baselineOf(down([1]), [idle, idle, idle]), AFTER, { epoch: 3, end: 100 })).toMatchObject({ known: true, value: 0 })
+    expect(lossOf(baselineOf(down([1]), [idle, idle, idle]), AFTER, { epoch: 3, end: 100 })).toMatchObject({
+      known: true,
+      value: 0,
+    })
   })
 
   it('has an unknown loss without both numbers', () => {
     expect(lossOf(before, AFTER)).toMatchObject(unknownFor('did not say where leader epoch 4 ends'))
-    expect(lossOf(baselineOf(down([1])), AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('could not read all its disks'))
-    expect(lossOf(baselineOf(down([1]), [whole, null, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject(unknownFor('could not read all its disks'))
+    expect(lossOf(baselineOf(down([1])), AFTER, { epoch: 4, end: 1000 })).toMatchObject(
+      unknownFor('could not read all its disks'),
+    )
+    expect(lossOf(baselineOf(down([1]), [whole, null, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject(
+      unknownFor('could not read all its disks'),
+    )
   })
 
   it('has an unknown loss if records were cut that may have been acknowledged', () => {
@@ -128,15 +177,17 @@ describe('a partition without a running replica in sync', () => {
   })
 
   it('counts what only the checkpoint of a removed folder still shows', () => {
-    expect(lossOf(baselineOf(down([1]), [makeRemovedReplica(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 200 })
+    expect(
+      lossOf(baselineOf(down([1]), [makeRemovedReplica(1200), whole, whole]), AFTER, { epoch: 4, end: 1000 }),
+    ).toMatchObject({ known: true, value: 200 })
   })
 
   it('trusts the other copies of a removed folder only as far as min.insync.replicas does', () => {
     const emptied = baselineOf(down([1]), [makeRemovedReplica(1000), whole, whole])
     expect(lossOf(emptied, AFTER, { epoch: 4, end: 1000 })).toMatchObject({ known: true, value: 0 })
-    expect(lossOf(emptied, withOrders(makeHealthySurvey(), {}, { minIsr: asKnown(1) }), { epoch: 4, end: 1000 })).toMatchObject(
-      unknownFor('only on a replica that lost them'),
-    )
+    expect(
+      lossOf(emptied, withOrders(makeHealthySurvey(), {}, { minIsr: asKnown(1) }), { epoch: 4, end: 1000 }),
+    ).toMatchObject(unknownFor('only on a replica that lost them'))
   })
 
   it('has lost nothing while it still has no leader', () => {

@@ -6,7 +6,14 @@ import { type Known, known, unknown } from '../../../../src/model/known.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import { projectBrokerDown, projectNode } from '../../../../src/survey/projection.ts'
-import { asKnown, makeHealthySurvey, makeReassignments, makeRow, makeTable, makeTopic } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  makeHealthySurvey,
+  makeReassignments,
+  makeRow,
+  makeTable,
+  makeTopic,
+} from '../../../helpers/survey.ts'
 
 const GB = 1e9
 const path = (id: number) => `/var/lib/kafka/kafka${id}`
@@ -14,7 +21,9 @@ const path = (id: number) => `/var/lib/kafka/kafka${id}`
 /** `free` of 100 GB. */
 const withFree = (now: Survey, id: number, free: Known<number>): Survey => {
   const member = now.members.known ? now.members.value.find(({ name }) => name === `kafka${id}`) : undefined
-  return projectNode(now, `kafka${id}`, { volumes: (member?.volumes ?? []).map((volume) => ({ ...volume, usableBytes: free })) })
+  return projectNode(now, `kafka${id}`, {
+    volumes: (member?.volumes ?? []).map((volume) => ({ ...volume, usableBytes: free })),
+  })
 }
 
 const RACKS = ['a', 'b', 'c', 'c', 'a']
@@ -22,15 +31,26 @@ const topics = [makeTopic('large'), makeTopic('small'), makeTopic('alone', { min
 /** Broker 3 of five has 5 GB left; `large` and `small` are in sync on two others. */
 const tight = (): Survey => {
   const now = withFree(makeHealthySurvey('kraft', 5), 3, known(5 * GB, 'test'))
-  const brokers = now.brokers.known ? asKnown(now.brokers.value.map((broker, at) => ({ ...broker, rack: RACKS[at] ?? null }))) : now.brokers
-  return { ...now, brokers, partitions: makeTable(topics, [makeRow('large', 0, [1, 2, 3]), makeRow('small', 0, [1, 2, 3]), makeRow('alone', 0, [3])]) }
+  const brokers = now.brokers.known
+    ? asKnown(now.brokers.value.map((broker, at) => ({ ...broker, rack: RACKS[at] ?? null })))
+    : now.brokers
+  return {
+    ...now,
+    brokers,
+    partitions: makeTable(topics, [
+      makeRow('large', 0, [1, 2, 3]),
+      makeRow('small', 0, [1, 2, 3]),
+      makeRow('alone', 0, [3]),
+    ]),
+  }
 }
 const SIZES = [
   { path: path(3), topic: 'small', partition: 0, bytes: GB },
   { path: path(3), topic: 'alone', partition: 0, bytes: 50 * GB },
   { path: path(3), topic: 'large', partition: 0, bytes: 18 * GB },
 ]
-const moved = (now: Survey, sizes = SIZES) => planMovesOffFullDisk(now, 3, sizes, 0.8).map(({ topic: name, after }) => `${name} ${after.join()}`)
+const moved = (now: Survey, sizes = SIZES) =>
+  planMovesOffFullDisk(now, 3, sizes, 0.8).map(({ topic: name, after }) => `${name} ${after.join()}`)
 
 describe('replicas that leave a disk that is nearly full', () => {
   it('are the largest that others have in sync, and no more than it takes', () => {
@@ -38,17 +58,25 @@ describe('replicas that leave a disk that is nearly full', () => {
   })
 
   it('never are the last copy, nor fall below min.insync.replicas', () => {
-    const short = { ...tight(), partitions: makeTable(topics, [makeRow('large', 0, [1, 2, 3], { isr: [1, 3] }), makeRow('alone', 0, [3])]) }
+    const short = {
+      ...tight(),
+      partitions: makeTable(topics, [makeRow('large', 0, [1, 2, 3], { isr: [1, 3] }), makeRow('alone', 0, [3])]),
+    }
     expect(moved(short)).toEqual([])
   })
 
   it('go to brokers with room only', () => {
     expect(moved(withFree(tight(), 4, known(30 * GB, 'test')))).toEqual(['large 1,2,5'])
-    expect(moved(withFree(withFree(tight(), 4, known(21 * GB, 'test')), 5, known(20 * GB, 'test')))).toEqual(['small 1,2,4'])
+    expect(moved(withFree(withFree(tight(), 4, known(21 * GB, 'test')), 5, known(20 * GB, 'test')))).toEqual([
+      'small 1,2,4',
+    ])
   })
 
   it.each([
-    ['its disk', (now: Survey) => ({ ...withFree(now, 3, unknown('no', 'test')), brokers: unknown<never>('no', 'test') })],
+    [
+      'its disk',
+      (now: Survey) => ({ ...withFree(now, 3, unknown('no', 'test')), brokers: unknown<never>('no', 'test') }),
+    ],
     ['the partitions', (now: Survey) => ({ ...now, partitions: unknown<never>('no', 'test') })],
     ['what is being moved', (now: Survey) => ({ ...now, reassigning: unknown<never>('no', 'test') })],
   ])('are none where this was not seen: %s', (_, dimmed) => {

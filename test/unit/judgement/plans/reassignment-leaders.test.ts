@@ -17,7 +17,13 @@ describe('skewedLeaders', () => {
     expect(listNonPreferredLeaders({ ...moved, partitions: UNKNOWN_VALUE })).toEqual([])
   })
   it('counts the share', () => {
-    expect(computeLeaderImbalance([makeRow('a', 0, [1, 2]), makeRow('a', 1, [1, 2], { leader: 2 }), makeRow('a', 2, [1], { leader: -1 })])).toBe(0.5)
+    expect(
+      computeLeaderImbalance([
+        makeRow('a', 0, [1, 2]),
+        makeRow('a', 1, [1, 2], { leader: 2 }),
+        makeRow('a', 2, [1], { leader: -1 }),
+      ]),
+    ).toBe(0.5)
     expect(computeLeaderImbalance([])).toBe(0)
   })
 })

@@ -4,7 +4,11 @@ import { describe, expect, it } from 'vitest'
 import { listHangingTransactions } from '../../../../src/judgement/diagnosis/table.ts'
 import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
-import { assessLeaderless, type LeaderlessVerdict, rankCandidates } from '../../../../src/judgement/plans/unclean-election.ts'
+import {
+  assessLeaderless,
+  type LeaderlessVerdict,
+  rankCandidates,
+} from '../../../../src/judgement/plans/unclean-election.ts'
 import type { PartitionRow } from '../../../../src/model/partitions.ts'
 import type { LogEndOffsets, Survey } from '../../../../src/model/survey.ts'
 import {
@@ -33,7 +37,11 @@ const twoDead = (): Survey => withDeadBroker(withDeadBroker(makeHealthySurvey(),
 
 describe('start order', () => {
   it('begins with the broker for which the most partitions wait, and names them', () => {
-    const survey = withRows(twoDead(), [leaderless(0, [3, 1], [3]), leaderless(1, [2, 1], [2]), leaderless(2, [3, 1], [3])])
+    const survey = withRows(twoDead(), [
+      leaderless(0, [3, 1], [3]),
+      leaderless(1, [2, 1], [2]),
+      leaderless(2, [3, 1], [3]),
+    ])
     const { order, held } = planStartOrder(survey, [2, 3], 'held')
     expect(order.map(({ broker }) => broker)).toEqual([3, 2])
     expect(order[0]?.because).toContain('it is the only broker in the last known ISR of orders-0, orders-2')
@@ -41,9 +49,16 @@ describe('start order', () => {
   })
 
   it('never begins with a disk that lost its data, and holds back what would be elected empty', () => {
-    const survey = changeVolume(withRows(twoDead(), [leaderless(0, [3, 1], [3]), leaderless(1, [2, 1], [2])]), 'kafka3', { state: asKnown('blank') })
+    const survey = changeVolume(
+      withRows(twoDead(), [leaderless(0, [3, 1], [3]), leaderless(1, [2, 1], [2])]),
+      'kafka3',
+      { state: asKnown('blank') },
+    )
     expect(planStartOrder(survey, [2, 3], 'held').order.map(({ broker }) => broker)).toEqual([2])
-    expect(planStartOrder(survey, [2, 3], 'too')).toMatchObject({ order: [{ broker: 2 }], held: [{ broker: 3, because: expect.stringContaining('G2') }] })
+    expect(planStartOrder(survey, [2, 3], 'too')).toMatchObject({
+      order: [{ broker: 2 }],
+      held: [{ broker: 3, because: expect.stringContaining('G2') }],
+    })
   })
 
   const ids = fc.uniqueArray(fc.constantFrom(1, 2, 3), { minLength: 1 })
@@ -65,38 +80,61 @@ describe('start order', () => {
 
 const ends = (...local: LogEndOffsets['local']): LogEndOffsets => ({ highWatermark: null, leaderEpoch: 0, local })
 const lost = (logs: LogEndOffsets, rows = [leaderless(0, [1, 2, 3], [3])], minIsr = 2): Survey => ({
-  ...withRows(changeVolume(withDeadBroker(makeHealthySurvey(), 3), 'kafka3', { state: asKnown('blank') }), rows, minIsr),
+  ...withRows(
+    changeVolume(withDeadBroker(makeHealthySurvey(), 3), 'kafka3', { state: asKnown('blank') }),
+    rows,
+    minIsr,
+  ),
   logs: asKnown(new Map([['orders-0', logs]])),
 })
-const judged = (survey: Survey, before?: LogEndOffsets): LeaderlessVerdict | undefined => assessLeaderless(survey, () => before)[0]
+const judged = (survey: Survey, before?: LogEndOffsets): LeaderlessVerdict | undefined =>
+  assessLeaderless(survey, () => before)[0]
 const both = ends({ broker: 1, end: 9, epoch: 4 }, { broker: 2, end: 9, epoch: 4 })
 
 describe('a partition whose last known ISR cannot lead', () => {
   it('is bounded by min ISR where enough replicas are seen, and unbounded where not', () => {
-    expect(judged(lost(both))).toMatchObject({ can: 'unclean', election: { candidate: { broker: 1 }, acknowledged: { atLeast: 0, atMost: 0 } } })
-    expect(judged(lost(both, undefined, 1))).toMatchObject({ can: 'unclean', election: { acknowledged: { atLeast: 0, atMost: null } } })
+    expect(judged(lost(both))).toMatchObject({
+      can: 'unclean',
+      election: { candidate: { broker: 1 }, acknowledged: { atLeast: 0, atMost: 0 } },
+    })
+    expect(judged(lost(both, undefined, 1))).toMatchObject({
+      can: 'unclean',
+      election: { acknowledged: { atLeast: 0, atMost: null } },
+    })
   })
 
   it('is not bounded where more was committed than is left', () => {
-    expect(judged(lost(both), { highWatermark: 12, leaderEpoch: 0, local: [] })).toMatchObject({ election: { acknowledged: { atLeast: 3, atMost: null } } })
+    expect(judged(lost(both), { highWatermark: 12, leaderEpoch: 0, local: [] })).toMatchObject({
+      election: { acknowledged: { atLeast: 3, atMost: null } },
+    })
   })
 
   it('is not bounded by a replica that came back on an empty disk: it was one of those that had the records', () => {
     const blankSurvivor = ends({ broker: 1, end: 9, epoch: 4 }, { broker: 2, end: 0, epoch: null })
-    expect(judged(lost(blankSurvivor))).toMatchObject({ election: { candidate: { broker: 1 }, acknowledged: { atLeast: 0, atMost: null } } })
+    expect(judged(lost(blankSurvivor))).toMatchObject({
+      election: { candidate: { broker: 1 }, acknowledged: { atLeast: 0, atMost: null } },
+    })
     const nothing = ends({ broker: 1, end: 0, epoch: null }, { broker: 2, end: 0, epoch: null })
     expect(judged(lost(nothing))).toMatchObject({ election: { acknowledged: { atMost: null } } })
     const elsewhere = new Map([
       ['orders-0', nothing],
       ['other-0', both],
     ])
-    expect(judged({ ...lost(nothing), logs: asKnown(elsewhere) })).toMatchObject({ election: { acknowledged: { atLeast: 0, atMost: 0 } } })
+    expect(judged({ ...lost(nothing), logs: asKnown(elsewhere) })).toMatchObject({
+      election: { acknowledged: { atLeast: 0, atMost: 0 } },
+    })
   })
 
   it('goes to the replica with the most records: if the controller would take a worse one, the best is put first', () => {
     const worse = ends({ broker: 1, end: 20, epoch: 3 }, { broker: 2, end: 9, epoch: 4 })
-    expect(judged(lost(worse))).toMatchObject({ can: 'unclean', election: { candidate: { broker: 2 }, assigned: [1, 2, 3], reordered: [2, 1, 3] } })
-    expect(judged(lost(both))).toMatchObject({ can: 'unclean', election: { candidate: { broker: 1 }, reordered: null } })
+    expect(judged(lost(worse))).toMatchObject({
+      can: 'unclean',
+      election: { candidate: { broker: 2 }, assigned: [1, 2, 3], reordered: [2, 1, 3] },
+    })
+    expect(judged(lost(both))).toMatchObject({
+      can: 'unclean',
+      election: { candidate: { broker: 1 }, reordered: null },
+    })
   })
 
   it('puts only the best replica first, for all logs and orders, and changes nothing else', () => {
@@ -107,7 +145,8 @@ describe('a partition whose last known ISR cannot lead', () => {
         const found = judged(lost(ends({ broker: 1, ...one }, { broker: 2, ...two }), [leaderless(0, assigned, [3])]))
         if (found?.can !== 'unclean') throw new Error(`not judged: ${JSON.stringify(found)}`)
         const { candidate, others, reordered } = found.election
-        const worth = ({ epoch, end }: { readonly epoch: number | null; readonly end: number | null }) => (epoch ?? -1) * 100 + (end ?? -1)
+        const worth = ({ epoch, end }: { readonly epoch: number | null; readonly end: number | null }) =>
+          (epoch ?? -1) * 100 + (end ?? -1)
         for (const other of others) expect(worth(other)).toBeLessThanOrEqual(worth(candidate))
         const taken = (reordered ?? assigned).find((id) => id !== 3)
         expect(taken).toBe(candidate.broker)
@@ -119,14 +158,22 @@ describe('a partition whose last known ISR cannot lead', () => {
   it('waits for a replica that is down, is on no record, and may have the most, unless it was given up', () => {
     const absent = withDeadBroker(lost(ends({ broker: 1, end: 9, epoch: 4 })), 2)
     expect(judged(absent)).toMatchObject({ can: 'nobody', because: expect.stringContaining('broker 2') })
-    expect(assessLeaderless(absent, () => undefined, [2])[0]).toMatchObject({ can: 'unclean', election: { acknowledged: { atMost: null } } })
+    expect(assessLeaderless(absent, () => undefined, [2])[0]).toMatchObject({
+      can: 'unclean',
+      election: { acknowledged: { atMost: null } },
+    })
   })
 
   it('waits for brokers of the last known ISR that did not provably lose their disks', () => {
     for (const state of [asKnown('intact' as const), UNKNOWN_VALUE])
-      expect(judged(changeVolume(lost(both), 'kafka3', { state }))).toMatchObject({ can: 'wait', because: expect.stringContaining('broker 3') })
+      expect(judged(changeVolume(lost(both), 'kafka3', { state }))).toMatchObject({
+        can: 'wait',
+        because: expect.stringContaining('broker 3'),
+      })
     const released = { claim: 'data-kafka3', phase: 'Released', volume: 'pv', reclaim: 'Retain', node: null }
-    expect(judged(changeVolume(lost(both), 'kafka3', { state: asKnown('gone'), backing: released }))).toMatchObject({ can: 'wait' })
+    expect(judged(changeVolume(lost(both), 'kafka3', { state: asKnown('gone'), backing: released }))).toMatchObject({
+      can: 'wait',
+    })
   })
 
   it('is never permitted because of missing information', () => {
@@ -138,8 +185,12 @@ describe('a partition whose last known ISR cannot lead', () => {
       expect(candidate.end, path).toBe(9)
     }
     expect(judged({ ...lost(both), logs: UNKNOWN_VALUE })).toMatchObject({ can: 'nobody' })
-    expect(judged(lost(ends({ broker: 1, end: 9, epoch: null }, { broker: 2, end: 9, epoch: 4 })))).toMatchObject({ can: 'nobody' })
-    expect(judged(lost(both, [makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [], elr: null })]))).toMatchObject({ can: 'nobody' })
+    expect(judged(lost(ends({ broker: 1, end: 9, epoch: null }, { broker: 2, end: 9, epoch: 4 })))).toMatchObject({
+      can: 'nobody',
+    })
+    expect(judged(lost(both, [makeRow('orders', 0, [1, 2, 3], { leader: -1, isr: [], elr: null })]))).toMatchObject({
+      can: 'nobody',
+    })
   })
 
   it('ranks by epoch, then by length', () => {
@@ -152,7 +203,9 @@ describe('a partition whose last known ISR cannot lead', () => {
       fc.property(fc.array(candidate, { minLength: 1 }), (all) => {
         const [best] = rankCandidates(all)
         for (const { epoch, end } of all)
-          expect((best?.epoch ?? -1) > (epoch ?? -1) || ((best?.epoch ?? -1) === (epoch ?? -1) && (best?.end ?? -1) >= end)).toBe(true)
+          expect(
+            (best?.epoch ?? -1) > (epoch ?? -1) || ((best?.epoch ?? -1) === (epoch ?? -1) && (best?.end ?? -1) >= end),
+          ).toBe(true)
       }),
     )
   })
@@ -164,22 +217,26 @@ describe('reassignment', () => {
   it('never goes below min ISR, never uses a lost broker or the same one twice, and leaves the rest unchanged', () => {
     const replicas = fc.uniqueArray(fc.constantFrom(1, 2, 3, 4, 5), { minLength: 1, maxLength: 4 })
     fc.assert(
-      fc.property(fc.array(replicas, { minLength: 1, maxLength: 8 }), fc.integer({ min: 1, max: 3 }), (assigned, minIsr) => {
-        const rows = assigned.map((each, partition) => {
-          const isr = each.filter((id) => id !== 5)
-          return makeRow('orders', partition, each, { isr, leader: isr[0] ?? -1 })
-        })
-        const { moves, stuck, lost } = planReassignment(withRows(five(), rows, minIsr), [5])
-        for (const { after, before } of moves) {
-          expect(after).not.toContain(5)
-          expect(new Set(after).size).toBe(after.length)
-          expect(after.length).toBeGreaterThanOrEqual(Math.min(minIsr, before.length + 1))
-          expect(after.length).toBeLessThanOrEqual(before.length)
-          expect(after.length).toBeGreaterThanOrEqual(minIsr)
-          for (const id of before) if (id !== 5) expect(after).toContain(id)
-        }
-        expect(moves.length + stuck.length + lost.length).toBe(assigned.filter((each) => each.includes(5)).length)
-      }),
+      fc.property(
+        fc.array(replicas, { minLength: 1, maxLength: 8 }),
+        fc.integer({ min: 1, max: 3 }),
+        (assigned, minIsr) => {
+          const rows = assigned.map((each, partition) => {
+            const isr = each.filter((id) => id !== 5)
+            return makeRow('orders', partition, each, { isr, leader: isr[0] ?? -1 })
+          })
+          const { moves, stuck, lost } = planReassignment(withRows(five(), rows, minIsr), [5])
+          for (const { after, before } of moves) {
+            expect(after).not.toContain(5)
+            expect(new Set(after).size).toBe(after.length)
+            expect(after.length).toBeGreaterThanOrEqual(Math.min(minIsr, before.length + 1))
+            expect(after.length).toBeLessThanOrEqual(before.length)
+            expect(after.length).toBeGreaterThanOrEqual(minIsr)
+            for (const id of before) if (id !== 5) expect(after).toContain(id)
+          }
+          expect(moves.length + stuck.length + lost.length).toBe(assigned.filter((each) => each.includes(5)).length)
+        },
+      ),
     )
   })
 
@@ -193,14 +250,24 @@ describe('reassignment', () => {
 describe('hanging transactions', () => {
   it('are those no coordinator has going', () => {
     const open = (state: string | null) => ({ partition: `orders-${state}`, producerId: 1n, openSince: 0n, state })
-    const survey = { ...makeHealthySurvey(), transactions: asKnown([open(null), open('Ongoing'), open('CompleteCommit'), open('PrepareAbort')]) }
-    expect(listHangingTransactions(survey).map(({ partition }) => partition)).toEqual(['orders-null', 'orders-CompleteCommit'])
+    const survey = {
+      ...makeHealthySurvey(),
+      transactions: asKnown([open(null), open('Ongoing'), open('CompleteCommit'), open('PrepareAbort')]),
+    }
+    expect(listHangingTransactions(survey).map(({ partition }) => partition)).toEqual([
+      'orders-null',
+      'orders-CompleteCommit',
+    ])
   })
 })
 
 it('states no bound where a log that is ranked behind for its epoch alone is the longer one: the epoch may be seen too low', () => {
   const longer = ends({ broker: 1, end: 20, epoch: 3 }, { broker: 2, end: 9, epoch: 4 })
-  expect(judged(lost(longer))).toMatchObject({ election: { candidate: { broker: 2 }, longer: [1], acknowledged: { atLeast: 0, atMost: null } } })
+  expect(judged(lost(longer))).toMatchObject({
+    election: { candidate: { broker: 2 }, longer: [1], acknowledged: { atLeast: 0, atMost: null } },
+  })
   const shorter = ends({ broker: 1, end: 5, epoch: 3 }, { broker: 2, end: 9, epoch: 4 })
-  expect(judged(lost(shorter))).toMatchObject({ election: { candidate: { broker: 2 }, longer: [], acknowledged: { atLeast: 0, atMost: 0 } } })
+  expect(judged(lost(shorter))).toMatchObject({
+    election: { candidate: { broker: 2 }, longer: [], acknowledged: { atLeast: 0, atMost: 0 } },
+  })
 })

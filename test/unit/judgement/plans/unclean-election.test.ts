@@ -1,11 +1,26 @@
-// Whose data is lost, and who may lead what all its replicas left: proof, the operator's word, and the last leader of a crash.
+// Whose data is lost, and who may lead what all its replicas left: proof, the operator's word, and the last leader of a
+// crash.
 import { describe, expect, it } from 'vitest'
 import { planStartOrder } from '../../../../src/judgement/plans/start-order.ts'
 import { assessLeaderless, isDataProvenLost } from '../../../../src/judgement/plans/unclean-election.ts'
 import type { VolumeBacking } from '../../../../src/model/node.ts'
-import { findCrashedLastLeader, getLastKnownIsr, listElectableReplicas, type PartitionRow } from '../../../../src/model/partitions.ts'
+import {
+  findCrashedLastLeader,
+  getLastKnownIsr,
+  listElectableReplicas,
+  type PartitionRow,
+} from '../../../../src/model/partitions.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
-import { asKnown, changeVolume, makeHealthySurvey, makeRow, makeTable, makeTopic, UNKNOWN_VALUE, withDeadBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeVolume,
+  makeHealthySurvey,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const crashed = (last: number, replicas: readonly number[] = [1, 2, 3]): PartitionRow =>
   makeRow('orders', 0, replicas, { leader: -1, isr: [], elr: [], lastKnownElr: [last] })
@@ -15,9 +30,18 @@ const with3 = (...rows: readonly PartitionRow[]): Survey => ({
 })
 
 describe('proof that a disk is lost', () => {
-  const claim = (phase: string): VolumeBacking => ({ claim: 'data-kafka-2', phase, volume: 'pv-1', reclaim: 'Retain', node: null })
+  const claim = (phase: string): VolumeBacking => ({
+    claim: 'data-kafka-2',
+    phase,
+    volume: 'pv-1',
+    reclaim: 'Retain',
+    node: null,
+  })
   const disk = (state: Parameters<typeof changeVolume>[2]['state'], phase?: string): Survey =>
-    changeVolume(withDeadBroker(makeHealthySurvey(), 3), 'kafka3', { state: state ?? UNKNOWN_VALUE, backing: phase === undefined ? null : claim(phase) })
+    changeVolume(withDeadBroker(makeHealthySurvey(), 3), 'kafka3', {
+      state: state ?? UNKNOWN_VALUE,
+      backing: phase === undefined ? null : claim(phase),
+    })
   const cases: readonly (readonly [string, Survey, readonly number[], boolean])[] = [
     ['it is gone', disk(asKnown('gone')), [], true],
     ['it is an empty file system', disk(asKnown('blank')), [], true],
@@ -50,16 +74,28 @@ describe('proof that a disk is lost', () => {
 
 describe('LastKnownElr', () => {
   it('is no last known ISR, but for a single replica', () => {
-    expect([getLastKnownIsr(crashed(2)), findCrashedLastLeader(crashed(2)), listElectableReplicas(crashed(2))]).toEqual([null, 2, [2]])
+    expect([getLastKnownIsr(crashed(2)), findCrashedLastLeader(crashed(2)), listElectableReplicas(crashed(2))]).toEqual(
+      [null, 2, [2]],
+    )
     expect([getLastKnownIsr(crashed(2, [2])), findCrashedLastLeader(crashed(2, [2]))]).toEqual([[2], null])
     const eligible = { ...crashed(2), elr: [3] }
-    expect([getLastKnownIsr(eligible), findCrashedLastLeader(eligible), listElectableReplicas(eligible)]).toEqual([[3], null, [3]])
+    expect([getLastKnownIsr(eligible), findCrashedLastLeader(eligible), listElectableReplicas(eligible)]).toEqual([
+      [3],
+      null,
+      [3],
+    ])
     const unread = { ...crashed(2), elr: null, lastKnownElr: null }
-    expect([getLastKnownIsr(unread), findCrashedLastLeader(unread), listElectableReplicas(unread)]).toEqual([null, null, null])
+    expect([getLastKnownIsr(unread), findCrashedLastLeader(unread), listElectableReplicas(unread)]).toEqual([
+      null,
+      null,
+      null,
+    ])
   })
 
   it('is reported when its broker starts', () => {
     const { order } = planStartOrder(with3(crashed(3)), [3], 'held')
-    expect(order).toMatchObject([{ broker: 3, because: expect.stringContaining('it was the last leader of orders-0 before all replicas crashed') }])
+    expect(order).toMatchObject([
+      { broker: 3, because: expect.stringContaining('it was the last leader of orders-0 before all replicas crashed') },
+    ])
   })
 })

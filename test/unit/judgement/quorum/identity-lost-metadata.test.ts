@@ -4,17 +4,32 @@ import { brokerStartGuards } from '../../../../src/judgement/guards/start-stop.t
 import { classifyKafkaDirs } from '../../../../src/model/disks.ts'
 import type { Survey } from '../../../../src/model/survey.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
-import { asKnown, type ClusterKind, changeNode, changeQuorum, changeVolume, makeHealthySurvey, makeTable, withDeadBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  type ClusterKind,
+  changeNode,
+  changeQuorum,
+  changeVolume,
+  makeHealthySurvey,
+  makeTable,
+  withDeadBroker,
+} from '../../../helpers/survey.ts'
 
 const empty = (kind: ClusterKind): Survey => ({ ...makeHealthySurvey(kind), partitions: makeTable([], []) })
 const withFolder = (now: Survey, partitionFolder: string): Survey => changeVolume(now, 'kafka1', { partitionFolder })
-const isRefused = (now: Survey): boolean => brokerStartGuards().some((guard) => guard.check(now, { broker: 1 })?.because.includes('lost the metadata') === true)
+const isRefused = (now: Survey): boolean =>
+  brokerStartGuards().some((guard) => guard.check(now, { broker: 1 })?.because.includes('lost the metadata') === true)
 
 it('finds a partition among the names of a log directory', () => {
   const folderIn = (...names: readonly string[]) =>
-    classifyKafkaDirs({ roles: ['broker', 'controller'], metadataDir: null }, [{ path: '/d', own: true, names: ['meta.properties', ...names] }], 'test')[0]
-      ?.partitionFolder
-  expect(folderIn('.lock', '__cluster_metadata-0', '__kdr_canary_1-0', 'old-1.0f5c-delete', 'cleaner-offset-checkpoint')).toBeUndefined()
+    classifyKafkaDirs(
+      { roles: ['broker', 'controller'], metadataDir: null },
+      [{ path: '/d', own: true, names: ['meta.properties', ...names] }],
+      'test',
+    )[0]?.partitionFolder
+  expect(
+    folderIn('.lock', '__cluster_metadata-0', '__kdr_canary_1-0', 'old-1.0f5c-delete', 'cleaner-offset-checkpoint'),
+  ).toBeUndefined()
   expect(folderIn('.lock', 'orders-12')).toBe('orders-12')
   expect(folderIn('orders-1.0f5c-stray')).toBe('orders-1.0f5c-stray')
 })
@@ -35,7 +50,10 @@ it('takes partitions that combined nodes have set aside as proof', () => {
 
 it('is in doubt, and refuses nothing, while a serving broker has a folder of a topic that may just have been deleted', () => {
   const now = withFolder(empty('zookeeper'), 'orders-0')
-  expect(diagnoseCluster(now)).toMatchObject({ verdict: 'unknown', because: expect.stringContaining('the disk of kafka1 has orders-0') })
+  expect(diagnoseCluster(now)).toMatchObject({
+    verdict: 'unknown',
+    because: expect.stringContaining('the disk of kafka1 has orders-0'),
+  })
   expect(isRefused(now)).toBe(false)
 })
 
@@ -48,13 +66,15 @@ it('lets a broker start whose last topic was deleted while it was down', () => {
 it('takes the last line of the brokers as proof where it cannot list their disks', () => {
   const line =
     'org.apache.kafka.common.KafkaException: The leader requested truncation to offset 0, which is below the current high watermark LogOffsetMetadata(offset=813)'
-  const down = (now: Survey) => changeNode([1, 2, 3].reduce(withDeadBroker, now), 'kafka2', { signals: asKnown([{ kind: 'fatal', line }]) })
+  const down = (now: Survey) =>
+    changeNode([1, 2, 3].reduce(withDeadBroker, now), 'kafka2', { signals: asKnown([{ kind: 'fatal', line }]) })
   expect(isRefused(down(empty('kraft')))).toBe(true)
   expect(isRefused(down(makeHealthySurvey('kraft')))).toBe(false)
 })
 
 it('does not call a cluster healthy whose leader lists no broker, or only old fetches', () => {
   const stale = [1, 2, 3].map((id) => ({ id, logEndOffset: 9n, lastFetchAgo: 60_000, lastCaughtUpAgo: 60_000 }))
-  for (const observers of [[], stale]) expect(diagnoseCluster(changeQuorum(makeHealthySurvey('kraft'), { observers })).verdict).toBe('unknown')
+  for (const observers of [[], stale])
+    expect(diagnoseCluster(changeQuorum(makeHealthySurvey('kraft'), { observers })).verdict).toBe('unknown')
   expect(diagnoseCluster(makeHealthySurvey('combined')).verdict).toBe('healthy')
 })

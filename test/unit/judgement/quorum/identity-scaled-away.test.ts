@@ -9,11 +9,28 @@ import type { Survey } from '../../../../src/model/survey.ts'
 import type { QuorumState } from '../../../../src/ports/kafka.ts'
 import { diagnoseCluster } from '../../../../src/scenarios/diagnose.ts'
 import { buildKraftView } from '../../../../src/survey/kraft.ts'
-import { asKnown, changeNode, changeQuorum, changeZooKeeper, makeHealthySurvey, makeNode, TEST_SOURCE, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeNode,
+  changeQuorum,
+  changeZooKeeper,
+  makeHealthySurvey,
+  makeNode,
+  TEST_SOURCE,
+  UNKNOWN_VALUE,
+} from '../../../helpers/survey.ts'
 
-const GONE: Partial<ClusterNode> = { state: asKnown('stopped'), uid: asKnown(null), startedAt: asKnown(null), id: unknown('it does not run', TEST_SOURCE) }
+const GONE: Partial<ClusterNode> = {
+  state: asKnown('stopped'),
+  uid: asKnown(null),
+  startedAt: asKnown(null),
+  id: unknown('it does not run', TEST_SOURCE),
+}
 const claim = (name: string, role: 'zookeeper' | 'controller'): ClusterNode =>
-  makeNode(name, [role], 0, { ...GONE, waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has 3 replicas' }) })
+  makeNode(name, [role], 0, {
+    ...GONE,
+    waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has 3 replicas' }),
+  })
 
 /** Two more than run, of a set that once had five. */
 const shrunk = (kind: 'zookeeper' | 'kraft', votes = 3): Survey => {
@@ -22,9 +39,19 @@ const shrunk = (kind: 'zookeeper' | 'kraft', votes = 3): Survey => {
   const now = makeHealthySurvey(kind)
   const survey = { ...now, members: now.members.known ? asKnown([...now.members.value, ...claims]) : now.members }
   if (kind === 'kraft') return survey
-  const servers = now.coordination.known && now.coordination.value.kind === 'zookeeper' ? now.coordination.value.servers : []
-  const silent = claims.map(({ name }) => ({ member: name, id: UNKNOWN_VALUE, mode: asKnown('not-serving' as const), syncedFollowers: UNKNOWN_VALUE }))
-  return changeZooKeeper(survey, { servers: [...servers, ...silent], majority: asKnown(Math.floor(votes / 2) + 1), votes: asKnown(votes) })
+  const servers =
+    now.coordination.known && now.coordination.value.kind === 'zookeeper' ? now.coordination.value.servers : []
+  const silent = claims.map(({ name }) => ({
+    member: name,
+    id: UNKNOWN_VALUE,
+    mode: asKnown('not-serving' as const),
+    syncedFollowers: UNKNOWN_VALUE,
+  }))
+  return changeZooKeeper(survey, {
+    servers: [...servers, ...silent],
+    majority: asKnown(Math.floor(votes / 2) + 1),
+    votes: asKnown(votes),
+  })
 }
 
 describe.each(['zookeeper', 'kraft'] as const)('claims without a pod beside a whole quorum of a %s cluster', (kind) => {
@@ -39,23 +66,38 @@ describe.each(['zookeeper', 'kraft'] as const)('claims without a pod beside a wh
       kind === 'zookeeper'
         ? shrunk(kind, 5)
         : changeQuorum(shrunk(kind), {
-            voters: asKnown([101, 102, 103, 104, 105].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: 1, lastCaughtUpAgo: 1 }))),
+            voters: asKnown(
+              [101, 102, 103, 104, 105].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: 1, lastCaughtUpAgo: 1 })),
+            ),
           })
     expect([...listScaledAwayVoters(five)]).toEqual([])
-    const untold = kind === 'zookeeper' ? changeZooKeeper(shrunk(kind), { votes: UNKNOWN_VALUE }) : changeQuorum(shrunk(kind), { voters: UNKNOWN_VALUE })
+    const untold =
+      kind === 'zookeeper'
+        ? changeZooKeeper(shrunk(kind), { votes: UNKNOWN_VALUE })
+        : changeQuorum(shrunk(kind), { voters: UNKNOWN_VALUE })
     expect([...listScaledAwayVoters(untold)]).toEqual([])
     expect(diagnoseCluster(five).verdict).not.toBe('healthy')
   })
 })
 
 describe('a quorum of three controllers, beside two such claims', () => {
-  const stopped = (...names: readonly string[]): Survey => names.reduce((now, name) => changeNode(now, name, { ...GONE, id: asKnown(1) }), shrunk('kraft'))
+  const stopped = (...names: readonly string[]): Survey =>
+    names.reduce((now, name) => changeNode(now, name, { ...GONE, id: asKnown(1) }), shrunk('kraft'))
   const voter = (id: number) => ({ id, logEndOffset: 9n, lastFetchAgo: 20, lastCaughtUpAgo: 20 })
-  const state: QuorumState = { leaderId: 101, leaderEpoch: 7, highWatermark: 9n, voters: [101, 102, 103].map(voter), observers: [] }
+  const state: QuorumState = {
+    leaderId: 101,
+    leaderEpoch: 7,
+    highWatermark: 9n,
+    voters: [101, 102, 103].map(voter),
+    observers: [],
+  }
 
   it('is held without one of them, and lost without two', () => {
     expect(buildKraftView(asKnown(state), stopped('ctl3').members).quorum).toMatchObject({ known: true, value: true })
-    expect(buildKraftView(asKnown(state), stopped('ctl2', 'ctl3').members).quorum).toMatchObject({ known: true, value: false })
+    expect(buildKraftView(asKnown(state), stopped('ctl2', 'ctl3').members).quorum).toMatchObject({
+      known: true,
+      value: false,
+    })
   })
 })
 
@@ -76,7 +118,10 @@ describe('a quorum that is lost, with claims of an old scale-down', () => {
     const now = changeQuorum(shrunk('kraft'), { quorum: asKnown(false), voters: UNKNOWN_VALUE })
     const away = { ...GONE, waiting: asKnown({ reason: 'ScaledDown', message: 'StatefulSet has fewer' }) }
     const names = ['ctl1', 'ctl2', 'ctl3', 'old-3', 'old-4']
-    return names.reduce((survey, name, at) => changeNode(survey, name, { ...files(voters), workload, ...(at >= replicas ? away : {}) }), now)
+    return names.reduce(
+      (survey, name, at) => changeNode(survey, name, { ...files(voters), workload, ...(at >= replicas ? away : {}) }),
+      now,
+    )
   }
 
   it('has no more votes than its nodes are configured with', () => {
@@ -96,7 +141,10 @@ describe('a quorum that is lost, with claims of an old scale-down', () => {
 
 describe('the configuration of a ZooKeeper says how many have a vote', () => {
   const votes = (servers: string) =>
-    countConfiguredVotes(asKnown([1, 2].map((id) => makeNode(`zk${id}`, ['zookeeper'], id, { configured: asKnown({ servers }) }))), 'zookeeper')
+    countConfiguredVotes(
+      asKnown([1, 2].map((id) => makeNode(`zk${id}`, ['zookeeper'], id, { configured: asKnown({ servers }) }))),
+      'zookeeper',
+    )
   it.each([
     ['Confluent', 'zk-0.zk:2888:3888;zk-1.zk:2888:3888;zk-2.zk:2888:3888', 3],
     ['Bitnami', 'zk-0.zk.kafka.svc.cluster.local:2888:3888::1 zk-1.zk.kafka.svc.cluster.local:2888:3888::2', 2],

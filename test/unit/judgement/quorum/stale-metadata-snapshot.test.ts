@@ -1,8 +1,13 @@
-// Whether older metadata may be restored next to the brokers' disks: never if it would elect a replica that lacks committed records, in no
-// start order that would do so, and not at all if the disks have changed since.
+// Whether older metadata may be restored next to the brokers' disks: never if it would elect a replica that lacks
+// committed records, in no start order that would do so, and not at all if the disks have changed since.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { parseZooKeeperMetadata, planSnapshotRestore, type ReplicasByBroker, type ZooKeeperMetadata } from '../../../../src/judgement/quorum/stale-metadata.ts'
+import {
+  parseZooKeeperMetadata,
+  planSnapshotRestore,
+  type ReplicasByBroker,
+  type ZooKeeperMetadata,
+} from '../../../../src/judgement/quorum/stale-metadata.ts'
 import type { ReplicaOnDisk } from '../../../../src/model/disks.ts'
 
 const replica = (partition: number, change: Partial<ReplicaOnDisk> = {}): ReplicaOnDisk => ({
@@ -21,14 +26,22 @@ const replica = (partition: number, change: Partial<ReplicaOnDisk> = {}): Replic
 })
 const record = (isrs: readonly (readonly number[])[], change: Partial<ZooKeeperMetadata> = {}): ZooKeeperMetadata => ({
   clusterId: 'c',
-  topics: new Map([['orders', { id: 'id', partitions: new Map(isrs.map((isr, at) => [at, { replicas: [1, 2, 3], isr, leaderEpoch: 3 }])) }]]),
+  topics: new Map([
+    [
+      'orders',
+      { id: 'id', partitions: new Map(isrs.map((isr, at) => [at, { replicas: [1, 2, 3], isr, leaderEpoch: 3 }])) },
+    ],
+  ]),
   producerIds: 999n,
   ...change,
 })
 const disks = (...ends: readonly (readonly number[])[]): ReplicasByBroker => {
   const committed = (ends[0] ?? []).map((_, at) => [...ends.map((of) => of[at] ?? 0)].sort((a, b) => b - a)[0] ?? 0)
   return new Map(
-    ends.map((of, at) => [at + 1, of.map((end, partition) => replica(partition, { end, highWatermark: Math.min(end, committed[partition] ?? 0) }))]),
+    ends.map((of, at) => [
+      at + 1,
+      of.map((end, partition) => replica(partition, { end, highWatermark: Math.min(end, committed[partition] ?? 0) })),
+    ]),
   )
 }
 
@@ -42,11 +55,17 @@ describe('a record put back', () => {
   })
 
   it('starts brokers that lack records last', () => {
-    expect(planSnapshotRestore(record([[1, 2, 3]]), disks([4], [10], [10]))).toMatchObject({ problems: [], order: [2, 3, 1], late: [1] })
+    expect(planSnapshotRestore(record([[1, 2, 3]]), disks([4], [10], [10]))).toMatchObject({
+      problems: [],
+      order: [2, 3, 1],
+      late: [1],
+    })
   })
 
   it('may not if no replica that it would elect has every committed record, or if each one lacks some', () => {
-    expect(planSnapshotRestore(record([[1]]), disks([4], [10], [10])).problems).toEqual([expect.stringContaining('no replica that the snapshot would elect')])
+    expect(planSnapshotRestore(record([[1]]), disks([4], [10], [10])).problems).toEqual([
+      expect.stringContaining('no replica that the snapshot would elect'),
+    ])
     expect(
       planSnapshotRestore(
         record([
@@ -59,19 +78,29 @@ describe('a record put back', () => {
   })
 
   it('is put in an order that the platform can start them in, and may not where there is none', () => {
-    const beside = (started: readonly number[], next: number) => started.length === 0 || started.includes(next - 1) || started.includes(next + 1)
+    const beside = (started: readonly number[], next: number) =>
+      started.length === 0 || started.includes(next - 1) || started.includes(next + 1)
     const missing2 = record([
       [1, 3],
       [1, 3],
     ])
     expect(planSnapshotRestore(missing2, disks([10, 10], [10, 10], [10, 10]))).toMatchObject({ order: [1, 3, 2] })
-    expect(planSnapshotRestore(missing2, disks([10, 10], [10, 10], [10, 10]), beside)).toMatchObject({ problems: [], order: [1, 2, 3] })
+    expect(planSnapshotRestore(missing2, disks([10, 10], [10, 10], [10, 10]), beside)).toMatchObject({
+      problems: [],
+      order: [1, 2, 3],
+    })
     const last2 = record([
       [1, 2],
       [2, 3],
     ])
-    expect(planSnapshotRestore(last2, disks([10, 0], [4, 3], [0, 10]))).toMatchObject({ problems: [], order: [1, 3, 2], late: [2] })
-    expect(planSnapshotRestore(last2, disks([10, 0], [4, 3], [0, 10]), beside).problems).toEqual([expect.stringContaining('unbroken range of ordinals')])
+    expect(planSnapshotRestore(last2, disks([10, 0], [4, 3], [0, 10]))).toMatchObject({
+      problems: [],
+      order: [1, 3, 2],
+      late: [2],
+    })
+    expect(planSnapshotRestore(last2, disks([10, 0], [4, 3], [0, 10]), beside).problems).toEqual([
+      expect.stringContaining('unbroken range of ordinals'),
+    ])
   })
 
   it.each([
@@ -112,13 +141,18 @@ describe('what znodes say of Kafka', () => {
       new Map([
         ['/cluster/id', json({ version: '1', id: 'abc' })],
         ['/brokers/topics/orders', json({ partitions: { 0: [1, 2] }, topic_id: 'x', version: 3 })],
-        ['/brokers/topics/orders/partitions/0/state', json({ leader: 1, leader_epoch: 7, isr: [2, 1], controller_epoch: 3, version: 1 })],
+        [
+          '/brokers/topics/orders/partitions/0/state',
+          json({ leader: 1, leader_epoch: 7, isr: [2, 1], controller_epoch: 3, version: 1 }),
+        ],
         ['/latest_producer_id_block', json({ version: 1, broker: 1, block_start: '1000', block_end: '1999' })],
       ]),
     )
     expect(found).toEqual({
       clusterId: 'abc',
-      topics: new Map([['orders', { id: 'x', partitions: new Map([[0, { replicas: [1, 2], isr: [2, 1], leaderEpoch: 7 }]]) }]]),
+      topics: new Map([
+        ['orders', { id: 'x', partitions: new Map([[0, { replicas: [1, 2], isr: [2, 1], leaderEpoch: 7 }]]) }],
+      ]),
       producerIds: 1999n,
     })
   })

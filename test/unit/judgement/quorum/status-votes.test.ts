@@ -1,4 +1,5 @@
-// A vote of a dynamic quorum (KIP-853) moves from a lost disk to the one in its place: only when the others hold the quorum without it.
+// A vote of a dynamic quorum (KIP-853) moves from a lost disk to the one in its place: only when the others hold the
+// quorum without it.
 import { describe, expect, it } from 'vitest'
 import { isWriteStep } from '../../../../src/engine/step.ts'
 import { classifyQuorumFailure } from '../../../../src/judgement/quorum/status.ts'
@@ -29,7 +30,9 @@ const TARGET = { member: 'ctl2', id: 102, gone: 'old-102', fresh: 'new-102', lis
 const step = transferVote(TARGET)
 const refusals = (now: Survey): readonly string[] =>
   isWriteStep(step)
-    ? step.guards.flatMap((guard) => (guard.check(now, TARGET) === null ? [] : [`${guard.name} ${guard.check(now, TARGET)?.lacksData ?? ''}`.trim()]))
+    ? step.guards.flatMap((guard) =>
+        guard.check(now, TARGET) === null ? [] : [`${guard.name} ${guard.check(now, TARGET)?.lacksData ?? ''}`.trim()],
+      )
     : []
 
 describe('the vote of a lost disk', () => {
@@ -50,7 +53,9 @@ describe('the vote of a lost disk', () => {
     })
     const asked: string[] = []
     const kafka = { removeVoter: async () => void asked.push('remove'), addVoter: async () => void asked.push('add') }
-    const world = (now: Survey) => ({ survey: async () => now, clock: { monotonic: () => 0 }, change: { kafka } }) as unknown as ReadWorld & WriteWorld
+    const world = (now: Survey) =>
+      ({ survey: async () => now, clock: { monotonic: () => 0 }, change: { kafka } }) as unknown as ReadWorld &
+        WriteWorld
     expect(await step.resolve(world(neither))).toEqual({ target: TARGET })
     expect(await step.resolve(world(makeHealthySurvey('kraft')))).toHaveProperty('nothing')
     const never = new AbortController().signal
@@ -59,11 +64,16 @@ describe('the vote of a lost disk', () => {
   })
 
   it('has moved once the new disk has it, and says what to do while neither has', () => {
-    const state = (voters: readonly QuorumVoter[]) => step.done(changeQuorum(makeHealthySurvey('kraft'), { voters: asKnown(voters) }), TARGET).state
+    const state = (voters: readonly QuorumVoter[]) =>
+      step.done(changeQuorum(makeHealthySurvey('kraft'), { voters: asKnown(voters) }), TARGET).state
     expect(state([voter(101, 0, 'disk-101'), voter(102, 5, 'new-102'), voter(103, 1, 'disk-103')])).toBe('done')
-    const neither = changeQuorum(makeHealthySurvey('kraft'), { voters: asKnown([voter(101, 0, 'disk-101'), voter(103, 1, 'disk-103')]) })
+    const neither = changeQuorum(makeHealthySurvey('kraft'), {
+      voters: asKnown([voter(101, 0, 'disk-101'), voter(103, 1, 'disk-103')]),
+    })
     expect(step.done(neither, TARGET).fatalReason).toContain('add-controller')
-    expect(state([voter(101, 0, 'disk-101'), voter(102, null, 'old-102'), voter(103, 1, 'disk-103')])).toBe('not-started')
+    expect(state([voter(101, 0, 'disk-101'), voter(102, null, 'old-102'), voter(103, 1, 'disk-103')])).toBe(
+      'not-started',
+    )
     expect(step.done({ ...makeHealthySurvey('kraft'), coordination: UNKNOWN_VALUE }, TARGET).state).toBe('unknown')
   })
 })

@@ -1,11 +1,16 @@
-// The rules for quorum nodes, in every state: no start may let empty disks elect each other, kdr never stops a second node, and values
-// that could not be read never count as good news.
+// The rules for quorum nodes, in every state: no start may let empty disks elect each other, kdr never stops a second
+// node, and values that could not be read never count as good news.
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { listCoStartedPods, quorumStartGuards, quorumStopGuards } from '../../../../src/judgement/guards/start-stop.ts'
 import { findClusterMismatch } from '../../../../src/judgement/quorum/identity.ts'
 import { getHighestLeaderEpochs, listStaleEpochs } from '../../../../src/judgement/quorum/stale-metadata.ts'
-import { checkQuorumHealth, classifyQuorumFailure, getQuorumStatus, isQuorumNodeBack } from '../../../../src/judgement/quorum/status.ts'
+import {
+  checkQuorumHealth,
+  classifyQuorumFailure,
+  getQuorumStatus,
+  isQuorumNodeBack,
+} from '../../../../src/judgement/quorum/status.ts'
 import { type Known, unknown } from '../../../../src/model/known.ts'
 import type { ClusterNode, NodeState, NodeVolume } from '../../../../src/model/node.ts'
 import { findNodeByName, type Survey } from '../../../../src/model/survey.ts'
@@ -29,11 +34,23 @@ interface One {
 
 /** An ensemble without a quorum, member by member. */
 const lostWith = (ones: readonly One[]): Survey => {
-  const servers = ones.map((_, at) => ({ member: `zk${at + 1}`, id: asKnown(at + 1), mode: asKnown('not-serving' as const), syncedFollowers: asKnown(null) }))
-  const base = changeZooKeeper(makeHealthySurvey(), { quorum: asKnown(false), servers, clusterId: unknown('no quorum', TEST_SOURCE) })
+  const servers = ones.map((_, at) => ({
+    member: `zk${at + 1}`,
+    id: asKnown(at + 1),
+    mode: asKnown('not-serving' as const),
+    syncedFollowers: asKnown(null),
+  }))
+  const base = changeZooKeeper(makeHealthySurvey(), {
+    quorum: asKnown(false),
+    servers,
+    clusterId: unknown('no quorum', TEST_SOURCE),
+  })
   return ones.reduce((survey, { disk, state }, at) => {
     const name = `zk${at + 1}`
-    const withDisk = changeVolume(survey, name, { state: disk === 'unknown' ? unknown('not read', TEST_SOURCE) : asKnown(disk), clusterId: asKnown(null) })
+    const withDisk = changeVolume(survey, name, {
+      state: disk === 'unknown' ? unknown('not read', TEST_SOURCE) : asKnown(disk),
+      clusterId: asKnown(null),
+    })
     return changeNode(withDisk, name, { state: asKnown(state), uid: asKnown(state === 'stopped' ? null : 'uid') })
   }, base)
 }
@@ -43,8 +60,10 @@ const one = fc.record({
   state: fc.constantFrom('running' as const, 'stopped' as const, 'pending' as const),
 })
 const target = (member: string) => ({ member, clusterId: null })
-const mayStart = (now: Survey, member: string) => quorumStartGuards().every((guard) => guard.check(now, target(member)) === null)
-const mayStop = (now: Survey, member: string) => quorumStopGuards().every((guard) => guard.check(now, target(member)) === null)
+const mayStart = (now: Survey, member: string) =>
+  quorumStartGuards().every((guard) => guard.check(now, target(member)) === null)
+const mayStop = (now: Survey, member: string) =>
+  quorumStopGuards().every((guard) => guard.check(now, target(member)) === null)
 
 describe('starting a member', () => {
   it('never creates a majority without data, for any set of running nodes', () => {
@@ -54,9 +73,12 @@ describe('starting a member', () => {
         fc.pre(own?.state === 'stopped' && own.disk !== 'intact')
         const now = lostWith(ones)
         if (!mayStart(now, name)) return
-        const without = ones.filter(({ disk, state }, at) => disk !== 'intact' && (state !== 'stopped' || NAMES[at] === name))
+        const without = ones.filter(
+          ({ disk, state }, at) => disk !== 'intact' && (state !== 'stopped' || NAMES[at] === name),
+        )
         expect(without.length).toBeLessThan(2)
-        if (own.disk === 'blank') expect(ones.some(({ disk, state }) => disk === 'intact' && state !== 'stopped')).toBe(true)
+        if (own.disk === 'blank')
+          expect(ones.some(({ disk, state }) => disk === 'intact' && state !== 'stopped')).toBe(true)
       }),
     )
   })
@@ -83,7 +105,8 @@ describe('starting a member', () => {
   })
 
   it('is refused for now if the disk of a running node could not be read, and for good if no disk can be read', () => {
-    const refusal = (now: Survey, name: string) => quorumStartGuards().flatMap((guard) => guard.check(now, target(name)) ?? [])[0]
+    const refusal = (now: Survey, name: string) =>
+      quorumStartGuards().flatMap((guard) => guard.check(now, target(name)) ?? [])[0]
     const [running, stopped] = (['running', 'stopped'] as const).map((state) => ({ disk: 'unknown' as const, state }))
     if (running === undefined || stopped === undefined) throw new Error('there are two')
     expect(refusal(lostWith([running, stopped, stopped]), 'zk2')).toMatchObject({ guard: 'G2', lacksData: true })
@@ -112,25 +135,38 @@ describe('starting a member', () => {
       waiting: asKnown({ reason: 'ScaledDown', message: '' }),
     })
     const members = base.members.known ? base.members.value : []
-    const now: Survey = { ...base, members: asKnown(members.map((member, at) => (at < 3 ? rename(member, at) : member))) }
+    const now: Survey = {
+      ...base,
+      members: asKnown(members.map((member, at) => (at < 3 ? rename(member, at) : member))),
+    }
     expect(listCoStartedPods(now, 'zookeeper-2')).toEqual(['zookeeper-0', 'zookeeper-1'])
     expect(quorumStartGuards().map((guard) => guard.check(now, target('zookeeper-2'))?.guard)).toContain('G2')
   })
 
   it('with data is not started under an ensemble that was founded on empty disks', () => {
     const of = (clusterId: string | null) =>
-      changeNode(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(clusterId) }), 'zk1', { state: asKnown('stopped') })
+      changeNode(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(clusterId) }), 'zk1', {
+        state: asKnown('stopped'),
+      })
     const refused = (now: Survey) => quorumStartGuards().flatMap((guard) => guard.check(now, target('zk1')) ?? [])
     expect(refused(of(null))).toContainEqual(
-      expect.objectContaining({ guard: 'G2', protects: ['zk1'], because: expect.stringContaining('have no cluster data') }),
+      expect.objectContaining({
+        guard: 'G2',
+        protects: ['zk1'],
+        because: expect.stringContaining('have no cluster data'),
+      }),
     )
     expect(refused(makeHealthySurvey()).filter(({ guard }) => guard === 'G2')).toEqual([])
   })
 
   it('is refused while kdr cannot tell which cluster the running ensemble has', () => {
-    const held = changeNode(changeZooKeeper(makeHealthySurvey(), { clusterId: unknown('the session was lost', TEST_SOURCE) }), 'zk1', {
-      state: asKnown('stopped'),
-    })
+    const held = changeNode(
+      changeZooKeeper(makeHealthySurvey(), { clusterId: unknown('the session was lost', TEST_SOURCE) }),
+      'zk1',
+      {
+        state: asKnown('stopped'),
+      },
+    )
     const refused = quorumStartGuards().flatMap((guard) => guard.check(held, target('zk1')) ?? [])
     expect(refused).toMatchObject([{ guard: 'CLUSTER', lacksData: true, force: null }])
   })
@@ -138,7 +174,9 @@ describe('starting a member', () => {
   it('is refused in a cluster that has become another one', () => {
     const other = changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown('other') })
     expect(findClusterMismatch(other, null)).toContain('cluster.id other')
-    expect(findClusterMismatch(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(null) }), null)).toContain('no cluster.id')
+    expect(findClusterMismatch(changeZooKeeper(makeHealthySurvey(), { clusterId: asKnown(null) }), null)).toContain(
+      'no cluster.id',
+    )
     expect(mayStart(other, 'zk1')).toBe(false)
     expect(classifyQuorumFailure(other)).toMatchObject({ blocked: expect.stringContaining('cluster.id') })
     expect(findClusterMismatch(makeHealthySurvey(), null)).toBeNull()
@@ -162,7 +200,14 @@ describe('stopping a member', () => {
     expect(mayStop(without(makeHealthySurvey(), 'zk2'), 'zk1')).toBe(false)
     expect(mayStop(makeHealthySurvey('kraft'), 'ctl1')).toBe(true)
     const silent = changeQuorum(makeHealthySurvey('kraft'), {
-      voters: asKnown([101, 102, 103].map((id) => ({ id, logEndOffset: 1n, lastFetchAgo: id === 103 ? 60_000 : 0, lastCaughtUpAgo: 0 }))),
+      voters: asKnown(
+        [101, 102, 103].map((id) => ({
+          id,
+          logEndOffset: 1n,
+          lastFetchAgo: id === 103 ? 60_000 : 0,
+          lastCaughtUpAgo: 0,
+        })),
+      ),
     })
     expect(mayStop(silent, 'ctl2')).toBe(false)
   })
@@ -174,7 +219,8 @@ describe('the record that came back', () => {
     fc.assert(
       fc.property(epochs, epochs, (before, after) => {
         const old = listStaleEpochs(before, new Map(Object.entries(after)))
-        for (const [name, epoch] of Object.entries(before)) expect(old.includes(name)).toBe(!(name in after) || (after[name] ?? 0) < epoch)
+        for (const [name, epoch] of Object.entries(before))
+          expect(old.includes(name)).toBe(!(name in after) || (after[name] ?? 0) < epoch)
         expect(old.every((name) => name in before)).toBe(true)
       }),
     )
@@ -185,8 +231,12 @@ describe('the record that came back', () => {
       { broker: 1, end: 5, epoch: 4 },
       { broker: 2, end: 5, epoch: null },
     ]
-    expect(getHighestLeaderEpochs(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 3, local }]]))).toEqual({ 'orders-0': 4 })
-    expect(getHighestLeaderEpochs(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 7, local }]]))).toEqual({ 'orders-0': 7 })
+    expect(getHighestLeaderEpochs(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 3, local }]]))).toEqual({
+      'orders-0': 4,
+    })
+    expect(getHighestLeaderEpochs(new Map([['orders-0', { highWatermark: 5, leaderEpoch: 7, local }]]))).toEqual({
+      'orders-0': 7,
+    })
   })
 })
 
@@ -204,26 +254,38 @@ describe('judging the quorum', () => {
     const judged = classifyQuorumFailure(lostWith(disks.map(stopped)))
     expect(judged).toMatchObject({ target: { case: which } })
     const order = 'target' in judged ? judged.target.broken.map(({ disk }) => disk) : []
-    expect(order).toEqual([...order].sort((a, b) => ['intact', 'unknown', 'blank'].indexOf(a) - ['intact', 'unknown', 'blank'].indexOf(b)))
+    expect(order).toEqual(
+      [...order].sort((a, b) => ['intact', 'unknown', 'blank'].indexOf(a) - ['intact', 'unknown', 'blank'].indexOf(b)),
+    )
   })
 
   it('names how far each disk reaches, and repairs the one that reaches furthest first', () => {
     const lost = lostWith([stopped('intact'), stopped('intact'), stopped('intact')])
-    const reaching = (['zk1', 'zk2'] as const).reduce((now, name, at) => changeVolume(now, name, { zxid: at === 0 ? 0x10n : 0x100000002n }), lost)
+    const reaching = (['zk1', 'zk2'] as const).reduce(
+      (now, name, at) => changeVolume(now, name, { zxid: at === 0 ? 0x10n : 0x100000002n }),
+      lost,
+    )
     const judged = classifyQuorumFailure(reaching)
-    expect(judged).toMatchObject({ target: { because: expect.stringContaining('at least zk1 to zxid 0x10, zk2 to zxid 0x100000002') } })
+    expect(judged).toMatchObject({
+      target: { because: expect.stringContaining('at least zk1 to zxid 0x10, zk2 to zxid 0x100000002') },
+    })
     expect('target' in judged && judged.target.broken.map(({ name }) => name)).toEqual(['zk2', 'zk1', 'zk3'])
   })
 
   it('of controllers hands over where a majority is empty', () => {
     const lost = changeQuorum(makeHealthySurvey('kraft'), { quorum: asKnown(false) })
-    const empty = ['ctl2', 'ctl3'].reduce((survey, name) => changeVolume(survey, name, { state: asKnown('blank'), clusterId: asKnown(null) }), lost)
+    const empty = ['ctl2', 'ctl3'].reduce(
+      (survey, name) => changeVolume(survey, name, { state: asKnown('blank'), clusterId: asKnown(null) }),
+      lost,
+    )
     expect(classifyQuorumFailure(lost)).toMatchObject({ target: { case: 'kraft' } })
     expect(classifyQuorumFailure(empty)).toMatchObject({ target: { case: 'kraft-lost' } })
   })
 
   it('finds nothing to recover in a whole one, and says nothing where it could not see', () => {
-    expect(classifyQuorumFailure(makeHealthySurvey())).toMatchObject({ blocked: expect.stringContaining('nothing to recover') })
+    expect(classifyQuorumFailure(makeHealthySurvey())).toMatchObject({
+      blocked: expect.stringContaining('nothing to recover'),
+    })
     for (const kind of ['zookeeper', 'kraft'] as const) {
       for (const { path, survey } of listUnknownVariants(makeHealthySurvey(kind))) {
         expect('target' in classifyQuorumFailure(survey) && !survey.members.known, path).toBe(false)
@@ -238,8 +300,19 @@ describe('judging the quorum', () => {
     const told = (epochs: readonly bigint[], leader: 'leader' | null = 'leader') =>
       changeZooKeeper(makeHealthySurvey(), {
         servers: NAMES.map((member, at) => {
-          const mode = at < 2 ? asKnown('follower' as const) : leader === null ? unknown('no answer', TEST_SOURCE) : asKnown(leader)
-          return { member, id: asKnown(at), mode, syncedFollowers: unknown('not in the whitelist', TEST_SOURCE), zxid: asKnown((epochs[at] ?? 0n) << 32n) }
+          const mode =
+            at < 2
+              ? asKnown('follower' as const)
+              : leader === null
+                ? unknown('no answer', TEST_SOURCE)
+                : asKnown(leader)
+          return {
+            member,
+            id: asKnown(at),
+            mode,
+            syncedFollowers: unknown('not in the whitelist', TEST_SOURCE),
+            zxid: asKnown((epochs[at] ?? 0n) << 32n),
+          }
         }),
       })
     expect(checkQuorumHealth(told([5n, 5n, 5n]))).toMatchObject([{ result: 'PASS' }])
@@ -265,7 +338,9 @@ describe('the disks of controllers', () => {
 
   it('that could not be read are counted separately from lost ones', () => {
     const judged = classifyQuorumFailure(lost(unknown('nothing mounts them', TEST_SOURCE)))
-    expect(judged).toMatchObject({ target: { case: 'kraft', because: expect.stringContaining('the disk of ctl1, ctl2, ctl3 could not be read yet') } })
+    expect(judged).toMatchObject({
+      target: { case: 'kraft', because: expect.stringContaining('the disk of ctl1, ctl2, ctl3 could not be read yet') },
+    })
     expect(JSON.stringify(judged)).not.toContain('0 of 3')
     expect(classifyQuorumFailure(lost(asKnown('blank')))).toMatchObject({ target: { case: 'kraft-lost' } })
   })

@@ -28,17 +28,32 @@ const onSurvey = (change: (survey: Survey) => Survey): ReadinessFacts => {
 const withTopics = (...[topics, rows]: Parameters<typeof makeTable>): ReadinessFacts =>
   onSurvey((survey) => ({ ...survey, partitions: makeTable(topics, rows) }))
 const precaution = (change: Partial<NodePrecautions>): ReadinessFacts =>
-  makeReadyFacts({ precautions: asKnown(['kafka1', 'kafka2'].map((name) => ({ ...makePrecautions(name), ...change }))) })
+  makeReadyFacts({
+    precautions: asKnown(['kafka1', 'kafka2'].map((name) => ({ ...makePrecautions(name), ...change }))),
+  })
 const volumes = (reclaim: string | null): ReadinessFacts =>
   onSurvey((survey) =>
     changeNode(survey, 'kafka1', {
-      volumes: [{ ...valueOr(survey.members, [])[3]!.volumes[0]!, backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim, node: null } }],
+      volumes: [
+        {
+          ...valueOr(survey.members, [])[3]!.volumes[0]!,
+          backing: { claim: 'data', phase: 'Bound', volume: 'pv', reclaim, node: null },
+        },
+      ],
     }),
   )
 const workload = (deletesClaims: { whenScaled: boolean; whenDeleted: boolean }): ReadinessFacts =>
   onSurvey((survey) =>
     changeNode(survey, 'kafka1', {
-      workload: asKnown({ kind: 'StatefulSet', name: 'kafka', version: '', replicas: 3, first: 0, ordered: true, deletesClaims }),
+      workload: asKnown({
+        kind: 'StatefulSet',
+        name: 'kafka',
+        version: '',
+        replicas: 3,
+        first: 0,
+        ordered: true,
+        deletesClaims,
+      }),
     }),
   )
 
@@ -50,31 +65,71 @@ it('finds nothing in a cluster that is ready', () => {
 })
 
 const WEAK: readonly (readonly [id: string, severity: string, what: string, facts: ReadinessFacts])[] = [
-  ['replication-factor', 'critical', 'a topic with one replica', withTopics([makeTopic('orders')], makeRoundRobinRows('orders', 3, 3, 1))],
-  ['replication-factor', 'medium', 'a topic with two replicas', withTopics([makeTopic('orders')], makeRoundRobinRows('orders', 3, 3, 2))],
-  ['internal-topics', 'critical', 'offsets with one replica', withTopics([makeTopic('__consumer_offsets')], makeRoundRobinRows('__consumer_offsets', 3, 3, 1))],
-  ['internal-topics', 'critical', 'schemas that expire', withTopics([makeTopic('_schemas')], makeRoundRobinRows('_schemas', 1, 3))],
-  ['min-isr', 'high', 'min ISR 1', withTopics([makeTopic('orders', { minIsr: asKnown(1) })], makeRoundRobinRows('orders', 1, 3))],
-  ['min-isr-blocks', 'high', 'min ISR 3 of 3', withTopics([makeTopic('orders', { minIsr: asKnown(3) })], makeRoundRobinRows('orders', 1, 3))],
+  [
+    'replication-factor',
+    'critical',
+    'a topic with one replica',
+    withTopics([makeTopic('orders')], makeRoundRobinRows('orders', 3, 3, 1)),
+  ],
+  [
+    'replication-factor',
+    'medium',
+    'a topic with two replicas',
+    withTopics([makeTopic('orders')], makeRoundRobinRows('orders', 3, 3, 2)),
+  ],
+  [
+    'internal-topics',
+    'critical',
+    'offsets with one replica',
+    withTopics([makeTopic('__consumer_offsets')], makeRoundRobinRows('__consumer_offsets', 3, 3, 1)),
+  ],
+  [
+    'internal-topics',
+    'critical',
+    'schemas that expire',
+    withTopics([makeTopic('_schemas')], makeRoundRobinRows('_schemas', 1, 3)),
+  ],
+  [
+    'min-isr',
+    'high',
+    'min ISR 1',
+    withTopics([makeTopic('orders', { minIsr: asKnown(1) })], makeRoundRobinRows('orders', 1, 3)),
+  ],
+  [
+    'min-isr-blocks',
+    'high',
+    'min ISR 3 of 3',
+    withTopics([makeTopic('orders', { minIsr: asKnown(3) })], makeRoundRobinRows('orders', 1, 3)),
+  ],
   [
     'unclean-election',
     'critical',
     'unclean election',
     withTopics([makeTopic('orders', { uncleanElection: asKnown(true) })], makeRoundRobinRows('orders', 1, 3)),
   ],
-  ['machines', 'high', 'two brokers on a machine', onSurvey((survey) => changeNode(survey, 'kafka1', { node: asKnown('node-4') }))],
+  [
+    'machines',
+    'high',
+    'two brokers on a machine',
+    onSurvey((survey) => changeNode(survey, 'kafka1', { node: asKnown('node-4') })),
+  ],
   ['machines', 'medium', 'no anti-affinity', precaution({ apart: 'preferred' })],
   [
     'racks',
     'high',
     'zones that Kafka does not know',
-    makeReadyFacts({ precautions: asKnown(['a', 'b'].map((zone) => ({ ...makePrecautions(zone), zone: asKnown(zone) }))) }),
+    makeReadyFacts({
+      precautions: asKnown(['a', 'b'].map((zone) => ({ ...makePrecautions(zone), zone: asKnown(zone) }))),
+    }),
   ],
   [
     'quorum-size',
     'high',
     'a quorum of two',
-    onSurvey((survey) => ({ ...survey, coordination: asKnown({ ...valueOr(survey.coordination, null)!, votes: asKnown(2) } as never) })),
+    onSurvey((survey) => ({
+      ...survey,
+      coordination: asKnown({ ...valueOr(survey.coordination, null)!, votes: asKnown(2) } as never),
+    })),
   ],
   ['disruption-budget', 'high', 'no budget', precaution({ evictions: asKnown(null) })],
   ['disruption-budget', 'high', 'a budget for two', precaution({ evictions: asKnown({ by: 'budget', atOnce: 2 }) })],
@@ -98,7 +153,9 @@ const WEAK: readonly (readonly [id: string, severity: string, what: string, fact
     'disks',
     'high',
     'a disk that is nearly full',
-    onSurvey((survey) => changeBroker(survey, 1, { logDirs: asKnown([{ path: '/d', error: null, usableBytes: 1, totalBytes: 10 }]) })),
+    onSurvey((survey) =>
+      changeBroker(survey, 1, { logDirs: asKnown([{ path: '/d', error: null, usableBytes: 1, totalBytes: 10 }]) }),
+    ),
   ],
   [
     'new-topics',
@@ -110,25 +167,51 @@ const WEAK: readonly (readonly [id: string, severity: string, what: string, fact
     'certificates',
     'high',
     'a certificate for 10 more days',
-    makeReadyFacts({ servers: asKnown(new Map([[1, asKnown({ release: null, certificateUntil: SURVEY_TIME + 10 * DAY })]])) }),
+    makeReadyFacts({
+      servers: asKnown(new Map([[1, asKnown({ release: null, certificateUntil: SURVEY_TIME + 10 * DAY })]])),
+    }),
   ],
   ['certificates', 'critical', 'an expired certificate', makeReadyFacts({ loginUntil: SURVEY_TIME - DAY })],
-  ['version', 'low', 'an old Kafka', makeReadyFacts({ servers: asKnown(new Map([[1, asKnown({ release: '3.4', certificateUntil: null })]])) })],
+  [
+    'version',
+    'low',
+    'an old Kafka',
+    makeReadyFacts({ servers: asKnown(new Map([[1, asKnown({ release: '3.4', certificateUntil: null })]])) }),
+  ],
   ['backup', 'critical', 'no backup', makeReadyFacts({ backups: asKnown({ last: null, verified: null }) })],
-  ['backup', 'high', 'an old backup', makeReadyFacts({ backups: asKnown({ last: { name: 'full', at: SURVEY_TIME - DAY }, verified: null }) })],
-  ['backup-verified', 'high', 'a backup never verified', makeReadyFacts({ backups: asKnown({ last: { name: 'full', at: SURVEY_TIME }, verified: null }) })],
+  [
+    'backup',
+    'high',
+    'an old backup',
+    makeReadyFacts({ backups: asKnown({ last: { name: 'full', at: SURVEY_TIME - DAY }, verified: null }) }),
+  ],
+  [
+    'backup-verified',
+    'high',
+    'a backup never verified',
+    makeReadyFacts({ backups: asKnown({ last: { name: 'full', at: SURVEY_TIME }, verified: null }) }),
+  ],
   [
     'backup-verified',
     'critical',
     'a damaged backup',
-    makeReadyFacts({ backups: asKnown({ last: null, verified: { name: 'full', at: SURVEY_TIME, outcome: 'corrupt' as const } }) }),
+    makeReadyFacts({
+      backups: asKnown({ last: null, verified: { name: 'full', at: SURVEY_TIME, outcome: 'corrupt' as const } }),
+    }),
   ],
-  ['drills', 'low', 'no drill for two months', makeReadyFacts({ drills: [{ scenario: 'zookeeper', last: SURVEY_TIME - 60 * DAY }] })],
+  [
+    'drills',
+    'low',
+    'no drill for two months',
+    makeReadyFacts({ drills: [{ scenario: 'zookeeper', last: SURVEY_TIME - 60 * DAY }] }),
+  ],
   [
     'health',
     'critical',
     'a broker that is down',
-    makeReadyFacts({ diagnosis: { verdict: 'single-broker', because: 'broker 1 is down', next: ['recover', 'single-broker'] } }),
+    makeReadyFacts({
+      diagnosis: { verdict: 'single-broker', because: 'broker 1 is down', next: ['recover', 'single-broker'] },
+    }),
   ],
 ]
 
@@ -142,7 +225,10 @@ it.each(WEAK)('%s, %s: %s', (id, severity, _, facts) => {
 describe('the fixes', () => {
   it('give a partition replicas on other racks first, and keep those it has', () => {
     const facts = withTopics([makeTopic('orders')], [makeRow('orders', 0, [1])])
-    const racked = [1, 2, 3].reduce((survey, id) => changeBroker(survey, id, { rack: id === 3 ? 'b' : 'a' }), facts.survey)
+    const racked = [1, 2, 3].reduce(
+      (survey, id) => changeBroker(survey, id, { rack: id === 3 ? 'b' : 'a' }),
+      facts.survey,
+    )
     const [command = ''] = findReadinessIssues({ ...facts, survey: racked }).get('replication-factor')?.commands ?? []
     expect(command).toContain('kafka-reassign-partitions --execute')
     expect(command).toContain('{"topic":"orders","partition":0,"replicas":[1,3,2]}')
@@ -170,21 +256,31 @@ it('tells a folder for temporary files from data that ends with its pod', () => 
 it('is unknown where something important was not seen, and says why', () => {
   const facts = makeReadyFacts({ backups: UNKNOWN_VALUE })
   const judged = checkReadiness(facts, [])
-  expect(judged[0]).toMatchObject({ id: 'backup', result: 'UNKNOWN', severity: 'critical', evidence: 'the port timed out' })
+  expect(judged[0]).toMatchObject({
+    id: 'backup',
+    result: 'UNKNOWN',
+    severity: 'critical',
+    evidence: 'the port timed out',
+  })
   expect(summarizeReadiness(judged)).toBe('unknown')
 })
 
 it('is unknown whether there were drills if kdr cannot see those of other machines', () => {
   const drills = [{ scenario: 'zookeeper', last: null }]
-  const found = (facts: Partial<ReadinessFacts>) => checkReadiness(makeReadyFacts({ drills, ...facts }), []).find(({ id }) => id === 'drills')
+  const found = (facts: Partial<ReadinessFacts>) =>
+    checkReadiness(makeReadyFacts({ drills, ...facts }), []).find(({ id }) => id === 'drills')
   expect(found({})).toMatchObject({ result: 'FAIL' })
-  expect(found({ drillsUnseen: 'access denied' })).toMatchObject({ result: 'UNKNOWN', evidence: expect.stringContaining('access denied') })
+  expect(found({ drillsUnseen: 'access denied' })).toMatchObject({
+    result: 'UNKNOWN',
+    evidence: expect.stringContaining('access denied'),
+  })
 })
 
 it('never finds less than without a blind spot', () => {
   // A value that was not seen may hide a check that passed, and never one that failed elsewhere.
   const weak = onSurvey((survey) => changeRows(survey, (one) => ({ ...one, replicas: one.replicas.slice(0, 1) })))
-  for (const { path, survey } of listUnknownVariants(weak.survey)) expect(summarizeReadiness(checkReadiness({ ...weak, survey }, [])), path).not.toBe('ready')
+  for (const { path, survey } of listUnknownVariants(weak.survey))
+    expect(summarizeReadiness(checkReadiness({ ...weak, survey }, [])), path).not.toBe('ready')
 })
 
 it('puts aside what the configuration accepts', () => {
@@ -194,7 +290,8 @@ it('puts aside what the configuration accepts', () => {
 })
 
 describe('no check passes on what it has not examined', () => {
-  const resultOf = (facts: ReadinessFacts, id: string) => checkReadiness(facts, []).find((each) => each.id === id)?.result
+  const resultOf = (facts: ReadinessFacts, id: string) =>
+    checkReadiness(facts, []).find((each) => each.id === id)?.result
   const valid = asKnown({ release: null, certificateUntil: SURVEY_TIME + 90 * DAY })
   const withSecond = (why: string): ReadinessFacts =>
     makeReadyFacts({
@@ -208,15 +305,40 @@ describe('no check passes on what it has not examined', () => {
   const verified = { name: 'full', at: SURVEY_TIME, outcome: 'incomplete' as const }
 
   it.each([
-    ['min-isr', 'only topics with one replica', withTopics([makeTopic('orders', { minIsr: asKnown(1) })], makeRoundRobinRows('orders', 3, 3, 1)), undefined],
-    ['min-isr-blocks', 'only topics with two replicas', withTopics([makeTopic('orders')], makeRoundRobinRows('orders', 3, 3, 2)), undefined],
+    [
+      'min-isr',
+      'only topics with one replica',
+      withTopics([makeTopic('orders', { minIsr: asKnown(1) })], makeRoundRobinRows('orders', 3, 3, 1)),
+      undefined,
+    ],
+    [
+      'min-isr-blocks',
+      'only topics with two replicas',
+      withTopics([makeTopic('orders')], makeRoundRobinRows('orders', 3, 3, 2)),
+      undefined,
+    ],
     ['certificates', 'a broker that does not answer', withSecond('no answer'), 'UNKNOWN'],
     ['certificates', 'a handshake that fails for an expired one', withSecond('certificate has expired'), 'FAIL'],
     ['version', 'a broker that does not answer', withSecond('no answer'), 'UNKNOWN'],
-    ['new-topics', 'brokers that hide their defaults', makeReadyFacts({ settings: new Map([['1', asKnown(new Map())]]) }), 'UNKNOWN'],
-    ['data-volumes', 'a node without a known volume', onSurvey((survey) => changeNode(survey, 'kafka1', { volumes: [] })), 'UNKNOWN'],
+    [
+      'new-topics',
+      'brokers that hide their defaults',
+      makeReadyFacts({ settings: new Map([['1', asKnown(new Map())]]) }),
+      'UNKNOWN',
+    ],
+    [
+      'data-volumes',
+      'a node without a known volume',
+      onSurvey((survey) => changeNode(survey, 'kafka1', { volumes: [] })),
+      'UNKNOWN',
+    ],
     ['data-volumes', 'no nodes', onSurvey((survey) => ({ ...survey, members: asKnown([]) })), 'UNKNOWN'],
     ['machines', 'no nodes', onSurvey((survey) => ({ ...survey, members: asKnown([]) })), 'UNKNOWN'],
-    ['backup-verified', 'an incomplete backup', makeReadyFacts({ backups: asKnown({ last: { name: 'full', at: SURVEY_TIME }, verified }) }), 'FAIL'],
+    [
+      'backup-verified',
+      'an incomplete backup',
+      makeReadyFacts({ backups: asKnown({ last: { name: 'full', at: SURVEY_TIME }, verified }) }),
+      'FAIL',
+    ],
   ] as const)('%s: %s', (id, _, facts, result) => expect(resultOf(facts, id)).toBe(result))
 })

@@ -3,7 +3,12 @@ import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import { type AddressInfo, createServer as createSocketServer } from 'node:net'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { createLabAppServer, type LabAppTraffic, parseLabAppSettings, startLabAppTraffic } from '../../../../deploy/lab-programs/application/application.ts'
+import {
+  createLabAppServer,
+  type LabAppTraffic,
+  parseLabAppSettings,
+  startLabAppTraffic,
+} from '../../../../deploy/lab-programs/application/application.ts'
 
 const portOf = (server: { address(): unknown }): number => (server.address() as AddressInfo).port
 
@@ -18,7 +23,13 @@ describe('without Kafka', () => {
   beforeEach(async () => {
     dead.listen(0, '127.0.0.1')
     await once(dead, 'listening')
-    const settings = { listen: { host: '127.0.0.1', port: 0 }, bootstrap: [`127.0.0.1:${portOf(dead)}`], topic: 't', group: 'app1', replicationFactor: 1 }
+    const settings = {
+      listen: { host: '127.0.0.1', port: 0 },
+      bootstrap: [`127.0.0.1:${portOf(dead)}`],
+      topic: 't',
+      group: 'app1',
+      replicationFactor: 1,
+    }
     traffic = startLabAppTraffic(settings, (line) => said.push(line))
     server = createLabAppServer(traffic).listen(0, '127.0.0.1')
     await once(server, 'listening')
@@ -32,7 +43,10 @@ describe('without Kafka', () => {
 
   it('is unhealthy, accepts no event, and keeps trying', async () => {
     const health = await fetch(at('/health'))
-    expect([health.status, await health.json()]).toEqual([503, { produced: 0, consumed: 0, failing: expect.any(String) }])
+    expect([health.status, await health.json()]).toEqual([
+      503,
+      { produced: 0, consumed: 0, failing: expect.any(String) },
+    ])
     const event = await fetch(at('/events'), { method: 'POST', body: '{"id":"1"}' })
     expect(event.status).toBe(503)
     expect((await fetch(at('/health'))).status).toBe(503)

@@ -17,10 +17,14 @@ const context = (name: string, host: string, tls: boolean): void => {
   const id = createHash('sha256').update(name).digest('hex')
   const contexts = join(home, '.docker', 'contexts')
   mkdirSync(join(contexts, 'meta', id), { recursive: true })
-  writeFileSync(join(contexts, 'meta', id, 'meta.json'), JSON.stringify({ Name: name, Endpoints: { docker: { Host: host } } }))
+  writeFileSync(
+    join(contexts, 'meta', id, 'meta.json'),
+    JSON.stringify({ Name: name, Endpoints: { docker: { Host: host } } }),
+  )
   if (tls) mkdirSync(join(contexts, 'tls', id, 'docker'), { recursive: true })
 }
-const current = (name: string) => writeFileSync(join(home, '.docker', 'config.json'), JSON.stringify({ currentContext: name }))
+const current = (name: string) =>
+  writeFileSync(join(home, '.docker', 'config.json'), JSON.stringify({ currentContext: name }))
 const NOTHING = { host: null, context: null }
 const found = (env: Readonly<Record<string, string>> = {}) => resolveDockerEndpoint(NOTHING, { HOME: home, ...env })
 
@@ -31,7 +35,10 @@ it('stores the context if that has the certificates', () => {
     const endpoint = found(env)
     const place = toDockerLabLocation('kdr-lab', endpoint)
     expect(place).toEqual({ project: 'kdr-lab', host: null, context: 'far' })
-    expect(resolveDockerEndpoint(place, { HOME: home, DOCKER_HOST: 'tcp://elsewhere.example' })).toMatchObject({ host: endpoint.host, certs: endpoint.certs })
+    expect(resolveDockerEndpoint(place, { HOME: home, DOCKER_HOST: 'tcp://elsewhere.example' })).toMatchObject({
+      host: endpoint.host,
+      certs: endpoint.certs,
+    })
   }
 })
 

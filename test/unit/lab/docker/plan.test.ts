@@ -47,18 +47,30 @@ const inFolder = (test: (file: string, home: string) => Promise<void> | void) =>
 }
 
 describe('a plan', () => {
-  it.each<LabVersion>(['3.5', '3.9', '4'])('of Kafka %s publishes exactly its claimed ports, on loopback only', (kafka) => {
-    const { variables, bootstrap, zookeeper } = plan(kafka)
-    const claimed = listDockerPortOffsets(KAFKA_RELEASES[kafka], []).map((offset) => 19_000 + offset)
-    const published = [...bootstrap, ...zookeeper].map((address) => Number(address.split(':')[1]))
-    expect(published.sort()).toEqual([...claimed].sort())
-    expect(variables['KAFKA_BIND']).toBe('127.0.0.1')
-  })
+  it.each<LabVersion>(['3.5', '3.9', '4'])(
+    'of Kafka %s publishes exactly its claimed ports, on loopback only',
+    (kafka) => {
+      const { variables, bootstrap, zookeeper } = plan(kafka)
+      const claimed = listDockerPortOffsets(KAFKA_RELEASES[kafka], []).map((offset) => 19_000 + offset)
+      const published = [...bootstrap, ...zookeeper].map((address) => Number(address.split(':')[1]))
+      expect(published.sort()).toEqual([...claimed].sort())
+      expect(variables['KAFKA_BIND']).toBe('127.0.0.1')
+    },
+  )
 
   it('uses the deployment with ZooKeeper or the one with KRaft, and only that has a cluster id', () => {
-    expect(plan('3.5')).toMatchObject({ shipped: 'docker-compose.yml', quorum: ['zookeeper-1', 'zookeeper-2', 'zookeeper-3'] })
-    expect(plan('4')).toMatchObject({ shipped: 'docker-compose-kraft.yml', quorum: ['controller-1', 'controller-2', 'controller-3'] })
-    expect([plan('3.5').variables['CLUSTER_ID'], plan('4').variables['CLUSTER_ID']]).toEqual([undefined, 'AAAAAAAAAAAAAAAAAAAAAA'])
+    expect(plan('3.5')).toMatchObject({
+      shipped: 'docker-compose.yml',
+      quorum: ['zookeeper-1', 'zookeeper-2', 'zookeeper-3'],
+    })
+    expect(plan('4')).toMatchObject({
+      shipped: 'docker-compose-kraft.yml',
+      quorum: ['controller-1', 'controller-2', 'controller-3'],
+    })
+    expect([plan('3.5').variables['CLUSTER_ID'], plan('4').variables['CLUSTER_ID']]).toEqual([
+      undefined,
+      'AAAAAAAAAAAAAAAAAAAAAA',
+    ])
   })
 
   it('has two Schema Registries or none, each on its own port', () => {
@@ -77,10 +89,16 @@ describe('a plan', () => {
     expect(plan('4').application).toBeNull()
     const { application, services: started, override } = plan('4', 'old', ['application'])
     expect(started).toEqual(['app1'])
-    expect(listDockerPortOffsets(KAFKA_RELEASES['4'], ['application']).map((offset) => `127.0.0.1:${19_000 + offset}`)).toContain(application)
-    const { services } = override as { services: Record<string, { ports?: string[]; environment?: Record<string, unknown> }> }
+    expect(
+      listDockerPortOffsets(KAFKA_RELEASES['4'], ['application']).map((offset) => `127.0.0.1:${19_000 + offset}`),
+    ).toContain(application)
+    const { services } = override as {
+      services: Record<string, { ports?: string[]; environment?: Record<string, unknown> }>
+    }
     expect(services['app1']?.ports).toEqual([`${application}:8080`])
-    expect(services['app1']?.environment?.['APPLICATION_BOOTSTRAP_SERVERS']).toBe('kafka-1:29092,kafka-2:29092,kafka-3:29092')
+    expect(services['app1']?.environment?.['APPLICATION_BOOTSTRAP_SERVERS']).toBe(
+      'kafka-1:29092,kafka-2:29092,kafka-3:29092',
+    )
   })
 
   it('uses the container names of the runbook in the default lab, and a prefix in other labs', () => {
@@ -125,7 +143,9 @@ describe('faults', () => {
     'for containers are available in Docker, and refused by a lab of processes',
     inFolder(async (file) => {
       writeDockerLab(file, LAB)
-      expect([...openLabFaults(file).supported].sort()).toEqual(FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs()).sort())
+      expect([...openLabFaults(file).supported].sort()).toEqual(
+        FAULTS_BY_PLATFORM.docker.filter((fault) => fault !== 'fill-disk' || canMountTmpfs()).sort(),
+      )
       const node = {
         name: 'kafka1',
         roles: ['broker'],
@@ -150,7 +170,10 @@ describe('faults', () => {
       writeFileSync(file, JSON.stringify(state))
       const faults = openLabFaults(file)
       expect(faults.supported).not.toContain('pause-broker')
-      await expect(faults.inject('pause-broker', {}, new AbortController().signal)).rejects.toMatchObject({ code: 'not-on-this-platform', exit: 'usage' })
+      await expect(faults.inject('pause-broker', {}, new AbortController().signal)).rejects.toMatchObject({
+        code: 'not-on-this-platform',
+        exit: 'usage',
+      })
     }),
   )
 })

@@ -24,7 +24,22 @@ describe('the namespace of a drill', () => {
     const subject = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1']
     execFileSync(
       'openssl',
-      ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '1', '-keyout', key, '-out', cert, ...subject],
+      [
+        'req',
+        '-x509',
+        '-newkey',
+        'ec',
+        '-pkeyopt',
+        'ec_paramgen_curve:prime256v1',
+        '-nodes',
+        '-days',
+        '1',
+        '-keyout',
+        key,
+        '-out',
+        cert,
+        ...subject,
+      ],
       { stdio: 'ignore' },
     )
     server = createServer({ key: readFileSync(key), cert: readFileSync(cert) }, (request, response) => {
@@ -59,7 +74,10 @@ describe('the namespace of a drill', () => {
       progress: () => {},
       signal: AbortSignal.timeout(20_000),
     })
-  const namespace = (metadata: object) => ({ status: 200, body: { apiVersion: 'v1', kind: 'Namespace', metadata: { name: 'default', ...metadata } } })
+  const namespace = (metadata: object) => ({
+    status: 200,
+    body: { apiVersion: 'v1', kind: 'Namespace', metadata: { name: 'default', ...metadata } },
+  })
 
   it.each([
     ['has no mark', namespace({})],
@@ -69,16 +87,28 @@ describe('the namespace of a drill', () => {
     ['cannot be read', { status: 500, body: { kind: 'Status', message: 'etcd' } }],
   ])('is refused if the namespace default %s, and the error names the context', async (_, said) => {
     answer = said
-    await expect(up()).rejects.toMatchObject({ code: 'not-disposable', exit: 'refused', message: expect.stringContaining('the-company') })
+    await expect(up()).rejects.toMatchObject({
+      code: 'not-disposable',
+      exit: 'refused',
+      message: expect.stringContaining('the-company'),
+    })
     expect(asked).toEqual(['GET /api/v1/namespaces/default'])
   })
 
   it('is removed again if an image cannot be pulled, and the hint names --image', async () => {
     const kinds = { Namespace: false, Service: true, PodDisruptionBudget: true, StatefulSet: true }
-    const resources = Object.entries(kinds).map(([kind, namespaced]) => ({ kind, name: `${kind.toLowerCase()}s`, namespaced, verbs: ['create'] }))
+    const resources = Object.entries(kinds).map(([kind, namespaced]) => ({
+      kind,
+      name: `${kind.toLowerCase()}s`,
+      namespaced,
+      verbs: ['create'],
+    }))
     const set = { metadata: { name: 'kafka' }, spec: { replicas: 3 }, status: { readyReplicas: 0 } }
     const waiting = { reason: 'ErrImagePull', message: 'apache/kafka:4.3.1 not found' }
-    const pod = { metadata: { name: 'kafka-0' }, status: { containerStatuses: [{ restartCount: 0, state: { waiting } }] } }
+    const pod = {
+      metadata: { name: 'kafka-0' },
+      status: { containerStatuses: [{ restartCount: 0, state: { waiting } }] },
+    }
     let left = 2
     answer = (method, url) => {
       if (method === 'DELETE') {
@@ -95,10 +125,14 @@ describe('the namespace of a drill', () => {
       message: expect.stringContaining('apache/kafka:4.3.1'),
       hint: expect.stringContaining('--image'),
     })
-    const made = asked.filter((each) => each.startsWith('POST')).map((each) => /namespaces\/(kdr-drill-\w+)/.exec(each)?.[1])
+    const made = asked
+      .filter((each) => each.startsWith('POST'))
+      .map((each) => /namespaces\/(kdr-drill-\w+)/.exec(each)?.[1])
     // The namespace first, then everything else in it.
     expect([made[0], new Set(made.slice(1)).size]).toEqual([undefined, 1])
-    expect(asked.filter((each) => each.startsWith('DELETE'))).toEqual(Array(2).fill(`DELETE /api/v1/namespaces/${made[1]}`))
+    expect(asked.filter((each) => each.startsWith('DELETE'))).toEqual(
+      Array(2).fill(`DELETE /api/v1/namespaces/${made[1]}`),
+    )
   })
 })
 
@@ -114,7 +148,9 @@ describe('the manifests of a drill', () => {
     const objects = wanted('4')
     expect(objects.map(({ kind }) => kind)).not.toContain('Namespace')
     expect(new Set(objects.map(({ metadata }) => metadata?.namespace))).toEqual(new Set(['kdr-drill-1']))
-    const kafka = objects.find(({ kind, metadata }) => kind === 'StatefulSet' && metadata?.name === 'kafka') as V1StatefulSet
+    const kafka = objects.find(
+      ({ kind, metadata }) => kind === 'StatefulSet' && metadata?.name === 'kafka',
+    ) as V1StatefulSet
     const pod = kafka.spec?.template.spec
     expect(pod?.containers[0]?.resources?.requests).toEqual({ cpu: '10m', memory: '256Mi' })
     const env = new Map(pod?.containers[0]?.env?.map(({ name, value }) => [name, value]))
@@ -125,10 +161,22 @@ describe('the manifests of a drill', () => {
 
   it('have the images of deploy/ in the requested version, or the given images', () => {
     expect(imagesOf('4')).toEqual(['apache/kafka:4.3.1', 'apache/kafka:4.3.1', 'confluentinc/cp-schema-registry:7.5.3'])
-    expect(imagesOf('3.9')).toEqual(['apache/kafka:3.9.2', 'apache/kafka:3.9.2', 'confluentinc/cp-schema-registry:7.5.3'])
-    expect(imagesOf('3.5', ['in.house/kafka:9'])).toEqual(['in.house/kafka:9', 'in.house/kafka:9', 'confluentinc/cp-schema-registry:7.5.3'])
+    expect(imagesOf('3.9')).toEqual([
+      'apache/kafka:3.9.2',
+      'apache/kafka:3.9.2',
+      'confluentinc/cp-schema-registry:7.5.3',
+    ])
+    expect(imagesOf('3.5', ['in.house/kafka:9'])).toEqual([
+      'in.house/kafka:9',
+      'in.house/kafka:9',
+      'confluentinc/cp-schema-registry:7.5.3',
+    ])
     const mirror = ['m/cp-kafka:7', 'm/cp-zookeeper:7', 'm/cp-schema-registry:7']
     expect(imagesOf('3.5', mirror)).toEqual(['m/cp-zookeeper:7', 'm/cp-kafka:7', 'm/cp-schema-registry:7'])
-    expect(imagesOf('4', ['m/cp-kafka:8'])).toEqual(['m/cp-kafka:8', 'm/cp-kafka:8', 'confluentinc/cp-schema-registry:7.5.3'])
+    expect(imagesOf('4', ['m/cp-kafka:8'])).toEqual([
+      'm/cp-kafka:8',
+      'm/cp-kafka:8',
+      'confluentinc/cp-schema-registry:7.5.3',
+    ])
   })
 })

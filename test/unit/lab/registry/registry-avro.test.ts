@@ -1,10 +1,18 @@
 // Schema compatibility with avsc, at every level, with and without references.
 import { describe, expect, it } from 'vitest'
-import { canonicalizeSchema, findIncompatibilities, parseAvro, type ResolveReference } from '../../../../deploy/lab-programs/registry/registry.ts'
+import {
+  canonicalizeSchema,
+  findIncompatibilities,
+  parseAvro,
+  type ResolveReference,
+} from '../../../../deploy/lab-programs/registry/registry.ts'
 import { COMPATIBILITY_LEVELS, type LabCompatibilityLevel } from '../../../../deploy/lab-programs/registry/store.ts'
 
 const none: ResolveReference = () => null
-const record = (...fields: readonly object[]) => ({ schema: JSON.stringify({ type: 'record', name: 'User', fields }), references: [] })
+const record = (...fields: readonly object[]) => ({
+  schema: JSON.stringify({ type: 'record', name: 'User', fields }),
+  references: [],
+})
 const parse = (source: { schema: string }) => parseAvro({ ...source, references: [] }, none)
 
 const id = { name: 'id', type: 'long' }
@@ -26,12 +34,20 @@ describe('levels', () => {
     FULL_TRANSITIVE: [true, false, false],
   }
   it.each(COMPATIBILITY_LEVELS)('%s', (level) => {
-    const changes = [may(level, record(id, mail), record(id)), may(level, record(id, name), record(id)), may(level, record(id), record(id, name))]
+    const changes = [
+      may(level, record(id, mail), record(id)),
+      may(level, record(id, name), record(id)),
+      may(level, record(id), record(id, name)),
+    ]
     expect(changes).toEqual(EXPECTED[level])
   })
 
   it('check all earlier versions only if they are transitive', () => {
-    const versions = [record({ name: 'a', type: 'string' }), record({ name: 'a', type: 'string', default: '' }, id), record(id)] as const
+    const versions = [
+      record({ name: 'a', type: 'string' }),
+      record({ name: 'a', type: 'string', default: '' }, id),
+      record(id),
+    ] as const
     const next = record(id, { name: 'a', type: 'int', default: 0 })
     expect(may('BACKWARD', next, ...versions)).toBe(true)
     expect(may('BACKWARD_TRANSITIVE', next, ...versions)).toBe(false)
@@ -51,7 +67,10 @@ describe('levels', () => {
 
 describe('references', () => {
   const sources: Readonly<Record<string, ReturnType<ResolveReference>>> = {
-    'money 1': { schema: '{"type":"record","name":"Money","namespace":"shop","fields":[{"name":"cents","type":"long"}]}', references: [] },
+    'money 1': {
+      schema: '{"type":"record","name":"Money","namespace":"shop","fields":[{"name":"cents","type":"long"}]}',
+      references: [],
+    },
     'line 1': {
       schema: '{"type":"record","name":"Line","namespace":"shop","fields":[{"name":"price","type":"shop.Money"}]}',
       references: [{ name: 'shop.Money', subject: 'money', version: 1 }],
@@ -72,13 +91,15 @@ describe('references', () => {
 
   it('are refused if they do not exist, or are missing from the request', () => {
     const schema = order({ name: 'total', type: 'shop.Money' })
-    expect(() => parseAvro({ schema, references: [{ ...money, version: 9 }] }, resolve)).toThrow(/No schema reference found for subject "money" and version 9/)
+    expect(() => parseAvro({ schema, references: [{ ...money, version: 9 }] }, resolve)).toThrow(
+      /No schema reference found for subject "money" and version 9/,
+    )
     expect(() => parseAvro({ schema, references: [] }, resolve)).toThrow(/Invalid schema/)
   })
 })
 
 it('removes only whitespace outside of strings', () => {
-  expect(canonicalizeSchema('{ "type" : "record",\n "name":"A b", "doc": "x \\" y", "default": 9223372036854775807 }')).toBe(
-    '{"type":"record","name":"A b","doc":"x \\" y","default":9223372036854775807}',
-  )
+  expect(
+    canonicalizeSchema('{ "type" : "record",\n "name":"A b", "doc": "x \\" y", "default": 9223372036854775807 }'),
+  ).toBe('{"type":"record","name":"A b","doc":"x \\" y","default":9223372036854775807}')
 })

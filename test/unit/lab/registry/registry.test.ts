@@ -1,9 +1,20 @@
 // The rules of the registry, over records that are written and read as in Kafka, and the rules of its election.
 import { describe, expect, it } from 'vitest'
-import { decodeAssignment, decodeIdentity, electLeader, encodeAssignment, encodeIdentity } from '../../../../deploy/lab-programs/registry/election.ts'
+import {
+  decodeAssignment,
+  decodeIdentity,
+  electLeader,
+  encodeAssignment,
+  encodeIdentity,
+} from '../../../../deploy/lab-programs/registry/election.ts'
 import { LabRegistry, type SubmittedSchema } from '../../../../deploy/lab-programs/registry/registry.ts'
 import { parseLabRegistrySettings } from '../../../../deploy/lab-programs/registry/settings.ts'
-import { AVRO_TYPE, decodeStoreEntry, encodeStoreEntry, SchemaStore } from '../../../../deploy/lab-programs/registry/store.ts'
+import {
+  AVRO_TYPE,
+  decodeStoreEntry,
+  encodeStoreEntry,
+  SchemaStore,
+} from '../../../../deploy/lab-programs/registry/store.ts'
 import type { RecordInput } from '../../../../src/ports/kafka.ts'
 
 const fresh = (log: readonly RecordInput[] = []) => {
@@ -78,7 +89,10 @@ describe('deleting', () => {
     await registry.register('money', avro({ type: 'record', name: 'Money', fields: [] }))
     await registry.register(
       'order',
-      avro({ type: 'record', name: 'Order', fields: [{ name: 'm', type: 'Money' }] }, { references: [{ name: 'Money', subject: 'money', version: -1 }] }),
+      avro(
+        { type: 'record', name: 'Order', fields: [{ name: 'm', type: 'Money' }] },
+        { references: [{ name: 'Money', subject: 'money', version: -1 }] },
+      ),
     )
     await expect(registry.deleteSubject('money', false)).rejects.toEqual(refused(42206))
     await expect(registry.deleteVersion('money', 1, false)).rejects.toEqual(refused(42206))
@@ -136,7 +150,11 @@ describe('modes', () => {
     const { registry } = fresh()
     await registry.register('a', avro('int'))
     await registry.setMode(null, 'READONLY', false)
-    for (const write of [registry.register('a', avro('long')), registry.deleteSubject('a', false), registry.setLevel('a', 'FULL')])
+    for (const write of [
+      registry.register('a', avro('long')),
+      registry.deleteSubject('a', false),
+      registry.setLevel('a', 'FULL'),
+    ])
       await expect(write).rejects.toEqual(refused(42205))
     await registry.setMode(null, 'READWRITE', false)
     await registry.register('a', avro('long'))
@@ -157,7 +175,9 @@ describe('the election', () => {
   const identity = (port: number, eligible = true) => ({ scheme: 'http' as const, host: 'h', port, eligible })
 
   it("uses Confluent's format for its identity and the leader", () => {
-    expect(encodeIdentity(identity(8081)).toString()).toBe('{"version":1,"host":"h","port":8081,"master_eligibility":true,"scheme":"http"}')
+    expect(encodeIdentity(identity(8081)).toString()).toBe(
+      '{"version":1,"host":"h","port":8081,"master_eligibility":true,"scheme":"http"}',
+    )
     const assignment = electLeader([
       { memberId: 'sr-1-b', identity: identity(1) },
       { memberId: 'sr-1-a', identity: identity(2) },
@@ -170,7 +190,11 @@ describe('the election', () => {
   })
 
   it('never chooses an ineligible instance, and reports duplicate addresses to all', () => {
-    expect(electLeader([{ memberId: 'a', identity: identity(1, false) }])).toEqual({ error: 0, master: null, identity: null })
+    expect(electLeader([{ memberId: 'a', identity: identity(1, false) }])).toEqual({
+      error: 0,
+      master: null,
+      identity: null,
+    })
     expect(
       electLeader([
         { memberId: 'a', identity: identity(1) },
@@ -181,7 +205,8 @@ describe('the election', () => {
 })
 
 it('reads its settings by Confluent’s names', () => {
-  const text = 'listeners=http://0.0.0.0:8081\nhost.name=sr\nkafkastore.bootstrap.servers=PLAINTEXT://a:1, b:2\nleader.eligibility=false\n'
+  const text =
+    'listeners=http://0.0.0.0:8081\nhost.name=sr\nkafkastore.bootstrap.servers=PLAINTEXT://a:1, b:2\nleader.eligibility=false\n'
   expect(parseLabRegistrySettings(text)).toMatchObject({
     listen: { host: '0.0.0.0', port: 8081 },
     identity: { host: 'sr', port: 8081, eligible: false },

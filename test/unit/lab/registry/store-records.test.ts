@@ -1,8 +1,21 @@
 // `_schemas` records in Confluent's format, written by hand, so that the test notices every change.
 import { describe, expect, it } from 'vitest'
-import { decodeStoreEntry, encodeStoreEntry, type StoredSchema, type StoreEntry } from '../../../../deploy/lab-programs/registry/store.ts'
+import {
+  decodeStoreEntry,
+  encodeStoreEntry,
+  type StoredSchema,
+  type StoreEntry,
+} from '../../../../deploy/lab-programs/registry/store.ts'
 
-const user: StoredSchema = { subject: 'u', version: 2, id: 7, schemaType: 'AVRO', references: [], schema: '"int"', deleted: false }
+const user: StoredSchema = {
+  subject: 'u',
+  version: 2,
+  id: 7,
+  schemaType: 'AVRO',
+  references: [],
+  schema: '"int"',
+  deleted: false,
+}
 
 const SHAPES: readonly (readonly [what: string, entry: StoreEntry, key: string, value: string | null])[] = [
   [
@@ -13,27 +26,57 @@ const SHAPES: readonly (readonly [what: string, entry: StoreEntry, key: string, 
   ],
   [
     'a softly deleted schema with a type and references',
-    { type: 'schema', subject: 'u', version: 2, value: { ...user, schemaType: 'JSON', references: [{ name: 'n', subject: 's', version: 1 }], deleted: true } },
+    {
+      type: 'schema',
+      subject: 'u',
+      version: 2,
+      value: { ...user, schemaType: 'JSON', references: [{ name: 'n', subject: 's', version: 1 }], deleted: true },
+    },
     '{"keytype":"SCHEMA","subject":"u","version":2,"magic":1}',
     '{"subject":"u","version":2,"id":7,"schemaType":"JSON","references":[{"name":"n","subject":"s","version":1}],"schema":"\\"int\\"","deleted":true}',
   ],
-  ['a hard delete', { type: 'schema', subject: 'u', version: 2, value: null }, '{"keytype":"SCHEMA","subject":"u","version":2,"magic":1}', null],
-  ['the global level', { type: 'config', subject: null, level: 'FULL' }, '{"keytype":"CONFIG","subject":null,"magic":0}', '{"compatibilityLevel":"FULL"}'],
+  [
+    'a hard delete',
+    { type: 'schema', subject: 'u', version: 2, value: null },
+    '{"keytype":"SCHEMA","subject":"u","version":2,"magic":1}',
+    null,
+  ],
+  [
+    'the global level',
+    { type: 'config', subject: null, level: 'FULL' },
+    '{"keytype":"CONFIG","subject":null,"magic":0}',
+    '{"compatibilityLevel":"FULL"}',
+  ],
   [
     "a subject's level",
     { type: 'config', subject: 'u', level: 'NONE' },
     '{"keytype":"CONFIG","subject":"u","magic":0}',
     '{"subject":"u","compatibilityLevel":"NONE"}',
   ],
-  ['a removed level', { type: 'config', subject: 'u', level: null }, '{"keytype":"CONFIG","subject":"u","magic":0}', null],
-  ['a mode', { type: 'mode', subject: null, mode: 'IMPORT' }, '{"keytype":"MODE","subject":null,"magic":0}', '{"mode":"IMPORT"}'],
+  [
+    'a removed level',
+    { type: 'config', subject: 'u', level: null },
+    '{"keytype":"CONFIG","subject":"u","magic":0}',
+    null,
+  ],
+  [
+    'a mode',
+    { type: 'mode', subject: null, mode: 'IMPORT' },
+    '{"keytype":"MODE","subject":null,"magic":0}',
+    '{"mode":"IMPORT"}',
+  ],
   [
     'a deleted subject',
     { type: 'delete-subject', subject: 'u', version: 2 },
     '{"keytype":"DELETE_SUBJECT","subject":"u","magic":0}',
     '{"subject":"u","version":2}',
   ],
-  ['a cleared registry', { type: 'clear-subject', subject: null }, '{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}', '{}'],
+  [
+    'a cleared registry',
+    { type: 'clear-subject', subject: null },
+    '{"keytype":"CLEAR_SUBJECT","subject":null,"magic":0}',
+    '{}',
+  ],
   ['nothing', { type: 'noop' }, '{"keytype":"NOOP","magic":0}', null],
 ]
 
@@ -46,7 +89,10 @@ describe('a record of _schemas', () => {
 
   it('is ignored if its key is unknown, or if it is not from a registry', () => {
     const of = (key: string | null, value: string | null = null) =>
-      decodeStoreEntry({ key: key === null ? null : Buffer.from(key), value: value === null ? null : Buffer.from(value) })
+      decodeStoreEntry({
+        key: key === null ? null : Buffer.from(key),
+        value: value === null ? null : Buffer.from(value),
+      })
     expect(of('{"keytype":"CONTEXT","tenant":"t","context":".","magic":0}', '{}')).toBeNull()
     expect(of(null)).toBeNull()
     expect(of('{"keytype":')).toBeNull()
@@ -56,7 +102,9 @@ describe('a record of _schemas', () => {
 
   it('may have additional fields of other registry versions', () => {
     const key = Buffer.from('{"keytype":"SCHEMA","subject":"u","version":2,"magic":1}')
-    const value = Buffer.from('{"subject":"u","version":2,"id":7,"guid":"x","md5":"AA==","schema":"\\"int\\"","ts":5,"deleted":false}')
+    const value = Buffer.from(
+      '{"subject":"u","version":2,"id":7,"guid":"x","md5":"AA==","schema":"\\"int\\"","ts":5,"deleted":false}',
+    )
     expect(decodeStoreEntry({ key, value })).toEqual({ type: 'schema', subject: 'u', version: 2, value: user })
   })
 })

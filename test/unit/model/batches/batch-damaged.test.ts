@@ -1,12 +1,16 @@
-// Record batches as a broker or an archive may hand them out: records or an error with a code, soon, and never more memory than a few
-// bytes may claim.
+// Record batches as a broker or an archive may hand them out: records or an error with a code, soon, and never more
+// memory than a few bytes may claim.
 import { gzipSync } from 'node:zlib'
 import { compressFrameSync } from 'lz4-napi'
 import { compressSync } from 'snappy'
 import { describe, expect, it } from 'vitest'
 import { KdrError } from '../../../../src/errors.ts'
 import { walkBatches } from '../../../../src/model/batches/batch.ts'
-import { canCompressWith, decompressRecords, MAX_UNCOMPRESSED_BYTES } from '../../../../src/model/batches/compression.ts'
+import {
+  canCompressWith,
+  decompressRecords,
+  MAX_UNCOMPRESSED_BYTES,
+} from '../../../../src/model/batches/compression.ts'
 import { buildRecordBatch, decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { makeStoredRecord } from '../../../helpers/batches.ts'
 import { fuzzParser } from '../../../helpers/fuzz.ts'
@@ -19,7 +23,9 @@ const ZSTD = Buffer.from('KLUv/QRopQAAaGFja25vd2xlZGdlZCABAPigzi/M32QN', 'base64
 describe('damaged batches are read or refused', () => {
   it.for([0, 1, 2, 3, 4])('with codec %i', (codec, { skip }) => {
     skip(!canCompressWith(codec), 'this Node cannot write the codec')
-    const records = Array.from({ length: 20 }, (_, at) => makeStoredRecord(BigInt(at), at % 3 === 0 ? null : `value ${at} `.repeat(10)))
+    const records = Array.from({ length: 20 }, (_, at) =>
+      makeStoredRecord(BigInt(at), at % 3 === 0 ? null : `value ${at} `.repeat(10)),
+    )
     const batches = Buffer.concat(encodeBatches(records, { codec, maxBytes: 900 }).map(({ batch }) => batch))
     return fuzzParser(
       batches,

@@ -1,11 +1,22 @@
 // Batches as they are stored: found whole, checked, made ready for another cluster, and filtered.
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
-import { BATCH_FIELD_OFFSET, hasOffsetGaps, hasValidBatchCrc, walkBatches } from '../../../../src/model/batches/batch.ts'
+import {
+  BATCH_FIELD_OFFSET,
+  hasOffsetGaps,
+  hasValidBatchCrc,
+  walkBatches,
+} from '../../../../src/model/batches/batch.ts'
 import { selectCommittedBatches } from '../../../../src/model/batches/read-committed.ts'
 import { decodeRecords, encodeBatches } from '../../../../src/model/batches/records.ts'
 import { patchForProduce } from '../../../../src/model/batches/rewrite.ts'
-import { type BatchHeaderChange, makeStoredRecord, recordsArbitrary, toStoredBatch, updateBatchCrc } from '../../../helpers/batches.ts'
+import {
+  type BatchHeaderChange,
+  makeStoredRecord,
+  recordsArbitrary,
+  toStoredBatch,
+  updateBatchCrc,
+} from '../../../helpers/batches.ts'
 
 const TRANSACTIONAL = 0x10
 const CONTROL = 0x20
@@ -25,7 +36,14 @@ describe('walking', () => {
     const bytes = Buffer.concat([batchOf(['a', 'b'], 10n), second, batchOf(['d'], 13n).subarray(0, 40)])
     const [first, other, ...more] = walkBatches(bytes)
     expect(more).toEqual([])
-    expect(first).toMatchObject({ baseOffset: 10n, lastOffset: 11n, leaderEpoch: 7, count: 2, transactional: false, producerId: -1n })
+    expect(first).toMatchObject({
+      baseOffset: 10n,
+      lastOffset: 11n,
+      leaderEpoch: 7,
+      count: 2,
+      transactional: false,
+      producerId: -1n,
+    })
     expect(other).toMatchObject({ baseOffset: 12n, transactional: true, control: false, codec: 0, producerId: 44n })
     expect(other?.bytes.equals(second)).toBe(true)
   })
@@ -56,7 +74,9 @@ describe('walking', () => {
   })
 
   test('tells a batch with holes', () => {
-    const views = [...walkBatches(Buffer.concat([batchOf(['a', 'b']), batchOf(['a', 'b'], 2n, { lastOffsetDelta: 4 })]))]
+    const views = [
+      ...walkBatches(Buffer.concat([batchOf(['a', 'b']), batchOf(['a', 'b'], 2n, { lastOffsetDelta: 4 })])),
+    ]
     expect(views.map(hasOffsetGaps)).toEqual([false, true])
   })
 })
@@ -67,37 +87,50 @@ test('a checksum holds over shared memory too, and not when any bit under it is 
   batch.copy(shared)
   expect(hasValidBatchCrc(shared)).toBe(true)
   fc.assert(
-    fc.property(fc.integer({ min: BATCH_FIELD_OFFSET.crc, max: batch.length - 1 }), fc.integer({ min: 0, max: 7 }), (at, bit) => {
-      const flipped = Buffer.from(batch)
-      flipped[at] = (flipped[at] ?? 0) ^ (1 << bit)
-      expect(hasValidBatchCrc(flipped)).toBe(false)
-    }),
+    fc.property(
+      fc.integer({ min: BATCH_FIELD_OFFSET.crc, max: batch.length - 1 }),
+      fc.integer({ min: 0, max: 7 }),
+      (at, bit) => {
+        const flipped = Buffer.from(batch)
+        flipped[at] = (flipped[at] ?? 0) ^ (1 << bit)
+        expect(hasValidBatchCrc(flipped)).toBe(false)
+      },
+    ),
   )
 })
 
 describe('a patch', () => {
-  const producer = fc.record({ id: fc.bigInt({ min: -1n, max: 2n ** 63n - 1n }), epoch: fc.integer({ min: -1, max: 32767 }) })
+  const producer = fc.record({
+    id: fc.bigInt({ min: -1n, max: 2n ** 63n - 1n }),
+    epoch: fc.integer({ min: -1, max: 32767 }),
+  })
   const attributes = fc.constantFrom(0, TRANSACTIONAL, DELETE_HORIZON, TRANSACTIONAL | DELETE_HORIZON)
 
   test('leaves the checksum that a computation over the whole would give', () => {
     fc.assert(
-      fc.property(recordsArbitrary(), producer, fc.integer({ min: 0, max: 2 ** 31 - 1 }), attributes, (list, who, sequence, bits) => {
-        const [encoded] = encodeBatches(list, { codec: 0, maxBytes: 1 << 20 })
-        const batch = toStoredBatch(encoded?.batch ?? Buffer.alloc(0), 123n, { attributes: bits })
-        const payload = Buffer.from(batch.subarray(BATCH_FIELD_OFFSET.records))
-        patchForProduce(batch, who, sequence)
-        const patched = Buffer.from(batch)
-        expect(batch.equals(updateBatchCrc(patched))).toBe(true)
-        expect(batch.subarray(BATCH_FIELD_OFFSET.records).equals(payload)).toBe(true)
-        expect(batch.readBigInt64BE(BATCH_FIELD_OFFSET.producerId)).toBe(who.id)
-        expect(batch.readInt16BE(BATCH_FIELD_OFFSET.producerEpoch)).toBe(who.epoch)
-        expect(batch.readInt32BE(BATCH_FIELD_OFFSET.baseSequence)).toBe(sequence)
-        expect([batch.readBigInt64BE(0), batch.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch), batch.readInt16BE(BATCH_FIELD_OFFSET.attributes)]).toEqual([
-          0n,
-          -1,
-          0,
-        ])
-      }),
+      fc.property(
+        recordsArbitrary(),
+        producer,
+        fc.integer({ min: 0, max: 2 ** 31 - 1 }),
+        attributes,
+        (list, who, sequence, bits) => {
+          const [encoded] = encodeBatches(list, { codec: 0, maxBytes: 1 << 20 })
+          const batch = toStoredBatch(encoded?.batch ?? Buffer.alloc(0), 123n, { attributes: bits })
+          const payload = Buffer.from(batch.subarray(BATCH_FIELD_OFFSET.records))
+          patchForProduce(batch, who, sequence)
+          const patched = Buffer.from(batch)
+          expect(batch.equals(updateBatchCrc(patched))).toBe(true)
+          expect(batch.subarray(BATCH_FIELD_OFFSET.records).equals(payload)).toBe(true)
+          expect(batch.readBigInt64BE(BATCH_FIELD_OFFSET.producerId)).toBe(who.id)
+          expect(batch.readInt16BE(BATCH_FIELD_OFFSET.producerEpoch)).toBe(who.epoch)
+          expect(batch.readInt32BE(BATCH_FIELD_OFFSET.baseSequence)).toBe(sequence)
+          expect([
+            batch.readBigInt64BE(0),
+            batch.readInt32BE(BATCH_FIELD_OFFSET.leaderEpoch),
+            batch.readInt16BE(BATCH_FIELD_OFFSET.attributes),
+          ]).toEqual([0n, -1, 0])
+        },
+      ),
     )
   })
 
@@ -121,7 +154,8 @@ describe('what is committed', () => {
     const [encoded] = encodeBatches([{ ...makeStoredRecord(0n, '123456'), key }], { codec: 0, maxBytes: 1024 })
     return toStoredBatch(encoded?.batch ?? Buffer.alloc(0), offset, { attributes: CONTROL | TRANSACTIONAL, producerId })
   }
-  const inTransaction = (value: string, offset: bigint, producerId: bigint) => batchOf([value], offset, { attributes: TRANSACTIONAL, producerId })
+  const inTransaction = (value: string, offset: bigint, producerId: bigint) =>
+    batchOf([value], offset, { attributes: TRANSACTIONAL, producerId })
   const seen = (bytes: Buffer, aborted: readonly { producerId: bigint; firstOffset: bigint }[], from = 0n) => {
     const { batches, next } = selectCommittedBatches(walkBatches(bytes), aborted, from)
     return { offsets: batches.map((batch) => Number(batch.baseOffset)), next: Number(next) }

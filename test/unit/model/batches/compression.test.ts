@@ -5,7 +5,12 @@ import fc from 'fast-check'
 import { compressFrameSync } from 'lz4-napi'
 import { compressSync } from 'snappy'
 import { describe, expect, test } from 'vitest'
-import { canCompressWith, compressRecords, decompressRecords, viewIfUncompressed } from '../../../../src/model/batches/compression.ts'
+import {
+  canCompressWith,
+  compressRecords,
+  decompressRecords,
+  viewIfUncompressed,
+} from '../../../../src/model/batches/compression.ts'
 
 const TEXT = Buffer.from('acknowledged '.repeat(40))
 /** TEXT by the zstd tool reading a pipe: a frame without content size, as Java's stream writes it. */
@@ -45,7 +50,9 @@ describe('compress', () => {
   })
 
   test.skipIf(canCompressWith(4))('refuses zstd if this Node cannot write it', () => {
-    expect(() => compressRecords(4, TEXT)).toThrow(expect.objectContaining({ code: 'codec-unavailable', exit: 'usage' }))
+    expect(() => compressRecords(4, TEXT)).toThrow(
+      expect.objectContaining({ code: 'codec-unavailable', exit: 'usage' }),
+    )
   })
 })
 
@@ -72,7 +79,8 @@ describe('plainIn', () => {
 
   test('never fails', () => {
     const whole = compressRecords(LZ4, randomBytes(100))
-    for (let length = 0; length < whole.length; length += 1) expect(viewIfUncompressed(LZ4, whole.subarray(0, length))).toBeNull()
+    for (let length = 0; length < whole.length; length += 1)
+      expect(viewIfUncompressed(LZ4, whole.subarray(0, length))).toBeNull()
   })
 })
 
@@ -98,12 +106,18 @@ describe('decompress', () => {
   })
 
   test.each([1, 2, 3, 4])('damaged data of codec %i is an error, not garbage', (codec) => {
-    expect(() => decompressRecords(codec, Buffer.from('not compressed at all'))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
+    expect(() => decompressRecords(codec, Buffer.from('not compressed at all'))).toThrow(
+      expect.objectContaining({ code: 'corrupt-batch' }),
+    )
   })
 
   test('a frame that is cut off is an error', () => {
     const whole = xerial([TEXT, TEXT])
-    expect(() => decompressRecords(SNAPPY, whole.subarray(0, whole.length - 5))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
-    expect(() => decompressRecords(4, ZSTD.subarray(0, ZSTD.length - 12))).toThrow(expect.objectContaining({ code: 'corrupt-batch' }))
+    expect(() => decompressRecords(SNAPPY, whole.subarray(0, whole.length - 5))).toThrow(
+      expect.objectContaining({ code: 'corrupt-batch' }),
+    )
+    expect(() => decompressRecords(4, ZSTD.subarray(0, ZSTD.length - 12))).toThrow(
+      expect.objectContaining({ code: 'corrupt-batch' }),
+    )
   })
 })

@@ -30,15 +30,22 @@ describe('records', () => {
   })
 
   test('keep times that a number cannot hold, one nanosecond from the next', () => {
-    const list = [1_790_000_000_000_000_001n, 1_790_000_000_000_000_002n, 5, -1, 2n ** 63n - 1n, -(2n ** 63n)].map((timestamp, at) => ({
-      ...makeStoredRecord(BigInt(at), 'x'),
-      timestamp,
-    }))
-    expect(decodeAll(encodeOne(list))).toEqual(list)
-    expect(decodeAll(encodeOne(list.toReversed().map((one, at) => ({ ...one, offset: BigInt(at) })))).map(({ timestamp }) => timestamp)).toEqual(
-      list.toReversed().map(({ timestamp }) => timestamp),
+    const list = [1_790_000_000_000_000_001n, 1_790_000_000_000_000_002n, 5, -1, 2n ** 63n - 1n, -(2n ** 63n)].map(
+      (timestamp, at) => ({
+        ...makeStoredRecord(BigInt(at), 'x'),
+        timestamp,
+      }),
     )
-    const stamped = toStoredBatch(encodeOne([makeStoredRecord(0n, 'x')]), 0n, { attributes: BATCH_ATTRIBUTE.logAppendTime, maxTimestamp: 2n ** 53n + 1n })
+    expect(decodeAll(encodeOne(list))).toEqual(list)
+    expect(
+      decodeAll(encodeOne(list.toReversed().map((one, at) => ({ ...one, offset: BigInt(at) })))).map(
+        ({ timestamp }) => timestamp,
+      ),
+    ).toEqual(list.toReversed().map(({ timestamp }) => timestamp))
+    const stamped = toStoredBatch(encodeOne([makeStoredRecord(0n, 'x')]), 0n, {
+      attributes: BATCH_ATTRIBUTE.logAppendTime,
+      maxTimestamp: 2n ** 53n + 1n,
+    })
     expect(decodeAll(stamped)[0]?.timestamp).toBe(2n ** 53n + 1n)
   })
 
@@ -62,14 +69,20 @@ describe('records', () => {
   })
 
   test('with holes between them come into one batch without, which says what it covers', () => {
-    const [encoded] = encodeBatches([makeStoredRecord(5n, 'a'), makeStoredRecord(9n, 'b')], { codec: 0, maxBytes: WIDE })
+    const [encoded] = encodeBatches([makeStoredRecord(5n, 'a'), makeStoredRecord(9n, 'b')], {
+      codec: 0,
+      maxBytes: WIDE,
+    })
     expect(encoded).toMatchObject({ count: 2, baseOffset: 5n, lastOffset: 9n })
     const [batch] = walkBatches(encoded?.batch ?? Buffer.alloc(0))
     expect(batch !== undefined && hasOffsetGaps(batch)).toBe(false)
   })
 
   test('of a batch stamped by the broker all have its time', () => {
-    const batch = toStoredBatch(encodeOne([makeStoredRecord(0n, 'a', 1), makeStoredRecord(1n, 'b', 2)]), 0n, { attributes: 0x08, maxTimestamp: 99n })
+    const batch = toStoredBatch(encodeOne([makeStoredRecord(0n, 'a', 1), makeStoredRecord(1n, 'b', 2)]), 0n, {
+      attributes: 0x08,
+      maxTimestamp: 99n,
+    })
     expect(decodeAll(batch).map((one) => one.timestamp)).toEqual([99, 99])
   })
 

@@ -6,13 +6,15 @@ import { type DecodedRecord, decodeRecords, encodeBatches } from '../../../../sr
 import { BatchMerger, isMergeableBatch } from '../../../../src/model/batches/rewrite.ts'
 import { makeStoredRecord, recordsArbitrary, toStoredBatch } from '../../../helpers/batches.ts'
 
-const plain = (list: readonly DecodedRecord[]): Buffer => encodeBatches(list, { codec: 0, maxBytes: 1 << 20 })[0]?.batch ?? Buffer.alloc(0)
+const plain = (list: readonly DecodedRecord[]): Buffer =>
+  encodeBatches(list, { codec: 0, maxBytes: 1 << 20 })[0]?.batch ?? Buffer.alloc(0)
 const viewOf = (bytes: Buffer) => {
   const [view] = walkBatches(bytes)
   if (view === undefined) throw new Error('no batch')
   return view
 }
-const withoutOffsets = (list: readonly DecodedRecord[]) => list.map(({ timestamp, key, value, headers }) => ({ timestamp, key, value, headers }))
+const withoutOffsets = (list: readonly DecodedRecord[]) =>
+  list.map(({ timestamp, key, value, headers }) => ({ timestamp, key, value, headers }))
 
 describe('merged batches', () => {
   test('hold every record of theirs in order, under a checksum of their own', () => {
@@ -63,7 +65,9 @@ describe('merged batches', () => {
   test('say what is damaged', () => {
     const bytes = plain([makeStoredRecord(0n, 'abc')])
     bytes[61] = 0x7e // a length beyond the batch
-    expect(() => new BatchMerger(Buffer.alloc(4096)).add(viewOf(bytes))).toThrow('the record batch at offset 0 is damaged')
+    expect(() => new BatchMerger(Buffer.alloc(4096)).add(viewOf(bytes))).toThrow(
+      'the record batch at offset 0 is damaged',
+    )
   })
 
   /** Where the header ends: what stands behind may say anything, under a checksum that holds. */

@@ -16,7 +16,8 @@ import {
   encodeTxnLog,
 } from '../../../helpers/zookeeper-files.ts'
 
-const textOf = (data: ReadonlyMap<string, Buffer>) => Object.fromEntries([...data].map(([path, own]) => [path, own.toString()]))
+const textOf = (data: ReadonlyMap<string, Buffer>) =>
+  Object.fromEntries([...data].map(([path, own]) => [path, own.toString()]))
 
 describe("a ZooKeeper's files", () => {
   it('give the newest snapshot with all later transactions', () => {
@@ -25,7 +26,10 @@ describe("a ZooKeeper's files", () => {
       { name: 'snapshot.5', content: encodeSnapshot({ '': '', '/a': 'one', '/gone': 'x' }) },
       {
         name: 'log.1',
-        content: encodeTxnLog(encodeTxn(4n, 1, encodeCreateTxn('/never', 'applied before the snapshot')), encodeTxn(6n, 5, encodeSetDataTxn('/a', 'two'))),
+        content: encodeTxnLog(
+          encodeTxn(4n, 1, encodeCreateTxn('/never', 'applied before the snapshot')),
+          encodeTxn(6n, 5, encodeSetDataTxn('/a', 'two')),
+        ),
       },
       {
         name: 'log.7',
@@ -71,13 +75,21 @@ describe("a ZooKeeper's files", () => {
     { name: 'log.1', content: encodeTxnLog(encodeTxn(4n, 5, encodeSetDataTxn('/a', 'early'))) },
     { name: 'log.6', content: encodeTxnLog(encodeTxn(6n, 5, encodeSetDataTxn('/a', 'later'))) },
   ]
-  const damaged = (name: string, word: string) => good.map((file) => (file.name === name ? { name, content: flipped(file.content, word) } : file))
+  const damaged = (name: string, word: string) =>
+    good.map((file) => (file.name === name ? { name, content: flipped(file.content, word) } : file))
 
   it('are rejected with a flipped bit in a transaction; a snapshot with one is skipped', () => {
-    expect(() => replayZooKeeperFiles(damaged('log.6', 'later'))).toThrow('log.6 cannot be read: the checksum of a transaction is wrong')
-    expect(() => replayZooKeeperFiles(damaged('snapshot.5', 'one'))).toThrow('snapshot.5 cannot be read: the checksum is wrong')
+    expect(() => replayZooKeeperFiles(damaged('log.6', 'later'))).toThrow(
+      'log.6 cannot be read: the checksum of a transaction is wrong',
+    )
+    expect(() => replayZooKeeperFiles(damaged('snapshot.5', 'one'))).toThrow(
+      'snapshot.5 cannot be read: the checksum is wrong',
+    )
     const older = { name: 'snapshot.3', content: encodeSnapshot({ '/a': 'old', '/b': 'kept' }) }
-    expect(textOf(replayZooKeeperFiles([...damaged('snapshot.5', 'one'), older]).data)).toEqual({ '/a': 'later', '/b': 'kept' })
+    expect(textOf(replayZooKeeperFiles([...damaged('snapshot.5', 'one'), older]).data)).toEqual({
+      '/a': 'later',
+      '/b': 'kept',
+    })
   })
 
   it('are read like a server reads them: logs from before the snapshot do not count', () => {
@@ -85,14 +97,20 @@ describe("a ZooKeeper's files", () => {
   })
 
   it('are rejected if the data after the nodes is damaged, which a server also reads', () => {
-    const digest = appendChecksum(Buffer.concat([encodeSnapshot({ '/a': 'one' }), encodeInt64(5n), encodeInt32(2), encodeField('digest')]))
+    const digest = appendChecksum(
+      Buffer.concat([encodeSnapshot({ '/a': 'one' }), encodeInt64(5n), encodeInt32(2), encodeField('digest')]),
+    )
     expect(replayZooKeeperFiles([{ name: 'snapshot.5', content: digest }]).zxid).toBe(5n)
     expect(() => replayZooKeeperFiles([{ name: 'snapshot.5', content: flipped(digest, 'digest') }])).toThrow('checksum')
   })
 
   it('end at the last complete transaction of a cut-off log', () => {
     const last = encodeTxn(3n, 5, encodeSetDataTxn('/a', 'lost'))
-    const content = Buffer.concat([encodeFileHeader('ZKLG'), encodeTxn(2n, 5, encodeSetDataTxn('/a', 'kept')), last.subarray(0, last.length - 9)])
+    const content = Buffer.concat([
+      encodeFileHeader('ZKLG'),
+      encodeTxn(2n, 5, encodeSetDataTxn('/a', 'kept')),
+      last.subarray(0, last.length - 9),
+    ])
     expect(
       textOf(
         replayZooKeeperFiles([

@@ -5,10 +5,23 @@ import type { Survey } from '../../../../src/model/survey.ts'
 import type { PlatformCommands } from '../../../../src/ports/platform.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
 import type { FailedBroker } from '../../../../src/steps/brokers/failed-broker.ts'
-import { checkBrokerRejoined, findRepairQuestion, startFailedBroker, waitForBrokerRejoin } from '../../../../src/steps/brokers/start.ts'
+import {
+  checkBrokerRejoined,
+  findRepairQuestion,
+  startFailedBroker,
+  waitForBrokerRejoin,
+} from '../../../../src/steps/brokers/start.ts'
 import { stopFailedBroker, waitForRegistrationExpiry } from '../../../../src/steps/brokers/stop.ts'
 import { createReplicaDisks } from '../../../../src/steps/partitions/replica-disks.ts'
-import { asKnown, changeBroker, changeNode, changeVolume, makeHealthySurvey, withDeadBroker, withKilledBroker } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeBroker,
+  changeNode,
+  changeVolume,
+  makeHealthySurvey,
+  withDeadBroker,
+  withKilledBroker,
+} from '../../../helpers/survey.ts'
 
 const decided: FailedBroker = {
   broker: 2,
@@ -19,7 +32,10 @@ const decided: FailedBroker = {
   healthy: false,
   verdict: 'single-broker',
 }
-const from = { from: { step: {} as Step, value: () => decided, valueOrNull: () => decided }, disks: createReplicaDisks(() => [decided]) }
+const from = {
+  from: { step: {} as Step, value: () => decided, valueOrNull: () => decided },
+  disks: createReplicaDisks(() => [decided]),
+}
 
 const resolve = (step: Step, survey: Survey) => step.resolve({ survey: async () => survey } as unknown as ReadWorld)
 const paused = (survey: Survey): Survey => changeNode(survey, 'kafka2', { state: asKnown('paused') })
@@ -34,7 +50,9 @@ describe('the broker that was found hung', () => {
   })
 
   it('is left alone once it serves again, and nothing waits for its registration to go', async () => {
-    expect(await resolve(stopFailedBroker(from), uid(makeHealthySurvey()))).toMatchObject({ nothing: expect.stringContaining('serves again') })
+    expect(await resolve(stopFailedBroker(from), uid(makeHealthySurvey()))).toMatchObject({
+      nothing: expect.stringContaining('serves again'),
+    })
     expect(await resolve(waitForRegistrationExpiry(from), uid(makeHealthySurvey()))).toHaveProperty('nothing')
     expect(await resolve(startFailedBroker(from), uid(makeHealthySurvey()))).toHaveProperty('nothing')
   })
@@ -45,25 +63,46 @@ it('starts only when Kafka no longer takes its address for that of another broke
   const gone = withDeadBroker(makeHealthySurvey(), 2)
   expect(step.done(gone, { broker: 2 })).toMatchObject({ state: 'done' })
   const taken = changeNode(gone, 'kafka2', { addressTaken: 12_000 })
-  expect(step.done(taken, { broker: 2 })).toMatchObject({ state: 'under-way', detail: expect.stringContaining('for 12 s') })
+  expect(step.done(taken, { broker: 2 })).toMatchObject({
+    state: 'under-way',
+    detail: expect.stringContaining('for 12 s'),
+  })
 })
 
 describe('starting it', () => {
-  const stopped = (survey: Survey): Survey => changeNode(survey, 'kafka2', { uid: asKnown(null), state: asKnown('stopped') })
+  const stopped = (survey: Survey): Survey =>
+    changeNode(survey, 'kafka2', { uid: asKnown(null), state: asKnown('stopped') })
 
   it('is about the disk as it is now', async () => {
     const step = startFailedBroker(from)
-    expect(await resolve(step, stopped(withKilledBroker(makeHealthySurvey(), 2)))).toMatchObject({ target: { disk: 'intact' } })
-    expect(await resolve(step, changeVolume(stopped(withKilledBroker(makeHealthySurvey(), 2)), 'kafka2', { state: asKnown('blank') }))).toMatchObject({
+    expect(await resolve(step, stopped(withKilledBroker(makeHealthySurvey(), 2)))).toMatchObject({
+      target: { disk: 'intact' },
+    })
+    expect(
+      await resolve(
+        step,
+        changeVolume(stopped(withKilledBroker(makeHealthySurvey(), 2)), 'kafka2', { state: asKnown('blank') }),
+      ),
+    ).toMatchObject({
       target: { disk: 'blank' },
     })
   })
 
   const died = changeNode(stopped(withKilledBroker(makeHealthySurvey(), 2)), 'kafka2', {
-    signals: asKnown([{ kind: 'fatal', line: '[2026-12-18 03:00:01,123] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)' }]),
+    signals: asKnown([
+      {
+        kind: 'fatal',
+        line: '[2026-12-18 03:00:01,123] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)',
+      },
+    ]),
   })
   const later = changeNode(died, 'kafka2', {
-    signals: asKnown([{ kind: 'fatal', line: '[2026-12-18 03:09:59,999] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)' }]),
+    signals: asKnown([
+      {
+        kind: 'fatal',
+        line: '[2026-12-18 03:09:59,999] ERROR java.lang.SecurityException: /etc/kafka/jaas.conf (kafka.Kafka$)',
+      },
+    ]),
   })
   const commands = { start: () => 'start' } as unknown as PlatformCommands
   const world = { change: { platform: { start: async () => {} } } } as unknown as WriteWorld
@@ -82,7 +121,9 @@ describe('starting it', () => {
     '[2026-12-18 03:00:01,123] ERROR Exiting Kafka due to fatal exception (kafka.Kafka$) [main]',
     '{"timestamp":"2026-12-18T03:00:01.123Z","level":"ERROR","message":"Exiting Kafka due to fatal exception","logger":"kafka.Kafka$"}',
   ])('asks the same question after each death, in every log layout: %s', (line) => {
-    expect(findRepairQuestion(changeNode(died, 'kafka2', { signals: asKnown([{ kind: 'fatal', line }]) }), 2)?.line).toMatch(/^Exiting Kafka/)
+    expect(
+      findRepairQuestion(changeNode(died, 'kafka2', { signals: asKnown([{ kind: 'fatal', line }]) }), 2)?.line,
+    ).toMatch(/^Exiting Kafka/)
   })
 
   it('happens once for an answer: a run of several brokers goes on without one that died of the same line again', async () => {
@@ -90,14 +131,26 @@ describe('starting it', () => {
     const step = startFailedBroker({ ...own, continueOnFailure: true }) as WriteStep<unknown> & Step
     const found = await resolve(step, died)
     if ('target' in found) await step.act(world, found.target, new AbortController().signal)
-    expect(await resolve(startFailedBroker({ ...own, continueOnFailure: true }), later)).toMatchObject({ nothing: expect.stringContaining('died again') })
+    expect(await resolve(startFailedBroker({ ...own, continueOnFailure: true }), later)).toMatchObject({
+      nothing: expect.stringContaining('died again'),
+    })
     // Alone, or in the next run, it is asked again.
     expect(await resolve(startFailedBroker(own), later)).toHaveProperty('target')
-    expect(await resolve(startFailedBroker({ ...from, from: { ...from.from, step: {} as Step }, continueOnFailure: true }), later)).toHaveProperty('target')
+    expect(
+      await resolve(
+        startFailedBroker({ ...from, from: { ...from.from, step: {} as Step }, continueOnFailure: true }),
+        later,
+      ),
+    ).toHaveProperty('target')
   })
 
   it('is not possible beside one that is paused', async () => {
-    expect(await resolve(startFailedBroker(from), changeNode(paused(makeHealthySurvey()), 'kafka2', { uid: asKnown('kafka2@1') }))).toHaveProperty('blocked')
+    expect(
+      await resolve(
+        startFailedBroker(from),
+        changeNode(paused(makeHealthySurvey()), 'kafka2', { uid: asKnown('kafka2@1') }),
+      ),
+    ).toHaveProperty('blocked')
   })
 })
 
@@ -106,7 +159,10 @@ describe('a broker that is back', () => {
 
   it('does not count as registered because of its old registration', async () => {
     const booting = changeBroker(anew(makeHealthySurvey()), 2, { registered: asKnown(true), reachable: asKnown(false) })
-    expect(checkBrokerRejoined(booting, decided)).toMatchObject({ state: 'under-way', detail: expect.stringContaining('perhaps by its old session') })
+    expect(checkBrokerRejoined(booting, decided)).toMatchObject({
+      state: 'under-way',
+      detail: expect.stringContaining('perhaps by its old session'),
+    })
     expect(await resolve(waitForBrokerRejoin(from), booting)).toHaveProperty('target')
     expect(checkBrokerRejoined(anew(makeHealthySurvey()), decided)).toMatchObject({ state: 'done' })
     expect(await resolve(waitForBrokerRejoin(from), anew(makeHealthySurvey()))).toHaveProperty('nothing')
@@ -114,7 +170,10 @@ describe('a broker that is back', () => {
 })
 
 describe('its old registration', () => {
-  const stopped = changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', { uid: asKnown(null), state: asKnown('stopped') })
+  const stopped = changeNode(withKilledBroker(makeHealthySurvey(), 2), 'kafka2', {
+    uid: asKnown(null),
+    state: asKnown('stopped'),
+  })
   const longest = async (survey: Survey) => {
     const step = waitForRegistrationExpiry(from)
     const resolution = await resolve(step, survey)
@@ -123,6 +182,10 @@ describe('its old registration', () => {
 
   it('is given as long as the session that the broker asked ZooKeeper for', async () => {
     expect(await longest(stopped)).toBe(40_000)
-    expect(await longest(changeNode(stopped, 'kafka2', { configured: asKnown({ 'zookeeper.session.timeout.ms': '300000' }) }))).toBe(604_000)
+    expect(
+      await longest(
+        changeNode(stopped, 'kafka2', { configured: asKnown({ 'zookeeper.session.timeout.ms': '300000' }) }),
+      ),
+    ).toBe(604_000)
   })
 })

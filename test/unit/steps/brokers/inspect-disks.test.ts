@@ -18,7 +18,11 @@ const platform = (look: (name: string, signal: AbortSignal) => Promise<void>) =>
       count.now -= 1
     })
   }
-  const world = { reportProgress: () => {}, clock: { deadline: (_: number, signal: AbortSignal) => signal }, change: { platform: { inspect } } }
+  const world = {
+    reportProgress: () => {},
+    clock: { deadline: (_: number, signal: AbortSignal) => signal },
+    change: { platform: { inspect } },
+  }
   return { world: world as unknown as WriteWorld, count }
 }
 const moment = () => new Promise<void>((resolve) => setImmediate(resolve))

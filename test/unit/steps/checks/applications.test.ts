@@ -1,4 +1,5 @@
-// The test event is found in whichever partition it lands, however many there are, and a partition that cannot be read is named.
+// The test event is found in whichever partition it lands, however many there are, and a partition that cannot be read
+// is named.
 import { expect, it } from 'vitest'
 import { isWriteStep } from '../../../../src/engine/step.ts'
 import type { KafkaReader } from '../../../../src/ports/kafka.ts'
@@ -27,7 +28,9 @@ const send =
   ({ clock, write }: Simulation): WriteWorld['change']['services']['send'] =>
   async (_, event) => {
     const value = Buffer.from(JSON.stringify(event))
-    void clock.sleep(seconds(3)).then(() => write.kafka.append({ topic: EVENT.topic, partition: LAST }, [{ key: null, value }], never))
+    void clock
+      .sleep(seconds(3))
+      .then(() => write.kafka.append({ topic: EVENT.topic, partition: LAST }, [{ key: null, value }], never))
     return 202
   }
 
@@ -65,5 +68,7 @@ it('does not say that the event is missing where a partition could not be read',
   const { trouble } = await sent(() => async () => {
     throw new Error('NOT_LEADER_OR_FOLLOWER')
   })
-  expect(trouble).toBe('http://shop/events accepted the event, but wide could not be read completely: NOT_LEADER_OR_FOLLOWER')
+  expect(trouble).toBe(
+    'http://shop/events accepted the event, but wide could not be read completely: NOT_LEADER_OR_FOLLOWER',
+  )
 })

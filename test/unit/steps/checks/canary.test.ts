@@ -1,4 +1,5 @@
-// A recovery is proven by records that come back: also by slow ones, and also where the brokers then keep the topic of those records.
+// A recovery is proven by records that come back: also by slow ones, and also where the brokers then keep the topic of
+// those records.
 import { expect, it } from 'vitest'
 import { isWriteStep } from '../../../../src/engine/step.ts'
 import { KdrError } from '../../../../src/errors.ts'
@@ -76,7 +77,10 @@ it('passes where brokers delete no topic, and says that its own is left', async 
 })
 
 it('does not pass where its topic could not be deleted for another reason', async () => {
-  expect(await sent(refusing('no-controller'))).toMatchObject({ state: 'not-started', detail: expect.stringContaining('could not be deleted') })
+  expect(await sent(refusing('no-controller'))).toMatchObject({
+    state: 'not-started',
+    detail: expect.stringContaining('could not be deleted'),
+  })
 })
 
 it('sends new records while brokers are busy, and passes as soon as they are quick again', async () => {
@@ -88,7 +92,10 @@ it('sends new records while brokers are busy, and passes as soon as they are qui
 
 it('does not take slow records for lost ones: it passes, and says how slow they are to the end', async () => {
   const { state, detail, took } = await sent(busyUntil(Number.POSITIVE_INFINITY))
-  expect({ state, detail }).toMatchObject({ state: 'done', detail: expect.stringMatching(/15 of 15 .*p99 3 s; slower than 2 s in each of \d+ rounds/) })
+  expect({ state, detail }).toMatchObject({
+    state: 'done',
+    detail: expect.stringMatching(/15 of 15 .*p99 3 s; slower than 2 s in each of \d+ rounds/),
+  })
   expect(took).toBeLessThan(seconds(120))
 })
 
@@ -97,18 +104,24 @@ it('fails when a record does not come back', async () => {
   expect(result).toMatchObject({ state: 'not-started', fatalReason: expect.stringContaining('0 of 30') })
 })
 
-it.each(['is empty', 'fails'])('sends records again if each fetch %s for a minute, and passes when all are back', async (how) => {
-  const result = await sent((_, now, __, { fetch }) => ({
-    kafka: {
-      fetch: async (at, next, ...rest) => {
-        if (now() >= seconds(60)) return fetch(at, next, ...rest)
-        if (how === 'fails') throw new Error('no answer')
-        return { records: [], next }
+it.each(['is empty', 'fails'])(
+  'sends records again if each fetch %s for a minute, and passes when all are back',
+  async (how) => {
+    const result = await sent((_, now, __, { fetch }) => ({
+      kafka: {
+        fetch: async (at, next, ...rest) => {
+          if (now() >= seconds(60)) return fetch(at, next, ...rest)
+          if (how === 'fails') throw new Error('no answer')
+          return { records: [], next }
+        },
       },
-    },
-  }))
-  expect(result).toMatchObject({ state: 'done', detail: expect.stringMatching(/30 of 30 .*only after a second wait/) })
-})
+    }))
+    expect(result).toMatchObject({
+      state: 'done',
+      detail: expect.stringMatching(/30 of 30 .*only after a second wait/),
+    })
+  },
+)
 
 it('fails when an acknowledged record is gone, though all later ones come back', async () => {
   let writes = 0

@@ -1,15 +1,32 @@
-// Changes that were half done when kdr died. kdr offers a change again if nothing else continues it, waits for a change that continues by
-// itself, and does neither for a reassignment that Kafka refused.
+// Changes that were half done when kdr died. kdr offers a change again if nothing else continues it, waits for a change
+// that continues by itself, and does neither for a reassignment that Kafka refused.
 import { describe, expect, it } from 'vitest'
 import { type Decision, isWriteStep, type Step } from '../../../../src/engine/step.ts'
 import { planReassignment } from '../../../../src/judgement/plans/reassignment.ts'
 import type { ReplicationThrottle, Survey } from '../../../../src/model/survey.ts'
 import type { ReadWorld, WriteWorld } from '../../../../src/ports/world.ts'
 import { checkHangingTransactions } from '../../../../src/steps/partitions/leaderless.ts'
-import { cancelStuckMoves, moveReplicas, type ReplicaMovePlan, waitForRunningMoves } from '../../../../src/steps/partitions/reassign.ts'
-import { planThrottles, removeReplicationThrottle, setReplicationThrottle } from '../../../../src/steps/partitions/throttle.ts'
+import {
+  cancelStuckMoves,
+  moveReplicas,
+  type ReplicaMovePlan,
+  waitForRunningMoves,
+} from '../../../../src/steps/partitions/reassign.ts'
+import {
+  planThrottles,
+  removeReplicationThrottle,
+  setReplicationThrottle,
+} from '../../../../src/steps/partitions/throttle.ts'
 import { disableUncleanElection } from '../../../../src/steps/partitions/unclean-election.ts'
-import { asKnown, makeHealthySurvey, makeReassignments, makeRow, makeTable, makeTopic, UNKNOWN_VALUE } from '../../../helpers/survey.ts'
+import {
+  asKnown,
+  makeHealthySurvey,
+  makeReassignments,
+  makeRow,
+  makeTable,
+  makeTopic,
+  UNKNOWN_VALUE,
+} from '../../../helpers/survey.ts'
 
 const RATES = { 'leader.replication.throttled.rate': '40000007', 'follower.replication.throttled.rate': '40000007' }
 const LISTS = { 'leader.replication.throttled.replicas': '*', 'follower.replication.throttled.replicas': '*' }
@@ -27,8 +44,14 @@ const laid = (...on: readonly ReplicationThrottle[]): Survey => ({ ...makeHealth
 
 describe('a throttle', () => {
   it('of which only a part was laid, or lifted, is offered again after a crash', () => {
-    expect(setReplicationThrottle(plan).done(laid(...on.slice(0, 2)), value)).toMatchObject({ state: 'not-started', detail: expect.stringContaining('2 of 3') })
-    expect(removeReplicationThrottle(plan).done(laid(...on.slice(2)), { throttled })).toMatchObject({ state: 'not-started', detail: '1 throttles are left' })
+    expect(setReplicationThrottle(plan).done(laid(...on.slice(0, 2)), value)).toMatchObject({
+      state: 'not-started',
+      detail: expect.stringContaining('2 of 3'),
+    })
+    expect(removeReplicationThrottle(plan).done(laid(...on.slice(2)), { throttled })).toMatchObject({
+      state: 'not-started',
+      detail: '1 throttles are left',
+    })
     expect(setReplicationThrottle(plan).done(laid(...on), value)).toMatchObject({ state: 'done' })
     expect(removeReplicationThrottle(plan).done(laid(), { throttled })).toMatchObject({ state: 'done' })
   })
@@ -59,7 +82,11 @@ describe('a throttle', () => {
 
   it('that the operator has set stays, and what was laid over it is put back', async () => {
     const mine = planned(laid(...theirs))
-    expect(await written(setReplicationThrottle(mine), laid(...theirs))).toEqual({ 'broker 1': RATES, 'broker 3': RATES, 'topic orders': LISTS })
+    expect(await written(setReplicationThrottle(mine), laid(...theirs))).toEqual({
+      'broker 1': RATES,
+      'broker 3': RATES,
+      'topic orders': LISTS,
+    })
     const after = laid(
       { type: 'broker', name: '1', values: RATES },
       { type: 'broker', name: '2', values: own },
@@ -72,9 +99,15 @@ describe('a throttle', () => {
   })
 
   it('that a run which was given up has left is known by its rate and taken off by the next one', async () => {
-    expect(Object.keys(await written(removeReplicationThrottle(none), laid(...on)))).toEqual(['topic orders', 'broker 1', 'broker 2'])
+    expect(Object.keys(await written(removeReplicationThrottle(none), laid(...on)))).toEqual([
+      'topic orders',
+      'broker 1',
+      'broker 2',
+    ])
     expect(planThrottles(laid(...on), ['orders']).every(({ before }) => Object.keys(before).length === 0)).toBe(true)
-    expect(await written(removeReplicationThrottle(none), laid(...theirs, { type: 'topic', name: 'all', values: LISTS }))).toEqual({
+    expect(
+      await written(removeReplicationThrottle(none), laid(...theirs, { type: 'topic', name: 'all', values: LISTS })),
+    ).toEqual({
       nothing: expect.stringContaining('broker 2, topic orders, topic all: kdr keeps throttles that it did not set'),
     })
   })
@@ -82,8 +115,14 @@ describe('a throttle', () => {
 
 describe('unclean election', () => {
   it('that was switched off for some topics only is switched off for the others after a crash', () => {
-    const survey = { ...makeHealthySurvey(), partitions: makeTable([makeTopic('a'), makeTopic('b', { uncleanElection: asKnown(true) })], []) }
-    expect(disableUncleanElection().done(survey, { topics: ['a', 'b'] })).toMatchObject({ state: 'not-started', detail: expect.stringContaining('b') })
+    const survey = {
+      ...makeHealthySurvey(),
+      partitions: makeTable([makeTopic('a'), makeTopic('b', { uncleanElection: asKnown(true) })], []),
+    }
+    expect(disableUncleanElection().done(survey, { topics: ['a', 'b'] })).toMatchObject({
+      state: 'not-started',
+      detail: expect.stringContaining('b'),
+    })
     expect(disableUncleanElection().done(survey, { topics: ['a'] })).toMatchObject({ state: 'done' })
   })
 })
@@ -113,7 +152,10 @@ describe('a reassignment', () => {
       [1, 3],
     ]
     expect(done(at(half, ['orders-1']), value)).toMatchObject({ state: 'under-way' })
-    expect(done(at(half, []), value)).toMatchObject({ state: 'not-started', detail: expect.stringContaining('1 are not moving') })
+    expect(done(at(half, []), value)).toMatchObject({
+      state: 'not-started',
+      detail: expect.stringContaining('1 are not moving'),
+    })
     expect(done(at([moves[0]?.after ?? [], moves[1]?.after ?? []], []), value)).toMatchObject({ state: 'done' })
   })
 
@@ -123,16 +165,24 @@ describe('a reassignment', () => {
       [1, 3],
     ]
     const again = moveReplicas(plan)
-    const world = { change: { kafka: { reassign: async () => new Map([['orders-1', 'INVALID_REPLICA_ASSIGNMENT']]) } } } as unknown as WriteWorld
-    if (isWriteStep(again)) await expect(again.act(world, value, new AbortController().signal)).rejects.toThrow('1 partitions were refused')
+    const world = {
+      change: { kafka: { reassign: async () => new Map([['orders-1', 'INVALID_REPLICA_ASSIGNMENT']]) } },
+    } as unknown as WriteWorld
+    if (isWriteStep(again))
+      await expect(again.act(world, value, new AbortController().signal)).rejects.toThrow('1 partitions were refused')
     expect(again.done(at(half, ['orders-0']), value)).not.toHaveProperty('fatalReason')
-    expect(again.done(at(half, []), value)).toMatchObject({ fatalReason: expect.stringContaining('orders-1: INVALID_REPLICA_ASSIGNMENT') })
+    expect(again.done(at(half, []), value)).toMatchObject({
+      fatalReason: expect.stringContaining('orders-1: INVALID_REPLICA_ASSIGNMENT'),
+    })
   })
 
   it('of another client is not replaced, and nothing moves while running reassignments could not be read', () => {
     const before = moves.map((move) => move.before)
     expect(refusal(at(before, ['orders-1']))).toMatchObject({ guard: 'MOVING', protects: ['orders-1'] })
-    expect(refusal({ ...at(before, []), reassigning: UNKNOWN_VALUE })).toMatchObject({ lacksData: true, protects: ['orders-0', 'orders-1'] })
+    expect(refusal({ ...at(before, []), reassigning: UNKNOWN_VALUE })).toMatchObject({
+      lacksData: true,
+      protects: ['orders-0', 'orders-1'],
+    })
     expect(refusal(at(before, ['other-0']))).toBeNull()
   })
 })
@@ -150,25 +200,39 @@ describe("a reassignment of the operator's own", () => {
   const moves = [{ topic: 'orders', partition: 0, before: [1, 4, 3], after: [1, 4] }]
 
   it('that leaves a lost broker is neither cancelled nor planned again, but waited for', async () => {
-    const now = { ...at(one.replicas, [one], { isr: [1] }), lagging: asKnown([{ partition: 'orders-0', broker: 4, behind: 70 }]) }
+    const now = {
+      ...at(one.replicas, [one], { isr: [1] }),
+      lagging: asKnown([{ partition: 'orders-0', broker: 4, behind: 70 }]),
+    }
     expect(await resolve(cancelStuckMoves(lost), now)).toHaveProperty('nothing')
     expect(planReassignment(now, [3]).moves).toEqual([])
     expect(await resolve(waitForRunningMoves([3]), now)).toEqual({ target: { moves } })
     expect(waitForRunningMoves([3]).done(now, { moves })).toMatchObject({ state: 'under-way', left: 70 })
     expect(waitForRunningMoves([3]).done(at([1, 4], []), { moves })).toMatchObject({ state: 'done' })
-    expect(waitForRunningMoves([3]).done(at([1, 3], []), { moves }).fatalReason).toContain('its reassignment was cancelled')
+    expect(waitForRunningMoves([3]).done(at([1, 3], []), { moves }).fatalReason).toContain(
+      'its reassignment was cancelled',
+    )
   })
 
   it('that can never end is cancelled: it keeps a replica on the lost broker, or has no leader to copy from', async () => {
     const target = { target: { partitions: [{ topic: 'orders', partition: 0 }] } }
-    expect(await resolve(cancelStuckMoves(lost), at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }]))).toEqual(target)
+    expect(
+      await resolve(
+        cancelStuckMoves(lost),
+        at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }]),
+      ),
+    ).toEqual(target)
     expect(await resolve(cancelStuckMoves(lost), at(one.replicas, [one], { leader: -1, isr: [3] }))).toEqual(target)
   })
 
   it('that a dry run would cancel leaves the replicas from before it, so that nothing is left to move', () => {
     const now = at([1, 3, 4], [{ ...one, replicas: [1, 3, 4], adding: [3], removing: [4] }], { isr: [1, 4] })
     const after = cancelStuckMoves(lost).expect(now, { partitions: [{ topic: 'orders', partition: 0 }] })
-    expect(after.partitions.known && after.partitions.value.row(0)).toMatchObject({ leader: 1, replicas: [1, 4], isr: [1, 4] })
+    expect(after.partitions.known && after.partitions.value.row(0)).toMatchObject({
+      leader: 1,
+      replicas: [1, 4],
+      isr: [1, 4],
+    })
     expect(after.reassigning).toMatchObject({ value: [] })
     expect(planReassignment(now, [3]).moves).toHaveLength(1)
     expect(planReassignment(after, [3]).moves).toEqual([])
@@ -177,7 +241,10 @@ describe("a reassignment of the operator's own", () => {
 
 describe('a transaction', () => {
   const open = { partition: 'orders-0', producerId: 7n, openSince: 3n }
-  const survey = (state: string | null): Survey => ({ ...makeHealthySurvey(), transactions: asKnown([{ ...open, state }]) })
+  const survey = (state: string | null): Survey => ({
+    ...makeHealthySurvey(),
+    transactions: asKnown([{ ...open, state }]),
+  })
   const resolve = (...surveys: readonly Survey[]) => {
     let at = 0
     const world = { survey: async () => surveys[Math.min(at++, surveys.length - 1)], clock: { sleep: async () => {} } }
@@ -185,8 +252,12 @@ describe('a transaction', () => {
   }
 
   it('that ended between two questions does not hang: it is looked at again', async () => {
-    expect(await resolve(survey('CompleteCommit'), { ...makeHealthySurvey(), transactions: asKnown([]) })).toEqual({ target: { hanging: [], blind: null } })
-    expect(await resolve(survey('CompleteCommit'))).toMatchObject({ target: { hanging: [expect.stringContaining('orders-0')] } })
+    expect(await resolve(survey('CompleteCommit'), { ...makeHealthySurvey(), transactions: asKnown([]) })).toEqual({
+      target: { hanging: [], blind: null },
+    })
+    expect(await resolve(survey('CompleteCommit'))).toMatchObject({
+      target: { hanging: [expect.stringContaining('orders-0')] },
+    })
     expect(await resolve(survey(null), { ...makeHealthySurvey(), transactions: UNKNOWN_VALUE })).toMatchObject({
       target: { hanging: [], blind: expect.any(String) },
     })

@@ -5,13 +5,22 @@ import type { ReadWorld } from '../../../../src/ports/world.ts'
 import { checkHangingTransactions } from '../../../../src/steps/partitions/leaderless.ts'
 import { asKnown, makeHealthySurvey } from '../../../helpers/survey.ts'
 
-const open = (hangs: NonNullable<OpenTransaction['hangs']>): OpenTransaction => ({ partition: 'orders-0', producerId: 7n, openSince: 3n, state: null, hangs })
+const open = (hangs: NonNullable<OpenTransaction['hangs']>): OpenTransaction => ({
+  partition: 'orders-0',
+  producerId: 7n,
+  openSince: 3n,
+  state: null,
+  hangs,
+})
 
 it.each([
   [[open(true)], { hanging: [expect.stringContaining('orders-0')], blind: null }],
   [[open('unclear')], { hanging: [], blind: expect.stringContaining('orders-0') }],
   [[open(false)], { hanging: [], blind: null }],
 ] as const)('%o', async (transactions, target) => {
-  const world = { survey: async () => ({ ...makeHealthySurvey(), transactions: asKnown(transactions) }), clock: { sleep: async () => {} } }
+  const world = {
+    survey: async () => ({ ...makeHealthySurvey(), transactions: asKnown(transactions) }),
+    clock: { sleep: async () => {} },
+  }
   expect(await checkHangingTransactions().resolve(world as unknown as ReadWorld)).toEqual({ target })
 })

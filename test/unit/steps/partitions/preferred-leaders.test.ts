@@ -27,7 +27,10 @@ interface Election {
 let elected: number[] = []
 
 /** `answerOf`: why a partition gives no offset when it is asked for the nth time; null: it gives one. */
-const elect = (answerOf: (partition: number, times: number) => string | null, { lag = 0, refused = false }: Election = {}) => {
+const elect = (
+  answerOf: (partition: number, times: number) => string | null,
+  { lag = 0, refused = false }: Election = {},
+) => {
   elected = []
   const asked = new Map<number, number>()
   let now = 0
@@ -37,16 +40,28 @@ const elect = (answerOf: (partition: number, times: number) => string | null, { 
       const times = (asked.get(partition) ?? 0) + 1
       asked.set(partition, times)
       const why = answerOf(partition, times)
-      return { topic, partition, offset: why === null ? known(5n, 'test') : unknown<bigint>(why, 'test'), leaderEpoch: null }
+      return {
+        topic,
+        partition,
+        offset: why === null ? known(5n, 'test') : unknown<bigint>(why, 'test'),
+        leaderEpoch: null,
+      }
     })
   }
   const electLeaders = async (kind: string, rows: readonly TopicPartition[]) => {
     log.push(`elect ${kind} ${rows.length}`)
     elected.push(now)
-    return new Map(refused ? rows.map(({ topic, partition }) => [`${topic}-${partition}`, 'PREFERRED_LEADER_NOT_AVAILABLE']) : [])
+    return new Map(
+      refused ? rows.map(({ topic, partition }) => [`${topic}-${partition}`, 'PREFERRED_LEADER_NOT_AVAILABLE']) : [],
+    )
   }
   const partialMetadata = async () => ({
-    rows: PARTITIONS.map((at) => ({ ...at, replicas: [1, 2], isr: [1, 2], leader: now < (elected.at(-1) ?? 0) + lag ? 2 : 1 })),
+    rows: PARTITIONS.map((at) => ({
+      ...at,
+      replicas: [1, 2],
+      isr: [1, 2],
+      leader: now < (elected.at(-1) ?? 0) + lag ? 2 : 1,
+    })),
   })
   const sleep = async (length: number) => {
     now += length
@@ -64,12 +79,20 @@ const elect = (answerOf: (partition: number, times: number) => string | null, { 
 it('elects the next part only when every partition of the last one answers', async () => {
   // The first ones of each part answer at once, the others the third time.
   await elect((partition, times) => (times > 2 || partition % 250 < 10 ? null : NOT_YET))
-  const part = (size: number, done: number) => [`elect preferred ${size}`, `ask ${size}`, `ask ${size - 10}`, `ask ${size - 10}`, `told ${done}`]
+  const part = (size: number, done: number) => [
+    `elect preferred ${size}`,
+    `ask ${size}`,
+    `ask ${size - 10}`,
+    `ask ${size - 10}`,
+    `told ${done}`,
+  ]
   expect(log).toEqual(['told 0', ...part(250, 250), ...part(250, 500), ...part(100, 600)])
 })
 
 it('does not wait for a topic that was deleted, or for a leader without enough replicas', async () => {
-  await elect((partition) => (partition === 3 ? 'UNKNOWN_TOPIC_OR_PARTITION' : partition === 4 ? 'OFFSET_NOT_AVAILABLE' : null))
+  await elect((partition) =>
+    partition === 3 ? 'UNKNOWN_TOPIC_OR_PARTITION' : partition === 4 ? 'OFFSET_NOT_AVAILABLE' : null,
+  )
   expect(log.filter((line) => line.startsWith('ask'))).toEqual(['ask 250', 'ask 250', 'ask 100'])
 })
 

@@ -13,12 +13,17 @@ const folder = mkdtempSync(join(tmpdir(), 'kdr-typed-'))
 afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 /** `cat` stands for the tool: it prints what that would read. */
-const commands = { kafka: (_: string, __: readonly string[], input?: KafkaToolInput) => pipeToolInput('cat /dev/stdin', input) } as PlatformCommands
+const commands = {
+  kafka: (_: string, __: readonly string[], input?: KafkaToolInput) => pipeToolInput('cat /dev/stdin', input),
+} as PlatformCommands
 const move = (partition: number) => ({ topic: "it's", partition, replicas: [2, 3] })
 const printed = (command: string): string => execFileSync('sh', ['-c', command], { encoding: 'utf8' })
 
 it('gives a command the partitions that it is about', () => {
-  expect(JSON.parse(printed(formatReassignCommand(commands, [move(0), move(1)])))).toEqual({ version: 1, partitions: [move(0), move(1)] })
+  expect(JSON.parse(printed(formatReassignCommand(commands, [move(0), move(1)])))).toEqual({
+    version: 1,
+    partitions: [move(0), move(1)],
+  })
 })
 
 it('gives it the offsets of a group, one a line', () => {
@@ -36,12 +41,20 @@ it('writes a list into a file if it is too long for a terminal', () => {
 
 it('keeps it in the command if the file cannot be written', () => {
   const moves = Array.from({ length: 500 }, (_, at) => move(at))
-  expect(JSON.parse(printed(formatReassignCommand(withInputFiles(commands, '/dev/null/commands'), moves)))).toEqual({ version: 1, partitions: moves })
+  expect(JSON.parse(printed(formatReassignCommand(withInputFiles(commands, '/dev/null/commands'), moves)))).toEqual({
+    version: 1,
+    partitions: moves,
+  })
 })
 
 it('keeps them where the command logs in', () => {
-  const secured = { tls: null, sasl: { mechanism: 'plain' }, bootstrap: [] } as unknown as Parameters<typeof withCommandConfig>[1]
-  const tool = { kafka: (name: string, args: readonly string[], input?: KafkaToolInput) => pipeToolInput([name, ...args].join(' '), input) } as PlatformCommands
+  const secured = { tls: null, sasl: { mechanism: 'plain' }, bootstrap: [] } as unknown as Parameters<
+    typeof withCommandConfig
+  >[1]
+  const tool = {
+    kafka: (name: string, args: readonly string[], input?: KafkaToolInput) =>
+      pipeToolInput([name, ...args].join(' '), input),
+  } as PlatformCommands
   expect(formatReassignCommand(withCommandConfig(tool, secured), [move(0)])).toMatch(
     /^echo .* \| kafka-reassign-partitions --command-config client.properties .*\/dev\/stdin$/,
   )

@@ -19,11 +19,19 @@ const registry = (name: string, change: Partial<KafkaApplication> = {}): KafkaAp
 
 const trouble = (...applications: readonly KafkaApplication[]) => {
   const survey = async () => ({ ...makeHealthySurvey(), registry: UNKNOWN_VALUE, applications: asKnown(applications) })
-  return findApplicationProblem({ survey } as unknown as WriteWorld, 'sr1', 'schema-registry', new Map(), AbortSignal.timeout(1000))
+  return findApplicationProblem(
+    { survey } as unknown as WriteWorld,
+    'sr1',
+    'schema-registry',
+    new Map(),
+    AbortSignal.timeout(1000),
+  )
 }
 
 it('does not ask the first registry for what needs both, while the second is still stopped', async () => {
   expect(await trouble(registry('sr1'), registry('sr2', { replicas: 0, ready: asKnown(0), held: 1 }))).toBeNull()
-  expect(await trouble(registry('sr1', { ready: asKnown(0) }), registry('sr2', { replicas: 0, held: 1 }))).toBe('0 of 1 ready')
+  expect(await trouble(registry('sr1', { ready: asKnown(0) }), registry('sr2', { replicas: 0, held: 1 }))).toBe(
+    '0 of 1 ready',
+  )
   expect(await trouble(registry('sr1'), registry('sr2'))).toBe('the registry could not be read')
 })

@@ -33,5 +33,7 @@ it('passes on what the operator said, and asks Kafka for its brokers', async () 
 it('is not done while the platform has something left to do', () => {
   const left = { what: 'lab.json', change: 'change' as const, diff: [] }
   expect(step.done({ ...makeHealthySurvey(), deployment: asKnown(plan) }, plan)).toMatchObject({ state: 'done' })
-  expect(step.done({ ...makeHealthySurvey(), deployment: asKnown({ ...plan, changes: [left] }) }, plan)).toMatchObject({ state: 'not-started' })
+  expect(step.done({ ...makeHealthySurvey(), deployment: asKnown({ ...plan, changes: [left] }) }, plan)).toMatchObject({
+    state: 'not-started',
+  })
 })

@@ -16,7 +16,10 @@ it('the preview reads each missing group only a few times', () => {
     },
   })
   const { platform } = createSimulation({ seed: 1, mode: 'kraft' }).ports
-  const { commands } = commitGroupOffsets({ value: () => plan } as Decision<GroupRestorePlan>).preview({ groups }, platform.commands)
+  const { commands } = commitGroupOffsets({ value: () => plan } as Decision<GroupRestorePlan>).preview(
+    { groups },
+    platform.commands,
+  )
   expect(commands).toHaveLength(5)
   expect(commands[0]).toContain('group-100')
   expect(reads).toBeLessThan(5 * names.length)

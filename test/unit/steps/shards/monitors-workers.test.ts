@@ -7,11 +7,21 @@ import type { Survey } from '../../../../src/model/survey.ts'
 import { WorkerShardMonitor } from '../../../../src/steps/shards/monitors.ts'
 import { minutes } from '../../../../src/units.ts'
 
-const plan = (partition: number): PartitionRestorePlan => ({ topic: 'orders', target: 'orders', partition, how: 'preserved', base: 50n, records: 100, gone: 0 })
+const plan = (partition: number): PartitionRestorePlan => ({
+  topic: 'orders',
+  target: 'orders',
+  partition,
+  how: 'preserved',
+  base: 50n,
+  records: 100,
+  gone: 0,
+})
 
 /** The log end offset of each partition; null: not seen. */
 const ends = (...offsets: readonly (number | null)[]): Survey => {
-  const partitions = offsets.map((end) => (end === null ? unknown('no answer', 'test') : known({ start: 50n, end: BigInt(end) }, 'test')))
+  const partitions = offsets.map((end) =>
+    end === null ? unknown('no answer', 'test') : known({ start: 50n, end: BigInt(end) }, 'test'),
+  )
   return { contents: known({ topics: new Map([['orders', { partitions }]]) }, 'test') } as unknown as Survey
 }
 

@@ -17,12 +17,21 @@ export const spec = defineCommand({
     '--full': { help: 'a full backup (the default)', conflicts: 'incremental' },
     '--incremental': 'only records since the last backup; a full backup if records would be missing otherwise',
     '--topic <glob>': { help: 'only topics that match, as orders.* (repeatable)', parse: collectRepeated },
-    '--compression <how>': { help: 'compression of records that the producers did not compress', choices: ['auto', 'none', 'gzip', 'zstd'], default: 'auto' },
+    '--compression <how>': {
+      help: 'compression of records that the producers did not compress',
+      choices: ['auto', 'none', 'gzip', 'zstd'],
+      default: 'auto',
+    },
     '--rate <bytes>': { help: 'read at most this much a second, as 50MB', parse: parseRateFlag },
-    '--rack <rack>': 'read from followers in this rack, if the brokers allow it; with --shard 1/3, the racks of all three machines, as a,b,c',
+    '--rack <rack>':
+      'read from followers in this rack, if the brokers allow it; ' +
+      'with --shard 1/3, the racks of all three machines, as a,b,c',
     '--parallel <n>': { help: 'number of partitions to read at once', parse: createIntegerParser(1, 64) },
     '--no-schemas': 'do not back up the Schema Registry',
-    '--shard <k/n>': { help: 'read shard k of n, as 2/8; other machines read the others, then kdr backup seal makes the backup', parse: parseShardFlag },
+    '--shard <k/n>': {
+      help: 'read shard k of n, as 2/8; other machines read the others, then kdr backup seal makes the backup',
+      parse: parseShardFlag,
+    },
     '--of <backup>': 'with --shard: the backup that the shard belongs to (default: the newest that waits for it)',
     ...CLUSTER_FLAGS,
   },
@@ -43,19 +52,25 @@ export const run = async (invocation: CreateInvocation): Promise<ExitName> => {
   const { terminal, interruption } = invocation
   const { of, shard, workers } = invocation.options
   if (of !== undefined && shard === undefined)
-    throw usageError('--of names the backup that a shard belongs to, and needs --shard', 'kdr backup create --shard 2/4 --of NAME')
+    throw usageError(
+      '--of names the backup that a shard belongs to, and needs --shard',
+      'kdr backup create --shard 2/4 --of NAME',
+    )
   if (isInClusterRequested(invocation)) return (await import('./in-cluster.ts')).createBackupInCluster(invocation)
   if (workers !== undefined) return (await import('./shard.ts')).runCreateWorker(invocation)
   if (shard !== undefined) return (await import('./shard.ts')).runCreateShard(invocation, shard)
   return withBackupSetup(invocation, async ({ where, options, ports, line, onEvent }) => {
     const began = ports.clock.monotonic()
     noteNewStore(where, line)
-    interruption.onFirstSignal(() => line.note('Stopping: kdr deletes the unfinished archive. Press Ctrl-C again to exit at once.'))
+    interruption.onFirstSignal(() =>
+      line.note('Stopping: kdr deletes the unfinished archive. Press Ctrl-C again to exit at once.'),
+    )
     const { createBackup } = await import('../../../../backup/create/create-backup.ts')
     const result = await createBackup(options, ports, onEvent, interruption.signal)
     line.close()
     const took = ports.clock.monotonic() - began
-    if (terminal.format === 'text') printLines(terminal, formatBackupResult(result, ports.store.location, took, terminal.columns))
+    if (terminal.format === 'text')
+      printLines(terminal, formatBackupResult(result, ports.store.location, took, terminal.columns))
     else terminal.json(toBackupResultJson(result, ports.store.location, took))
     return getBackupExit(result)
   })

@@ -9,7 +9,12 @@ import { minutes, plural, seconds } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
 import type { WorkerMessage } from '../../../jobs/follow-job.ts'
 import { runInClusterJob } from '../../../jobs/run-job.ts'
-import { formatWorkerShares, openTransferLine, type TransferLine, type TransferProgress } from '../../../output/progress.ts'
+import {
+  formatWorkerShares,
+  openTransferLine,
+  type TransferLine,
+  type TransferProgress,
+} from '../../../output/progress.ts'
 import { loadTextStyle, printLines } from '../../../output/text.ts'
 import { type ChosenStore, chooseBackupStore, withStore } from '../../../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState } from '../../../wiring/world.ts'
@@ -33,13 +38,22 @@ export class BackupWorkersProgress {
   }
 
   done(worker: number, { partitions, records, bytes }: Pick<BackupProgress, 'partitions' | 'records' | 'bytes'>): void {
-    this.#latest.set(worker, { partitions, ofPartitions: partitions, records, bytes, rate: 0, estimatedBytes: bytes, remaining: 0 })
+    this.#latest.set(worker, {
+      partitions,
+      ofPartitions: partitions,
+      records,
+      bytes,
+      rate: 0,
+      estimatedBytes: bytes,
+      remaining: 0,
+    })
   }
 
   /** The backup is as slow as its slowest worker. */
   all(): BackupProgress {
     const each = [...this.#latest.values()]
-    const total = (field: 'partitions' | 'ofPartitions' | 'bytes' | 'records' | 'rate'): number => sumBy(each, (progress) => progress[field])
+    const total = (field: 'partitions' | 'ofPartitions' | 'bytes' | 'records' | 'rate'): number =>
+      sumBy(each, (progress) => progress[field])
     const begun = each.length === this.#of
     const remaining = begun ? each.map((progress) => progress.remaining) : [null]
     return {
@@ -60,7 +74,9 @@ export class BackupWorkersProgress {
       const progress = this.#latest.get(at + 1)
       if (progress === undefined) return 0
       // A worker with nothing to read is done.
-      return progress.remaining === 0 && progress.partitions === progress.ofPartitions ? 1 : computeBackupShare(progress)
+      return progress.remaining === 0 && progress.partitions === progress.ofPartitions
+        ? 1
+        : computeBackupShare(progress)
     })
     const doing = `${partitions} of ${plural(ofPartitions, 'partition')}${formatWorkerShares(shares)}`
     return { doing, bytes, records, share: computeBackupShare(all), rate, remaining }
@@ -76,7 +92,9 @@ const buildWorkerArgs = ({ options }: CreateInvocation, workers: number): readon
     ...['backup', 'create', '--workers', String(workers)],
     incremental && '--incremental',
     ...topic.flatMap((glob) => ['--topic', glob]),
-    ...Object.entries({ compression, rate, rack, parallel }).flatMap(([name, value]) => (value === undefined ? [] : [`--${name}`, String(value)])),
+    ...Object.entries({ compression, rate, rack, parallel }).flatMap(([name, value]) =>
+      value === undefined ? [] : [`--${name}`, String(value)],
+    ),
     schemas === false && '--no-schemas',
     ...['--output', 'ndjson'],
   ])
@@ -118,7 +136,10 @@ class BackupWorkerMonitor {
     }
     if (message['type'] === 'backup.progress') {
       const remaining = message['remainingSeconds']
-      this.#progress.update(worker, { ...(message as unknown as BackupProgress), remaining: typeof remaining === 'number' ? seconds(remaining) : null })
+      this.#progress.update(worker, {
+        ...(message as unknown as BackupProgress),
+        remaining: typeof remaining === 'number' ? seconds(remaining) : null,
+      })
       this.#show()
     }
     if (message['schema'] === 'kdr/backup-shard/1') {
@@ -130,20 +151,36 @@ class BackupWorkerMonitor {
 }
 
 /** Deletes what the workers have stored, if this machine reaches the bucket. Returns the outcome as a sentence. */
-const discardUnfinishedBackup = async (invocation: Invocation, chosen: ChosenStore, name: string | null, note: (text: string) => void): Promise<string> => {
+const discardUnfinishedBackup = async (
+  invocation: Invocation,
+  chosen: ChosenStore,
+  name: string | null,
+  note: (text: string) => void,
+): Promise<string> => {
   if (name === null) return 'Nothing was stored.'
-  const left = `The unfinished files of ${name} stay in ${chosen.where}; kdr backup prune deletes them when they are a week old.`
+  const left =
+    `The unfinished files of ${name} stay in ${chosen.where}; ` +
+    'kdr backup prune deletes them when they are a week old.'
   // On this machine, the same path is another folder than in the pods.
   if (!chosen.where.startsWith('s3://')) return left
   try {
     const { clock, actor } = await openLocalState(invocation.env)
-    const options = { holder: formatStoreLockHolder(actor), report: (event: BackupEvent) => void (event.type === 'note' && note(event.text)) }
+    const options = {
+      holder: formatStoreLockHolder(actor),
+      report: (event: BackupEvent) => void (event.type === 'note' && note(event.text)),
+    }
     const sentences: Readonly<Record<ShardDiscardResult, string>> = {
       deleted: `kdr has deleted the unfinished files of ${name}.`,
-      unsealed: `All parts of ${name} are stored, and stay. To make a backup of them: kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
+      unsealed:
+        `All parts of ${name} are stored, and stay. To make a backup of them: ` +
+        `kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
       backup: `${name} was complete already, and stays.`,
     }
-    return sentences[await withStore(chosen, (store) => discardShardedBackup({ store, clock }, name, options, AbortSignal.timeout(minutes(5))))]
+    return sentences[
+      await withStore(chosen, (store) =>
+        discardShardedBackup({ store, clock }, name, options, AbortSignal.timeout(minutes(5))),
+      )
+    ]
   } catch (error) {
     note(`kdr could not delete the unfinished files: ${errorMessage(error)}`)
     return left
@@ -153,7 +190,10 @@ const discardUnfinishedBackup = async (invocation: Invocation, chosen: ChosenSto
 export const createBackupInCluster = async (invocation: CreateInvocation): Promise<ExitName> => {
   const { terminal } = invocation
   if (invocation.options.shard !== undefined)
-    throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', 'kdr backup create --in-cluster --workers 4')
+    throw usageError(
+      '--shard is for kdr on machines of your own, and --in-cluster starts pods',
+      'kdr backup create --in-cluster --workers 4',
+    )
   const store = chooseBackupStore(invocation)
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => performance.now())
   const monitor = new BackupWorkerMonitor(invocation, line)
@@ -174,7 +214,8 @@ export const createBackupInCluster = async (invocation: CreateInvocation): Promi
     })
     line.close()
     const took = invocation.options.follow === undefined ? performance.now() - began : null
-    if (terminal.format === 'text') printLines(terminal, formatBackupResult(document, document.store, took, terminal.columns))
+    if (terminal.format === 'text')
+      printLines(terminal, formatBackupResult(document, document.store, took, terminal.columns))
     else terminal.json(took === null ? document : { ...document, seconds: took / 1000 })
     return getBackupExit(document)
   } finally {

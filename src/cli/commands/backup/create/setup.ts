@@ -1,6 +1,12 @@
 // What a whole backup, a shard, a worker and kdr backup seal share: the options, the progress and the result.
 import { existsSync } from 'node:fs'
-import type { BackupEvent, BackupProgress, CreateBackupOptions, CreateBackupPorts, CreateBackupResult } from '../../../../backup/create/options.ts'
+import type {
+  BackupEvent,
+  BackupProgress,
+  CreateBackupOptions,
+  CreateBackupPorts,
+  CreateBackupResult,
+} from '../../../../backup/create/options.ts'
 import { compact, pick } from '../../../../collections.ts'
 import { type ExitName, KdrError } from '../../../../errors.ts'
 import { formatBytes, formatDuration, formatInstant, type Millis, plural } from '../../../../units.ts'
@@ -9,7 +15,12 @@ import type { CommonOptions } from '../../../flags.ts'
 import type { Invocation } from '../../../invocation.ts'
 import { isJobWorker, openTransferLine, type TransferLine, throttleProgress } from '../../../output/progress.ts'
 import { formatLabelledValues, formatThousands, loadTextStyle, wrapText } from '../../../output/text.ts'
-import { type ChosenStore, chooseBackupStore, loadEncryptionKeys, openBackupStore } from '../../../wiring/backup-store.ts'
+import {
+  type ChosenStore,
+  chooseBackupStore,
+  loadEncryptionKeys,
+  openBackupStore,
+} from '../../../wiring/backup-store.ts'
 import { formatStoreLockHolder, openLocalState, openWorld, type World } from '../../../wiring/world.ts'
 import { formatBackupGap, formatBackupStatus, formatOpenTransactionNote } from '../output.ts'
 
@@ -26,7 +37,10 @@ interface BackupSetupOptions extends CommonOptions {
 
 const DEFAULT_PARALLEL_READS = 8
 
-/** All schemas. If kdr cannot see the Schema Registry, this throws and the backup is incomplete: unknown does not mean that there are no schemas. */
+/**
+ * All schemas. If kdr cannot see the Schema Registry, this throws and the backup is incomplete: unknown does not mean
+ * that there are no schemas.
+ */
 const createSchemaExporter =
   (invocation: Invocation<BackupSetupOptions>, world: World): CreateBackupPorts['schemas'] =>
   async (signal) => {
@@ -34,9 +48,14 @@ const createSchemaExporter =
     const { platform, schemaRegistry } = world.settings
     // Only a platform or the configuration can show a registry, and Kafka's answer about its own nodes is large.
     if (platform.kind === 'none' && schemaRegistry.urls.length === 0) return null
-    // Surveys only what finds the registry: a full survey takes more time and memory than all other work before the first record.
+    // Surveys only what finds the registry: a full survey takes more time and memory than all other work before the
+    // first record.
     const { registry } = await world.observe(['members', 'registry'], null, signal)
-    if (!registry.known) throw new KdrError(`kdr could not see the Schema Registry: ${registry.why}`, { code: 'nothing-seen', exit: 'unknown' })
+    if (!registry.known)
+      throw new KdrError(`kdr could not see the Schema Registry: ${registry.why}`, {
+        code: 'nothing-seen',
+        exit: 'unknown',
+      })
     if (registry.value === null) return null
     const { clusterId } = await world.ports.kafka.partialMetadata([], signal)
     const { exportSchemas } = await import('../../../../survey/export-schemas.ts')
@@ -44,7 +63,11 @@ const createSchemaExporter =
     return { content, missing: content.missing }
   }
 
-const buildCreateOptions = async ({ options, env }: Invocation<BackupSetupOptions>, chosen: ChosenStore, world: World): Promise<CreateBackupOptions> => ({
+const buildCreateOptions = async (
+  { options, env }: Invocation<BackupSetupOptions>,
+  chosen: ChosenStore,
+  world: World,
+): Promise<CreateBackupOptions> => ({
   type: options.incremental ? 'incremental' : 'full',
   topics: options.topic ?? [],
   schemasTopic: world.settings.schemaRegistry.topic,
@@ -61,9 +84,18 @@ export const computeBackupShare = ({ bytes, estimatedBytes }: BackupProgress): n
   estimatedBytes === null || estimatedBytes === 0 ? null : Math.min(1, bytes / estimatedBytes)
 
 /** Passes progress to the terminal line and, with ndjson, to stdout. */
-export const createBackupEventPrinter = ({ terminal, env }: Invocation, line: TransferLine, now: () => number): ((event: BackupEvent) => void) => {
+export const createBackupEventPrinter = (
+  { terminal, env }: Invocation,
+  line: TransferLine,
+  now: () => number,
+): ((event: BackupEvent) => void) => {
   const print = ({ remaining, ...progress }: BackupProgress): void =>
-    terminal.json({ at: formatInstant(now()), type: 'backup.progress', ...progress, remainingSeconds: remaining === null ? null : remaining / 1000 })
+    terminal.json({
+      at: formatInstant(now()),
+      type: 'backup.progress',
+      ...progress,
+      remainingSeconds: remaining === null ? null : remaining / 1000,
+    })
   const json = isJobWorker(env) ? throttleProgress({ env }, () => performance.now(), print) : print
   return (event) => {
     if (event.type === 'note') line.note(event.text)
@@ -89,7 +121,8 @@ export const toBackupResultJson = (result: CreateBackupResult, where: string, to
   ...pick(result, ['gaps', 'incomplete', 'forcedFull', 'openTransactions', 'leftOut']),
 })
 
-export const getBackupExit = (result: Pick<CreateBackupResult, 'status'> | null): ExitName => (result?.status === 'incomplete' ? 'backupIncomplete' : 'ok')
+export const getBackupExit = (result: Pick<CreateBackupResult, 'status'> | null): ExitName =>
+  result?.status === 'incomplete' ? 'backupIncomplete' : 'ok'
 
 const formatGapCount = ({ gaps, partitions, status }: Omit<CreateBackupResult, 'chain'>): string => {
   if (gaps.length > 0) return String(gaps.length)
@@ -98,15 +131,26 @@ const formatGapCount = ({ gaps, partitions, status }: Omit<CreateBackupResult, '
 }
 
 /** `took` is null if several kdr processes have read the records. */
-export const formatBackupResult = (result: Omit<CreateBackupResult, 'chain'>, where: string, took: Millis | null, columns: number): readonly string[] => {
+export const formatBackupResult = (
+  result: Omit<CreateBackupResult, 'chain'>,
+  where: string,
+  took: Millis | null,
+  columns: number,
+): readonly string[] => {
   const { topics, partitions, records, groups, bytes, stored, parent, gaps, incomplete, openTransactions } = result
-  const speed = took === null ? '' : ` in ${formatDuration(took)}${took < 1 ? '' : `, ${formatBytes((bytes * 1000) / took)}/s`}`
+  const speed =
+    took === null ? '' : ` in ${formatDuration(took)}${took < 1 ? '' : `, ${formatBytes((bytes * 1000) / took)}/s`}`
   return [
-    `${result.name} ${formatBackupStatus(result.status)}${result.status === 'empty' ? ': the cluster has no topic to back up' : ''}`,
+    `${result.name} ` +
+      `${formatBackupStatus(result.status)}${result.status === 'empty' ? ': the cluster has no topic to back up' : ''}`,
     ...formatLabelledValues(
       compact([
         ['in', where],
-        ['contains', `${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${formatThousands(records)} records, ${formatBytes(bytes)} of batches`],
+        [
+          'contains',
+          `${plural(topics, 'topic')}, ${plural(partitions, 'partition')}, ${formatThousands(records)} records, ` +
+            `${formatBytes(bytes)} of batches`,
+        ],
         groups !== undefined && (['groups', `offsets of ${plural(groups, 'consumer group')}`] as const),
         ['stored', `${formatBytes(stored)}${speed}`],
         parent !== null && (['after', parent] as const),
@@ -115,7 +159,9 @@ export const formatBackupResult = (result: Omit<CreateBackupResult, 'chain'>, wh
       columns,
     ),
     ...gaps.flatMap((gap) => wrapText(formatBackupGap(gap), columns, '  - ', '    ')),
-    ...openTransactions.filter(({ hanging }) => !hanging).flatMap((open) => wrapText(formatOpenTransactionNote(open), columns, '  - ', '    ')),
+    ...openTransactions
+      .filter(({ hanging }) => !hanging)
+      .flatMap((open) => wrapText(formatOpenTransactionNote(open), columns, '  - ', '    ')),
     ...incomplete.flatMap((why) => wrapText(`INCOMPLETE: ${why}`, columns, '', '  ')),
   ]
 }
@@ -129,8 +175,14 @@ interface BackupSetup {
   readonly onEvent: (event: BackupEvent) => void
 }
 
-/** Opens the cluster, the store and the progress line for a whole backup, a shard or a worker, and closes them after `work`. */
-export const withBackupSetup = async (invocation: Invocation<BackupSetupOptions>, work: (setup: BackupSetup) => Promise<ExitName>): Promise<ExitName> => {
+/**
+ * Opens the cluster, the store and the progress line for a whole backup, a shard or a worker, and closes them after
+ * `work`.
+ */
+export const withBackupSetup = async (
+  invocation: Invocation<BackupSetupOptions>,
+  work: (setup: BackupSetup) => Promise<ExitName>,
+): Promise<ExitName> => {
   const { terminal } = invocation
   const chosen = chooseBackupStore(invocation)
   const world = await openWorld(invocation, 'read')
@@ -140,7 +192,13 @@ export const withBackupSetup = async (invocation: Invocation<BackupSetupOptions>
   const line = openTransferLine(terminal, await loadTextStyle(terminal), () => clock.monotonic())
   try {
     const ports = { backup, kafka, schemas: createSchemaExporter(invocation, world), store, clock }
-    return await work({ where: chosen.where, options, ports, line, onEvent: createBackupEventPrinter(invocation, line, () => clock.now()) })
+    return await work({
+      where: chosen.where,
+      options,
+      ports,
+      line,
+      onEvent: createBackupEventPrinter(invocation, line, () => clock.now()),
+    })
   } finally {
     line.close()
     await Promise.allSettled([store.close(), world.close()])
@@ -149,5 +207,6 @@ export const withBackupSetup = async (invocation: Invocation<BackupSetupOptions>
 
 /** A mistyped path, or one whose volume is not mounted, would become a store on the wrong disk. */
 export const noteNewStore = (where: string, line: TransferLine): void => {
-  if (!where.startsWith('s3:') && !existsSync(where)) line.note(`${where} does not exist yet: kdr creates it as a new store`)
+  if (!where.startsWith('s3:') && !existsSync(where))
+    line.note(`${where} does not exist yet: kdr creates it as a new store`)
 }

@@ -21,24 +21,54 @@ const FIRST_SHARD_TIMEOUT_MS: Millis = minutes(10)
 const POLL_INTERVAL_MS: Millis = seconds(1)
 
 /** Throws `no-such-backup` (exit 2) if no backup waits for this shard. */
-const waitForShardPlan = async ({ store, clock }: CreateBackupPorts, { shard, of }: ShardFlag, line: TransferLine, signal: AbortSignal): Promise<string> => {
+const waitForShardPlan = async (
+  { store, clock }: CreateBackupPorts,
+  { shard, of }: ShardFlag,
+  line: TransferLine,
+  signal: AbortSignal,
+): Promise<string> => {
   const { findBackupAwaitingShard } = await import('../../../../backup/shards/shard-files.ts')
   const find = async (attempt: number): Promise<string | null> => {
     const name = await findBackupAwaitingShard(store, shard, of, clock.now(), signal)
     if (name === null && attempt === 1) line.note(`waiting for shard 1 of ${of}, which plans the backup`)
     return name
   }
-  const name = await poll(clock, find, { until: (found) => found !== null, every: POLL_INTERVAL_MS, timeout: FIRST_SHARD_TIMEOUT_MS, signal })
+  const name = await poll(clock, find, {
+    until: (found) => found !== null,
+    every: POLL_INTERVAL_MS,
+    timeout: FIRST_SHARD_TIMEOUT_MS,
+    signal,
+  })
   if (name !== null) return name
-  throw usageError(`no backup in ${store.location} waits for shard ${shard} of ${of}`, `start shard 1 first: kdr backup create --shard 1/${of}`)
+  throw usageError(
+    `no backup in ${store.location} waits for shard ${shard} of ${of}`,
+    `start shard 1 first: kdr backup create --shard 1/${of}`,
+  )
 }
 
 const formatShardSize = ({ partitions, records, bytes }: BackupShardResult): string =>
   `${plural(partitions, 'partition')}, ${formatThousands(records)} records, ${formatBytes(bytes)} of batches`
 
-const toShardJson = (name: string, { shard, of }: ShardFlag, store: string, done: BackupShardResult, took: Millis): unknown => {
+const toShardJson = (
+  name: string,
+  { shard, of }: ShardFlag,
+  store: string,
+  done: BackupShardResult,
+  took: Millis,
+): unknown => {
   const { partitions, records, bytes, incomplete } = done
-  return { schema: 'kdr/backup-shard/1', name, shard, of, store, partitions, records, bytes, incomplete, seconds: took / 1000 }
+  return {
+    schema: 'kdr/backup-shard/1',
+    name,
+    shard,
+    of,
+    store,
+    partitions,
+    records,
+    bytes,
+    incomplete,
+    seconds: took / 1000,
+  }
 }
 
 /** The first shard may name the racks of all, in their order. Throws `usageError` for another number of them. */
@@ -60,8 +90,11 @@ export const runCreateShard = async (invocation: CreateInvocation, flag: ShardFl
   return withBackupSetup(invocation, async ({ where, ports, line, onEvent, ...setup }) => {
     const options = { ...setup.options, rack: racks[shard - 1] ?? null }
     noteNewStore(where, line)
-    interruption.onFirstSignal(() => line.note('Stopping: kdr deletes what it has stored of this shard. Press Ctrl-C again to exit at once.'))
-    const plan = () => planShardedBackup(options, ports, { of, lockTimeout: 0, racks: async () => racks }, onEvent, signal)
+    interruption.onFirstSignal(() =>
+      line.note('Stopping: kdr deletes what it has stored of this shard. Press Ctrl-C again to exit at once.'),
+    )
+    const plan = () =>
+      planShardedBackup(options, ports, { of, lockTimeout: 0, racks: async () => racks }, onEvent, signal)
     const name = invocation.options.of ?? (await (shard === 1 ? plan() : waitForShardPlan(ports, flag, line, signal)))
     const began = ports.clock.monotonic()
     const done = await backUpShard(options, ports, { name, shard }, onEvent, signal)
@@ -70,15 +103,30 @@ export const runCreateShard = async (invocation: CreateInvocation, flag: ShardFl
     if (terminal.format === 'text') {
       printWrapped(terminal, `Shard ${shard} of ${of} of ${name} is stored`, 'out')
       printWrapped(terminal, `  ${formatShardSize(done)} in ${formatDuration(took)}`, 'out')
-      printWrapped(terminal, `  When all shards are stored: kdr backup seal ${shellQuote(name)} --store ${shellQuote(where)}`, 'out')
+      printWrapped(
+        terminal,
+        `  When all shards are stored: kdr backup seal ${shellQuote(name)} --store ${shellQuote(where)}`,
+        'out',
+      )
     } else terminal.json(toShardJson(name, flag, ports.store.location, done, took))
     return 'ok'
   })
 }
 
-const printWorkerResult = (terminal: Terminal, worker: BackupWorker, { name, done, result }: BackupWorkerResult, where: string, took: Millis): void => {
+const printWorkerResult = (
+  terminal: Terminal,
+  worker: BackupWorker,
+  { name, done, result }: BackupWorkerResult,
+  where: string,
+  took: Millis,
+): void => {
   if (terminal.format === 'text') {
-    printWrapped(terminal, `Worker ${worker.shard} of ${worker.of} has stored its part of ${name}${done === null ? '' : `: ${formatShardSize(done)}`}`, 'out')
+    printWrapped(
+      terminal,
+      `Worker ${worker.shard} of ${worker.of} has stored its part of ` +
+        `${name}${done === null ? '' : `: ${formatShardSize(done)}`}`,
+      'out',
+    )
     if (result !== null) printLines(terminal, formatBackupResult(result, where, null, terminal.columns))
     return
   }
@@ -99,7 +147,14 @@ export const runCreateWorker = async (invocation: CreateInvocation): Promise<Exi
     const options = { ...all, rack: all.rack ?? (env['KDR_RACK'] || null), bytesPerSecond }
     const began = clock.monotonic()
     const onNamed = (name: string): void => {
-      if (terminal.format === 'ndjson') terminal.json({ at: formatInstant(clock.now()), type: 'backup.worker', name, worker: worker.shard, of: worker.of })
+      if (terminal.format === 'ndjson')
+        terminal.json({
+          at: formatInstant(clock.now()),
+          type: 'backup.worker',
+          name,
+          worker: worker.shard,
+          of: worker.of,
+        })
     }
     const worked = await runBackupWorker(options, ports, worker, { report: onEvent, onNamed }, interruption.signal)
     line.close()

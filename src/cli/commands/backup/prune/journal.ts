@@ -36,7 +36,11 @@ export interface PruneJournal {
   readonly id: string
   /** Writes the question to the journal. */
   asked(gate: Gate): void
-  answered(answer: { readonly approved: boolean; readonly by: 'operator' | 'grant' | 'drill'; readonly answer: string }): void
+  answered(answer: {
+    readonly approved: boolean
+    readonly by: 'operator' | 'grant' | 'drill'
+    readonly answer: string
+  }): void
   readonly record: RemovalJournal
   finish(exit: ExitName, why: string): void
   /** Ends the run after an error. Returns the error for the operator, with the deletions made so far. */
@@ -54,9 +58,15 @@ const PRUNE_OUTCOMES: Partial<Readonly<Record<ExitName, JournalOutcome>>> = {
 }
 
 /** The result of a prune as text and as the exit of the command. */
-export const summarisePrune = (plan: PrunePlan, { removed, locked, stopped }: PruneResult, interrupted: ExitName): { exit: ExitName; why: string } => {
+export const summarisePrune = (
+  plan: PrunePlan,
+  { removed, locked, stopped }: PruneResult,
+  interrupted: ExitName,
+): { exit: ExitName; why: string } => {
   const left = listBackupRemovals(plan).length - removed.length - locked.length
-  const why = `${plural(removed.length, 'deletion')} made${locked.length === 0 ? '' : `, ${locked.length} not possible`}${stopped ? `, then interrupted; ${left} left` : ''}`
+  const why =
+    `${plural(removed.length, 'deletion')} ` +
+    `made${locked.length === 0 ? '' : `, ${locked.length} not possible`}${stopped ? `, then interrupted; ${left} left` : ''}`
   if (stopped) return { exit: removed.length === 0 ? interrupted : 'stopped', why }
   if (locked.length === 0) return { exit: 'ok', why }
   return { exit: removed.length === 0 ? 'refused' : 'failed', why }
@@ -79,15 +89,27 @@ const addPruneProgress = (error: unknown, { of, gone, open }: PruneProgress, whe
     return new KdrError(error.message, { code: error.code, exit: error.exit, hint, cause: error })
   }
   const part = open === null ? '' : `; ${open} may be partly deleted`
-  return new KdrError(`kdr could not finish pruning ${where}: ${gone} of ${plural(of, 'deletion')} made, ${of - gone} left${part}: ${errorMessage(error)}`, {
-    code: error instanceof KdrError ? error.code : 'failed',
-    hint: `${error instanceof KdrError && error.code !== 'journal-failed' && error.hint !== undefined ? `${error.hint}; ` : ''}kdr runs show ${run} lists the deleted backups, ${planAgainHint}`,
-    cause: error,
-  })
+  return new KdrError(
+    `kdr could not finish pruning ${where}: ${gone} of ${plural(of, 'deletion')} made, ${of - gone} left${part}: ` +
+      `${errorMessage(error)}`,
+    {
+      code: error instanceof KdrError ? error.code : 'failed',
+      hint:
+        `${error instanceof KdrError && error.code !== 'journal-failed' && error.hint !== undefined ? `${error.hint}; ` : ''}kdr ` +
+        `runs show ${run} lists the deleted backups, ${planAgainHint}`,
+      cause: error,
+    },
+  )
 }
 
 /** Throws `run-store-unwritable`, `journal-failed`: without a journal, kdr deletes nothing. */
-export const openPruneJournal = (invocation: ApprovalInvocation, localState: LocalState, where: string, plan: PrunePlan, policy: PrunePolicy): PruneJournal => {
+export const openPruneJournal = (
+  invocation: ApprovalInvocation,
+  localState: LocalState,
+  where: string,
+  plan: PrunePlan,
+  policy: PrunePolicy,
+): PruneJournal => {
   const { clock, actor } = localState
   const id = createCommandRunId(clock, PRUNE_RUNBOOK_ID)
   const journal = openCommandJournal(localState, invocation.terminal.redact, invocation.interruption.watch, {
@@ -115,15 +137,33 @@ export const openPruneJournal = (invocation: ApprovalInvocation, localState: Loc
     record: {
       announce: ({ name, objects }) => {
         since = clock.monotonic()
-        const preview = { sentence: `Delete ${name} from ${where}`, changes: objects.map((object) => `deletes ${object}`), commands: [] }
-        journal.record({ type: 'step.intent', ...toStepRef(name), effect: 'delete', target: { where, objects }, preview })
+        const preview = {
+          sentence: `Delete ${name} from ${where}`,
+          changes: objects.map((object) => `deletes ${object}`),
+          commands: [],
+        }
+        journal.record({
+          type: 'step.intent',
+          ...toStepRef(name),
+          effect: 'delete',
+          target: { where, objects },
+          preview,
+        })
         progress.open = name
       },
       gone: ({ name, objects }) => {
         progress.gone += 1
         progress.open = null
         const seconds = (clock.monotonic() - since) / 1000
-        journal.record({ type: 'step.settled', ...toStepRef(name), effect: 'delete', target: { where, objects }, detail: 'deleted', seconds, proves: null })
+        journal.record({
+          type: 'step.settled',
+          ...toStepRef(name),
+          effect: 'delete',
+          target: { where, objects },
+          detail: 'deleted',
+          seconds,
+          proves: null,
+        })
       },
       stays: ({ name }, why) => {
         progress.open = null
@@ -134,7 +174,14 @@ export const openPruneJournal = (invocation: ApprovalInvocation, localState: Loc
     failed: (error) => {
       const reported = addPruneProgress(error, progress, where, id)
       try {
-        if (progress.open !== null) journal.record({ type: 'step.failed', ...toStepRef(progress.open), why: errorMessage(error), hint: null, kind: 'failed' })
+        if (progress.open !== null)
+          journal.record({
+            type: 'step.failed',
+            ...toStepRef(progress.open),
+            why: errorMessage(error),
+            hint: null,
+            kind: 'failed',
+          })
         finish(reported instanceof KdrError ? reported.exit : 'failed', errorMessage(reported))
       } catch {
         // The journal itself may have failed. The operator still gets the first error.
@@ -144,8 +191,8 @@ export const openPruneJournal = (invocation: ApprovalInvocation, localState: Loc
   }
 }
 
-// kdr must not delete the backups that running restores read. A restore takes hours and has no lock on its store, because it may only read there. kdr can see
-// only the restores of this machine.
+// kdr must not delete the backups that running restores read. A restore takes hours and has no lock on its store,
+// because it may only read there. kdr can see only the restores of this machine.
 
 /** After 7 days without progress, a restore counts as abandoned. */
 const RESTORE_ABANDONED_AFTER_MS = days(7)
@@ -156,9 +203,17 @@ const isRestoreOpen = (summary: RunSummary, now: Instant): boolean =>
   (summary.state !== 'finished' || isResumable(summary)) &&
   Date.parse(summary.lines.at(-1)?.at ?? '') > now - RESTORE_ABANDONED_AFTER_MS
 
-/** Throws `journal-corrupt` if the start of a recent journal is damaged: its run may restore from any backup of the store. */
+/**
+ * Throws `journal-corrupt` if the start of a recent journal is damaged: its run may restore from any backup of the
+ * store.
+ */
 const requireReadableStart = (summary: RunSummary, now: Instant): RunSummary => {
-  if (summary.started !== null || summary.broken === null || summary.run < formatRunStamp(now - RESTORE_ABANDONED_AFTER_MS)) return summary
+  if (
+    summary.started !== null ||
+    summary.broken === null ||
+    summary.run < formatRunStamp(now - RESTORE_ABANDONED_AFTER_MS)
+  )
+    return summary
   throw new KdrError(`kdr cannot tell which backup run ${summary.run} restores from: ${summary.broken}`, {
     code: 'journal-corrupt',
     exit: 'corrupt',
@@ -170,7 +225,9 @@ const RESTORING_SCENARIOS = [RESTORE_RUNBOOK_ID, 'complete-loss']
 
 const getRestoreSource = (started: RunSummary['started']): Pick<RestoreOptions, 'store' | 'name'> | null => {
   const options = decodeJournalValue(started?.options)
-  return started?.scenario === RESTORE_RUNBOOK_ID ? (options as RestoreOptions | null) : ((options as RecoveryOptions | null)?.rebuild?.backup ?? null)
+  return started?.scenario === RESTORE_RUNBOOK_ID
+    ? (options as RestoreOptions | null)
+    : ((options as RecoveryOptions | null)?.rebuild?.backup ?? null)
 }
 
 /** The backups that restores from the store `where` still need: running, killed or stopped ones. */

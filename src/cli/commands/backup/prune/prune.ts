@@ -25,10 +25,18 @@ import { computePruneDigest, listBackupsInUse, openPruneJournal, type PruneJourn
 export const spec = defineCommand({
   flags: {
     ...STORE_FLAG,
-    '--keep-days <n>': { help: 'keep backups that are at most N days older than the newest (else backup.keep.days)', parse: createIntegerParser(0, 36_500) },
-    '--keep-full <n>': { help: 'keep the newest N backup chains of every topic (else backup.keep.full)', parse: createIntegerParser(1, 10_000) },
+    '--keep-days <n>': {
+      help: 'keep backups that are at most N days older than the newest (else backup.keep.days)',
+      parse: createIntegerParser(0, 36_500),
+    },
+    '--keep-full <n>': {
+      help: 'keep the newest N backup chains of every topic (else backup.keep.full)',
+      parse: createIntegerParser(1, 10_000),
+    },
     '--forget-topic <glob>': {
-      help: 'also delete the last copy of matching topics, as tmp-*; orders@former: only of a deleted topic that was recreated under the same name (repeatable)',
+      help:
+        'also delete the last copy of matching topics, as tmp-*; orders@former: ' +
+        'only of a deleted topic that was recreated under the same name (repeatable)',
       parse: collectRepeated,
     },
     '-n, --dry-run': 'show the plan; delete nothing',
@@ -40,7 +48,8 @@ export const spec = defineCommand({
     'kdr backup prune --keep-days 30 --keep-full 4 --dry-run',
     'kdr backup prune --keep-days 30 --keep-full 4',
     "kdr backup prune --keep-days 30 --forget-topic 'tmp-*'",
-    'kdr backup prune --store /var/kafka-backups --keep-days 30 --keep-full 4 --non-interactive --allow delete --confirm /var/kafka-backups',
+    'kdr backup prune --store /var/kafka-backups --keep-days 30 --keep-full 4 --non-interactive --allow delete ' +
+      '--confirm /var/kafka-backups',
   ],
 })
 
@@ -50,7 +59,8 @@ const sumBytes = (items: readonly { readonly bytes: number }[]): number => sumBy
 
 const formatForgottenTopic = ({ copies, going }: ForgottenTopic): string => {
   if (going === 0) return `kdr keeps ${copies === 1 ? 'its only copy' : `its ${copies} copies`} for other reasons`
-  if (going === copies) return copies === 1 ? 'kdr deletes its ONLY copy' : `kdr deletes all ${copies} copies, also the LAST one`
+  if (going === copies)
+    return copies === 1 ? 'kdr deletes its ONLY copy' : `kdr deletes all ${copies} copies, also the LAST one`
   return `kdr deletes ${going} of its ${copies} copies and keeps ${copies - going} for other reasons`
 }
 
@@ -58,14 +68,26 @@ const listTopicsLosingLastCopy = ({ forgotten }: PrunePlan): readonly string[] =
   forgotten.filter(({ copies, going }) => copies === going).map(({ topic }) => topic)
 
 /** The plan: a line for each chain or file that kdr deletes or keeps, with the reason. */
-const formatPrunePlan = ({ chains, loose, broken, forgotten, notes }: PrunePlan, columns: number): readonly string[] => {
-  const line = (word: string, what: string, why: string) => wrapText(`${word.padEnd(6)} ${what}: ${why}`, columns, '', '       ')
+const formatPrunePlan = (
+  { chains, loose, broken, forgotten, notes }: PrunePlan,
+  columns: number,
+): readonly string[] => {
+  const line = (word: string, what: string, why: string) =>
+    wrapText(`${word.padEnd(6)} ${what}: ${why}`, columns, '', '       ')
   return [
     ...chains.flatMap(({ name, backups, bytes, action, why }) =>
-      line(action, `${name}${backups.length > 1 ? ` and ${backups.length - 1} more of its chain` : ''}, ${formatBytes(bytes)}`, why),
+      line(
+        action,
+        `${name}${backups.length > 1 ? ` and ${backups.length - 1} more of its chain` : ''}, ${formatBytes(bytes)}`,
+        why,
+      ),
     ),
     ...loose.flatMap(({ name, objects, bytes, action, why }) =>
-      line(action, `${name}${objects.length > 1 ? ` and ${objects.length - 1} more of its parts` : ''}, ${formatBytes(bytes)}`, why),
+      line(
+        action,
+        `${name}${objects.length > 1 ? ` and ${objects.length - 1} more of its parts` : ''}, ${formatBytes(bytes)}`,
+        why,
+      ),
     ),
     ...broken.flatMap(({ name, why }) => line('keep', name, `kdr does not delete unreadable backups: ${why}`)),
     ...forgotten.flatMap((one) => line('forget', one.topic, formatForgottenTopic(one))),
@@ -78,7 +100,8 @@ const formatDeletions = ({ chains, loose }: PrunePlan): string => {
   const backups = deleted.flatMap((chain) => chain.backups)
   const unfinished = loose.filter(({ action }) => action === 'delete')
   return compact([
-    deleted.length > 0 && `${plural(backups.length, 'backup')} of ${plural(deleted.length, 'chain')}, ${formatBytes(sumBytes(backups))}`,
+    deleted.length > 0 &&
+      `${plural(backups.length, 'backup')} of ${plural(deleted.length, 'chain')}, ${formatBytes(sumBytes(backups))}`,
     unfinished.length > 0 && `${plural(unfinished.length, 'unfinished archive')}, ${formatBytes(sumBytes(unfinished))}`,
   ]).join(', and ')
 }
@@ -89,7 +112,8 @@ const buildPruneGate = (plan: PrunePlan, where: string): Gate => ({
   challenge: where,
   text: compact([
     `delete ${formatDeletions(plan)}, from ${where} (delete)`,
-    listTopicsLosingLastCopy(plan).length > 0 && `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
+    listTopicsLosingLastCopy(plan).length > 0 &&
+      `this deletes the LAST copy of ${joinWithLimit(listTopicsLosingLastCopy(plan))}`,
   ]),
   flags: ['--allow delete', `--confirm ${shellQuote(where)}`],
 })
@@ -97,7 +121,10 @@ const buildPruneGate = (plan: PrunePlan, where: string): Gate => ({
 const formatRemovedCounts = (removed: PruneResult['removed']): string => {
   const backups = removed.filter(({ objects, parts }) => objects.length > parts).length
   const unfinished = removed.length - backups
-  return compact([backups > 0 && plural(backups, 'backup'), unfinished > 0 && plural(unfinished, 'unfinished archive')]).join(' and ')
+  return compact([
+    backups > 0 && plural(backups, 'backup'),
+    unfinished > 0 && plural(unfinished, 'unfinished archive'),
+  ]).join(' and ')
 }
 
 /** The result: the deleted backups, and those that kdr could not delete. */
@@ -118,7 +145,9 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
       .filter((chain) => chain.action === action)
       .flatMap(({ backups, why, name: chain }) => backups.map(({ name, bytes }) => ({ name, chain, bytes, why })))
   const looseOf = (action: 'keep' | 'delete') =>
-    plan.loose.filter((each) => each.action === action).map(({ name, bytes, why }) => ({ name, chain: null, bytes, why }))
+    plan.loose
+      .filter((each) => each.action === action)
+      .map(({ name, bytes, why }) => ({ name, chain: null, bytes, why }))
   return {
     schema: 'kdr/backup-prune/1',
     store: where,
@@ -127,9 +156,20 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
     keep: [
       ...backupsOf('keep'),
       ...looseOf('keep'),
-      ...plan.broken.map(({ name, bytes, why }) => ({ name, chain: null, bytes, why: `kdr does not delete unreadable backups: ${why}` })),
+      ...plan.broken.map(({ name, bytes, why }) => ({
+        name,
+        chain: null,
+        bytes,
+        why: `kdr does not delete unreadable backups: ${why}`,
+      })),
     ],
-    forget: plan.forgotten.map(({ topic, cluster, copies, going }) => ({ topic, cluster, copies, going, last: copies === going })),
+    forget: plan.forgotten.map(({ topic, cluster, copies, going }) => ({
+      topic,
+      cluster,
+      copies,
+      going,
+      last: copies === going,
+    })),
     notes: plan.notes,
     deleted: pruned?.removed.map(({ name }) => name) ?? [],
     locked: pruned?.locked ?? [],
@@ -141,8 +181,12 @@ const toPruneJson = (plan: PrunePlan, where: string, run: string | null, pruned:
 /** The retention rule. Throws `usageError` (exit 2) if neither the flags nor the configuration have one. */
 const parsePrunePolicy = ({ options }: PruneInvocation, { settings: { keep } }: ChosenStore): PrunePolicy => {
   const { keepDays = keep.days ?? undefined, keepFull = keep.full ?? undefined, forgetTopic = [] } = options
-  if (keepDays !== undefined || keepFull !== undefined) return omitUndefined({ keepDays, keepFull, forget: forgetTopic })
-  throw usageError('no retention rule given', 'add --keep-days 30, --keep-full 4 or both, or set backup: { keep: { days: 30, full: 4 } } in the configuration')
+  if (keepDays !== undefined || keepFull !== undefined)
+    return omitUndefined({ keepDays, keepFull, forget: forgetTopic })
+  throw usageError(
+    'no retention rule given',
+    'add --keep-days 30, --keep-full 4 or both, or set backup: { keep: { days: 30, full: 4 } } in the configuration',
+  )
 }
 
 interface PruneTask {
@@ -156,17 +200,31 @@ interface PruneTask {
 
 /** Makes a plan from the current files of the store. */
 const makePrunePlan = async ({ localState, store, policy, now, signal }: PruneTask): Promise<PrunePlan> =>
-  planPrune(await readStoreInventory(store, signal), { ...policy, inUse: listBackupsInUse(localState.store, store.location, now) }, now)
+  planPrune(
+    await readStoreInventory(store, signal),
+    { ...policy, inUse: listBackupsInUse(localState.store, store.location, now) },
+    now,
+  )
 
 const askPruneApproval = async (invocation: PruneInvocation, gate: Gate, where: string): Promise<GateAnswer> => {
   const { terminal, interruption } = invocation
   for (const note of describeIgnoredGrants(invocation)) terminal.err(`note: ${note}`)
-  if (!canAskOperator(invocation)) return createGrantApprover(parseGrants(invocation), where).ask(gate, interruption.signal)
-  const prompter = createPrompter({ terminal, style: await loadTextStyle(terminal), interruption, clearProgress: () => {}, host: process })
+  if (!canAskOperator(invocation))
+    return createGrantApprover(parseGrants(invocation), where).ask(gate, interruption.signal)
+  const prompter = createPrompter({
+    terminal,
+    style: await loadTextStyle(terminal),
+    interruption,
+    clearProgress: () => {},
+    host: process,
+  })
   return prompter.approver.ask(gate, interruption.signal)
 }
 
-/** Takes the lock of the store, so that no backup writes there, and checks that the approved plan is still valid. Then deletes. */
+/**
+ * Takes the lock of the store, so that no backup writes there, and checks that the approved plan is still valid. Then
+ * deletes.
+ */
 const removePlanned = async (task: PruneTask, approved: PrunePlan, run: PruneJournal): Promise<PruneResult> => {
   const { localState, store, signal } = task
   return withStoreLock(store, { holder: formatStoreLockHolder(localState.actor) }, signal, async () => {
@@ -196,13 +254,20 @@ const approveAndPrune = async (invocation: PruneInvocation, task: PruneTask, pla
       run.finish('declined', 'declined')
       return 'declined'
     }
-    interruption.onFirstSignal(() => terminal.err('Stopping: kdr finishes the current deletion. Press Ctrl-C again to exit at once.'))
+    interruption.onFirstSignal(() =>
+      terminal.err('Stopping: kdr finishes the current deletion. Press Ctrl-C again to exit at once.'),
+    )
     const pruned = await removePlanned(task, plan, run)
-    const { exit, why } = summarisePrune(plan, pruned, interruption.cause() === 'SIGTERM' ? 'terminated' : 'interrupted')
+    const { exit, why } = summarisePrune(
+      plan,
+      pruned,
+      interruption.cause() === 'SIGTERM' ? 'terminated' : 'interrupted',
+    )
     run.finish(exit, why)
     if (terminal.format === 'json') terminal.json(toPruneJson(plan, store.location, run.id, pruned))
     else printLines(terminal, formatPruneResult(pruned, terminal.columns))
-    if (pruned.stopped) terminal.err(...wrapText(`Stopped: ${why}. kdr backup prune makes a new plan.`, terminal.columns))
+    if (pruned.stopped)
+      terminal.err(...wrapText(`Stopped: ${why}. kdr backup prune makes a new plan.`, terminal.columns))
     terminal.err(`Record: kdr runs show ${shellQuote(run.id)}`)
     return exit
   } catch (error) {

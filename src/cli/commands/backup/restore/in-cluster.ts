@@ -15,7 +15,12 @@ import type { RestoreWorkerPods } from '../../../../ports/workers.ts'
 import { isNoCoordinatorError } from '../../../../steps/shards/monitors.ts'
 import { hours, type Millis, plural } from '../../../../units.ts'
 import type { Invocation } from '../../../invocation.ts'
-import { type CoordinatorLock, detachOrDeleteJob, isRunTakenOver, type WorkerMessage } from '../../../jobs/follow-job.ts'
+import {
+  type CoordinatorLock,
+  detachOrDeleteJob,
+  isRunTakenOver,
+  type WorkerMessage,
+} from '../../../jobs/follow-job.ts'
 import type { PodInvocation, WorkerCommand } from '../../../jobs/job-spec.ts'
 import { type JobSupervisor, openJobSupervisor } from '../../../jobs/supervisor.ts'
 import type { ChosenStore } from '../../../wiring/backup-store.ts'
@@ -34,7 +39,12 @@ const getRestoreJobName = (what: 'load' | 'verify', run: string): string => `kdr
 const formatRunsResume = (run: string): string => `kdr runs resume ${run}`
 
 /** Starts the Job, unless it is running. A Job that has ended is replaced. */
-const startRestoreJob = async (jobs: JobSupervisor, job: string, command: WorkerCommand, signal: AbortSignal): Promise<void> => {
+const startRestoreJob = async (
+  jobs: JobSupervisor,
+  job: string,
+  command: WorkerCommand,
+  signal: AbortSignal,
+): Promise<void> => {
   const state = await jobs.runner.state(job, signal)
   if (state === 'at-work') return
   if (state !== null) {
@@ -52,14 +62,24 @@ const startRestoreJob = async (jobs: JobSupervisor, job: string, command: Worker
 
 const VERIFICATION_MAX_AGE_MS: Millis = hours(24)
 
-const wasVerifiedRecently = async ({ store, clock, backup }: RestoreJobContext, signal: AbortSignal): Promise<boolean> => {
-  const traces = (await listVerifications(store, signal)).filter((trace) => trace.backup === backup && clock.now() - trace.at < VERIFICATION_MAX_AGE_MS)
+const wasVerifiedRecently = async (
+  { store, clock, backup }: RestoreJobContext,
+  signal: AbortSignal,
+): Promise<boolean> => {
+  const traces = (await listVerifications(store, signal)).filter(
+    (trace) => trace.backup === backup && clock.now() - trace.at < VERIFICATION_MAX_AGE_MS,
+  )
   // A store that keeps every object also keeps results from before the damage.
   return traces.length > 0 && traces.every(({ outcome }) => outcome !== 'corrupt')
 }
 
 /** Throws `archive-corrupt`, and the errors of starting pods. */
-const verifyBackupInPods = async (context: RestoreJobContext, run: string, report: (detail: string) => void, signal: AbortSignal): Promise<void> => {
+const verifyBackupInPods = async (
+  context: RestoreJobContext,
+  run: string,
+  report: (detail: string) => void,
+  signal: AbortSignal,
+): Promise<void> => {
   if (await wasVerifiedRecently(context, signal)) return
   const { jobs, backup, workers } = context
   report('waiting for a pod to read the backup')
@@ -73,13 +93,24 @@ const verifyBackupInPods = async (context: RestoreJobContext, run: string, repor
     }
     return message['schema'] === 'kdr/backup-verification/1' ? message : null
   }
-  const args = ['backup', 'verify', backup, ...(workers > 1 ? ['--workers', String(workers)] : []), '--output', 'ndjson']
+  const args = [
+    'backup',
+    'verify',
+    backup,
+    ...(workers > 1 ? ['--workers', String(workers)] : []),
+    '--output',
+    'ndjson',
+  ]
   await startRestoreJob(jobs, job, { args, workers, needsCluster: false }, signal)
   try {
     const { outcome, problems } = await jobs.follow(job, onMessage, formatRunsResume(run), signal)
     const [first] = problems as readonly { readonly what: string; readonly where: string }[]
     if (outcome === 'corrupt')
-      throw new KdrError(`${first?.where}: ${first?.what}`, { code: 'archive-corrupt', exit: 'corrupt', hint: 'restore another backup' })
+      throw new KdrError(`${first?.where}: ${first?.what}`, {
+        code: 'archive-corrupt',
+        exit: 'corrupt',
+        hint: 'restore another backup',
+      })
   } catch (error) {
     await jobs.removeAfterError(job, error)
     throw jobs.addSecretHint(error)
@@ -97,7 +128,12 @@ interface RestoreLoadJob {
 }
 
 /** `closed`: kdr stops following the Job, which goes on. */
-const followLoadJob = ({ jobs, workers }: RestoreJobContext, job: string, run: string, closed: AbortSignal): RestoreLoadJob => {
+const followLoadJob = (
+  { jobs, workers }: RestoreJobContext,
+  job: string,
+  run: string,
+  closed: AbortSignal,
+): RestoreLoadJob => {
   const loaded = new Set<number>()
   let begin = () => {}
   let fail: (error: unknown) => void = () => {}
@@ -154,10 +190,15 @@ export class RestorePods implements RestoreWorkerPods {
     const { jobs } = this.#context
     await verifyBackupInPods(this.#context, run, report, signal)
     report('waiting for the first pod')
-    for (const { job, by } of await jobs.listRunning(getRestoreJobName('load', ''), 'other pods load a restore', signal))
+    for (const { job, by } of await jobs.listRunning(
+      getRestoreJobName('load', ''),
+      'other pods load a restore',
+      signal,
+    ))
       if (job !== getRestoreJobName('load', run))
         jobs.note(
-          `Job ${job}, which ${by ?? 'another kdr'} started, loads a restore, too; if it uses the same store, kdr stops its pods before the first change`,
+          `Job ${job}, which ${by ?? 'another kdr'} started, loads a restore, too; ` +
+            'if it uses the same store, kdr stops its pods before the first change',
         )
     await this.#load(run, signal).catch(async (error: unknown) => {
       // The pods found no coordinator, and ended just when this kdr found them.
@@ -204,7 +245,11 @@ export class RestorePods implements RestoreWorkerPods {
     }
     const { job, run, hasBegunLoading, state } = loading
     if (state === 'at-work' && hasBegunLoading && invocation.interruption.signal.aborted) {
-      const task = { clearProgress, deleteWarning: 'The records that its pods have loaded stay.', cleanUp: async () => 'The loaded records stay.' }
+      const task = {
+        clearProgress,
+        deleteWarning: 'The records that its pods have loaded stay.',
+        cleanUp: async () => 'The loaded records stay.',
+      }
       await detachOrDeleteJob(invocation, jobs.runner, job, task, formatRunsResume(run))
     } else if (typeof state === 'string') await jobs.remove(job)
     else await jobs.removeAfterError(job, state.failed)
@@ -214,7 +259,18 @@ export class RestorePods implements RestoreWorkerPods {
   async #load(run: string, signal: AbortSignal): Promise<void> {
     const { jobs, backup } = this.#context
     const job = getRestoreJobName('load', run)
-    const args = ['backup', 'restore', backup, 'data', '--workers', String(this.workers), '--run', run, '--output', 'ndjson']
+    const args = [
+      'backup',
+      'restore',
+      backup,
+      'data',
+      '--workers',
+      String(this.workers),
+      '--run',
+      run,
+      '--output',
+      'ndjson',
+    ]
     await startRestoreJob(jobs, job, { args, workers: this.workers, needsCluster: true }, signal)
     const loading = followLoadJob(this.#context, job, run, this.#closed.signal)
     this.#loading = loading
@@ -235,7 +291,8 @@ export const parseRestorePodOptions = ({ options }: PodInvocation, { where }: Ch
   if (!where.startsWith('s3://') && !existsSync(where))
     throw usageError(
       `this machine has no folder ${where}, and kdr leads the restore from here`,
-      `use a bucket (--store s3://bucket/prefix), or mount the volume ${claim === null ? 'with the backups' : `of claim ${claim}`} at ${where} here, too`,
+      'use a bucket (--store s3://bucket/prefix), ' +
+        `or mount the volume ${claim === null ? 'with the backups' : `of claim ${claim}`} at ${where} here, too`,
     )
   return { workers, image, secret, claim }
 }
@@ -250,11 +307,24 @@ interface RestoreCoordinator {
 }
 
 /** Throws `permission-missing`, and `usageError` for a store that pods cannot reach. */
-export const openRestoreJobs = async (invocation: Invocation, world: World, { chosen, store, backup, pods, lock, note }: RestoreCoordinator) => {
+export const openRestoreJobs = async (
+  invocation: Invocation,
+  world: World,
+  { chosen, store, backup, pods, lock, note }: RestoreCoordinator,
+) => {
   const { workers, ...flags } = pods
   // A resumed run has the flags in its journal.
-  const given = { ...invocation, options: { ...invocation.options, ...Object.fromEntries(Object.entries(flags).filter(([, value]) => value !== null)) } }
+  const given = {
+    ...invocation,
+    options: {
+      ...invocation.options,
+      ...Object.fromEntries(Object.entries(flags).filter(([, value]) => value !== null)),
+    },
+  }
   const hint = 'on machines of your own, start kdr backup restore --shard 1/4 on one, and so on'
   const jobs = await openJobSupervisor(given, world, { store: chosen, note, hint, lock })
-  return { loaders: new RestorePods({ jobs, store, clock: world.ports.clock, backup, workers }), close: () => jobs.runner.close() }
+  return {
+    loaders: new RestorePods({ jobs, store, clock: world.ports.clock, backup, workers }),
+    close: () => jobs.runner.close(),
+  }
 }

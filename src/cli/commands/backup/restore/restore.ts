@@ -49,7 +49,10 @@ import { formatRestoreReport } from '../output.ts'
 export const spec = defineCommand({
   arguments: {
     ...BACKUP_ARGUMENT,
-    what: { help: 'metadata: topics, ACLs and quotas; data: records and consumer groups', choices: ['metadata', 'data', 'all'] },
+    what: {
+      help: 'metadata: topics, ACLs and quotas; data: records and consumer groups',
+      choices: ['metadata', 'data', 'all'],
+    },
   },
   flags: {
     ...STORE_FLAG,
@@ -67,16 +70,27 @@ export const spec = defineCommand({
       choices: ['auto', 'mapped'],
       default: 'auto',
     },
-    '--replication-factor <n>': { help: 'replicas of each restored topic (default: as in the backup)', parse: createIntegerParser(1, 32_767) },
+    '--replication-factor <n>': {
+      help: 'replicas of each restored topic (default: as in the backup)',
+      parse: createIntegerParser(1, 32_767),
+    },
     '--rate <bytes>': { help: 'write at most this much a second, as 50MB', parse: parseRateFlag },
     '--lossy': 'accept an archive of the old script (text only: no headers, no binary values)',
     '--no-groups': 'do not restore the offsets of consumer groups',
-    '--shard <k/n>': { help: 'load shard k of n, as 2/4; shard 1 leads: it checks, asks and verifies, the others only load records', parse: parseShardFlag },
+    '--shard <k/n>': {
+      help: 'load shard k of n, as 2/4; shard 1 leads: it checks, asks and verifies, the others only load records',
+      parse: parseShardFlag,
+    },
     '--shard-timeout <time>': {
-      help: 'shard 1: take over a shard that has loaded nothing for this time (default: 10m); others: wait this long for shard 1 (default: 24h)',
+      help:
+        'shard 1: take over a shard that has loaded nothing for this time (default: 10m); others: ' +
+        'wait this long for shard 1 (default: 24h)',
       parse: createTimeoutParser(24),
     },
-    '--workers <n>': { help: 'with --in-cluster: number of pods that load the records (default: 1)', parse: parseWorkersFlag },
+    '--workers <n>': {
+      help: 'with --in-cluster: number of pods that load the records (default: 1)',
+      parse: parseWorkersFlag,
+    },
     '--run <run>': { help: 'of a pod: the restore that it works for', hidden: true },
     ...DRY_RUN_FLAG,
     ...APPROVAL_FLAGS,
@@ -96,7 +110,10 @@ export const spec = defineCommand({
 
 export type RestoreInvocation = InvocationOf<typeof spec>
 
-/** `resume`: the same restore. `takeOver`: a run that died before it wrote a journal, or after its end but before it released the lock. */
+/**
+ * `resume`: the same restore. `takeOver`: a run that died before it wrote a journal, or after its end but before it
+ * released the lock.
+ */
 type InterruptedRestore = { readonly resume: RunSummary } | { readonly takeOver: string } | null
 
 const findRunSummary = (store: RunStore, run: string): RunSummary | null => {
@@ -107,7 +124,10 @@ const findRunSummary = (store: RunStore, run: string): RunSummary | null => {
   }
 }
 
-/** Finds an interrupted run of the same restore whose process is proven dead. null if there is none, or if it belongs to another user. */
+/**
+ * Finds an interrupted run of the same restore whose process is proven dead. null if there is none, or if it belongs to
+ * another user.
+ */
 export const findKilledRestore = async (
   { lock, ports }: Pick<World, 'lock' | 'ports'>,
   { store, actor }: Pick<LocalState, 'store' | 'actor'>,
@@ -118,17 +138,23 @@ export const findKilledRestore = async (
   if (held === null || held.alive !== false) return null
   const { run } = held.holder
   const past = findRunSummary(store, run)
-  // A run takes the lock before it creates its journal, and releases it after the last line. A journal that is not on this
-  // machine may belong to another user's unfinished recovery.
+  // A run takes the lock before it creates its journal, and releases it after the last line. A journal that is not on
+  // this machine may belong to another user's unfinished recovery.
   if (past === null && (held.holder.user !== actor.user || !run.includes(`-${RESTORE_RUNBOOK_ID}-`))) return null
-  if (past === null || (past.broken === null && past.lines.length === 0) || past.finished !== null) return { takeOver: run }
-  if (past.folded === null || past.folded.scenario !== RESTORE_RUNBOOK_ID || !isDeepStrictEqual(decodeJournalValue(past.folded.options), options)) return null
+  if (past === null || (past.broken === null && past.lines.length === 0) || past.finished !== null)
+    return { takeOver: run }
+  if (
+    past.folded === null ||
+    past.folded.scenario !== RESTORE_RUNBOOK_ID ||
+    !isDeepStrictEqual(decodeJournalValue(past.folded.options), options)
+  )
+    return null
   return { resume: past }
 }
 
 /**
- * The newest run of the same restore that was stopped while its pods continued. null if there is none, or its pods are gone. Also null while another kdr works
- * on this cluster: it may coordinate the same restore.
+ * The newest run of the same restore that was stopped while its pods continued. null if there is none, or its pods are
+ * gone. Also null while another kdr works on this cluster: it may coordinate the same restore.
  */
 export const findDetachedRestore = async (
   { lock, ports }: Pick<World, 'lock' | 'ports'>,
@@ -140,7 +166,9 @@ export const findDetachedRestore = async (
   const target = await ports.platform.identity(signal)
   if ((await lock.inspect(target))?.alive === true) return null
   const isSame = ({ copyOf, folded }: RunSummary): boolean =>
-    copyOf === null && folded?.identity === target.identity && isDeepStrictEqual(decodeJournalValue(folded.options), options)
+    copyOf === null &&
+    folded?.identity === target.identity &&
+    isDeepStrictEqual(decodeJournalValue(folded.options), options)
   const same = listRunsOf(store, RESTORE_RUNBOOK_ID).find(isSame)
   return same !== undefined && isResumable(same) && (await hasPods(same.run)) ? same : null
 }
@@ -148,10 +176,19 @@ export const findDetachedRestore = async (
 /** A restore writes to Kafka and only reads from the platform. */
 const RESTORE_PLATFORM_NEED = 'look'
 
-const isRestoreReport = (value: unknown): value is RestoreReport => typeof value === 'object' && value !== null && 'notRestored' in value
+const isRestoreReport = (value: unknown): value is RestoreReport =>
+  typeof value === 'object' && value !== null && 'notRestored' in value
 
 /** The fields of the JSON document if no restore was verified. */
-const EMPTY_RESTORE_JSON = { status: null, topics: null, records: null, offsets: null, groups: null, partitions: [], notRestored: [] } as const
+const EMPTY_RESTORE_JSON = {
+  status: null,
+  topics: null,
+  records: null,
+  offsets: null,
+  groups: null,
+  partitions: [],
+  notRestored: [],
+} as const
 
 export const createRestoreReporter = ({ name, what }: Pick<RestoreOptions, 'name' | 'what'>, columns: number) => {
   let report: RestoreReport | null = null
@@ -190,14 +227,24 @@ const openRestoreSession = async (
     const lock = new CoordinatorLock(baseWorld.lock)
     const world = { ...baseWorld, lock }
     const session = await openRunSession(invocation, world, dryRun, report)
-    const note = (text: string): void => session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
+    const note = (text: string): void =>
+      session.events({ type: 'note', at: formatInstant(session.localState.clock.now()), text })
     const coordinator = pods && { chosen, store, backup: options.name, pods, lock, note }
-    const jobs = coordinator === undefined ? null : await (await import('./in-cluster.ts')).openRestoreJobs(invocation, world, coordinator)
+    const jobs =
+      coordinator === undefined
+        ? null
+        : await (await import('./in-cluster.ts')).openRestoreJobs(invocation, world, coordinator)
     const findInterrupted = async (): Promise<InterruptedRestore> => {
       const { signal } = invocation.interruption
       const killed = await findKilledRestore(world, session.localState, options, signal)
       if (killed !== null || jobs === null) return killed
-      const detached = await findDetachedRestore(world, session.localState, options, (run) => jobs.loaders.areLeft(run, signal), signal)
+      const detached = await findDetachedRestore(
+        world,
+        session.localState,
+        options,
+        (run) => jobs.loaders.areLeft(run, signal),
+        signal,
+      )
       return detached && { resume: detached }
     }
     /** Removes the pods that load the records, or lets them continue. Call it before the result is printed. */
@@ -210,7 +257,11 @@ const openRestoreSession = async (
     }
     const markers = { store, processes: await loadLocalProcesses() }
     const takeoverTimeout = invocation.options.shardTimeout ?? SHARD_STALL_TIMEOUT_MS
-    const scenario = buildRestoreRunbook(source, { markers, takeoverTimeout, ...(jobs === null ? {} : { loaders: jobs.loaders }) })
+    const scenario = buildRestoreRunbook(source, {
+      markers,
+      takeoverTimeout,
+      ...(jobs === null ? {} : { loaders: jobs.loaders }),
+    })
     return { world, session, scenario, findInterrupted, settlePods, close }
   } catch (error) {
     await store.close()
@@ -229,7 +280,11 @@ type RestoreSession = Awaited<ReturnType<typeof openRestoreSession>>
 /** Opens the session, lets `work` run the engine, settles the pods and prints the result. */
 const coordinateRestore = async (
   invocation: CoordinatorInvocation,
-  { chosen, options, dryRun }: { readonly chosen: ChosenStore; readonly options: RestoreOptions; readonly dryRun: boolean },
+  {
+    chosen,
+    options,
+    dryRun,
+  }: { readonly chosen: ChosenStore; readonly options: RestoreOptions; readonly dryRun: boolean },
   work: (opened: RestoreSession) => Promise<RunResult>,
 ): Promise<ExitName> => {
   const report = createRestoreReporter(options, invocation.terminal.columns)
@@ -243,9 +298,17 @@ const coordinateRestore = async (
   }
 }
 
-const startRestore = (invocation: RestoreInvocation, chosen: ChosenStore, options: RestoreOptions, dryRun: boolean): Promise<ExitName> =>
+const startRestore = (
+  invocation: RestoreInvocation,
+  chosen: ChosenStore,
+  options: RestoreOptions,
+  dryRun: boolean,
+): Promise<ExitName> =>
   coordinateRestore(invocation, { chosen, options, dryRun }, async ({ world, session, scenario, findInterrupted }) => {
-    if (dryRun) return (await import('../../../../engine/rehearsal.ts')).rehearse(buildRehearsalDeps(invocation, world, session, scenario, options))
+    if (dryRun)
+      return (await import('../../../../engine/rehearsal.ts')).rehearse(
+        buildRehearsalDeps(invocation, world, session, scenario, options),
+      )
     const { startRun, resumeRun } = await import('../../../../engine/runner.ts')
     const interrupted = await findInterrupted()
     const deps = await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED })
@@ -258,12 +321,23 @@ const startRestore = (invocation: RestoreInvocation, chosen: ChosenStore, option
   })
 
 /** Resumes a restore. `invocation` must name the run's cluster. The journal names the store. */
-export const resumeRestore = async (invocation: CoordinatorInvocation, options: RestoreOptions, past: RunSummary): Promise<ExitName> =>
-  coordinateRestore(invocation, { chosen: chooseStoreAt(invocation, options.store), options, dryRun: false }, async ({ world, session, scenario }) => {
-    if (past.started !== null) session.recall(past.started)
-    const { resumeRun } = await import('../../../../engine/runner.ts')
-    return resumeRun(await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED }), past.run)
-  })
+export const resumeRestore = async (
+  invocation: CoordinatorInvocation,
+  options: RestoreOptions,
+  past: RunSummary,
+): Promise<ExitName> =>
+  coordinateRestore(
+    invocation,
+    { chosen: chooseStoreAt(invocation, options.store), options, dryRun: false },
+    async ({ world, session, scenario }) => {
+      if (past.started !== null) session.recall(past.started)
+      const { resumeRun } = await import('../../../../engine/runner.ts')
+      return resumeRun(
+        await buildRunDeps(invocation, world, session, { scenario, options, need: RESTORE_PLATFORM_NEED }),
+        past.run,
+      )
+    },
+  )
 
 const SHARD_EXAMPLE = 'kdr backup restore latest all --shard 1/4'
 
@@ -273,7 +347,8 @@ const WORKER_HINTS = {
 }
 const IN_CLUSTER_EXAMPLE = 'kdr backup restore latest all --in-cluster --workers 4'
 
-const parseRestoreScope = (word: string | undefined): RestoreOptions['what'] => (word === 'metadata' || word === 'data' ? word : 'all')
+const parseRestoreScope = (word: string | undefined): RestoreOptions['what'] =>
+  word === 'metadata' || word === 'data' ? word : 'all'
 
 /** Checks the name before the survey. Throws `no-such-backup` (exit 23), `archive-corrupt` (exit 21). */
 const resolveExistingBackup = async (store: BackupStoreReader, given: string, signal: AbortSignal): Promise<string> => {
@@ -291,12 +366,15 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
   // A pod of the Job that the coordinator has started.
   const isWorker = !inPods && options.workers !== undefined
   const shard = isWorker ? readJobWorker(invocation, WORKER_HINTS) : options.shard
-  if (inPods && shard !== undefined) throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', IN_CLUSTER_EXAMPLE)
-  if (options.shardTimeout !== undefined && shard === undefined) throw usageError('--shard-timeout needs --shard', SHARD_EXAMPLE)
+  if (inPods && shard !== undefined)
+    throw usageError('--shard is for kdr on machines of your own, and --in-cluster starts pods', IN_CLUSTER_EXAMPLE)
+  if (options.shardTimeout !== undefined && shard === undefined)
+    throw usageError('--shard-timeout needs --shard', SHARD_EXAMPLE)
   const chosen = chooseBackupStore(invocation, given)
   const pods = inPods ? (await import('./in-cluster.ts')).parseRestorePodOptions(invocation, chosen) : null
   const isCoordinator = !isWorker && (shard === undefined || shard.shard === 1)
-  // Replaces `latest` by the exact name, so that a resumed run restores the same backup. Another shard takes the one that is being restored.
+  // Replaces `latest` by the exact name, so that a resumed run restores the same backup. Another shard takes the one
+  // that is being restored.
   const name = await withStore(chosen, async (store) =>
     isCoordinator || given !== 'latest' ? resolveExistingBackup(store, given, interruption.signal) : given,
   )
@@ -317,5 +395,11 @@ export const run = async (invocation: RestoreInvocation): Promise<ExitName> => {
     ...(pods === null ? {} : { pods }),
   }
   if (isCoordinator || shard === undefined) return startRestore(invocation, chosen, restore, options.dryRun === true)
-  return (await import('./shard.ts')).runRestoreShard(invocation, chosen, restore, shard, isWorker ? (options.run ?? '') : null)
+  return (await import('./shard.ts')).runRestoreShard(
+    invocation,
+    chosen,
+    restore,
+    shard,
+    isWorker ? (options.run ?? '') : null,
+  )
 }

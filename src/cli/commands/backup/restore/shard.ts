@@ -1,4 +1,5 @@
-// kdr backup restore --shard 2/4: loads one shard of a restore that another kdr coordinates. It asks nothing and takes no lock: the coordinator has done both.
+// kdr backup restore --shard 2/4: loads one shard of a restore that another kdr coordinates. It asks nothing and takes
+// no lock: the coordinator has done both.
 import { isDeepStrictEqual } from 'node:util'
 import { DEFAULT_RESTORE_OPTIONS, type RestoreOptions } from '../../../../backup/restore/options.ts'
 import type { ShardedLoadPlan } from '../../../../backup/restore/shard-markers.ts'
@@ -26,24 +27,40 @@ import type { RestoreInvocation } from './restore.ts'
 const COORDINATOR_WAIT_TIMEOUT_MS: Millis = hours(24)
 
 /** The options that change what is loaded, with their flags. */
-const LOAD_OPTION_FLAGS = { topics: '--topic', topicPrefix: '--topic-prefix', toTime: '--to-time', offsets: '--offsets' } as const
+const LOAD_OPTION_FLAGS = {
+  topics: '--topic',
+  topicPrefix: '--topic-prefix',
+  toTime: '--to-time',
+  offsets: '--offsets',
+} as const
 
 /** Why the operator's command does not fit a restore. It may leave out flags, but not name others. */
 export const describeRestoreMismatch = (requested: RestoreOptions, coordinated: RestoreOptions): string | null => {
   if (requested.name !== 'latest' && requested.name !== coordinated.name) return `it restores ${coordinated.name}`
   const defaults: Partial<RestoreOptions> = { ...DEFAULT_RESTORE_OPTIONS, topics: [] }
   for (const [key, flag] of Object.entries(LOAD_OPTION_FLAGS) as [keyof typeof LOAD_OPTION_FLAGS, string][])
-    if (!isDeepStrictEqual(requested[key], defaults[key]) && !isDeepStrictEqual(requested[key], coordinated[key])) return `its ${flag} is not the same`
+    if (!isDeepStrictEqual(requested[key], defaults[key]) && !isDeepStrictEqual(requested[key], coordinated[key]))
+      return `its ${flag} is not the same`
   return null
 }
 
 /** Pods of one Job with the same number have the same host name, and never run at the same time. */
-const withPodReplacement = (processes: ProcessLiveness): ProcessLiveness => ({ ...processes, replaces: ({ host }) => host === processes.own.host })
+const withPodReplacement = (processes: ProcessLiveness): ProcessLiveness => ({
+  ...processes,
+  replaces: ({ host }) => host === processes.own.host,
+})
 
 const formatLoadProgress = ({ detail, measure }: ProgressUpdate): string =>
-  measure === undefined || measure.total === 0 ? detail : `${Math.floor((100 * measure.done) / measure.total)} %, ${detail}`
+  measure === undefined || measure.total === 0
+    ? detail
+    : `${Math.floor((100 * measure.done) / measure.total)} %, ${detail}`
 
-const buildShardLoadWorld = (world: World, topics: readonly string[], signal: AbortSignal, onProgress: LoadWorld['reportProgress']): LoadWorld => {
+const buildShardLoadWorld = (
+  world: World,
+  topics: readonly string[],
+  signal: AbortSignal,
+  onProgress: LoadWorld['reportProgress'],
+): LoadWorld => {
   if (world.write === null) throw new Error('loading needs a world with a write half')
   let last: Survey | null = null
   return {
@@ -58,16 +75,26 @@ const buildShardLoadWorld = (world: World, topics: readonly string[], signal: Ab
   }
 }
 
-const formatLoadedShard = ({ run, name, partitions, records }: RestoreWorkerResult, { shard, of }: ShardFlag, took: Millis): readonly string[] => [
+const formatLoadedShard = (
+  { run, name, partitions, records }: RestoreWorkerResult,
+  { shard, of }: ShardFlag,
+  took: Millis,
+): readonly string[] => [
   `Shard ${shard} of ${of} of ${name} is loaded`,
   `  ${plural(partitions, 'partition')}, ${formatThousands(records)} records in ${formatDuration(took)}`,
   `Run ${run} finishes the restore`,
 ]
 
-/** Prints the progress for scripts. From the first record on, the signal handler knows that Ctrl-C comes after a change. */
-export const createLoadProgressReporter = (invocation: Pick<Invocation, 'terminal' | 'interruption' | 'env'>, clock: Pick<Clock, 'now' | 'monotonic'>) => {
+/**
+ * Prints the progress for scripts. From the first record on, the signal handler knows that Ctrl-C comes after a change.
+ */
+export const createLoadProgressReporter = (
+  invocation: Pick<Invocation, 'terminal' | 'interruption' | 'env'>,
+  clock: Pick<Clock, 'now' | 'monotonic'>,
+) => {
   const { terminal, interruption, env } = invocation
-  const print = ({ detail, measure }: ProgressUpdate): void => terminal.json({ at: formatInstant(clock.now()), type: 'restore.progress', detail, ...measure })
+  const print = ({ detail, measure }: ProgressUpdate): void =>
+    terminal.json({ at: formatInstant(clock.now()), type: 'restore.progress', detail, ...measure })
   // Kubernetes keeps only the newest lines of a pod's log, and there is progress with every answer of a broker.
   const json = isJobWorker(env) ? throttleProgress({ env }, () => clock.monotonic(), print) : print
   return (now: ProgressUpdate): void => {
@@ -91,14 +118,20 @@ export const runRestoreShard = async (
   const world = await openWorld(invocation, 'write')
   const { clock } = world.ports
   let latest: ProgressUpdate | null = null
-  const line = openStatusLine(terminal, await loadTextStyle(terminal), () => (latest === null ? null : formatLoadProgress(latest)))
+  const line = openStatusLine(terminal, await loadTextStyle(terminal), () =>
+    latest === null ? null : formatLoadProgress(latest),
+  )
   const reportProgress = createLoadProgressReporter(invocation, clock)
   const onProgress = (now: ProgressUpdate): void => {
     latest = now
     line.changed()
     reportProgress(now)
   }
-  interruption.onFirstSignal(() => line.note('Stopping: the loaded records stay, and the same command goes on from there. Press Ctrl-C again to exit at once.'))
+  interruption.onFirstSignal(() =>
+    line.note(
+      'Stopping: the loaded records stay, and the same command goes on from there. Press Ctrl-C again to exit at once.',
+    ),
+  )
   try {
     const source = await createArchiveSource(chosen, store, { whole: false })
     await preloadAllModules()
@@ -112,10 +145,16 @@ export const runRestoreShard = async (
         ports: { markers, clock, cluster: (signal) => readClusterId(world.ports, signal) },
         ...shard,
         run,
-        ...(run === null ? {} : { hasCoordinator: async () => hasLiveCoordinator(world.lock, await world.ports.platform.identity(interruption.signal), run) }),
+        ...(run === null
+          ? {}
+          : {
+              hasCoordinator: async () =>
+                hasLiveCoordinator(world.lock, await world.ports.platform.identity(interruption.signal), run),
+            }),
         bytesPerSecond: requested.bytesPerSecond,
         waitTimeout: invocation.options.shardTimeout ?? COORDINATOR_WAIT_TIMEOUT_MS,
-        explainDifference: ({ options: coordinated }: ShardedLoadPlan) => describeRestoreMismatch(requested, coordinated),
+        explainDifference: ({ options: coordinated }: ShardedLoadPlan) =>
+          describeRestoreMismatch(requested, coordinated),
         createWorld: (topics) => buildShardLoadWorld(world, topics, interruption.signal, onProgress),
         open: (name, signal) => source.open(name, () => {}, signal),
         report: (words) => line.note(words),
@@ -124,8 +163,17 @@ export const runRestoreShard = async (
     )
     line.close()
     const took = clock.monotonic() - began
-    if (terminal.format === 'text') for (const text of formatLoadedShard(loaded, shard, took)) printWrapped(terminal, text, 'out')
-    else terminal.json({ schema: 'kdr/restore-shard/1', ...loaded, shard: shard.shard, of: shard.of, store: store.location, seconds: took / 1000 })
+    if (terminal.format === 'text')
+      for (const text of formatLoadedShard(loaded, shard, took)) printWrapped(terminal, text, 'out')
+    else
+      terminal.json({
+        schema: 'kdr/restore-shard/1',
+        ...loaded,
+        shard: shard.shard,
+        of: shard.of,
+        store: store.location,
+        seconds: took / 1000,
+      })
     return 'ok'
   } finally {
     line.close()

@@ -6,7 +6,13 @@ import type { BackupManifest } from '../../../../backup/format/manifest.ts'
 import { openBackupChain } from '../../../../backup/read/chain.ts'
 import { type BackupArchive, loadBackupManifests, openArchive } from '../../../../backup/read/read-archive.ts'
 import { assignShardsBySize } from '../../../../backup/shards/balance.ts'
-import type { BackupVerifyResult, PartitionFindings, VerifyCoverage, VerifyFindings, VerifyShard } from '../../../../backup/verify/results.ts'
+import type {
+  BackupVerifyResult,
+  PartitionFindings,
+  VerifyCoverage,
+  VerifyFindings,
+  VerifyShard,
+} from '../../../../backup/verify/results.ts'
 import { sumBy } from '../../../../collections.ts'
 import { KdrError } from '../../../../errors.ts'
 import type { BackupStoreReader } from '../../../../ports/backup-store.ts'
@@ -20,20 +26,40 @@ interface ChainLinkStatus {
   readonly problem: ArchiveProblem | null
 }
 
-const readChainLink = async (store: BackupStoreReader, name: string, isRequested: boolean, signal: AbortSignal): Promise<ChainLinkStatus> => {
+const readChainLink = async (
+  store: BackupStoreReader,
+  name: string,
+  isRequested: boolean,
+  signal: AbortSignal,
+): Promise<ChainLinkStatus> => {
   try {
     return { name, backupManifest: (await loadBackupManifests(store, name, signal)).backupManifest, problem: null }
   } catch (error) {
     if (!(error instanceof KdrError)) throw error
     if (error.exit === 'corrupt')
-      return { name, backupManifest: null, problem: error instanceof CorruptArchiveError ? error.problem : { what: error.message, where: name } }
+      return {
+        name,
+        backupManifest: null,
+        problem: error instanceof CorruptArchiveError ? error.problem : { what: error.message, where: name },
+      }
     if (error.code !== 'no-such-backup' || isRequested) throw error
-    return { name, backupManifest: null, problem: { what: 'this backup is missing: kdr cannot restore the later backups of its chain', where: name } }
+    return {
+      name,
+      backupManifest: null,
+      problem: { what: 'this backup is missing: kdr cannot restore the later backups of its chain', where: name },
+    }
   }
 }
 
-/** The chain, with the full backup first and `name` last. If a backup is unreadable, the chain begins with it. Throws `no-such-backup` for `name` itself. */
-export const readChainLinks = async (store: BackupStoreReader, name: string, signal: AbortSignal): Promise<readonly ChainLinkStatus[]> => {
+/**
+ * The chain, with the full backup first and `name` last. If a backup is unreadable, the chain begins with it. Throws
+ * `no-such-backup` for `name` itself.
+ */
+export const readChainLinks = async (
+  store: BackupStoreReader,
+  name: string,
+  signal: AbortSignal,
+): Promise<readonly ChainLinkStatus[]> => {
   const links: ChainLinkStatus[] = []
   for (let next: string | undefined = name; next !== undefined && !links.some((link) => link.name === next); ) {
     const link: ChainLinkStatus = await readChainLink(store, next, next === name, signal)
@@ -53,7 +79,10 @@ interface ChainCheckTask {
 }
 
 /** Turns errors about damage into findings. A wrong key or an unreachable store ends the verification. */
-const catchCorruption = async (work: () => Promise<readonly ArchiveProblem[]>, where: string): Promise<readonly ArchiveProblem[]> => {
+const catchCorruption = async (
+  work: () => Promise<readonly ArchiveProblem[]>,
+  where: string,
+): Promise<readonly ArchiveProblem[]> => {
   try {
     return await work()
   } catch (error) {
@@ -69,11 +98,16 @@ interface ChainCheckTally<T> {
 }
 
 /** Checks the files of the chain, the oldest first. Every share has the same number of bytes. */
-const checkFiles = async (task: ChainCheckTask, links: readonly ChainLinkStatus[]): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
+const checkFiles = async (
+  task: ChainCheckTask,
+  links: readonly ChainLinkStatus[],
+): Promise<ChainCheckTally<readonly ArchiveProblem[]>> => {
   const { store, opener, level, share, line, signal } = task
   const { countVerifiableBytes, verifyArchiveFiles } = await import('../../../../backup/verify/verify-file.ts')
   const found = links.flatMap(({ problem }) => problem ?? [])
-  const whole = sumBy(links, ({ backupManifest }) => (backupManifest === null ? 0 : countVerifiableBytes(backupManifest)))
+  const whole = sumBy(links, ({ backupManifest }) =>
+    backupManifest === null ? 0 : countVerifiableBytes(backupManifest),
+  )
   const [from, to] = [Math.floor((whole * share.index) / share.of), Math.floor((whole * (share.index + 1)) / share.of)]
   // The records are decoded in a second round.
   const rounds = level === 'file' ? 1 : 2
@@ -85,9 +119,19 @@ const checkFiles = async (task: ChainCheckTask, links: readonly ChainLinkStatus[
       let now = 0
       const onProgress = (bytes: number): void => {
         now = bytes
-        line.update({ doing: `reading ${name}`, bytes: before + bytes, records: null, share: Math.min(1, (before + bytes) / (to - from)) / rounds })
+        line.update({
+          doing: `reading ${name}`,
+          bytes: before + bytes,
+          records: null,
+          share: Math.min(1, (before + bytes) / (to - from)) / rounds,
+        })
       }
-      found.push(...(await catchCorruption(() => verifyArchiveFiles(store, name, opener, onProgress, signal, { from: from - first, to: to - first }), name)))
+      found.push(
+        ...(await catchCorruption(
+          () => verifyArchiveFiles(store, name, opener, onProgress, signal, { from: from - first, to: to - first }),
+          name,
+        )),
+      )
       before += now
     }
     first = last
@@ -103,17 +147,35 @@ export const listMissingContent = ({ manifest }: BackupArchive): readonly Archiv
     ? []
     : [
         ...manifest.incomplete.map((what) => ({ what, where: manifest.name })),
-        ...listBackupGaps(manifest.partitions).map((gap) => ({ what: `gap: ${formatBackupGap(gap)}`, where: manifest.name })),
+        ...listBackupGaps(manifest.partitions).map((gap) => ({
+          what: `gap: ${formatBackupGap(gap)}`,
+          where: manifest.name,
+        })),
       ]
 
-const NO_KEY_WARNING = 'this backup is encrypted and kdr has no key: the digest of every entry is right, but kdr could not check the contents'
+const NO_KEY_WARNING =
+  'this backup is encrypted and kdr has no key: ' +
+  'the digest of every entry is right, but kdr could not check the contents'
 
 /** The lists of topics at file level. */
-const checkTopicLists = async (archive: BackupArchive, { opener, signal }: ChainCheckTask): Promise<readonly PartitionFindings[]> => {
+const checkTopicLists = async (
+  archive: BackupArchive,
+  { opener, signal }: ChainCheckTask,
+): Promise<readonly PartitionFindings[]> => {
   const { name, encryption } = archive.manifest
-  if (encryption !== null && opener === null) return [{ at: -1, problems: [], warnings: [{ what: NO_KEY_WARNING, where: name }] }]
+  if (encryption !== null && opener === null)
+    return [{ at: -1, problems: [], warnings: [{ what: NO_KEY_WARNING, where: name }] }]
   const { findMetadataProblems } = await import('../../../../backup/verify/check-manifest.ts')
-  return [{ at: -1, problems: await catchCorruption(async () => findMetadataProblems(archive.manifest, await archive.metadata(signal)), name), warnings: [] }]
+  return [
+    {
+      at: -1,
+      problems: await catchCorruption(
+        async () => findMetadataProblems(archive.manifest, await archive.metadata(signal)),
+        name,
+      ),
+      warnings: [],
+    },
+  ]
 }
 
 /** Decodes every batch. A partition belongs to one share. */
@@ -132,7 +194,12 @@ const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheck
     const onProgress = (bytes: number): void => {
       now = bytes
       const done = own === 0 ? 1 : Math.min(1, (decoded + bytes) / own)
-      line.update({ doing: `decoding ${archive.manifest.name}`, bytes: already + decoded + bytes, records, share: (1 + done) / 2 })
+      line.update({
+        doing: `decoding ${archive.manifest.name}`,
+        bytes: already + decoded + bytes,
+        records,
+        share: (1 + done) / 2,
+      })
     }
     const result = await verifyArchiveRecords(archive, onProgress, signal, part)
     found.push(result.found)
@@ -146,7 +213,10 @@ const checkRecords = async (archives: readonly BackupArchive[], task: ChainCheck
 }
 
 /** Throws errors of the store and the key. */
-export const checkBackupChain = async (task: ChainCheckTask, links: readonly ChainLinkStatus[]): Promise<VerifyFindings> => {
+export const checkBackupChain = async (
+  task: ChainCheckTask,
+  links: readonly ChainLinkStatus[],
+): Promise<VerifyFindings> => {
   const { store, opener, level, share, signal } = task
   const files = await checkFiles(task, links)
   const extent = (partitions: number, of: 'seen' | 'whole'): VerifyCoverage => ({ bytes: files[of], partitions })
@@ -188,10 +258,19 @@ export const checkBackupChain = async (task: ChainCheckTask, links: readonly Cha
   if (damaged.length > 0) return { ...findings, files: damaged }
   if (!isFirstShare) return read
   const { findRecreatedInChain } = await import('../../../../backup/restore/stored-partitions.ts')
-  const recreated = [...findRecreatedInChain(archives, archives.at(-1)?.manifest.topics ?? [])].map(([topic, where]) => ({
-    what: `${topic} was deleted and recreated within the chain: a restore brings back the topic that begins here`,
-    where,
-  }))
-  const empty = archives.at(-1)?.manifest.topics.length === 0 ? [{ what: 'it has no topic, so a restore brings back no record', where: last }] : []
-  return { ...read, contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty] }]], lacking: archives.flatMap(listMissingContent) }
+  const recreated = [...findRecreatedInChain(archives, archives.at(-1)?.manifest.topics ?? [])].map(
+    ([topic, where]) => ({
+      what: `${topic} was deleted and recreated within the chain: a restore brings back the topic that begins here`,
+      where,
+    }),
+  )
+  const empty =
+    archives.at(-1)?.manifest.topics.length === 0
+      ? [{ what: 'it has no topic, so a restore brings back no record', where: last }]
+      : []
+  return {
+    ...read,
+    contents: [...contents, [{ at: 0, problems: [], warnings: [...recreated, ...empty] }]],
+    lacking: archives.flatMap(listMissingContent),
+  }
 }

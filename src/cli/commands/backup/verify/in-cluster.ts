@@ -40,7 +40,17 @@ export const verifyBackupInCluster = async (invocation: BackupVerifyInvocation):
   try {
     const document = await runInClusterJob<BackupVerificationJson>(invocation, {
       words: ['backup', 'verify', given],
-      args: compact(['backup', 'verify', toBackupName(given), '--level', level, relist && '--relist', ...sharing, '--output', 'ndjson']),
+      args: compact([
+        'backup',
+        'verify',
+        toBackupName(given),
+        '--level',
+        level,
+        relist && '--relist',
+        ...sharing,
+        '--output',
+        'ndjson',
+      ]),
       workers,
       needsCluster: false,
       store,

@@ -14,7 +14,9 @@ export interface BackupVerificationJson extends BackupVerifyResult {
   readonly relisted: boolean
 }
 
-const OUTCOMES: Readonly<Record<PlainWord<BackupVerifyResult['outcome']>, { readonly exit: ExitName; readonly label: string }>> = {
+const OUTCOMES: Readonly<
+  Record<PlainWord<BackupVerifyResult['outcome']>, { readonly exit: ExitName; readonly label: string }>
+> = {
   intact: { exit: 'ok', label: 'intact' },
   incomplete: { exit: 'backupIncomplete', label: 'INCOMPLETE: its records are good, but some are missing' },
   corrupt: { exit: 'corrupt', label: 'CORRUPT: do not restore it' },
@@ -23,7 +25,10 @@ const OUTCOMES: Readonly<Record<PlainWord<BackupVerifyResult['outcome']>, { read
 const formatBackupVerification = (result: BackupVerifyResult, where: string, columns: number): readonly string[] => {
   const { name, level, outcome, links, problems, warnings, records } = result
   const decoded = records === null ? '' : `, decoded ${formatThousands(records)} records`
-  const decodeHint = ['To also decode every batch:', `  kdr backup verify ${shellQuote(name)} --store ${shellQuote(where)} --level record`]
+  const decodeHint = [
+    'To also decode every batch:',
+    `  kdr backup verify ${shellQuote(name)} --store ${shellQuote(where)} --level record`,
+  ]
   return [
     ...wrapText(`${name} ${OUTCOMES[toPlainWord(outcome)].label}`, columns, '', '  '),
     ...problems.flatMap(({ what, where }) => wrapText(`${where}: ${what}`, columns, '  - ', '    ')),
@@ -33,10 +38,19 @@ const formatBackupVerification = (result: BackupVerifyResult, where: string, col
   ]
 }
 
-export const printBackupVerification = ({ terminal }: Invocation, document: BackupVerificationJson, where: string): ExitName => {
+export const printBackupVerification = (
+  { terminal }: Invocation,
+  document: BackupVerificationJson,
+  where: string,
+): ExitName => {
   if (terminal.format === 'text') printLines(terminal, formatBackupVerification(document, where, terminal.columns))
   else terminal.json(document)
   if (document.relisted)
-    terminal.err(...wrapText(`kdr has written ${toManifestFileName(document.name)} again; kdr backup list shows ${document.name}.`, terminal.columns))
+    terminal.err(
+      ...wrapText(
+        `kdr has written ${toManifestFileName(document.name)} again; kdr backup list shows ${document.name}.`,
+        terminal.columns,
+      ),
+    )
   return OUTCOMES[toPlainWord(document.outcome)].exit
 }

@@ -21,9 +21,20 @@ import type { BackupStore } from '../../../../ports/backup-store.ts'
 import { CLUSTER_FLAGS, STORE_FLAG, STREAMING_FORMATS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
 import { FOLLOW_JOB_FLAG, IN_CLUSTER_FLAGS, isInClusterRequested, readJobWorker } from '../../../jobs/job-spec.ts'
-import { openTransferLine, type TransferLine, type TransferProgress, throttleProgress } from '../../../output/progress.ts'
+import {
+  openTransferLine,
+  type TransferLine,
+  type TransferProgress,
+  throttleProgress,
+} from '../../../output/progress.ts'
 import { loadTextStyle, printWrapped } from '../../../output/text.ts'
-import { type ChosenStore, chooseBackupStore, loadDecryptionKeys, resolveBackupName, withStore } from '../../../wiring/backup-store.ts'
+import {
+  type ChosenStore,
+  chooseBackupStore,
+  loadDecryptionKeys,
+  resolveBackupName,
+  withStore,
+} from '../../../wiring/backup-store.ts'
 import { openIfLegacyArchive } from '../../../wiring/legacy-archives.ts'
 import { openLocalState } from '../../../wiring/world.ts'
 import { BACKUP_ARGUMENT, WORKERS_FLAG } from '../flags.ts'
@@ -36,7 +47,11 @@ export const spec = defineCommand({
     ...STORE_FLAG,
     ...IN_CLUSTER_FLAGS,
     ...FOLLOW_JOB_FLAG,
-    '--level <level>': { help: 'file: check every digest; record: also decode every record batch', choices: ['file', 'record'], default: 'file' },
+    '--level <level>': {
+      help: 'file: check every digest; record: also decode every record batch',
+      choices: ['file', 'record'],
+      default: 'file',
+    },
     ...WORKERS_FLAG,
     '--relist': 'write a lost backup manifest again, if the archive is complete',
     ...CLUSTER_FLAGS,
@@ -51,17 +66,37 @@ export const spec = defineCommand({
 
 export type BackupVerifyInvocation = InvocationOf<typeof spec>
 
-/** The result for an archive of the old script. Opening it has read and checked all of it. Such an archive is always incomplete. */
+/**
+ * The result for an archive of the old script. Opening it has read and checked all of it. Such an archive is always
+ * incomplete.
+ */
 const toLegacyVerification = (archive: BackupArchive, level: BackupVerifyResult['level']): BackupVerifyResult => {
   const { name } = archive.backupManifest
-  return { name, level, outcome: 'incomplete', links: [name], problems: listMissingContent(archive), warnings: [], records: null }
+  return {
+    name,
+    level,
+    outcome: 'incomplete',
+    links: [name],
+    problems: listMissingContent(archive),
+    warnings: [],
+    records: null,
+  }
 }
 
 /** Stores the result, so that kdr readiness finds it from any machine. A read-only store is no reason to fail. */
-const tryRecordVerification = async (store: BackupStore, { env, terminal, interruption }: Invocation, document: BackupVerificationJson): Promise<void> => {
+const tryRecordVerification = async (
+  store: BackupStore,
+  { env, terminal, interruption }: Invocation,
+  document: BackupVerificationJson,
+): Promise<void> => {
   const { clock } = await openLocalState(env)
   try {
-    await recordVerification(store, { backup: document.name, at: clock.now(), outcome: document.outcome }, document, interruption.signal)
+    await recordVerification(
+      store,
+      { backup: document.name, at: clock.now(), outcome: document.outcome },
+      document,
+      interruption.signal,
+    )
   } catch (error) {
     interruption.signal.throwIfAborted()
     printWrapped(terminal, `note: kdr readiness will not know of this verification: ${errorMessage(error)}`)
@@ -73,7 +108,15 @@ const withJsonProgress = (invocation: Invocation, line: TransferLine, worker: Ve
   const { terminal } = invocation
   if (terminal.format !== 'ndjson') return line
   const print = ({ doing, bytes, records, share }: TransferProgress): void =>
-    terminal.json({ at: new Date().toISOString(), type: 'verify.progress', doing, bytes, records, share, ...(worker && { of: worker.of }) })
+    terminal.json({
+      at: new Date().toISOString(),
+      type: 'verify.progress',
+      doing,
+      bytes,
+      records,
+      share,
+      ...(worker && { of: worker.of }),
+    })
   const json = throttleProgress(invocation, () => performance.now(), print)
   return {
     ...line,
@@ -87,8 +130,14 @@ const withJsonProgress = (invocation: Invocation, line: TransferLine, worker: Ve
 }
 
 /** Does one worker's share. Returns the findings of all workers once the last one has submitted its own, else null. */
-const submitWorkerFindings = async (store: BackupStore, worker: VerifyWorker, work: () => Promise<VerifyFindings>, signal: AbortSignal) => {
-  if (!(await hasSubmittedFindings(store, worker, signal))) await submitVerifyFindings(store, worker, await work(), signal)
+const submitWorkerFindings = async (
+  store: BackupStore,
+  worker: VerifyWorker,
+  work: () => Promise<VerifyFindings>,
+  signal: AbortSignal,
+) => {
+  if (!(await hasSubmittedFindings(store, worker, signal)))
+    await submitVerifyFindings(store, worker, await work(), signal)
   return collectVerifyFindings(store, worker, signal)
 }
 
@@ -100,7 +149,11 @@ const readVerifyWorker = (invocation: BackupVerifyInvocation): VerifyWorker | nu
   return { jobToken, index: shard - 1, of }
 }
 
-const chooseBackupToVerify = async (invocation: Invocation, store: BackupStore, worker: VerifyWorker | null): Promise<string> => {
+const chooseBackupToVerify = async (
+  invocation: Invocation,
+  store: BackupStore,
+  worker: VerifyWorker | null,
+): Promise<string> => {
   const { signal } = invocation.interruption
   const choose = (): Promise<string> => resolveBackupName(store, invocation.args[0] ?? '', signal)
   if (worker === null) return choose()
@@ -111,7 +164,11 @@ const chooseBackupToVerify = async (invocation: Invocation, store: BackupStore, 
 const verifyBackup = async (
   invocation: BackupVerifyInvocation,
   chosen: ChosenStore,
-  { store, worker, line }: { readonly store: BackupStore; readonly worker: VerifyWorker | null; readonly line: TransferLine },
+  {
+    store,
+    worker,
+    line,
+  }: { readonly store: BackupStore; readonly worker: VerifyWorker | null; readonly line: TransferLine },
 ): Promise<BackupVerificationJson | null> => {
   const { signal } = invocation.interruption
   const name = await chooseBackupToVerify(invocation, store, worker)
@@ -119,12 +176,25 @@ const verifyBackup = async (
   // null also with --relist, if the manifest exists.
   const rebuilt = relist ? await rebuildManifestFile(store, name, signal) : null
   const legacy = rebuilt === null ? await openIfLegacyArchive(store, name, signal) : null
-  const document = (result: BackupVerifyResult, relisted = false): BackupVerificationJson => ({ schema: 'kdr/backup-verification/1', ...result, relisted })
+  const document = (result: BackupVerifyResult, relisted = false): BackupVerificationJson => ({
+    schema: 'kdr/backup-verification/1',
+    ...result,
+    relisted,
+  })
   // Such an archive is one compressed text: it cannot be shared.
-  if (legacy !== null) return worker === null || worker.index === 0 ? document(toLegacyVerification(legacy.archive, level)) : null
+  if (legacy !== null)
+    return worker === null || worker.index === 0 ? document(toLegacyVerification(legacy.archive, level)) : null
   const reader = rebuilt === null ? store : overlayManifestFile(store, rebuilt)
-  const task = { store: reader, opener: await loadDecryptionKeys(chosen), level, share: worker ?? SINGLE_VERIFY_SHARD, line, signal }
-  const work = async (): Promise<VerifyFindings> => checkBackupChain(task, await readChainLinks(task.store, name, signal))
+  const task = {
+    store: reader,
+    opener: await loadDecryptionKeys(chosen),
+    level,
+    share: worker ?? SINGLE_VERIFY_SHARD,
+    line,
+    signal,
+  }
+  const work = async (): Promise<VerifyFindings> =>
+    checkBackupChain(task, await readChainLinks(task.store, name, signal))
   const findings = worker === null ? [await work()] : await submitWorkerFindings(store, worker, work, signal)
   if (findings === null) return null
   const result = mergeVerifyFindings(findings, level)

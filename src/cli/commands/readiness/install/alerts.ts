@@ -35,7 +35,9 @@ export interface AlertScope {
 const quotePromQl = (text: string): string => JSON.stringify(text.replaceAll(/\p{Surrogate}/gu, '\ufffd'))
 
 const formatSelector = (pairs: Readonly<Record<string, string | null>>): string => {
-  const given = Object.entries(pairs).flatMap(([name, value]) => (value === null ? [] : [`${name}=${quotePromQl(value)}`]))
+  const given = Object.entries(pairs).flatMap(([name, value]) =>
+    value === null ? [] : [`${name}=${quotePromQl(value)}`],
+  )
   return given.length === 0 ? '' : `{${given.join(',')}}`
 }
 
@@ -57,7 +59,9 @@ const buildKafkaQueries = ({ source, cluster, namespace }: AlertScope): KafkaPro
     return {
       brokers: `max(kafka_brokers${namespaceSelector})`,
       // kafka_exporter has no leader series for a partition without a leader.
-      offline: `sum(kafka_topic_partitions${namespaceSelector}) - (count(kafka_topic_partition_leader${namespaceSelector}) or vector(0))`,
+      offline:
+        `sum(kafka_topic_partitions${namespaceSelector}) - ` +
+        `(count(kafka_topic_partition_leader${namespaceSelector}) or vector(0))`,
       behind: `sum(kafka_topic_partition_under_replicated_partition${namespaceSelector})`,
       lag,
     }
@@ -74,16 +78,24 @@ const toWholeSeconds = (length: number): number => Math.round(length / 1000)
 const buildAgeQuery = (timestamp: string): string => `time() - max(${timestamp})`
 
 /**
- * kube-state-metrics has no time until a CronJob first succeeds, and kdr has none while it cannot see the store. `max` inside `absent` gives
- * both halves the same labels, so a series that comes and goes does not restart `for`.
+ * kube-state-metrics has no time until a CronJob first succeeds, and kdr has none while it cannot see the store. `max`
+ * inside `absent` gives both halves the same labels, so a series that comes and goes does not restart `for`.
  */
-const buildStaleQuery = (timestamp: string, limit: number): string => `${buildAgeQuery(timestamp)} > ${toWholeSeconds(limit)} or absent(max(${timestamp}))`
+const buildStaleQuery = (timestamp: string, limit: number): string =>
+  `${buildAgeQuery(timestamp)} > ${toWholeSeconds(limit)} or absent(max(${timestamp}))`
 
 /** `absent` has the value 1. kdr's own time for "never" is 0, which gives an age of decades. */
-const buildAgeSummary = (never: string, aged: string): string => `{{ if or (eq $value 1.0) (gt $value 1e9) }}${never}{{ else }}${aged}{{ end }}`
+const buildAgeSummary = (never: string, aged: string): string =>
+  `{{ if or (eq $value 1.0) (gt $value 1e9) }}${never}{{ else }}${aged}{{ end }}`
 
 /** On Kubernetes, the kubelet reports volumes, and kube-state-metrics the jobs of kdr readiness install. */
-const buildStorageAlerts = ({ source, cluster, namespace, limits: { diskUsed, backup, verified }, seesBackups }: AlertScope): readonly AlertDefinition[] => {
+const buildStorageAlerts = ({
+  source,
+  cluster,
+  namespace,
+  limits: { diskUsed, backup, verified },
+  seesBackups,
+}: AlertScope): readonly AlertDefinition[] => {
   const clusterSelector = formatSelector({ cluster })
   const namespaceSelector = formatSelector({ namespace })
   const outside = source === 'kdr' || namespace === null
@@ -91,7 +103,8 @@ const buildStorageAlerts = ({ source, cluster, namespace, limits: { diskUsed, ba
     `kube_cronjob_status_last_successful_time{namespace=${quotePromQl(namespace ?? '')},cronjob=~"${names.join('|')}"}`
   const disk = outside
     ? `max by (broker, path) (kdr_disk_used_ratio${clusterSelector})`
-    : `max by (persistentvolumeclaim) (1 - kubelet_volume_stats_available_bytes${namespaceSelector} / kubelet_volume_stats_capacity_bytes${namespaceSelector})`
+    : `max by (persistentvolumeclaim) (1 - kubelet_volume_stats_available_bytes${namespaceSelector} / ` +
+      `kubelet_volume_stats_capacity_bytes${namespaceSelector})`
   const [backedUp, checked] =
     outside && seesBackups
       ? [`kdr_backup_timestamp_seconds${clusterSelector}`, `kdr_backup_verified_timestamp_seconds${clusterSelector}`]
@@ -102,16 +115,26 @@ const buildStorageAlerts = ({ source, cluster, namespace, limits: { diskUsed, ba
       severity: 'warning',
       alert: `${disk} > ${diskUsed}`,
       for: '5m',
-      summary: `{{ if $labels.broker }}The disk of broker {{ $labels.broker }}{{ else }}{{ $labels.persistentvolumeclaim }}{{ end }} is {{ $value | humanizePercentage }} full`,
+      summary:
+        '{{ if $labels.broker }}The disk of broker {{ $labels.broker }}{{ else }}{{ $labels.persistentvolumeclaim ' +
+        '}}{{ end }} is {{ $value | humanizePercentage }} full',
       next: 'kdr recover disk-full --dry-run',
-      panel: { title: 'Disks used', figure: disk, legend: outside ? '{{broker}} {{path}}' : '{{persistentvolumeclaim}}', unit: 'percentunit' },
+      panel: {
+        title: 'Disks used',
+        figure: disk,
+        legend: outside ? '{{broker}} {{path}}' : '{{persistentvolumeclaim}}',
+        unit: 'percentunit',
+      },
     },
     {
       name: 'KafkaBackupOld',
       severity: 'critical',
       alert: buildStaleQuery(backedUp, backup),
       for: '10m',
-      summary: buildAgeSummary('No complete backup of Kafka is known', 'The last complete backup of Kafka is {{ $value | humanizeDuration }} old'),
+      summary: buildAgeSummary(
+        'No complete backup of Kafka is known',
+        'The last complete backup of Kafka is {{ $value | humanizeDuration }} old',
+      ),
       next: 'kdr backup create --incremental',
       panel: { title: 'Age of the last backup', figure: buildAgeQuery(backedUp), legend: 'backup', unit: 's' },
     },
@@ -120,15 +143,28 @@ const buildStorageAlerts = ({ source, cluster, namespace, limits: { diskUsed, ba
       severity: 'warning',
       alert: buildStaleQuery(checked, verified),
       for: '10m',
-      summary: buildAgeSummary('No backup of Kafka is known to be intact', 'No backup of Kafka was found intact for {{ $value | humanizeDuration }}'),
+      summary: buildAgeSummary(
+        'No backup of Kafka is known to be intact',
+        'No backup of Kafka was found intact for {{ $value | humanizeDuration }}',
+      ),
       next: 'kdr backup verify latest',
-      panel: { title: 'Time since a backup was verified', figure: buildAgeQuery(checked), legend: 'verified', unit: 's' },
+      panel: {
+        title: 'Time since a backup was verified',
+        figure: buildAgeQuery(checked),
+        legend: 'verified',
+        unit: 's',
+      },
     },
   ]
 }
 
-/** Alerts about kdr's own metrics. A silent source must fire, too: otherwise its last good value would hide a disaster. */
-const buildSelfAlerts = ({ source, cluster, seesBackups }: AlertScope, { brokers }: KafkaPromQueries): readonly AlertDefinition[] => {
+/**
+ * Alerts about kdr's own metrics. A silent source must fire, too: otherwise its last good value would hide a disaster.
+ */
+const buildSelfAlerts = (
+  { source, cluster, seesBackups }: AlertScope,
+  { brokers }: KafkaPromQueries,
+): readonly AlertDefinition[] => {
   if (source !== 'kdr') return []
   const clusterSelector = formatSelector({ cluster })
   const unseen = `kdr_unseen${seesBackups ? clusterSelector : `{cluster=${quotePromQl(cluster)},what!="backups"}`}`
@@ -163,9 +199,15 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
     {
       name: 'KafkaBrokerDown',
       severity: 'critical',
-      alert: scope.source === 'kdr' ? `max by (broker) (kdr_broker_up${formatSelector({ cluster: scope.cluster })}) == 0` : `${fewer} or absent(${brokers})`,
+      alert:
+        scope.source === 'kdr'
+          ? `max by (broker) (kdr_broker_up${formatSelector({ cluster: scope.cluster })}) == 0`
+          : `${fewer} or absent(${brokers})`,
       for: '1m',
-      summary: scope.source === 'kdr' ? 'Kafka broker {{ $labels.broker }} is down' : 'Fewer Kafka brokers run than within the last day',
+      summary:
+        scope.source === 'kdr'
+          ? 'Kafka broker {{ $labels.broker }} is down'
+          : 'Fewer Kafka brokers run than within the last day',
       next: 'kdr diagnose',
       panel: { title: 'Brokers up', figure: brokers, legend: 'brokers', unit: 'short' },
     },
@@ -192,7 +234,9 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
       severity: 'warning',
       alert: `${lag} > 1000 and deriv((${lag})[15m:1m]) > 0`,
       for: '15m',
-      summary: 'Consumer group {{ $labels.group }}{{ $labels.consumergroup }} falls behind on {{ $labels.topic }}: {{ $value }} records',
+      summary:
+        'Consumer group {{ $labels.group }}{{ $labels.consumergroup }} falls behind on {{ $labels.topic }}: ' +
+        '{{ $value }} records',
       next: 'look at the consumers of this group',
       panel: { title: 'Consumer lag', figure: lag, legend: '{{group}}{{consumergroup}} {{topic}}', unit: 'short' },
     },
@@ -202,7 +246,8 @@ const buildAlerts = (scope: AlertScope): readonly AlertDefinition[] => {
 }
 
 /** Whether kdr itself has to measure. Outside Kubernetes, no exporter knows the disks and the backups. */
-export const needsKdrMetrics = (scope: AlertScope): boolean => buildAlerts(scope).some(({ alert }) => /\bkdr_/.test(alert))
+export const needsKdrMetrics = (scope: AlertScope): boolean =>
+  buildAlerts(scope).some(({ alert }) => /\bkdr_/.test(alert))
 
 /** Group names are unique in a file; the cluster tells the files of several apart. */
 export const buildAlertGroups = (scope: AlertScope) => {

@@ -1,11 +1,18 @@
-// kdr readiness install: prints what keeps a cluster ready, and changes nothing itself. For Kubernetes, everything at once for
-// kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their own.
+// kdr readiness install: prints what keeps a cluster ready, and changes nothing itself. For Kubernetes, everything at
+// once for kubectl apply; else a crontab or a script for systemd; and alert rules and a dashboard as files of their
+// own.
 import process from 'node:process'
 import { compact } from '../../../../collections.ts'
 import { type ExitName, usageError } from '../../../../errors.ts'
 import { INSTALL_PARTS } from '../../../flags.ts'
 import { defineCommand, type Invocation, type InvocationOf } from '../../../invocation.ts'
-import { BACKUP_SERVICE_ACCOUNT, formatYamlDocuments, getKubernetesLocation, parseWorkersFlag, toPodClusterName } from '../../../jobs/job-spec.ts'
+import {
+  BACKUP_SERVICE_ACCOUNT,
+  formatYamlDocuments,
+  getKubernetesLocation,
+  parseWorkersFlag,
+  toPodClusterName,
+} from '../../../jobs/job-spec.ts'
 import { toSafeFileName } from '../../../output/atomic-file.ts'
 import { printWrapped, splitLines } from '../../../output/text.ts'
 import { chooseBackupStore, findBackupStore } from '../../../wiring/backup-store.ts'
@@ -33,15 +40,22 @@ import {
 
 export const spec = defineCommand({
   flags: {
-    '--for <scheduler>': { help: 'what runs the schedule (default: by the platform)', choices: ['kubernetes', 'systemd', 'cron'] },
+    '--for <scheduler>': {
+      help: 'what runs the schedule (default: by the platform)',
+      choices: ['kubernetes', 'systemd', 'cron'],
+    },
     '--metrics <source>': { help: 'metrics that the alert rules read', choices: METRICS_SOURCES, default: 'kdr' },
-    '--prometheus-operator': 'for the Prometheus Operator: print the alert rules as a PrometheusRule, and a PodMonitor for the metrics',
+    '--prometheus-operator':
+      'for the Prometheus Operator: print the alert rules as a PrometheusRule, and a PodMonitor for the metrics',
     '--image <image>': { help: 'container image of the CronJobs', default: 'kdr' },
     '--secret <name>': { help: 'Secret with the credentials of the CronJobs', default: 'kdr' },
     '--claim <name>': 'volume claim that has the store, where that is a folder (default: a new one, kdr-backups)',
     '--workers <n>': { help: 'pods that share each backup (default: one pod makes it)', parse: parseWorkersFlag },
     '--lab <cluster>': 'disposable cluster to drill every month; without it, no drill is scheduled',
-    '--textfile <folder>': { help: "folder of the node exporter's textfile collector", default: '/var/lib/prometheus/node-exporter' },
+    '--textfile <folder>': {
+      help: "folder of the node exporter's textfile collector",
+      default: '/var/lib/prometheus/node-exporter',
+    },
   },
   examples: [
     'kdr readiness install | kubectl apply -f -',
@@ -67,13 +81,22 @@ const buildStoreArgs = (invocation: Invocation): readonly string[] =>
 
 const buildMetricsJob = (invocation: InstallInvocation, { name }: ChosenCluster): ScheduledJob => {
   const file = `${invocation.options.textfile}/kdr-${toSafeFileName(name)}.prom`
-  return scheduleJob('metrics', '* * * * *', ['readiness', '--format', 'prometheus', '--file', file, ...buildStoreArgs(invocation)])
+  return scheduleJob('metrics', '* * * * *', [
+    'readiness',
+    '--format',
+    'prometheus',
+    '--file',
+    file,
+    ...buildStoreArgs(invocation),
+  ])
 }
 
 /** False without a store: the alert rules need none. */
-const isFolderStore = (invocation: Invocation): boolean => findBackupStore(invocation)?.where.startsWith('s3://') === false
+const isFolderStore = (invocation: Invocation): boolean =>
+  findBackupStore(invocation)?.where.startsWith('s3://') === false
 
-const chooseScheduler = ({ options }: InstallInvocation, namespace: string | null): string => options.for ?? (namespace === null ? 'cron' : 'kubernetes')
+const chooseScheduler = ({ options }: InstallInvocation, namespace: string | null): string =>
+  options.for ?? (namespace === null ? 'cron' : 'kubernetes')
 
 const buildAlertScope = (invocation: InstallInvocation, chosen: ChosenCluster): AlertScope => {
   const namespace = getKubernetesLocation(chosen.settings.platform)?.namespace ?? null
@@ -100,38 +123,65 @@ const buildMonitoringManifests = (scope: AlertScope, hasOperator: boolean): read
   const namespace = scope.namespace ?? ''
   const rules = hasOperator
     ? buildPrometheusRule(scope)
-    : buildInstallConfigMap('kdr-alerts', namespace, { 'kdr.rules.yml': formatYamlDocuments([buildAlertGroups(scope)]) })
+    : buildInstallConfigMap('kdr-alerts', namespace, {
+        'kdr.rules.yml': formatYamlDocuments([buildAlertGroups(scope)]),
+      })
   const dashboard = { 'kdr.json': JSON.stringify(buildGrafanaDashboard(scope), null, 2) }
   return [rules, buildInstallConfigMap('kdr-dashboard', namespace, dashboard, { grafana_dashboard: '1' })]
 }
 
-const OTHER_PARTS_NOTE = 'note: kdr readiness install alerts prints the alert rules, kdr readiness install dashboard the dashboard'
+const OTHER_PARTS_NOTE =
+  'note: kdr readiness install alerts prints the alert rules, kdr readiness install dashboard the dashboard'
 const SCRAPE_ANNOTATION_NOTE =
-  'note: the alert rules read the metrics of the Deployment kdr-metrics. Prometheus must scrape pods with the annotation prometheus.io/scrape; for the Prometheus Operator, add --prometheus-operator'
+  'note: the alert rules read the metrics of the Deployment kdr-metrics. Prometheus must scrape pods with the ' +
+  'annotation prometheus.io/scrape; for the Prometheus Operator, add --prometheus-operator'
 
 const throwWorkersNeedKubernetes = ({ name }: ChosenCluster): never => {
-  throw usageError(`${name} does not run on Kubernetes, and workers are pods`, 'kdr backup create --shard 1/4 divides a backup among several machines')
+  throw usageError(
+    `${name} does not run on Kubernetes, and workers are pods`,
+    'kdr backup create --shard 1/4 divides a backup among several machines',
+  )
 }
 
 /** Only Kubernetes gives each worker its number. */
 const requireWorkerScheduler = (workers: number | undefined, scheduler: string): void => {
   const hint = 'on machines of your own, start kdr backup create --shard 1/4 on one, 2/4 on the next, and so on'
-  if (workers !== undefined && scheduler !== 'kubernetes') throw usageError('--workers needs CronJobs of Kubernetes', hint)
+  if (workers !== undefined && scheduler !== 'kubernetes')
+    throw usageError('--workers needs CronJobs of Kubernetes', hint)
 }
 
 /** A crontab, or a script for systemd. */
-const printHostSchedule = async (invocation: InstallInvocation, chosen: ChosenCluster, jobs: readonly ScheduledJob[], variables: readonly string[]) => {
+const printHostSchedule = async (
+  invocation: InstallInvocation,
+  chosen: ChosenCluster,
+  jobs: readonly ScheduledJob[],
+  variables: readonly string[],
+) => {
   const { terminal, env } = invocation
   const selector = buildClusterArgs(invocation, chosen)
   // The full path of this kdr: cron has only a minimal PATH.
-  const plan = { jobs, kdr: [process.execPath, process.argv[1] ?? 'kdr', ...selector], selector, cluster: chosen.name, variables }
-  terminal.out(...(invocation.options.for === 'systemd' ? formatSystemdScript(plan, (await openLocalState(env)).actor.user) : formatCrontab(plan)))
+  const plan = {
+    jobs,
+    kdr: [process.execPath, process.argv[1] ?? 'kdr', ...selector],
+    selector,
+    cluster: chosen.name,
+    variables,
+  }
+  terminal.out(
+    ...(invocation.options.for === 'systemd'
+      ? formatSystemdScript(plan, (await openLocalState(env)).actor.user)
+      : formatCrontab(plan)),
+  )
   const note = formatEnvironmentNote(plan)
   if (note !== null) printWrapped(terminal, `warning: ${note}`)
 }
 
 /** `scheduleOnly`: without alert rules and dashboard. */
-const printSchedule = async (invocation: InstallInvocation, chosen: ChosenCluster, scheduleOnly: boolean): Promise<void> => {
+const printSchedule = async (
+  invocation: InstallInvocation,
+  chosen: ChosenCluster,
+  scheduleOnly: boolean,
+): Promise<void> => {
   const { terminal } = invocation
   const { lab: named, workers, prometheusOperator: hasOperator = false } = invocation.options
   const scope = buildAlertScope(invocation, chosen)
@@ -160,20 +210,28 @@ const printSchedule = async (invocation: InstallInvocation, chosen: ChosenCluste
   const all = needsKdrMetrics(scope) ? [...jobs, buildMetricsJob(invocation, chosen)] : jobs
   const clusters = compact([chosen.name, lab?.name])
   const usesAws = where.startsWith('s3://') || chosen.settings.sasl?.mechanism === 'aws-msk-iam'
-  await printHostSchedule(invocation, chosen, all, listScheduleVariables(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }))
+  await printHostSchedule(
+    invocation,
+    chosen,
+    all,
+    listScheduleVariables(invocation, { clusters, platform: chosen.settings.platform.kind, usesAws }),
+  )
   if (!scheduleOnly) terminal.err(OTHER_PARTS_NOTE)
 }
 
 export const run = async (invocation: InstallInvocation): Promise<ExitName> => {
   const { terminal, args } = invocation
   const part = INSTALL_PARTS.find((each) => each === args[0])
-  if (args[0] !== undefined && part === undefined) throw usageError(`there is no part ${args[0]}`, `the parts are ${INSTALL_PARTS.join(', ')}`)
+  if (args[0] !== undefined && part === undefined)
+    throw usageError(`there is no part ${args[0]}`, `the parts are ${INSTALL_PARTS.join(', ')}`)
   const chosen = await resolveChosenCluster(invocation)
   const scope = buildAlertScope(invocation, chosen)
   const printYaml = (documents: readonly unknown[]): void => terminal.out(...splitLines(formatYamlDocuments(documents)))
-  if (part === 'alerts') printYaml([invocation.options.prometheusOperator ? buildPrometheusRule(scope) : buildAlertGroups(scope)])
+  if (part === 'alerts')
+    printYaml([invocation.options.prometheusOperator ? buildPrometheusRule(scope) : buildAlertGroups(scope)])
   else if (part === 'dashboard') terminal.out(...splitLines(JSON.stringify(buildGrafanaDashboard(scope), null, 2)))
-  else if (part === 'workers') printYaml(buildWorkerManifests(BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)))
+  else if (part === 'workers')
+    printYaml(buildWorkerManifests(BACKUP_SERVICE_ACCOUNT, scope.namespace ?? throwWorkersNeedKubernetes(chosen)))
   else await printSchedule(invocation, chosen, part === 'schedule')
   return 'ok'
 }

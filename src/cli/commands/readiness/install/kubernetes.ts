@@ -25,7 +25,10 @@ import type { ScheduledJob } from './schedule.ts'
 
 export const INSTALL_LABELS = { 'app.kubernetes.io/name': 'kdr', 'app.kubernetes.io/managed-by': 'kdr-readiness' }
 
-/** What backups and restores read there: where the brokers are, and the Schema Registry. In the cluster, kdr needs no port-forward. */
+/**
+ * What backups and restores read there: where the brokers are, and the Schema Registry. In the cluster, kdr needs no
+ * port-forward.
+ */
 export const BACKUP_ROLE_RULES = [
   { apiGroups: [''], resources: ['namespaces', 'services', 'pods/log'], verbs: ['get'] },
   { apiGroups: [''], resources: ['pods'], verbs: ['get', 'list'] },
@@ -37,7 +40,10 @@ export const BACKUP_ROLE_RULES = [
 ]
 
 const buildCronJobSpec = (job: ScheduledJob, setting: KdrPodSettings): KubernetesManifest => {
-  const template = { metadata: { labels: INSTALL_LABELS }, spec: buildKdrPodSpec(job, setting, { configMap: { name: setting.account } }) }
+  const template = {
+    metadata: { labels: INSTALL_LABELS },
+    spec: buildKdrPodSpec(job, setting, { configMap: { name: setting.account } }),
+  }
   return job.workers === null ? { backoffLimit: 1, template } : buildIndexedJobSpec(job.workers, template)
 }
 
@@ -57,7 +63,12 @@ const buildCronJob = (job: ScheduledJob, setting: KdrPodSettings): KubernetesMan
 
 type StringMap = Readonly<Record<string, string>>
 
-export const buildInstallConfigMap = (name: string, namespace: string, data: StringMap, labels: StringMap = {}): KubernetesManifest => ({
+export const buildInstallConfigMap = (
+  name: string,
+  namespace: string,
+  data: StringMap,
+  labels: StringMap = {},
+): KubernetesManifest => ({
   apiVersion: 'v1',
   kind: 'ConfigMap',
   metadata: { name, namespace, labels: { ...INSTALL_LABELS, ...labels } },
@@ -65,13 +76,20 @@ export const buildInstallConfigMap = (name: string, namespace: string, data: Str
 })
 
 /** `rbac`: the service account and its roles. */
-export const buildCronJobManifests = (jobs: readonly ScheduledJob[], setting: KdrPodSettings, rbac: readonly KubernetesManifest[]): KubernetesManifest[] => {
+export const buildCronJobManifests = (
+  jobs: readonly ScheduledJob[],
+  setting: KdrPodSettings,
+  rbac: readonly KubernetesManifest[],
+): KubernetesManifest[] => {
   const { namespace, account, folder, configText } = setting
   const claim = {
     apiVersion: 'v1',
     kind: 'PersistentVolumeClaim',
     metadata: { name: folder?.claim, namespace, labels: INSTALL_LABELS },
-    spec: { accessModes: [jobs.some(({ workers }) => workers !== null) ? 'ReadWriteMany' : 'ReadWriteOnce'], resources: { requests: { storage: '100Gi' } } },
+    spec: {
+      accessModes: [jobs.some(({ workers }) => workers !== null) ? 'ReadWriteMany' : 'ReadWriteOnce'],
+      resources: { requests: { storage: '100Gi' } },
+    },
   }
   const config = buildInstallConfigMap(account, namespace, { 'config.yaml': configText })
   return compact([...rbac, config, folder?.create === true && claim, ...jobs.map((job) => buildCronJob(job, setting))])
@@ -80,18 +98,37 @@ export const buildCronJobManifests = (jobs: readonly ScheduledJob[], setting: Kd
 const RBAC_GROUP = 'rbac.authorization.k8s.io'
 
 /** A service account with a Role in its namespace; with `clusterRules`, also with a ClusterRole. */
-const buildRbac = (account: string, namespace: string, rules: readonly object[], clusterRules?: readonly object[]): readonly KubernetesManifest[] => {
+const buildRbac = (
+  account: string,
+  namespace: string,
+  rules: readonly object[],
+  clusterRules?: readonly object[],
+): readonly KubernetesManifest[] => {
   const subjects = [{ kind: 'ServiceAccount', name: account, namespace }]
-  const bind = (kind: string, metadata: { readonly name: string; readonly labels: StringMap }, rules: readonly object[]) => [
+  const bind = (
+    kind: string,
+    metadata: { readonly name: string; readonly labels: StringMap },
+    rules: readonly object[],
+  ) => [
     { apiVersion: `${RBAC_GROUP}/v1`, kind, metadata, rules },
-    { apiVersion: `${RBAC_GROUP}/v1`, kind: `${kind}Binding`, metadata, roleRef: { apiGroup: RBAC_GROUP, kind, name: metadata.name }, subjects },
+    {
+      apiVersion: `${RBAC_GROUP}/v1`,
+      kind: `${kind}Binding`,
+      metadata,
+      roleRef: { apiGroup: RBAC_GROUP, kind, name: metadata.name },
+      subjects,
+    },
   ]
   const metadata = { name: account, namespace, labels: INSTALL_LABELS }
-  const clusterWide = clusterRules === undefined ? [] : bind('ClusterRole', { name: `${account}-${namespace}`, labels: INSTALL_LABELS }, clusterRules)
+  const clusterWide =
+    clusterRules === undefined
+      ? []
+      : bind('ClusterRole', { name: `${account}-${namespace}`, labels: INSTALL_LABELS }, clusterRules)
   return [{ apiVersion: 'v1', kind: 'ServiceAccount', metadata }, ...bind('Role', metadata, rules), ...clusterWide]
 }
 
-export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] => buildRbac(account, namespace, BACKUP_ROLE_RULES)
+export const buildBackupRbac = (account: string, namespace: string): readonly KubernetesManifest[] =>
+  buildRbac(account, namespace, BACKUP_ROLE_RULES)
 
 /** What `--in-cluster` needs there. The network policy only allows traffic, in case other policies forbid it. */
 export const buildWorkerManifests = (account: string, namespace: string): readonly KubernetesManifest[] => [
@@ -135,7 +172,15 @@ const DRILL_ROLE_RULES = [
     resources: [
       ...['namespaces', 'pods', 'pods/log', 'pods/exec', 'pods/portforward', 'services', 'configmaps', 'events'],
       ...['persistentvolumeclaims', 'persistentvolumeclaims/status'],
-      ...['statefulsets', 'statefulsets/scale', 'deployments', 'deployments/scale', 'poddisruptionbudgets', 'horizontalpodautoscalers', 'leases'],
+      ...[
+        'statefulsets',
+        'statefulsets/scale',
+        'deployments',
+        'deployments/scale',
+        'poddisruptionbudgets',
+        'horizontalpodautoscalers',
+        'leases',
+      ],
     ],
     verbs: ['get', 'list', 'create', 'update', 'patch', 'delete'],
   },
@@ -150,19 +195,33 @@ export const buildDrillRbac = (account: string, namespace: string): readonly Kub
   buildRbac(account, namespace, DRILL_ROLE_RULES, DRILL_CLUSTER_ROLE_RULES)
 
 const labNotOnKubernetesError = (name: string): KdrError =>
-  usageError(`${name} does not run on Kubernetes, so that no CronJob can drill it`, 'name a Kubernetes cluster that is marked disposable, or add --for cron')
+  usageError(
+    `${name} does not run on Kubernetes, so that no CronJob can drill it`,
+    'name a Kubernetes cluster that is marked disposable, or add --for cron',
+  )
 
-// Where no node exporter runs, a pod serves kdr's own metrics. Prometheus finds it by the usual annotations, or as a PodMonitor.
+// Where no node exporter runs, a pod serves kdr's own metrics. Prometheus finds it by the usual annotations, or as a
+// PodMonitor.
 
 const METRICS_PORT = 9464
 const METRICS_POD_LABELS = { ...INSTALL_LABELS, 'app.kubernetes.io/component': 'metrics' }
 
-/** Its pod does not mount a folder with backups: the volume could then not follow the backups to another Kubernetes node. */
-export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: boolean): readonly Readonly<Record<string, unknown>>[] => {
+/**
+ * Its pod does not mount a folder with backups: the volume could then not follow the backups to another Kubernetes
+ * node.
+ */
+export const buildMetricsManifests = (
+  setting: KdrPodSettings,
+  hasOperator: boolean,
+): readonly Readonly<Record<string, unknown>>[] => {
   const metadata = { name: 'kdr-metrics', namespace: setting.namespace, labels: INSTALL_LABELS }
   const args = ['readiness', '--format', 'prometheus', '--serve', String(METRICS_PORT)]
   const command = { args, needsCluster: true, workers: null }
-  const { containers, ...pod } = buildKdrPodSpec(command, { ...setting, folder: null }, { configMap: { name: setting.account } })
+  const { containers, ...pod } = buildKdrPodSpec(
+    command,
+    { ...setting, folder: null },
+    { configMap: { name: setting.account } },
+  )
   const [container] = containers
   const serving = {
     ...container,
@@ -170,8 +229,16 @@ export const buildMetricsManifests = (setting: KdrPodSettings, hasOperator: bool
     readinessProbe: { httpGet: { path: '/metrics', port: METRICS_PORT }, periodSeconds: 10 },
   }
   const annotations = { 'prometheus.io/scrape': 'true', 'prometheus.io/port': String(METRICS_PORT) }
-  const template = { metadata: { labels: METRICS_POD_LABELS, annotations }, spec: { ...pod, restartPolicy: 'Always', containers: [serving] } }
-  const deployment = { apiVersion: 'apps/v1', kind: 'Deployment', metadata, spec: { replicas: 1, selector: { matchLabels: METRICS_POD_LABELS }, template } }
+  const template = {
+    metadata: { labels: METRICS_POD_LABELS, annotations },
+    spec: { ...pod, restartPolicy: 'Always', containers: [serving] },
+  }
+  const deployment = {
+    apiVersion: 'apps/v1',
+    kind: 'Deployment',
+    metadata,
+    spec: { replicas: 1, selector: { matchLabels: METRICS_POD_LABELS }, template },
+  }
   const monitor = {
     apiVersion: 'monitoring.coreos.com/v1',
     kind: 'PodMonitor',
@@ -187,18 +254,34 @@ const formatSecretNote = (setting: KdrPodSettings): readonly string[] => {
 }
 
 /** `notes`: what to do first. */
-export const buildKubernetesSchedule = (invocation: PodInvocation, chosen: ChosenCluster, jobs: readonly ScheduledJob[], lab: ScheduledDrillLab | null) => {
+export const buildKubernetesSchedule = (
+  invocation: PodInvocation,
+  chosen: ChosenCluster,
+  jobs: readonly ScheduledJob[],
+  lab: ScheduledDrillLab | null,
+) => {
   const store = chooseBackupStore(invocation)
   const own = buildKdrPodSettings(invocation, chosen, store, BACKUP_SERVICE_ACCOUNT)
-  const [drills, others] = [jobs.filter(({ name }) => name.startsWith('drill-')), jobs.filter(({ name }) => !name.startsWith('drill-'))]
+  const [drills, others] = [
+    jobs.filter(({ name }) => name.startsWith('drill-')),
+    jobs.filter(({ name }) => !name.startsWith('drill-')),
+  ]
   const documents = [...buildCronJobManifests(others, own, buildBackupRbac(own.account, own.namespace))]
   if (lab === null) return { notes: formatSecretNote(own), documents, setting: own }
   if (lab.settings.platform.kind !== 'kubernetes') throw labNotOnKubernetesError(lab.name)
-  const drilled = buildKdrPodSettings(invocation, { name: lab.name, kind: 'config', settings: lab.settings }, store, DRILL_SERVICE_ACCOUNT)
+  const drilled = buildKdrPodSettings(
+    invocation,
+    { name: lab.name, kind: 'config', settings: lab.settings },
+    store,
+    DRILL_SERVICE_ACCOUNT,
+  )
   const setting = { ...drilled, folder: null }
   return {
     notes: [...new Set([...formatSecretNote(own), ...formatSecretNote(drilled)])],
-    documents: [...documents, ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace))],
+    documents: [
+      ...documents,
+      ...buildCronJobManifests(drills, setting, buildDrillRbac(DRILL_SERVICE_ACCOUNT, setting.namespace)),
+    ],
     setting: own,
   }
 }

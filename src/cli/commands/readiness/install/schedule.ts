@@ -17,7 +17,12 @@ export interface ScheduledJob extends KdrPodCommand {
 }
 
 /** By default, one pod or process that connects to the cluster. */
-export const scheduleJob = (name: string, cron: string, args: readonly string[], more: Partial<KdrPodCommand> = {}): ScheduledJob => {
+export const scheduleJob = (
+  name: string,
+  cron: string,
+  args: readonly string[],
+  more: Partial<KdrPodCommand> = {},
+): ScheduledJob => {
   return { name, at: cron.split(' '), args, needsCluster: true, workers: null, ...more }
 }
 
@@ -37,18 +42,36 @@ interface ScheduleRequest {
 }
 
 /**
- * A backup every half hour keeps each one younger than the RPO of an hour. A full one a week begins a new chain, so that old chains can go.
- * While one command works on the store, others end with exit 8.
+ * A backup every half hour keeps each one younger than the RPO of an hour. A full one a week begins a new chain, so
+ * that old chains can go. While one command works on the store, others end with exit 8.
  */
-export const listScheduledJobs = ({ store, keepsByConfiguration, storeFlags, workers, lab }: ScheduleRequest): readonly ScheduledJob[] => {
+export const listScheduledJobs = ({
+  store,
+  keepsByConfiguration,
+  storeFlags,
+  workers,
+  lab,
+}: ScheduleRequest): readonly ScheduledJob[] => {
   const createFlags = [...(workers === null ? [] : ['--workers', String(workers)]), ...storeFlags]
-  const pruneFlags = [...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS), '--non-interactive', '--allow', 'delete', '--confirm', store, ...storeFlags]
+  const pruneFlags = [
+    ...(keepsByConfiguration ? [] : DEFAULT_RETENTION_ARGS),
+    '--non-interactive',
+    '--allow',
+    'delete',
+    '--confirm',
+    store,
+    ...storeFlags,
+  ]
   return [
     scheduleJob('backup', '5,35 * * * *', ['backup', 'create', '--incremental', ...createFlags], { workers }),
     scheduleJob('backup-full', '15 1 * * 0', ['backup', 'create', ...createFlags], { workers }),
-    scheduleJob('verify', '15 4 * * 1', ['backup', 'verify', 'latest', '--level', 'record', ...storeFlags], { needsCluster: false }),
+    scheduleJob('verify', '15 4 * * 1', ['backup', 'verify', 'latest', '--level', 'record', ...storeFlags], {
+      needsCluster: false,
+    }),
     scheduleJob('prune', '50 5 * * *', ['backup', 'prune', ...pruneFlags], { needsCluster: false }),
-    ...(lab === null ? [] : SCENARIOS_BY_RTO.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
+    ...(lab === null
+      ? []
+      : SCENARIOS_BY_RTO.map(({ id }, at) => scheduleJob(`drill-${id}`, `20 6 ${at + 2} * *`, ['drill', id, ...lab]))),
   ]
 }
 
@@ -74,21 +97,30 @@ interface ScheduleEnvNeeds {
   readonly usesAws: boolean
 }
 
-export const listScheduleVariables = (invocation: Invocation, { clusters, platform, usesAws }: ScheduleEnvNeeds): readonly string[] => {
+export const listScheduleVariables = (
+  invocation: Invocation,
+  { clusters, platform, usesAws }: ScheduleEnvNeeds,
+): readonly string[] => {
   const { settings } = loadCommandConfig(invocation)
   // Only a recovery reads the passwords of SCRAM users and the keys of the escalation.
   const own = clusters.map((name) => ({ ...settings.clusters?.[name], scramUsers: null, escalation: null }))
   const inherited = Object.keys(invocation.env).filter(
     (name) => (usesAws && AWS_VARIABLE_PATTERN.test(name)) || VARIABLES_BY_PLATFORM[platform]?.includes(name) === true,
   )
-  return [...new Set([...findEnvReferences([settings.backup, own]), ...inherited.filter((name) => Boolean(invocation.env[name]))])]
+  return [
+    ...new Set([
+      ...findEnvReferences([settings.backup, own]),
+      ...inherited.filter((name) => Boolean(invocation.env[name])),
+    ]),
+  ]
 }
 
 /** Both formats end a command at the line end, whatever the quotes say. */
 const requireSingleLine = (words: readonly string[]): readonly string[] => {
   // biome-ignore lint/suspicious/noControlCharactersInRegex: the pattern looks for them
   const invalid = words.find((word) => /[\u0000-\u001f\u007f]/.test(word))
-  if (invalid !== undefined) throw usageError(`${JSON.stringify(invalid)} cannot be in a schedule: it has a control character`, 'rename it')
+  if (invalid !== undefined)
+    throw usageError(`${JSON.stringify(invalid)} cannot be in a schedule: it has a control character`, 'rename it')
   return words
 }
 
@@ -109,7 +141,8 @@ const getEnvironmentFile = ({ cluster }: HostSchedule): string => `/etc/kdr/${to
 export const formatEnvironmentNote = (schedule: HostSchedule): string | null =>
   schedule.variables.length === 0
     ? null
-    : `the jobs fail without ${requireSingleLine(schedule.variables).join(', ')}. Put each into ${getEnvironmentFile(schedule)} as NAME='value', readable only for the user of the jobs`
+    : `the jobs fail without ${requireSingleLine(schedule.variables).join(', ')}. ` +
+      `Put each into ${getEnvironmentFile(schedule)} as NAME='value', readable only for the user of the jobs`
 
 const formatNoteComment = (schedule: HostSchedule): readonly string[] => {
   const note = formatEnvironmentNote(schedule)
@@ -124,11 +157,15 @@ export const formatCrontab = (schedule: HostSchedule): readonly string[] => {
     requireSingleLine([...kdr, ...args])
       .map(shellQuote)
       .join(' ')
-  return [...formatNoteComment(schedule), ...jobs.map(({ at, args }) => `${at.join(' ')} ${load}${command(args).replaceAll('%', '\\%')}`)]
+  return [
+    ...formatNoteComment(schedule),
+    ...jobs.map(({ at, args }) => `${at.join(' ')} ${load}${command(args).replaceAll('%', '\\%')}`),
+  ]
 }
 
 /** In a unit file, `%` begins a specifier and `$` a variable. */
-const quoteUnitArgument = (word: string): string => `"${word.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('%', '%%').replaceAll('$', '$$$$')}"`
+const quoteUnitArgument = (word: string): string =>
+  `"${word.replaceAll('\\', '\\\\').replaceAll('"', '\\"').replaceAll('%', '%%').replaceAll('$', '$$$$')}"`
 
 const WEEKDAYS = ['Sun', 'Mon', 'Tue', 'Wed', 'Thu', 'Fri', 'Sat']
 
@@ -138,21 +175,46 @@ const toOnCalendar = ([minute, hour, day, month, weekday]: ScheduledJob['at']): 
 
 const SYSTEMD_UNIT_FOLDER = '/etc/systemd/system'
 
-const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => [`cat > ${SYSTEMD_UNIT_FOLDER}/${file} << 'KDR-UNIT'`, ...lines, 'KDR-UNIT']
+const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => [
+  `cat > ${SYSTEMD_UNIT_FOLDER}/${file} << 'KDR-UNIT'`,
+  ...lines,
+  'KDR-UNIT',
+]
 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
 const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule): readonly string[] => {
   const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-backup.service`]
-  const isOwn = `grep -qF -- ${shellQuote(`${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "backup"`)} ${first}`
-  return ['unit=kdr', `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-backup.service ] || { [ -e ${first} ] && ! ${isOwn}; }; then unit=${own}; fi`]
+  const isOwn =
+    'grep -qF -- ' +
+    `${shellQuote(`${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "backup"`)} ${first}`
+  return [
+    'unit=kdr',
+    `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-backup.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +
+      `then unit=${own}; fi`,
+  ]
 }
 
 const formatUnitFiles = (schedule: HostSchedule, { name, at, args }: ScheduledJob, user: string): readonly string[] => {
   const head = ['[Unit]', `Description=kdr ${args.slice(0, 2).join(' ')} (${toSafeFileName(schedule.cluster)})`, '']
   const command = requireSingleLine([...schedule.kdr, ...args]).map(quoteUnitArgument)
   const environment = schedule.variables.length === 0 ? [] : [`EnvironmentFile=${getEnvironmentFile(schedule)}`]
-  const service = [...head, '[Service]', 'Type=oneshot', `User=${user}`, ...environment, `ExecStart=${command.join(' ')}`]
-  const timer = [...head, '[Timer]', `OnCalendar=${toOnCalendar(at)}`, 'Persistent=true', '', '[Install]', 'WantedBy=timers.target']
+  const service = [
+    ...head,
+    '[Service]',
+    'Type=oneshot',
+    `User=${user}`,
+    ...environment,
+    `ExecStart=${command.join(' ')}`,
+  ]
+  const timer = [
+    ...head,
+    '[Timer]',
+    `OnCalendar=${toOnCalendar(at)}`,
+    'Persistent=true',
+    '',
+    '[Install]',
+    'WantedBy=timers.target',
+  ]
   return [...formatUnitHeredoc(`$unit-${name}.service`, service), ...formatUnitHeredoc(`$unit-${name}.timer`, timer)]
 }
 

@@ -1,5 +1,5 @@
-// What a broker tells when kdr connects: its release, by the newest versions of its API that each release's own ApiKeys have, and its
-// certificate.
+// What a broker tells when kdr connects: its release, by the newest versions of its API that each release's own ApiKeys
+// have, and its certificate.
 import { execFileSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { type AddressInfo, connect } from 'node:net'
@@ -27,7 +27,9 @@ it.each<readonly [release: string, produce: number, fetch: number, listOffsets: 
   ['4.2.0', 13, 18, 11, null],
   ['4.3.1', 13, 18, 11, null],
 ])('Kafka %s', (_, produce, fetch, listOffsets, named) => {
-  const versions = Object.fromEntries([produce, fetch, listOffsets].map((maxVersion, key) => [key, { minVersion: 0, maxVersion }]))
+  const versions = Object.fromEntries(
+    [produce, fetch, listOffsets].map((maxVersion, key) => [key, { minVersion: 0, maxVersion }]),
+  )
   expect(inferKafkaRelease(versions)).toBe(named)
 })
 
@@ -35,7 +37,18 @@ it('knows until when the certificate of a broker is valid', async () => {
   const folder = mkdtempSync(path.join(tmpdir(), 'kdr-certificate-'))
   const [key, cert] = ['key.pem', 'cert.pem'].map((name) => path.join(folder, name))
   const names = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=DNS:localhost']
-  const made = ['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '10', ...names]
+  const made = [
+    'req',
+    '-x509',
+    '-newkey',
+    'ec',
+    '-pkeyopt',
+    'ec_paramgen_curve:prime256v1',
+    '-nodes',
+    '-days',
+    '10',
+    ...names,
+  ]
   execFileSync('openssl', [...made, '-keyout', key ?? '', '-out', cert ?? ''], { stdio: 'ignore' })
   const pem = readFileSync(cert ?? '', 'utf8')
   const broker = await startRefusingBroker('')
@@ -47,7 +60,13 @@ it('knows until when the certificate of a broker is valid', async () => {
   await new Promise<void>((listening) => front.listen(0, '127.0.0.1', listening))
   const { port } = front.address() as AddressInfo
   const tls = { ca: pem, cert: null, key: null, rejectUnauthorized: true } as const
-  const link = new BrokerLink(`localhost:${port}`, { clientId: 'test', tls, sasl: null, dial: () => dial(port), requestTimeout: 5000 })
+  const link = new BrokerLink(`localhost:${port}`, {
+    clientId: 'test',
+    tls,
+    sasl: null,
+    dial: () => dial(port),
+    requestTimeout: 5000,
+  })
   try {
     expect(link.certificateUntil).toBeNull()
     await link.versions(AbortSignal.timeout(10_000))

@@ -68,7 +68,14 @@ const state = (image: MetadataImage, id = ID, index = 0) => image.topics.get(id)
 
 describe('the metadata log', () => {
   it.each([0, 1, 2])('gives leader, ISR and ELR from partition records of version %i', (version) => {
-    const expected = { replicas: [1, 2, 3], isr: [1], leader: 1, leaderEpoch: 4, elr: version === 2 ? [2] : [], lastKnownElr: version === 2 ? [3] : [] }
+    const expected = {
+      replicas: [1, 2, 3],
+      isr: [1],
+      leader: 1,
+      leaderEpoch: 4,
+      elr: version === 2 ? [2] : [],
+      lastKnownElr: version === 2 ? [3] : [],
+    }
     expect(state(imageOf(topic('orders', ID), partition(version, 0, ID, [1])))).toEqual(expected)
   })
 
@@ -83,12 +90,24 @@ describe('the metadata log', () => {
         [5, (field) => field.i8(1)],
       ]),
     )
-    expect(state(image)).toEqual({ replicas: [1, 2, 3], isr: [], leader: -1, leaderEpoch: 5, elr: [1], lastKnownElr: [3] })
+    expect(state(image)).toEqual({
+      replicas: [1, 2, 3],
+      isr: [],
+      leader: -1,
+      leaderEpoch: 5,
+      elr: [1],
+      lastKnownElr: [3],
+    })
   })
 
   it('prefers the setting of the topic to the cluster default, and gives none if a single broker has its own value', () => {
     const key = 'unclean.leader.election.enable'
-    const all = [topic('orders', ID), topic('other', OTHER), config(4, '', key, 'true'), config(2, 'orders', key, 'false')]
+    const all = [
+      topic('orders', ID),
+      topic('other', OTHER),
+      config(4, '', key, 'true'),
+      config(2, 'orders', key, 'false'),
+    ]
     expect([imageOf(...all).setting('orders', key), imageOf(...all).setting('other', key)]).toEqual(['false', 'true'])
     expect(imageOf(...all, config(4, '1', key, 'false')).setting('other', key)).toBeNull()
     expect(imageOf(...all, config(2, 'orders', key, null)).setting('orders', key)).toBe('true')

@@ -1,5 +1,5 @@
-// The leader epoch of a replica's last record, from a Kafka 2.8 broker: it returns only the first record from a given time on.
-// The mock server has logs, and answers like ListOffsets v6.
+// The leader epoch of a replica's last record, from a Kafka 2.8 broker: it returns only the first record from a given
+// time on. The mock server has logs, and answers like ListOffsets v6.
 import { connect, createServer, type Server } from 'node:net'
 import { afterEach, expect, it } from 'vitest'
 import { listPartitionOffsets } from '../../../../../src/adapters/kafka/admin/offsets.ts'
@@ -126,11 +126,18 @@ const serve = async (partitions: readonly Partition[]): Promise<ClusterClient> =
   const address = server.address()
   port = typeof address === 'object' ? (address?.port ?? 0) : 0
   const dial = (host: string, to: number) => connect({ host, port: to })
-  cluster = new ClusterClient([`127.0.0.1:${port}`], { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 2000 })
+  cluster = new ClusterClient([`127.0.0.1:${port}`], {
+    clientId: 'kdr',
+    tls: null,
+    sasl: null,
+    dial,
+    requestTimeout: 2000,
+  })
   return cluster
 }
 
-const at = (epoch: number, ...times: readonly bigint[]): readonly Row[] => times.map((timestamp) => ({ timestamp, epoch }))
+const at = (epoch: number, ...times: readonly bigint[]): readonly Row[] =>
+  times.map((timestamp) => ({ timestamp, epoch }))
 
 it('the epoch is that of the record with the latest time, in any order of times', async () => {
   const asked = await serve([

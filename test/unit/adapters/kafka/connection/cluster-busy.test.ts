@@ -1,5 +1,5 @@
-// A busy broker needs long for the Metadata of all topics, but still answers pings. A hung one answers nothing. The mock server offers only
-// ApiVersions and Metadata, and lists no topic.
+// A busy broker needs long for the Metadata of all topics, but still answers pings. A hung one answers nothing. The
+// mock server offers only ApiVersions and Metadata, and lists no topic.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import { ClusterClient } from '../../../../../src/adapters/kafka/connection/cluster.ts'
@@ -13,7 +13,10 @@ let cluster: ClusterClient | undefined
 const sockets: Socket[] = []
 
 /** `after`: the time until the broker answers, in ms, for all topics and for none (a ping); null: it never does. */
-const brokerThatAnswers = async (after: { readonly all: number | null; readonly ping: number | null }): Promise<ClusterClient> => {
+const brokerThatAnswers = async (after: {
+  readonly all: number | null
+  readonly ping: number | null
+}): Promise<ClusterClient> => {
   let port = 0
   const metadata = () =>
     new WireWriter()

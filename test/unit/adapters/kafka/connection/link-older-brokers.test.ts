@@ -1,5 +1,5 @@
-// Requests to brokers before 3.5: kdr uses the newest version that they offer. The mock server offers the given version, and its
-// answers have the layout of that version.
+// Requests to brokers before 3.5: kdr uses the newest version that they offer. The mock server offers the given
+// version, and its answers have the layout of that version.
 import { connect, createServer, type Server } from 'node:net'
 import { afterEach, describe, expect, test } from 'vitest'
 import { readKraftQuorum } from '../../../../../src/adapters/kafka/admin/controller.ts'
@@ -22,7 +22,11 @@ let server: Server | undefined
 let link: BrokerLink | undefined
 
 /** Offers version `newest` of one API, and answers each of its requests with the next of `answers`. */
-const offering = async ({ key }: Pick<WireMessage<never, unknown>, 'key'>, newest: number, answers: readonly WireWriter[]) => {
+const offering = async (
+  { key }: Pick<WireMessage<never, unknown>, 'key'>,
+  newest: number,
+  answers: readonly WireWriter[],
+) => {
   const asked: number[] = []
   server = createServer((socket) => {
     socket.on('error', () => {})
@@ -32,7 +36,8 @@ const offering = async ({ key }: Pick<WireMessage<never, unknown>, 'key'>, newes
       const version = request.i16()
       const correlation = request.i32()
       const offered = new WireWriter().i16(0).oldArray([key], (each, id) => each.i16(id).i16(0).i16(newest))
-      const body = api === API_VERSIONS ? offered.i32(0).finish() : (answers[asked.push(version) - 1] ?? new WireWriter()).finish()
+      const body =
+        api === API_VERSIONS ? offered.i32(0).finish() : (answers[asked.push(version) - 1] ?? new WireWriter()).finish()
       const head = new WireWriter().i32(body.length + 4).i32(correlation)
       socket.write(head.raw(body).finish())
     })
@@ -48,7 +53,12 @@ const offering = async ({ key }: Pick<WireMessage<never, unknown>, 'key'>, newes
 /** A cluster that offers only the requests in `answers`. */
 const clusterOf = (answers: Readonly<Record<string, unknown>>): ClusterClient => {
   const by = 'kafka-1:9092'
-  const answer = { brokers: [{ id: 1, host: 'kafka-1', port: 9092, rack: null }], clusterId: 'c', controllerId: 1, topics: [] }
+  const answer = {
+    brokers: [{ id: 1, host: 'kafka-1', port: 9092, rack: null }],
+    clusterId: 'c',
+    controllerId: 1,
+    topics: [],
+  }
   const request = async (_: string, _lane: string, { name }: Pick<WireMessage<never, unknown>, 'name'>) => {
     if (name in answers) return answers[name]
     throw new KdrError(`${by} does not offer ${name} v0`, { code: 'api-not-offered' })
@@ -85,7 +95,9 @@ describe('a broker of Kafka 2.8', () => {
         .tags()
     const broker = await offering(OffsetFetch, 7, [committed(10n), committed(20n)])
     const groups = await broker.link.request(OffsetFetch, ['billing', 'mail'], never)
-    expect(groups.map(({ group, offsets }) => [group, offsets[0]?.topic, offsets[0]?.partition, offsets[0]?.offset])).toEqual([
+    expect(
+      groups.map(({ group, offsets }) => [group, offsets[0]?.topic, offsets[0]?.partition, offsets[0]?.offset]),
+    ).toEqual([
       ['billing', 'orders', 3, 10n],
       ['mail', 'orders', 3, 20n],
     ])
@@ -93,8 +105,15 @@ describe('a broker of Kafka 2.8', () => {
   })
 
   test('gives the coordinator of one group', async () => {
-    const broker = await offering(FindCoordinator, 3, [answer().i16(0).string(null).i32(2).string('kafka-2').i32(9092).tags()])
-    expect(await broker.link.request(FindCoordinator, 'billing', never)).toEqual({ error: 0, message: null, host: 'kafka-2', port: 9092 })
+    const broker = await offering(FindCoordinator, 3, [
+      answer().i16(0).string(null).i32(2).string('kafka-2').i32(9092).tags(),
+    ])
+    expect(await broker.link.request(FindCoordinator, 'billing', never)).toEqual({
+      error: 0,
+      message: null,
+      host: 'kafka-2',
+      port: 9092,
+    })
     expect(broker.asked).toEqual([3])
   })
 
@@ -106,15 +125,26 @@ describe('a broker of Kafka 2.8', () => {
         .tags(),
     )
     const broker = await offering(ListOffsets, 6, [row.tags()])
-    const question = { replica: DEBUGGING_REPLICA_ID, isolation: 0, timestamp: MAX_TIMESTAMP, partitions: [{ topic: 't', partition: 0 }] }
+    const question = {
+      replica: DEBUGGING_REPLICA_ID,
+      isolation: 0,
+      timestamp: MAX_TIMESTAMP,
+      partitions: [{ topic: 't', partition: 0 }],
+    }
     await expect(broker.link.request(ListOffsets, question, never)).rejects.toMatchObject({ code: 'api-not-offered' })
-    expect(await broker.link.request(ListOffsets, { ...question, timestamp: -1n }, never)).toMatchObject([{ topic: 't', partition: 0, offset: 42n }])
+    expect(await broker.link.request(ListOffsets, { ...question, timestamp: -1n }, never)).toMatchObject([
+      { topic: 't', partition: 0, offset: 42n },
+    ])
     expect(broker.asked).toEqual([6])
   })
 
   test.each([
     ['an answer without directories means that kdr has no permission', [], { error: 31, dirs: [] }],
-    ['a directory has no size', ['/data'], { error: 0, dirs: [{ path: '/data', topics: ['t'], totalBytes: -1n, usableBytes: -1n }] }],
+    [
+      'a directory has no size',
+      ['/data'],
+      { error: 0, dirs: [{ path: '/data', topics: ['t'], totalBytes: -1n, usableBytes: -1n }] },
+    ],
   ])('%s', async (_, paths, expected) => {
     const rows = answer().array(paths, (dir, path) =>
       dir
@@ -135,7 +165,9 @@ describe('a broker of Kafka 2.8', () => {
 
 test('2.8 cannot list transactions, which is another error than a coordinator that is not available', async () => {
   await expect(listAllTransactions(clusterOf({}), never)).rejects.toMatchObject({ code: 'api-not-offered' })
-  await expect(listAllTransactions(clusterOf({ ListTransactions: { error: 15, transactions: [] } }), never)).rejects.toMatchObject({
+  await expect(
+    listAllTransactions(clusterOf({ ListTransactions: { error: 15, transactions: [] } }), never),
+  ).rejects.toMatchObject({
     code: 'transactions-incomplete',
   })
 })
@@ -162,14 +194,18 @@ test.each([
 test('KRaft before 3.5 has no SCRAM users and gets no request for them', async () => {
   expect(await listScramUsers(clusterOf({}), never)).toMatchObject({ known: true, value: [] })
   const refused = { error: 31, message: null, users: [] }
-  expect(await listScramUsers(clusterOf({ DescribeUserScramCredentials: refused }), never)).toMatchObject({ known: false })
+  expect(await listScramUsers(clusterOf({ DescribeUserScramCredentials: refused }), never)).toMatchObject({
+    known: false,
+  })
 })
 
 test.each([
   ['kafka.security.auth.SimpleAclAuthorizer', true],
   ['com.example.RangerAuthorizer', false],
 ])('an empty list of ACLs is complete with %s: %s', async (authorizer, whole) => {
-  const configs = [{ error: 0, message: null, name: '1', values: new Map([['authorizer.class.name', authorizer]]), own: new Map() }]
+  const configs = [
+    { error: 0, message: null, name: '1', values: new Map([['authorizer.class.name', authorizer]]), own: new Map() },
+  ]
   const cluster = clusterOf({ DescribeAcls: { error: 0, message: null, bindings: [] }, DescribeConfigs: configs })
   expect((await listAclBindings(cluster, never)).known).toBe(whole)
 })
@@ -185,7 +221,9 @@ test('a broker before 2.8, or a controller, is not reported as down', async () =
   })
   await expect(cluster.metadataFromAll(null, never)).rejects.toMatchObject({ hint: expect.stringContaining('2.8') })
   cluster.close()
-  await expect(cluster.metadataFromAll(null, never)).rejects.toThrow(`${other.endpoint}: the Kafka connection is closed`)
+  await expect(cluster.metadataFromAll(null, never)).rejects.toThrow(
+    `${other.endpoint}: the Kafka connection is closed`,
+  )
 })
 
 test('a broker with no version that kdr supports gets no request', async () => {

@@ -1,4 +1,5 @@
-// Brokers end a login's session (KIP-368), and refuse a second login within a second. The mock server knows as much of Kafka.
+// Brokers end a login's session (KIP-368), and refuse a second login within a second. The mock server knows as much of
+// Kafka.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { afterEach, expect, test } from 'vitest'
 import { BrokerLink } from '../../../../../src/adapters/kafka/connection/link.ts'
@@ -26,9 +27,12 @@ const brokerWith = async (lifetime: number) => {
   const seen = { logins: 0, port: 0 }
   const answers = (key: number, since: number): WireWriter => {
     const answer = new WireWriter()
-    if (key === API_VERSIONS) return answer.i16(0).oldArray([...VERSIONS], (each, [api, last]) => each.i16(api).i16(0).i16(last))
+    if (key === API_VERSIONS)
+      return answer.i16(0).oldArray([...VERSIONS], (each, [api, last]) => each.i16(api).i16(0).i16(last))
     if (key === HANDSHAKE)
-      return answer.i16(since < 1000 ? ILLEGAL_SASL_STATE : 0).oldArray(['PLAIN'], (each, name) => each.i16(name.length).raw(Buffer.from(name)))
+      return answer
+        .i16(since < 1000 ? ILLEGAL_SASL_STATE : 0)
+        .oldArray(['PLAIN'], (each, name) => each.i16(name.length).raw(Buffer.from(name)))
     if (key === AUTHENTICATE) return answer.i16(0).i16(-1).i32(0).i64(BigInt(lifetime))
     return answer
       .tags()
@@ -73,8 +77,13 @@ test.each([
   const broker = await brokerWith(lifetime)
   const dial = (host: string, port: number) => connect({ host, port })
   const sasl = { mechanism: 'plain', username: 'kdr', password: 'secret' } as const
-  const link = new BrokerLink(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
-  for (let at = 0; at < 3; at++) expect(await link.request(ListGroups, null, new AbortController().signal)).toEqual({ error: 0, groups: [] })
+  const link = new BrokerLink(
+    `127.0.0.1:${broker.port}`,
+    { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 },
+    'breaks',
+  )
+  for (let at = 0; at < 3; at++)
+    expect(await link.request(ListGroups, null, new AbortController().signal)).toEqual({ error: 0, groups: [] })
   expect(broker.logins).toBe(logins)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })
@@ -83,7 +92,11 @@ test('a login is renewed in the second half of its session', async () => {
   const broker = await brokerWith(2400)
   const dial = (host: string, port: number) => connect({ host, port })
   const sasl = { mechanism: 'plain', username: 'kdr', password: 'secret' } as const
-  const link = new BrokerLink(`127.0.0.1:${broker.port}`, { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 }, 'breaks')
+  const link = new BrokerLink(
+    `127.0.0.1:${broker.port}`,
+    { clientId: 'kdr', tls: null, sasl, dial, requestTimeout: 30_000 },
+    'breaks',
+  )
   await link.request(ListGroups, null, new AbortController().signal)
   await new Promise((resolve) => setTimeout(resolve, 1300))
   await link.request(ListGroups, null, new AbortController().signal)

@@ -1,5 +1,5 @@
-// What happens to the connection if a broker does not answer in time. The mock server supports just enough of Kafka for a login:
-// ApiVersions.
+// What happens to the connection if a broker does not answer in time. The mock server supports just enough of Kafka for
+// a login: ApiVersions.
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -54,7 +54,11 @@ const slowBroker = async (name = 'g') => {
 
 const linkTo = (port: number, whenLate: LinkTimeoutMode) => {
   const dial = (host: string, to: number) => connect({ host, port: to })
-  return new BrokerLink(`127.0.0.1:${port}`, { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 1000 }, whenLate)
+  return new BrokerLink(
+    `127.0.0.1:${port}`,
+    { clientId: 'kdr', tls: null, sasl: null, dial, requestTimeout: 1000 },
+    whenLate,
+  )
 }
 
 const never = new AbortController().signal
@@ -77,7 +81,10 @@ test('an answer in time is returned', async () => {
 test('a late answer closes the link, and all waiting requests fail with the same reason', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
-  const results = await Promise.allSettled([link.request(ListGroups, null, never), link.request(ListGroups, null, never, 60_000)])
+  const results = await Promise.allSettled([
+    link.request(ListGroups, null, never),
+    link.request(ListGroups, null, never, 60_000),
+  ])
   expect(results).toMatchObject([
     { status: 'rejected', reason: { code: 'broker-silent' } },
     { status: 'rejected', reason: { code: 'broker-silent' } },
@@ -114,7 +121,9 @@ test('an aborted request also leaves the link abandoned, until the link breaks',
 test('a request that the broker does not offer is not sent', async () => {
   const broker = await slowBroker()
   const link = linkTo(broker.port, 'breaks')
-  await expect(link.request({ ...ListGroups, key: 55, name: 'DescribeQuorum' }, null, never)).rejects.toMatchObject({ code: 'api-not-offered' })
+  await expect(link.request({ ...ListGroups, key: 55, name: 'DescribeQuorum' }, null, never)).rejects.toMatchObject({
+    code: 'api-not-offered',
+  })
   expect(link.broken).toBe(false)
   link.destroy(new KdrError('done', { code: 'closed' }))
 })

@@ -34,7 +34,11 @@ const requestsIn = (bytes: Buffer): { readonly requests: readonly Request[]; rea
   let at = 0
   while (at + 4 <= bytes.length && at + 4 + bytes.readInt32BE(at) <= bytes.length) {
     const frame = bytes.subarray(at + 4, at + 4 + bytes.readInt32BE(at))
-    requests.push({ key: frame.readInt16BE(0), correlation: frame.readInt32BE(4), body: frame.subarray(10 + frame.readInt16BE(8)) })
+    requests.push({
+      key: frame.readInt16BE(0),
+      correlation: frame.readInt32BE(4),
+      body: frame.subarray(10 + frame.readInt16BE(8)),
+    })
     at += 4 + frame.length
   }
   return { requests, rest: bytes.subarray(at) }
@@ -93,14 +97,17 @@ describe.each([
   ['read in place', true],
   ['read in chunks', false],
 ])('answers %s', (_, direct) => {
-  test.each([1, 3, 5, 4093, Number.POSITIVE_INFINITY])('are complete and in order, in pieces of %f bytes', async (cut) => {
-    const endpoint = await serve(({ body }) => Buffer.from(body), cut)
-    const link = open(endpoint, direct)
-    const bodies = [0, 1, 7, 5000, 20, cut < 100 ? 300 : 3_000_000, 9].map((length) => randomBytes(length))
-    const answers = await Promise.all(bodies.map((body) => ask(link, body)))
-    expect(answers.map((answer, at) => answer.equals(bodies[at] as Buffer))).toEqual(bodies.map(() => true))
-    link.destroy(closed)
-  })
+  test.each([1, 3, 5, 4093, Number.POSITIVE_INFINITY])(
+    'are complete and in order, in pieces of %f bytes',
+    async (cut) => {
+      const endpoint = await serve(({ body }) => Buffer.from(body), cut)
+      const link = open(endpoint, direct)
+      const bodies = [0, 1, 7, 5000, 20, cut < 100 ? 300 : 3_000_000, 9].map((length) => randomBytes(length))
+      const answers = await Promise.all(bodies.map((body) => ask(link, body)))
+      expect(answers.map((answer, at) => answer.equals(bodies[at] as Buffer))).toEqual(bodies.map(() => true))
+      link.destroy(closed)
+    },
+  )
 })
 
 test('a request of many parts leaves in a few writes, and large parts are not copied', () => {
@@ -117,7 +124,10 @@ describe('a connection', () => {
     const link = open(await serve(() => null))
     const asked = [ask(link, Buffer.from('abc'), 200), ask(link, Buffer.from('abc'), 5000)]
     const settled = await Promise.allSettled(asked)
-    expect(settled.map((one) => one.status === 'rejected' && one.reason.code)).toEqual(['broker-silent', 'broker-silent'])
+    expect(settled.map((one) => one.status === 'rejected' && one.reason.code)).toEqual([
+      'broker-silent',
+      'broker-silent',
+    ])
     expect(link.broken).toBe(true)
   })
 
@@ -139,7 +149,9 @@ describe('a connection', () => {
       return null
     })
     await expect(ask(open(cut), Buffer.from('abc'))).rejects.toMatchObject({ code: 'broker-refused' })
-    await expect(ask(open(await findClosedAddress()), Buffer.from('abc'))).rejects.toMatchObject({ code: 'broker-refused' })
+    await expect(ask(open(await findClosedAddress()), Buffer.from('abc'))).rejects.toMatchObject({
+      code: 'broker-refused',
+    })
     const wrong = await serve((_, socket) => {
       socket.write(framed(77, Buffer.alloc(3)))
       return null
@@ -225,8 +237,11 @@ const scramServer = (hash: string, password: string, lie = false): Behaviour => 
     const signed = `${first},${challenge},${final}`
     const stored = createHash(hash).update(hmac(salted, 'Client Key')).digest()
     const signature = hmac(stored, signed)
-    const clientKey = Buffer.from(text.slice(text.indexOf(',p=') + 3), 'base64').map((byte, at) => byte ^ (signature[at] ?? 0))
-    if (!lie && !createHash(hash).update(clientKey).digest().equals(stored)) return authenticated(58, 'wrong password', Buffer.alloc(0))
+    const clientKey = Buffer.from(text.slice(text.indexOf(',p=') + 3), 'base64').map(
+      (byte, at) => byte ^ (signature[at] ?? 0),
+    )
+    if (!lie && !createHash(hash).update(clientKey).digest().equals(stored))
+      return authenticated(58, 'wrong password', Buffer.alloc(0))
     return authenticated(0, '', Buffer.from(`v=${hmac(hmac(salted, 'Server Key'), signed).toString('base64')}`))
   }
 }
@@ -243,7 +258,10 @@ describe('a login', () => {
     expect((await ask(link, Buffer.from('inside'))).toString()).toBe('inside')
     link.destroy(closed)
     const wrong = open(await serve(scramServer(hash, 'another')), true, user(mechanism))
-    await expect(ask(wrong, Buffer.from('inside'))).rejects.toMatchObject({ code: 'authentication-failed', message: expect.stringContaining('wrong password') })
+    await expect(ask(wrong, Buffer.from('inside'))).rejects.toMatchObject({
+      code: 'authentication-failed',
+      message: expect.stringContaining('wrong password'),
+    })
     const liar = open(await serve(scramServer(hash, 'pa,ss=word', true)), true, user(mechanism))
     await expect(ask(liar, Buffer.from('inside'))).rejects.toMatchObject({ code: 'authentication-failed' })
   })
@@ -258,10 +276,14 @@ describe('a login', () => {
       return authenticated(0, '', right ? Buffer.alloc(0) : Buffer.from('{"status":"invalid_token"}'))
     }
     const endpoint = await serve(server)
-    const bearer = (value: string) => ({ mechanism: 'oauthbearer', token: async () => ({ value, extensions: { logicalCluster: 'lkc-1' } }) }) as const
+    const bearer = (value: string) =>
+      ({ mechanism: 'oauthbearer', token: async () => ({ value, extensions: { logicalCluster: 'lkc-1' } }) }) as const
     expect((await ask(open(endpoint, true, bearer('fresh')), Buffer.from('inside'))).toString()).toBe('inside')
     const refused = ask(open(endpoint, true, bearer('stale')), Buffer.from('inside'))
-    await expect(refused).rejects.toMatchObject({ code: 'authentication-failed', message: expect.stringContaining('the token has expired') })
+    await expect(refused).rejects.toMatchObject({
+      code: 'authentication-failed',
+      message: expect.stringContaining('the token has expired'),
+    })
   })
 
   test('by PLAIN sends user and password once, and reports a refusal', async () => {
@@ -273,6 +295,8 @@ describe('a login', () => {
     }
     const endpoint = await serve(server)
     expect((await ask(open(endpoint, true, user('plain')), Buffer.from('inside'))).toString()).toBe('inside')
-    await expect(ask(open(endpoint, true, user('plain', 'x')), Buffer.from('inside'))).rejects.toMatchObject({ code: 'authentication-failed' })
+    await expect(ask(open(endpoint, true, user('plain', 'x')), Buffer.from('inside'))).rejects.toMatchObject({
+      code: 'authentication-failed',
+    })
   })
 })

@@ -7,7 +7,12 @@ import { ListOffsets } from '../../../../../src/adapters/kafka/messages/records.
 const never = new AbortController().signal
 const NOT_LEADER = 6
 const ROWS = ['moved', 'stays', 'led-again', 'lost'].map((topic) => ({ topic, partition: 0 }))
-const LEADERS: Readonly<Record<string, string | null>> = { moved: 'kafka-2', stays: 'kafka-1', 'led-again': 'kafka-3', lost: null }
+const LEADERS: Readonly<Record<string, string | null>> = {
+  moved: 'kafka-2',
+  stays: 'kafka-1',
+  'led-again': 'kafka-3',
+  lost: null,
+}
 
 interface Asked {
   readonly partitions: readonly { readonly topic: string; readonly partition: number }[]
@@ -26,7 +31,9 @@ const clusterOf = (recent: readonly BrokerRoute[] | null) => {
   }
   const request = async (endpoint: string, _lane: string, _message: unknown, { partitions }: Asked) => {
     asked.push(`${endpoint}: ${partitions.map(({ topic }) => topic).join(' ')}`)
-    return partitions.map((row) => ({ ...row, error: LEADERS[row.topic] === endpoint ? 0 : NOT_LEADER, offset: 7n })).reverse()
+    return partitions
+      .map((row) => ({ ...row, error: LEADERS[row.topic] === endpoint ? 0 : NOT_LEADER, offset: 7n }))
+      .reverse()
   }
   return { asked, cluster: { recentLeaders: () => recent, leaders, request } as unknown as ClusterClient }
 }
@@ -37,12 +44,27 @@ const errorsOf = async (cluster: ClusterClient) => {
   return told.map((one) => ('answer' in one ? `${one.answer.topic} ${one.answer.error} ${one.by}` : one.why))
 }
 
-const ANSWERS = ['moved 0 ListOffsets from kafka-2', 'stays 0 ListOffsets from kafka-1', 'led-again 0 ListOffsets from kafka-3', 'the partition has no leader']
+const ANSWERS = [
+  'moved 0 ListOffsets from kafka-2',
+  'stays 0 ListOffsets from kafka-1',
+  'led-again 0 ListOffsets from kafka-3',
+  'the partition has no leader',
+]
 
 test('only partitions whose leader does not answer are looked up again', async () => {
-  const { asked, cluster } = clusterOf([{ endpoint: 'kafka-1' }, { endpoint: 'kafka-1' }, { why: 'the partition has no leader' }, { endpoint: 'kafka-1' }])
+  const { asked, cluster } = clusterOf([
+    { endpoint: 'kafka-1' },
+    { endpoint: 'kafka-1' },
+    { why: 'the partition has no leader' },
+    { endpoint: 'kafka-1' },
+  ])
   expect(await errorsOf(cluster)).toEqual(ANSWERS)
-  expect(asked).toEqual(['kafka-1: moved stays lost', 'Metadata: moved led-again lost', 'kafka-2: moved', 'kafka-3: led-again'])
+  expect(asked).toEqual([
+    'kafka-1: moved stays lost',
+    'Metadata: moved led-again lost',
+    'kafka-2: moved',
+    'kafka-3: led-again',
+  ])
 })
 
 test('leaders that are all right are asked once', async () => {

@@ -1,4 +1,5 @@
-// Tokens are shared by all connections, renewed in time, and come from where the configuration says. The server is this test's own.
+// Tokens are shared by all connections, renewed in time, and come from where the configuration says. The server is this
+// test's own.
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -45,8 +46,15 @@ const client = (): KafkaLogin => ({
 it('asks once for all connections, and again when the token is old', async () => {
   answer = [200, '{"access_token":"first","expires_in":100}']
   const token = open(client())
-  expect(await Promise.all([token(), token(), token()])).toEqual(Array(3).fill({ value: 'first', extensions: { logicalCluster: 'lkc-1' } }))
-  expect(asked).toEqual([{ authorization: `Basic ${Buffer.from('kdr:p%26ss').toString('base64')}`, form: 'grant_type=client_credentials&scope=kafka' }])
+  expect(await Promise.all([token(), token(), token()])).toEqual(
+    Array(3).fill({ value: 'first', extensions: { logicalCluster: 'lkc-1' } }),
+  )
+  expect(asked).toEqual([
+    {
+      authorization: `Basic ${Buffer.from('kdr:p%26ss').toString('base64')}`,
+      form: 'grant_type=client_credentials&scope=kafka',
+    },
+  ])
   expect(learned).toContain('first')
   answer = [200, '{"access_token":"second","expires_in":100}']
   vi.useFakeTimers({ toFake: ['Date'], now: Date.now() + 81_000 })

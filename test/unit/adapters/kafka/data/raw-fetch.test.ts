@@ -85,7 +85,12 @@ let leads = 1
 beforeEach(async () => {
   leader = await broker()
   follower = await broker()
-  const brokers = [leader, follower].map(({ port }, at) => ({ id: at + 1, host: '127.0.0.1', port, rack: `rack-${at + 1}` }))
+  const brokers = [leader, follower].map(({ port }, at) => ({
+    id: at + 1,
+    host: '127.0.0.1',
+    port,
+    rack: `rack-${at + 1}`,
+  }))
   leads = 1
   const metadata = async () => {
     const partitions = [{ partition: 0, leader: leads, leaderEpoch: 0, replicas: [1, 2] }]
@@ -108,10 +113,16 @@ afterEach(() => {
   }
 })
 
-const batch = (): Buffer => encodeBatches([makeStoredRecord(0n, 'one'), makeStoredRecord(1n, 'two')], { codec: 0, maxBytes: 1000 })[0]!.batch
+const batch = (): Buffer =>
+  encodeBatches([makeStoredRecord(0n, 'one'), makeStoredRecord(1n, 'two')], { codec: 0, maxBytes: 1000 })[0]!.batch
 
 const fetch = async (rack: string | null = null, wait?: number) => {
-  const { batches, error, release } = await fetcher.fetch(PLACE, 0n, { maxBytes: 1 << 20, rack, ...(wait === undefined ? {} : { wait }) }, soon())
+  const { batches, error, release } = await fetcher.fetch(
+    PLACE,
+    0n,
+    { maxBytes: 1 << 20, rack, ...(wait === undefined ? {} : { wait }) },
+    soon(),
+  )
   const copy = Buffer.from(batches)
   release()
   return { error, batches: copy }
@@ -171,6 +182,9 @@ describe('a raw fetch', () => {
 
   test('reports an incomplete first batch as corrupt', async () => {
     leader.says = [{ batches: batch().subarray(0, 40) }]
-    await expect(fetch()).rejects.toMatchObject({ code: 'corrupt-batch', message: expect.stringContaining('t-0: the batch at offset 0 is incomplete') })
+    await expect(fetch()).rejects.toMatchObject({
+      code: 'corrupt-batch',
+      message: expect.stringContaining('t-0: the batch at offset 0 is incomplete'),
+    })
   })
 })

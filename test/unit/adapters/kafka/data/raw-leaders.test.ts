@@ -36,7 +36,8 @@ const find = (topic: string, partition: number) => places.find({ topic, partitio
 describe('the leaders of partitions', () => {
   test('are cached for every partition that an answer names', async () => {
     expect(await find('a', 4)).toEqual({ broker: 2, endpoint: 'kafka:9092', leaderEpoch: 4 })
-    for (let partition = 0; partition < PARTITIONS; partition += 1) expect(await find('a', partition)).toMatchObject({ broker: (partition % 3) + 1 })
+    for (let partition = 0; partition < PARTITIONS; partition += 1)
+      expect(await find('a', partition)).toMatchObject({ broker: (partition % 3) + 1 })
     expect(places.getCached({ topic: 'a', partition: 19 })).toMatchObject({ broker: 2 })
     expect(asked).toEqual([['a']])
   })

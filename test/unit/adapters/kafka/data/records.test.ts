@@ -1,5 +1,5 @@
-// Record batches: kdr reads what it wrote, and a read_committed reader gets no control records and no records of aborted
-// transactions.
+// Record batches: kdr reads what it wrote, and a read_committed reader gets no control records and no records of
+// aborted transactions.
 import { gzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
@@ -32,9 +32,13 @@ const text = (...values: string[]) =>
   )
 const marker = (offset: bigint, producerId: bigint, commit: boolean) => {
   const key = Buffer.from([0, 0, 0, commit ? 1 : 0])
-  return at(offset, encodePlainBatch([{ key, value: Buffer.alloc(6) }], AT), { attributes: CONTROL | TRANSACTIONAL, producerId })
+  return at(offset, encodePlainBatch([{ key, value: Buffer.alloc(6) }], AT), {
+    attributes: CONTROL | TRANSACTIONAL,
+    producerId,
+  })
 }
-const values = (read: Awaited<ReturnType<typeof decodeCommittedRecords>>) => read.records.map((record) => `${record.offset}:${record.value}`)
+const values = (read: Awaited<ReturnType<typeof decodeCommittedRecords>>) =>
+  read.records.map((record) => `${record.offset}:${record.value}`)
 
 /** The same batch with compressed records. */
 const gzipped = (batch: Buffer): Buffer => {
@@ -62,7 +66,9 @@ describe('a batch', () => {
       fc.asyncProperty(input, fc.boolean(), async (records, compress) => {
         const plain = at(100n, encodePlainBatch(records, AT))
         const read = await decodeCommittedRecords(compress ? gzipped(plain) : plain, 0n, [])
-        expect(read.records).toEqual(records.map((record, delta) => ({ ...record, offset: 100n + BigInt(delta), timestamp: AT })))
+        expect(read.records).toEqual(
+          records.map((record, delta) => ({ ...record, offset: 100n + BigInt(delta), timestamp: AT })),
+        )
         expect(read.next).toBe(100n + BigInt(records.length))
       }),
     )
@@ -83,7 +89,10 @@ describe('a batch', () => {
     const batch = at(3n, text('abc'))
     const last = batch.length - 2
     batch[last] = (batch[last] ?? 0) ^ 1
-    await expect(decodeCommittedRecords(batch, 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch', message: expect.stringContaining('offset 3') })
+    await expect(decodeCommittedRecords(batch, 0n, [])).rejects.toMatchObject({
+      code: 'corrupt-batch',
+      message: expect.stringContaining('offset 3'),
+    })
   })
 
   test('with an impossible length is refused, not read forever', async () => {
@@ -99,11 +108,15 @@ describe('a batch', () => {
   })
 
   test('compressed with an unknown codec is refused, and the error says so', async () => {
-    await expect(decodeCommittedRecords(at(0n, text('a'), { attributes: 7 }), 0n, [])).rejects.toMatchObject({ code: 'codec-unknown' })
+    await expect(decodeCommittedRecords(at(0n, text('a'), { attributes: 7 }), 0n, [])).rejects.toMatchObject({
+      code: 'codec-unknown',
+    })
   })
 
   test('with damaged compressed records is refused', async () => {
-    await expect(decodeCommittedRecords(at(0n, text('a'), { attributes: 1 }), 0n, [])).rejects.toMatchObject({ code: 'corrupt-batch' })
+    await expect(decodeCommittedRecords(at(0n, text('a'), { attributes: 1 }), 0n, [])).rejects.toMatchObject({
+      code: 'corrupt-batch',
+    })
   })
 })
 
@@ -127,7 +140,9 @@ describe('transactions', () => {
   })
 
   test('records of the same producer outside a transaction are returned', async () => {
-    const read = await decodeCommittedRecords(at(0n, text('plain'), { producerId: 7n }), 0n, [{ producerId: 7n, firstOffset: 0n }])
+    const read = await decodeCommittedRecords(at(0n, text('plain'), { producerId: 7n }), 0n, [
+      { producerId: 7n, firstOffset: 0n },
+    ])
     expect(values(read)).toEqual(['0:plain'])
   })
 })

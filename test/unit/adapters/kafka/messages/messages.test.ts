@@ -4,7 +4,12 @@ import { IncrementalAlterConfigs } from '../../../../../src/adapters/kafka/messa
 import { OffsetFetch } from '../../../../../src/adapters/kafka/messages/groups.ts'
 import { DescribeTopicPartitions, Metadata } from '../../../../../src/adapters/kafka/messages/metadata.ts'
 import { DescribeQuorum } from '../../../../../src/adapters/kafka/messages/quorum.ts'
-import { DEBUGGING_REPLICA_ID, Fetch, ListOffsets, Produce } from '../../../../../src/adapters/kafka/messages/records.ts'
+import {
+  DEBUGGING_REPLICA_ID,
+  Fetch,
+  ListOffsets,
+  Produce,
+} from '../../../../../src/adapters/kafka/messages/records.ts'
 import { DescribeTopicAcls } from '../../../../../src/adapters/kafka/messages/security.ts'
 import { CreateTopics, DescribeLogDirs, ElectLeaders } from '../../../../../src/adapters/kafka/messages/topics.ts'
 import type { WireMessage } from '../../../../../src/adapters/kafka/protocol/message.ts'
@@ -41,7 +46,9 @@ describe('requests', () => {
     ]
     const row = (partition: string) => `${partition}ffffffffffffffffffffffff00`
     const question = { replica: DEBUGGING_REPLICA_ID, isolation: 0, timestamp: -1n, partitions }
-    expect(encoded(ListOffsets, question)).toBe(`fffffffe0003026103${row('00000001')}${row('00000003')}0002620${'2'}${row('00000002')}0000`)
+    expect(encoded(ListOffsets, question)).toBe(
+      `fffffffe0003026103${row('00000001')}${row('00000003')}0002620${'2'}${row('00000002')}0000`,
+    )
   })
 
   test('ElectLeaders names its partitions, never all', () => {
@@ -51,13 +58,27 @@ describe('requests', () => {
 
   test('IncrementalAlterConfigs sets values, and deletes settings with null', () => {
     const question = { type: 'topic' as const, name: 't', changes: { k: 'v', d: null } }
-    expect(encoded(IncrementalAlterConfigs, [question])).toBe('02' + '020274' + '03' + '026b00027600' + '0264010000' + '00' + '00' + '00')
+    expect(encoded(IncrementalAlterConfigs, [question])).toBe(
+      '02' + '020274' + '03' + '026b00027600' + '0264010000' + '00' + '00' + '00',
+    )
   })
 
   test('CreateTopics sends the assignment instead of counts', () => {
     const question = { topics: [{ name: 't', assignments: [[1, 2]], configs: {} }], timeout: 1, validateOnly: false }
     expect(encoded(CreateTopics, question)).toBe(
-      '02' + '0274' + 'ffffffff' + 'ffff' + '02' + '00000000' + '030000000100000002' + '00' + '01' + '00' + '00000001' + '00' + '00',
+      '02' +
+        '0274' +
+        'ffffffff' +
+        'ffff' +
+        '02' +
+        '00000000' +
+        '030000000100000002' +
+        '00' +
+        '01' +
+        '00' +
+        '00000001' +
+        '00' +
+        '00',
     )
   })
 
@@ -65,13 +86,29 @@ describe('requests', () => {
     const question = { topic: 't', partition: 2, offset: 5n, maxBytes: 16, maxWait: 100 }
     const row = '00000002' + 'ffffffff' + '0000000000000005' + 'ffffffffffffffff' + '00000010'
     expect(encoded(Fetch, question)).toBe(
-      ['ffffffff', '00000064', '00000001', '00000010', '01', '00000000', 'ffffffff', '00000001', '000174', '00000001', row, '00000000', '0000'].join(''),
+      [
+        'ffffffff',
+        '00000064',
+        '00000001',
+        '00000010',
+        '01',
+        '00000000',
+        'ffffffff',
+        '00000001',
+        '000174',
+        '00000001',
+        row,
+        '00000000',
+        '0000',
+      ].join(''),
     )
   })
 
   test('Produce waits for all in-sync replicas', () => {
     const question = { rows: [{ topic: 't', partition: 2, batch: Buffer.from('ab') }], timeout: 3 }
-    expect(encoded(Produce, question)).toBe('00' + 'ffff' + '00000003' + '02' + '0274' + '02' + '00000002' + '036162' + '00' + '00' + '00')
+    expect(encoded(Produce, question)).toBe(
+      '00' + 'ffff' + '00000003' + '02' + '0274' + '02' + '00000002' + '036162' + '00' + '00' + '00',
+    )
   })
 
   test('DescribeAcls requests the ACLs of all topics', () => {
@@ -79,7 +116,9 @@ describe('requests', () => {
   })
 
   test('DescribeTopicPartitions continues at the cursor', () => {
-    expect(encoded(DescribeTopicPartitions, { topics: ['t'], cursor: null })).toBe('02' + '027400' + '000007d0' + 'ff' + '00')
+    expect(encoded(DescribeTopicPartitions, { topics: ['t'], cursor: null })).toBe(
+      '02' + '027400' + '000007d0' + 'ff' + '00',
+    )
     expect(encoded(DescribeTopicPartitions, { topics: [], cursor: { topic: 't', partition: 9 } })).toBe(
       '01' + '000007d0' + '01' + '0274' + '00000009' + '00' + '00',
     )
@@ -170,7 +209,9 @@ describe('answers', () => {
         .array(['orders'], (topic, name) =>
           topic
             .string(name)
-            .array(group === 'payments' ? [0, 14, 16] : [0], (row, error) => row.i32(7).i64(5n).i32(-1).string(null).i16(error).tags())
+            .array(group === 'payments' ? [0, 14, 16] : [0], (row, error) =>
+              row.i32(7).i64(5n).i32(-1).string(null).i16(error).tags(),
+            )
             .tags(),
         )
         .i16(0)
@@ -208,6 +249,9 @@ describe('answers', () => {
         )
         .tags(),
     )
-    expect(decoded(Produce, answer.i32(0).tags())).toEqual({ throttle: 0, rows: [{ topic: 't', partition: 0, error: 87, message: 'no key', baseOffset: -1n }] })
+    expect(decoded(Produce, answer.i32(0).tags())).toEqual({
+      throttle: 0,
+      rows: [{ topic: 't', partition: 0, error: 87, message: 'no key', baseOffset: -1n }],
+    })
   })
 })

@@ -8,7 +8,8 @@ import { WireReader, WireWriter } from '../../../../../src/adapters/kafka/protoc
 const DISKS = ['AAAAAAAAAAAAAAAAAAAAAQ', 'AAAAAAAAAAAAAAAAAAAAAg', 'AAAAAAAAAAAAAAAAAAAAAw'] as const
 
 const answer = (): Buffer => {
-  const replica = (writer: WireWriter, [id, disk, at]: readonly [number, string, bigint]) => writer.i32(id).uuid(disk).i64(7n).i64(at).i64(at).tags()
+  const replica = (writer: WireWriter, [id, disk, at]: readonly [number, string, bigint]) =>
+    writer.i32(id).uuid(disk).i64(7n).i64(at).i64(at).tags()
   return new WireWriter()
     .i16(0)
     .string(null)
@@ -49,7 +50,12 @@ it('tells the disk of a voter from that of an observer, and gives the listeners'
   const told = DescribeQuorumV2.decode(new WireReader(answer()))
   expect(toQuorumVoters(told)).toMatchObject([
     { id: 101, lastFetchAgo: 0, directoryId: DISKS[0] },
-    { id: 102, lastFetchAgo: null, directoryId: DISKS[1], listeners: [{ name: 'CONTROLLER', host: 'host', port: 40_000 }] },
+    {
+      id: 102,
+      lastFetchAgo: null,
+      directoryId: DISKS[1],
+      listeners: [{ name: 'CONTROLLER', host: 'host', port: 40_000 }],
+    },
   ])
   expect(toQuorumVoters(told, told.observers)).toMatchObject([{ id: 102, lastFetchAgo: 10, directoryId: DISKS[2] }])
 })
@@ -60,17 +66,27 @@ it('sends the id and the disk of the voter to remove or add', () => {
   const reader = new WireReader(removed.finish())
   expect([reader.nullableString(), reader.i32(), reader.uuid()]).toEqual([null, 102, DISKS[1]])
   const added = new WireWriter()
-  AddRaftVoter.encode(added, { id: 102, directoryId: DISKS[2], timeout: 30, listeners: [{ name: 'CONTROLLER', host: 'host', port: 40_000 }] })
+  AddRaftVoter.encode(added, {
+    id: 102,
+    directoryId: DISKS[2],
+    timeout: 30,
+    listeners: [{ name: 'CONTROLLER', host: 'host', port: 40_000 }],
+  })
   const second = new WireReader(added.finish())
   expect([second.nullableString(), second.i32(), second.i32(), second.uuid()]).toEqual([null, 30, 102, DISKS[2]])
-  expect(second.array((each) => [each.string(), each.string(), each.i16() & 0xffff])).toEqual([['CONTROLLER', 'host', 40_000]])
+  expect(second.array((each) => [each.string(), each.string(), each.i16() & 0xffff])).toEqual([
+    ['CONTROLLER', 'host', 40_000],
+  ])
 })
 
 it.each([
   [127, 'kafka-voter-not-found', removeRaftVoter],
   [126, 'kafka-duplicate-voter', addRaftVoter],
 ] as const)("reports Kafka's error %i by its name", async (error, code, change) => {
-  const cluster = { controller: async () => 'a:1', request: async () => ({ error, message: null }) } as unknown as ClusterClient
+  const cluster = {
+    controller: async () => 'a:1',
+    request: async () => ({ error, message: null }),
+  } as unknown as ClusterClient
   const voter = { id: 102, directoryId: DISKS[1], listeners: [] }
   await expect(change(cluster, voter, new AbortController().signal)).rejects.toMatchObject({ code })
 })

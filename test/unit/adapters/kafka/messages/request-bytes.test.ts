@@ -1,4 +1,5 @@
-// The bytes of one request of every message and version. Brokers accept these: a change of the snapshot needs a test with real ones.
+// The bytes of one request of every message and version. Brokers accept these: a change of the snapshot needs a test
+// with real ones.
 import { expect, it } from 'vitest'
 import { WireWriter } from '../../../../../src/adapters/kafka/protocol/wire.ts'
 import { KAFKA_MESSAGES } from '../../../../helpers/kafka-messages.ts'
@@ -20,8 +21,13 @@ const newTopics = [
 const SAMPLES: Readonly<Record<string, unknown>> = {
   AddRaftVoter: { id: 7, directoryId: DISK, timeout: 9, listeners: [{ name: 'C', host: 'h', port: 40_000 }] },
   AlterClientQuotas: [{ entity: [{ type: 'user', name: null }], values: { rate: 1.5 } }],
-  AlterPartitionReassignments: { moves: [...withFields({ replicas: [4, 5] }), { topic: 'c', partition: 0, replicas: null }], timeout: 9 },
-  AlterUserScramCredentials: [{ user: 'u', mechanism: 'SCRAM-SHA-512', iterations: 4096, salt: Buffer.from('s'), salted: Buffer.from('pw') }],
+  AlterPartitionReassignments: {
+    moves: [...withFields({ replicas: [4, 5] }), { topic: 'c', partition: 0, replicas: null }],
+    timeout: 9,
+  },
+  AlterUserScramCredentials: [
+    { user: 'u', mechanism: 'SCRAM-SHA-512', iterations: 4096, salt: Buffer.from('s'), salted: Buffer.from('pw') },
+  ],
   CreateAcls: [{ resourceType: 'GROUP', resourceName: 'g', patternType: 'PREFIXED', ...entry }],
   CreateTopics: { topics: newTopics, timeout: 9, validateOnly: true },
   DeleteRecords: { rows: withFields({ before: 5n }), timeout: 9 },
@@ -40,7 +46,12 @@ const SAMPLES: Readonly<Record<string, unknown>> = {
   FetchSnapshot: { leaderEpoch: 4, id: { endOffset: 5n, epoch: 6 }, position: 7n, maxBytes: 8 },
   FindCoordinator: 'g',
   IncrementalAlterConfigs: [{ type: 'broker', name: '1', changes: { k: 'v', d: null } }],
-  ListOffsets: { replica: -2, isolation: 1, timestamp: 5n, partitions: [...partitions, { topic: 'c', partition: 0, timestamp: 0n }] },
+  ListOffsets: {
+    replica: -2,
+    isolation: 1,
+    timestamp: 5n,
+    partitions: [...partitions, { topic: 'c', partition: 0, timestamp: 0n }],
+  },
   ListPartitionReassignments: { timeout: 9 },
   Metadata: ['a'],
   MetadataWithPermissions: ['a'],

@@ -18,11 +18,15 @@ describe('bytes', () => {
 
   test('compact strings and arrays store their length plus one; null is zero', () => {
     expect(hex(new WireWriter().string('ab').string('').string(null))).toBe('0361620100')
-    expect(hex(new WireWriter().array([1, 2], (each, item) => each.i16(item)).array(null, () => {}))).toBe('030001000200')
+    expect(hex(new WireWriter().array([1, 2], (each, item) => each.i16(item)).array(null, () => {}))).toBe(
+      '030001000200',
+    )
   })
 
   test('strings and arrays of older versions store their plain length', () => {
-    expect(hex(new WireWriter().oldString('ab').oldArray([7], (each, item) => each.i8(item)))).toBe('000261620000000107')
+    expect(hex(new WireWriter().oldString('ab').oldArray([7], (each, item) => each.i8(item)))).toBe(
+      '000261620000000107',
+    )
   })
 
   test("topic ids have Kafka's spelling, and the zero id means none", () => {
@@ -67,11 +71,22 @@ describe('round trips', () => {
     fc.assert(
       fc.property(fields, (given) => {
         const id = Buffer.from(given.id).toString('base64url')
-        const writer = new WireWriter(1).i8(given.small).i16(given.short).i32(given.whole).i64(given.long).uvarint(given.unsigned)
+        const writer = new WireWriter(1)
+          .i8(given.small)
+          .i16(given.short)
+          .i32(given.whole)
+          .i64(given.long)
+          .uvarint(given.unsigned)
         writer.string(given.text).uuid(id)
         writer.array(given.list, (each, item) => each.i32(item)).tags()
         const read = new WireReader(writer.finish())
-        expect([read.i8(), read.i16(), read.i32(), read.i64(), read.uvarint()]).toEqual([given.small, given.short, given.whole, given.long, given.unsigned])
+        expect([read.i8(), read.i16(), read.i32(), read.i64(), read.uvarint()]).toEqual([
+          given.small,
+          given.short,
+          given.whole,
+          given.long,
+          given.unsigned,
+        ])
         expect(read.nullableString()).toEqual(given.text)
         expect(read.uuid()).toBe(id)
         expect(read.nullableArray((each) => each.i32())).toEqual(given.list)

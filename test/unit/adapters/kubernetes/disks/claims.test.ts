@@ -12,16 +12,26 @@ const GIB = 2 ** 30
 const folder = mkdtempSync(path.join(tmpdir(), 'kdr-room-'))
 const soon = () => AbortSignal.timeout(5_000)
 
-let claim: { metadata: object; spec: { storageClassName: string; resources: { requests: { storage: string } } }; status: Record<string, unknown> }
+let claim: {
+  metadata: object
+  spec: { storageClassName: string; resources: { requests: { storage: string } } }
+  status: Record<string, unknown>
+}
 /** What its driver does after a change: it grows the volume, unless a test says otherwise. */
 let driver: () => void
 let events: readonly object[] = []
 let patches: string[] = []
 let client: KubeClient
 
-const SET = { metadata: { name: 'kafka' }, spec: { selector: {}, serviceName: 'kafka', template: {}, volumeClaimTemplates: [{ metadata: { name: 'data' } }] } }
+const SET = {
+  metadata: { name: 'kafka' },
+  spec: { selector: {}, serviceName: 'kafka', template: {}, volumeClaimTemplates: [{ metadata: { name: 'data' } }] },
+}
 const CLASSES: Readonly<Record<string, object>> = { growing: { allowVolumeExpansion: true }, fixed: {} }
-const DISCOVERED = { kind: 'APIResourceList', resources: [{ name: 'storageclasses', kind: 'StorageClass', namespaced: false, verbs: ['get'] }] }
+const DISCOVERED = {
+  kind: 'APIResourceList',
+  resources: [{ name: 'storageclasses', kind: 'StorageClass', namespaced: false, verbs: ['get'] }],
+}
 
 /** The volume has the new size at the second read. */
 const server = createServer((request, response) => {
@@ -30,11 +40,13 @@ const server = createServer((request, response) => {
     body += chunk
   })
   request.on('end', () => {
-    const answer = (code: number, value: object) => response.writeHead(code, { 'content-type': 'application/json' }).end(JSON.stringify(value))
+    const answer = (code: number, value: object) =>
+      response.writeHead(code, { 'content-type': 'application/json' }).end(JSON.stringify(value))
     const { pathname } = new URL(request.url ?? '/', 'http://api')
     if (pathname === '/apis/storage.k8s.io/v1') return answer(200, DISCOVERED)
     const named = CLASSES[pathname.split('/').at(-1) ?? '']
-    if (pathname.includes('/storageclasses/')) return named === undefined ? answer(404, { kind: 'Status', code: 404 }) : answer(200, named)
+    if (pathname.includes('/storageclasses/'))
+      return named === undefined ? answer(404, { kind: 'Status', code: 404 }) : answer(200, named)
     if (request.method === 'PATCH') {
       patches.push(body)
       claim.spec.resources.requests.storage = JSON.parse(body)[1].value
@@ -50,8 +62,15 @@ const server = createServer((request, response) => {
 beforeAll(async () => {
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const address = server.address()
-  const cluster = { server: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}`, 'insecure-skip-tls-verify': true }
-  const named = { clusters: [{ name: 'c', cluster }], users: [{ name: 'u', user: {} }], contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }] }
+  const cluster = {
+    server: `http://127.0.0.1:${typeof address === 'object' ? address?.port : 0}`,
+    'insecure-skip-tls-verify': true,
+  }
+  const named = {
+    clusters: [{ name: 'c', cluster }],
+    users: [{ name: 'u', user: {} }],
+    contexts: [{ name: 'c', context: { cluster: 'c', user: 'u' } }],
+  }
   const kubeconfig = path.join(folder, 'config')
   writeFileSync(kubeconfig, JSON.stringify({ 'current-context': 'c', ...named }))
   client = openKubeClient({ kubeconfig, context: null, env: {}, namespace: 'kafka' })
@@ -81,7 +100,14 @@ const grow = (before: VolumeClaimSize, bytes = 15 * GIB) => growVolumeClaim(clie
 
 it('grows a volume claim, and waits until its volume has that size', async () => {
   const before = await seen()
-  expect(before).toEqual({ claim: 'data-kafka-2', bytes: 10 * GIB, wanted: 10 * GIB, fixed: null, pending: false, set: 'kafka' })
+  expect(before).toEqual({
+    claim: 'data-kafka-2',
+    bytes: 10 * GIB,
+    wanted: 10 * GIB,
+    fixed: null,
+    pending: false,
+    set: 'kafka',
+  })
   await grow(before)
   expect(JSON.parse(patches[0] ?? '')).toEqual([
     { op: 'test', path: '/metadata/resourceVersion', value: '7' },
@@ -99,7 +125,9 @@ it('sends the request once, even after several tries', async () => {
 
 it('says why a volume claim cannot grow, and what would help', async () => {
   claim.spec.storageClassName = 'fixed'
-  expect((await seen()).fixed).toMatch(/^StorageClass fixed does not allow volume expansion.*kubectl patch storageclass fixed/)
+  expect((await seen()).fixed).toMatch(
+    /^StorageClass fixed does not allow volume expansion.*kubectl patch storageclass fixed/,
+  )
   claim.spec.storageClassName = ''
   expect((await seen()).fixed).toBe('it has no StorageClass')
   claim.spec.storageClassName = 'unheard-of'
@@ -136,7 +164,11 @@ describe('ends if the driver does not grow the volume', () => {
       { conditions: [{ type: 'ControllerResizeError', status: 'True', message: 'the disk may grow once in 6 h' }] },
       /once in 6 h/,
     ],
-    ['once it is impossible', { allocatedResourceStatuses: { storage: 'ControllerResizeInfeasible' } }, /cannot grow it to that size/],
+    [
+      'once it is impossible',
+      { allocatedResourceStatuses: { storage: 'ControllerResizeInfeasible' } },
+      /cannot grow it to that size/,
+    ],
   ])('%s', async (_, status, why) => {
     driver = () => {
       claim.status = { capacity: { storage: '10Gi' }, ...status }
@@ -150,15 +182,33 @@ describe('ends if the driver does not grow the volume', () => {
 
   it('with the reason in an event', async () => {
     driver = () => {}
-    events = [{ type: 'Warning', reason: 'VolumeResizeFailed', message: 'resize volume failed: quota', metadata: {}, involvedObject: {} }]
-    await expect(grow(await seen())).rejects.toMatchObject({ message: 'volume claim data-kafka-2 has not grown: resize volume failed: quota' })
+    events = [
+      {
+        type: 'Warning',
+        reason: 'VolumeResizeFailed',
+        message: 'resize volume failed: quota',
+        metadata: {},
+        involvedObject: {},
+      },
+    ]
+    await expect(grow(await seen())).rejects.toMatchObject({
+      message: 'volume claim data-kafka-2 has not grown: resize volume failed: quota',
+    })
   })
 
   it('with what it waits for, when the time is up', async () => {
     driver = () => {}
     events = [
-      { type: 'Normal', reason: 'ExternalExpanding', message: 'waiting for an external controller to expand this PVC', metadata: {}, involvedObject: {} },
+      {
+        type: 'Normal',
+        reason: 'ExternalExpanding',
+        message: 'waiting for an external controller to expand this PVC',
+        metadata: {},
+        involvedObject: {},
+      },
     ]
-    await expect(grow(await seen())).rejects.toMatchObject({ message: expect.stringMatching(/not within 1\.5 s; waiting for an external controller/) })
+    await expect(grow(await seen())).rejects.toMatchObject({
+      message: expect.stringMatching(/not within 1\.5 s; waiting for an external controller/),
+    })
   })
 })

@@ -1,5 +1,5 @@
-// The state of a node's volume claims: nodes with a mounted configuration file, as operators create them, and disks that may
-// not be mounted.
+// The state of a node's volume claims: nodes with a mounted configuration file, as operators create them, and disks
+// that may not be mounted.
 import type { V1PersistentVolume } from '@kubernetes/client-node'
 import { describe, expect, it } from 'vitest'
 import { buildPodVolumes, type PodDisk } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
@@ -36,7 +36,10 @@ const judged = (
 ) => {
   const subject = makePod()
   const volumeMounts = disks.map(({ path }, at) => ({ name: `data-${at}`, mountPath: path }))
-  const volumes = disks.map((_, at) => ({ name: `data-${at}`, persistentVolumeClaim: { claimName: `data-${at}-kafka-2` } }))
+  const volumes = disks.map((_, at) => ({
+    name: `data-${at}`,
+    persistentVolumeClaim: { claimName: `data-${at}-kafka-2` },
+  }))
   const container = { name: 'kafka', volumeMounts, env: [...env] }
   const entry = {
     name: 'kafka-2',
@@ -54,13 +57,22 @@ const judged = (
   return buildPodVolumes(
     entry,
     known(disks, 'disks'),
-    makeSnapshot({ claims, volumes: persistent === null ? unknown('not permitted', 'volumes') : known(persistent, 'volumes') }),
+    makeSnapshot({
+      claims,
+      volumes: persistent === null ? unknown('not permitted', 'volumes') : known(persistent, 'volumes'),
+    }),
     'kafka',
-  ).map(({ state, metadata }) => [state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown', metadata])
+  ).map(({ state, metadata }) => [
+    state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown',
+    metadata,
+  ])
 }
 
 describe('the volume claims of a controller with a mounted configuration file', () => {
-  const second = [disk('/data-0', { entries: ['orders-0'] }), disk('/data-1', { metadataLog: true, entries: ['orders-1'] })]
+  const second = [
+    disk('/data-0', { entries: ['orders-0'] }),
+    disk('/data-1', { metadataLog: true, entries: ['orders-1'] }),
+  ]
 
   it('are intact if the second one has the log (kraftMetadata: shared)', () => {
     expect(judged(['controller'], second)).toEqual([
@@ -79,7 +91,10 @@ describe('the volume claims of a controller with a mounted configuration file', 
   })
 
   it('are blank if none has the log, or if the first should have it according to the environment', () => {
-    expect(judged(['controller'], [disk('/data-0'), disk('/data-1')]).map(([state]) => state)).toEqual(['blank', 'blank'])
+    expect(judged(['controller'], [disk('/data-0'), disk('/data-1')]).map(([state]) => state)).toEqual([
+      'blank',
+      'blank',
+    ])
     const env = [{ name: 'KAFKA_LOG_DIRS', value: '/data-0/logs,/data-1/logs' }]
     expect(judged(['controller'], second, env).map(([state]) => state)).toEqual(['blank', 'blank'])
   })
@@ -91,10 +106,20 @@ describe('an empty volume claim on a disk of its Kubernetes node', () => {
   const local = { local: { path: '/mnt/disks/vol1' } }
   const folder = { hostPath: { path: '/data/kafka' } }
   const of = (parts: Partial<PodDisk>, volume: Pick<V1PersistentVolume, 'metadata' | 'spec'>) =>
-    judged(['broker'], [disk('/data-0', parts)], [], [{ ...volume, metadata: { ...volume.metadata, name: 'pv-of-data-0-kafka-2' } }])[0]?.[0]
+    judged(
+      ['broker'],
+      [disk('/data-0', parts)],
+      [],
+      [{ ...volume, metadata: { ...volume.metadata, name: 'pv-of-data-0-kafka-2' } }],
+    )[0]?.[0]
 
   it.each<[string, Partial<PodDisk>, Pick<V1PersistentVolume, 'metadata' | 'spec'>, string]>([
-    ['local, found by a provisioner', empty, { spec: local, metadata: by('local-volume-provisioner-node1-0123') }, 'not mounted?'],
+    [
+      'local, found by a provisioner',
+      empty,
+      { spec: local, metadata: by('local-volume-provisioner-node1-0123') },
+      'not mounted?',
+    ],
     ['local, created for this claim', empty, { spec: local, metadata: by('openebs.io/local') }, 'blank'],
     ['local, and formatted while the real disk was not mounted', {}, { spec: local }, 'unknown'],
     ['local, and new', { ...empty, entries: ['lost+found'] }, { spec: local }, 'blank'],
@@ -110,9 +135,12 @@ describe('an empty volume claim on a disk of its Kubernetes node', () => {
   })
 
   it('does not prove a loss either if only the myid of a ZooKeeper image is there', () => {
-    const claimed = (spec: NonNullable<V1PersistentVolume['spec']>) => [{ metadata: { name: 'pv-of-data-0-kafka-2' }, spec }]
+    const claimed = (spec: NonNullable<V1PersistentVolume['spec']>) => [
+      { metadata: { name: 'pv-of-data-0-kafka-2' }, spec },
+    ]
     const written = disk('/data-0', { ...empty, myid: 2, entries: ['myid'] })
-    const state = (volumes: readonly V1PersistentVolume[] | null) => judged(['zookeeper'], [written], [], volumes)[0]?.[0]
+    const state = (volumes: readonly V1PersistentVolume[] | null) =>
+      judged(['zookeeper'], [written], [], volumes)[0]?.[0]
     expect(state(claimed(local))).toBe('not mounted?')
     expect(state(null)).toBe('not mounted?')
     expect(state(claimed({ csi: { driver: 'ebs.csi.aws.com', volumeHandle: 'vol-1' } }))).toBe('blank')

@@ -13,7 +13,9 @@ const pod =
   }
 
 const found = (domain: string, host: string) =>
-  new Promise((resolve) => withDomainFallback(pod(domain))(host, {}, (error, address) => resolve(error === null ? address : error.message)))
+  new Promise((resolve) =>
+    withDomainFallback(pod(domain))(host, {}, (error, address) => resolve(error === null ? address : error.message)),
+  )
 
 it('finds a pod in a cluster with another domain', async () => {
   expect(await found('cluster.local', 'zk-0.zk.kafka.svc.cluster.local')).toBe('10.0.0.5')

@@ -2,7 +2,12 @@
 import { describe, expect, it } from 'vitest'
 import { isClusterDnsName, listDnsTargets } from '../../../../../src/adapters/kubernetes/network/dial.ts'
 
-const pod = (name: string, subdomain: string | null, namespace = 'kafka') => ({ kind: 'pod', namespace, pod: name, subdomain })
+const pod = (name: string, subdomain: string | null, namespace = 'kafka') => ({
+  kind: 'pod',
+  namespace,
+  pod: name,
+  subdomain,
+})
 const service = (name: string, namespace = 'kafka') => ({ kind: 'service', namespace, service: name })
 
 describe('what a name means', () => {
@@ -29,8 +34,17 @@ describe('what a name means', () => {
   })
 
   it('is never outside the cluster if it ends like a cluster name', () => {
-    const names = ['kafka.svc', 'kafka-service.other.svc', 'kafka-service.other.svc.cluster.local', 'kafka-2.headless.other.svc.my.own.domain.']
+    const names = [
+      'kafka.svc',
+      'kafka-service.other.svc',
+      'kafka-service.other.svc.cluster.local',
+      'kafka-2.headless.other.svc.my.own.domain.',
+    ]
     expect(names.filter(isClusterDnsName)).toEqual(names)
-    expect(['kafka-2', 'kafka-2.kafka-headless', 'broker.example.com', 'svc.example.com', '10.1.2.3', ''].filter(isClusterDnsName)).toEqual([])
+    expect(
+      ['kafka-2', 'kafka-2.kafka-headless', 'broker.example.com', 'svc.example.com', '10.1.2.3', ''].filter(
+        isClusterDnsName,
+      ),
+    ).toEqual([])
   })
 })

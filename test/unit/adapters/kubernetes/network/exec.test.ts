@@ -19,6 +19,8 @@ describe('the status of a command', () => {
     ['no object', 'null'],
     ['no JSON', 'upstream connect error'],
   ])('means that the command did not run, with %s', (_, text) => {
-    expect(() => parseExecExitCode('kafka-0', text)).toThrow(expect.objectContaining({ code: 'exec-failed', message: expect.stringContaining('kafka-0') }))
+    expect(() => parseExecExitCode('kafka-0', text)).toThrow(
+      expect.objectContaining({ code: 'exec-failed', message: expect.stringContaining('kafka-0') }),
+    )
   })
 })

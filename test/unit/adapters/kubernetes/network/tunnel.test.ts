@@ -1,4 +1,5 @@
-// A forwarded port whose connection closes while kdr still writes: the pod's own words count, not the order of the packets.
+// A forwarded port whose connection closes while kdr still writes: the pod's own words count, not the order of the
+// packets.
 import { once } from 'node:events'
 import { describe, expect, it } from 'vitest'
 import type { WebSocket } from 'ws'
@@ -41,7 +42,10 @@ const writeWhileClosing = async (trouble: string): Promise<unknown> => {
 describe('a write into a connection that closes', () => {
   it('is refused by the pod, if nobody listens there', async () => {
     const words = 'error forwarding port 9092 to pod: dial tcp4 127.0.0.1:9092: connect: connection refused'
-    expect(await writeWhileClosing(words)).toMatchObject({ code: 'ECONNREFUSED', message: 'connection refused by pod kafka-2, port 9092' })
+    expect(await writeWhileClosing(words)).toMatchObject({
+      code: 'ECONNREFUSED',
+      message: 'connection refused by pod kafka-2, port 9092',
+    })
   })
 
   it('finds that the other side has ended it, if the pod said nothing', async () => {

@@ -46,12 +46,16 @@ describe('the disk of a node', () => {
     for (const disk of look(path.join(root, 'top'), path.join(root, 'below'))) {
       expect(disk.meta?.get('broker.id')).toBe('3')
       expect(disk.usableBytes).toBeGreaterThan(0)
-      expect(volumesAt(disk.path, ['broker'])).toMatchObject([{ state: { value: 'intact' }, clusterId: { value: 'a:b' } }])
+      expect(volumesAt(disk.path, ['broker'])).toMatchObject([
+        { state: { value: 'intact' }, clusterId: { value: 'a:b' } },
+      ])
     }
   })
 
   it('is blank if it is empty, or has only lost+found', () => {
-    expect(volumesAt(folder('empty'), ['broker'])).toMatchObject([{ state: { known: true, value: 'blank' }, clusterId: { value: null } }])
+    expect(volumesAt(folder('empty'), ['broker'])).toMatchObject([
+      { state: { known: true, value: 'blank' }, clusterId: { value: null } },
+    ])
     folder('made', 'lost+found')
     writeFileSync(path.join(root, 'made', 'bootstrap.checkpoint'), '')
     expect(volumesAt(path.join(root, 'made'), ['broker'])).toMatchObject([{ state: { value: 'blank' } }])
@@ -61,8 +65,12 @@ describe('the disk of a node', () => {
 
   it('is unknown if it has other files, or cannot be listed', () => {
     writeFileSync(path.join(folder('other', 'topic-0'), '0.log'), '')
-    expect(volumesAt(path.join(root, 'other'), ['broker'])).toMatchObject([{ state: { known: false, why: 'it has topic-0 but no meta.properties' } }])
-    expect(volumesAt(path.join(root, 'nowhere'), ['broker'])).toMatchObject([{ state: { known: false, why: 'kdr cannot list it' } }])
+    expect(volumesAt(path.join(root, 'other'), ['broker'])).toMatchObject([
+      { state: { known: false, why: 'it has topic-0 but no meta.properties' } },
+    ])
+    expect(volumesAt(path.join(root, 'nowhere'), ['broker'])).toMatchObject([
+      { state: { known: false, why: 'kdr cannot list it' } },
+    ])
   })
 
   it('of ZooKeeper is intact with transactions in version-2, and has the id of its server', () => {
@@ -71,7 +79,9 @@ describe('the disk of a node', () => {
     writeFileSync(path.join(folder('zoo', 'version-2'), 'snapshot.10000002f'), '')
     writeFileSync(path.join(root, 'zoo', 'myid'), '2\n')
     expect(look(path.join(root, 'zoo'))[0]).toMatchObject({ zooKeeper: 'data', zxid: 0x10000002fn, myid: 2 })
-    expect(volumesAt(path.join(root, 'zoo'), ['zookeeper'])).toMatchObject([{ state: { value: 'intact' }, zxid: 0x10000002fn }])
+    expect(volumesAt(path.join(root, 'zoo'), ['zookeeper'])).toMatchObject([
+      { state: { value: 'intact' }, zxid: 0x10000002fn },
+    ])
     writeFileSync(path.join(folder('fresh'), 'myid'), '2\n')
     expect(volumesAt(path.join(root, 'fresh'), ['zookeeper'])).toMatchObject([{ state: { value: 'blank' } }])
   })
@@ -80,17 +90,26 @@ describe('the disk of a node', () => {
 describe('the configuration of a ZooKeeper pod', () => {
   it.each(['ZOOKEEPER_SERVERS', 'ZOO_SERVERS'])('is read from %s', (name) => {
     const container = { name: 'zookeeper', env: [{ name, value: 'zk-0:2888:3888;zk-1:2888:3888' }] }
-    expect(getContainerSettings(container, ['zookeeper'])).toMatchObject({ known: true, value: { servers: 'zk-0:2888:3888;zk-1:2888:3888' } })
+    expect(getContainerSettings(container, ['zookeeper'])).toMatchObject({
+      known: true,
+      value: { servers: 'zk-0:2888:3888;zk-1:2888:3888' },
+    })
   })
 })
 
 describe('the id in a log', () => {
   it.each([
     ['[2026-01-15 03:00:00,000] INFO [KafkaServer id=3] started (kafka.server.KafkaServer)', 3],
-    ['[2026-01-15 03:00:00,000] INFO [BrokerServer id=3] Transition from STARTING to STARTED (kafka.server.BrokerServer)', 3],
+    [
+      '[2026-01-15 03:00:00,000] INFO [BrokerServer id=3] Transition from STARTING to STARTED (kafka.server.BrokerServer)',
+      3,
+    ],
     ['\tbroker.id = 3', 3],
     ['\tnode.id = 101', 101],
-    ['[2026-01-15 03:00:00,000] INFO [ReplicaFetcher replicaId=3, leaderId=1, fetcherId=0] Starting  (kafka.server.ReplicaFetcherThread)', 3],
+    [
+      '[2026-01-15 03:00:00,000] INFO [ReplicaFetcher replicaId=3, leaderId=1, fetcherId=0] Starting  (kafka.server.ReplicaFetcherThread)',
+      3,
+    ],
     ['[2026-01-15 03:00:00,000] INFO [Partition __consumer_offsets-3 broker=3] Log loaded', 3],
     ['[2026-01-15 03:00:00,000] INFO [GroupCoordinator 3]: Starting up. (kafka.coordinator.group.GroupCoordinator)', 3],
     ['[2026-01-15 03:00:00,000] INFO [SocketServer listenerType=ZK_BROKER, nodeId=3] Created data-plane acceptor', 3],
@@ -107,12 +126,18 @@ describe('the id in a log', () => {
   })
 
   it('of ZooKeeper is its myid', () => {
-    expect(findNodeIdInLog(['2026-01-15 03:00:00,000 [myid:2] - INFO  [main:QuorumPeer@1] - LOOKING'], ['zookeeper'])).toBe(2)
+    expect(
+      findNodeIdInLog(['2026-01-15 03:00:00,000 [myid:2] - INFO  [main:QuorumPeer@1] - LOOKING'], ['zookeeper']),
+    ).toBe(2)
   })
 
   it('may also be in the environment', () => {
-    expect(findNodeIdInEnv({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '7' }] }, ['broker'])).toMatchObject({ value: 7 })
-    expect(findNodeIdInEnv({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '-1' }] }, ['broker'])).toMatchObject({ known: false })
+    expect(
+      findNodeIdInEnv({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '7' }] }, ['broker']),
+    ).toMatchObject({ value: 7 })
+    expect(
+      findNodeIdInEnv({ name: 'kafka', env: [{ name: 'KAFKA_BROKER_ID', value: '-1' }] }, ['broker']),
+    ).toMatchObject({ known: false })
   })
 })
 
@@ -137,11 +162,21 @@ describe('the addresses of a node', () => {
 
   it("do not include ZooKeeper's internal ports", () => {
     const ports = [2181, 2888, 3888].map((containerPort) => ({ containerPort }))
-    expect(listPodAddresses({ ...place, service: null, ip: null }, ['zookeeper'], { name: 'zookeeper', ports })).toEqual(['kafka-2:2181'])
+    expect(
+      listPodAddresses({ ...place, service: null, ip: null }, ['zookeeper'], { name: 'zookeeper', ports }),
+    ).toEqual(['kafka-2:2181'])
   })
 
   it.each([
-    ['its listeners', { name: 'controller', env: [{ name: 'KAFKA_LISTENERS', value: 'CONTROLLER://0.0.0.0:9193' }], ports: [{ containerPort: 9999 }] }, 9193],
+    [
+      'its listeners',
+      {
+        name: 'controller',
+        env: [{ name: 'KAFKA_LISTENERS', value: 'CONTROLLER://0.0.0.0:9193' }],
+        ports: [{ containerPort: 9999 }],
+      },
+      9193,
+    ],
     [
       'the port that is named so',
       {
@@ -156,12 +191,19 @@ describe('the addresses of a node', () => {
     ['its only port', { name: 'controller', ports: [{ containerPort: 9094 }] }, 9094],
     ["Kafka's usual port", { name: 'controller' }, 9093],
   ])('of a controller-only node come from %s', (_, container, port) => {
-    expect(listPodAddresses(place, ['controller'], container)[0]).toBe(`kafka-2.kafka-headless.kafka.svc.cluster.local:${port}`)
+    expect(listPodAddresses(place, ['controller'], container)[0]).toBe(
+      `kafka-2.kafka-headless.kafka.svc.cluster.local:${port}`,
+    )
   })
 
   it('start with the IP address if the pod has no DNS name', () => {
     const container = { name: 'registry', ports: [{ name: 'http', containerPort: 8081 }] }
-    expect(listPodAddresses({ ...place, service: null }, ['schema-registry'], container)).toEqual(['10.0.0.7:8081', 'kafka-2:8081'])
-    expect(listPodAddresses({ ...place, service: null, ip: 'fd00::7' }, ['schema-registry'], container)[0]).toBe('[fd00::7]:8081')
+    expect(listPodAddresses({ ...place, service: null }, ['schema-registry'], container)).toEqual([
+      '10.0.0.7:8081',
+      'kafka-2:8081',
+    ])
+    expect(listPodAddresses({ ...place, service: null, ip: 'fd00::7' }, ['schema-registry'], container)[0]).toBe(
+      '[fd00::7]:8081',
+    )
   })
 })

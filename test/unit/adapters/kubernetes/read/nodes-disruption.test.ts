@@ -14,13 +14,30 @@ interface Numbers {
   readonly observed?: number
 }
 
-const budget = ({ healthy, desired, allowed, policy, name = 'kafka', observed = 1 }: Numbers): V1PodDisruptionBudget => ({
+const budget = ({
+  healthy,
+  desired,
+  allowed,
+  policy,
+  name = 'kafka',
+  observed = 1,
+}: Numbers): V1PodDisruptionBudget => ({
   metadata: { name, generation: 1 },
-  spec: { selector: { matchLabels: { app: 'kafka' } }, ...(policy === undefined ? {} : { unhealthyPodEvictionPolicy: policy }) },
-  status: { currentHealthy: healthy, desiredHealthy: desired, disruptionsAllowed: allowed, expectedPods: 3, observedGeneration: observed },
+  spec: {
+    selector: { matchLabels: { app: 'kafka' } },
+    ...(policy === undefined ? {} : { unhealthyPodEvictionPolicy: policy }),
+  },
+  status: {
+    currentHealthy: healthy,
+    desiredHealthy: desired,
+    disruptionsAllowed: allowed,
+    expectedPods: 3,
+    observedGeneration: observed,
+  },
 })
 
-const of = (subject: ReturnType<typeof makePod>, ...budgets: V1PodDisruptionBudget[]) => checkDisruptionBudgets(subject, known(budgets, 'PodDisruptionBudgets'))
+const of = (subject: ReturnType<typeof makePod>, ...budgets: V1PodDisruptionBudget[]) =>
+  checkDisruptionBudgets(subject, known(budgets, 'PodDisruptionBudgets'))
 const unready = makePod({ ready: false })
 
 describe('a disruption budget', () => {
@@ -39,9 +56,15 @@ describe('a disruption budget', () => {
   })
 
   it('forbids it if too few pods are healthy, unless the policy is AlwaysAllow', () => {
-    expect(of(unready, budget({ healthy: 1, desired: 2, allowed: 0 }))).toMatchObject({ value: expect.stringContaining('1 of 3 pods are healthy, 2 must be') })
-    expect(of(unready, budget({ healthy: 1, desired: 2, allowed: 0, policy: 'AlwaysAllow' }))).toMatchObject({ value: null })
-    expect(of(unready, budget({ healthy: 0, desired: 0, allowed: 0 }))).toMatchObject({ value: expect.stringContaining('kafka') })
+    expect(of(unready, budget({ healthy: 1, desired: 2, allowed: 0 }))).toMatchObject({
+      value: expect.stringContaining('1 of 3 pods are healthy, 2 must be'),
+    })
+    expect(of(unready, budget({ healthy: 1, desired: 2, allowed: 0, policy: 'AlwaysAllow' }))).toMatchObject({
+      value: null,
+    })
+    expect(of(unready, budget({ healthy: 0, desired: 0, allowed: 0 }))).toMatchObject({
+      value: expect.stringContaining('kafka'),
+    })
   })
 
   it('ignores pods that are pending, finished or being deleted', () => {
@@ -49,7 +72,9 @@ describe('a disruption budget', () => {
     const leaving = makePod()
     expect(of(makePod({ phase: 'Pending', ready: false }), none)).toMatchObject({ value: null })
     expect(of(makePod({ phase: 'Failed', ready: false }), none)).toMatchObject({ value: null })
-    expect(of({ ...leaving, metadata: { ...leaving.metadata, deletionTimestamp: new Date() } }, none)).toMatchObject({ value: null })
+    expect(of({ ...leaving, metadata: { ...leaving.metadata, deletionTimestamp: new Date() } }, none)).toMatchObject({
+      value: null,
+    })
   })
 
   it('forbids evictions until its controller has processed the latest spec', () => {
@@ -59,12 +84,18 @@ describe('a disruption budget', () => {
   })
 
   it('ignores pods that it does not select; two budgets for one pod forbid every eviction', () => {
-    expect(of(makePod({ labels: { app: 'other' } }), budget({ healthy: 0, desired: 3, allowed: 0 }))).toMatchObject({ value: null })
+    expect(of(makePod({ labels: { app: 'other' } }), budget({ healthy: 0, desired: 3, allowed: 0 }))).toMatchObject({
+      value: null,
+    })
     const fine = { healthy: 3, desired: 2, allowed: 1 }
-    expect(of(makePod(), budget(fine), budget({ ...fine, name: 'second' }))).toMatchObject({ value: expect.stringContaining('kafka and second') })
+    expect(of(makePod(), budget(fine), budget({ ...fine, name: 'second' }))).toMatchObject({
+      value: expect.stringContaining('kafka and second'),
+    })
   })
 
   it('is unknown, not absent, if kdr may not read it', () => {
-    expect(checkDisruptionBudgets(makePod(), unknown('not permitted', 'PodDisruptionBudgets'))).toEqual(unknown('not permitted', 'PodDisruptionBudgets'))
+    expect(checkDisruptionBudgets(makePod(), unknown('not permitted', 'PodDisruptionBudgets'))).toEqual(
+      unknown('not permitted', 'PodDisruptionBudgets'),
+    )
   })
 })

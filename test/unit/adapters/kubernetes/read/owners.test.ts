@@ -18,7 +18,9 @@ describe('the owner of a node', () => {
   })
 
   it('is Strimzi, by label', () => {
-    expect(detectManager([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka')).toEqual({
+    expect(
+      detectManager([owned({ labels: { 'strimzi.io/cluster': 'my', 'strimzi.io/kind': 'Kafka' } })], 'kafka'),
+    ).toEqual({
       name: 'Strimzi',
       minds: 'restart',
       instead: 'kubectl -n kafka annotate pod my-kafka-2 strimzi.io/manual-rolling-update="true"',
@@ -35,17 +37,25 @@ describe('the owner of a node', () => {
 
   it('is Confluent for Kubernetes, which restarts brokers through its resource only', () => {
     const controller = { kind: 'Kafka', name: 'kafka', apiVersion: 'platform.confluent.io/v1beta1' }
-    const owner = detectManager([owned({ name: 'kafka-2', labels: { 'platform.confluent.io/type': 'kafka' } }), set({ controller })], 'confluent')
+    const owner = detectManager(
+      [owned({ name: 'kafka-2', labels: { 'platform.confluent.io/type': 'kafka' } }), set({ controller })],
+      'confluent',
+    )
     expect(owner).toMatchObject({ name: 'Confluent for Kubernetes', minds: 'restart' })
     expect(owner?.instead).toContain('kubectl -n confluent patch kafka kafka --type merge')
     expect(owner?.instead).toContain('kafkacluster-manual-roll')
     expect(owner?.pause).toBe('kubectl -n confluent annotate kafka kafka platform.confluent.io/block-reconcile=true')
-    expect(owner?.freeTopics).toBe('kubectl -n confluent annotate kafkatopics --all platform.confluent.io/block-reconcile=true')
+    expect(owner?.freeTopics).toBe(
+      'kubectl -n confluent annotate kafkatopics --all platform.confluent.io/block-reconcile=true',
+    )
   })
 
   it('is the operator of the custom resource that controls it, even if kdr does not know that operator', () => {
     const controller = { kind: 'KafkaCluster', name: 'events', apiVersion: 'kafka.example.com/v1beta1' }
-    expect(detectManager([owned({ controller })], 'kafka')).toMatchObject({ name: 'the operator of KafkaCluster events', minds: 'restart' })
+    expect(detectManager([owned({ controller })], 'kafka')).toMatchObject({
+      name: 'the operator of KafkaCluster events',
+      minds: 'restart',
+    })
     const ofSet = { kind: 'StatefulSet', name: 'kafka', apiVersion: 'apps/v1' }
     expect(detectManager([owned({ controller: ofSet }), set({ controller })], 'kafka')).toMatchObject({
       minds: 'spec',
@@ -56,7 +66,9 @@ describe('the owner of a node', () => {
 
   it('is Argo CD, by the label or the tracking id of the StatefulSet', () => {
     const pause = 'argocd app set streaming --sync-policy none'
-    expect(detectManager([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka')).toMatchObject({
+    expect(
+      detectManager([owned({}), set({ labels: { 'argocd.argoproj.io/instance': 'streaming' } })], 'kafka'),
+    ).toMatchObject({
       name: 'Argo CD',
       minds: 'spec',
       pause,
@@ -66,14 +78,24 @@ describe('the owner of a node', () => {
   })
 
   it('is Flux, by kustomization and by Helm release', () => {
-    const kustomize = { 'kustomize.toolkit.fluxcd.io/name': 'streaming', 'kustomize.toolkit.fluxcd.io/namespace': 'gitops' }
+    const kustomize = {
+      'kustomize.toolkit.fluxcd.io/name': 'streaming',
+      'kustomize.toolkit.fluxcd.io/namespace': 'gitops',
+    }
     expect(detectManager([owned({}), set({ labels: kustomize })], 'kafka')).toMatchObject({
       name: 'Flux',
       minds: 'spec',
       pause: 'flux suspend kustomization streaming -n gitops',
     })
-    const release = { 'helm.toolkit.fluxcd.io/name': 'kafka', 'helm.toolkit.fluxcd.io/namespace': 'gitops', 'app.kubernetes.io/managed-by': 'Helm' }
-    expect(detectManager([owned({}), set({ labels: release })], 'kafka')).toMatchObject({ name: 'Flux', pause: 'flux suspend helmrelease kafka -n gitops' })
+    const release = {
+      'helm.toolkit.fluxcd.io/name': 'kafka',
+      'helm.toolkit.fluxcd.io/namespace': 'gitops',
+      'app.kubernetes.io/managed-by': 'Helm',
+    }
+    expect(detectManager([owned({}), set({ labels: release })], 'kafka')).toMatchObject({
+      name: 'Flux',
+      pause: 'flux suspend helmrelease kafka -n gitops',
+    })
   })
 
   it('is Helm, and the Bitnami chart by its chart label', () => {
@@ -83,7 +105,11 @@ describe('the owner of a node', () => {
       'app.kubernetes.io/instance': 'prod',
       'app.kubernetes.io/component': 'broker',
     }
-    expect(detectManager([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({ name: 'the Bitnami chart (Helm)', minds: 'spec', pause: null })
+    expect(detectManager([owned({ labels }), set({ labels })], 'kafka')).toMatchObject({
+      name: 'the Bitnami chart (Helm)',
+      minds: 'spec',
+      pause: null,
+    })
     const other = { 'app.kubernetes.io/managed-by': 'Helm' }
     const annotations = { 'meta.helm.sh/release-name': 'prod' }
     const owner = detectManager([owned({}), set({ labels: other, annotations })], 'kafka')

@@ -9,24 +9,47 @@ import { listKubePrecautions } from '../../../../../src/adapters/kubernetes/read
 import { known } from '../../../../../src/model/known.ts'
 import type { NodePrecautions } from '../../../../../src/model/node.ts'
 
-const MANIFESTS = path.join(import.meta.dirname, '..', '..', '..', '..', '..', 'deploy', 'kafka-production-deployment.yaml')
+const MANIFESTS = path.join(
+  import.meta.dirname,
+  '..',
+  '..',
+  '..',
+  '..',
+  '..',
+  'deploy',
+  'kafka-production-deployment.yaml',
+)
 const kubectl = createKubectlFormatter({ namespace: 'kafka', context: null, kubeconfig: null })
 
 type Change = (set: V1StatefulSet, pod: NonNullable<NonNullable<V1StatefulSet['spec']>['template']['spec']>) => void
 
 /** Of kafka-0, as deployed with this change, and without these budgets. */
 const ofKafka = (change: Change = () => {}, budgeted = true): NodePrecautions => {
-  const objects = parseAllDocuments(readFileSync(MANIFESTS, 'utf8')).map((document) => document.toJS() as { readonly kind: string })
+  const objects = parseAllDocuments(readFileSync(MANIFESTS, 'utf8')).map(
+    (document) => document.toJS() as { readonly kind: string },
+  )
   const of = <T>(kind: string) => objects.filter((object) => object.kind === kind) as unknown as readonly T[]
   const sets = of<V1StatefulSet>('StatefulSet')
   const kafka = sets.find(({ metadata }) => metadata?.name === 'kafka')
   if (kafka?.spec?.template.spec === undefined) throw new Error('the manifests have no StatefulSet kafka')
   change(kafka, kafka.spec.template.spec)
   const status = { expectedPods: 3, desiredHealthy: 2, currentHealthy: 3, disruptionsAllowed: 1 }
-  const budgets = budgeted ? of<V1PodDisruptionBudget>('PodDisruptionBudget').map((budget) => ({ ...budget, status })) : []
+  const budgets = budgeted
+    ? of<V1PodDisruptionBudget>('PodDisruptionBudget').map((budget) => ({ ...budget, status }))
+    : []
   const none = known([], 'test')
-  const snapshot = { pods: [], statefulSets: known(sets, 'test'), budgets: known(budgets, 'test'), deployments: none, claims: none, volumes: none, nodes: none }
-  const found = listKubePrecautions(snapshot, {}, { kubectl, namespace: 'kafka' }).find(({ member }) => member === 'kafka-0')
+  const snapshot = {
+    pods: [],
+    statefulSets: known(sets, 'test'),
+    budgets: known(budgets, 'test'),
+    deployments: none,
+    claims: none,
+    volumes: none,
+    nodes: none,
+  }
+  const found = listKubePrecautions(snapshot, {}, { kubectl, namespace: 'kafka' }).find(
+    ({ member }) => member === 'kafka-0',
+  )
   if (found === undefined) throw new Error('kafka-0 was not found')
   return found
 }
@@ -47,12 +70,17 @@ it.each<readonly [string, Partial<NodePrecautions> | object, Change]>([
   [
     'a liveness probe',
     { start: { value: 45_000 } },
-    (_, pod) => Object.assign(pod.containers[0]!, { livenessProbe: { tcpSocket: { port: 9092 }, initialDelaySeconds: 15 } }),
+    (_, pod) =>
+      Object.assign(pod.containers[0]!, { livenessProbe: { tcpSocket: { port: 9092 }, initialDelaySeconds: 15 } }),
   ],
   [
     'a liveness probe after a patient startup probe',
     { start: { value: 1_800_000 } },
-    (_, pod) => Object.assign(pod.containers[0]!, { livenessProbe: { tcpSocket: { port: 9092 } }, startupProbe: { periodSeconds: 10, failureThreshold: 180 } }),
+    (_, pod) =>
+      Object.assign(pod.containers[0]!, {
+        livenessProbe: { tcpSocket: { port: 9092 } },
+        startupProbe: { periodSeconds: 10, failureThreshold: 180 },
+      }),
   ],
   ['no affinity', { apart: 'never' }, (_, pod) => delete pod.affinity],
   ['no memory limit', { memory: { value: null } }, (_, pod) => delete pod.containers[0]!.resources],
@@ -60,7 +88,9 @@ it.each<readonly [string, Partial<NodePrecautions> | object, Change]>([
 
 it('prints commands that kubectl takes as they are', () => {
   const { remedies } = ofKafka(() => {}, false)
-  expect(remedies.evictions?.commands).toEqual(['kubectl -n kafka create poddisruptionbudget kafka --max-unavailable=1 --selector=app=kafka'])
+  expect(remedies.evictions?.commands).toEqual([
+    'kubectl -n kafka create poddisruptionbudget kafka --max-unavailable=1 --selector=app=kafka',
+  ])
   expect(remedies.grace?.commands).toEqual([
     `kubectl -n kafka patch statefulset kafka -p '{"spec":{"template":{"spec":{"terminationGracePeriodSeconds":120}}}}'`,
   ])
@@ -70,7 +100,10 @@ it('prints commands that kubectl takes as they are', () => {
 
 it('prints no command where another tool would undo it', () => {
   const helm: Change = ({ metadata }) =>
-    Object.assign(metadata!, { labels: { 'app.kubernetes.io/managed-by': 'Helm' }, annotations: { 'meta.helm.sh/release-name': 'kafka' } })
+    Object.assign(metadata!, {
+      labels: { 'app.kubernetes.io/managed-by': 'Helm' },
+      annotations: { 'meta.helm.sh/release-name': 'kafka' },
+    })
   const { grace } = ofKafka(helm).remedies
   expect(grace).toMatchObject({ commands: [] })
   expect(grace?.words).toContain('manages these pods')

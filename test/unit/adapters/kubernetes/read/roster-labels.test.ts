@@ -31,19 +31,28 @@ describe('a label selector', () => {
   })
 
   it('is refused as a configuration error if it is invalid', () => {
-    for (const text of ['', 'app kafka', 'tier in data', 'app=a b']) expect(() => parseLabelSelector(text)).toThrow(KdrError)
+    for (const text of ['', 'app kafka', 'tier in data', 'app=a b'])
+      expect(() => parseLabelSelector(text)).toThrow(KdrError)
   })
 
   it('of an object selects everything if it is empty, and nothing if it is missing', () => {
     expect(matchesObjectSelector({}, labels)).toBe(true)
     expect(matchesObjectSelector(undefined, labels)).toBe(false)
-    expect(matchesObjectSelector({ matchExpressions: [{ key: 'tier', operator: 'NotIn', values: ['data'] }] }, labels)).toBe(false)
-    expect(matchesObjectSelector({ matchLabels: { app: 'kafka' }, matchExpressions: [{ key: 'zone', operator: 'DoesNotExist' }] }, labels)).toBe(true)
+    expect(
+      matchesObjectSelector({ matchExpressions: [{ key: 'tier', operator: 'NotIn', values: ['data'] }] }, labels),
+    ).toBe(false)
+    expect(
+      matchesObjectSelector(
+        { matchLabels: { app: 'kafka' }, matchExpressions: [{ key: 'zone', operator: 'DoesNotExist' }] },
+        labels,
+      ),
+    ).toBe(true)
   })
 })
 
 describe('the main container of a pod', () => {
-  const of = (names: readonly string[], annotations = {}) => findMainContainer({ containers: names.map((name) => ({ name })) }, annotations)?.name
+  const of = (names: readonly string[], annotations = {}) =>
+    findMainContainer({ containers: names.map((name) => ({ name })) }, annotations)?.name
 
   it.each([
     [['istio-proxy', 'kafka'], 'kafka'],
@@ -59,7 +68,8 @@ describe('the main container of a pod', () => {
 
 describe('the roles of a pod', () => {
   const defaults = parseRoleSelectors({})
-  const role = (of: Record<string, string>, container?: Parameters<typeof getPodRoles>[1]) => getPodRoles(of, container, defaults)
+  const role = (of: Record<string, string>, container?: Parameters<typeof getPodRoles>[1]) =>
+    getPodRoles(of, container, defaults)
   const strimzi = (name: string, more: Record<string, string> = {}) => ({
     'strimzi.io/kind': 'Kafka',
     'strimzi.io/cluster': 'my',
@@ -75,14 +85,26 @@ describe('the roles of a pod', () => {
     ['the runbook: Connect', { app: 'kafka-connect' }, ['connect']],
     ['a look-alike', { app: 'kafka-ui' }, []],
     ['nothing', {}, []],
-    ['Strimzi: broker', strimzi('my-kafka', { 'strimzi.io/broker-role': 'true', 'strimzi.io/controller-role': 'false' }), ['broker']],
-    ['Strimzi: both', strimzi('my-dual', { 'strimzi.io/broker-role': 'true', 'strimzi.io/controller-role': 'true' }), ['broker', 'controller']],
+    [
+      'Strimzi: broker',
+      strimzi('my-kafka', { 'strimzi.io/broker-role': 'true', 'strimzi.io/controller-role': 'false' }),
+      ['broker'],
+    ],
+    [
+      'Strimzi: both',
+      strimzi('my-dual', { 'strimzi.io/broker-role': 'true', 'strimzi.io/controller-role': 'true' }),
+      ['broker', 'controller'],
+    ],
     ['Strimzi before node pools', strimzi('my-kafka'), ['broker']],
     ['Strimzi: ZooKeeper', strimzi('my-zookeeper', { 'app.kubernetes.io/name': 'zookeeper' }), ['zookeeper']],
     ['Strimzi: exporter', strimzi('my-kafka-exporter'), []],
     ['Strimzi: entity operator', strimzi('my-entity-operator', { 'app.kubernetes.io/name': 'entity-operator' }), []],
     ['Bitnami: broker', { 'app.kubernetes.io/name': 'kafka', 'app.kubernetes.io/component': 'broker' }, ['broker']],
-    ['Bitnami: controller', { 'app.kubernetes.io/name': 'kafka', 'app.kubernetes.io/component': 'controller-eligible' }, ['controller']],
+    [
+      'Bitnami: controller',
+      { 'app.kubernetes.io/name': 'kafka', 'app.kubernetes.io/component': 'controller-eligible' },
+      ['controller'],
+    ],
     ['Bitnami: metrics', { 'app.kubernetes.io/name': 'kafka', 'app.kubernetes.io/component': 'metrics' }, []],
     ['Confluent: broker', { 'platform.confluent.io/type': 'kafka', app: 'kafka' }, ['broker']],
     ['Confluent: KRaft', { 'platform.confluent.io/type': 'kraftcontroller' }, ['controller']],
@@ -101,7 +123,10 @@ describe('the roles of a pod', () => {
 
   it("of Bitnami's controller-eligible nodes depend on the client port", () => {
     const of = { 'app.kubernetes.io/name': 'kafka', 'app.kubernetes.io/component': 'controller-eligible' }
-    expect(role(of, { name: 'kafka', ports: [{ name: 'client', containerPort: 9092 }] })).toEqual(['broker', 'controller'])
+    expect(role(of, { name: 'kafka', ports: [{ name: 'client', containerPort: 9092 }] })).toEqual([
+      'broker',
+      'controller',
+    ])
   })
 
   it('by a configured selector replace the defaults of that role only', () => {

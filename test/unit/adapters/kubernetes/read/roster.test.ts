@@ -3,18 +3,38 @@ import type { CoreV1Event, V1Deployment, V1PersistentVolume } from '@kubernetes/
 import { describe, expect, it } from 'vitest'
 import { buildPodVolumes } from '../../../../../src/adapters/kubernetes/disks/volumes.ts'
 import { getEntryWorkload, getRevivalPolicy } from '../../../../../src/adapters/kubernetes/read/owners.ts'
-import { type EventsByObject, explainPodWaiting, findKubeNodeProblem, findPodKubeNode } from '../../../../../src/adapters/kubernetes/read/placement.ts'
+import {
+  type EventsByObject,
+  explainPodWaiting,
+  findKubeNodeProblem,
+  findPodKubeNode,
+} from '../../../../../src/adapters/kubernetes/read/placement.ts'
 import { buildRoster, parseRoleSelectors } from '../../../../../src/adapters/kubernetes/read/roster.ts'
 import { known, unknown } from '../../../../../src/model/known.ts'
 import { minutes } from '../../../../../src/units.ts'
-import { makeKubernetesNode, makePod, makeSnapshot, makeStatefulSet, makeVolumeClaim, STARTED_AT } from '../../../../helpers/kubernetes-objects.ts'
+import {
+  makeKubernetesNode,
+  makePod,
+  makeSnapshot,
+  makeStatefulSet,
+  makeVolumeClaim,
+  STARTED_AT,
+} from '../../../../helpers/kubernetes-objects.ts'
 
 const roles = parseRoleSelectors({})
-const kafka = (ordinal: number, parts: Parameters<typeof makePod>[0] = {}) => makePod({ name: `kafka-${ordinal}`, ...parts })
+const kafka = (ordinal: number, parts: Parameters<typeof makePod>[0] = {}) =>
+  makePod({ name: `kafka-${ordinal}`, ...parts })
 const sets = (...all: ReturnType<typeof makeStatefulSet>[]) => known(all, 'StatefulSets')
 const NOT_RUNNING = unknown('it does not run', 'disks')
 
-const said = (name: string, kind: string, reason: string, message: string, type = 'Normal', uid = `uid-of-${name}`): CoreV1Event => ({
+const said = (
+  name: string,
+  kind: string,
+  reason: string,
+  message: string,
+  type = 'Normal',
+  uid = `uid-of-${name}`,
+): CoreV1Event => ({
   metadata: {},
   involvedObject: { kind, name, uid },
   reason,
@@ -43,9 +63,20 @@ const entryOf = (now: ReturnType<typeof makeSnapshot>, name: string) => {
   return entry
 }
 
-const waitingOf = (now: ReturnType<typeof makeSnapshot>, name: string, events: EventsByObject = new Map(), minutesLater = 1) => {
+const waitingOf = (
+  now: ReturnType<typeof makeSnapshot>,
+  name: string,
+  events: EventsByObject = new Map(),
+  minutesLater = 1,
+) => {
   const entry = entryOf(now, name)
-  return explainPodWaiting(entry, buildPodVolumes(entry, NOT_RUNNING, now, 'kafka'), now, events, STARTED_AT.getTime() + minutes(minutesLater))
+  return explainPodWaiting(
+    entry,
+    buildPodVolumes(entry, NOT_RUNNING, now, 'kafka'),
+    now,
+    events,
+    STARTED_AT.getTime() + minutes(minutesLater),
+  )
 }
 
 describe('the list of nodes', () => {
@@ -55,12 +86,17 @@ describe('the list of nodes', () => {
       spec: {
         replicas,
         selector: {},
-        template: { metadata: { labels: { app: name } }, spec: { containers: [{ name, image: 'confluentinc/cp-schema-registry:7.5.0' }] } },
+        template: {
+          metadata: { labels: { app: name } },
+          spec: { containers: [{ name, image: 'confluentinc/cp-schema-registry:7.5.0' }] },
+        },
       },
     })
     const all = (...list: V1Deployment[]) => makeSnapshot({ deployments: known(list, 'Deployments') })
     const now = all(deployment('schema-registry', 0), deployment('kafka-connect', 0))
-    expect(buildRoster(now, roles)).toMatchObject([{ name: 'schema-registry', roles: ['schema-registry'], pod: null, absent: { reason: 'ScaledDown' } }])
+    expect(buildRoster(now, roles)).toMatchObject([
+      { name: 'schema-registry', roles: ['schema-registry'], pod: null, absent: { reason: 'ScaledDown' } },
+    ])
     const entry = entryOf(now, 'schema-registry')
     expect(getRevivalPolicy(entry)).toBe('never')
     expect(getEntryWorkload(entry, now)).toMatchObject({
@@ -76,7 +112,10 @@ describe('the list of nodes', () => {
   })
 
   it('includes every ordinal that the StatefulSet wants, from ordinals.start on', () => {
-    const now = makeSnapshot({ pods: [kafka(5)], statefulSets: sets(makeStatefulSet({ replicas: 2, ordinals: { start: 5 } })) })
+    const now = makeSnapshot({
+      pods: [kafka(5)],
+      statefulSets: sets(makeStatefulSet({ replicas: 2, ordinals: { start: 5 } })),
+    })
     expect(buildRoster(now, roles).map(({ name, absent }) => [name, absent?.reason])).toEqual([
       ['kafka-5', undefined],
       ['kafka-6', 'NotCreated'],
@@ -85,10 +124,15 @@ describe('the list of nodes', () => {
 
   it('names the pod that OrderedReady waits for, and none with Parallel', () => {
     const pods = [kafka(0), kafka(1, { ready: false })]
-    expect(entryOf(makeSnapshot({ pods, statefulSets: sets(makeStatefulSet()) }), 'kafka-2').absent?.message).toContain('has to wait until kafka-1 is ready')
-    expect(entryOf(makeSnapshot({ pods, statefulSets: sets(makeStatefulSet({ podManagementPolicy: 'Parallel' })) }), 'kafka-2').absent?.message).not.toContain(
-      'kafka-1 is ready',
+    expect(entryOf(makeSnapshot({ pods, statefulSets: sets(makeStatefulSet()) }), 'kafka-2').absent?.message).toContain(
+      'has to wait until kafka-1 is ready',
     )
+    expect(
+      entryOf(
+        makeSnapshot({ pods, statefulSets: sets(makeStatefulSet({ podManagementPolicy: 'Parallel' })) }),
+        'kafka-2',
+      ).absent?.message,
+    ).not.toContain('kafka-1 is ready')
   })
 
   it('includes every server of the quorum configuration, even if it is scaled down and its volume claims are gone', () => {
@@ -136,7 +180,9 @@ describe('the list of nodes', () => {
     ])
     const gone = entryOf(now, 'kafka-2')
     expect([getRevivalPolicy(gone), getRevivalPolicy(entryOf(now, 'kafka-0'))]).toEqual(['never', 'always'])
-    expect(getEntryWorkload(gone, now)).toMatchObject({ value: { kind: 'StatefulSet', version: 'uid-of-set/42', replicas: 1, ordered: true } })
+    expect(getEntryWorkload(gone, now)).toMatchObject({
+      value: { kind: 'StatefulSet', version: 'uid-of-set/42', replicas: 1, ordered: true },
+    })
     expect(buildPodVolumes(gone, NOT_RUNNING, now, 'kafka')).toMatchObject([
       { path: '/data', backing: { claim: 'data-kafka-2', phase: 'Bound' }, state: { known: false } },
     ])
@@ -145,18 +191,35 @@ describe('the list of nodes', () => {
   it('does not include jobs and evicted pods of a Deployment', () => {
     const ofKind = (kind: string, phase: string) => {
       const subject = makePod({ name: `a-${kind}`.toLowerCase(), phase })
-      return { ...subject, metadata: { ...subject.metadata, ownerReferences: [{ apiVersion: 'v1', kind, name: 'x', uid: 'x', controller: true }] } }
+      return {
+        ...subject,
+        metadata: {
+          ...subject.metadata,
+          ownerReferences: [{ apiVersion: 'v1', kind, name: 'x', uid: 'x', controller: true }],
+        },
+      }
     }
     expect(
-      buildRoster(makeSnapshot({ pods: [ofKind('Job', 'Running'), ofKind('ReplicaSet', 'Failed'), ofKind('ReplicaSet', 'Running')] }), roles),
+      buildRoster(
+        makeSnapshot({
+          pods: [ofKind('Job', 'Running'), ofKind('ReplicaSet', 'Failed'), ofKind('ReplicaSet', 'Running')],
+        }),
+        roles,
+      ),
     ).toHaveLength(1)
   })
 
   it('has the ReplicaSet of a pod if kdr may not read its Deployment', () => {
     const subject = kafka(0)
     const owner = { apiVersion: 'apps/v1', kind: 'ReplicaSet', name: 'kafka-7f9', uid: 'x', controller: true }
-    const now = makeSnapshot({ pods: [{ ...subject, metadata: { ...subject.metadata, ownerReferences: [owner] } }], deployments: unknown('no', 'Deployments') })
-    expect(getEntryWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({ known: true, value: { kind: 'ReplicaSet', name: 'kafka-7f9', replicas: 1 } })
+    const now = makeSnapshot({
+      pods: [{ ...subject, metadata: { ...subject.metadata, ownerReferences: [owner] } }],
+      deployments: unknown('no', 'Deployments'),
+    })
+    expect(getEntryWorkload(entryOf(now, 'kafka-0'), now)).toMatchObject({
+      known: true,
+      value: { kind: 'ReplicaSet', name: 'kafka-7f9', replicas: 1 },
+    })
   })
 
   it('has an unknown workload, not none, if kdr may not read StatefulSets', () => {
@@ -170,7 +233,13 @@ const released = (name: string, hour: number): V1PersistentVolume => ({
   spec: {
     claimRef: { name: 'data-kafka-2', namespace: 'kafka' },
     persistentVolumeReclaimPolicy: 'Retain',
-    nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['node3'] }] }] } },
+    nodeAffinity: {
+      required: {
+        nodeSelectorTerms: [
+          { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['node3'] }] },
+        ],
+      },
+    },
   },
   status: { phase: 'Released', lastPhaseTransitionTime: new Date(2026, 0, 15, hour) },
 })
@@ -193,19 +262,31 @@ describe('the volumes of a node', () => {
   const bound = makeSnapshot({
     pods: [kafka(2)],
     claims: known([makeVolumeClaim('data-kafka-2')], 'claims'),
-    volumes: known([released('pv-7', 9), { ...released('pv-9', 9), spec: { claimRef: { name: 'data-kafka-2', namespace: 'other' } } }], 'volumes'),
+    volumes: known(
+      [
+        released('pv-7', 9),
+        { ...released('pv-9', 9), spec: { claimRef: { name: 'data-kafka-2', namespace: 'other' } } },
+      ],
+      'volumes',
+    ),
   })
 
   it('mention an older volume that still names the claim, also if the new one cannot be read', () => {
     const words = '; volume pv-7, Released, still names this claim'
     const backing = { phase: 'Bound', volume: 'pv-of-data-kafka-2' }
-    expect(volumes(bound, known([disk([])], 'disks'))).toMatchObject([{ state: { known: true, value: 'blank', by: `disks${words}` }, backing }])
-    expect(volumes(bound, NOT_RUNNING)).toMatchObject([{ state: { known: false, why: `it does not run${words}` }, backing }])
+    expect(volumes(bound, known([disk([])], 'disks'))).toMatchObject([
+      { state: { known: true, value: 'blank', by: `disks${words}` }, backing },
+    ])
+    expect(volumes(bound, NOT_RUNNING)).toMatchObject([
+      { state: { known: false, why: `it does not run${words}` }, backing },
+    ])
   })
 
   it('do not count an older volume as that of a claim that is still pending', () => {
     const now = { ...bound, claims: known([makeVolumeClaim('data-kafka-2', 'Pending')], 'claims') }
-    expect(volumes(now, NOT_RUNNING)).toMatchObject([{ state: { why: expect.stringContaining('pv-7') }, backing: { phase: 'Pending', volume: null } }])
+    expect(volumes(now, NOT_RUNNING)).toMatchObject([
+      { state: { why: expect.stringContaining('pv-7') }, backing: { phase: 'Pending', volume: null } },
+    ])
   })
 
   it('show that their claim is being deleted', () => {
@@ -216,23 +297,38 @@ describe('the volumes of a node', () => {
 
   it('have no backing if they are deleted with the pod', () => {
     const subject = kafka(2)
-    const now = makeSnapshot({ pods: [{ ...subject, spec: { containers: subject.spec?.containers ?? [], volumes: [{ name: 'data', emptyDir: {} }] } }] })
+    const now = makeSnapshot({
+      pods: [
+        { ...subject, spec: { containers: subject.spec?.containers ?? [], volumes: [{ name: 'data', emptyDir: {} }] } },
+      ],
+    })
     const meta = new Map([['broker.id', '2']])
-    expect(volumes(now, known([{ ...disk(['orders-0']), meta }], 'disks'))).toMatchObject([{ state: { value: 'intact' }, backing: null }])
+    expect(volumes(now, known([{ ...disk(['orders-0']), meta }], 'disks'))).toMatchObject([
+      { state: { value: 'intact' }, backing: null },
+    ])
   })
 })
 
 describe('an unscheduled pod waits for', () => {
   const pending = (message: string) => {
     const subject = kafka(2, { phase: 'Pending', node: '', ready: false, status: { state: {} } })
-    return { ...subject, status: { ...subject.status, conditions: [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message }] } }
+    return {
+      ...subject,
+      status: {
+        ...subject.status,
+        conditions: [{ type: 'PodScheduled', status: 'False', reason: 'Unschedulable', message }],
+      },
+    }
   }
   const affinity = "0/2 nodes are available: 2 node(s) didn't match pod anti-affinity rules."
 
   it("a Kubernetes node, with the scheduler's reason and the nodes in trouble", () => {
     const nodes = known([makeKubernetesNode('node1'), makeKubernetesNode('node2', 'Unknown')], 'Nodes')
     expect(waitingOf(makeSnapshot({ pods: [pending(affinity)], nodes }), 'kafka-2')).toMatchObject({
-      value: { reason: 'Unschedulable', message: `${affinity} (node2: unreachable since 2026-01-15T03:00:00.000Z: Kubelet stopped posting node status.)` },
+      value: {
+        reason: 'Unschedulable',
+        message: `${affinity} (node2: unreachable since 2026-01-15T03:00:00.000Z: Kubelet stopped posting node status.)`,
+      },
     })
   })
 
@@ -241,18 +337,24 @@ describe('an unscheduled pod waits for', () => {
       pods: [pending('pod has unbound immediate PersistentVolumeClaims')],
       claims: known([makeVolumeClaim('data-kafka-2', 'Pending')], 'claims'),
     })
-    const events = told(said('data-kafka-2', 'PersistentVolumeClaim', 'ProvisioningFailed', 'storageclass "fast" not found', 'Warning'))
+    const events = told(
+      said('data-kafka-2', 'PersistentVolumeClaim', 'ProvisioningFailed', 'storageclass "fast" not found', 'Warning'),
+    )
     expect(waitingOf(now, 'kafka-2', events)).toMatchObject({
       value: {
         reason: 'PersistentVolumeClaim',
-        message: 'PersistentVolumeClaim data-kafka-2 is Pending (storage class fast): ProvisioningFailed: storageclass "fast" not found',
+        message:
+          'PersistentVolumeClaim data-kafka-2 is Pending (storage class fast): ProvisioningFailed: storageclass "fast" not found',
       },
     })
   })
 
   it('a volume claim that does not exist, even if its volume does', () => {
     const pods = [pending('persistentvolumeclaim "data-kafka-2" not found')]
-    const now = makeSnapshot({ pods, volumes: known([released('pv-6', 5), released('pv-7', 9), released('pv-8', 7)], 'PersistentVolumes') })
+    const now = makeSnapshot({
+      pods,
+      volumes: known([released('pv-6', 5), released('pv-7', 9), released('pv-8', 7)], 'PersistentVolumes'),
+    })
     expect(waitingOf(now, 'kafka-2')).toMatchObject({
       value: { reason: 'PersistentVolumeClaim', message: expect.stringContaining('its volume pv-7 still exists') },
     })
@@ -264,8 +366,13 @@ describe('an unscheduled pod waits for', () => {
       },
     ])
     // An operator has begun to give it back: the volume is reserved for the claim, so it does not prove a loss.
-    const kept = makeSnapshot({ pods, volumes: known([{ ...released('pv-7', 9), status: { phase: 'Available' } }], 'PersistentVolumes') })
-    expect(buildPodVolumes(entryOf(kept, 'kafka-2'), NOT_RUNNING, kept, 'kafka')).toMatchObject([{ backing: { phase: 'Released', volume: 'pv-7' } }])
+    const kept = makeSnapshot({
+      pods,
+      volumes: known([{ ...released('pv-7', 9), status: { phase: 'Available' } }], 'PersistentVolumes'),
+    })
+    expect(buildPodVolumes(entryOf(kept, 'kafka-2'), NOT_RUNNING, kept, 'kafka')).toMatchObject([
+      { backing: { phase: 'Released', volume: 'pv-7' } },
+    ])
     // Without permission to list volumes, kdr cannot tell whether the volume was kept.
     const unseen = makeSnapshot({ pods, volumes: unknown('not permitted', 'PersistentVolumes') })
     expect(buildPodVolumes(entryOf(unseen, 'kafka-2'), NOT_RUNNING, unseen, 'kafka')).toMatchObject([
@@ -281,15 +388,30 @@ describe('an unscheduled pod waits for', () => {
     const local: V1PersistentVolume = {
       metadata: { name: 'pv-of-data-kafka-2' },
       spec: {
-        nodeAffinity: { required: { nodeSelectorTerms: [{ matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['node3'] }] }] } },
+        nodeAffinity: {
+          required: {
+            nodeSelectorTerms: [
+              { matchExpressions: [{ key: 'kubernetes.io/hostname', operator: 'In', values: ['node3'] }] },
+            ],
+          },
+        },
       },
     }
-    const now = makeSnapshot({ pods: [pending(affinity)], claims: known([makeVolumeClaim('data-kafka-2')], 'claims'), volumes: known([local], 'volumes') })
+    const now = makeSnapshot({
+      pods: [pending(affinity)],
+      claims: known([makeVolumeClaim('data-kafka-2')], 'claims'),
+      volumes: known([local], 'volumes'),
+    })
     const entry = entryOf(now, 'kafka-2')
-    const backings = buildPodVolumes(entry, NOT_RUNNING, now, 'kafka').flatMap(({ backing }) => (backing === null ? [] : [backing]))
+    const backings = buildPodVolumes(entry, NOT_RUNNING, now, 'kafka').flatMap(({ backing }) =>
+      backing === null ? [] : [backing],
+    )
     expect(findPodKubeNode(entry, backings, new Map())).toMatchObject({ value: 'node3' })
     const kubelet = { ...said('kafka-2', 'Pod', 'Killing', 'Stopping container kafka'), source: { host: 'node4' } }
-    const events = told(said('kafka-2', 'Pod', 'Scheduled', 'Successfully assigned kafka/kafka-2 to node9', 'Normal', 'a predecessor'), kubelet)
+    const events = told(
+      said('kafka-2', 'Pod', 'Scheduled', 'Successfully assigned kafka/kafka-2 to node9', 'Normal', 'a predecessor'),
+      kubelet,
+    )
     const last = findPodKubeNode(entry, [], events)
     expect(last).toMatchObject({ value: 'node9' })
     expect(findKubeNodeProblem(last, now.nodes)).toMatchObject({ value: expect.stringContaining('gone') })
@@ -298,14 +420,21 @@ describe('an unscheduled pod waits for', () => {
 })
 
 describe('a pod that is being created waits for', () => {
-  const creating = makeSnapshot({ pods: [kafka(2, { phase: 'Pending', ready: false, status: { state: { waiting: { reason: 'ContainerCreating' } } } })] })
-  const warning = (reason: string, message: string, uid?: string) => said('kafka-2', 'Pod', reason, message, 'Warning', uid)
+  const creating = makeSnapshot({
+    pods: [
+      kafka(2, { phase: 'Pending', ready: false, status: { state: { waiting: { reason: 'ContainerCreating' } } } }),
+    ],
+  })
+  const warning = (reason: string, message: string, uid?: string) =>
+    said('kafka-2', 'Pod', reason, message, 'Warning', uid)
 
   it('the problem in its own events, not in those of an earlier pod with its name', () => {
     const old = warning('FailedMount', 'configmap "kafka" not found', 'a predecessor')
     expect(waitingOf(creating, 'kafka-2', told(old))).toMatchObject({ value: { reason: 'ContainerCreating' } })
     const own = warning('FailedMount', 'secret "kafka" not found')
-    expect(waitingOf(creating, 'kafka-2', told(own, old))).toMatchObject({ value: { reason: 'FailedMount', message: 'secret "kafka" not found' } })
+    expect(waitingOf(creating, 'kafka-2', told(own, old))).toMatchObject({
+      value: { reason: 'FailedMount', message: 'secret "kafka" not found' },
+    })
   })
 
   it('its volume, which the other Kubernetes node should release within 5 min', () => {
@@ -313,7 +442,9 @@ describe('a pod that is being created waits for', () => {
     const timedOut = 'Unable to attach or mount volumes: timed out waiting for the condition'
     const events = told(warning('FailedAttachVolume', message))
     expect(waitingOf(creating, 'kafka-2', events, 4)).toMatchObject({ value: { reason: 'Attaching', message } })
-    expect(waitingOf(creating, 'kafka-2', events, 6)).toMatchObject({ value: { reason: 'FailedAttachVolume', message } })
+    expect(waitingOf(creating, 'kafka-2', events, 6)).toMatchObject({
+      value: { reason: 'FailedAttachVolume', message },
+    })
     const both = told(warning('FailedAttachVolume', message), warning('FailedMount', timedOut))
     expect(waitingOf(creating, 'kafka-2', both, 4)).toMatchObject({ value: { reason: 'Attaching', message: timedOut } })
   })
@@ -324,12 +455,21 @@ describe('a pod that is being created waits for', () => {
     expect(waitingOf(now, 'kafka-0', failed('uid-of-set'))).toMatchObject({
       value: { reason: 'NotCreated', message: expect.stringContaining('exceeded quota') },
     })
-    expect(waitingOf(now, 'kafka-0', failed('another'))).toMatchObject({ value: { message: expect.not.stringContaining('exceeded quota') } })
+    expect(waitingOf(now, 'kafka-0', failed('another'))).toMatchObject({
+      value: { message: expect.not.stringContaining('exceeded quota') },
+    })
   })
 
   it('its end, if it is being deleted, even while it runs', () => {
     const subject = kafka(2)
-    const now = makeSnapshot({ pods: [{ ...subject, metadata: { ...subject.metadata, deletionTimestamp: STARTED_AT, deletionGracePeriodSeconds: 120 } }] })
+    const now = makeSnapshot({
+      pods: [
+        {
+          ...subject,
+          metadata: { ...subject.metadata, deletionTimestamp: STARTED_AT, deletionGracePeriodSeconds: 120 },
+        },
+      ],
+    })
     expect(waitingOf(now, 'kafka-2')).toMatchObject({ value: { reason: 'Terminating' } })
   })
 })
@@ -337,7 +477,9 @@ describe('a pod that is being created waits for', () => {
 describe('a pod on a lost Kubernetes node', () => {
   it('waits for that node, and does not count as stopped', () => {
     const now = makeSnapshot({ pods: [kafka(2)], nodes: known([makeKubernetesNode('node1', 'Unknown')], 'Nodes') })
-    expect(waitingOf(now, 'kafka-2')).toMatchObject({ value: { reason: 'NodeLost', message: expect.stringContaining('node1 is unreachable') } })
+    expect(waitingOf(now, 'kafka-2')).toMatchObject({
+      value: { reason: 'NodeLost', message: expect.stringContaining('node1 is unreachable') },
+    })
   })
 
   it('counts as running if kdr may not read nodes, and the reason is shown', () => {
@@ -351,9 +493,14 @@ describe('trouble with a Kubernetes node', () => {
   it('names the tool that cordoned it', () => {
     const cordoned = {
       ...makeKubernetesNode('node2'),
-      metadata: { name: 'node2', managedFields: [{ manager: 'kubectl', fieldsV1: { 'f:spec': { 'f:unschedulable': {} } } }] },
+      metadata: {
+        name: 'node2',
+        managedFields: [{ manager: 'kubectl', fieldsV1: { 'f:spec': { 'f:unschedulable': {} } } }],
+      },
       spec: { unschedulable: true, taints: [{ key: 'node.kubernetes.io/unschedulable', effect: 'NoSchedule' }] },
     }
-    expect(findKubeNodeProblem(known('node2', 'spec'), known([cordoned], 'Nodes'))).toMatchObject({ value: 'cordoned by kubectl' })
+    expect(findKubeNodeProblem(known('node2', 'spec'), known([cordoned], 'Nodes'))).toMatchObject({
+      value: 'cordoned by kubectl',
+    })
   })
 })

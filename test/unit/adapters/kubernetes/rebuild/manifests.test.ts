@@ -13,13 +13,18 @@ const file = (name: string, text: string): string => {
   return path.join(folder, name)
 }
 const SERVICE = 'apiVersion: v1\nkind: Service\nmetadata: { name: kafka }\n'
-const namesIn = (...paths: readonly string[]) => readKubeManifests(paths, 'prod').map(({ kind, metadata }) => `${metadata.namespace}/${kind}/${metadata.name}`)
+const namesIn = (...paths: readonly string[]) =>
+  readKubeManifests(paths, 'prod').map(({ kind, metadata }) => `${metadata.namespace}/${kind}/${metadata.name}`)
 
 it('every document and list item is read, in the namespace of the cluster unless it names another', () => {
   const several = file('a.yaml', `---\n${SERVICE}---\napiVersion: v1\nkind: Namespace\nmetadata: { name: prod }\n---\n`)
   const list = file(
     'b.json',
-    JSON.stringify({ apiVersion: 'v1', kind: 'List', items: [{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'c', namespace: 'shop' } }] }),
+    JSON.stringify({
+      apiVersion: 'v1',
+      kind: 'List',
+      items: [{ apiVersion: 'v1', kind: 'ConfigMap', metadata: { name: 'c', namespace: 'shop' } }],
+    }),
   )
   expect(namesIn(several, list)).toEqual(['prod/Namespace/prod', 'prod/Service/kafka', 'shop/ConfigMap/c'])
   expect(namesIn(folder)).toEqual(['prod/Namespace/prod', 'prod/Service/kafka', 'shop/ConfigMap/c'])
@@ -34,25 +39,34 @@ it('an error names the file that is not a manifest, or the command that renders 
 
 // test/kubernetes/manifests.test.ts compares many more values with kubectl itself.
 it('values are read as kubectl reads them', () => {
-  const spec = 'spec: { <<: { merged: 1 }, mode: 0755, on: no, day: 2024-01-15, time: 1:30, bytes: 9223372036854775807 }'
+  const spec =
+    'spec: { <<: { merged: 1 }, mode: 0755, on: no, day: 2024-01-15, time: 1:30, bytes: 9223372036854775807 }'
   expect(readKubeManifests([file('values.yml', `${SERVICE}${spec}`)], 'prod')).toMatchObject([
     { spec: { merged: 1, mode: 493, true: false, day: '2024-01-15', time: '1:30', bytes: 9223372036854775807n } },
   ])
 })
 
 it('a kind whose name ends with List is an object, and of two manifests for one object the last one counts', () => {
-  const twice = file('twice.yml', `${SERVICE}spec: first\n---\n${SERVICE.replace('Service', 'AccessList')}---\n${SERVICE}spec: last\n`)
+  const twice = file(
+    'twice.yml',
+    `${SERVICE}spec: first\n---\n${SERVICE.replace('Service', 'AccessList')}---\n${SERVICE}spec: last\n`,
+  )
   expect(readKubeManifests([twice], 'prod')).toMatchObject([{ kind: 'Service', spec: 'last' }, { kind: 'AccessList' }])
 })
 
 it.each([
   ['spec: { password: "hunter2 }\n', 'line 5: unexpected end of the stream within a double quoted scalar'],
-  ['spec:\n  replicas: {{ .Values.replicas }}\n', 'a key is itself a mapping, as in a template with {{ }} that was not rendered'],
+  [
+    'spec:\n  replicas: {{ .Values.replicas }}\n',
+    'a key is itself a mapping, as in a template with {{ }} that was not rendered',
+  ],
   ['---\napiVersion: v1\nkind: List\nitems: [{ kind: Secret }]\n', 'item 1 of document 2 lacks its apiVersion or kind'],
   ['spec: &itself [*itself]\n', 'its aliases expand to too much data'],
   ['spec: { limit: .inf }\n', '.inf and .nan are not allowed: put them in quotes'],
   ['spec: { <<: text }\n', '<< needs a mapping or a list of mappings'],
 ])('%j is refused, and the error quotes nothing of the file', (text, why) => {
   const refused = file('refused.txt', `${SERVICE}${text}`)
-  expect(() => namesIn(refused)).toThrow(expect.objectContaining({ message: `${refused} is not a Kubernetes manifest: ${why}` }))
+  expect(() => namesIn(refused)).toThrow(
+    expect.objectContaining({ message: `${refused} is not a Kubernetes manifest: ${why}` }),
+  )
 })

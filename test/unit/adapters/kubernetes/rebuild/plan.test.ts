@@ -36,8 +36,14 @@ it('the diff ignores fields that the API server, kubectl and kdr add', () => {
 
 it('the diff hides secrets, by the name of the setting or the kind of object', () => {
   const shown = [
-    ...diffKubeObjects(setOf(3, [{ name: 'SASL_PASSWORD', value: 'old-secret' }]), setOf(3, [{ name: 'SASL_PASSWORD', value: 'new-secret' }])),
-    ...diffKubeObjects({ kind: 'Secret', data: { user: 'b2xkLXNlY3JldA==' } }, { kind: 'Secret', data: { user: 'bmV3LXNlY3JldA==' } }),
+    ...diffKubeObjects(
+      setOf(3, [{ name: 'SASL_PASSWORD', value: 'old-secret' }]),
+      setOf(3, [{ name: 'SASL_PASSWORD', value: 'new-secret' }]),
+    ),
+    ...diffKubeObjects(
+      { kind: 'Secret', data: { user: 'b2xkLXNlY3JldA==' } },
+      { kind: 'Secret', data: { user: 'bmV3LXNlY3JldA==' } },
+    ),
     ...diffKubeObjects(
       { kind: 'ConfigMap', data: { 'app.properties': 'a=1\nsasl.jaas.config=old-secret' } },
       { kind: 'ConfigMap', data: { 'app.properties': 'a=1\nsasl.jaas.config=new-secret' } },

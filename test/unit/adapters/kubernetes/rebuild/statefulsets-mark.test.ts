@@ -1,7 +1,12 @@
 // Which disks belong to an interrupted rebuild, and which to the old cluster.
 import type { V1PersistentVolumeClaim, V1StatefulSet } from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
-import { formatRebuildMark, isRebuildMarkStale, isRebuildResumable, REBUILD_ANNOTATION } from '../../../../../src/adapters/kubernetes/rebuild/statefulsets.ts'
+import {
+  formatRebuildMark,
+  isRebuildMarkStale,
+  isRebuildResumable,
+  REBUILD_ANNOTATION,
+} from '../../../../../src/adapters/kubernetes/rebuild/statefulsets.ts'
 import { hours, type Millis } from '../../../../../src/units.ts'
 
 const NOW = Date.parse('2026-03-01T12:00:00Z')
@@ -41,13 +46,17 @@ it('a rebuild recognizes an old disk that was returned to its claim a minute lat
 
 it('a rebuild includes disks that a StatefulSet got after kdr was killed, and recorded disks whose provisioner names no claim', () => {
   const found = claimOf('kafka-1', 'd1', 'local-pv-7')
-  expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, broker, claimOf('kafka-1', 'b2')])).toBe(true)
+  expect(
+    begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, broker, claimOf('kafka-1', 'b2')]),
+  ).toBe(true)
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker])], [quorum, broker, found])).toBe(false)
   expect(isRebuildMarkStale(marked('kafka', [broker]), [broker, found])).toBe(true)
   expect(isRebuildMarkStale(marked('kafka', [broker, found]), [quorum, broker, found])).toBe(false)
   expect(begun([marked('zookeeper', [quorum]), marked('kafka', [broker, found])], [quorum, broker, found])).toBe(true)
   // Killed right after it started the brokers.
-  expect(begun([marked('zookeeper', [quorum], hours(2000)), marked('kafka', [], hours(2000))], [quorum, broker])).toBe(true)
+  expect(begun([marked('zookeeper', [quorum], hours(2000)), marked('kafka', [], hours(2000))], [quorum, broker])).toBe(
+    true,
+  )
 })
 
 it('a rebuild treats broker disks as old if their quorum is lost', () => {

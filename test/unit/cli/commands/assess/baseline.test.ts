@@ -16,10 +16,27 @@ const signal = new AbortController().signal
 const LOSS = Date.UTC(2026, 10, 23, 3)
 const at = (minute: number): number => LOSS + minutes(minute)
 
-const logs = (seen: boolean, ...ids: readonly Readonly<Record<string, string>>[]): Pick<SavedSurvey, 'topics' | 'columns'> => {
-  const topics = Object.entries(Object.assign({}, ...ids) as Record<string, string>).map(([name, id]) => ({ name, id, cleanupPolicy: 'delete', partitions: 1 }))
+const logs = (
+  seen: boolean,
+  ...ids: readonly Readonly<Record<string, string>>[]
+): Pick<SavedSurvey, 'topics' | 'columns'> => {
+  const topics = Object.entries(Object.assign({}, ...ids) as Record<string, string>).map(([name, id]) => ({
+    name,
+    id,
+    cleanupPolicy: 'delete',
+    partitions: 1,
+  }))
   const all = <T>(value: T): readonly T[] => topics.map(() => value)
-  return { topics, columns: { logStart: all(0n), highWatermark: all(seen ? 5n : null), lastStable: all(5n), leaderEpoch: all(0), lastTimestamp: all(null) } }
+  return {
+    topics,
+    columns: {
+      logStart: all(0n),
+      highWatermark: all(seen ? 5n : null),
+      lastStable: all(5n),
+      leaderEpoch: all(0),
+      lastTimestamp: all(null),
+    },
+  }
 }
 
 /** `orders` is missing after the loss. While brokers are down, kdr sees no partitions (`seen` false). */
@@ -54,8 +71,10 @@ const recovery = { run: 'r1', path: '/nowhere', began: at(40) }
 const restoredFrom = (sourceTopicId: string, backedUpAt: number, topic = sourceTopicId) =>
   ({ topic, sourceTopicId, restoredAt: at(45), backedUpAt: at(backedUpAt) }) as unknown as RestoredPartitionReport
 const restored = [restoredFrom('old', -45, 'orders')]
-const find = (question: { recovery?: typeof recovery; restored?: readonly RestoredPartitionReport[] }, against?: string) =>
-  findAssessBaseline(invocation(against), { now: surveyAt(60), recovery: null, restored: [], ...question })
+const find = (
+  question: { recovery?: typeof recovery; restored?: readonly RestoredPartitionReport[] },
+  against?: string,
+) => findAssessBaseline(invocation(against), { now: surveyAt(60), recovery: null, restored: [], ...question })
 const chosen = async (...asked: Parameters<typeof find>) => ((await find(...asked)).survey.takenAt - LOSS) / minutes(1)
 
 beforeAll(async () => {
@@ -70,7 +89,11 @@ describe('without --against', () => {
   })
 
   it.each([undefined, 'latest'])('kdr asks for a time if no recovery is known: %s', async (against) => {
-    await expect(chosen({}, against)).rejects.toMatchObject({ code: 'nothing-to-compare', exit: 'unknown', hint: expect.stringContaining('--against 2026') })
+    await expect(chosen({}, against)).rejects.toMatchObject({
+      code: 'nothing-to-compare',
+      exit: 'unknown',
+      hint: expect.stringContaining('--against 2026'),
+    })
   })
 
   it('the survey has a restored topic, even one that is younger than most surveys', async () => {
@@ -86,7 +109,9 @@ describe('without --against', () => {
   })
 
   it('kdr takes no survey from after the loss', async () => {
-    await expect(chosen({ recovery, restored: [restoredFrom('never seen', -3)] })).rejects.toMatchObject({ code: 'nothing-to-compare' })
+    await expect(chosen({ recovery, restored: [restoredFrom('never seen', -3)] })).rejects.toMatchObject({
+      code: 'nothing-to-compare',
+    })
     const { survey, because } = await find({ recovery, restored: [...restored, restoredFrom('never seen', -3)] })
     expect(survey.complete).toBe(false)
     expect(because).toContain('no data about 1 restored topic, such as never seen')
@@ -103,6 +128,9 @@ it('a time selects the last survey before it', async () => {
 })
 
 it('the loss is unknown if there is no earlier survey', async () => {
-  await expect(chosen({}, '2020-01-01T00:00:00Z')).rejects.toMatchObject({ code: 'nothing-to-compare', exit: 'unknown' })
+  await expect(chosen({}, '2020-01-01T00:00:00Z')).rejects.toMatchObject({
+    code: 'nothing-to-compare',
+    exit: 'unknown',
+  })
   await expect(chosen({}, 'survey_20200101_000000000_prod')).rejects.toMatchObject({ code: 'no-such-survey' })
 })

@@ -1,6 +1,10 @@
 // The output of kdr assess and kdr objectives: text, JSON and CSV.
 import { describe, expect, it } from 'vitest'
-import { formatAssessment, formatAssessmentCsv, toAssessmentJson } from '../../../../../src/cli/commands/assess/output.ts'
+import {
+  formatAssessment,
+  formatAssessmentCsv,
+  toAssessmentJson,
+} from '../../../../../src/cli/commands/assess/output.ts'
 import { formatObjectives } from '../../../../../src/cli/commands/objectives.ts'
 import { loadTextStyle, measureColumns } from '../../../../../src/cli/output/text.ts'
 import { concludeAssessment, type LossAssessment } from '../../../../../src/judgement/loss/assess.ts'
@@ -40,11 +44,17 @@ const commands = { kafka: (tool: string, args: readonly string[]) => [tool, ...a
 
 describe('an assessment', () => {
   it('fits 80 columns, except for the command to copy', async () => {
-    const lines = formatAssessment(assessment, { because: 'the newest', commands, style: await loadTextStyle({ colour: false, unicode: true }), columns: 80 })
+    const lines = formatAssessment(assessment, {
+      because: 'the newest',
+      commands,
+      style: await loadTextStyle({ colour: false, unicode: true }),
+      columns: 80,
+    })
     const text = lines.join('\n').split('\n')
     expect(text[0]).toBe('✘ 3,000 records lost')
     expect(text.join('\n')).toContain('by-region 0-1,3: truncated, 3,000 lost')
-    for (const line of text.filter((each) => !each.includes('kafka-consumer-groups'))) expect(measureColumns(line)).toBeLessThanOrEqual(80)
+    for (const line of text.filter((each) => !each.includes('kafka-consumer-groups')))
+      expect(measureColumns(line)).toBeLessThanOrEqual(80)
     expect(text.at(-1)).toContain('--reset-offsets --group billing --topic orders:1 --to-offset 50 --execute')
   })
 
@@ -81,5 +91,8 @@ it('objectives and results fit 80 columns', () => {
   ])
   for (const line of lines) expect(measureColumns(line)).toBeLessThanOrEqual(80)
   expect(lines).toContain('schema-registry  4 h     11 of 12 runs    3 h 3 min  3 h 25 min  23 h 53 min')
-  expect(lines.filter((line) => line.startsWith('complete-loss'))).toEqual(['complete-loss    4 h     no run yet', 'complete-loss    1 h     no run yet'])
+  expect(lines.filter((line) => line.startsWith('complete-loss'))).toEqual([
+    'complete-loss    4 h     no run yet',
+    'complete-loss    1 h     no run yet',
+  ])
 })

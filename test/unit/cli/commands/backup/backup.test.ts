@@ -38,9 +38,21 @@ const flip = (name: string, at: number): void => {
 const legacy = (): void => {
   const at = join(kdr.home, LEGACY)
   mkdirSync(join(at, 'orders'), { recursive: true })
-  writeFileSync(join(at, 'orders', 'orders-metadata.txt'), 'Topic: orders\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: \n')
-  writeFileSync(join(at, 'orders', 'orders-data.jsonl.gz'), gzipSync('CreateTime:1700000000000\tPartition:0\tOffset:0\tk\tv\n'))
-  const manifest = { backup_date: '20250102_030405', backup_type: 'full', kafka_brokers: 'k:9092', topics_count: 1, topics: ['orders'] }
+  writeFileSync(
+    join(at, 'orders', 'orders-metadata.txt'),
+    'Topic: orders\tPartitionCount: 1\tReplicationFactor: 1\tConfigs: \n',
+  )
+  writeFileSync(
+    join(at, 'orders', 'orders-data.jsonl.gz'),
+    gzipSync('CreateTime:1700000000000\tPartition:0\tOffset:0\tk\tv\n'),
+  )
+  const manifest = {
+    backup_date: '20250102_030405',
+    backup_type: 'full',
+    kafka_brokers: 'k:9092',
+    topics_count: 1,
+    topics: ['orders'],
+  }
   writeFileSync(join(at, 'backup-manifest.json'), JSON.stringify(manifest))
   execFileSync('tar', ['-czf', join(folder, `${LEGACY}.tar.gz`), '-C', kdr.home, LEGACY])
 }
@@ -51,7 +63,8 @@ const unfinished = async (): Promise<readonly string[]> => {
   const store = openDirectoryStore({ path: folder })
   await writeSampleArchive({ store: { ...store, partLimit: 6000 }, name: UNFINISHED, payload: 4000, inTurn: true })
   const files = [`${UNFINISHED}.tar.gz`, `${UNFINISHED}.part-2.tar.gz`]
-  for (const name of readdirSync(folder).filter((file) => file.startsWith(UNFINISHED))) if (!files.includes(name)) rmSync(join(folder, name))
+  for (const name of readdirSync(folder).filter((file) => file.startsWith(UNFINISHED)))
+    if (!files.includes(name)) rmSync(join(folder, name))
   return files
 }
 
@@ -67,7 +80,10 @@ describe('an incremental backup whose full backup is gone', () => {
     const listed = await kdr(['backup', 'list', '--store', folder])
     expect(listed.out).toMatch(new RegExp(`${INCREMENTAL} +INCOMPLETE`))
     expect(listed.err.replaceAll(/\s+/g, ' ')).toContain(`its chain needs ${FULL}, which is not in the store`)
-    expect((await json('show', INCREMENTAL, '--store', folder)).document).toMatchObject({ status: 'incomplete', incomplete: [expect.stringContaining(FULL)] })
+    expect((await json('show', INCREMENTAL, '--store', folder)).document).toMatchObject({
+      status: 'incomplete',
+      incomplete: [expect.stringContaining(FULL)],
+    })
   })
 })
 
@@ -109,7 +125,9 @@ describe('list', () => {
     expect(err.replace(/\s+/g, ' ')).toContain(
       `their backup manifests are missing: ${INCREMENTAL}.tar.gz; the archives are complete: kdr backup verify NAME --relist writes each manifest again`,
     )
-    expect((await json('list', '--store', folder)).document).toMatchObject({ unfinished: [{ name: `${INCREMENTAL}.tar.gz`, state: 'whole' }] })
+    expect((await json('list', '--store', folder)).document).toMatchObject({
+      unfinished: [{ name: `${INCREMENTAL}.tar.gz`, state: 'whole' }],
+    })
   })
 
   it('names foreign archives and invalid manifests', async () => {
@@ -117,7 +135,9 @@ describe('list', () => {
     writeFileSync(join(folder, `${INCREMENTAL}.manifest.json`), '{')
     const { code, out, err } = await kdr(['backup', 'list', '--store', folder])
     expect(code).toBe(0)
-    expect(err.replace(/\s+/g, ' ')).toMatch(/damaged: .*not JSON.*not listed, because kdr did not write them: full_backup_20260101/)
+    expect(err.replace(/\s+/g, ' ')).toMatch(
+      /damaged: .*not JSON.*not listed, because kdr did not write them: full_backup_20260101/,
+    )
     expect(out).toMatch(/CORRUPT/)
   })
 
@@ -149,20 +169,34 @@ describe('verify', () => {
   it('warns that it could not check encrypted contents without a key; --level record needs the key, exit 22', async () => {
     const key = await generateX25519Identity()
     const sealer = await createArchiveEncrypter({ recipients: [await identityToRecipient(key)], passphrase: null })
-    await writeSampleArchive({ store: openDirectoryStore({ path: folder }), name: 'full_backup_20270101_000000', sealer, date: '2027-01-01T00:00:00Z' })
+    await writeSampleArchive({
+      store: openDirectoryStore({ path: folder }),
+      name: 'full_backup_20270101_000000',
+      sealer,
+      date: '2027-01-01T00:00:00Z',
+    })
     const sealed = await json('verify', 'full_backup_20270101_000000', '--store', folder)
-    expect(sealed).toMatchObject({ code: 0, document: { outcome: 'intact', warnings: [{ what: expect.stringContaining('kdr has no key') }] } })
+    expect(sealed).toMatchObject({
+      code: 0,
+      document: { outcome: 'intact', warnings: [{ what: expect.stringContaining('kdr has no key') }] },
+    })
     expect(await json('verify', 'full_backup_20270101_000000', '--store', folder, '--level', 'record')).toMatchObject({
       code: 22,
       document: { hint: expect.stringContaining('encryption: { identity') },
     })
     writeFileSync(join(kdr.home, 'key.txt'), `${key}\n`)
-    writeFileSync(join(kdr.home, 'kdr.yaml'), 'backup: { store: backups, encryption: { identity: { file: key.txt } } }\n')
+    writeFileSync(
+      join(kdr.home, 'kdr.yaml'),
+      'backup: { store: backups, encryption: { identity: { file: key.txt } } }\n',
+    )
     expect(await json('verify', 'full_backup_20270101_000000')).toMatchObject({ code: 0, document: { warnings: [] } })
   })
 
   it('accepts a path, as in the runbook', async () => {
-    expect(await json('verify', join(folder, `${FULL}.tar.gz`))).toMatchObject({ code: 0, document: { name: FULL, links: [FULL] } })
+    expect(await json('verify', join(folder, `${FULL}.tar.gz`))).toMatchObject({
+      code: 0,
+      document: { name: FULL, links: [FULL] },
+    })
     expect(await json('verify', `backups/${FULL}.tar.gz`)).toMatchObject({ code: 0 })
   })
 
@@ -170,7 +204,10 @@ describe('verify', () => {
     flip(`${FULL}.tar.gz`, 1500)
     const { code, document } = await json('verify', INCREMENTAL, '--store', folder)
     expect(code).toBe(21)
-    expect(document).toMatchObject({ outcome: 'corrupt', problems: [{ what: expect.any(String), where: expect.stringContaining(FULL) }] })
+    expect(document).toMatchObject({
+      outcome: 'corrupt',
+      problems: [{ what: expect.any(String), where: expect.stringContaining(FULL) }],
+    })
   })
 
   it('finds a missing backup of the chain, exit 21', async () => {
@@ -192,12 +229,17 @@ describe('verify', () => {
     expect(document).toMatchObject({ outcome: 'incomplete', problems: [{ what: expect.stringContaining('LOSSY') }] })
   })
 
-  it.each([['verify gone --store backups'], ['verify latest --store nowhere'], ['show gone --store backups'], ['restore gone all --store backups']])(
-    '%s is exit 23',
-    async (args) => {
-      expect(await json(...args.split(' '))).toMatchObject({ code: 23, document: { schema: 'kdr/error/1', exitCode: 23 } })
-    },
-  )
+  it.each([
+    ['verify gone --store backups'],
+    ['verify latest --store nowhere'],
+    ['show gone --store backups'],
+    ['restore gone all --store backups'],
+  ])('%s is exit 23', async (args) => {
+    expect(await json(...args.split(' '))).toMatchObject({
+      code: 23,
+      document: { schema: 'kdr/error/1', exitCode: 23 },
+    })
+  })
 })
 
 describe('show', () => {
@@ -214,9 +256,25 @@ describe('prune', () => {
   const names = () => readdirSync(folder).filter((name) => name.endsWith('.manifest.json'))
   const store = () => openDirectoryStore({ path: folder })
   beforeEach(async () => {
-    await writeSampleArchive({ store: store(), name: LATER, chain: { id: 'next', sequence: 0, parent: null }, date: '2026-11-23T21:15:00.250Z' })
+    await writeSampleArchive({
+      store: store(),
+      name: LATER,
+      chain: { id: 'next', sequence: 0, parent: null },
+      date: '2026-11-23T21:15:00.250Z',
+    })
   })
-  const granted = () => ['prune', '--store', folder, '--keep-full', '1', '--non-interactive', '--allow', 'delete', '--confirm', folder]
+  const granted = () => [
+    'prune',
+    '--store',
+    folder,
+    '--keep-full',
+    '1',
+    '--non-interactive',
+    '--allow',
+    'delete',
+    '--confirm',
+    folder,
+  ]
 
   it('needs a retention rule, exit 2', async () => {
     expect(await json('prune', '--store', folder)).toMatchObject({ code: 2, document: { exitCode: 2 } })
@@ -226,7 +284,12 @@ describe('prune', () => {
     const plan = await json('prune', '--store', folder, '--keep-full', '1', '--dry-run')
     expect(plan).toMatchObject({
       code: 0,
-      document: { run: null, delete: [{ name: FULL, chain: FULL }, { name: INCREMENTAL }], keep: [{ name: LATER }], deleted: [] },
+      document: {
+        run: null,
+        delete: [{ name: FULL, chain: FULL }, { name: INCREMENTAL }],
+        keep: [{ name: LATER }],
+        deleted: [],
+      },
     })
     expect(JSON.parse((await kdr(['runs', 'list', '--output', 'json'])).out)).toMatchObject({ runs: [] })
     const { code, document } = await json('prune', '--store', folder, '--keep-full', '1')
@@ -245,7 +308,10 @@ describe('prune', () => {
     expect(shown).toMatch(
       /approved by grant: --allow delete .*delete-backup\/incremental.* begins: Delete .* deleted .*delete-backup\/full.*DONE: 2 deletions made/,
     )
-    expect(await kdr(['runs', 'resume', run])).toMatchObject({ code: 2, err: expect.stringContaining('makes a new plan') })
+    expect(await kdr(['runs', 'resume', run])).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('makes a new plan'),
+    })
     expect((await kdr(['runs', 'list'])).err).not.toContain('Unfinished')
   })
 
@@ -262,7 +328,10 @@ describe('prune', () => {
       deleted: [INCREMENTAL, FULL],
       keep: [{ name: 'full_backup_20200101_000000', why: 'the newest of old' }, { name: LATER }],
     })
-    expect(await json(...granted(), '--forget-topic', 'ol?')).toMatchObject({ code: 0, document: { deleted: ['full_backup_20200101_000000'] } })
+    expect(await json(...granted(), '--forget-topic', 'ol?')).toMatchObject({
+      code: 0,
+      document: { deleted: ['full_backup_20200101_000000'] },
+    })
   })
 
   it('does not delete an unreadable backup and says why', async () => {
@@ -270,7 +339,9 @@ describe('prune', () => {
     const { code, out } = await kdr(['backup', ...granted()])
     expect(code).toBe(0)
     expect(out.replace(/\s+/g, ' ')).toContain(`keep ${FULL} and 1 more of its chain`)
-    expect(out.replace(/\s+/g, ' ')).toContain(`kdr does not delete unreadable backups: ${INCREMENTAL}: ${INCREMENTAL}.tar.gz: it is missing`)
+    expect(out.replace(/\s+/g, ' ')).toContain(
+      `kdr does not delete unreadable backups: ${INCREMENTAL}: ${INCREMENTAL}.tar.gz: it is missing`,
+    )
     expect(names()).toHaveLength(3)
   })
 
@@ -281,7 +352,10 @@ describe('prune', () => {
     for (const file of files) utimesSync(join(folder, file), old, old)
     const { code, document } = await json(...granted(), '--keep-full', '5')
     expect(code).toBe(0)
-    expect(document).toMatchObject({ deleted: [files[0]], delete: [{ name: files[0], chain: null, why: 'it is unfinished' }] })
+    expect(document).toMatchObject({
+      deleted: [files[0]],
+      delete: [{ name: files[0], chain: null, why: 'it is unfinished' }],
+    })
     expect(readdirSync(folder).filter((name) => name.startsWith(UNFINISHED))).toEqual([])
   })
 
@@ -291,10 +365,18 @@ describe('prune', () => {
     utimesSync(join(folder, `${FULL}.tar.gz`), old, old)
     const { code, out } = await kdr(['backup', ...granted()])
     expect(code).toBe(0)
-    expect(out.replace(/\s+/g, ' ')).toContain(`${INCREMENTAL} continues it; complete, but its backup manifest is missing; kdr backup verify ${FULL} --relist`)
+    expect(out.replace(/\s+/g, ' ')).toContain(
+      `${INCREMENTAL} continues it; complete, but its backup manifest is missing; kdr backup verify ${FULL} --relist`,
+    )
     expect(await json('verify', FULL, '--store', folder)).toMatchObject({ code: 23 })
-    expect(await json('verify', FULL, '--store', folder, '--relist')).toMatchObject({ code: 0, document: { outcome: 'intact', relisted: true } })
-    expect(await json('verify', INCREMENTAL, '--store', folder, '--relist')).toMatchObject({ code: 0, document: { outcome: 'intact', relisted: false } })
+    expect(await json('verify', FULL, '--store', folder, '--relist')).toMatchObject({
+      code: 0,
+      document: { outcome: 'intact', relisted: true },
+    })
+    expect(await json('verify', INCREMENTAL, '--store', folder, '--relist')).toMatchObject({
+      code: 0,
+      document: { outcome: 'intact', relisted: false },
+    })
     expect((await json('list', '--store', folder)).document).toMatchObject({
       backups: [{ name: FULL }, { name: INCREMENTAL }, { name: LATER }],
       unfinished: [],
@@ -304,14 +386,33 @@ describe('prune', () => {
   it('verify --relist writes no manifest for a damaged archive', async () => {
     rmSync(join(folder, `${FULL}.manifest.json`))
     flip(`${FULL}.tar.gz`, 3000)
-    expect(await json('verify', FULL, '--store', folder, '--relist')).toMatchObject({ code: 21, document: { outcome: 'corrupt', relisted: false } })
+    expect(await json('verify', FULL, '--store', folder, '--relist')).toMatchObject({
+      code: 21,
+      document: { outcome: 'corrupt', relisted: false },
+    })
     expect(readdirSync(folder)).not.toContain(`${FULL}.manifest.json`)
   })
 
   it('--forget-topic names the copies that it deletes, and refuses a topic that no backup has, exit 2', async () => {
     const old = 'full_backup_20200101_000000'
-    await writeSampleArchive({ store: store(), name: old, topic: 'old', chain: { id: 'o', sequence: 0, parent: null }, date: '2020-01-01T00:00:00Z' })
-    const shown = await kdr(['backup', 'prune', '--store', folder, '--keep-full', '1', '--forget-topic', 'ol?', '--dry-run'])
+    await writeSampleArchive({
+      store: store(),
+      name: old,
+      topic: 'old',
+      chain: { id: 'o', sequence: 0, parent: null },
+      date: '2020-01-01T00:00:00Z',
+    })
+    const shown = await kdr([
+      'backup',
+      'prune',
+      '--store',
+      folder,
+      '--keep-full',
+      '1',
+      '--forget-topic',
+      'ol?',
+      '--dry-run',
+    ])
     expect(shown.out).toContain('forget old: kdr deletes its ONLY copy')
     const asked = await kdr(['backup', 'prune', '--store', folder, '--keep-full', '1', '--forget-topic', 'ol?'])
     expect(asked).toMatchObject({ code: 4 })
@@ -370,7 +471,10 @@ describe('a store that is neither a folder nor s3://', () => {
 
   it('fails kdr config check and kdr doctor', async () => {
     config(`${CLUSTER}    backup: { store: "abfss://kafka@company/prod" }\n`)
-    expect(await kdr(['config', 'check'])).toMatchObject({ code: 2, err: expect.stringContaining('clusters.prod.backup.store') })
+    expect(await kdr(['config', 'check'])).toMatchObject({
+      code: 2,
+      err: expect.stringContaining('clusters.prod.backup.store'),
+    })
     expect((await kdr(['doctor', '--timeout', '1s'])).out).toMatch(/FAIL +Backup store/)
   })
 })

@@ -1,6 +1,11 @@
 // The output of kdr backup: text in 80 columns, and JSON.
 import { describe, expect, it } from 'vitest'
-import { type BackupListRow, formatBackupAge, formatBackupList, formatRestoreReport } from '../../../../../src/cli/commands/backup/output.ts'
+import {
+  type BackupListRow,
+  formatBackupAge,
+  formatBackupList,
+  formatRestoreReport,
+} from '../../../../../src/cli/commands/backup/output.ts'
 import { createRestoreReporter } from '../../../../../src/cli/commands/backup/restore/restore.ts'
 import { formatTransferProgress } from '../../../../../src/cli/output/progress.ts'
 import { measureColumns } from '../../../../../src/cli/output/text.ts'
@@ -25,9 +30,21 @@ const backup = (given: Partial<BackupListRow>): BackupListRow => ({
 })
 
 const BACKUPS = [
-  backup({ name: 'full_backup_20251101_000000', status: 'lossy', chain: null, sequence: null, date: '2025-11-01T00:00:00Z' }),
+  backup({
+    name: 'full_backup_20251101_000000',
+    status: 'lossy',
+    chain: null,
+    sequence: null,
+    date: '2025-11-01T00:00:00Z',
+  }),
   backup({}),
-  backup({ name: 'incremental_backup_20261123_031500', type: 'incremental', date: '2026-11-23T03:15:00Z', sequence: 1, status: 'incomplete' }),
+  backup({
+    name: 'incremental_backup_20261123_031500',
+    type: 'incremental',
+    date: '2026-11-23T03:15:00Z',
+    sequence: 1,
+    status: 'incomplete',
+  }),
 ]
 
 describe('a listing', () => {
@@ -73,8 +90,12 @@ describe('progress', () => {
   })
 
   it('shows no time left before there is enough to estimate it', () => {
-    expect(formatTransferProgress({ doing: 'reading', bytes: 10, records: null, share: 0.001 }, 500)).toBe('0 %, 10 B, reading')
-    expect(formatTransferProgress({ doing: 'reading', bytes: 2048, records: null, share: null }, 2000)).toBe('2 KiB, 1 KiB/s, reading')
+    expect(formatTransferProgress({ doing: 'reading', bytes: 10, records: null, share: 0.001 }, 500)).toBe(
+      '0 %, 10 B, reading',
+    )
+    expect(formatTransferProgress({ doing: 'reading', bytes: 2048, records: null, share: null }, 2000)).toBe(
+      '2 KiB, 1 KiB/s, reading',
+    )
   })
 })
 
@@ -95,9 +116,30 @@ describe('a restore', () => {
 
   it('reports the result of its last step', () => {
     const report = createRestoreReporter(options, 80)
-    expect(report.json({ run: 'r', exitCode: 5 })).toMatchObject({ schema: 'kdr/restore/1', name: options.name, records: null, exitCode: 5 })
-    report.sink({ type: 'step.settled', at: '', step: 'report-restore', key: 'report-restore', effect: 'read', target, detail: '', seconds: 1, proves: null })
-    expect(report.json({ run: 'r', exitCode: 0 })).toMatchObject({ schema: 'kdr/restore/1', topics: 2, records: 1234, offsets: 'preserved', exitCode: 0 })
+    expect(report.json({ run: 'r', exitCode: 5 })).toMatchObject({
+      schema: 'kdr/restore/1',
+      name: options.name,
+      records: null,
+      exitCode: 5,
+    })
+    report.sink({
+      type: 'step.settled',
+      at: '',
+      step: 'report-restore',
+      key: 'report-restore',
+      effect: 'read',
+      target,
+      detail: '',
+      seconds: 1,
+      proves: null,
+    })
+    expect(report.json({ run: 'r', exitCode: 0 })).toMatchObject({
+      schema: 'kdr/restore/1',
+      topics: 2,
+      records: 1234,
+      offsets: 'preserved',
+      exitCode: 0,
+    })
     expect(report.lines()).toEqual(formatRestoreReport(target, 80))
   })
 

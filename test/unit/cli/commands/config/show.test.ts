@@ -1,4 +1,5 @@
-// kdr config show: the settings of the file and the defaults of the others. bench/growth.mjs measures how its time grows.
+// kdr config show: the settings of the file and the defaults of the others. bench/growth.mjs measures how its time
+// grows.
 import fs from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -17,7 +18,13 @@ it('names each setting once, from the file or by default', async () => {
   )
   const shown: { settings: { path: string; value: unknown; origin: string }[] }[] = []
   const terminal = { format: 'json', learn: () => {}, json: (value: never) => shown.push(value) }
-  const invocation = { args: [], env: { HOME: home, XDG_STATE_HOME: home }, globals: { config: file }, options: {}, terminal } as unknown as Invocation
+  const invocation = {
+    args: [],
+    env: { HOME: home, XDG_STATE_HOME: home },
+    globals: { config: file },
+    options: {},
+    terminal,
+  } as unknown as Invocation
   expect(await run(invocation)).toBe('ok')
   const settings = shown[0]?.settings ?? []
   expect(settings.filter(({ path }) => path.endsWith('stability.interval'))).toEqual([

@@ -1,23 +1,42 @@
 // Doctor's findings on nodes and services: what kdr could not see is unknown, and nodes of an operator are named.
 import { expect, it } from 'vitest'
-import { checkBrokersReachable, checkPlatformVisible, checkQuorumVisible, checkServicesVisible } from '../../../../../src/cli/commands/doctor/cluster.ts'
+import {
+  checkBrokersReachable,
+  checkPlatformVisible,
+  checkQuorumVisible,
+  checkServicesVisible,
+} from '../../../../../src/cli/commands/doctor/cluster.ts'
 import { unknown } from '../../../../../src/model/known.ts'
 import type { Survey } from '../../../../../src/model/survey.ts'
 import { makeRegistryInstance, makeRegistrySurvey } from '../../../../helpers/registry-survey.ts'
-import { asKnown, changeBroker, changeNode, changeQuorum, makeHealthySurvey, UNKNOWN_VALUE, withDeadBroker } from '../../../../helpers/survey.ts'
+import {
+  asKnown,
+  changeBroker,
+  changeNode,
+  changeQuorum,
+  makeHealthySurvey,
+  UNKNOWN_VALUE,
+  withDeadBroker,
+} from '../../../../helpers/survey.ts'
 
-const results = (findings: ReturnType<typeof checkServicesVisible>) => findings.map(({ id, result, required }) => [id, result, required])
+const results = (findings: ReturnType<typeof checkServicesVisible>) =>
+  findings.map(({ id, result, required }) => [id, result, required])
 
 it('requires nothing for nodes that an operator restarts, and names the operator', () => {
   const strimzi = { name: 'Strimzi', minds: 'restart', instead: '', pause: null } as const
   const workload = unknown('StrimziPodSet my-kafka recreates it, which kdr does not read', 'test')
-  const managed = ['kafka1', 'kafka2', 'kafka3'].reduce((now, name) => changeNode(now, name, { workload, owner: asKnown(strimzi) }), makeHealthySurvey('kraft'))
+  const managed = ['kafka1', 'kafka2', 'kafka3'].reduce(
+    (now, name) => changeNode(now, name, { workload, owner: asKnown(strimzi) }),
+    makeHealthySurvey('kraft'),
+  )
   expect(results(checkPlatformVisible(managed))).toEqual([
     ['platform', 'PASS', true],
     ['operator', 'FAIL', false],
   ])
   expect(checkPlatformVisible(managed)[1]?.detail).toMatch(/^Strimzi restarts kafka1, kafka2, kafka3/)
-  expect(results(checkPlatformVisible(changeNode(makeHealthySurvey(), 'kafka1', { workload })))).toEqual([['platform', 'UNKNOWN', true]])
+  expect(results(checkPlatformVisible(changeNode(makeHealthySurvey(), 'kafka1', { workload })))).toEqual([
+    ['platform', 'UNKNOWN', true],
+  ])
 })
 
 it('reports an unseen Schema Registry or Connect as unknown, and nothing if the cluster has none', () => {
@@ -25,9 +44,15 @@ it('reports an unseen Schema Registry or Connect as unknown, and nothing if the 
   expect(results(checkServicesVisible(makeHealthySurvey()))).toEqual([])
   expect(results(checkServicesVisible(makeRegistrySurvey()))).toEqual([['schema-registry', 'PASS', true]])
   expect(
-    results(checkServicesVisible(makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads: UNKNOWN_VALUE })] }))),
+    results(
+      checkServicesVisible(
+        makeRegistrySurvey({ instances: [makeRegistryInstance(1), makeRegistryInstance(2, { reads: UNKNOWN_VALUE })] }),
+      ),
+    ),
   ).toEqual([['schema-registry', 'UNKNOWN', true]])
-  expect(results(checkServicesVisible(makeRegistrySurvey({ leader: UNKNOWN_VALUE })))).toEqual([['schema-registry', 'UNKNOWN', true]])
+  expect(results(checkServicesVisible(makeRegistrySurvey({ leader: UNKNOWN_VALUE })))).toEqual([
+    ['schema-registry', 'UNKNOWN', true],
+  ])
   expect(results(checkServicesVisible({ ...makeHealthySurvey(), registry: UNKNOWN_VALUE, connect }))).toEqual([
     ['schema-registry', 'UNKNOWN', true],
     ['connect', 'UNKNOWN', true],
@@ -35,10 +60,14 @@ it('reports an unseen Schema Registry or Connect as unknown, and nothing if the 
 })
 
 it('passes no platform without nodes, and no registry of which an instance is down', () => {
-  expect(results(checkPlatformVisible({ ...makeHealthySurvey(), members: asKnown([]) }))).toEqual([['platform', 'UNKNOWN', true]])
-  expect(results(checkServicesVisible(makeRegistrySurvey({ instances: [makeRegistryInstance(1, { reads: asKnown(false) })] })))).toEqual([
-    ['schema-registry', 'FAIL', false],
+  expect(results(checkPlatformVisible({ ...makeHealthySurvey(), members: asKnown([]) }))).toEqual([
+    ['platform', 'UNKNOWN', true],
   ])
+  expect(
+    results(
+      checkServicesVisible(makeRegistrySurvey({ instances: [makeRegistryInstance(1, { reads: asKnown(false) })] })),
+    ),
+  ).toEqual([['schema-registry', 'FAIL', false]])
 })
 
 it('needs every broker that runs to answer, and names those that are down', () => {
@@ -47,9 +76,15 @@ it('needs every broker that runs to answer, and names those that are down', () =
     ['brokers', 'PASS', true],
     ['brokers-up', 'FAIL', false],
   ])
-  expect(results(checkBrokersReachable(changeBroker(makeHealthySurvey(), 3, { reachable: UNKNOWN_VALUE })))).toEqual([['brokers', 'UNKNOWN', true]])
+  expect(results(checkBrokersReachable(changeBroker(makeHealthySurvey(), 3, { reachable: UNKNOWN_VALUE })))).toEqual([
+    ['brokers', 'UNKNOWN', true],
+  ])
   expect(
-    checkBrokersReachable(changeBroker(makeHealthySurvey(), 3, { reachable: unknown('kafka3:9093 does not answer: certificate has expired', 'test') })),
+    checkBrokersReachable(
+      changeBroker(makeHealthySurvey(), 3, {
+        reachable: unknown('kafka3:9093 does not answer: certificate has expired', 'test'),
+      }),
+    ),
   ).toMatchObject([
     {
       result: 'FAIL',

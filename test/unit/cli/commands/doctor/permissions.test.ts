@@ -17,11 +17,17 @@ const asked = async (
     sasl = null as unknown,
     authorizedOperations = undefined as (() => Promise<never>) | undefined,
     urls = [] as readonly string[],
-    validateTopics = undefined as ((topics: readonly { readonly name: string }[]) => Promise<ReadonlyMap<string, string>>) | undefined,
+    validateTopics = undefined as
+      | ((topics: readonly { readonly name: string }[]) => Promise<ReadonlyMap<string, string>>)
+      | undefined,
   } = {},
 ) => {
   const { ports, endpoints, zookeeperServers } = createSimulation({ seed: 1, mode, rights: { acls: [], may } })
-  const survey = await createSurveyTaker(ports, { endpoints, zookeeper: zookeeperServers, deadline: 6000 })(['partitions', 'coordination'], null, never)
+  const survey = await createSurveyTaker(ports, { endpoints, zookeeper: zookeeperServers, deadline: 6000 })(
+    ['partitions', 'coordination'],
+    null,
+    never,
+  )
   const backup = {
     ...ports.backup,
     ...(authorizedOperations === undefined ? {} : { authorizedOperations }),
@@ -56,7 +62,10 @@ it('prints commands with a login for a secured cluster', async () => {
 it('requires CLUSTER_ACTION only with KRaft controllers', async () => {
   const butOne: SimAuthorizer = (_, __, operation) => operation !== 'CLUSTER_ACTION'
   expect(await asked(butOne)).toMatchObject({ result: 'PASS' })
-  expect(await asked(butOne, { mode: 'kraft' })).toMatchObject({ result: 'FAIL', detail: 'missing: CLUSTER_ACTION on the cluster' })
+  expect(await asked(butOne, { mode: 'kraft' })).toMatchObject({
+    result: 'FAIL',
+    detail: 'missing: CLUSTER_ACTION on the cluster',
+  })
 })
 
 it('requires DESCRIBE on the group of the Schema Registry, which shows its leader', async () => {
@@ -68,7 +77,8 @@ it('requires DESCRIBE on the group of the Schema Registry, which shows its leade
 })
 
 it('names a policy for new topics that would refuse the topic for the checks', async () => {
-  const refuses = async ([topic]: readonly { readonly name: string }[]) => new Map([[topic?.name ?? '', 'POLICY_VIOLATION: names begin with a team']])
+  const refuses = async ([topic]: readonly { readonly name: string }[]) =>
+    new Map([[topic?.name ?? '', 'POLICY_VIOLATION: names begin with a team']])
   expect(await asked(() => true, { validateTopics: refuses })).toMatchObject({
     result: 'FAIL',
     detail: expect.stringMatching(/__kdr_canary_\*.*POLICY_VIOLATION: names begin with a team/),
@@ -76,11 +86,15 @@ it('names a policy for new topics that would refuse the topic for the checks', a
 })
 
 it('fails if the permission is missing on a single topic', async () => {
-  const butOne: SimAuthorizer = (resource, name, operation) => !(resource === 'TOPIC' && name === 'orders' && operation === 'ALTER_CONFIGS')
+  const butOne: SimAuthorizer = (resource, name, operation) =>
+    !(resource === 'TOPIC' && name === 'orders' && operation === 'ALTER_CONFIGS')
   expect(await asked(butOne)).toMatchObject({ result: 'FAIL', detail: 'missing: ALTER_CONFIGS on all topics' })
 })
 
 it('is unknown if no broker answered', async () => {
   const silent = () => Promise.reject(new KdrError('no broker answered', { code: 'no-broker-answered' }))
-  expect(await asked(() => true, { authorizedOperations: silent })).toMatchObject({ result: 'UNKNOWN', detail: 'could not ask: no broker answered' })
+  expect(await asked(() => true, { authorizedOperations: silent })).toMatchObject({
+    result: 'UNKNOWN',
+    detail: 'could not ask: no broker answered',
+  })
 })

@@ -34,6 +34,11 @@ describe('without --name', () => {
 it('drill --fault lists the faults of a scenario with their effects', async () => {
   const { code, out } = await kdr(['drill', 'multi-broker', '--fault'])
   expect(code).toBe(0)
-  expect(Array.from(out.matchAll(/^ {2}(\S+)/gm), ([, fault]) => fault)).toEqual(['kill-two', 'lose-isr', 'isr-apart', 'scale-to-zero'])
+  expect(Array.from(out.matchAll(/^ {2}(\S+)/gm), ([, fault]) => fault)).toEqual([
+    'kill-two',
+    'lose-isr',
+    'isr-apart',
+    'scale-to-zero',
+  ])
   expect(out).toContain('two brokers are killed at once')
 })

@@ -11,7 +11,10 @@ afterEach(() => ended.abort())
 it('serves the last look, also when kdr cannot look any more', async () => {
   const address = await findClosedAddress()
   const said: string[] = []
-  const invocation = { terminal: { err: (line: string) => said.push(line) }, interruption: { signal: ended.signal } } as unknown as Invocation
+  const invocation = {
+    terminal: { err: (line: string) => said.push(line) },
+    interruption: { signal: ended.signal },
+  } as unknown as Invocation
   const clock = { ...systemClock, sleep: async (_: number, signal?: AbortSignal) => systemClock.sleep(20, signal) }
   let answer = (_: string): void => {}
   let look = () =>

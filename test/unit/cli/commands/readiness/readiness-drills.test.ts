@@ -12,7 +12,13 @@ it('does not take a store that it cannot read for one without drills', async () 
   const drills = (options: Invocation['options']) => {
     const env = { HOME: home, XDG_STATE_HOME: home, XDG_CONFIG_HOME: home }
     const interruption = { signal: new AbortController().signal }
-    return readDrillFacts({ options, globals: {}, env, interruption, terminal: { learn: () => {} } } as unknown as Invocation)
+    return readDrillFacts({
+      options,
+      globals: {},
+      env,
+      interruption,
+      terminal: { learn: () => {} },
+    } as unknown as Invocation)
   }
   expect((await drills({ store: join(home, 'gone') })).drillsUnseen).toContain('gone')
   expect(await drills({ store: home })).not.toHaveProperty('drillsUnseen')

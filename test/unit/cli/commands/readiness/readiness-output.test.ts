@@ -8,7 +8,13 @@ import { makeReadyFacts } from '../../../../helpers/readiness.ts'
 import { asKnown, makeRoundRobinRows, makeTable, makeTopic } from '../../../../helpers/survey.ts'
 
 const linesOf = async (facts = makeReadyFacts(), accepted: readonly string[] = []) =>
-  formatReadiness('prod', checkReadiness(facts, accepted), await loadTextStyle({ colour: false, unicode: true }), 80, false)
+  formatReadiness(
+    'prod',
+    checkReadiness(facts, accepted),
+    await loadTextStyle({ colour: false, unicode: true }),
+    80,
+    false,
+  )
 
 it('says that nothing was found in one line', async () => {
   expect(await linesOf()).toEqual(['prod: 0 findings, 17 checks passed.'])
@@ -30,12 +36,18 @@ it('shows three commands of many, whole, and everything else within 80 columns',
 
 it('tells one cause once, however much it hides', async () => {
   const facts = makeReadyFacts()
-  const lines = await linesOf({ ...facts, survey: { ...facts.survey, partitions: unknown('no broker answered', 'test') } })
+  const lines = await linesOf({
+    ...facts,
+    survey: { ...facts.survey, partitions: unknown('no broker answered', 'test') },
+  })
   expect(lines.filter((line) => line.includes('no broker answered'))).toHaveLength(1)
   expect(lines[0]).toContain('replication-factor, internal-topics, unclean-election')
 })
 
 it('names what the configuration accepts', async () => {
   const facts = makeReadyFacts({ backups: asKnown({ last: null, verified: null }) })
-  expect(await linesOf(facts, ['backup'])).toEqual(['Accepted by the configuration: backup.', 'prod: 0 findings, 15 checks passed.'])
+  expect(await linesOf(facts, ['backup'])).toEqual([
+    'Accepted by the configuration: backup.',
+    'prod: 0 findings, 15 checks passed.',
+  ])
 })

@@ -28,11 +28,18 @@ const linkTo = ({ name, manifest, chain }: BackupManifest): Pick<SampleArchiveOp
 /** Writes a full backup and two incremental ones, an hour apart. */
 const chain = async (store: MemoryStore): Promise<void> => {
   const full = await writeSampleArchive({ store, name: FULL, date: '2026-11-23T03:15:00Z' })
-  const first = await writeSampleArchive({ store, name: FIRST, date: '2026-11-23T04:15:00Z', start: 20n, ...linkTo(full.sidecar) })
+  const first = await writeSampleArchive({
+    store,
+    name: FIRST,
+    date: '2026-11-23T04:15:00Z',
+    start: 20n,
+    ...linkTo(full.sidecar),
+  })
   await writeSampleArchive({ store, name: SECOND, date: '2026-11-23T05:15:00Z', start: 40n, ...linkTo(first.sidecar) })
 }
 
-const choose = (store: MemoryStore, more: Partial<BackupCriteria> = {}) => chooseRebuildBackup(store, { ...wanted, ...more }, null, NO_ABORT)
+const choose = (store: MemoryStore, more: Partial<BackupCriteria> = {}) =>
+  chooseRebuildBackup(store, { ...wanted, ...more }, null, NO_ABORT)
 
 describe('with backups of several clusters, kdr', () => {
   const other = (store: MemoryStore, name: string, date: string, brokers: string) =>
@@ -57,7 +64,10 @@ describe('with backups of several clusters, kdr', () => {
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'staging:9092')
     store.objects.set(`${SECOND}.manifest.json`, Buffer.from('{'))
-    await expect(choose(store, { name: SECOND })).rejects.toMatchObject({ code: 'backup-not-usable', hint: `recover --backup ${FIRST}` })
+    await expect(choose(store, { name: SECOND })).rejects.toMatchObject({
+      code: 'backup-not-usable',
+      hint: `recover --backup ${FIRST}`,
+    })
   })
 
   it('chooses none if all are from another cluster, unless the operator names one', async () => {
@@ -83,7 +93,9 @@ describe('with backups of several clusters, kdr', () => {
     await chain(store)
     expect((await choose(store, { answering: { id: 'cluster', since: NOW } })).taken?.name).toBe(SECOND)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
-    expect((await choose(store, { answering: { id: 'other', since: Date.parse('2026-11-23T05:20:00Z') } })).taken?.name).toBe(SECOND)
+    expect(
+      (await choose(store, { answering: { id: 'other', since: Date.parse('2026-11-23T05:20:00Z') } })).taken?.name,
+    ).toBe(SECOND)
   })
 
   it('finds those of a cluster that was rebuilt with the same id', async () => {
@@ -97,25 +109,30 @@ describe('with backups of several clusters, kdr', () => {
     const store = createMemoryStore()
     await chain(store)
     await other(store, 'full_backup_20261123_053000', '2026-11-23T05:30:00Z', 'localhost:9092')
-    await expect(choose(store, { answering: { id: 'other', since: NOW } })).rejects.toMatchObject({ code: 'several-clusters' })
+    await expect(choose(store, { answering: { id: 'other', since: NOW } })).rejects.toMatchObject({
+      code: 'several-clusters',
+    })
   })
 
-  it.each(['2026-11-23T05:30:00Z', '2026-11-23T02:00:00Z'])('suggests none of another cluster, made at %s, if all of its own are damaged', async (date) => {
-    const store = createMemoryStore()
-    await writeSampleArchive({
-      store,
-      name: FULL,
-      date: '2026-11-23T03:15:00Z',
-      change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }),
-    })
-    await other(store, 'full_backup_20261123_000000', date, 'staging:9092')
-    const error: unknown = await choose(store).catch((error: unknown) => error)
-    expect(error).toMatchObject({
-      exit: 'backupIncomplete',
-      message: expect.stringContaining('there is no complete backup'),
-      hint: `to use ${FULL} despite that: recover --backup ${FULL}`,
-    })
-  })
+  it.each(['2026-11-23T05:30:00Z', '2026-11-23T02:00:00Z'])(
+    'suggests none of another cluster, made at %s, if all of its own are damaged',
+    async (date) => {
+      const store = createMemoryStore()
+      await writeSampleArchive({
+        store,
+        name: FULL,
+        date: '2026-11-23T03:15:00Z',
+        change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }),
+      })
+      await other(store, 'full_backup_20261123_000000', date, 'staging:9092')
+      const error: unknown = await choose(store).catch((error: unknown) => error)
+      expect(error).toMatchObject({
+        exit: 'backupIncomplete',
+        message: expect.stringContaining('there is no complete backup'),
+        hint: `to use ${FULL} despite that: recover --backup ${FULL}`,
+      })
+    },
+  )
 
   it.each([
     ['no cluster has its addresses', ['gone:9092']],

@@ -4,7 +4,11 @@ import { describe, expect, it } from 'vitest'
 import { createArchiveEncrypter, createArchiveKeyring } from '../../../../../src/backup/format/encryption.ts'
 import type { BackupManifest } from '../../../../../src/backup/format/manifest.ts'
 import type { BackupCriteria } from '../../../../../src/cli/commands/recover/backup-candidates.ts'
-import { chooseRebuildBackup, computeBackupLossWindow, UnusableBackupError } from '../../../../../src/cli/commands/recover/choose-backup.ts'
+import {
+  chooseRebuildBackup,
+  computeBackupLossWindow,
+  UnusableBackupError,
+} from '../../../../../src/cli/commands/recover/choose-backup.ts'
 import { formatCandidateTable } from '../../../../../src/cli/commands/recover/rebuild-options.ts'
 import { hours, minutes } from '../../../../../src/units.ts'
 import { createMemoryStore, type MemoryStore } from '../../../../helpers/memory-store.ts'
@@ -35,11 +39,25 @@ const linkTo = ({ name, manifest, chain }: BackupManifest): SampleArchiveOptions
 /** Writes a full backup and two incremental ones, an hour apart. `last` changes the last one. */
 const chain = async (store: MemoryStore, last: Partial<SampleArchiveOptions> = {}): Promise<void> => {
   const full = await writeSampleArchive({ store, name: FULL, date: '2026-11-23T03:15:00Z' })
-  const first = await writeSampleArchive({ store, name: FIRST, date: '2026-11-23T04:15:00Z', start: 20n, chain: linkTo(full.sidecar) as never })
-  await writeSampleArchive({ store, name: SECOND, date: '2026-11-23T05:15:00Z', start: 40n, chain: linkTo(first.sidecar) as never, ...last })
+  const first = await writeSampleArchive({
+    store,
+    name: FIRST,
+    date: '2026-11-23T04:15:00Z',
+    start: 20n,
+    chain: linkTo(full.sidecar) as never,
+  })
+  await writeSampleArchive({
+    store,
+    name: SECOND,
+    date: '2026-11-23T05:15:00Z',
+    start: 40n,
+    chain: linkTo(first.sidecar) as never,
+    ...last,
+  })
 }
 
-const choose = (store: MemoryStore, more: Partial<BackupCriteria> = {}) => chooseRebuildBackup(store, { ...wanted, ...more }, null, NO_ABORT)
+const choose = (store: MemoryStore, more: Partial<BackupCriteria> = {}) =>
+  chooseRebuildBackup(store, { ...wanted, ...more }, null, NO_ABORT)
 
 const refused = async (work: Promise<unknown>): Promise<UnusableBackupError> => {
   const error: unknown = await work.then(
@@ -65,13 +83,19 @@ describe('the newest backup', () => {
   })
 
   it.each([
-    ['incomplete', { change: (manifest: never) => Object.assign({}, manifest, { status: 'incomplete', incomplete: ['a gap'] }) }, 'backupIncomplete'],
+    [
+      'incomplete',
+      { change: (manifest: never) => Object.assign({}, manifest, { status: 'incomplete', incomplete: ['a gap'] }) },
+      'backupIncomplete',
+    ],
     ['encrypted without a key that fits', {}, 'wrongKey'],
   ] as const)('is refused if it is %s, with the next best backup and its loss', async (kind, last, exit) => {
     const store = createMemoryStore()
     await chain(
       store,
-      kind === 'incomplete' ? (last as never) : { sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }) },
+      kind === 'incomplete'
+        ? (last as never)
+        : { sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }) },
     )
     const error = await refused(choose(store))
     expect(error.exit).toBe(exit)
@@ -82,7 +106,9 @@ describe('the newest backup', () => {
 
   it('is chosen if the key fits', async () => {
     const store = createMemoryStore()
-    await chain(store, { sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }) })
+    await chain(store, {
+      sealer: await createArchiveEncrypter({ recipients: [await identityToRecipient(KEY)], passphrase: null }),
+    })
     const opener = await createArchiveKeyring({ identities: [KEY], passphrases: [] })
     expect((await chooseRebuildBackup(store, wanted, opener, NO_ABORT)).taken?.name).toBe(SECOND)
   })
@@ -96,7 +122,9 @@ describe('the newest backup', () => {
     expect(error.exit).toBe('corrupt')
     expect(error.message).toContain(`it continues ${FIRST}, which is damaged`)
     expect(error.hint).toBe(`recover --backup ${FULL}`)
-    expect(formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), 80).slice(0, 4)).toEqual([
+    expect(
+      formatCandidateTable(error.all, null, (each) => computeBackupLossWindow(each, wanted), 80).slice(0, 4),
+    ).toEqual([
       'BACKUP                              DATE (UTC)        LOSES       STATE',
       'incremental_backup_20261123_051500  2026-11-23 05:15  30 min      DAMAGED',
       'incremental_backup_20261123_041500  2026-11-23 04:15  1 h 30 min  DAMAGED',
@@ -127,22 +155,39 @@ describe('backups with another key', () => {
     let last = await writeSampleArchive({ store, ...at(14), sealer: await sealed() })
     for (let hour = 13; hour > 0; hour -= 1) {
       const { name, date } = at(hour)
-      const link = { name: name.replace('full', 'incremental'), date, start: BigInt(20 * (14 - hour)), chain: linkTo(last.sidecar) as never }
+      const link = {
+        name: name.replace('full', 'incremental'),
+        date,
+        start: BigInt(20 * (14 - hour)),
+        chain: linkTo(last.sidecar) as never,
+      }
       last = await writeSampleArchive({ store, ...link, sealer: await sealed() })
     }
     const error = await refused(choose(store))
     expect(error).toMatchObject({ exit: 'wrongKey', hint: `recover --backup ${good.name}` })
-    expect(error.all[1]?.defect).toMatchObject({ kind: 'wrong-key', why: expect.stringContaining(`it continues ${at(14).name}`) })
+    expect(error.all[1]?.defect).toMatchObject({
+      kind: 'wrong-key',
+      why: expect.stringContaining(`it continues ${at(14).name}`),
+    })
   })
 
   it('end the search after 12 chains, and the error says so', async () => {
     const store = createMemoryStore()
     for (let hour = 1; hour <= 15; hour += 1)
-      await writeSampleArchive({ store, ...at(hour), chain: { id: `${hour}`, sequence: 0, parent: null }, ...(hour > 13 ? {} : { sealer: await sealed() }) })
+      await writeSampleArchive({
+        store,
+        ...at(hour),
+        chain: { id: `${hour}`, sequence: 0, parent: null },
+        ...(hour > 13 ? {} : { sealer: await sealed() }),
+      })
     const error = await refused(choose(store))
-    expect(error.message).toContain('none of the newest 12 can be used; kdr stopped there and did not check 3 older ones')
+    expect(error.message).toContain(
+      'none of the newest 12 can be used; kdr stopped there and did not check 3 older ones',
+    )
     expect(error.hint).toBe(`to check ${at(13).name}: recover --backup ${at(13).name}`)
-    expect((await refused(choose(store, { name: at(13).name }))).hint).toBe(`to check ${at(14).name}: recover --backup ${at(14).name}`)
+    expect((await refused(choose(store, { name: at(13).name }))).hint).toBe(
+      `to check ${at(14).name}: recover --backup ${at(14).name}`,
+    )
   })
 })
 
@@ -176,7 +221,10 @@ describe('a backup of some topics only', () => {
   it('is chosen only by its name, even if there is no other', async () => {
     const store = createMemoryStore()
     await audit(store)
-    expect(await refused(choose(store))).toMatchObject({ exit: 'backupIncomplete', hint: `to use ${AUDIT} despite that: recover --backup ${AUDIT}` })
+    expect(await refused(choose(store))).toMatchObject({
+      exit: 'backupIncomplete',
+      hint: `to use ${AUDIT} despite that: recover --backup ${AUDIT}`,
+    })
     const { taken, all } = await choose(store, { name: AUDIT })
     expect(taken).toMatchObject({ name: AUDIT, defect: { kind: 'partial' } })
     expect(all).toEqual([taken])
@@ -188,14 +236,20 @@ describe('a named backup', () => {
     const store = createMemoryStore()
     await chain(store, { change: (manifest) => ({ ...manifest, status: 'incomplete', incomplete: ['a gap'] }) })
     expect((await choose(store, { name: FULL })).taken?.name).toBe(FULL)
-    expect((await choose(store, { name: SECOND })).taken).toMatchObject({ name: SECOND, defect: { kind: 'incomplete' } })
+    expect((await choose(store, { name: SECOND })).taken).toMatchObject({
+      name: SECOND,
+      defect: { kind: 'incomplete' },
+    })
   })
 
   it('is refused if it is damaged', async () => {
     const store = createMemoryStore()
     await chain(store)
     store.objects.delete(`${SECOND}.tar.gz`)
-    expect(await refused(choose(store, { name: SECOND }))).toMatchObject({ exit: 'corrupt', hint: `recover --backup ${FIRST}` })
+    expect(await refused(choose(store, { name: SECOND }))).toMatchObject({
+      exit: 'corrupt',
+      hint: `recover --backup ${FIRST}`,
+    })
     await expect(choose(store, { name: 'full_backup_20200101_000000' })).rejects.toMatchObject({ exit: 'noSuchStore' })
   })
 })

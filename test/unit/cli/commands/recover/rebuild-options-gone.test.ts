@@ -70,7 +70,10 @@ it('accepts the words that kdr prints, until no question is left', async () => {
 it('an id or a name stands for the data directories of its node only', async () => {
   const platform = unmounted()
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'lost' })
-  expect(await judged(platform, ['ctl1', 'ctl2', '2'])).toMatchObject({ state: 'unseen', instead: expect.stringContaining(shellQuote(one.data('kafka2'))) })
+  expect(await judged(platform, ['ctl1', 'ctl2', '2'])).toMatchObject({
+    state: 'unseen',
+    instead: expect.stringContaining(shellQuote(one.data('kafka2'))),
+  })
   mkdirSync(join(one.data('kafka2'), 'orders-0'), { recursive: true })
   writeFileSync(join(one.data('kafka2'), 'meta.properties'), 'node.id=3\n')
   expect(await judged(platform, ['ctl1', 'ctl2', '2', 'kafka2'])).toMatchObject({ state: 'kept' })

@@ -1,4 +1,5 @@
-// The options of a recovery from complete loss: from the flags and the configuration, with the exact name of the backup.
+// The options of a recovery from complete loss: from the flags and the configuration, with the exact name of the
+// backup.
 import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -38,7 +39,13 @@ beforeEach(async () => {
 afterEach(() => rmSync(folder, { recursive: true }))
 
 const invoked = (options: RecoverInvocation['options']): RecoverInvocation => {
-  const terminal = { format: 'text', quiet: false, columns: 80, err: (...lines: readonly string[]) => void said.push(...lines), learn: () => {} }
+  const terminal = {
+    format: 'text',
+    quiet: false,
+    columns: 80,
+    err: (...lines: readonly string[]) => void said.push(...lines),
+    learn: () => {},
+  }
   return {
     args: ['complete-loss'],
     options,
@@ -66,7 +73,12 @@ const lostWorld = async () => {
 
 it('names the newest backup exactly, and shows the loss of the others', async () => {
   writeFileSync(join(folder, 'kafka.yaml'), '')
-  const options = { backup: join(folder, 'latest'), gone: [3, 'zk-1'], deployment: [join(folder, 'kafka.yaml')], toTime: Date.parse('2026-01-15T00:30:00Z') }
+  const options = {
+    backup: join(folder, 'latest'),
+    gone: [3, 'zk-1'],
+    deployment: [join(folder, 'kafka.yaml')],
+    toTime: Date.parse('2026-01-15T00:30:00Z'),
+  }
   expect(await buildRebuildOptions(invoked(options), await lostWorld())).toMatchObject({
     backup: { store: folder, name: NEWER, what: 'all', toTime: options.toTime, existing: 'refuse', acceptLossy: false },
     deployment: options.deployment,
@@ -83,7 +95,9 @@ it('has no backup without a store', async () => {
 })
 
 it('kdr doctor reports the records that a complete loss would cost now', async () => {
-  expect(await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
+  expect(
+    await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test')),
+  ).toMatchObject([
     {
       id: 'loss-backup',
       result: 'FAIL',
@@ -92,17 +106,21 @@ it('kdr doctor reports the records that a complete loss would cost now', async (
       fix: expect.stringContaining('at least every 1 h'),
     },
   ])
-  expect(await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), known('rebuilt', 'test'))).toMatchObject([
+  expect(
+    await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), known('rebuilt', 'test')),
+  ).toMatchObject([
     { result: 'FAIL', detail: expect.stringContaining('but this cluster has rebuilt'), fix: 'kdr backup create' },
   ])
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  expect(await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test'))).toMatchObject([
-    { result: 'FAIL', detail: expect.stringContaining('its part') },
-  ])
+  expect(
+    await checkRebuildInputs(invoked({ store: folder }), await lostWorld(), unknown('no broker answers', 'test')),
+  ).toMatchObject([{ result: 'FAIL', detail: expect.stringContaining('its part') }])
 })
 
 it('rejects a deployment that does not exist', async () => {
-  await expect(buildRebuildOptions(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld())).rejects.toMatchObject({
+  await expect(
+    buildRebuildOptions(invoked({ deployment: [join(folder, 'gone.yaml')] }), await lostWorld()),
+  ).rejects.toMatchObject({
     code: 'no-deployment',
     exit: 'usage',
   })
@@ -110,8 +128,13 @@ it('rejects a deployment that does not exist', async () => {
 
 it('names the next best backup and its command if the newest is cut off', async () => {
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
-  const error = await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch((error: unknown) => error)
-  expect(error).toMatchObject({ exit: 'corrupt', hint: `kdr recover complete-loss --cluster prod --backup ${folder}/${OLDER}` })
+  const error = await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), await lostWorld()).catch(
+    (error: unknown) => error,
+  )
+  expect(error).toMatchObject({
+    exit: 'corrupt',
+    hint: `kdr recover complete-loss --cluster prod --backup ${folder}/${OLDER}`,
+  })
   expect(said.join('\n')).toContain('DAMAGED')
 })
 
@@ -119,9 +142,13 @@ it('does not stop a run because of a bad backup or store while data may still ex
   truncateSync(join(folder, `${NEWER}.tar.gz`), 300)
   const { world } = await openSimulatedWorld({ seed: 1, mode: 'kraft', cluster: 'prod' })
   expect((await buildRebuildOptions(invoked({ backup: join(folder, 'latest') }), world)).backup).toBeNull()
-  expect(said).toEqual([expect.stringMatching(new RegExp(`^note: kdr chose no backup: the newest backup, ${NEWER}, is not good`))])
+  expect(said).toEqual([
+    expect.stringMatching(new RegExp(`^note: kdr chose no backup: the newest backup, ${NEWER}, is not good`)),
+  ])
   expect((await buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), world)).backup).toBeNull()
-  await expect(buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), await lostWorld())).rejects.toMatchObject({ exit: 'noSuchStore' })
+  await expect(
+    buildRebuildOptions(invoked({ backup: join(folder, 'gone', 'latest') }), await lostWorld()),
+  ).rejects.toMatchObject({ exit: 'noSuchStore' })
 })
 
 it('names the next best backup if a run finds the damage only while it reads', async () => {
@@ -133,9 +160,16 @@ it('names the next best backup if a run finds the damage only while it reads', a
   const source = withNextBestBackupHint(archives, invocation, world, backup)
   expect((await source.open(NEWER, () => {}, never)).archives).toHaveLength(1)
   const file = openDirectoryStore({ path: folder })
-  const whole = await file.read(`${NEWER}.tar.gz`, { start: 0, end: (await file.head(`${NEWER}.tar.gz`, never))?.bytes ?? 0 }, never)
+  const whole = await file.read(
+    `${NEWER}.tar.gz`,
+    { start: 0, end: (await file.head(`${NEWER}.tar.gz`, never))?.bytes ?? 0 },
+    never,
+  )
   whole.writeUInt8(whole.readUInt8(3000) ^ 0xff, 3000)
   writeFileSync(join(folder, `${NEWER}.tar.gz`), whole)
-  await expect(source.open(NEWER, () => {}, never)).rejects.toMatchObject({ exit: 'corrupt', hint: expect.stringContaining(`--backup ${folder}/${OLDER}`) })
+  await expect(source.open(NEWER, () => {}, never)).rejects.toMatchObject({
+    exit: 'corrupt',
+    hint: expect.stringContaining(`--backup ${folder}/${OLDER}`),
+  })
   await archives.close()
 })

@@ -23,7 +23,15 @@ const ENTRIES = [
 
 it('a damaged journal causes no error', async () => {
   const path = join(writeRunJournal(createFileRunStore(join(home, 'kdr')), RUN, ENTRIES), 'journal.ndjson')
-  const terminal = { format: 'text', columns: 80, colour: false, unicode: true, out: () => {}, err: () => {}, json: () => {} }
+  const terminal = {
+    format: 'text',
+    columns: 80,
+    colour: false,
+    unicode: true,
+    out: () => {},
+    err: () => {},
+    json: () => {},
+  }
   const invocation = { args: [RUN], options: {}, env: { XDG_STATE_HOME: home }, terminal } as unknown as Invocation
   const parse = async (bytes: Buffer) => {
     fs.writeFileSync(path, bytes)

@@ -18,8 +18,26 @@ const begun = (run: string) => {
   const journal = new Journal(folder, { clock: systemClock, events: () => {}, redact: (text) => text, check: () => {} })
   const actor = { user: 'ops', host: 'desk', pid: 1 }
   journal.record({
-    ...{ type: 'run.started', schema: 'kdr/events/1', run, scenario: 'single-broker', title: 'Single broker failure', cluster: 'prod', platform: 'docker' },
-    ...{ identity: 'x', options: null, mode: 'interactive', actor, rtoTargetSeconds: 600, rpoTargetRecords: 0, pastRunsSeconds: [], fence: 1, planDigest: '' },
+    ...{
+      type: 'run.started',
+      schema: 'kdr/events/1',
+      run,
+      scenario: 'single-broker',
+      title: 'Single broker failure',
+      cluster: 'prod',
+      platform: 'docker',
+    },
+    ...{
+      identity: 'x',
+      options: null,
+      mode: 'interactive',
+      actor,
+      rtoTargetSeconds: 600,
+      rpoTargetRecords: 0,
+      pastRunsSeconds: [],
+      fence: 1,
+      planDigest: '',
+    },
   } as never)
   return journal
 }
@@ -29,12 +47,23 @@ it('a run is named by the end of its id, and followed until it ends', async () =
   const journal = begun(run)
   begun('20261224-000418-single-broker-d990a5').close()
   expect((await kdr(['runs', 'list'])).out).toMatch(/^d990a4 .*single-broker +prod/m)
-  expect(await kdr(['runs', 'show', '20261224'])).toMatchObject({ code: 2, err: expect.stringContaining('2 runs match 20261224') })
+  expect(await kdr(['runs', 'show', '20261224'])).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('2 runs match 20261224'),
+  })
   const followed = kdr(['runs', 'show', 'd990a4', '--follow'])
   await new Promise((resolve) => setTimeout(resolve, 1500))
   journal.record({ type: 'note', text: 'written while somebody watches' })
   const loss = { rtoSeconds: 60, rpoRecords: 0, rpoSeconds: null, lossAccepted: [] }
-  journal.record({ type: 'run.finished', run, outcome: makeRecoveredOutcome('brokers'), exitCode: 0, ...loss, why: 'verified', hint: null })
+  journal.record({
+    type: 'run.finished',
+    run,
+    outcome: makeRecoveredOutcome('brokers'),
+    exitCode: 0,
+    ...loss,
+    why: 'verified',
+    hint: null,
+  })
   journal.close()
   const { code, out } = await followed
   expect(code).toBe(0)

@@ -1,4 +1,5 @@
-// A new user tries a simulated drill first, then its report. Such a run stays a trial: it says nothing about real clusters.
+// A new user tries a simulated drill first, then its report. Such a run stays a trial: it says nothing about real
+// clusters.
 import { afterAll, expect, it } from 'vitest'
 import { createKdrRunner } from '../../../../helpers/kdr.ts'
 
@@ -13,9 +14,14 @@ it('a simulated drill has a report, and is no figure to compare with', async () 
   expect(report.out).toMatch(/^# Lessons learned: Single broker failure \(drill\)/)
   expect(report.out).toContain(`| Run | ${run} |`)
   expect(report.out).toMatch(/The drill passed: its ledger lost 0 of \d+ acknowledged records/)
-  const { scenarios } = JSON.parse((await kdr(['objectives', '--output', 'json'])).out) as { readonly scenarios: readonly { readonly drills: object }[] }
+  const { scenarios } = JSON.parse((await kdr(['objectives', '--output', 'json'])).out) as {
+    readonly scenarios: readonly { readonly drills: object }[]
+  }
   expect(scenarios.map(({ drills }) => drills)).toEqual(scenarios.map(() => expect.objectContaining({ runs: 0 })))
-  expect(await kdr(['runs', 'resume', run])).toMatchObject({ code: 2, err: expect.stringMatching(/was simulated[\s\S]*kdr drill single-broker --simulated/) })
+  expect(await kdr(['runs', 'resume', run])).toMatchObject({
+    code: 2,
+    err: expect.stringMatching(/was simulated[\s\S]*kdr drill single-broker --simulated/),
+  })
 })
 
 it('a simulated drill needs no folder for its journal', async () => {

@@ -40,7 +40,11 @@ const view = (...checks: readonly ReportedCheck[]): VerificationView => ({
   next: 'kdr diagnose --cluster prod',
 })
 
-const MIXED = view(check('one', 'PASS', 'well'), check('two', 'FAIL', 'orders-3 <b> & more'), check('three', 'INCONCLUSIVE', 'too early'))
+const MIXED = view(
+  check('one', 'PASS', 'well'),
+  check('two', 'FAIL', 'orders-3 <b> & more'),
+  check('three', 'INCONCLUSIVE', 'too early'),
+)
 
 describe('a verification', () => {
   it('shows each result with its evidence, and the command for what has failed', async () => {
@@ -65,8 +69,12 @@ describe('a verification', () => {
     expect(formatVerificationLogLine(MIXED)).toBe(
       '1970-01-01T00:00:00.000Z FAIL: 1 failed, 1 inconclusive, 1 passed of 3 checks; FAIL Check two: orders-3 <b> & more',
     )
-    expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).toBe(computeVerificationKey(view(check('one', 'PASS', 'b'))))
-    expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).not.toBe(computeVerificationKey(view(check('one', 'UNKNOWN', 'a'))))
+    expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).toBe(
+      computeVerificationKey(view(check('one', 'PASS', 'b'))),
+    )
+    expect(computeVerificationKey(view(check('one', 'PASS', 'a')))).not.toBe(
+      computeVerificationKey(view(check('one', 'UNKNOWN', 'a'))),
+    )
   })
 
   it('is a document', () => {

@@ -3,7 +3,11 @@ import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { afterAll, expect, it } from 'vitest'
-import { readVerifyBaseline, type VerifyBaseline, writeVerifyBaseline } from '../../../../../src/cli/commands/verify/verify.ts'
+import {
+  readVerifyBaseline,
+  type VerifyBaseline,
+  writeVerifyBaseline,
+} from '../../../../../src/cli/commands/verify/verify.ts'
 
 const home = mkdtempSync(path.join(tmpdir(), 'kdr-baseline-'))
 afterAll(() => rmSync(home, { recursive: true }))
@@ -28,5 +32,7 @@ it('is read as it was written, for this cluster alone', () => {
 
 it('is refused when it is damaged', () => {
   writeFileSync(writeVerifyBaseline(env, target, baseline), '{"schema":"kdr/baseline/1","bytesPerSecond":0}')
-  expect(() => readVerifyBaseline(env, target)).toThrow(expect.objectContaining({ code: 'bad-baseline', hint: expect.stringContaining('--save-baseline') }))
+  expect(() => readVerifyBaseline(env, target)).toThrow(
+    expect.objectContaining({ code: 'bad-baseline', hint: expect.stringContaining('--save-baseline') }),
+  )
 })

@@ -3,14 +3,27 @@ import { expect, it } from 'vitest'
 import type { BackupProgress } from '../../../../../../src/backup/create/options.ts'
 import { BackupWorkersProgress } from '../../../../../../src/cli/commands/backup/create/in-cluster.ts'
 
-const half: BackupProgress = { partitions: 1, ofPartitions: 4, bytes: 500, records: 5, rate: 100, estimatedBytes: 1000, remaining: 5000 }
+const half: BackupProgress = {
+  partitions: 1,
+  ofPartitions: 4,
+  bytes: 500,
+  records: 5,
+  rate: 100,
+  estimatedBytes: 1000,
+  remaining: 5000,
+}
 
 it('adds up what the workers say, and guesses no total before all have begun', () => {
   const all = new BackupWorkersProgress()
   all.setWorkerCount(3)
   all.update(1, half)
   all.update(2, { ...half, bytes: 250, remaining: 7500 })
-  expect(all.transfer()).toMatchObject({ doing: '2 of 8 partitions; workers at 50, 25, 0 %', bytes: 750, share: null, remaining: null })
+  expect(all.transfer()).toMatchObject({
+    doing: '2 of 8 partitions; workers at 50, 25, 0 %',
+    bytes: 750,
+    share: null,
+    remaining: null,
+  })
   all.done(3, { partitions: 2, records: 1, bytes: 1000 })
   expect(all.transfer()).toEqual({
     doing: '4 of 10 partitions; workers at 50, 25, 100 %',
@@ -22,7 +35,11 @@ it('adds up what the workers say, and guesses no total before all have begun', (
   })
   // Killed, and started again.
   all.update(1, { ...half, bytes: 0, remaining: null })
-  expect(all.transfer()).toMatchObject({ doing: '4 of 10 partitions; workers at 0, 25, 100 %', bytes: 1250, remaining: null })
+  expect(all.transfer()).toMatchObject({
+    doing: '4 of 10 partitions; workers at 0, 25, 100 %',
+    bytes: 1250,
+    remaining: null,
+  })
 })
 
 it('sums up many workers', () => {

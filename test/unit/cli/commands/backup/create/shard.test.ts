@@ -4,6 +4,12 @@ import type { CreateInvocation } from '../../../../../../src/cli/commands/backup
 import { runCreateWorker } from '../../../../../../src/cli/commands/backup/create/shard.ts'
 
 it('a pod that does not know its Job makes no backup: it would take that of another Job for its own', async () => {
-  const invocation = { env: { KDR_JOB: '', JOB_COMPLETION_INDEX: '0' }, options: { workers: 2 } } as unknown as CreateInvocation
-  await expect(runCreateWorker(invocation)).rejects.toMatchObject({ exit: 'usage', message: '--workers needs Kubernetes 1.27 or later' })
+  const invocation = {
+    env: { KDR_JOB: '', JOB_COMPLETION_INDEX: '0' },
+    options: { workers: 2 },
+  } as unknown as CreateInvocation
+  await expect(runCreateWorker(invocation)).rejects.toMatchObject({
+    exit: 'usage',
+    message: '--workers needs Kubernetes 1.27 or later',
+  })
 })

@@ -16,16 +16,27 @@ const stage = () => {
     now: () => clock.now(),
     begin: (
       where: string,
-      how: { readonly scenario?: string; readonly mode?: 'scripted' | 'dry-run'; readonly acted?: boolean; readonly ended?: 'recovered' | 'stopped' } = {},
+      how: {
+        readonly scenario?: string
+        readonly mode?: 'scripted' | 'dry-run'
+        readonly acted?: boolean
+        readonly ended?: 'recovered' | 'stopped'
+      } = {},
     ) => {
       const { scenario = 'restore-backup', mode = 'scripted', acted = true, ended } = how
       runs += 1
       const run = `20261123-031500-${scenario}-00000${runs}`
-      const options = encodeJournalValue(scenario === 'complete-loss' ? { rebuild: { backup: { store: where, name: NAME } } } : { store: where, name: NAME })
+      const options = encodeJournalValue(
+        scenario === 'complete-loss'
+          ? { rebuild: { backup: { store: where, name: NAME } } }
+          : { store: where, name: NAME },
+      )
       const preview = { sentence: 'Create topics', changes: [], commands: [] }
       const entries = [
         makeRunStarted(run, { scenario, platform: 'process', identity: 'lab', options, mode }),
-        ...(acted ? [{ type: 'step.intent', step: 's', key: 's', effect: 'change', target: null, preview } as const] : []),
+        ...(acted
+          ? [{ type: 'step.intent', step: 's', key: 's', effect: 'change', target: null, preview } as const]
+          : []),
         ...(ended === undefined ? [] : [makeRunFinished(run, { outcome: ended })]),
       ]
       writeRunJournal(store, run, entries, clock)
@@ -42,7 +53,9 @@ it('finds the backups of restores and complete-loss recoveries that are running,
   begin('/b', { mode: 'dry-run' })
   begin('/b', { scenario: 'single-broker' })
   begin('/elsewhere')
-  expect(listBackupsInUse(store, '/b', now())).toEqual(expect.arrayContaining(open.map((run) => ({ backup: NAME, run }))))
+  expect(listBackupsInUse(store, '/b', now())).toEqual(
+    expect.arrayContaining(open.map((run) => ({ backup: NAME, run }))),
+  )
   expect(listBackupsInUse(store, '/b', now())).toHaveLength(3)
   expect(listBackupsInUse(store, '/b', now() + 8 * DAY)).toEqual([])
 })

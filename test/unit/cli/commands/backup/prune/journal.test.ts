@@ -1,5 +1,5 @@
-// A prune that fails or is interrupted reports the deletions made, those left and the next command: in the error, in the journal
-// and after a second Ctrl-C.
+// A prune that fails or is interrupted reports the deletions made, those left and the next command: in the error, in
+// the journal and after a second Ctrl-C.
 import { describe, expect, it } from 'vitest'
 import { readStoreInventory } from '../../../../../../src/backup/prune/inventory.ts'
 import { planPrune } from '../../../../../../src/backup/prune/plan.ts'
@@ -29,7 +29,10 @@ const stage = async () => {
   const plan = planPrune(await readStoreInventory(store, NO_ABORT), { keepFull: 1 }, Date.parse('2026-01-01'))
   const said: string[] = []
   const exits: number[] = []
-  const interruption = listenForSignals({ on: () => {}, exit: (code: number) => exits.push(code) } as unknown as NodeJS.Process, (text) => said.push(text))
+  const interruption = listenForSignals(
+    { on: () => {}, exit: (code: number) => exits.push(code) } as unknown as NodeJS.Process,
+    (text) => said.push(text),
+  )
   const invocation = {
     terminal: { redact: (text: string) => text, interactive: false },
     interruption,
@@ -38,9 +41,15 @@ const stage = async () => {
     env: {},
     args: [],
   } as unknown as Invocation
-  const run = openPruneJournal(invocation, { store: runs, clock, actor: { user: 'ann', host: 'here', pid: 1 } }, store.location, plan, {
-    keepFull: 1,
-  })
+  const run = openPruneJournal(
+    invocation,
+    { store: runs, clock, actor: { user: 'ann', host: 'here', pid: 1 } },
+    store.location,
+    plan,
+    {
+      keepFull: 1,
+    },
+  )
   return { store, plan, run, said, exits, interruption, lines: () => readJournal(runs.find(run.id)).lines }
 }
 
@@ -71,7 +80,9 @@ describe('a prune that does not finish', () => {
       message: `kdr could not finish pruning memory: 1 of 3 deletions made, 2 left; ${B} may be partly deleted: the bucket does not answer`,
       hint: `check the network; kdr runs show ${run.id} lists the deleted backups, kdr backup prune --store memory makes a new plan`,
     })
-    expect([...store.objects.keys()].sort()).toEqual([B, C, D].flatMap((name) => [`${name}.manifest.json`, `${name}.tar.gz`]).sort())
+    expect([...store.objects.keys()].sort()).toEqual(
+      [B, C, D].flatMap((name) => [`${name}.manifest.json`, `${name}.tar.gz`]).sort(),
+    )
     expect(lines().at(-2)).toMatchObject({ type: 'step.failed', key: `delete-backup/${B}`, kind: 'failed' })
     expect(lines().at(-1)).toMatchObject({ type: 'run.finished', outcome: 'failed', exitCode: 1 })
   })
@@ -92,7 +103,10 @@ describe('a prune that does not finish', () => {
       },
     }
     const pruned = await removeBackups(store, listBackupRemovals(plan), record, interruption.signal)
-    expect(summarisePrune(plan, pruned, 'interrupted')).toEqual({ exit: 'stopped', why: '2 deletions made, then interrupted; 1 left' })
+    expect(summarisePrune(plan, pruned, 'interrupted')).toEqual({
+      exit: 'stopped',
+      why: '2 deletions made, then interrupted; 1 left',
+    })
     interruption.raise('SIGINT')
     expect(said.join('\n')).toContain('kdr backup prune --store memory makes a new plan')
     expect(said.join('\n')).not.toContain('runs resume')

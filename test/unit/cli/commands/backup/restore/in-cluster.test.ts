@@ -23,7 +23,12 @@ const traced = (hoursAgo: number, outcome: string): string =>
   `verified/${BACKUP}.${new Date(NOW - hours(hoursAgo)).toISOString().slice(0, 19).replaceAll(/[-:]/g, '')}Z-${outcome}.json`
 
 /** Pods that say these lines. */
-const stage = (traces: readonly string[], lines: readonly object[], more: Partial<JobRunner> = {}, guard: (jobs: JobRunner) => JobRunner = (jobs) => jobs) => {
+const stage = (
+  traces: readonly string[],
+  lines: readonly object[],
+  more: Partial<JobRunner> = {},
+  guard: (jobs: JobRunner) => JobRunner = (jobs) => jobs,
+) => {
   const store = createMemoryStore()
   for (const name of traces) store.objects.set(name, Buffer.from('{}'))
   const there = new Map<string, JobState>()
@@ -44,9 +49,23 @@ const stage = (traces: readonly string[], lines: readonly object[], more: Partia
     commands: { list: '', remove: (job: string) => `kubectl delete job ${job}` },
     ...more,
   } as unknown as JobRunner
-  const setting = { namespace: 'kafka', config: { options: [], variables: [], settings: {} }, folder: null } as unknown as KdrPodSettings
-  const supervisor = createJobSupervisor(guard(jobs), setting, { user: 'ada', host: 'here' }, (text) => void notes.push(text))
-  return { there, created, notes, loaders: new RestorePods({ jobs: supervisor, store, clock: { now: () => NOW }, backup: BACKUP, workers: 1 }) }
+  const setting = {
+    namespace: 'kafka',
+    config: { options: [], variables: [], settings: {} },
+    folder: null,
+  } as unknown as KdrPodSettings
+  const supervisor = createJobSupervisor(
+    guard(jobs),
+    setting,
+    { user: 'ada', host: 'here' },
+    (text) => void notes.push(text),
+  )
+  return {
+    there,
+    created,
+    notes,
+    loaders: new RestorePods({ jobs: supervisor, store, clock: { now: () => NOW }, backup: BACKUP, workers: 1 }),
+  }
 }
 
 it('reads a backup again if a result of the last day says that it is damaged', async () => {
@@ -67,13 +86,18 @@ it('removes a Job that the API server has created without an answer', async () =
     there.push((manifest as { readonly metadata: { readonly name: string } }).metadata.name)
     throw silent
   }
-  const { loaders } = stage([traced(1, 'intact')], [], { start, remove: async (job) => void there.splice(there.indexOf(job), 1) })
+  const { loaders } = stage([traced(1, 'intact')], [], {
+    start,
+    remove: async (job) => void there.splice(there.indexOf(job), 1),
+  })
   await expect(loaders.start(RUN, () => {}, never)).rejects.toBe(silent)
   expect(there).toEqual([])
 })
 
 it('starts pods although kdr cannot list those of other machines', async () => {
-  const { loaders, notes } = stage([traced(1, 'intact')], [{ schema: 'kdr/restore-shard/1' }], { list: () => Promise.reject(silent) })
+  const { loaders, notes } = stage([traced(1, 'intact')], [{ schema: 'kdr/restore-shard/1' }], {
+    list: () => Promise.reject(silent),
+  })
   await loaders.start(RUN, () => {}, never)
   expect(loaders.done()).toBe(true)
   expect(notes).toEqual([expect.stringContaining('the API server does not answer')])
@@ -83,13 +107,18 @@ it('removes pods that ended while no kdr led them', async () => {
   const { loaders, there } = stage([traced(1, 'intact')], [{ schema: 'kdr/restore-shard/1' }])
   await loaders.start(RUN, () => {}, never)
   for (const job of there.keys()) there.set(job, 'complete')
-  const later = stage([], [], { state: async (job) => there.get(job) ?? null, remove: async (job) => void there.delete(job) }).loaders
+  const later = stage([], [], {
+    state: async (job) => there.get(job) ?? null,
+    remove: async (job) => void there.delete(job),
+  }).loaders
   expect(await later.finished(RUN, never)).toBe(true)
   await later.end(invocation, () => {})
   expect([...there]).toEqual([])
 })
 
-/** A kdr that leads the run, and another one that can take it over. `seen` is called before kdr sees who has the lock. */
+/**
+ * A kdr that leads the run, and another one that can take it over. `seen` is called before kdr sees who has the lock.
+ */
 const led = async (seen = () => {}) => {
   const table = new SimLockTable()
   const target = { platform: 'kubernetes', cluster: 'prod', identity: 'prod' } as const

@@ -1,5 +1,5 @@
-// The lock of a dead process. kdr resumes the same restore, takes the lock of a run that did nothing, and leaves any other lock
-// alone.
+// The lock of a dead process. kdr resumes the same restore, takes the lock of a run that did nothing, and leaves any
+// other lock alone.
 import { describe, expect, it } from 'vitest'
 import type { RestoreOptions } from '../../../../../../src/backup/restore/options.ts'
 import { findDetachedRestore, findKilledRestore } from '../../../../../../src/cli/commands/backup/restore/restore.ts'
@@ -37,12 +37,26 @@ const stage = ({
   const simulation = createSimulation({ seed: 1, mode: 'kraft' })
   const { store, clock, ports } = simulation
   const entries = [
-    ...(began ? [makeRunStarted(RUN, { scenario, platform: 'simulated', identity: 'lab', options: encodeJournalValue(options), mode: 'scripted' })] : []),
+    ...(began
+      ? [
+          makeRunStarted(RUN, {
+            scenario,
+            platform: 'simulated',
+            identity: 'lab',
+            options: encodeJournalValue(options),
+            mode: 'scripted',
+          }),
+        ]
+      : []),
     ...(ended ? [makeRunFinished(RUN)] : []),
   ]
   writeRunJournal(store, RUN, entries, clock)
   const holder: LockHolder = { run, user: 'root', host: 'here', pid: 1, processStart: '1', since: 0, fence: 1 }
-  const lock = { covers: 'a test', acquire: () => Promise.reject(new Error('this test acquires no lock')), inspect: async () => ({ holder, alive }) }
+  const lock = {
+    covers: 'a test',
+    acquire: () => Promise.reject(new Error('this test acquires no lock')),
+    inspect: async () => ({ holder, alive }),
+  }
   return findKilledRestore({ lock, ports }, { store, actor: { user, host: 'here', pid: 2 } }, OPTIONS, never)
 }
 
@@ -80,13 +94,26 @@ it('a restore whose pods went on is resumed, unless a kdr still leads it', async
   writeRunJournal(
     store,
     RUN,
-    [makeRunStarted(RUN, { scenario: 'restore-backup', platform: 'kubernetes', identity, options: encodeJournalValue(OPTIONS) })],
+    [
+      makeRunStarted(RUN, {
+        scenario: 'restore-backup',
+        platform: 'kubernetes',
+        identity,
+        options: encodeJournalValue(OPTIONS),
+      }),
+    ],
     clock,
   )
   const found = (holder: LockHolder | null) => {
-    const lock = { covers: '', acquire: () => Promise.reject(new Error('')), inspect: async () => holder && { holder, alive: true } }
+    const lock = {
+      covers: '',
+      acquire: () => Promise.reject(new Error('')),
+      inspect: async () => holder && { holder, alive: true },
+    }
     return findDetachedRestore({ lock, ports }, { store }, OPTIONS, async () => true, never)
   }
   expect(await found(null)).toMatchObject({ run: RUN })
-  expect(await found({ run: RUN, user: 'root', host: 'here', pid: 1, processStart: '1', since: 0, fence: 1 })).toBeNull()
+  expect(
+    await found({ run: RUN, user: 'root', host: 'here', pid: 1, processStart: '1', since: 0, fence: 1 }),
+  ).toBeNull()
 })

@@ -7,7 +7,10 @@ import type { Terminal } from '../../../../../../src/cli/terminal.ts'
 
 it('has stopped half-way once it has loaded a record', () => {
   const interruption = listenForSignals(new EventEmitter() as NodeJS.Process, () => {})
-  const heard = createLoadProgressReporter({ terminal: { format: 'text' } as Terminal, interruption, env: {} }, { now: () => 0, monotonic: () => 0 })
+  const heard = createLoadProgressReporter(
+    { terminal: { format: 'text' } as Terminal, interruption, env: {} },
+    { now: () => 0, monotonic: () => 0 },
+  )
   heard({ detail: 'waiting for broker 1', measure: { done: 0, total: 10, unit: 'records' } })
   expect(getSignalExitCode('SIGINT', interruption.acted())).toBe(130)
   heard({ detail: '1 MB/s', measure: { done: 5, total: 10, unit: 'records' } })
@@ -19,7 +22,10 @@ it('does not fill the log of a pod with progress', () => {
   const terminal = { format: 'ndjson', json: (line: unknown) => void lines.push(line) } as unknown as Terminal
   const interruption = listenForSignals(new EventEmitter() as NodeJS.Process, () => {})
   let at = 0
-  const heard = createLoadProgressReporter({ terminal, interruption, env: { KDR_JOB: 'one' } }, { now: () => at, monotonic: () => at })
+  const heard = createLoadProgressReporter(
+    { terminal, interruption, env: { KDR_JOB: 'one' } },
+    { now: () => at, monotonic: () => at },
+  )
   for (; at < 10_000; at += 10) heard({ detail: '1 MB/s', measure: { done: at, total: 10_000, unit: 'records' } })
   expect(lines).toHaveLength(2)
 })

@@ -16,7 +16,10 @@ beforeEach(async () => {
 afterEach(() => kdr.remove())
 
 const verify = async (env: Readonly<Record<string, string>>, ...flags: readonly string[]) => {
-  const { code, out, err } = await kdr(['backup', 'verify', 'latest', '--store', folder, '--output', 'json', ...flags], env)
+  const { code, out, err } = await kdr(
+    ['backup', 'verify', 'latest', '--store', folder, '--output', 'json', ...flags],
+    env,
+  )
   return { code, document: out + err === '' ? null : (JSON.parse(out || err) as unknown) }
 }
 
@@ -33,5 +36,8 @@ it('the last worker has the result, and leaves its trace', async () => {
 })
 
 it('--workers needs a Job', async () => {
-  expect(await verify({}, '--workers', '2')).toMatchObject({ code: 2, document: { message: '--workers needs --in-cluster' } })
+  expect(await verify({}, '--workers', '2')).toMatchObject({
+    code: 2,
+    document: { message: '--workers needs --in-cluster' },
+  })
 })

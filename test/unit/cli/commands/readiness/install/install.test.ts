@@ -6,7 +6,12 @@ import { join } from 'node:path'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { listRequiredRbacVerbs } from '../../../../../../src/adapters/kubernetes/permissions.ts'
 import { BACKUP_ROLE_RULES } from '../../../../../../src/cli/commands/readiness/install/kubernetes.ts'
-import { formatCrontab, formatSystemdScript, type HostSchedule, listScheduledJobs } from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
+import {
+  formatCrontab,
+  formatSystemdScript,
+  type HostSchedule,
+  listScheduledJobs,
+} from '../../../../../../src/cli/commands/readiness/install/schedule.ts'
 import { formatPrometheusText } from '../../../../../../src/cli/commands/readiness/metrics.ts'
 import { buildPodConfig } from '../../../../../../src/cli/jobs/job-spec.ts'
 import { createRedactor } from '../../../../../../src/engine/redact.ts'
@@ -15,7 +20,9 @@ const ODD = `a "b" \\ $HOME 100% 'c' {{ x }} é`
 
 describe('metrics', () => {
   it('escape what would end a label', () => {
-    const lines = formatPrometheusText([{ name: 'lag', help: 'Lag.', samples: [{ labels: { group: 'a"b\\c\nd\u001b' }, value: 3 }] }])
+    const lines = formatPrometheusText([
+      { name: 'lag', help: 'Lag.', samples: [{ labels: { group: 'a"b\\c\nd\u001b' }, value: 3 }] },
+    ])
     expect(lines).toEqual(['# HELP lag Lag.', '# TYPE lag gauge', 'lag{group="a\\"b\\\\c\\\\u000ad\\\\u001b"} 3'])
   })
 
@@ -71,7 +78,9 @@ describe('schedules', () => {
     writeFileSync(join(home, 'prod.env'), "KDR_PASSWORD='two words'\n")
     const command = line.split(' ').slice(5).join(' ').replace('/etc/kdr', home)
     expect(execFileSync('sh', ['-c', command], { encoding: 'utf8' })).toBe('two words\n')
-    expect(formatSystemdScript(secret, 'kdr').filter((each) => each === 'EnvironmentFile=/etc/kdr/prod.env')).toHaveLength(jobs.length)
+    expect(
+      formatSystemdScript(secret, 'kdr').filter((each) => each === 'EnvironmentFile=/etc/kdr/prod.env'),
+    ).toHaveLength(jobs.length)
   })
 
   it('for systemd keep the units of the first cluster, and give another cluster its own', () => {
@@ -96,9 +105,13 @@ describe('schedules', () => {
 
   it('drill only with a lab, every scenario once a month', () => {
     expect(jobs.filter(({ name }) => name.startsWith('drill'))).toEqual([])
-    const drills = listScheduledJobs({ store: '/b', keepsByConfiguration: true, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] }).filter(({ name }) =>
-      name.startsWith('drill'),
-    )
+    const drills = listScheduledJobs({
+      store: '/b',
+      keepsByConfiguration: true,
+      storeFlags: [],
+      workers: null,
+      lab: ['--cluster', 'lab'],
+    }).filter(({ name }) => name.startsWith('drill'))
     expect(new Set(drills.map(({ at }) => at[2])).size).toBe(drills.length)
     expect(drills.length).toBeGreaterThan(4)
   })
@@ -107,8 +120,15 @@ describe('schedules', () => {
 describe('the configuration in a pod', () => {
   const cluster = {
     platform: { kubernetes: { namespace: 'kafka', context: 'prod', kubeconfig: '/home/me/.kube/config' } },
-    kafka: { tls: { ca: 'ca.pem' }, sasl: { mechanism: 'plain', username: 'kdr', password: { env: 'KAFKA_PASSWORD' } } },
-    schemaRegistry: { urls: ['https://r:8081'], ca: 'registry/ca.pem', auth: { username: 'kdr', password: { file: '~/my secret' } } },
+    kafka: {
+      tls: { ca: 'ca.pem' },
+      sasl: { mechanism: 'plain', username: 'kdr', password: { env: 'KAFKA_PASSWORD' } },
+    },
+    schemaRegistry: {
+      urls: ['https://r:8081'],
+      ca: 'registry/ca.pem',
+      auth: { username: 'kdr', password: { file: '~/my secret' } },
+    },
     notes: 'not needed there',
   }
   const { settings, variables, options } = buildPodConfig('prod', cluster, {
@@ -124,7 +144,11 @@ describe('the configuration in a pod', () => {
         prod: {
           platform: { kubernetes: { namespace: 'kafka' } },
           kafka: { tls: { ca: 'ca.pem' }, sasl: cluster.kafka.sasl },
-          schemaRegistry: { urls: ['https://r:8081'], ca: '2-ca.pem', auth: { username: 'kdr', password: { file: 'my_secret' } } },
+          schemaRegistry: {
+            urls: ['https://r:8081'],
+            ca: '2-ca.pem',
+            auth: { username: 'kdr', password: { file: 'my_secret' } },
+          },
           backup: { store: 's3://b' },
         },
       },
@@ -150,6 +174,10 @@ it('gives pods exactly the permissions to look, without a port-forward, and to s
       return verbs.map((verb) => `${verb} ${[group === '' ? name : `${name}.${group}`, ...rest].join('/')}`)
     }),
   )
-  const needed = listRequiredRbacVerbs('look').filter(({ scope, resource }) => scope === 'namespace' && resource !== 'pods/portforward')
-  expect(granted.sort()).toEqual([...needed.map(({ verb, resource }) => `${verb} ${resource}`), 'get leases.coordination.k8s.io'].sort())
+  const needed = listRequiredRbacVerbs('look').filter(
+    ({ scope, resource }) => scope === 'namespace' && resource !== 'pods/portforward',
+  )
+  expect(granted.sort()).toEqual(
+    [...needed.map(({ verb, resource }) => `${verb} ${resource}`), 'get leases.coordination.k8s.io'].sort(),
+  )
 })

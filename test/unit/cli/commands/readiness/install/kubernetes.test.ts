@@ -1,4 +1,5 @@
-// Every field of the printed manifests is one that Kubernetes has, with its type: the API server ignores a mistyped one.
+// Every field of the printed manifests is one that Kubernetes has, with its type: the API server ignores a mistyped
+// one.
 import * as kubernetes from '@kubernetes/client-node'
 import { expect, it } from 'vitest'
 import {
@@ -16,7 +17,8 @@ const models = kubernetes as unknown as Readonly<Record<string, Model | undefine
 /** Where a value does not fit its type in Kubernetes' own description. */
 const misfits = (value: unknown, type: string, path: string): readonly string[] => {
   const [, item] = /^(?:Array|Set)<(.*)>$/.exec(type) ?? []
-  if (item !== undefined) return Array.isArray(value) ? value.flatMap((each, at) => misfits(each, item, `${path}[${at}]`)) : [path]
+  if (item !== undefined)
+    return Array.isArray(value) ? value.flatMap((each, at) => misfits(each, item, `${path}[${at}]`)) : [path]
   const fields = models[type]?.attributeTypeMap
   if (['string', 'number', 'boolean'].includes(type)) return typeof value === type ? [] : [path]
   if (fields === undefined) return []
@@ -41,17 +43,36 @@ it.each([
   ['backups', buildBackupRbac('kdr', 'kafka')],
   ['drills', buildDrillRbac('kdr', 'kafka')],
 ])('of %s', (_, rights) => {
-  const jobs = listScheduledJobs({ store: '/backups', keepsByConfiguration: false, storeFlags: [], workers: null, lab: ['--cluster', 'lab'] })
+  const jobs = listScheduledJobs({
+    store: '/backups',
+    keepsByConfiguration: false,
+    storeFlags: [],
+    workers: null,
+    lab: ['--cluster', 'lab'],
+  })
   const all = [
     ...buildCronJobManifests(jobs, setting, rights),
     ...buildCronJobManifests(jobs, { ...setting, folder: null }, rights),
     ...buildMetricsManifests(setting, false),
   ]
   expect(all.length).toBeGreaterThan(20)
-  expect(all.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind'])))).toEqual([])
-  const shared = listScheduledJobs({ store: 's3://b', keepsByConfiguration: false, storeFlags: [], workers: 4, lab: null })
-  const job = buildJobManifest('kdr-backup', { args: [], needsCluster: true, workers: 4 }, setting, { user: 'ada', host: 'laptop' })
+  expect(
+    all.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind']))),
+  ).toEqual([])
+  const shared = listScheduledJobs({
+    store: 's3://b',
+    keepsByConfiguration: false,
+    storeFlags: [],
+    workers: 4,
+    lab: null,
+  })
+  const job = buildJobManifest('kdr-backup', { args: [], needsCluster: true, workers: 4 }, setting, {
+    user: 'ada',
+    host: 'laptop',
+  })
   const indexed = [...buildCronJobManifests(shared, { ...setting, folder: null }, rights), job]
-  expect(indexed.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind'])))).toEqual([])
+  expect(
+    indexed.flatMap((manifest) => misfits(manifest, `V1${String(manifest['kind'])}`, String(manifest['kind']))),
+  ).toEqual([])
   expect(misfits({ spec: { shedule: '' } }, 'V1CronJob', 'CronJob')).toEqual(['CronJob.spec.shedule'])
 })

@@ -201,7 +201,7 @@ export interface ForEachPart {
   ) => readonly { readonly key: string; readonly title: string; readonly parts: readonly RunbookPart[] }[]
 }
 
-export interface ChoiceBranch {
+interface ChoiceBranch {
   readonly id: string
   /** The condition for this branch, as text. */
   readonly when: string

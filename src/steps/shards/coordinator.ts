@@ -29,6 +29,7 @@
 import {
   acquireRestoreShard,
   type HeldRestoreShard,
+  isShardTakenError,
   LEASE_POLL_INTERVAL_MS,
   LoadWriteLease,
   type ShardedLoadPorts,
@@ -238,7 +239,11 @@ interface SupervisionContext {
 
 const takeOverShard = async ({ claimShard, load }: SupervisionContext, shard: number): Promise<void> => {
   const claim = await claimShard(shard)
-  await load(shard, claim).catch(onCode(undefined, 'shard-taken')).finally(claim.release)
+  await load(shard, claim)
+    .catch((error: unknown) => {
+      if (!isShardTakenError(error)) throw error
+    })
+    .finally(claim.release)
 }
 
 /** Returns when every shard is loaded. */

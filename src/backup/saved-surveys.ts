@@ -1,4 +1,4 @@
-// Saved surveys: parses, stores and prunes them, and finds the last one before a loss. They are in a folder beside the
+// Saved surveys: parses, stores and prunes them, and derives one from a backup. They are in a folder beside the
 // backups, which listings of backups ignore. The name of a survey has its time, its cluster and whether it is partial,
 // so kdr can choose one without reading them. Parsing is strict: damaged data could hide a loss.
 import { createHash } from 'node:crypto'
@@ -9,11 +9,9 @@ import { KdrError } from '../errors.ts'
 import { formatPartition, isProbeTopic } from '../model/partitions.ts'
 import {
   isSavedSurveyComplete,
-  iterateSavedPartitions,
   KAFKA_STATE_TOPICS,
   SAVED_SURVEY_FORMAT,
   type SavedGroup,
-  type SavedPartition,
   type SavedSurvey,
   type SavedTopic,
   serializeSavedSurvey,
@@ -122,9 +120,7 @@ const SURVEY_NAME_PATTERN =
 const SURVEY_FILE_SUFFIX = '.json.gz'
 const toSurveyObjectName = (name: string): string => `${SURVEYS_FOLDER}${name}${SURVEY_FILE_SUFFIX}`
 
-/**
- * kdr keeps every survey for this time, so that the last one before a failure still exists when the operator needs it.
- */
+/** kdr keeps every survey this long, so that the last one before a failure still exists when the operator needs it. */
 const KEEP_ALL_MS = hours(48)
 /** Until this age, kdr keeps the last survey of each day. */
 const KEEP_DAILY_MS = days(30)
@@ -252,150 +248,6 @@ export const pruneSavedSurveys = async (
   const names = unique([...findExpiredSurveys(mine, now), ...shared]).map(({ name }) => toSurveyObjectName(name))
   if (names.length > 0) await store.remove(names, signal)
   return names.length
-}
-
-// Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey
-// from after the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
-
-export interface LostTopicIdentity {
-  readonly name: string
-  /** Its id before the loss. */
-  readonly id: string
-  /** A time at which it existed, from a backup. */
-  readonly seenAt: Instant
-}
-
-interface LastKnownSurvey {
-  readonly stored: SavedSurveyFile
-  readonly survey: SavedSurvey
-}
-
-interface SavedSurveyHistory {
-  /** Oldest first. Some may belong to another cluster with a similar name. */
-  readonly surveys: readonly SavedSurveyFile[]
-  /** Reads a survey; null if it belongs to another cluster. */
-  read(survey: SavedSurveyFile): Promise<SavedSurvey | null>
-}
-
-type TopicIdReader = (at: number) => Promise<ReadonlySet<string | null> | null>
-
-/** Reads the topic ids of each survey only once, for all searches. */
-const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): TopicIdReader => {
-  const cache: ReturnType<TopicIdReader>[] = []
-  return (at) => {
-    cache[at] ??= read(surveys[at] as SavedSurveyFile).then(
-      (survey) => survey && new Set(survey.topics.map(({ id }) => id)),
-    )
-    return cache[at]
-  }
-}
-
-/**
- * The index of the newest survey with the topic, or -1. From `seenAt` on, the first surveys have the topic and the
- * later ones do not, so a binary search finds it. A topic that was deleted before the next survey may be in the last
- * survey before `seenAt`.
- */
-const findLastSurveyWithTopic = async (
-  { surveys }: SavedSurveyHistory,
-  { id, seenAt }: LostTopicIdentity,
-  idsAt: TopicIdReader,
-): Promise<number> => {
-  /** The nearest survey of this cluster, from `at` back to `from`. */
-  const findOwnSurvey = async (
-    at: number,
-    from: number,
-  ): Promise<{ readonly at: number; readonly has: boolean } | null> => {
-    for (let index = at; index >= from; index -= 1) {
-      const ids = await idsAt(index)
-      if (ids !== null) return { at: index, has: ids.has(id) }
-    }
-    return null
-  }
-  const since = surveys.filter(({ takenAt }) => takenAt < seenAt).length
-  let [first, last, found] = [since, surveys.length - 1, -1]
-  while (first <= last) {
-    const middle = Math.floor((first + last) / 2)
-    const seen = await findOwnSurvey(middle, first)
-    if (seen?.has === false) last = seen.at - 1
-    else first = middle + 1
-    if (seen?.has === true) found = seen.at
-  }
-  if (found >= 0) return found
-  const before = await findOwnSurvey(since - 1, 0)
-  return before?.has === true ? before.at : -1
-}
-
-const replacePartitions = (survey: SavedSurvey, rows: readonly SavedPartition[]): SavedSurvey => ({
-  ...survey,
-  topics: [...new Set(rows.map(({ topic }) => topic))],
-  columns: {
-    logStart: rows.map(({ logStart }) => logStart),
-    highWatermark: rows.map(({ highWatermark }) => highWatermark),
-    lastStable: rows.map(({ lastStable }) => lastStable),
-    leaderEpoch: rows.map(({ leaderEpoch }) => leaderEpoch),
-    lastTimestamp: rows.map(({ lastTimestamp }) => lastTimestamp),
-  },
-})
-
-/**
- * Replaces the lost topics in a survey by their `rows` from earlier surveys. Reports topics that no survey has as
- * missing.
- */
-export const fillInLostTopics = (
-  survey: SavedSurvey,
-  lost: readonly LostTopicIdentity[],
-  rows: readonly SavedPartition[] = [],
-): SavedSurvey => {
-  const presentIds = new Set([...survey.topics, ...rows.map(({ topic }) => topic)].map(({ id }) => id))
-  const unseen = lost.filter(({ id }) => !presentIds.has(id))
-  const [first] = unseen
-  if (first === undefined && rows.length === 0) return survey
-  const replaced = new Set([...unseen.map(({ name }) => name), ...rows.map(({ topic }) => topic.name)])
-  const merged = replacePartitions(survey, [
-    ...Array.from(iterateSavedPartitions(survey)).filter(({ topic }) => !replaced.has(topic.name)),
-    ...rows,
-  ])
-  if (first === undefined) return merged
-  return {
-    ...merged,
-    complete: false,
-    missing: [`no data about ${plural(unseen.length, 'restored topic')}, such as ${first.name}`, ...survey.missing],
-  }
-}
-
-/**
- * The newest survey. If topics were lost, the newest with at least one of them, completed by the last state of the
- * others. null if there is none.
- */
-export const findLastSurveyBeforeLoss = async (
-  history: SavedSurveyHistory,
-  lost: readonly LostTopicIdentity[],
-): Promise<LastKnownSurvey | null> => {
-  const { surveys, read } = history
-  if (lost.length === 0) {
-    for (const stored of [...surveys].reverse()) {
-      const survey = await read(stored)
-      if (survey !== null) return { stored, survey }
-    }
-    return null
-  }
-  const idsAt = createTopicIdCache(history)
-  const idsBySurvey = new Map<number, Set<string>>()
-  for (const topic of lost) {
-    const at = await findLastSurveyWithTopic(history, topic, idsAt)
-    if (at >= 0) idsBySurvey.set(at, (idsBySurvey.get(at) ?? new Set()).add(topic.id))
-  }
-  const [newest, ...earlier] = [...idsBySurvey].sort(([a], [b]) => b - a)
-  const stored = newest === undefined ? undefined : surveys[newest[0]]
-  const survey = stored === undefined ? null : await read(stored)
-  if (stored === undefined || survey === null) return null
-  const rows: SavedPartition[] = []
-  for (const [at, ids] of earlier) {
-    const older = await read(surveys[at] as SavedSurveyFile)
-    if (older !== null)
-      rows.push(...Array.from(iterateSavedPartitions(older)).filter(({ topic: { id } }) => id !== null && ids.has(id)))
-  }
-  return { stored, survey: fillInLostTopics(survey, lost, rows) }
 }
 
 /** The parts of the cluster that the backup lacks: they may have lost records. */

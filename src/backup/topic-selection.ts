@@ -37,6 +37,11 @@ const createExclusionCheck = (globs: readonly string[]): ((name: string) => stri
 export const isSelectedForBackup = (topic: string, globs: readonly string[]): boolean =>
   createExclusionCheck(globs)(topic) === null
 
+const compareNames = (a: string, b: string): number => {
+  if (a === b) return 0
+  return a < b ? -1 : 1
+}
+
 /**
  * The topics to keep: `schemasTopic` first, then by name. Throws `no-such-topic` (exit usage) if a pattern matches
  * nothing, so that a typing error does not cause an empty backup.
@@ -54,11 +59,11 @@ export const selectTopicsToBackUp = (
       exit: 'usage',
       hint: 'kdr sees only topics that its principal may describe; kdr doctor checks the permissions',
     })
-  const whyNot = createExclusionCheck(globs)
+  const findExclusionReason = createExclusionCheck(globs)
   const kept: TopicMetadata[] = []
   const leftOut: { readonly topic: string; readonly why: string }[] = []
   for (const topic of topics) {
-    const why = whyNot(topic.name)
+    const why = findExclusionReason(topic.name)
     const { name, id, partitions } = topic
     if (why === null) kept.push(name === schemasTopic ? { name, id, internal: true, partitions } : topic)
     else leftOut.push({ topic: topic.name, why })
@@ -70,10 +75,9 @@ export const selectTopicsToBackUp = (
       hint: 'name other topics; every backup has the offsets of the consumer groups',
     })
   const rank = ({ name }: TopicMetadata): number => (name === schemasTopic ? 0 : 1)
-  const order = (a: string, b: string): number => (a < b ? -1 : a > b ? 1 : 0)
   return {
-    kept: kept.sort((a, b) => rank(a) - rank(b) || order(a.name, b.name)),
-    leftOut: leftOut.sort((a, b) => order(a.topic, b.topic)),
+    kept: kept.sort((a, b) => rank(a) - rank(b) || compareNames(a.name, b.name)),
+    leftOut: leftOut.sort((a, b) => compareNames(a.topic, b.topic)),
   }
 }
 
@@ -100,10 +104,7 @@ export interface TopicToRestore {
 interface RestoreTopicSelection {
   readonly topics: readonly TopicToRestore[]
   readonly notRestored: readonly NotRestoredItem[]
-  /**
-   * Globs that match no topic of the backup. The operator must see a typing error, which would restore less than
-   * wanted.
-   */
+  /** Globs that match no topic of the backup. The operator must see a typing error, or topics would be left out. */
   readonly unmatchedGlobs: readonly string[]
 }
 

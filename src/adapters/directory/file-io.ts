@@ -86,9 +86,7 @@ export const readFileExactly = async (
   return into
 }
 
-/**
- * null for anything but a file. Opens without blocking, because a pipe in place of a file would wait for its writer.
- */
+/** null for anything but a file. Opens without blocking, because a named pipe would wait for its writer. */
 export const openRegularFile = async (path: string): Promise<FileHandle | null> => {
   const handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK)
   if ((await handle.stat()).isFile()) return handle
@@ -194,12 +192,8 @@ const createChunkWriter = (handle: FileHandle, temporary: string) => {
   }
   return {
     write: async (chunk: Uint8Array, position: number): Promise<void> => {
-      if (
-        position % DIRECT_IO_ALIGN_BYTES === 0 &&
-        chunk.length % DIRECT_IO_ALIGN_BYTES === 0 &&
-        (await tryWriteDirect(chunk, position))
-      )
-        return
+      const aligned = position % DIRECT_IO_ALIGN_BYTES === 0 && chunk.length % DIRECT_IO_ALIGN_BYTES === 0
+      if (aligned && (await tryWriteDirect(chunk, position))) return
       await writeFully(handle, chunk, position)
       const end = position + chunk.length
       if (end - synced < SYNC_INTERVAL_BYTES) return

@@ -99,11 +99,8 @@ async function* listObjects(folder: StoreDirectory, prefix: string, signal: Abor
     .sort(compareBytewise)
   for (const chunk of inChunks(names, STAT_CONCURRENCY)) {
     signal.throwIfAborted()
-    yield* compact(
-      await Promise.all(chunk.map((name) => statObject(join(folder.path, name), name))).catch(
-        onFileError(folder.path, 'list'),
-      ),
-    )
+    const stats = chunk.map((name) => statObject(join(folder.path, name), name))
+    yield* compact(await Promise.all(stats).catch(onFileError(folder.path, 'list')))
   }
 }
 

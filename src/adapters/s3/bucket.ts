@@ -93,9 +93,8 @@ export const noConditionalWritesError = ({ server }: S3Location, cause?: unknown
 
 const classifyError = (error: unknown): { readonly code: string; readonly hint?: string } => {
   const [name, status] = [getErrorName(error), getS3Status(error)]
-  const credentials =
-    DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
-  if (credentials !== undefined) return { code: 'store-denied', hint: credentials }
+  const deniedHint = DENIED_HINTS[name] ?? (status === 401 || status === 403 ? DENIED_HINTS['AccessDenied'] : undefined)
+  if (deniedHint !== undefined) return { code: 'store-denied', hint: deniedHint }
   if (STORE_FULL_ERRORS.has(name) || status === 507)
     return { code: 'store-full', hint: 'free some space (kdr backup prune), or ask for a larger quota' }
   if (status === 301 || name === 'AuthorizationHeaderMalformed' || name === 'PermanentRedirect')
@@ -108,16 +107,21 @@ const classifyError = (error: unknown): { readonly code: string; readonly hint?:
   }
 }
 
+/** The key in `backup.s3` that makes kdr send this header. */
+const toConfigKey = (header: string): string => {
+  if (header.includes('encryption')) return 'sse'
+  return header.includes('lock') ? 'objectLock' : 'storageClass'
+}
+
 /** The server may lack support for any of the request's headers; most servers name it. */
 const notImplementedError = (error: unknown, location: S3Location, action: string): KdrError => {
   const message = errorMessage(error)
   const header = /x-amz-(?:server-side-encryption|object-lock|storage-class)[\w-]*/i.exec(message)?.[0]
   if (header === undefined) return noConditionalWritesError(location, error)
-  const key = header.includes('encryption') ? 'sse' : header.includes('lock') ? 'objectLock' : 'storageClass'
   return new KdrError(`cannot ${action} in ${location.where}: ${location.server} does not support ${header}`, {
     code: 'store-unfit',
     exit: 'refused',
-    hint: `remove backup.s3.${key} from the configuration`,
+    hint: `remove backup.s3.${toConfigKey(header)} from the configuration`,
     cause: error,
   })
 }
@@ -152,9 +156,7 @@ export interface S3StoreOptions {
   readonly sse?: { readonly kind: 'AES256' | 'aws:kms'; readonly keyId?: string }
   /** Protects every object from deletion for this long. */
   readonly objectLock?: { readonly mode: 'GOVERNANCE' | 'COMPLIANCE'; readonly days: number }
-  /**
-   * The socket timeout, after which a request is retried. Default: 10 s, so that five attempts end after about 1 min.
-   */
+  /** The socket timeout, after which a request is retried. Default: 10 s, so five attempts take about 1 min. */
   readonly silence?: Millis
 }
 

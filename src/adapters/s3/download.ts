@@ -109,9 +109,7 @@ export const readS3Range = async (
   return Buffer.alloc(0)
 }
 
-/**
- * Pieces of the range, a few of them fetched in advance. A piece is valid only until the caller asks for the next one.
- */
+/** Chunks of the range, a few of them prefetched. A chunk is valid only until the caller asks for the next one. */
 export async function* streamS3Range(
   bucket: S3Bucket,
   name: string,
@@ -125,11 +123,11 @@ export async function* streamS3Range(
     Buffer.allocUnsafe(Math.min(RANGE_BYTES, end - start)),
   )
   const stopping = new AbortController()
-  const either = AbortSignal.any([signal, stopping.signal])
+  const combinedSignal = AbortSignal.any([signal, stopping.signal])
   const fetch = (piece: number): Promise<Buffer> => {
     const from = start + piece * RANGE_BYTES
     const into = (memory[piece % PREFETCH_RANGES] as Buffer).subarray(0, Math.min(RANGE_BYTES, end - from))
-    return awaitedLater(downloadInto(bucket, name, from, into, etag, either))
+    return awaitedLater(downloadInto(bucket, name, from, into, etag, combinedSignal))
   }
   const ahead: Promise<Buffer>[] = memory.map((_, piece) => fetch(piece))
   try {

@@ -150,14 +150,13 @@ class S3Lock {
   /** Throws `store-locked` if another kdr has the lock, or could have it. */
   check(): void {
     if (this.#lost === null && performance.now() - this.#confirmedAt < LOCK_EXPIRY_MS - RENEW_INTERVAL_MS / 2) return
-    throw new KdrError(
-      this.#lost === null ? `cannot renew the lock on ${this.#bucket.where}` : `lost the lock: ${this.#lost.message}`,
-      {
-        code: 'store-locked',
-        exit: 'locked',
-        hint: 'kdr has stopped writing to this store: run the same command again',
-      },
-    )
+    const message =
+      this.#lost === null ? `cannot renew the lock on ${this.#bucket.where}` : `lost the lock: ${this.#lost.message}`
+    throw new KdrError(message, {
+      code: 'store-locked',
+      exit: 'locked',
+      hint: 'kdr has stopped writing to this store: run the same command again',
+    })
   }
 
   async release(): Promise<void> {

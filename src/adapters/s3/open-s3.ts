@@ -105,7 +105,7 @@ const readLastPartTime = async (
   return newest
 }
 
-/** A bucket may be shared: uploads with other names, and those in folders of this store, belong to others. */
+/** A bucket may be shared: uploads with other names, and those in folders of this store, belong to other programs. */
 const isOwnUpload = (name: string | null, ours: RegExp): boolean =>
   name !== null && !name.includes('/') && ours.test(name)
 

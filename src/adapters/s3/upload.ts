@@ -15,15 +15,10 @@ import { isS3Conflict, type S3Bucket, type S3ObjectAddress, toS3StoreError } fro
 /** S3's limit for one object. */
 export const MAX_UPLOAD_PARTS = 10_000
 
-/**
- * For every part but the last: some servers (Cloudflare R2) refuse parts of different sizes. 10,000 of them are 156
- * GiB.
- */
+/** For every part but the last: some servers (Cloudflare R2) refuse different sizes. 10,000 parts are 156 GiB. */
 export const UPLOAD_PART_BYTES = 16 * MIB
 
-/**
- * After this many bytes, an archive continues in another object. The parts have room for the data still in progress.
- */
+/** After this many bytes, an archive continues in another object. The rest of the 156 GiB is for data in flight. */
 export const MAX_S3_OBJECT_BYTES = 128 * GIB
 
 /** Parts in transfer while the next one is filled: all of them within 64 MiB. */

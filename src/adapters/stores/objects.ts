@@ -30,10 +30,7 @@ export const requireObjectName = (name: string): string => {
   })
 }
 
-/**
- * Throws `bad-object-name` (exit 2) if the prefix begins with an invalid folder. Returns that folder with its slash, or
- * ''.
- */
+/** The folder at the start of the prefix, with its slash, or ''. Throws `bad-object-name` (exit 2) if it is invalid. */
 export const requirePrefixFolder = (prefix: string): string => {
   const folder = prefix.slice(0, prefix.lastIndexOf('/') + 1)
   if (folder !== '') requireObjectName(folder.slice(0, -1))
@@ -60,11 +57,11 @@ export const objectExistsError = (what: string): KdrError =>
 type StoreLockOwner = Readonly<{ holder: string; user: string; host: string; pid: number; since: Instant }>
 
 export const storeLockedError = (where: string, owner: StoreLockOwner | null, hint: string): KdrError => {
-  const who =
+  const holder =
     owner === null
       ? 'another kdr'
       : `${owner.holder} (${owner.user}@${owner.host}, pid ${owner.pid}, since ${formatInstant(owner.since)})`
-  return new KdrError(`${where} is locked by ${who}`, { code: 'store-locked', exit: 'locked', hint })
+  return new KdrError(`${where} is locked by ${holder}`, { code: 'store-locked', exit: 'locked', hint })
 }
 
 /** Memory for the bytes of a range: `into` if that is long enough. */

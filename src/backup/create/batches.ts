@@ -102,9 +102,7 @@ export const encodeAtOwnOffsets = (records: readonly DecodedRecord[], maxBytes: 
   return batches.map(({ batch }) => batch)
 }
 
-/**
- * The records of `batch` from offset `from` up to, not including, `to`, at their own offsets. Throws `corrupt-batch`.
- */
+/** The records of `batch` from offset `from` to `to` (exclusive), at their own offsets. Throws `corrupt-batch`. */
 export const trimBatch = (batch: BatchView, from: bigint, to: bigint): readonly BatchView[] => {
   const records = decodeRecords(batch).filter(({ offset }) => offset >= from && offset < to)
   return encodeAtOwnOffsets(records, MAX_BATCH_BYTES).flatMap((bytes) => {

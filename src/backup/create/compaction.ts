@@ -140,9 +140,7 @@ export class CompactionWatcher {
     return { end: offset.value, leaderEpoch }
   }
 
-  /**
-   * Why deletions may be missing, after everything was read. If compaction removed no record, it removed no tombstone.
-   */
+  /** After the read: why deletions may be missing. If compaction removed no record, it removed no tombstone. */
   async describeMissedDeletes(since: Instant, now: Instant): Promise<string | null> {
     return this.#missedEver ? explainMissedDeletes(await this.#log.config(), since, now) : null
   }

@@ -54,7 +54,7 @@ const createCounts = (offsets: readonly bigint[]): PositionCounts => ({
 
 export class GroupPositionCounter {
   readonly #start: bigint
-  readonly #found: PositionCounts
+  readonly #counts: PositionCounts
   #next = 0
 
   /**
@@ -63,12 +63,12 @@ export class GroupPositionCounter {
    */
   constructor(offsets: readonly bigint[], start: bigint, counts: PositionCounts = createCounts(offsets)) {
     this.#start = start
-    this.#found = counts
+    this.#counts = counts
   }
 
   /** Counts a kept batch. The caller must pass the batches in the order of their offsets. */
   countBatch(batch: BatchView): void {
-    const { committed, before, records } = this.#found
+    const { committed, before, records } = this.#counts
     const passed = records[0] as number
     for (; this.#next < committed.length; this.#next += 1) {
       const offset = committed[this.#next] as bigint
@@ -80,16 +80,14 @@ export class GroupPositionCounter {
 
   /** Resets the count: the backup does not keep these batches. */
   reset(): void {
-    this.#found.before.fill(-1)
-    this.#found.records.fill(0)
+    this.#counts.before.fill(-1)
+    this.#counts.records.fill(0)
   }
 
-  /**
-   * The number of kept records before `offset`; null if the offset lies before the start. Call it after the last batch.
-   */
+  /** The number of kept records before `offset`; null if it lies before the start. Call it after the last batch. */
   indexOf(offset: bigint): number | null {
     if (offset < this.#start) return null
-    const { committed, before, records } = this.#found
+    const { committed, before, records } = this.#counts
     const index = before[committed.indexOf(offset)] ?? -1
     return index < 0 ? (records[0] as number) : index
   }
@@ -117,20 +115,18 @@ export const createPositionCounters = (
     }
   for (let at = 0; at < plans.length; at += 1) firsts[at + 1] = (firsts[at + 1] as number) + (firsts[at] as number)
   const count = firsts[plans.length] as number
-  const [wanted, before, records] = [
-    new BigInt64Array(count),
-    new Float64Array(count).fill(-1),
-    new Float64Array(plans.length),
-  ]
+  const committed = new BigInt64Array(count)
+  const before = new Float64Array(count).fill(-1)
+  const records = new Float64Array(plans.length)
   const next = firsts.slice()
   for (const { offsets } of groups)
     for (const row of offsets) {
       const at = partitionIndex.indexOf(row)
       if (at < 0) continue
-      wanted[next[at] as number] = row.offset
+      committed[next[at] as number] = row.offset
       next[at] = (next[at] as number) + 1
     }
-  for (let at = 0; at < plans.length; at += 1) wanted.subarray(firsts[at], firsts[at + 1]).sort()
+  for (let at = 0; at < plans.length; at += 1) committed.subarray(firsts[at], firsts[at + 1]).sort()
   return {
     get: (key) => {
       const dash = key.lastIndexOf('-')
@@ -138,7 +134,7 @@ export const createPositionCounters = (
       const [from, to] = [firsts[at], firsts[at + 1]]
       if (from === undefined || from === to) return undefined
       const counts = {
-        committed: wanted.subarray(from, to),
+        committed: committed.subarray(from, to),
         before: before.subarray(from, to),
         records: records.subarray(at, at + 1),
       }

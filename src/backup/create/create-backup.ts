@@ -58,13 +58,13 @@ const buildCleanupPattern = (open: readonly string[]): RegExp =>
 const relistCompleteArchives = async (
   store: BackupStore,
   ours: RegExp,
-  tidyUp: TidyUp,
+  tryCleanup: CleanupRunner,
   signal: AbortSignal,
 ): Promise<string | null> => {
   const parts = filterUnlistedParts(await listStoredObjects(store, '', signal)).filter(({ name }) => ours.test(name))
   const unlisted = await classifyUnlistedArchives(store, parts, signal)
   for (const { name } of unlisted.filter(({ kind }) => kind === 'whole'))
-    await tidyUp(async () => {
+    await tryCleanup(async () => {
       const lost = await rebuildManifestFile(store, name, signal)
       if (lost === null) return null
       await writeRebuiltManifest(store, lost, signal)
@@ -78,14 +78,12 @@ const relistCompleteArchives = async (
         'kdr backup prune deletes those that are a day old'
 }
 
-/**
- * Reports the text that `work` returns, or its error: leftovers that kdr cannot clean up do not harm the new backup.
- */
-type TidyUp = (work: () => Promise<string | null>) => Promise<void>
+/** Reports the text that `work` returns, or its error: a failed cleanup does not harm the new backup. */
+type CleanupRunner = (work: () => Promise<string | null>) => Promise<void>
 
 /** Throws the errors of a store that cannot be used. */
 const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }: BackupContext): Promise<void> => {
-  const tidyUp: TidyUp = async (work) => {
+  const tryCleanup: CleanupRunner = async (work) => {
     const text = await work().catch(
       onKdrError(signal, (error) => `kdr could not tidy up after an earlier backup: ${errorMessage(error)}`),
     )
@@ -95,7 +93,7 @@ const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }:
   const isOld = (plan: PendingShardedBackup): boolean => isShardedBackupAbandoned(plan, clock.now())
   const ours = buildCleanupPattern(plans.filter((plan) => !isOld(plan)).map(({ name }) => name))
   // Deletes the plans of sharded backups whose records `kdr backup prune` has deleted.
-  await tidyUp(async () => {
+  await tryCleanup(async () => {
     for (const { name } of plans.filter(isOld)) {
       const files = await listStoredNames(store, `${name}.`, signal)
       if (files.every((file) => isShardFile(file, name))) await store.remove(files, signal)
@@ -108,7 +106,7 @@ const cleanUpKilledBackups = async ({ ports: { store, clock }, report, signal }:
       type: 'note',
       text: `deleted ${plural(cleared, 'unfinished file')} of an earlier backup from ${store.location}`,
     })
-  await tidyUp(() => relistCompleteArchives(store, ours, tidyUp, signal))
+  await tryCleanup(() => relistCompleteArchives(store, ours, tryCleanup, signal))
 }
 
 const formatGap = ({ from, to, why }: OffsetGap): string =>

@@ -40,9 +40,7 @@ export interface PartitionReadPlan extends TopicPartition {
   readonly start: bigint
   readonly end: bigint
   readonly highWatermark: bigint
-  /**
-   * When the parent backup began: this backup needs all tombstones since then. null if kdr reads from the log start.
-   */
+  /** When the parent backup began: this backup needs all tombstones since then. null: kdr reads from the log start. */
   readonly since: Instant | null
   /** Why kdr can read nothing of the partition; start and end are then the same. */
   readonly problem: string | null
@@ -82,19 +80,19 @@ const createRetryingRequester =
   async (query, rows) => {
     const answers = new Array<OffsetResult | undefined>(rows.length)
     let open = [...rows.keys()]
-    let fruitless = 0
+    let failedAttempts = 0
     const requestOpen = async (): Promise<void> => {
       const request = createLeaderOffsetReader(kafka, signal)
       for (const part of inChunks(open, LIST_OFFSETS_CHUNK_SIZE)) {
-        const asked = part.map((index) => rows[index] as PartitionWithLeader)
-        for (const [at, answer] of (await request(query, asked)).entries()) answers[part[at] as number] = answer
+        const requested = part.map((index) => rows[index] as PartitionWithLeader)
+        for (const [at, answer] of (await request(query, requested)).entries()) answers[part[at] as number] = answer
       }
       const left = open.filter((index) => answers[index]?.offset.known !== true)
-      if (left.length === open.length) fruitless += 1
+      if (left.length === open.length) failedAttempts += 1
       open = left
     }
     await poll(clock, requestOpen, {
-      until: () => open.length === 0 || fruitless >= MAX_ATTEMPTS,
+      until: () => open.length === 0 || failedAttempts >= MAX_ATTEMPTS,
       every: RETRY_DELAY_MS,
       signal,
     })
@@ -278,13 +276,11 @@ export const formatHangingReason = ({
   transactionalId,
   lastWrite,
 }: BlockingTransaction): string => {
-  const who =
-    producerId === null
-      ? 'an unknown producer'
-      : `producer ${producerId}${transactionalId === null ? '' : ` (${transactionalId})`}`
+  const idSuffix = transactionalId === null ? '' : ` (${transactionalId})`
+  const producer = producerId === null ? 'an unknown producer' : `producer ${producerId}${idSuffix}`
   const since = lastWrite === null ? '' : `, which last wrote at ${lastWrite}`
   return (
-    `${topic}-${partition}: a transaction of ${who}${since} hangs and keeps offsets ${from} to ` +
-    `${to} out of the backup`
+    `${topic}-${partition}: a transaction of ${producer}${since} hangs ` +
+    `and keeps offsets ${from} to ${to} out of the backup`
   )
 }

@@ -92,7 +92,7 @@ const MAX_MESSAGE_BYTES_KEY = 'max.message.bytes'
 
 export class FetchSizeEstimator {
   readonly #allowed: ReadonlyMap<string, number>
-  readonly #seen = new Map<string, number>()
+  readonly #observed = new Map<string, number>()
 
   /** `allowed` has the largest allowed batch of each topic, in bytes. */
   constructor(allowed: ReadonlyMap<string, number> = new Map()) {
@@ -101,11 +101,11 @@ export class FetchSizeEstimator {
 
   /** The memory for a fetch of `maxBytes`. */
   estimate(topic: string, maxBytes: number): number {
-    return Math.max(maxBytes, this.#seen.get(topic) ?? this.#allowed.get(topic) ?? 0)
+    return Math.max(maxBytes, this.#observed.get(topic) ?? this.#allowed.get(topic) ?? 0)
   }
 
   observe(topic: string, bytes: number): void {
-    if (bytes > (this.#seen.get(topic) ?? 0)) this.#seen.set(topic, bytes)
+    if (bytes > (this.#observed.get(topic) ?? 0)) this.#observed.set(topic, bytes)
   }
 }
 
@@ -120,13 +120,15 @@ export const createFetchSizeEstimator = async (
 ) => {
   const topics = new Set(plans.flatMap(({ topic, start, end }) => (end > start ? [topic] : [])))
   const allowed = new Map<string, number>()
-  for (const names of inChunks(topics, TOPICS_PER_CONFIG_REQUEST))
-    for (const [topic, configs] of await kafka
+  for (const names of inChunks(topics, TOPICS_PER_CONFIG_REQUEST)) {
+    const answers = await kafka
       .configs('topic', names, [MAX_MESSAGE_BYTES_KEY], signal)
-      .catch(onKdrError(signal, () => []))) {
+      .catch(onKdrError(signal, () => []))
+    for (const [topic, configs] of answers) {
       const bytes = Number(valueOr(configs, null)?.get(MAX_MESSAGE_BYTES_KEY))
       if (bytes > 0) allowed.set(topic, bytes)
     }
+  }
   return new FetchSizeEstimator(allowed)
 }
 
@@ -154,18 +156,18 @@ export const createRateLimiter = (
   const { fetchBytes, parallel } = limits
   if (bytesPerSecond === null) return { maxBytes: fetchBytes, wait: async () => undefined, record: () => undefined }
   /** The time at which the average falls to the limit. */
-  let paid = clock.monotonic()
+  let nextFetchAt = clock.monotonic()
   return {
     maxBytes: Math.min(fetchBytes, Math.max(MIN_FETCH_BYTES, Math.floor(bytesPerSecond / 8 / parallel))),
     wait: async (signal) => {
-      await poll(clock, () => paid - clock.monotonic(), {
-        until: (owed) => owed <= 0,
-        every: (_, owed) => Math.ceil(owed),
+      await poll(clock, () => nextFetchAt - clock.monotonic(), {
+        until: (delay) => delay <= 0,
+        every: (_, delay) => Math.ceil(delay),
         signal,
       })
     },
     record: (bytes) => {
-      paid = Math.max(paid, clock.monotonic() - MAX_BURST_MS) + (bytes / bytesPerSecond) * 1000
+      nextFetchAt = Math.max(nextFetchAt, clock.monotonic() - MAX_BURST_MS) + (bytes / bytesPerSecond) * 1000
     },
   }
 }
@@ -193,9 +195,7 @@ export interface FetchContext {
   readonly throttle: FetchRateLimiter
   readonly memory: FetchMemoryLimiter
   readonly sizeEstimator: FetchSizeEstimator
-  /**
-   * Shared by all partitions, so that a broker that stays down does not delay thousands of them one after the other.
-   */
+  /** Shared by all partitions, so that a broker that stays down does not delay thousands of them one by one. */
   readonly retryBudget: { left: Millis }
   readonly rack: string | null
 }

@@ -44,6 +44,14 @@ export interface IncrementalFacts {
 const isRecoverableGap = ({ to, why }: OffsetGap, logStart: bigint): boolean =>
   BigInt(to) > logStart && !why.startsWith(GAP_REASON_UNDECODABLE)
 
+const describeMissingTopicId = ({ topic, topicId }: PartitionReadPlan): string => {
+  const cause =
+    topicId === null
+      ? 'the cluster gives topics no ids (inter.broker.protocol.version before 2.8)'
+      : 'the last backup does not have the topic id'
+  return `kdr cannot tell whether ${topic} was deleted and recreated since then: ${cause}`
+}
+
 /** Why an incremental backup cannot continue this partition; null if it can. */
 const findPartitionBreak = (
   before: PartitionBackup,
@@ -54,11 +62,7 @@ const findPartitionBreak = (
   const end = BigInt(before.end)
   if (before.topicId !== null && plan.topicId !== null && before.topicId !== plan.topicId)
     return `${plan.topic} was deleted and recreated since then`
-  if (end > 0n && (before.topicId === null || plan.topicId === null))
-    return (
-      `kdr cannot tell whether ${plan.topic} was deleted and recreated since then: ` +
-      `${plan.topicId === null ? 'the cluster gives topics no ids (inter.broker.protocol.version before 2.8)' : 'the last backup does not have the topic id'}`
-    )
+  if (end > 0n && (before.topicId === null || plan.topicId === null)) return describeMissingTopicId(plan)
   if (plan.problem !== null) return null
   if (plan.end < end)
     return `${label} was truncated since then: the last backup ends at offset ${end}, the log now ends at ${plan.end}`
@@ -123,8 +127,8 @@ export const findFullBackupReason = (
     const planned = current.get(topic)
     if (planned === undefined) continue
     if (planned !== count) return `${topic} has ${planned} partitions now and had ${count}`
-    const cleaned = findTombstoneRisk(parent, topic, cleaning.get(topic), now)
-    if (cleaned !== null) return cleaned
+    const risk = findTombstoneRisk(parent, topic, cleaning.get(topic), now)
+    if (risk !== null) return risk
   }
   return null
 }
@@ -275,9 +279,9 @@ const findParent = async (
     }
     const covered = parent.manifest.topics.filter((topic) => requested.has(topic)).length
     if (requested.size > 0 && covered <= (best?.covered ?? 0)) continue
-    const against = await checkParent(ports, parent, source, signal)
-    if (against === null) best = { parent, covered }
-    else why ??= `${parent.backupManifest.name}: ${against}`
+    const objection = await checkParent(ports, parent, source, signal)
+    if (objection === null) best = { parent, covered }
+    else why ??= `${parent.backupManifest.name}: ${objection}`
     if (best !== null && best.covered === requested.size) break
   }
   return { parent: best?.parent ?? null, why }

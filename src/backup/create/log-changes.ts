@@ -60,8 +60,9 @@ const findTruncationGap = ({ end, leaderEpoch }: PartitionBackup, epochEnd: Know
   if (epochEnd.known ? epochEnd.value >= BigInt(end) : epochEnd.why === UNKNOWN_TOPIC_ERROR) return null
   if (!epochEnd.known)
     return { from: end, to: end, why: `kdr cannot tell whether the log was truncated meanwhile: ${epochEnd.why}` }
-  const why = `leader epoch ${leaderEpoch} ends at offset ${epochEnd.value} now: the log was truncated while kdr read it`
-  return { from: String(epochEnd.value), to: end, why }
+  const from = String(epochEnd.value)
+  const why = `leader epoch ${leaderEpoch} ends at offset ${from} now: the log was truncated while kdr read it`
+  return { from, to: end, why }
 }
 
 /** Adds a gap to each partition whose log was truncated, or may have been. */

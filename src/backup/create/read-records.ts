@@ -114,17 +114,17 @@ export class PartitionBackupReader {
   /** Whether there is more to read: see `CompactionWatcher`. */
   async #extendsEnd(): Promise<boolean> {
     const { gaveUp, end } = this.#state
-    const further = gaveUp ? null : await this.#compaction.findNewEnd(end)
-    if (further === null) return false
-    if ('why' in further) {
+    const extension = gaveUp ? null : await this.#compaction.findNewEnd(end)
+    if (extension === null) return false
+    if ('why' in extension) {
       this.#state.addGap(
         end,
         end,
-        `compaction may have deleted records meanwhile, and kdr could not read their newer ones: ${further.why}`,
+        `compaction may have deleted records meanwhile, and kdr could not read their newer ones: ${extension.why}`,
       )
       return false
     }
-    this.#state.extendEnd(further.end, further.leaderEpoch)
+    this.#state.extendEnd(extension.end, extension.leaderEpoch)
     return true
   }
 
@@ -160,12 +160,12 @@ export class PartitionBackupReader {
     const { fetch } = fetched
     const { valid, damage } = validateFetchedBatches(fetch.batches, this.#state.position, fetch.highWatermark)
     const { batches, next, holed, unreadable } = selectCommittedBatches(valid, fetch.aborted, this.#state.position)
-    const trouble =
+    const problem =
       unreadable === null ? damage : { next: unreadable.next, why: `${GAP_REASON_UNDECODABLE}: ${unreadable.why}` }
     if (next <= this.#state.position) {
       await this.#handleDamage(
-        trouble?.next ?? null,
-        trouble?.why ?? `${GAP_REASON_UNDECODABLE}: the broker sent no complete batch`,
+        problem?.next ?? null,
+        problem?.why ?? `${GAP_REASON_UNDECODABLE}: the broker sent no complete batch`,
       )
       return false
     }
@@ -173,7 +173,7 @@ export class PartitionBackupReader {
     this.#wait = {}
     this.#damageSeenAt = null
     if (holed) this.#compaction.noteMissingOffsets()
-    if (next < this.#state.end && trouble === null) this.#fetches.begin({ at: this.#plan, offset: next })
+    if (next < this.#state.end && problem === null) this.#fetches.begin({ at: this.#plan, offset: next })
     return this.#state.keep(batches, next, fetched)
   }
 
@@ -276,7 +276,7 @@ const readPartitions = async (
   signal: AbortSignal,
 ) => {
   const failing = new AbortController()
-  const either = createSharedSignal(signal, failing.signal)
+  const combinedSignal = createSharedSignal(signal, failing.signal)
   const done = new PartitionBackupRows()
   /** Reused: each takes a page of memory. */
   const spareRows: PackedRows<ArchiveSegment>[] = []
@@ -289,7 +289,7 @@ const readPartitions = async (
         const plan = plans[index] as PartitionReadPlan
         const counter = counters.get(formatPartition(plan)) ?? new GroupPositionCounter([], plan.start)
         const segments = spareRows.pop() ?? createSegmentRows()
-        done.set(index, await new PartitionBackupReader(context, plan, counter, either, segments).read())
+        done.set(index, await new PartitionBackupReader(context, plan, counter, combinedSignal, segments).read())
         segments.clear()
         spareRows.push(segments)
       } catch (error) {

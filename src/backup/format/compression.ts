@@ -26,11 +26,12 @@ export const requireCompressionSupport = (compression: ArchiveCompression | 'aut
   })
 }
 
+/** The bytes of a segment, indexed by the codec of the producers. Unused codecs are holes in the array. */
+type BytesByCodec = readonly (number | undefined)[]
+
 /** The choice of `auto` for a segment with these bytes by codec: `none` if most of them are already compressed. */
-export const chooseAutoCompression = ([plain = 0, ...compressed]: readonly (
-  | number
-  | undefined
-)[]): ArchiveCompression => (plain > sumBy(compressed, (bytes = 0) => bytes) ? 'gzip' : 'none')
+export const chooseAutoCompression = ([plain = 0, ...compressed]: BytesByCodec): ArchiveCompression =>
+  plain > sumBy(compressed, (bytes = 0) => bytes) ? 'gzip' : 'none'
 
 export const runZlib = (transform: ZlibTransform, data: Buffer, options: object): Promise<Buffer> =>
   promisify<Buffer, object, Buffer>(transform)(data, options)

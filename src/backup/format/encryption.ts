@@ -15,10 +15,7 @@ export interface ArchiveEncrypter {
   encrypt(content: Uint8Array): Promise<Buffer>
 }
 
-/**
- * Decrypts the entries of one archive. Returns null if the key fits but the entry is damaged. Throws `wrong-key` (exit
- * 22).
- */
+/** Decrypts the entries of one archive. null: the key fits but the entry is damaged. Throws `wrong-key` (exit 22). */
 export interface EntryDecrypter {
   decrypt(content: Uint8Array): Promise<Buffer | null>
 }
@@ -78,10 +75,12 @@ const wrongKeyError = (
   hint = 'kdr backup show names the right keys; set one with backup: { encryption: { identity: … } } or passphrase',
 ): KdrError => new KdrError(message, { code: 'wrong-key', exit: 'wrongKey', hint })
 
+const formatRecipients = (recipients: readonly string[]): string =>
+  recipients.map((recipient) => (recipient === 'passphrase' ? 'a passphrase' : recipient)).join(', ')
+
 export const missingArchiveKeyError = (name: string, recipients: readonly string[]): KdrError =>
   wrongKeyError(
-    `${name} is encrypted for ` +
-      `${recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}, and kdr has no key`,
+    `${name} is encrypted for ${formatRecipients(recipients)}, and kdr has no key`,
     'set backup: { encryption: { identity: { file: … } } }, or passphrase, in the configuration',
   )
 
@@ -94,9 +93,7 @@ export const parseAgeIdentities = (text: string): readonly string[] =>
 
 /** The header of an age file has one or two lines for each recipient. */
 const MAX_AGE_HEADER_BYTES = 64 * KIB
-/**
- * log2 of the work for a passphrase (scrypt's N), as age writes it: 1 s and 256 MiB. Each further step doubles both.
- */
+/** log2 of scrypt's N for a passphrase, as age writes it: 1 s and 256 MiB. Each further step doubles both. */
 const MAX_SCRYPT_LOG_N = 18
 
 /** Throws ArchiveDamageError. */
@@ -131,7 +128,7 @@ export const createArchiveKeyring = async (
   }
   createDecrypter(keys.identities)
   /** The archive's own identity; null if no passphrase opens it. Throws ArchiveDamageError. */
-  const unwrapped = async (identity: Uint8Array): Promise<string | null> => {
+  const unwrapIdentity = async (identity: Uint8Array): Promise<string | null> => {
     checkAgeHeader(identity)
     const unwrapper = new age.Decrypter()
     for (const passphrase of keys.passphrases) unwrapper.addPassphrase(passphrase)
@@ -146,7 +143,7 @@ export const createArchiveKeyring = async (
   }
   return {
     unlock: async (identity) => {
-      const own = identity !== null && keys.passphrases.length > 0 ? await unwrapped(identity) : null
+      const own = identity !== null && keys.passphrases.length > 0 ? await unwrapIdentity(identity) : null
       const identities = own === null ? keys.identities : [own, ...keys.identities]
       if (identities.length === 0) throw wrongKeyError()
       const decrypter = createDecrypter(identities)

@@ -237,6 +237,11 @@ const moveContent = (content: Buffer, expected: number, into: GzipReadOptions['i
   return bytes
 }
 
+const inflateContent = async (stream: Buffer, expected: number, into: GzipReadOptions['into']): Promise<Buffer> =>
+  expected > MAX_ONE_SHOT_INFLATE_BYTES
+    ? inflateInto(stream, expected, into ?? Buffer.allocUnsafe)
+    : moveContent(await inflateAtOnce(stream, expected), expected, into)
+
 /** The content of `member`, with `expected` bytes and a checked CRC-32. Throws ArchiveDamageError. */
 export const readGzipMember = async (
   member: Buffer,
@@ -244,11 +249,7 @@ export const readGzipMember = async (
   { into, verifyCrc = true }: GzipReadOptions = {},
 ): Promise<Buffer> => {
   const { stored, body, sum } = parseFrame(member, expected)
-  const bytes = stored
-    ? copyStoredBlocks(body, expected, into)
-    : expected > MAX_ONE_SHOT_INFLATE_BYTES
-      ? await inflateInto(body, expected, into ?? Buffer.allocUnsafe)
-      : moveContent(await inflateAtOnce(body, expected), expected, into)
+  const bytes = stored ? copyStoredBlocks(body, expected, into) : await inflateContent(body, expected, into)
   if (verifyCrc) checkCrc(crc32(bytes), sum)
   return bytes
 }
@@ -276,9 +277,7 @@ export const peekGzipMember = async (member: Buffer, expected: number, minBytes:
 // Deflated gzip members of any size, written and read piece by piece. The manifest of a large backup has gigabytes of
 // text.
 
-/**
- * Resolves when the stream no longer needs the memory of `bytes`. At the end of its data, a stream does not call back.
- */
+/** Resolves when the stream no longer needs `bytes`. At the end of its data, a stream does not call back. */
 const writeToStream = (stream: NodeJS.WritableStream, bytes: Buffer): Promise<void> =>
   new Promise((resolve, reject) => {
     stream.once('close', resolve)
@@ -323,7 +322,7 @@ class GzipMemberSplitter {
   readonly tail = Buffer.alloc(GZIP_TRAILER_BYTES)
   /** The CRC-32 of everything behind the header. */
   sum = 0
-  seen = 0
+  position = 0
 
   constructor(length: number) {
     this.#length = length
@@ -331,12 +330,12 @@ class GzipMemberSplitter {
 
   /** The part of the deflate stream in the next bytes. */
   take(bytes: Buffer): Buffer {
-    const begin = Math.min(bytes.length, Math.max(0, DEFLATED_HEADER_BYTES - this.seen))
-    const end = Math.max(begin, Math.min(bytes.length, this.#length - GZIP_TRAILER_BYTES - this.seen))
-    bytes.copy(this.head, Math.min(DEFLATED_HEADER_BYTES, this.seen), 0, begin)
-    bytes.copy(this.tail, Math.max(0, this.seen + end - (this.#length - GZIP_TRAILER_BYTES)), end)
+    const begin = Math.min(bytes.length, Math.max(0, DEFLATED_HEADER_BYTES - this.position))
+    const end = Math.max(begin, Math.min(bytes.length, this.#length - GZIP_TRAILER_BYTES - this.position))
+    bytes.copy(this.head, Math.min(DEFLATED_HEADER_BYTES, this.position), 0, begin)
+    bytes.copy(this.tail, Math.max(0, this.position + end - (this.#length - GZIP_TRAILER_BYTES)), end)
     this.sum = crc32(bytes.subarray(begin), this.sum)
-    this.seen += bytes.length
+    this.position += bytes.length
     return bytes.subarray(begin, end)
   }
 }

@@ -108,11 +108,8 @@ const computeHeaderChecksum = (block: Buffer): number => {
 const buildUstarHeader = (name: string, prefix: string, bytes: number, mtime: number, type: '0' | 'x'): Buffer => {
   const block = Buffer.alloc(TAR_BLOCK_BYTES)
   block.write(name, 0, NAME_FIELD_BYTES, 'latin1')
-  block.write(
-    `${formatOctal(0o644, 8)}${formatOctal(0, 8)}${formatOctal(0, 8)}${formatOctal(bytes, 12)}${formatOctal(mtime, 12)}`,
-    100,
-    'latin1',
-  )
+  const modeAndOwner = `${formatOctal(0o644, 8)}${formatOctal(0, 8)}${formatOctal(0, 8)}`
+  block.write(`${modeAndOwner}${formatOctal(bytes, 12)}${formatOctal(mtime, 12)}`, 100, 'latin1')
   block.write(type, 156, 'latin1')
   block.write('ustar\x0000', 257, 'latin1')
   block.write(`${formatOctal(0, 8)}${formatOctal(0, 8)}`, 329, 'latin1')

@@ -34,9 +34,7 @@ const MAX_REPORTED_PROBLEMS = 100
 /** The partitions whose segments were used last: kdr reads a few partitions at a time. */
 const MAX_CACHED_PARTITIONS = 64
 
-/**
- * Segments of a topic that was recreated while kdr read it: they are in the archive, but the backup does not use them.
- */
+/** Whether the topic was recreated while kdr read it: its segments are in the archive, but are not used. */
 const isDropped = ({ segments, gaps, start, end }: PartitionBackup): boolean =>
   segments.length === 0 && gaps.some(({ from, to }) => from === start && to === end)
 

@@ -325,9 +325,9 @@ function* stringifyObject(object: object, long: Readonly<Record<string, () => Ge
     if (value === undefined) continue
     yield `${before}${JSON.stringify(key)}:`
     before = ','
-    const bits = long[key]
-    if (bits === undefined) yield JSON.stringify(value)
-    else yield* bits()
+    const stringifyField = long[key]
+    if (stringifyField === undefined) yield JSON.stringify(value)
+    else yield* stringifyField()
   }
   yield '}'
 }

@@ -63,9 +63,7 @@ export interface ArchiveSegment {
    */
   readonly minTimestamp: number
   readonly maxTimestamp: number
-  /**
-   * The size of the batches, before compression and encryption. The end of the path names the compression (`.seg.zst`).
-   */
+  /** The size of the batches before compression and encryption. The path names the compression (`.seg.zst`). */
   readonly bytes: number
 }
 
@@ -245,9 +243,7 @@ export interface BackupManifest {
     readonly bytes: number
     readonly sha256: string
   }
-  /**
-   * The latest record timestamp of all partitions, to find expired backups without reading more; -1 if there is none.
-   */
+  /** The latest record timestamp of all partitions, to find expired backups quickly; -1 if there is none. */
   readonly max_timestamp: number
   readonly encrypted: boolean
 }

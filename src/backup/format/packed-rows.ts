@@ -163,7 +163,9 @@ export const createPathColumn = (): PackedColumn<string> => {
       const partitionAndCodec = floats[at + 1] as number
       if (partitionAndCodec < 0) return pooled
       const codec = SEGMENT_CODECS[partitionAndCodec % SEGMENT_CODECS.length]
-      return `${buildSegmentPath(pooled, Math.floor(partitionAndCodec / SEGMENT_CODECS.length), longs[at + 2] as bigint)}${codec === null ? '' : `.${codec}`}`
+      const partition = Math.floor(partitionAndCodec / SEGMENT_CODECS.length)
+      const path = buildSegmentPath(pooled, partition, longs[at + 2] as bigint)
+      return codec === null ? path : `${path}.${codec}`
     },
   }
 }

@@ -59,6 +59,11 @@ export const serializeSchemaManifest = (manifest: SchemaManifest): string =>
 const toVersionKey = ({ subject, version }: { readonly subject: string; readonly version: number }): string =>
   JSON.stringify([subject, version])
 
+const compareVersions = (a: SchemaVersion, b: SchemaVersion): number => {
+  if (a.subject === b.subject) return a.version - b.version
+  return a.subject < b.subject ? -1 : 1
+}
+
 /**
  * Sorts versions so that each follows those that it refers to, then by subject and version. Throws `bad-manifest` for
  * circular or missing references.
@@ -87,9 +92,6 @@ export const sortSchemasForImport = (versions: readonly SchemaVersion[], path: s
     state.set(name, 'done')
     order.push(version)
   }
-  const sorted = [...versions].sort((a, b) =>
-    a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1,
-  )
-  for (const version of sorted) visit(version)
+  for (const version of versions.toSorted(compareVersions)) visit(version)
   return order
 }

@@ -72,10 +72,10 @@ export class ScratchMemory {
 
   /** The page with this number, valid until the next call of `take` or `page`. */
   page(id: number): ScratchPage {
-    const here = this.#pages.get(id)
-    if (here !== undefined) {
+    const resident = this.#pages.get(id)
+    if (resident !== undefined) {
       this.#pages.delete(id)
-      return this.#keep(here)
+      return this.#keep(resident)
     }
     const page = this.#allocate(id)
     if (typeof this.#file === 'number')

@@ -97,9 +97,7 @@ const chooseThread = (): HashThread | null => {
     : threads.reduce((least, thread) => (thread.jobs.size < least.jobs.size ? thread : least))
 }
 
-/**
- * The SHA-256 of all pieces together, in hexadecimal. The caller must not change the pieces until the promise resolves.
- */
+/** The SHA-256 of all pieces together, in hexadecimal. The pieces must not change until the promise resolves. */
 export const computeSha256InWorker = (pieces: readonly Uint8Array[]): Promise<string> => {
   const thread = countBytes(pieces) <= MAX_INLINE_BYTES ? null : chooseThread()
   if (thread === null) return Promise.resolve(hashInline(pieces))

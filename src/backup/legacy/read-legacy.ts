@@ -27,9 +27,7 @@ interface LegacyTarEntry {
 
 const MAX_NAME_BYTES = 4096
 
-/**
- * Decompresses a stream. Callers may keep the chunks: zlib allocates a new one each time. Throws ArchiveDamageError.
- */
+/** Callers may keep the chunks: zlib allocates a new one each time. Throws ArchiveDamageError. */
 async function* gunzipStream(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   const gunzip = createGunzip()
   // zlib keeps its input for a while, but the store reuses that memory, so this copies it.
@@ -279,9 +277,7 @@ const collectEntry = async (
   texts.topics.set(topic, part === 'config.txt' ? { ...held, configs: text } : { ...held, description: text })
 }
 
-/**
- * Reads everything except the records. Throws `no-such-backup`, `archive-corrupt` (exit 21), and the store's errors.
- */
+/** Reads everything but the records. Throws `no-such-backup`, `archive-corrupt` (exit 21), and the store's errors. */
 export const readLegacyBackup = async (
   store: BackupStoreReader,
   name: string,

@@ -72,10 +72,10 @@ export const computeCoverage = ({ partitions }: ArchiveManifest): CoverageByTopi
   for (const row of partitions) {
     const key = toCoverageKey({ topic: row.topic, id: row.topicId })
     const coverage = topics.get(key) ?? { topic: row.topic, id: row.topicId, partitions: 0, missing: NOTHING_MISSING }
-    const lack = findMissingOffsets(row)
-    if (lack !== null) {
+    const missingOffsets = findMissingOffsets(row)
+    if (missingOffsets !== null) {
       if (coverage.missing === NOTHING_MISSING) coverage.missing = new Map()
-      coverage.missing.set(row.partition, lack)
+      coverage.missing.set(row.partition, missingOffsets)
     }
     coverage.partitions = Math.max(coverage.partitions, row.partition + 1)
     topics.set(key, coverage)
@@ -301,9 +301,8 @@ const addToChain = (
 export const groupIntoChains = (backups: readonly InventoriedBackup[]) => {
   const links = new Map<string, ResolvedChainLink>()
   const orphans: BackupManifest[] = []
-  for (const backup of [...backups].sort(
-    (one, other) => one.backupManifest.chain.sequence - other.backupManifest.chain.sequence,
-  )) {
+  const bySequence = backups.toSorted((a, b) => a.backupManifest.chain.sequence - b.backupManifest.chain.sequence)
+  for (const backup of bySequence) {
     const { backupManifest } = backup
     const parent = findParentLink(backupManifest, links)
     if (parent === null && backupManifest.chain.parent !== null) orphans.push(backupManifest)

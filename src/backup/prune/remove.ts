@@ -20,8 +20,8 @@ interface BackupRemoval {
 }
 
 /**
- * Records each deletion before and after. `announce` returns when the record is durable. If it throws, kdr deletes
- * nothing.
+ * Records each deletion before and after. The first call returns when its record is durable.
+ * If it throws, kdr deletes nothing.
  */
 export interface RemovalJournal {
   announce(removal: BackupRemoval): void
@@ -77,31 +77,29 @@ const removeBackup = async (store: BackupStore, { objects, parts }: BackupRemova
     return null
   } catch (error) {
     const locked = hasCode(error, 'object-locked')
-    const back = restoreManifestFile(store, objects, content, signal)
+    const restoring = restoreManifestFile(store, objects, content, signal)
     // If the store fails, this write may fail as well. The operator gets the first error.
-    await (locked ? back : back.catch(() => {}))
+    await (locked ? restoring : restoring.catch(() => {}))
     if (!locked) throw error
     return errorMessage(error)
   }
 }
 
-/**
- * The caller must have taken the store's lock before it made the plan. Throws the errors of the store and of `record`.
- */
+/** The caller must have locked the store before it made the plan. Throws the errors of the store and of `journal`. */
 export const removeBackups = async (
   store: BackupStore,
   removals: readonly BackupRemoval[],
-  record: RemovalJournal,
+  journal: RemovalJournal,
   signal: AbortSignal,
 ): Promise<PruneResult> => {
   const removed: BackupRemoval[] = []
   const locked: { name: string; why: string }[] = []
   const needed = new Set<string | null>()
   const remove = async (removal: BackupRemoval): Promise<string | null> => {
-    record.announce(removal)
+    journal.announce(removal)
     const why = await removeBackup(store, removal)
-    if (why === null) record.gone(removal)
-    else record.stays(removal, why)
+    if (why === null) journal.gone(removal)
+    else journal.stays(removal, why)
     return why
   }
   for (const removal of removals) {

@@ -108,13 +108,13 @@ const findChainsWithUniqueOffsets = (
   for (const chain of copies) {
     const [newest] = getRestorePoints(chain, key)
     if (newest === undefined || partition >= newest.coverage.partitions) continue
-    const lack = newest.coverage.missing.get(partition)
-    if (lack?.all === true) continue
-    const ranges: readonly MissingOffsetRange[] = lack?.ranges ?? []
+    const missingOffsets = newest.coverage.missing.get(partition)
+    if (missingOffsets?.all === true) continue
+    const ranges: readonly MissingOffsetRange[] = missingOffsets?.ranges ?? []
     const adds: readonly MissingOffsetRange[] = missing === null ? [] : subtractOffsetRanges(missing, ranges)
     if (missing === null || adds.length > 0) found.push(chain)
     missing = missing === null ? ranges : subtractOffsetRanges(missing, adds)
-    if (lack === undefined) break
+    if (missingOffsets === undefined) break
   }
   return found
 }
@@ -155,9 +155,7 @@ const filterRecentChains = (chains: readonly StoredChain[], keepDays: number, no
   return chains.filter((chain) => chain.newest >= Math.min(now, newest) - days(keepDays))
 }
 
-/**
- * For chains of one cluster with plausible dates: why kdr keeps each. It may delete chains that are not in the result.
- */
+/** Why kdr keeps each chain; it may delete the others. The chains must be of one cluster, with plausible dates. */
 export const applyRetentionRules = (
   chains: readonly StoredChain[],
   topics: TopicCopies,

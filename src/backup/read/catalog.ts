@@ -153,6 +153,12 @@ const noSuchBackupError = (
   hint = `kdr backup list --store ${shellQuote(where)}`,
 ): KdrError => new KdrError(message, { code: 'no-such-backup', exit: 'noSuchStore', hint })
 
+const describeNoUsableBackup = ({ backups, damaged }: Pick<StoreListing, 'backups' | 'damaged'>): string => {
+  const [first] = damaged
+  if (first !== undefined) return `${first.name}: ${first.why}`
+  return backups.length === 0 ? 'the store is empty' : 'every chain has a missing backup'
+}
+
 /**
  * The newest backup with a complete chain and all its parts. It may be incomplete: then it has gaps, but an older
  * backup would lack all later records.
@@ -163,13 +169,7 @@ const findLatestBackup = async (store: BackupStoreReader, signal: AbortSignal): 
   const usable = backups.filter(({ name }) => !unusable.has(name))
   const found = usable.findLast((backupManifest) => findBrokenChainLink(backupManifest, usable) === null)
   if (found !== undefined) return found
-  const [first] = damaged
-  const why =
-    first === undefined
-      ? backups.length === 0
-        ? 'the store is empty'
-        : 'every chain has a missing backup'
-      : `${first.name}: ${first.why}`
+  const why = describeNoUsableBackup({ backups, damaged })
   throw noSuchBackupError(`${store.location} has no usable backup: ${why}`, store.location)
 }
 

@@ -22,11 +22,10 @@ const brokenChainError = (what: string, cause?: unknown): KdrError =>
 /** Compares a partition with the one in the parent. A recreated topic has another id, and its offsets begin again. */
 const findPartitionMismatch = (child: PartitionBackup, parent: PartitionBackup): string | null => {
   const name = formatPartition(child)
-  if (child.topicId !== parent.topicId)
-    return (
-      `${name} belongs to another topic of the same name (id ${child.topicId ?? 'none'} after ` +
-      `${parent.topicId ?? 'none'})`
-    )
+  if (child.topicId !== parent.topicId) {
+    const ids = `id ${child.topicId ?? 'none'} after ${parent.topicId ?? 'none'}`
+    return `${name} belongs to another topic of the same name (${ids})`
+  }
   return child.start === parent.end
     ? null
     : `${name} begins at offset ${child.start}, but the backup before ends at ${parent.end}`
@@ -97,7 +96,7 @@ export const openVerifiedChain = async (
   const total = sumBy(chain, ({ backupManifest }) => backupManifest.bytes)
   let before = 0
   for (const archive of chain) {
-    const [problem] = await checkArchiveCrcs(store, archive, (seen) => progress(before + seen, total), signal)
+    const [problem] = await checkArchiveCrcs(store, archive, (bytesRead) => progress(before + bytesRead, total), signal)
     if (problem !== undefined) throw corruptArchiveError(problem)
     before += archive.backupManifest.bytes
   }

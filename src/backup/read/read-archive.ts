@@ -58,7 +58,7 @@ class ManifestEntryParser {
   readonly #reader: ArchiveManifestParser
   readonly #digest = createHash('sha256')
   readonly #head = Buffer.alloc(TAR_BLOCK_BYTES)
-  #seen = 0
+  #position = 0
   /** The first error in the text. If a checksum is wrong, too, that explains it better. */
   #firstError: { readonly error: unknown } | null = null
   /** The size of the text; undefined before its tar header has arrived, null if it is the header of another entry. */
@@ -70,14 +70,14 @@ class ManifestEntryParser {
 
   /** Throws ArchiveDamageError. */
   push(piece: Buffer): void {
-    const from = this.#seen
-    this.#seen += piece.length
+    const from = this.#position
+    this.#position += piece.length
     const head = clamp(TAR_BLOCK_BYTES - from, 0, piece.length)
     if (head > 0) piece.copy(this.#head, from, 0, head)
-    if (this.#seen < TAR_BLOCK_BYTES) return
+    if (this.#position < TAR_BLOCK_BYTES) return
     if (head > 0) this.bytes = readTarEntrySize(this.#head, MANIFEST_ENTRY_PATH)
     if (typeof this.bytes !== 'number') return
-    if (this.#seen > TAR_BLOCK_BYTES + this.bytes + computeTarPadding(this.bytes))
+    if (this.#position > TAR_BLOCK_BYTES + this.bytes + computeTarPadding(this.bytes))
       throw new ArchiveDamageError(`its gzip member has more than the ${this.bytes} bytes in its tar header`)
     const end = clamp(TAR_BLOCK_BYTES + this.bytes - from, head, piece.length)
     if (piece.subarray(end).some((byte) => byte !== 0)) throw new ArchiveDamageError('there is data after its content')
@@ -97,7 +97,7 @@ class ManifestEntryParser {
   /** Throws ArchiveDamageError and the errors of `ArchiveManifestParser`. */
   end(expected: ManifestDigest | null): HashedManifest {
     const bytes = this.bytes ?? 0
-    if (this.#seen !== TAR_BLOCK_BYTES + bytes + computeTarPadding(bytes))
+    if (this.#position !== TAR_BLOCK_BYTES + bytes + computeTarPadding(bytes))
       throw new ArchiveDamageError(`its gzip member has fewer than the ${bytes} bytes in its tar header`)
     const sha256 = this.#digest.digest('hex')
     if (expected !== null && bytes !== expected.bytes)

@@ -134,14 +134,10 @@ export interface ArchiveEntryReader {
 
 /** Reusable memory for contents, shared by all archives, because kdr reads one archive of a chain at a time. */
 const contentBuffers = new SlabPool(96 * MIB)
-/**
- * Memory for the members that kdr reads, if possible without the page cache. Free again when the content is extracted.
- */
+/** Memory for reading members, if possible without the page cache. Released when the content is extracted. */
 const readBuffers = new AlignedBufferPool(3, 5 * MIB)
 
-/**
- * Replaces the bytes by the result of `work`. Frees their memory at once if it fails, or if its result does not use it.
- */
+/** Replaces the bytes by the result of `work`. Frees their memory at once if it fails or does not use them. */
 const transformBorrowed = async (
   borrowed: BorrowedBuffer,
   work: (bytes: Buffer) => Promise<Buffer>,
@@ -217,7 +213,7 @@ export const openEntryReader = (
       }),
     )
   }
-  const decrypted = async (content: Buffer, signal: AbortSignal): Promise<Buffer> => {
+  const decryptContent = async (content: Buffer, signal: AbortSignal): Promise<Buffer> => {
     unlocking ??= unlock(signal)
     const keys = await unlocking.catch((error: unknown) => {
       // After an interruption, the next call tries again. After damage it does not: the result would be the same, and
@@ -231,7 +227,7 @@ export const openEntryReader = (
   }
   const readDecoded = async ({ entry, segment }: IndexedEntry, signal: AbortSignal): Promise<BorrowedBuffer> =>
     transformBorrowed(await readRaw(entry, signal), async (content) => {
-      const plain = entry.encrypted ? await decrypted(content, signal) : content
+      const plain = entry.encrypted ? await decryptContent(content, signal) : content
       if (segment === null) return plain
       const { bytes } = segment
       const batches = await decompressSegment(parseSegmentPath(entry.path)?.codec ?? null, plain, bytes)

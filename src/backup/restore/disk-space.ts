@@ -65,13 +65,10 @@ const computeBrokerShare = (needs: readonly PartitionSpaceNeed[], broker: number
   const certain = sumNeeds(needs, (need) =>
     placed(need) || (need.replicas === null && need.replicationFactor >= brokers) ? need.bytes : 0,
   )
-  const even = sumNeeds(needs, (need) =>
-    placed(need)
-      ? need.bytes
-      : need.replicas === null
-        ? (need.bytes * Math.min(need.replicationFactor, brokers)) / brokers
-        : 0,
-  )
+  const even = sumNeeds(needs, (need) => {
+    if (placed(need)) return need.bytes
+    return need.replicas === null ? (need.bytes * Math.min(need.replicationFactor, brokers)) / brokers : 0
+  })
   return { certain, even }
 }
 
@@ -101,12 +98,10 @@ const describeLikelyShortages = (
 ): readonly string[] =>
   disks.flatMap(({ broker, freeBytes }) => {
     const { certain, even } = computeBrokerShare(needs, broker, disks.length)
-    return freeBytes !== null && certain <= freeBytes && even > freeBytes
-      ? [
-          `broker ${broker} has ${formatBytes(freeBytes)} free, ` +
-            `but would need ${formatBytes(even)} with evenly spread replicas`,
-        ]
-      : []
+    const likelyShort = freeBytes !== null && certain <= freeBytes && even > freeBytes
+    if (!likelyShort) return []
+    const [free, needed] = [formatBytes(freeBytes), formatBytes(even)]
+    return [`broker ${broker} has ${free} free, but would need ${needed} with evenly spread replicas`]
   })
 
 const formatNeededSpace = (needs: readonly PartitionSpaceNeed[]): string =>

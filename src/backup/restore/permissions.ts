@@ -26,19 +26,19 @@ const hasOperation = (
   return granted?.known === true ? granted.value.has(operation) : null
 }
 
-const isAllowed = (permits: AuthorizedOperations, need: RequiredPermission): boolean | null => {
-  const own = hasOperation(permits, need)
+const isAllowed = (authorized: AuthorizedOperations, need: RequiredPermission): boolean | null => {
+  const own = hasOperation(authorized, need)
   if (own === true || need.orOnCluster !== true) return own
-  const onCluster = hasOperation(permits, { ...need, resource: 'CLUSTER' })
+  const onCluster = hasOperation(authorized, { ...need, resource: 'CLUSTER' })
   return onCluster === false ? own : onCluster
 }
 
 export const findPermissionGaps = (
-  permits: AuthorizedOperations,
+  authorized: AuthorizedOperations,
   needs: readonly RequiredPermission[],
 ): PermissionGaps => ({
-  missing: needs.filter((need) => isAllowed(permits, need) === false),
-  unknown: needs.filter((need) => isAllowed(permits, need) === null),
+  missing: needs.filter((need) => isAllowed(authorized, need) === false),
+  unknown: needs.filter((need) => isAllowed(authorized, need) === null),
 })
 
 interface AclGrant {
@@ -54,12 +54,11 @@ export const groupIntoAclGrants = (needs: readonly RequiredPermission[]): readon
     ...(same[0] as RequiredPermission),
     operations: unique(same.map(({ operation }) => operation)).sort(),
   }))
-  return [...groupBy(single, ({ resource, operations }) => JSON.stringify([resource, operations])).values()].map(
-    (same) => {
-      const { resource, operations } = same[0] as (typeof single)[number]
-      return { resource, names: same.map(({ name }) => name), operations }
-    },
-  )
+  const byOperations = groupBy(single, ({ resource, operations }) => JSON.stringify([resource, operations]))
+  return [...byOperations.values()].map((same) => {
+    const { resource, operations } = same[0] as (typeof single)[number]
+    return { resource, names: same.map(({ name }) => name), operations }
+  })
 }
 
 /** kafka-acls takes `AlterConfigs` for ALTER_CONFIGS. */
@@ -73,10 +72,14 @@ export const describeAclGrant = ({ resource, names, operations }: AclGrant): str
   const operationList = operations.map(toCliOperationName).join(', ')
   if (resource === 'CLUSTER') return `${operationList} on ${RESOURCE_LABELS.CLUSTER}`
   const more = names.length > MAX_LISTED_NAMES ? ` and ${names.length - MAX_LISTED_NAMES} more` : ''
-  return (
-    `${operationList} on ${RESOURCE_LABELS[resource]}${names.length === 1 ? '' : 's'} ` +
-    `${names.slice(0, MAX_LISTED_NAMES).join(', ')}${more}`
-  )
+  const label = `${RESOURCE_LABELS[resource]}${names.length === 1 ? '' : 's'}`
+  return `${operationList} on ${label} ${names.slice(0, MAX_LISTED_NAMES).join(', ')}${more}`
+}
+
+const buildResourceArgs = (resource: AclGrant['resource'], names: readonly string[]): readonly string[] => {
+  if (resource === 'CLUSTER') return ['--cluster']
+  const flag = resource === 'TOPIC' ? '--topic' : '--group'
+  return names.flatMap((name) => [flag, name])
 }
 
 /** The arguments of kafka-acls, with every name, so that the operator can run the command unchanged. */
@@ -85,7 +88,5 @@ export const buildKafkaAclsArgs = ({ resource, names, operations }: AclGrant, pr
   '--allow-principal',
   principal,
   ...operations.flatMap((operation) => ['--operation', toCliOperationName(operation)]),
-  ...(resource === 'CLUSTER'
-    ? ['--cluster']
-    : names.flatMap((name) => [resource === 'TOPIC' ? '--topic' : '--group', name])),
+  ...buildResourceArgs(resource, names),
 ]

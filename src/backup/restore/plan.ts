@@ -81,9 +81,7 @@ interface RestorePlanInput {
   /** By source topic, in the order of the partitions. */
   readonly partitions: ReadonlyMap<string, readonly PartitionRestoreFacts[]>
   readonly contents: ClusterContents
-  /**
-   * Why the backup may lack records without naming them, as with the old script; null if it names all missing records.
-   */
+  /** Why the backup may lack records without naming them, as with the old script; null if it names them all. */
   readonly lossy: string | null
   /** The ids of existing topics, as far as they are known. */
   readonly ids: ReadonlyMap<string, string>
@@ -123,17 +121,17 @@ const compareTopic = (input: RestorePlanInput, selected: TopicToRestore): TopicC
       `it has ${plural(existing.partitions.length, 'partition')}, but ${selected.source.partitions} in the backup: ` +
         'keys and offsets would not fit',
     )
-  const seen = input.partitions.get(selected.source.name) ?? []
+  const facts = input.partitions.get(selected.source.name) ?? []
   const withData = input.options.what !== 'metadata'
-  const purged = withData ? seen.find(({ checkpoint }) => checkpoint?.state === 'purged') : undefined
+  const purged = withData ? facts.find(({ checkpoint }) => checkpoint?.state === 'purged') : undefined
   if (purged !== undefined) return replace(`partition ${purged.stored.partition} ${PURGED_REASON}`)
-  const gone = withData ? seen.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
+  const gone = withData ? facts.find(({ checkpoint }) => countDeletedRecords(checkpoint) > 0) : undefined
   if (gone !== undefined && input.options.existing === 'recreate')
     return replace(
       `partition ${gone.stored.partition} has lost ${plural(countDeletedRecords(gone.checkpoint), 'record')} ` +
         'since the last restore',
     )
-  const foreign = seen.find(({ checkpoint }) => checkpoint?.state === 'foreign')
+  const foreign = facts.find(({ checkpoint }) => checkpoint?.state === 'foreign')
   if (foreign?.checkpoint?.state !== 'foreign') return { selected, existing, was: 'there', because: null }
   return replace(`partition ${foreign.stored.partition} is not empty, and ${foreign.checkpoint.because}`)
 }
@@ -143,13 +141,19 @@ const listIncompletePartitions = (
   { partitions, lossy }: RestorePlanInput,
   { source }: TopicToRestore,
 ): readonly string[] => {
-  const seen = new Map((partitions.get(source.name) ?? []).map(({ stored }) => [stored.partition, stored]))
+  const facts = new Map((partitions.get(source.name) ?? []).map(({ stored }) => [stored.partition, stored]))
   return Array.from({ length: source.partitions }, (_, partition) => partition)
     .filter(
       (partition) =>
-        lossy !== null || (seen.get(partition)?.gaps ?? [null]).some((gap) => gap === null || !isExpiredGap(gap)),
+        lossy !== null || (facts.get(partition)?.gaps ?? [null]).some((gap) => gap === null || !isExpiredGap(gap)),
     )
     .map((partition) => formatPartition({ topic: source.name, partition }))
+}
+
+const describeLastCopyRisk = (lossy: string | null, partitions: readonly string[]): string => {
+  const verb = lossy === null ? 'does not have' : 'may not have'
+  const names = partitions.slice(0, 5).join(', ')
+  return `the backup ${verb} all records that kdr would delete, and they may be the last copy: ${names}`
 }
 
 const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicComparison[]): RestorePlanResult | null => {
@@ -164,9 +168,7 @@ const findRefusal = (input: RestorePlanInput, comparisons: readonly TopicCompari
   const lacking = occupied.flatMap(({ selected }) => listIncompletePartitions(input, selected))
   if (options.existing === 'recreate' && lacking.length > 0)
     return {
-      refused:
-        `the backup ${input.lossy === null ? 'does not have' : 'may not have'} all records that kdr would delete, ` +
-        `and they may be the last copy: ${lacking.slice(0, 5).join(', ')}`,
+      refused: describeLastCopyRisk(input.lossy, lacking),
       hint: '--topic-prefix restores under another name; or delete the topic yourself if you accept the loss',
     }
   if (options.existing !== 'refuse' || occupied.length === 0) return null
@@ -281,19 +283,17 @@ const formatExpiryNotes = (
   beyond: RestorePlan['beyond'],
 ): readonly string[] => {
   const settings = new Map(topics.map(({ target, final }) => [target, final]))
+  const defaults = valueOr(contents.defaults, null)
   return beyond.map(({ topic, records }) => {
     const final = settings.get(topic) ?? {}
-    const [retention, maxBytes] = [
-      getRetentionMs(final, valueOr(contents.defaults, null)),
-      getRetentionBytes(final, valueOr(contents.defaults, null)),
-    ]
+    const retention = getRetentionMs(final, defaults)
+    const maxBytes = getRetentionBytes(final, defaults)
     const limits = compact([
       retention !== null && formatDuration(retention),
       maxBytes !== null && `${formatBytes(maxBytes)} for each partition`,
     ])
-    const message =
-      `at least ${plural(records, 'record')} of ${topic} exceed its ` +
-      `retention${limits.length === 0 ? '' : ` of ${limits.join(' and ')}`}`
+    const limitSuffix = limits.length === 0 ? '' : ` of ${limits.join(' and ')}`
+    const message = `at least ${plural(records, 'record')} of ${topic} exceed its retention${limitSuffix}`
     return keepOld
       ? `${message}: kdr keeps them until you agree that they expire`
       : `${message}: Kafka deletes them soon after the restore`
@@ -362,6 +362,19 @@ const listSpaceNeeds = (
         : null,
   }))
 
+const describeShortenedPartitions = (count: number): string =>
+  `${plural(count, 'partition')} will end at a lower offset than the source, ` +
+  'because the last offsets have no records (for example transaction markers): ' +
+  'Flink or Connect may have stored a higher offset; the report names each partition'
+
+const describeMovedRecords = (count: number): string =>
+  `${plural(count, 'partition')} had gaps at the source between two backups: ` +
+  'the older records come back right before the others, at new offsets'
+
+const describeNewOffsets = (count: number, total: number): string =>
+  `${count} of ${plural(total, 'partition')} get new offsets: ` +
+  'reset consumers that store offsets outside Kafka (Flink, Connect sinks)'
+
 export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
   const comparisons = input.selected.map((selected) => compareTopic(input, selected))
   const refused = findRefusal(input, comparisons)
@@ -402,16 +415,9 @@ export const planRestore = (input: RestorePlanInput): RestorePlanResult => {
         ...space.notes,
         ...formatExpiryNotes(input, topics, beyond),
         ...gone.map(({ what, why }) => `${what}: ${why}`),
-        short.length > 0 &&
-          `${plural(short.length, 'partition')} will end at a lower offset than the source, ` +
-            'because the last offsets have no records (for example transaction markers): ' +
-            'Flink or Connect may have stored a higher offset; the report names each partition',
-        moved !== 0 &&
-          `${plural(moved, 'partition')} had gaps at the source between two backups: ` +
-            'the older records come back right before the others, at new offsets',
-        mapped !== 0 &&
-          `${mapped} of ${plural(partitions.length, 'partition')} get new offsets: ` +
-            'reset consumers that store offsets outside Kafka (Flink, Connect sinks)',
+        short.length > 0 && describeShortenedPartitions(short.length),
+        moved !== 0 && describeMovedRecords(moved),
+        mapped !== 0 && describeNewOffsets(mapped, partitions.length),
       ]),
     },
   }

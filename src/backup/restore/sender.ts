@@ -159,9 +159,8 @@ export class PartitionSender {
   /** The last error, for messages. */
   get lastError(): string {
     const failed = this.#sent.find(({ failed }) => failed !== null)?.failed
-    return failed === null || failed === undefined
-      ? 'no answer'
-      : `${failed.error}${failed.message === null ? '' : `: ${failed.message}`}`
+    if (failed === null || failed === undefined) return 'no answer'
+    return failed.message === null ? failed.error : `${failed.error}: ${failed.message}`
   }
 
   /** Throws if the feed had fewer records than the manifest says. */
@@ -309,25 +308,25 @@ export const leaseTimeoutError = (): KdrError =>
 
 const formatLeaderClause = (leader: number): string => (leader < 0 ? '' : `, which broker ${leader} led,`)
 
+const loadStallError = (sender: PartitionSender, leader: number): KdrError => {
+  const partition = `${sender.name}${formatLeaderClause(leader)}`
+  const duration = formatDuration(LOAD_STALL_TIMEOUT_MS)
+  return new KdrError(`${partition} has stored no batch for ${duration}: ${sender.lastError}`, {
+    code: 'load-stuck',
+    hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
+  })
+}
+
 /** The error for a partition that has stored nothing for too long; null if every partition makes progress. */
 export const findLoadStallError = (lanes: readonly BrokerLane[], now: number): KdrError | null => {
   for (const { open, leader } of lanes)
     for (const sender of open.keys())
       if (sender.stuckSince !== null && now - sender.stuckSince > LOAD_STALL_TIMEOUT_MS)
-        return new KdrError(
-          `${sender.name}${formatLeaderClause(leader)} has stored no batch for ` +
-            `${formatDuration(LOAD_STALL_TIMEOUT_MS)}: ${sender.lastError}`,
-          {
-            code: 'load-stuck',
-            hint: 'run kdr diagnose; the loaded records stay, and the same command continues from there',
-          },
-        )
+        return loadStallError(sender, leader)
   return null
 }
 
-/**
- * The brokers that have stored nothing for a while, each with a partition and the last error; null: all of them store.
- */
+/** The brokers that have stored nothing for a while, each with a partition and the last error; null if none. */
 export const describeStalledBrokers = (lanes: readonly BrokerLane[], now: number): string | null => {
   const descriptions = lanes.flatMap(({ leader, open, inFlight }) => {
     const unanswered = new Set(
@@ -339,8 +338,8 @@ export const describeStalledBrokers = (lanes: readonly BrokerLane[], now: number
     )
     const [first] = stuck
     if (first === undefined) return []
-    const who = leader < 0 ? first.name : `broker ${leader}, which led ${first.name}`
-    return [`${who}${stuck.length === 1 ? '' : ` and ${stuck.length - 1} more`} (${first.lastError})`]
+    const subject = leader < 0 ? first.name : `broker ${leader}, which led ${first.name}`
+    return [`${subject}${stuck.length === 1 ? '' : ` and ${stuck.length - 1} more`} (${first.lastError})`]
   })
   return descriptions.length === 0 ? null : descriptions.join('; ')
 }

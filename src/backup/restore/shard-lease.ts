@@ -152,9 +152,7 @@ const TAKEOVER_TIMEOUT_MS: Millis = minutes(2)
 export interface HeldRestoreShard {
   /** False: the lease has expired for now. Throws `shard-taken` and `load-over`. */
   mayWrite(): boolean
-  /**
-   * Reports that this worker has stopped writing. Never throws: without the marker, the next worker waits for 2 min.
-   */
+  /** Reports that this worker has stopped writing. Never throws: without the marker, the next worker waits 2 min. */
   release(): Promise<void>
   /**
    * Ends the whole load. False: another kdr has taken this shard and coordinates now, perhaps while this one was

@@ -176,9 +176,7 @@ export const listStoredPartitions = (
     .flatMap(([topic, rows]) => Array.from(rows, ([partition, parts]) => new ChainPartition(topic, partition, parts)))
     .sort(compareByPartition)
 
-/**
- * The topics that were deleted and recreated within the chain, each with the archive in which the current topic begins.
- */
+/** The topics that were deleted and recreated within the chain, each with the first archive of the current topic. */
 export const findRecreatedInChain = (
   archives: readonly RestoreArchive[],
   topics: readonly string[],

@@ -136,10 +136,7 @@ export const buildLoadModeConfigs = (
     largestBatch + BATCH_HEADROOM_BYTES,
     2 * DEFAULT_MAX_MESSAGE_BYTES,
   )
-  const limits = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key)).map((key) => [
-    key,
-    LONG_MAX,
-  ])
+  const limitKeys = TIMESTAMP_LIMIT_KEYS.filter((key) => defaults !== null && !isUnsupported(defaults, key))
   return {
     ...pick(final, ['min.insync.replicas']),
     'cleanup.policy': 'delete',
@@ -148,7 +145,7 @@ export const buildLoadModeConfigs = (
     'message.timestamp.type': 'CreateTime',
     'retention.bytes': '-1',
     'retention.ms': '-1',
-    ...Object.fromEntries(limits),
+    ...Object.fromEntries(limitKeys.map((key) => [key, LONG_MAX])),
   }
 }
 
@@ -161,9 +158,7 @@ export const hasLoadModeConfigs = (overrides: ReadonlyMap<string, string | null>
   overrides.get('message.timestamp.type') === 'CreateTime' &&
   overrides.has('max.message.bytes')
 
-/**
- * The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable` and keeps all others.
- */
+/** The changes from `have` to `want`. Of the unwanted settings, removes only those in `removable`. */
 export const diffTopicConfigs = (
   have: ReadonlyMap<string, string | null>,
   want: TopicConfigValues,
@@ -244,12 +239,10 @@ export const findExpiringRecords = (
   if (retention === null && maxBytes === null) return NOTHING_EXPIRES
   const found = partitions.map((stored) => {
     const { segments, bytes } = stored
-    const [old, many] = [
-      findSegmentsOverAge(segments, retention === null ? null : now - retention),
-      findSegmentsOverSize(segments, bytes, maxBytes),
-    ]
-    const records = sumBy(new Set([...old, ...many]), ({ segment }) => segment.records)
-    return { partition: stored.partition, records, age: old.length > 0, size: many.length > 0 }
+    const overAge = findSegmentsOverAge(segments, retention === null ? null : now - retention)
+    const overSize = findSegmentsOverSize(segments, bytes, maxBytes)
+    const records = sumBy(new Set([...overAge, ...overSize]), ({ segment }) => segment.records)
+    return { partition: stored.partition, records, age: overAge.length > 0, size: overSize.length > 0 }
   })
   return {
     records: sumBy(found, ({ records }) => records),

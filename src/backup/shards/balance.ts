@@ -33,19 +33,15 @@ const assignGreedily = (items: readonly SizedItem[], shards: number, affinity: R
   const floor = total === 0 ? 1 : (EMPTY_PARTITION_COST * total) / items.length
   const costs = sizes.map((bytes) => Math.max(bytes, floor))
   const order = Uint32Array.from(costs.keys()).sort((a, b) => (costs[b] as number) - (costs[a] as number) || a - b)
-  const [loads, bytesByShard, all] = [
-    new Float64Array(shards),
-    new Float64Array(shards),
-    Uint32Array.from({ length: shards }, (_, shard) => shard),
-  ]
+  const loads = new Float64Array(shards)
+  const bytesByShard = new Float64Array(shards)
+  const all = Uint32Array.from({ length: shards }, (_, shard) => shard)
   const [maxCost, maxBytes] = [(MAX_IMBALANCE_RATIO * sum(costs)) / shards, (MAX_IMBALANCE_RATIO * total) / shards]
   const shardOf = new Uint32Array(items.length)
   for (const item of order) {
     const [cost, bytes] = [costs[item] as number, sizes[item] as number]
-    const [preferred, next] = [
-      affinity === null ? -1 : findLeastLoaded(loads, affinity(item)),
-      findLeastLoaded(loads, all),
-    ]
+    const preferred = affinity === null ? -1 : findLeastLoaded(loads, affinity(item))
+    const next = findLeastLoaded(loads, all)
     const fits =
       preferred >= 0 &&
       (loads[preferred] as number) + cost <= maxCost &&

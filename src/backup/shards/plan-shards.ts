@@ -1,7 +1,6 @@
 // A sharded backup: several workers write one archive, and coordinate only through files in the store (shard-files.ts).
 // 1. Plan (this file). Under the lock of the store, worker 1 inspects the cluster. It writes `NAME.shard-N.plan.json`
-//    for each shard: its partitions, their end offsets, and the numbers of its parts. It writes `NAME.shards.json`
-//    last.
+//    for each shard: its partitions, their end offsets, and the numbers of its parts. `NAME.shards.json` comes last.
 // 2. Join. The other workers wait for that plan. The workers of a Job find it by the Job's binding (worker.ts).
 // 3. Read (read-shard.ts). Each worker reads its partitions into its own parts. It writes `NAME.shard-N.rows.json`,
 //    then `NAME.shard-N.done.json`. A shard without that file begins again. Outside a Job, a lock for each shard keeps

@@ -102,7 +102,7 @@ class CollectedShards {
    */
   readonly #topics = new Map<string, { readonly first: number; readonly count: number }>()
   readonly #total: number
-  readonly #seen = new Set<number>()
+  readonly #collected = new Set<number>()
 
   constructor(name: string, plan: ShardedBackupPlan, groups: readonly GroupOffsets[], checksummed: boolean) {
     this.name = name
@@ -140,13 +140,13 @@ class CollectedShards {
     let [records, bytes] = [0, 0]
     for (const partition of partitions) {
       const at = (this.#topics.get(partition.topic)?.first ?? 0) + partition.partition
-      if (!this.#has(partition.topic, partition.partition) || this.#seen.has(at))
+      if (!this.#has(partition.topic, partition.partition) || this.#collected.has(at))
         throw damagedShardsError(
           this.name,
           `${rowsFile} has ${formatPartition(partition)}, ` +
             `which ${toShardedPlanName(this.name)} does not give to this shard`,
         )
-      this.#seen.add(at)
+      this.#collected.add(at)
       this.partitions.set(at, partition)
       records += partition.records
       bytes += partition.bytes
@@ -159,7 +159,8 @@ class CollectedShards {
   /** A contradiction between the plan and the shards; null if there is none. */
   findContradiction(): string | null {
     const { name, plan, parts } = this
-    if (this.#seen.size !== this.#total) return `its shards have ${this.#seen.size} of ${this.#total} partitions`
+    if (this.#collected.size !== this.#total)
+      return `its shards have ${this.#collected.size} of ${this.#total} partitions`
     if (parts.length !== plan.parts || parts.some((part, at) => part.name !== toPartFileName(name, at + 1)))
       return 'its shards name other parts than its plan'
     return this.#findTopicMismatch() ?? this.#findGroupMismatch()

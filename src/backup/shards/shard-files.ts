@@ -226,9 +226,7 @@ const hasAllShards = (name: string, files: readonly string[]): boolean => {
   )
 }
 
-/**
- * Deletes the files of a sharded backup that will not be finished. No worker may still run. Throws the store's errors.
- */
+/** Deletes the files of an abandoned sharded backup. No worker may still run. Throws the store's errors. */
 export const discardShardedBackup = (
   { store, clock }: Pick<CreateBackupPorts, 'store' | 'clock'>,
   name: string,

@@ -50,9 +50,7 @@ export const PART_END_MEMBER = Buffer.concat([...buildStoredMember([buildTarEndB
 /** After this many problems, kdr says only how many more there are. */
 const MAX_ROW_PROBLEMS = 100
 
-/**
- * Checks the positions of the entries, and the order and the sums of the segments. Call it for all rows, then `end`.
- */
+/** Checks the positions of the entries, and the order and sums of the segments. Visit all rows, then call `end`. */
 const createRowChecker = ({ parts, manifest: final }: BackupManifest, { partitions, encryption }: ArchiveManifest) => {
   const { add: report, summarize } = createProblemList(MAX_ROW_PROBLEMS)
   /** Where the entries of each part end so far. */
@@ -239,9 +237,7 @@ export const findGroupsWithoutOffsets = (
   return named.filter((group) => !kept.has(group))
 }
 
-/**
- * The contradictions between the metadata and the manifest of an archive. With any of them, kdr must not restore it.
- */
+/** The contradictions between the metadata and the manifest of an archive. Any of them rules out a restore. */
 export const findMetadataProblems = (
   manifest: ArchiveManifest,
   metadata: BackupMetadata,

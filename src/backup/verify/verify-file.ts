@@ -65,7 +65,7 @@ const CHECK_CONCURRENCY = 3
 const MAX_PROVISIONAL_BYTES = 64 * MIB
 
 /** Reports the bytes read so far and the total. */
-export type VerifyProgressListener = (seen: number, total: number) => void
+export type VerifyProgressListener = (bytesRead: number, total: number) => void
 
 interface GzipMemberCheck {
   readonly where: string
@@ -174,7 +174,7 @@ const runMemberChecks = async (
   signal: AbortSignal,
 ) => {
   const found: { readonly at: number; readonly problems: readonly ArchiveProblem[] }[] = []
-  let seen = 0
+  let bytesRead = 0
   await forEachConcurrently(members, CHECK_CONCURRENCY, async ({ where, length, check }, at) => {
     signal.throwIfAborted()
     const problems = await check().then(
@@ -182,8 +182,8 @@ const runMemberChecks = async (
       (error: unknown) => [toProblem(error, where)],
     )
     if (problems.length > 0) found.push({ at, problems })
-    seen += length
-    progress(seen, countVerifiableBytes(backupManifest))
+    bytesRead += length
+    progress(bytesRead, countVerifiableBytes(backupManifest))
   })
   return found.sort((one, other) => one.at - other.at).flatMap(({ problems }) => problems)
 }

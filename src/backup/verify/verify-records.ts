@@ -212,18 +212,16 @@ const describeOffsetsAfterEnd = (
     )
 
 const describeMissingSchemas = (
-  seen: ReadonlyMap<number, number>,
+  countsById: ReadonlyMap<number, number>,
   known: ReadonlySet<number> | null,
 ): readonly string[] => {
-  const missing = known === null ? [] : [...seen].filter(([id]) => !known.has(id))
+  const missing = known === null ? [] : [...countsById].filter(([id]) => !known.has(id))
   // So many different ids mean that the values only look like schema ids.
   if (missing.length === 0 || missing.length > 100) return []
   const records = sumBy(missing, ([, count]) => count)
   const ids = missing.map(([id]) => id).sort((a, b) => a - b)
-  return [
-    `${records} keys or values seem to use schemas that the backup does not have: ` +
-      `${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`,
-  ]
+  const listed = `${ids.slice(0, 10).join(', ')}${ids.length > 10 ? ', …' : ''}`
+  return [`${records} keys or values seem to use schemas that the backup does not have: ${listed}`]
 }
 
 /** Decodes the segments of one partition. Reports their bytes one by one. */
@@ -291,14 +289,11 @@ export const verifyArchiveRecords = async (
     checkPartitionTotals(scan, partition, where)
     partitions += 1
     records += scan.records
-    note(
-      at,
-      scan.problems,
-      toProblems(where, [
-        ...describeOffsetsAfterEnd(positions, partition),
-        ...describeMissingSchemas(scan.schemaIds, known),
-      ]),
-    )
+    const warnings = [
+      ...describeOffsetsAfterEnd(positions, partition),
+      ...describeMissingSchemas(scan.schemaIds, known),
+    ]
+    note(at, scan.problems, toProblems(where, warnings))
   }
   return { found, partitions, records }
 }

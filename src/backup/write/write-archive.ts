@@ -61,7 +61,7 @@ interface ArchiveWriterOptions {
   readonly encryption: ArchiveEncrypter | null
   /** If several write one archive: the parts of this writer; all of them if omitted. */
   readonly parts?: ArchivePartRange
-  /** What others have written before, in the order of the parts. */
+  /** The parts that other writers have written before, in order. */
   readonly before?: WrittenArchiveParts
 }
 

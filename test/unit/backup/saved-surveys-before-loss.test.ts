@@ -1,11 +1,8 @@
 // Finds the last survey before a loss in a few steps. The result must be the same as after reading all surveys.
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
-import {
-  findLastSurveyBeforeLoss,
-  type LostTopicIdentity,
-  type SavedSurveyFile,
-} from '../../../src/backup/saved-surveys.ts'
+import type { SavedSurveyFile } from '../../../src/backup/saved-surveys.ts'
+import { findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../src/backup/survey-history.ts'
 import { iterateSavedPartitions, type SavedSurvey } from '../../../src/model/saved-survey.ts'
 
 interface Life {

@@ -10,14 +10,12 @@ import { loadBackupManifests } from '../../../backup/read/read-archive.ts'
 import {
   canBelongToCluster,
   decodeSavedSurvey,
-  fillInLostTopics,
-  findLastSurveyBeforeLoss,
-  type LostTopicIdentity,
   listSavedSurveys,
   manifestToSavedSurvey,
   parseSurveyName,
   readSavedSurvey,
 } from '../../../backup/saved-surveys.ts'
+import { fillInLostTopics, findLastSurveyBeforeLoss, type LostTopicIdentity } from '../../../backup/survey-history.ts'
 import { EXIT_CODES, KdrError } from '../../../errors.ts'
 import type { PastRecovery } from '../../../judgement/loss/assess.ts'
 import type { AssessBaseline, RestoredPartitionReport } from '../../../judgement/loss/partition.ts'

@@ -1,0 +1,146 @@
+// Finds the last state of a cluster before a loss, from its saved surveys. Restored topics have new ids, so a survey
+// from after the loss has none of the old ids. Topics may be lost at different times, so kdr searches for each one.
+import { iterateSavedPartitions, type SavedPartition, type SavedSurvey } from '../model/saved-survey.ts'
+import { type Instant, plural } from '../units.ts'
+import type { SavedSurveyFile } from './saved-surveys.ts'
+
+export interface LostTopicIdentity {
+  readonly name: string
+  /** Its id before the loss. */
+  readonly id: string
+  /** A time at which it existed, from a backup. */
+  readonly seenAt: Instant
+}
+
+interface LastKnownSurvey {
+  readonly stored: SavedSurveyFile
+  readonly survey: SavedSurvey
+}
+
+interface SavedSurveyHistory {
+  /** Oldest first. Some may belong to another cluster with a similar name. */
+  readonly surveys: readonly SavedSurveyFile[]
+  /** Reads a survey; null if it belongs to another cluster. */
+  read(survey: SavedSurveyFile): Promise<SavedSurvey | null>
+}
+
+type TopicIdReader = (at: number) => Promise<ReadonlySet<string | null> | null>
+
+/** Reads the topic ids of each survey only once, for all searches. */
+const createTopicIdCache = ({ surveys, read }: SavedSurveyHistory): TopicIdReader => {
+  const cache: ReturnType<TopicIdReader>[] = []
+  return (at) => {
+    cache[at] ??= read(surveys[at] as SavedSurveyFile).then(
+      (survey) => survey && new Set(survey.topics.map(({ id }) => id)),
+    )
+    return cache[at]
+  }
+}
+
+/**
+ * The index of the newest survey with the topic, or -1. From `seenAt` on, the first surveys have the topic and the
+ * later ones do not, so a binary search finds it. A topic that was deleted before the next survey may be in the last
+ * survey before `seenAt`.
+ */
+const findLastSurveyWithTopic = async (
+  { surveys }: SavedSurveyHistory,
+  { id, seenAt }: LostTopicIdentity,
+  idsAt: TopicIdReader,
+): Promise<number> => {
+  /** The nearest survey of this cluster, from `at` back to `from`. */
+  const findOwnSurvey = async (
+    at: number,
+    from: number,
+  ): Promise<{ readonly at: number; readonly has: boolean } | null> => {
+    for (let index = at; index >= from; index -= 1) {
+      const ids = await idsAt(index)
+      if (ids !== null) return { at: index, has: ids.has(id) }
+    }
+    return null
+  }
+  const since = surveys.filter(({ takenAt }) => takenAt < seenAt).length
+  let [first, last, found] = [since, surveys.length - 1, -1]
+  while (first <= last) {
+    const middle = Math.floor((first + last) / 2)
+    const nearest = await findOwnSurvey(middle, first)
+    if (nearest?.has === false) last = nearest.at - 1
+    else first = middle + 1
+    if (nearest?.has === true) found = nearest.at
+  }
+  if (found >= 0) return found
+  const before = await findOwnSurvey(since - 1, 0)
+  return before?.has === true ? before.at : -1
+}
+
+const replacePartitions = (survey: SavedSurvey, rows: readonly SavedPartition[]): SavedSurvey => ({
+  ...survey,
+  topics: [...new Set(rows.map(({ topic }) => topic))],
+  columns: {
+    logStart: rows.map(({ logStart }) => logStart),
+    highWatermark: rows.map(({ highWatermark }) => highWatermark),
+    lastStable: rows.map(({ lastStable }) => lastStable),
+    leaderEpoch: rows.map(({ leaderEpoch }) => leaderEpoch),
+    lastTimestamp: rows.map(({ lastTimestamp }) => lastTimestamp),
+  },
+})
+
+/**
+ * Replaces the lost topics in a survey by their `rows` from earlier surveys. Reports topics that no survey has as
+ * missing.
+ */
+export const fillInLostTopics = (
+  survey: SavedSurvey,
+  lost: readonly LostTopicIdentity[],
+  rows: readonly SavedPartition[] = [],
+): SavedSurvey => {
+  const presentIds = new Set([...survey.topics, ...rows.map(({ topic }) => topic)].map(({ id }) => id))
+  const unrecorded = lost.filter(({ id }) => !presentIds.has(id))
+  const [first] = unrecorded
+  if (first === undefined && rows.length === 0) return survey
+  const replaced = new Set([...unrecorded.map(({ name }) => name), ...rows.map(({ topic }) => topic.name)])
+  const merged = replacePartitions(survey, [
+    ...Array.from(iterateSavedPartitions(survey)).filter(({ topic }) => !replaced.has(topic.name)),
+    ...rows,
+  ])
+  if (first === undefined) return merged
+  return {
+    ...merged,
+    complete: false,
+    missing: [`no data about ${plural(unrecorded.length, 'restored topic')}, such as ${first.name}`, ...survey.missing],
+  }
+}
+
+/**
+ * The newest survey. If topics were lost, the newest with at least one of them, completed by the last state of the
+ * others. null if there is none.
+ */
+export const findLastSurveyBeforeLoss = async (
+  history: SavedSurveyHistory,
+  lost: readonly LostTopicIdentity[],
+): Promise<LastKnownSurvey | null> => {
+  const { surveys, read } = history
+  if (lost.length === 0) {
+    for (const stored of [...surveys].reverse()) {
+      const survey = await read(stored)
+      if (survey !== null) return { stored, survey }
+    }
+    return null
+  }
+  const idsAt = createTopicIdCache(history)
+  const idsBySurvey = new Map<number, Set<string>>()
+  for (const topic of lost) {
+    const at = await findLastSurveyWithTopic(history, topic, idsAt)
+    if (at >= 0) idsBySurvey.set(at, (idsBySurvey.get(at) ?? new Set()).add(topic.id))
+  }
+  const [newest, ...earlier] = [...idsBySurvey].sort(([a], [b]) => b - a)
+  const stored = newest === undefined ? undefined : surveys[newest[0]]
+  const survey = stored === undefined ? null : await read(stored)
+  if (stored === undefined || survey === null) return null
+  const rows: SavedPartition[] = []
+  for (const [at, ids] of earlier) {
+    const older = await read(surveys[at] as SavedSurveyFile)
+    if (older !== null)
+      rows.push(...Array.from(iterateSavedPartitions(older)).filter(({ topic: { id } }) => id !== null && ids.has(id)))
+  }
+  return { stored, survey: fillInLostTopics(survey, lost, rows) }
+}

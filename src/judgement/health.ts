@@ -52,12 +52,12 @@ const checkBrokersUp = (survey: Survey, { before }: HealthCriteria): SourcedOutc
   if (!survey.brokers.known) return unreadableCheck(survey.brokers)
   const ids = survey.brokers.value.map((broker) => broker.id)
   if (ids.length === 0) return withSource(survey.brokers.by, unknownCheck('kdr found no broker'))
-  const out = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter((seen) => seen.status !== 'up')
+  const out = ids.map((id) => ({ id, ...getBrokerStatus(survey, id) })).filter(({ status }) => status !== 'up')
   const newlyDown = out.filter(({ id }) => !before.brokers.includes(id))
   const describe = (brokers: typeof out) => brokers.map(({ because }) => because)
   if (newlyDown.length === 0)
     return withPreexisting(checkNodesMatched(survey, ids.length - out.length, ids.length), describe(out), 3)
-  const unreadable = newlyDown.every((seen) => seen.status === 'unknown')
+  const unreadable = newlyDown.every(({ status }) => status === 'unknown')
   const detail = joinTruncated(describe(newlyDown), 3)
   return withSource(survey.brokers.by, unreadable ? unknownCheck(detail) : failCheck(detail))
 }
@@ -84,8 +84,8 @@ interface LogDirHealth {
 
 const listLogDirs = (
   survey: Survey,
-): { readonly seen: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
-  const seen: LogDirHealth[] = []
+): { readonly logDirs: readonly LogDirHealth[]; readonly unreadable: readonly string[] } => {
+  const logDirs: LogDirHealth[] = []
   const unreadable: string[] = []
   for (const broker of valueOr(survey.brokers, [])) {
     if (!broker.logDirs.known || broker.logDirs.value.length === 0) {
@@ -94,26 +94,26 @@ const listLogDirs = (
     }
     for (const { path, error, usableBytes, totalBytes } of broker.logDirs.value) {
       const used = usableBytes === null || totalBytes === null || totalBytes <= 0 ? null : 1 - usableBytes / totalBytes
-      seen.push({ name: `broker ${broker.id} ${path}`, key: `${broker.id} ${path}`, error, used })
+      logDirs.push({ name: `broker ${broker.id} ${path}`, key: `${broker.id} ${path}`, error, used })
     }
   }
-  return { seen, unreadable: survey.brokers.known && survey.brokers.value.length > 0 ? unreadable : ['any broker'] }
+  return { logDirs, unreadable: survey.brokers.known && survey.brokers.value.length > 0 ? unreadable : ['any broker'] }
 }
 
 const LOG_DIRS_SOURCE = 'DescribeLogDirs'
 
 const checkDiskUsage = (survey: Survey, { thresholds }: HealthCriteria): SourcedOutcome => {
-  const { seen, unreadable } = listLogDirs(survey)
-  const full = seen.filter((dir) => dir.used !== null && dir.used >= thresholds.diskUsed)
+  const { logDirs, unreadable } = listLogDirs(survey)
+  const full = logDirs.filter((dir) => dir.used !== null && dir.used >= thresholds.diskUsed)
   if (full.length > 0)
     return withSource(
       LOG_DIRS_SOURCE,
       failCheck(joinTruncated(full.map((dir) => `${dir.name} is ${Math.round((dir.used ?? 0) * 100)} % full`))),
     )
-  const sizeless = seen.filter((dir) => dir.used === null && dir.error === null).map((dir) => dir.name)
+  const sizeless = logDirs.filter((dir) => dir.used === null && dir.error === null).map((dir) => dir.name)
   if (unreadable.length + sizeless.length > 0)
     return withSource(LOG_DIRS_SOURCE, unknownCheck(`disk usage of ${joinTruncated([...unreadable, ...sizeless])}`))
-  const shares = seen.flatMap(({ used }) => used ?? [])
+  const shares = logDirs.flatMap(({ used }) => used ?? [])
   const text = `at most ${Math.round(Math.max(0, ...shares) * 100)} % used`
   return withSource(
     LOG_DIRS_SOURCE,
@@ -132,16 +132,16 @@ const pickWorstOutcome = (
 }
 
 const checkOfflineLogDirs = (survey: Survey, { before }: HealthCriteria): SourcedOutcome => {
-  const { seen, unreadable: all } = listLogDirs(survey)
+  const { logDirs, unreadable: all } = listLogDirs(survey)
   // A broker that was already down before the run cannot report its directories.
   const unreadable = all.filter(
     (name) => !before.brokers.some((id) => name === `broker ${id}` || name.startsWith(`broker ${id} (`)),
   )
   const describe = (dirs: readonly LogDirHealth[]) => dirs.map((dir) => `${dir.name}: ${dir.error}`)
-  const offline = seen.filter((dir) => dir.error !== null)
+  const offline = logDirs.filter((dir) => dir.error !== null)
   const earlier = offline.filter((dir) => before.directories.includes(dir.key))
   const now = offline.filter((dir) => !earlier.includes(dir))
-  const online = seen.length - offline.length
+  const online = logDirs.length - offline.length
   const unknown = unreadable.length > 0 ? `log directories of ${joinTruncated(unreadable)}` : null
   const outcome = pickWorstOutcome(
     describe(now),

@@ -62,18 +62,18 @@ const hasReadFirstSample = (first: GroupProgress, last: GroupProgress): boolean 
 
 const computeGroupLag = (samples: readonly LagSample[], last: GroupProgress): GroupLag => {
   const { group, state } = last
-  const seen = samples.flatMap(({ at, groups }) => {
+  const history = samples.flatMap(({ at, groups }) => {
     const then = groups.find((each) => each.group === group)
     const behind = then === undefined ? null : countLag(then)
     return then === undefined || behind === null ? [] : [{ at, then, behind }]
   })
-  const [start, end] = [seen[0], seen.at(-1)]
+  const [start, end] = [history[0], history.at(-1)]
   const behind = countLag(last)
   if (start === undefined || end === undefined || behind === null)
     return { group, state, behind, trend: 'still', caughtUpIn: null }
   if (hasReadFirstSample(start.then, last)) return { group, state, behind, trend: 'current', caughtUpIn: 0 }
   const gained = start.behind - end.behind
-  const grows = gained < 0 && seen.every((each, at) => at === 0 || each.behind >= (seen[at - 1]?.behind ?? 0))
+  const grows = gained < 0 && history.every((each, at) => at === 0 || each.behind >= (history[at - 1]?.behind ?? 0))
   if (gained <= 0) return { group, state, behind, trend: grows ? 'grows' : 'still', caughtUpIn: null }
   return { group, state, behind, trend: 'shrinks', caughtUpIn: (behind * (end.at - start.at)) / gained }
 }
@@ -87,9 +87,8 @@ export const computeGroupLags = (samples: readonly LagSample[]): readonly GroupL
 const describeLag = ({ group, state, behind, trend, caughtUpIn }: GroupLag): string => {
   const has = `${group} is ${behind === null ? 'an unknown number of records' : plural(behind, 'record')} behind`
   if (trend === 'grows') return `${has}, and that grows${state === 'Empty' ? '; it has no running consumer' : ''}`
-  return caughtUpIn === null
-    ? `${has}${trend === 'still' ? ', and stands still' : ''}`
-    : `${has}, caught up in about ${formatDuration(caughtUpIn)}`
+  if (caughtUpIn !== null) return `${has}, caught up in about ${formatDuration(caughtUpIn)}`
+  return trend === 'still' ? `${has}, and stands still` : has
 }
 
 const NO_OFFSETS_OUTCOME = skipCheck('no consumer group has committed an offset')
@@ -211,13 +210,14 @@ export const checkLoadTest = (
   const { throughput, slowdown } = limits
   // A load without throughput has stored nothing, and a baseline without one makes every speed look good.
   const loads = toEvidence(bytesPerSecond > 0 && baseline.bytesPerSecond > 0 ? 2 : 0, 'load test')
-  const fast =
+  const throughputDetail =
     `${formatRate(bytesPerSecond)}, ${formatRatio(bytesPerSecond, baseline.bytesPerSecond)} of the baseline; ` +
     `at least ${formatRatio(throughput, 1)} is needed`
-  const quick = `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; at most ${slowdown} times as much is allowed`
+  const latencyDetail =
+    `p99 ${formatDuration(p99)}, was ${formatDuration(baseline.p99)}; ` + `at most ${slowdown} times as much is allowed`
   return toChecks(
-    passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, fast),
-    passOrFailCheck(p99 <= baseline.p99 * slowdown, loads, quick),
+    passOrFailCheck(bytesPerSecond >= baseline.bytesPerSecond * throughput, loads, throughputDetail),
+    passOrFailCheck(p99 <= baseline.p99 * slowdown, loads, latencyDetail),
   )
 }
 

@@ -52,6 +52,13 @@ const unreadableProblem = (because: string, ...protects: readonly string[]): Reg
   lacksData: true,
 })
 
+const adviseMissingSchemasTopic = (topic: string): string =>
+  'if the topic has another name, set schemaRegistry.topic. ' +
+  'If it was deleted, run kdr schemas export <file> while an instance still has the schemas in its memory, ' +
+  `create the topic again (kafka-topics --create --topic ${shellQuote(topic)} --partitions 1 ` +
+  '--config cleanup.policy=compact, with its replication factor), ' +
+  'then run kdr recover schema-registry --schemas <file>'
+
 const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProblem | null => {
   if (!now.partitions.known) return unreadableProblem(`the partitions could not be read: ${now.partitions.why}`, topic)
   const table = now.partitions.value
@@ -60,12 +67,7 @@ const checkSchemasTopic = (now: Survey, topic: string): RegistryDependencyProble
   if (info === undefined || row === undefined)
     return {
       ...knownProblem(`${topic} does not exist: a registry that starts now would silently create an empty one`, topic),
-      instead:
-        'if the topic has another name, set schemaRegistry.topic. ' +
-        'If it was deleted, run kdr schemas export <file> while an instance still has the schemas in its memory, ' +
-        `create the topic again (kafka-topics --create --topic ${shellQuote(topic)} --partitions 1 --config ` +
-        'cleanup.policy=compact, with its replication factor), ' +
-        'then run kdr recover schema-registry --schemas <file>',
+      instead: adviseMissingSchemasTopic(topic),
     }
   if (more.length > 0)
     return knownProblem(
@@ -263,11 +265,10 @@ export const diagnoseRegistry = (survey: Survey): RuleResult => {
     return ruleMatches(verdict, `${problem}: reads still work from memory, writes fail`, view.leader.by)
   const unreadable = view.instances.filter(({ reads }) => !reads.known).map(({ url }) => url)
   if (unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} answers`)
-  if (problem === undefined)
-    return ruleUnknown(
-      'whether the schema registry has a leader: ' +
-        `${view.leader.known ? 'kdr cannot tell whether the leader answers' : view.leader.why}`,
-    )
+  if (problem === undefined) {
+    const why = view.leader.known ? 'kdr cannot tell whether the leader answers' : view.leader.why
+    return ruleUnknown(`whether the schema registry has a leader: ${why}`)
+  }
   const importing = view.instances.filter(({ mode }) => isKnownAs(mode, 'IMPORT')).map(({ url }) => url)
   if (importing.length > 0)
     return ruleMatches(

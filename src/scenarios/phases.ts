@@ -37,10 +37,20 @@ export const buildVerifyPhase = (
   )
 
 /** What the recoveries of one broker share. */
+interface BrokerRecoveryParts {
+  readonly from: {
+    readonly from: ReturnType<typeof identifyFailedBroker>
+    readonly disks: ReturnType<typeof createReplicaDisks>
+  }
+  /** The steps that read and record before any change. */
+  readonly looks: readonly RunbookPart[]
+  readonly verify: RunbookPhase
+}
+
 export const prepareBrokerRecovery = (
   failed: ReturnType<typeof identifyFailedBroker>,
   { thresholds, stability }: RecoveryOptions,
-) => {
+): BrokerRecoveryParts => {
   const disks = createReplicaDisks(() => [failed.value()])
   const from = { from: failed, disks }
   const proof = {

@@ -36,8 +36,8 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
     aspects: ['contents', 'rights'],
     topics: () => topics(),
     steps: (options) => {
-      const seen = trackRestoreTopics(options, opening(options.name))
-      const { open } = seen
+      const tracker = trackRestoreTopics(options, opening(options.name))
+      const { open } = tracker
       const from = {
         options,
         open,
@@ -45,8 +45,8 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
         plan: checkRestoreTarget(options, open),
         ...omitUndefined({ sharing }),
       }
-      const alone = stopEarlierLoadsFirst(sharing)
-      topics = () => seen.topics(from.plan.valueOrNull())
+      const exclusively = stopEarlierLoadsFirst(sharing)
+      topics = () => tracker.topics(from.plan.valueOrNull())
       const groups = translateGroupOffsets(from)
       return [
         phase(
@@ -66,9 +66,15 @@ export const buildRestoreRunbook = (source: ArchiveSource, sharing?: ShardedLoad
             enterLoadMode(from),
             restoreAcls(from),
             restoreQuotas(from),
-          ].map(alone),
+          ].map(exclusively),
         ),
-        phase('data', 'Records', alone(preserveOffsets(from)), alone(loadRecords(from)), compareRestoredRecords(from)),
+        phase(
+          'data',
+          'Records',
+          exclusively(preserveOffsets(from)),
+          exclusively(loadRecords(from)),
+          compareRestoredRecords(from),
+        ),
         phase(
           'finish',
           'Settings and consumer groups',

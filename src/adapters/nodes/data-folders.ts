@@ -92,6 +92,13 @@ const listKafkaEntries = async (
     : unique(compact([...names, meta !== null && META_PROPERTIES, log !== null && METADATA_LOG_DIR]))
 }
 
+/** `meta`: the text of meta.properties; null: there is no such file. */
+const parseMetaClusterId = (meta: string | null, by: string): Known<string | null> => {
+  if (meta === null) return known(null, by)
+  const clusterId = readProperty(meta, 'cluster.id')
+  return clusterId === null ? unknown('it holds no cluster.id', by) : known(clusterId, by)
+}
+
 const readKafkaFolder = async (
   reader: DirectoryReader,
   { path, own }: DataFolderLocation,
@@ -100,16 +107,10 @@ const readKafkaFolder = async (
   const by = `${path}/${META_PROPERTIES} of ${owner}`
   const meta = await reader.text(`${path}/${META_PROPERTIES}`)
   const names = await listKafkaEntries(reader, path, meta)
-  const clusterId = meta === null ? null : readProperty(meta, 'cluster.id')
   return {
     path,
     state: unknown('not judged yet', by),
-    clusterId:
-      clusterId !== null
-        ? known(clusterId, by)
-        : meta === null
-          ? known(null, by)
-          : unknown('it holds no cluster.id', by),
+    clusterId: parseMetaClusterId(meta, by),
     id: meta === null ? null : parseId(readProperty(meta, 'node.id') ?? readProperty(meta, 'broker.id')),
     dir: { path, names, own },
   }

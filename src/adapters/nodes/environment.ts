@@ -137,7 +137,10 @@ const sortInternalFirst = (
   listeners: readonly ConfiguredListener[],
 ): readonly ConfiguredListener[] => {
   const interBroker = getKafkaVariable(env, 'INTER_BROKER_LISTENER_NAME')
-  const rank = (each: ConfiguredListener) => (each.name === interBroker ? 0 : isLoopbackHost(each.host) ? 2 : 1)
+  const rank = ({ name, host }: ConfiguredListener): number => {
+    if (name === interBroker) return 0
+    return isLoopbackHost(host) ? 2 : 1
+  }
   return [...listeners].sort((a, b) => rank(a) - rank(b))
 }
 

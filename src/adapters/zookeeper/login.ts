@@ -59,10 +59,10 @@ const answerDigestChallenge = (challenge: string, { username, password }: ZooKee
     md5(encodeCredential(username), ':', encodeCredential(realm), ':', encodeCredential(password)),
     `:${nonce}:${cnonce}`,
   ).toString('hex')
-  const proof = (verb: string) =>
-    md5(`${secret}:${nonce}:${NONCE_COUNT}:${cnonce}:auth:${md5(`${verb}:${DIGEST_URI}`).toString('hex')}`).toString(
-      'hex',
-    )
+  const proof = (verb: string) => {
+    const requestHash = md5(`${verb}:${DIGEST_URI}`).toString('hex')
+    return md5(`${secret}:${nonce}:${NONCE_COUNT}:${cnonce}:auth:${requestHash}`).toString('hex')
+  }
   const response = [
     'charset=utf-8',
     `username=${quote(username)}`,

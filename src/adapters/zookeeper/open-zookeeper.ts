@@ -77,8 +77,9 @@ interface ZkTlsSettings {
 /** OpenSSL's message names its own source files. Only the server's alert is useful. */
 const simplifyTlsError = (error: Error): void => {
   const alert = / alert ([a-z ]+):/.exec(error.message)?.[1]
-  if (alert !== undefined)
-    error.message = `it refused the TLS connection (${alert}): it may require a client certificate, zookeeper.tls.cert and key`
+  if (alert === undefined) return
+  const hint = 'it may require a client certificate, zookeeper.tls.cert and key'
+  error.message = `it refused the TLS connection (${alert}): ${hint}`
 }
 
 const wrapDialInTls =

@@ -104,6 +104,11 @@ const REBIND_ADVICE =
 const isPossiblyUnmounted = ({ state }: NodeVolume): boolean => mayBeUnmounted(state)
 const isVolumeGone = ({ state }: NodeVolume): boolean => isKnownAs(state, 'gone')
 
+const describeUnmountedDiskRepair = ({ id }: ClusterNode): string =>
+  'mount or attach its disk, then run this again. ' +
+  'If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), ' +
+  `or give the broker up: kdr recover multi-broker --gone ${id.known ? id.value : '<broker>'}`
+
 /** Disks that would be missing at the next start, or that the platform is about to delete. */
 export const classifyByVolume: FailureRule = ({ node }) => {
   const terminating = node.volumes.find(({ backing }) => backing?.phase === 'Terminating')?.backing
@@ -131,14 +136,8 @@ export const classifyByVolume: FailureRule = ({ node }) => {
     )
   }
   const unmounted = node.volumes.find(isPossiblyUnmounted)
-  if (unmounted !== undefined && !unmounted.state.known) {
-    const instead =
-      'mount or attach its disk, then run this again. ' +
-      'If the disk is lost for good, mount or format a new one first (kafka-storage format --ignore-formatted), ' +
-      `or give the broker up: kdr recover multi-broker --gone ${node.id.known ? node.id.value : '<broker>'}`
-    return buildFailure('volume', 'no', unmounted.state.why, instead, unmounted.state.by)
-  }
-  return null
+  if (unmounted === undefined || unmounted.state.known) return null
+  return buildFailure('volume', 'no', unmounted.state.why, describeUnmountedDiskRepair(node), unmounted.state.by)
 }
 
 const RECOPY_NOTE = 'the broker copies its replicas again from their leaders'

@@ -128,6 +128,12 @@ const classifyRunningBroker = (survey: Survey, broker: SurveyedBroker, node: Clu
   }
 }
 
+/** Why the platform gives no state for the broker's node; empty if it does. */
+const describeMissingNodeState = ({ member }: SurveyedBroker, node: ClusterNode | undefined): string => {
+  if (node === undefined) return member.known ? 'the platform did not list its node' : member.why
+  return node.state.known ? '' : node.state.why
+}
+
 const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNode | undefined): BrokerStateReason => {
   const name = `broker ${broker.id}${node === undefined ? '' : ` (${node.name})`}`
   // If the platform reports no state, the registration in a quorum and the broker's own answer are the two sources.
@@ -139,14 +145,7 @@ const classifyBroker = (survey: Survey, broker: SurveyedBroker, node: ClusterNod
   )
     return { status: 'up', because: `${name} is registered and answers` }
   if (node === undefined || !node.state.known) {
-    const unreadable =
-      node === undefined
-        ? broker.member.known
-          ? 'the platform did not list its node'
-          : broker.member.why
-        : node.state.known
-          ? ''
-          : node.state.why
+    const unreadable = describeMissingNodeState(broker, node)
     if (isUnregistered(survey, broker) && !isKnownTrue(broker.reachable))
       return { status: 'down', because: `${name} is not registered and does not answer` }
     return { status: 'unknown', because: `${name}: the platform does not report its state (${unreadable})` }

@@ -95,7 +95,7 @@ const buildUnknownDiagnosis = (
   },
 ): Diagnosis => ({
   verdict: 'unknown',
-  brokers: [...facts.status].filter(([, seen]) => seen.status !== 'up').map(([id]) => id),
+  brokers: [...facts.status].filter(([, { status }]) => status !== 'up').map(([id]) => id),
   because,
   evidence,
   compound: [],
@@ -124,7 +124,7 @@ const findAccessHint = ({
     registry.known && registry.value !== null
       ? [...registry.value.instances.map(({ reads }) => reads), registry.value.leader]
       : []
-  const seen = [
+  const readings = [
     nodes,
     brokers,
     coordination,
@@ -136,7 +136,7 @@ const findAccessHint = ({
     connect,
     transactions,
   ]
-  return seen.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? DOCTOR_HINT
+  return readings.flatMap((each) => (each.known ? [] : [each.hint])).find((hint) => hint !== undefined) ?? DOCTOR_HINT
 }
 
 /** Why kdr cannot judge anything; null: it can. */
@@ -228,10 +228,8 @@ const buildProblemDiagnosis = (
 
 const describeHealthy = (brokers: number, partitions: number): string => {
   const up = brokers === 1 ? 'the broker is up' : `all ${brokers} brokers are up`
-  return (
-    `${up}, there is a quorum, ` +
-    `and ${partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'}`
-  )
+  const replicas = partitions === 0 ? 'the cluster has no partitions yet' : 'every partition has its full ISR'
+  return `${up}, there is a quorum, and ${replicas}`
 }
 
 /**

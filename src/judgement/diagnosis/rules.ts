@@ -36,7 +36,7 @@ export const areAllDisksUninspected = (brokers: readonly ClusterNode[]): boolean
 
 /** Replica lists name every broker. They come from a broker that answers, or from the metadata of the quorum. */
 const areAllBrokerIdsKnown = ({ survey, status, ids }: DiagnosisFacts): boolean =>
-  ids.length > 0 && (survey.partitions.known || [...status.values()].some((seen) => seen.status === 'up'))
+  ids.length > 0 && (survey.partitions.known || [...status.values()].some((broker) => broker.status === 'up'))
 
 /**
  * Nodes that do not run and are not among the known dead brokers. Volume claims of a scaled-down StatefulSet count as
@@ -160,11 +160,11 @@ export const toCheckOutcome = ({ holds: isBroken, because, examined = null }: Ru
 // Describes which brokers are down, for the diagnoses of one and of several brokers.
 
 export const groupBrokersNotUp = ({ status, unmatched, nodeless }: DiagnosisFacts) => {
-  const listIds = (matches: (seen: BrokerStatus) => boolean) =>
-    [...status].filter(([id, seen]) => matches(seen) && !nodeless.includes(id)).map(([id]) => id)
+  const listIds = (matches: (broker: BrokerStatus) => boolean) =>
+    [...status].filter(([id, broker]) => matches(broker) && !nodeless.includes(id)).map(([id]) => id)
   return {
-    down: listIds((seen) => seen.status !== 'up' && seen.status !== 'unknown'),
-    unknown: listIds((seen) => seen.status === 'unknown'),
+    down: listIds((broker) => broker.status !== 'up' && broker.status !== 'unknown'),
+    unknown: listIds((broker) => broker.status === 'unknown'),
     unmatched,
   }
 }
@@ -186,11 +186,11 @@ export const listBrokerEvidence = (
   brokers: readonly number[],
 ): readonly DiagnosisClue[] =>
   brokers.flatMap((id) => {
-    const seen = facts.status.get(id)
-    if (seen === undefined) return []
+    const broker = facts.status.get(id)
+    if (broker === undefined) return []
     return [
-      evidenceFor(verdict, seen.because, 'platform, registration and connection'),
-      ...seen.evidence.map((item) =>
+      evidenceFor(verdict, broker.because, 'platform, registration and connection'),
+      ...broker.evidence.map((item) =>
         'for' in item ? evidenceAgainst(verdict, item.what, item.source) : evidenceFor(verdict, item.what, item.source),
       ),
     ]

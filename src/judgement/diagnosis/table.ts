@@ -99,7 +99,8 @@ const checkAdvertisedAddresses = (survey: Survey): RuleResult => {
     const text = lost
       .map(({ id, endpoint }) => `broker ${id} advertises ${endpoint}, where it does not answer`)
       .join('; ')
-    const because = `${text}: clients cannot reach ${led === null ? 'the partitions' : `the ${led} partitions`} that it leads`
+    const partitions = led === null ? 'the partitions' : `the ${led} partitions`
+    const because = `${text}: clients cannot reach ${partitions} that it leads`
     return {
       ...ruleMatches(AT_RISK, because, lost[0]?.advertised?.by ?? '', ids),
       ...adviseRestart(survey, ids[0] ?? -1, `correct advertised.listeners of broker ${joinTruncated(ids)}`),
@@ -130,9 +131,8 @@ const diagnoseFailedLogDirs = (survey: Survey, failed: readonly BrokerLogDir[]):
   const [repaired, full] = [failed.filter((dir) => dir.repaired), failed.filter((dir) => dir.full)]
   const doNot = [NO_OTHER_RESTART_WARNING]
   if (repaired.length > 0) {
-    const again =
-      `. ${repaired.length === failed.length ? 'It' : joinPaths(repaired)} can be used again, ` +
-      'but the broker needs a restart for that (KIP-112)'
+    const subject = repaired.length === failed.length ? 'It' : joinPaths(repaired)
+    const again = `. ${subject} can be used again, but the broker needs a restart for that (KIP-112)`
     return { ...match(repaired, again), ...adviseRestart(survey, repaired[0]?.id ?? -1, null), doNot }
   }
   if (full.length > 0)
@@ -171,6 +171,15 @@ const describeConsequences = (rows: readonly PartitionRow[]): string =>
     .flatMap((topic) => (INTERNAL_TOPIC_EFFECTS[topic] === undefined ? [] : [`; ${INTERNAL_TOPIC_EFFECTS[topic]}`]))
     .join('')
 
+const describeTooFewReplicas = (rows: readonly PartitionRow[]): string =>
+  `every broker is up, but ${rows.length} partitions refuse every write with acks=all: ` +
+  `${joinTruncated(listTopicNames(rows))} has fewer replicas than its min.insync.replicas${describeConsequences(rows)}`
+
+const adviseMoreReplicas = (topics: readonly string[]): string =>
+  `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
+  'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
+  `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
+
 /**
  * The partition has fewer replicas than min.insync.replicas: every broker is up, but it refuses every write with
  * acks=all.
@@ -188,15 +197,8 @@ const checkTooFewReplicas = (survey: Survey): RuleResult => {
     else if (row.replicas.length < minIsr.value) refusing.push(row)
   }
   if (refusing.length > 0) {
-    const topics = listTopicNames(refusing)
-    const because =
-      `every broker is up, but ${refusing.length} partitions refuse every write with acks=all: ` +
-      `${joinTruncated(topics)} has fewer replicas than its min.insync.replicas${describeConsequences(refusing)}`
-    const advice =
-      `give ${joinTruncated(topics)} more replicas (kafka-reassign-partitions), ` +
-      'or lower its min.insync.replicas (kafka-configs --alter --entity-type topics --entity-name ' +
-      `${shellQuote(topics[0] ?? '')} --add-config min.insync.replicas=1)`
-    return { ...ruleMatches(AT_RISK, because, survey.partitions.by), advice }
+    const match = ruleMatches(AT_RISK, describeTooFewReplicas(refusing), survey.partitions.by)
+    return { ...match, advice: adviseMoreReplicas(listTopicNames(refusing)) }
   }
   if (unreadable.size > 0) return ruleUnknown(`min.insync.replicas of ${joinTruncated([...unreadable])}`)
   return table.size === 0
@@ -209,6 +211,14 @@ const refusesWrites = (table: PartitionTable, row: PartitionRow): boolean => {
   return row.leader < 0 || (minIsr.known && row.isr.length < minIsr.value)
 }
 
+const describeUnderReplicated = (table: PartitionTable, rows: readonly PartitionRow[]): string => {
+  const leaderless = rows.filter(({ leader }) => leader < 0).length
+  const state = leaderless > 0 ? `under-replicated, ${leaderless} of them leaderless` : 'under-replicated'
+  const names = joinTruncated(rows.map(formatPartition))
+  const consequences = describeConsequences(rows.filter((row) => refusesWrites(table, row)))
+  return `every broker is up, but ${rows.length} partitions are ${state} (${names})${consequences}`
+}
+
 /** Replicas lag or have no leader. A restart does not help. */
 const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (!survey.partitions.known) return ruleUnknown(`the partitions: ${survey.partitions.why}`)
@@ -219,12 +229,20 @@ const checkUnderReplicated = (survey: Survey): RuleResult => {
   if (table.size === 0) return RULE_NOT_APPLICABLE
   if (behind.length === 0)
     return ruleExcluded(AT_RISK, `all ${table.size} partitions have a leader and their full ISR`, survey.partitions.by)
-  const leaderless = behind.filter(({ leader }) => leader < 0).length
-  const because =
-    `every broker is up, but ${behind.length} partitions are ` +
-    `under-replicated${leaderless > 0 ? `, ${leaderless} of them leaderless` : ''} ` +
-    `(${joinTruncated(behind.map(formatPartition))})${describeConsequences(behind.filter((row) => refusesWrites(table, row)))}`
+  const because = describeUnderReplicated(table, behind)
   return ruleMatches(AT_RISK, because, survey.partitions.by, sortIds(unique(behind.flatMap(listOutOfSync))))
+}
+
+const describeHangingTransaction = ({ producerId, partition, openSince }: OpenTransaction, others: number): string => {
+  const first = `a transaction of producer ${producerId} hangs on ${partition} since offset ${openSince}`
+  const more = others > 0 ? `, and ${others} more hang` : ''
+  return `${first}${more}: read_committed consumers cannot read past it`
+}
+
+const adviseTransactionAbort = ({ partition, openSince }: OpenTransaction): string => {
+  const dash = partition.lastIndexOf('-')
+  const target = `--topic ${shellQuote(partition.slice(0, dash))} --partition ${partition.slice(dash + 1)}`
+  return `end it: kafka-transactions abort ${target} --start-offset ${openSince}`
 }
 
 const checkHangingTransactions = (survey: Survey): RuleResult => {
@@ -237,15 +255,8 @@ const checkHangingTransactions = (survey: Survey): RuleResult => {
   const all = listHangingTransactions(survey)
   const [first, ...more] = all.filter(({ hangs }) => hangs !== 'unclear')
   if (first !== undefined) {
-    const text =
-      `a transaction of producer ${first.producerId} hangs on ${first.partition} since offset ` +
-      `${first.openSince}${more.length > 0 ? `, and ${more.length} more hang` : ''}: ` +
-      'read_committed consumers cannot read past it'
-    const at = first.partition.lastIndexOf('-')
-    const abortArgs =
-      `--topic ${shellQuote(first.partition.slice(0, at))} --partition ${first.partition.slice(at + 1)} ` +
-      `--start-offset ${first.openSince}`
-    return { ...ruleMatches(AT_RISK, text, transactions.by), advice: `end it: kafka-transactions abort ${abortArgs}` }
+    const because = describeHangingTransaction(first, more.length)
+    return { ...ruleMatches(AT_RISK, because, transactions.by), advice: adviseTransactionAbort(first) }
   }
   const [unclear] = all
   if (unclear === undefined) return ruleExcluded(AT_RISK, 'no transaction hangs', transactions.by)
@@ -271,7 +282,7 @@ const clientsAtRiskRule: DiagnosisTableRule = {
   doNot: [NO_REDUNDANCY_WARNING],
   evaluate: (facts) => {
     // While a broker is down, its own rule reports the cause.
-    if ([...facts.status.values()].some((seen) => seen.status !== 'up')) return RULE_NOT_APPLICABLE
+    if ([...facts.status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
     const answers = RISK_CHECKS.map((check) => check(facts.survey))
     const deciding = answers.find((answer) => answer.holds === true) ?? answers.find((answer) => answer.holds === null)
     return deciding ?? { ...RULE_NOT_APPLICABLE, evidence: answers.flatMap(({ evidence }) => evidence) }
@@ -348,8 +359,8 @@ export const connectFailureRule: DiagnosisTableRule = {
     const down = nodes.filter(({ state }) => state.known && state.value !== 'running')
     const unreadable = nodes.filter(({ state }) => !state.known).map(({ name }) => name)
     if (down.length === 0 && unreadable.length > 0) return ruleUnknown(`whether ${joinTruncated(unreadable)} runs`)
-    const asked = workers.filter(({ member: node }) => !down.some(({ name }) => name === node))
-    return checkConnectWorkers(asked, down, survey.members.by)
+    const liveWorkers = workers.filter(({ member: node }) => !down.some(({ name }) => name === node))
+    return checkConnectWorkers(liveWorkers, down, survey.members.by)
   },
 }
 

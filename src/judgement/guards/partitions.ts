@@ -79,7 +79,8 @@ const checkMinIsr = (table: PartitionTable, target: BrokerTarget): GuardRefusal 
   if (example === undefined) return null
   const names = short.map(formatPartition)
   const force = short.every((row) => row.replicas.length === 1) ? forceAsLoss(names) : null
-  const detail = `${formatPartition(example)}: ISR [${example.isr.join(',')}], min ISR ${getRequiredIsr(table, example)}`
+  const minIsr = getRequiredIsr(table, example)
+  const detail = `${formatPartition(example)}: ISR [${example.isr.join(',')}], min ISR ${minIsr}`
   const instead = short.some(({ replicas, isr }) => isr.length < replicas.length)
     ? 'wait until their replicas are in sync again, then run this again'
     : 'give these partitions another replica, or lower their min.insync.replicas for now'
@@ -99,15 +100,9 @@ const checkBrokerKnown = (now: Survey, target: BrokerTarget): GuardRefusal | nul
     return buildUnknownRefusal('G1', `the brokers could not be read: ${now.brokers.why}`, labelBroker(target))
   if (!now.members.known)
     return buildUnknownRefusal('G1', `the platform could not be read: ${now.members.why}`, labelBroker(target))
-  const seen = now.brokers.value.some((broker) => broker.id === target.broker)
-  return seen
-    ? null
-    : buildUnknownRefusal(
-        'G1',
-        `broker ${target.broker} could not be read`,
-        labelBroker(target),
-        'kdr diagnose lists the known brokers',
-      )
+  if (now.brokers.value.some((broker) => broker.id === target.broker)) return null
+  const because = `broker ${target.broker} could not be read`
+  return buildUnknownRefusal('G1', because, labelBroker(target), 'kdr diagnose lists the known brokers')
 }
 
 const checkRestart = (now: Survey, target: BrokerTarget): GuardRefusal | null => {
@@ -152,7 +147,8 @@ export const checkNotSurvivor = (now: Survey, target: BrokerTarget): GuardRefusa
   const names = now.partitions.known
     ? listHostedPartitions(now.partitions.value, target.broker).map(formatPartition)
     : []
-  const because = `broker ${target.broker} may still serve: while others are down, it may have the last in-sync replicas`
+  const risk = 'while others are down, it may have the last in-sync replicas'
+  const because = `broker ${target.broker} may still serve: ${risk}`
   return buildRefusal(
     'G1',
     because,
@@ -237,6 +233,12 @@ export const hasQuorumRole = ({ coordination }: Survey, node: ClusterNode | unde
   coordination.known &&
   node.roles.includes(coordination.value.kind === 'kraft' ? 'controller' : 'zookeeper')
 
+/** `electable`: the brokers that could lead without an unclean election. */
+const adviseUncleanOff = (electable: readonly number[]): string => {
+  const check = `make sure that ${UNCLEAN_ELECTION_KEY} is false in the configuration file of every broker`
+  return electable.length === 0 ? check : `start broker ${joinTruncated(electable)} first; or ${check}`
+}
+
 /**
  * If kdr cannot tell whether unclean election is on, a broker that it could elect starts only after the operator has
  * typed the possible loss.
@@ -247,7 +249,7 @@ export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardR
     if (!hasQuorum(now) && hasQuorumRole(now, findBrokerNode(now, broker))) return checkUncleanInConfig(now, broker)
     const because =
       `kdr cannot tell which replicas are in sync, or whether unclean election is on (${now.partitions.why}): ` +
-      `${STALE_LEADER_RISK}`
+      STALE_LEADER_RISK
     return buildUnknownRefusal('UNCLEAN', because, [`broker ${broker}`])
   }
   const table = now.partitions.value
@@ -259,10 +261,7 @@ export const checkUncleanKnown = (now: Survey, { broker }: BrokerTarget): GuardR
   const because =
     `these partitions have no leader, broker ${broker} is not in their last known ISR, ` +
     `and kdr cannot tell whether unclean election is on: ${STALE_LEADER_RISK}`
-  const first = unique(unsure.flatMap((row) => listElectableReplicas(row) ?? []))
-  const instead =
-    `${first.length === 0 ? '' : `start broker ${joinTruncated(first)} first; or `}make sure that ` +
-    `${UNCLEAN_ELECTION_KEY} is false in the configuration file of every broker`
+  const instead = adviseUncleanOff(unique(unsure.flatMap((row) => listElectableReplicas(row) ?? [])))
   return buildRefusal('UNCLEAN', because, partitions, instead, { force: forceAsLoss(partitions), lacksData: true })
 }
 
@@ -288,10 +287,10 @@ export const checkUncleanOff = (now: Survey, target: BrokerTarget): GuardRefusal
 // disk (the gap that KIP-966 describes). Cannot be forced, except for partitions with a single replica whose disk is
 // lost.
 
-/** `seen`: kdr knows the disk's state, so another survey changes nothing. */
+/** If kdr knows the state of an unfit disk, another survey changes nothing. */
 type DiskFitness = { readonly fit: true } | { readonly fit: false; readonly because: string; readonly seen: boolean }
 
-const unfitDisk = (because: string, seen: boolean): DiskFitness => ({ fit: false, because, seen })
+const unfitDisk = (because: string, stateKnown: boolean): DiskFitness => ({ fit: false, because, seen: stateKnown })
 
 export const getDiskFitness = (node: ClusterNode | undefined): DiskFitness => {
   if (node === undefined) return unfitDisk('the node of this broker, and so its volume, could not be read', false)
@@ -317,7 +316,8 @@ const checkDiskOutlivesPod = (node: ClusterNode | undefined): DiskFitness => {
 }
 
 const ATTACH_ADVICE = 'attach and mount its disk, then run this again'
-const GIVE_UP_ADVICE = `${ATTACH_ADVICE}; if it is lost for good, kdr recover multi-broker shows the loss and asks you to accept it`
+const ACCEPT_LOSS_ADVICE = 'kdr recover multi-broker shows the loss and asks you to accept it'
+const GIVE_UP_ADVICE = `${ATTACH_ADVICE}; if it is lost for good, ${ACCEPT_LOSS_ADVICE}`
 
 const checkStaleReplica = (
   table: PartitionTable,
@@ -371,6 +371,12 @@ export const couldLeadAlone = (row: PartitionRow, broker: number, live: Readonly
   )
 }
 
+/** `others`: the other brokers of the last known ISR. */
+const adviseEmptyDisk = (others: readonly number[], isDiskStateKnown: boolean): string => {
+  if (others.length > 0) return `start broker ${joinTruncated(others)} first; or ${ATTACH_ADVICE}`
+  return isDiskStateKnown ? GIVE_UP_ADVICE : ATTACH_ADVICE
+}
+
 const checkEmptyDisk = (
   now: Survey,
   target: BrokerTarget,
@@ -386,12 +392,7 @@ const checkEmptyDisk = (
   const others = unique(endangered.flatMap((row) => listElectableReplicas(row) ?? [])).filter(
     (id) => id !== target.broker,
   )
-  const instead =
-    others.length > 0
-      ? `start broker ${joinTruncated(others)} first; or ${ATTACH_ADVICE}`
-      : disk.seen
-        ? GIVE_UP_ADVICE
-        : ATTACH_ADVICE
+  const instead = adviseEmptyDisk(others, disk.seen)
   const partitions = endangered.map(formatPartition)
   // A single replica has no followers, and the records of an empty disk are already lost. The operator may accept that
   // loss by typing it.

@@ -92,7 +92,8 @@ export const inMemorySchemasGuard = <T extends RegistryInstanceTarget>(
       return buildUnknownRefusal('MEMORY', `its schemas could not be read (${view.topic}: ${view.stored.why})`, [node])
     const onlyInMemory = subtractSchemas(subtractSchemas(own.held.value, view.stored.value.keys), manifest())
     if (onlyInMemory.length === 0) return null
-    const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: a restart would lose them`
+    const risk = 'a restart would lose them'
+    const because = `${onlyInMemory.length} schemas exist only in its memory, not in ${view.topic}: ${risk}`
     return buildRefusal(
       'MEMORY',
       because,

@@ -72,6 +72,15 @@ const checkDamagedCopy = (mayLead: readonly ReplicaComparison[], broker: number)
   return refuseAsDataLoss(because, listNames(found), instead)
 }
 
+const adviseCompleteReplicaFirst = (name: string, { copy, ahead }: IncompleteReplica, partitions: number): string => {
+  const repeat = partitions > 1 ? ', and so for each partition,' : ''
+  return (
+    'kdr recover multi-broker first starts a broker that has the records, and elects it. ' +
+    `If that broker cannot start first, copy the folder ${name} from broker ${ahead.broker} ` +
+    `to broker ${copy.broker}${repeat} and run this again`
+  )
+}
+
 const checkLaggingCopy = (now: Survey, mayLead: readonly ReplicaComparison[], broker: number): GuardRefusal | null => {
   const found = mayLead.flatMap((compared) =>
     compared.behind.flatMap((behind) =>
@@ -86,9 +95,7 @@ const checkLaggingCopy = (now: Survey, mayLead: readonly ReplicaComparison[], br
     `and the other replicas then delete the records that it lacks: ${joinTruncated(details, 3)}`
   const instead = found.some(({ whole }) => whole.length === 0)
     ? 'no replica has every record: keep a copy of the folders of these partitions, then accept a loss'
-    : 'kdr recover multi-broker first starts a broker that has the records, and elects it. ' +
-      `If that broker cannot start first, copy the folder ${first.name} from broker ${first.behind.ahead.broker} ` +
-      `to broker ${broker}${found.length > 1 ? ', and so for each partition,' : ''} and run this again`
+    : adviseCompleteReplicaFirst(first.name, first.behind, found.length)
   // The controller may be about to elect another broker that has just come back.
   const pending = found.every(
     ({ eligible, crashed }) => !crashed && eligible?.some((id) => id !== broker && isBrokerUp(now, id)),
@@ -112,7 +119,7 @@ const checkMissingFolder = (mayLead: readonly ReplicaComparison[], broker: numbe
   if (found.length === 0) return null
   const because =
     `broker ${broker} would lead these partitions with an empty log, and no other disk has their records: ` +
-    `${joinDetails(found)}`
+    joinDetails(found)
   return refuseAsDataLoss(
     because,
     listNames(found),
@@ -122,7 +129,7 @@ const checkMissingFolder = (mayLead: readonly ReplicaComparison[], broker: numbe
 
 const describeLeaderLoss = (broker: number, details: readonly string[]): string =>
   `broker ${broker} has acknowledged records that the running leaders lack, and deletes them when it starts: ` +
-  `${joinTruncated(details, 3)}`
+  joinTruncated(details, 3)
 
 const adviseStopLeader = (leader: number): string =>
   `stop broker ${leader}, then run kdr diagnose: the recovery that it names elects the replica that has the ` +

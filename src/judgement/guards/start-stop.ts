@@ -246,7 +246,8 @@ const checkEmptyMajority = (quorum: QuorumStatus, starting: readonly QuorumNode[
   }
   if (!doubtful.some(({ disk }) => disk === 'blank')) return null
   if (kind === 'kraft') {
-    const because = `${joinNames(doubtful)} has an empty disk, and no majority has the committed log yet (apache/kafka#12597)`
+    const risk = 'no majority has the committed log yet (apache/kafka#12597)'
+    const because = `${joinNames(doubtful)} has an empty disk, and ${risk}`
     return buildRefusal(
       'G2',
       because,
@@ -315,7 +316,8 @@ const checkUnreadEnsemble = (
 const checkEmptyEnsemble = (now: Survey, { held }: QuorumStatus, name: string): GuardRefusal | null => {
   const view = getZooKeeperView(now)
   if (held !== true || view === null || !isKnownAs(view.clusterId, null)) return null
-  const because = `the running ZooKeeper servers have no cluster data, and ${name} would delete its own data to follow them`
+  const risk = `${name} would delete its own data to follow them`
+  const because = `the running ZooKeeper servers have no cluster data, and ${risk}`
   return buildRefusal('G2', because, [name], `copy the data of ${name}, stop the others, then run this again`)
 }
 
@@ -364,7 +366,8 @@ const checkQuorumNodeStop = (now: Survey, { member: name }: QuorumGuardTarget): 
   const out = others.filter(({ serves }) => serves !== true)
   if (out.length > 0) return refuseSecondStop(out, nodes)
   if (others.length >= majority) return null
-  const because = `without ${name}, ${others.length} of ${nodes.length} nodes would be left, and a majority is ${majority}`
+  const remaining = `${others.length} of ${nodes.length} nodes`
+  const because = `without ${name}, ${remaining} would be left, and a majority is ${majority}`
   return buildRefusal(
     'G5',
     because,

@@ -160,9 +160,9 @@ const computeOverallWindow = (partitions: readonly PartitionAssessment[]): LossW
 function* listBaselinePartitions(then: SavedSurvey, now: SavedSurvey): IterableIterator<SavedPartition> {
   yield* iterateSavedPartitions(then)
   if (then.complete) return
-  const seen = new Set(then.topics.map(({ name }) => name))
+  const earlierTopics = new Set(then.topics.map(({ name }) => name))
   for (const row of iterateSavedPartitions(now))
-    if (!seen.has(row.topic.name))
+    if (!earlierTopics.has(row.topic.name))
       yield { ...row, logStart: null, highWatermark: null, lastStable: null, leaderEpoch: null, lastTimestamp: null }
 }
 
@@ -215,12 +215,13 @@ export const assessLoss = (input: AssessmentInput): LossAssessment => {
   const before = indexByName(listBaselinePartitions(survey, now))
   // The newest report of a partition counts. It comes last.
   const reports = new Map(restored.map((row) => [`${row.topicId} ${row.sourceTopicId} ${row.partition}`, row]))
-  const shared = { against, hidden: !now.complete, mirrored: mayBeMirror(input), lookedAt: now.takenAt }
+  const shared = { against, hidden: !now.complete, mirrored: mayBeMirror(input) }
   const partitions = [...before.values()].filter(isDataPartition).map((was) => {
     const found = current.get(formatSavedPartition(was)) ?? null
     const report = reports.get(`${found?.topic.id} ${was.topic.id} ${was.partition}`) ?? null
     return assessPartition({
       ...shared,
+      lookedAt: now.takenAt,
       was,
       now: found,
       trace: traces.get(formatSavedPartition(was)) ?? null,

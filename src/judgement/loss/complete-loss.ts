@@ -62,7 +62,8 @@ const checkVolumeLost = (
       ? dataKept(`${path} of ${node.name}${claim} has its data`, adviseRecovery(now))
       : null
   if (isDeclaredGone(node, declared)) return null
-  const instead = `mount or attach it again, then ${adviseRecovery(now)}; if that disk is lost for good: ${formatGoneFlag(node)}`
+  const goneHint = `if that disk is lost for good: ${formatGoneFlag(node)}`
+  const instead = `mount or attach it again, then ${adviseRecovery(now)}; ${goneHint}`
   return dataUnseen(`kdr cannot tell whether ${path} of ${node.name}${claim} is lost: ${state.why}`, instead)
 }
 
@@ -155,7 +156,8 @@ const checkMetadataLeft = (
   const brokers = nodes.filter(({ roles }) => roles.includes('broker'))
   const left = joinTruncated(nodes.filter((node) => !isLost(node)).map(({ name }) => name))
   if (brokers.length === 0 || !brokers.every(isLost) || left === '') return null
-  const instead = `stop ${left}, move their data aside, give each an empty disk, then run kdr recover complete-loss again`
+  const preparation = `stop ${left}, move their data aside, give each an empty disk`
+  const instead = `${preparation}, then run kdr recover complete-loss again`
   return dataKept(`every broker disk is lost, but the metadata of the old cluster is still on ${left}`, instead)
 }
 
@@ -181,10 +183,8 @@ export const classifyCompleteLoss = (now: Survey, declared: DeclaredLosses, buil
   if (first !== undefined) return (first.state === 'kept' ? metadata : null) ?? first
   if (serving.size > 0) return checkRunningCluster(now, serving.size, metadata)
   if (begun) return { state: 'built', because: 'an earlier run has started to rebuild the cluster', instead: null }
-  const because =
-    nodes.length === 0
-      ? `no node${builds ? ' and no volume' : ''} is left`
-      : `every disk of ${joinNames(nodes)} is lost`
+  const resources = builds ? 'no node and no volume' : 'no node'
+  const because = nodes.length === 0 ? `${resources} is left` : `every disk of ${joinNames(nodes)} is lost`
   return { state: 'lost', because, instead: null }
 }
 

@@ -218,10 +218,10 @@ const findTopicChange = (table: PartitionTable, { name, id }: IsrBaseline['topic
 const listUncleanTopics = (
   table: PartitionTable,
   { topics }: IsrBaseline,
-  seen: readonly string[],
+  observed: readonly string[],
 ): ReadonlySet<string> =>
   new Set([
-    ...seen,
+    ...observed,
     ...topics.filter(({ unclean }) => unclean).map(({ name }) => name),
     ...table.topics.filter(({ uncleanElection }) => !isKnownFalse(uncleanElection)).map(({ name }) => name),
   ])
@@ -309,8 +309,6 @@ export const measureRecordLoss = (
   const detail = `${counts.served} served throughout, ${counts.compared} compared with the disks`
   const by = evidence === null ? 'no partition had a leader' : `${describeEvidence(evidence)}: ${detail}`
   if (doubts.length === 0) return known(counts.lost, by)
-  return unknown(
-    `${counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''}${joinTruncated(unique(doubts), 3)}`,
-    by,
-  )
+  const lowerBound = counts.lost > 0 ? `at least ${counts.lost} acknowledged records are lost; ` : ''
+  return unknown(`${lowerBound}${joinTruncated(unique(doubts), 3)}`, by)
 }

@@ -189,7 +189,8 @@ const assessRestored = (
   if (history.against.kind !== 'backup')
     return buildFinding('recreated', `${source}, which ${completeness}`, { ...describeLoss(history, lost, from), cut })
   const span = { from: restored.backedUpAt, to: Math.max(restored.restoredAt, restored.backedUpAt) }
-  const because = `${source}; records written after ${formatTime(restored.backedUpAt)} are lost; the backup cannot tell how many`
+  const backupTime = formatTime(restored.backedUpAt)
+  const because = `${source}; records written after ${backupTime} are lost; the backup cannot tell how many`
   return lost === 0
     ? buildUnknownFinding('recreated', because, { span, cut })
     : buildFinding('recreated', because, { lost, sure: false, span, cut })

@@ -96,6 +96,9 @@ export const listRunningMovesAway = (
     return leaves && led ? [{ topic: each.topic, partition: each.partition, before: each.replicas, after }] : []
   })
 
+const describeTooFewLeft = (replicas: number, minIsr: number): string =>
+  `${replicas} replicas would be left, but min.insync.replicas is ${minIsr}: add a broker first`
+
 /**
  * Pure. Partitions that are already moving away are not planned again. Also empty if the partitions could not be read:
  * check `partitions.known` first.
@@ -125,10 +128,7 @@ export const planReassignment = (now: Survey, gone: readonly number[]): Reassign
     const minIsr = table === null ? null : getEffectiveMinIsr(table, { topic: row.topic, replicas: after })
     if (minIsr?.known !== true) stuck.push({ name, because: 'min.insync.replicas could not be read' })
     else if (after.length < Math.max(1, minIsr.value))
-      stuck.push({
-        name,
-        because: `${after.length} replicas would be left, but min.insync.replicas is ${minIsr.value}: add a broker first`,
-      })
+      stuck.push({ name, because: describeTooFewLeft(after.length, minIsr.value) })
     else moves.push({ topic: row.topic, partition: row.partition, before: row.replicas, after })
   }
   return { moves, stuck, lost }

@@ -109,12 +109,12 @@ const isEquallyGood = (a: ElectionCandidate, b: ElectionCandidate): boolean =>
  * An empty log next to one with records proves nothing: that replica never had records, or came back on another disk.
  * If all logs are empty, a broker whose disk has no records at all counts as one on another disk.
  */
-const countInformativeLogs = ({ logs }: Survey, seen: readonly ElectionCandidate[]): number => {
-  const most = Math.max(0, ...seen.map(({ end }) => end ?? 0))
-  if (most > 0) return seen.filter(({ end }) => (end ?? 0) > 0).length
+const countInformativeLogs = ({ logs }: Survey, candidates: readonly ElectionCandidate[]): number => {
+  const most = Math.max(0, ...candidates.map(({ end }) => end ?? 0))
+  if (most > 0) return candidates.filter(({ end }) => (end ?? 0) > 0).length
   const all = logs.known ? [...logs.value.values()] : []
   const holding = new Set(all.flatMap(({ local }) => local.filter(({ end }) => end > 0).map(({ broker }) => broker)))
-  return seen.filter(({ broker }) => holding.has(broker)).length
+  return candidates.filter(({ broker }) => holding.has(broker)).length
 }
 
 /**
@@ -125,12 +125,12 @@ const countInformativeLogs = ({ logs }: Survey, seen: readonly ElectionCandidate
 const estimateAcknowledgedLoss = (
   { now, table, row, before }: LeaderlessFacts,
   { end }: ElectionCandidate,
-  seen: readonly ElectionCandidate[],
+  candidates: readonly ElectionCandidate[],
   sure: boolean,
 ) => {
   const committed = before?.highWatermark ?? 0
   const minIsr = getEffectiveMinIsr(table, row)
-  const unreadable = row.replicas.length - countInformativeLogs(now, seen)
+  const unreadable = row.replicas.length - countInformativeLogs(now, candidates)
   // A missing committed record contradicts that: min.insync.replicas was lower once, or a replica lost unflushed
   // records.
   const bounded = sure && minIsr.known && unreadable < minIsr.value && committed <= (end ?? -1)
@@ -165,8 +165,9 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   const { now, row, given } = facts
   const name = formatPartition(row)
   const lastKnownIsr = listElectableReplicas(row)
-  const nobody = (because: string): LeaderlessVerdict => ({ can: 'nobody', name, because })
-  if (lastKnownIsr === null) return nobody('its last known ISR could not be read: until then no broker may be elected')
+  const unelectable = (because: string): LeaderlessVerdict => ({ can: 'nobody', name, because })
+  if (lastKnownIsr === null)
+    return unelectable('its last known ISR could not be read: until then no broker may be elected')
   if (!lastKnownIsr.every((id) => isDataProvenLost(now, id, given))) {
     const reason = findCrashedLastLeader(row) === null ? ' without loss' : ': it was the last leader'
     return {
@@ -177,32 +178,32 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
   }
   const live = listLiveReplicas(now, row)
   const first = live[0]
-  if (first === undefined) return nobody(`none of its replicas (${row.replicas.join(', ')}) is live`)
+  if (first === undefined) return unelectable(`none of its replicas (${row.replicas.join(', ')}) is live`)
   const away = listAbsentReplicas(facts, live)
   if (away.length > 0) {
     const text = describeMissingBrokers(now, away, given)
-    return nobody(
+    return unelectable(
       `the log end offset of ${text} could not be read, and it may have the most records: ` +
         'bring it back first, or name it with --gone',
     )
   }
-  const seen = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
+  const candidates = rankCandidates((facts.ends?.local ?? []).filter(({ broker }) => live.includes(broker)))
   const unreadable = live.filter(
-    (id) => !seen.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)),
+    (id) => !candidates.some(({ broker, end, epoch }) => broker === id && (end === 0 || epoch !== null)),
   )
   const isProjected = (id: number): boolean => findBrokerById(now, id)?.registered.by === 'projected'
   if (unreadable.length > 0 && unreadable.every(isProjected))
     return planUncleanElection(facts, { broker: first, end: null, epoch: null }, [], lastKnownIsr)
   if (unreadable.length > 0)
-    return nobody(
+    return unelectable(
       `the log end offset or last epoch of broker ${unreadable.join(', ')} could not be read: ` +
         'it may have the most records',
     )
-  const best = seen[0] as ElectionCandidate
+  const best = candidates[0] as ElectionCandidate
   return planUncleanElection(
     facts,
-    seen.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best,
-    seen,
+    candidates.find((one) => one.broker === first && isEquallyGood(one, best)) ?? best,
+    candidates,
     lastKnownIsr,
   )
 }
@@ -210,7 +211,7 @@ const classifyLeaderless = (facts: LeaderlessFacts): LeaderlessVerdict => {
 const planUncleanElection = (
   facts: LeaderlessFacts,
   candidate: ElectionCandidate,
-  seen: readonly ElectionCandidate[],
+  candidates: readonly ElectionCandidate[],
   lastKnownIsr: readonly number[],
 ): LeaderlessVerdict => {
   const { now, row, ends, before } = facts
@@ -220,7 +221,7 @@ const planUncleanElection = (
       logs === undefined ? [] : [logs.highWatermark ?? 0, ...logs.local.map(({ end }) => end)],
     ),
   )
-  const others = seen.filter(({ broker }) => broker !== candidate.broker)
+  const others = candidates.filter(({ broker }) => broker !== candidate.broker)
   // The epoch is that of the record with the latest timestamp. If the clocks of producers differ, the real epoch may be
   // later.
   const longer = others.filter(({ end }) => (end ?? 0) > (candidate.end ?? 0)).map(({ broker }) => broker)
@@ -238,7 +239,7 @@ const planUncleanElection = (
     others,
     longer,
     record: lastKnownIsr,
-    acknowledged: estimateAcknowledgedLoss(facts, candidate, seen, longer.length === 0),
+    acknowledged: estimateAcknowledgedLoss(facts, candidate, candidates, longer.length === 0),
     unacknowledged: { atLeast: candidate.end === null ? 0 : Math.max(0, highest - candidate.end), atMost: null },
   }
   return { can: 'unclean', election }
@@ -264,5 +265,7 @@ export const assessLeaderless = (
     })
 }
 
-export const formatRecordRange = ({ atLeast, atMost }: RecordCountRange): string =>
-  atMost === null ? `at least ${atLeast}, possibly more` : atLeast === atMost ? `${atLeast}` : `${atLeast} to ${atMost}`
+export const formatRecordRange = ({ atLeast, atMost }: RecordCountRange): string => {
+  if (atMost === null) return `at least ${atLeast}, possibly more`
+  return atLeast === atMost ? `${atLeast}` : `${atLeast} to ${atMost}`
+}

@@ -83,9 +83,8 @@ export const findMetadataLossProof = (now: Survey): string | null => {
   if (!now.coordination.known || !isKnownTrue(now.coordination.value.quorum)) return null
   const { kind, forgot } = now.coordination.value
   const proof = forgot ?? findLostTopicsProof(now)
-  return proof === null
-    ? null
-    : `${kind === 'kraft' ? 'the controllers have' : 'ZooKeeper has'} lost the metadata of this cluster: ${proof}`
+  if (proof === null) return null
+  return `${kind === 'kraft' ? 'the controllers have' : 'ZooKeeper has'} lost the metadata of this cluster: ${proof}`
 }
 
 /**
@@ -107,9 +106,11 @@ export const NO_BROKER_RESTART_WARNINGS = [
 
 const KRAFT_METADATA_ADVICE =
   'restart no broker. Stop every controller at once: when their epoch reaches the old one, the brokers exit. ' +
-  `Copy ${METADATA_LOG_DIR} of every broker to a safe place, and back up the cluster if brokers still serve (kdr ` +
-  `backup create). Attach the old disks of the controllers, or else replace ${METADATA_LOG_DIR} of each controller ` +
-  'with the longest copy. Then run kdr recover zookeeper. If the brokers have started again since, ' +
+  `Copy ${METADATA_LOG_DIR} of every broker to a safe place, ` +
+  'and back up the cluster if brokers still serve (kdr backup create). ' +
+  'Attach the old disks of the controllers, ' +
+  `or else replace ${METADATA_LOG_DIR} of each controller with the longest copy. ` +
+  'Then run kdr recover zookeeper. If the brokers have started again since, ' +
   'their copies are empty too: keep the partition folders (also *-stray), and restore a backup'
 const ZOOKEEPER_METADATA_ADVICE =
   'restart no broker. Back up the cluster if brokers still serve (kdr backup create). Stop every ZooKeeper server. ' +

@@ -73,7 +73,8 @@ const isCombined = ({ roles }: ClusterNode): boolean => roles.includes('controll
  */
 const getMetadataDirState = ({ volumes }: ClusterNode): QuorumDiskState | null => {
   const reported = volumes.flatMap(({ metadata }) => (metadata === undefined ? [] : [metadata]))
-  return reported.length === 0 ? null : reported.includes(true) ? 'intact' : 'blank'
+  if (reported.length === 0) return null
+  return reported.includes(true) ? 'intact' : 'blank'
 }
 
 const getQuorumDiskState = (node: ClusterNode): QuorumDiskState => {
@@ -139,16 +140,16 @@ const toQuorumNode = (view: ZooKeeperView | KraftView, node: ClusterNode): Quoru
   }
 }
 
+/** The voters that the quorum reports; 0: not known. */
+const countReportedVoters = (view: ZooKeeperView | KraftView): number => {
+  if (view.kind === 'zookeeper') return view.servers.length
+  return view.voters.known ? view.voters.value.length : 0
+}
+
 /** The majority from the ensemble's configuration, if known: observers that are down look like voting nodes. */
 const computeMajority = (view: ZooKeeperView | KraftView, nodeCount: number): number => {
   if (view.kind === 'zookeeper' && view.majority?.known === true) return view.majority.value
-  const voters =
-    view.kind === 'kraft' && view.voters.known
-      ? view.voters.value.length
-      : view.kind === 'zookeeper'
-        ? view.servers.length
-        : 0
-  return Math.floor(Math.max(nodeCount, voters) / 2) + 1
+  return Math.floor(Math.max(nodeCount, countReportedVoters(view)) / 2) + 1
 }
 
 /** Every node of the quorum that the platform knows, with its own state and what the other nodes report. */
@@ -280,6 +281,14 @@ const classifyLostQuorum = ({
   }
 }
 
+const adviseEmptyingEnsemble = (statefulSets: readonly string[]): string => {
+  const commands = statefulSets.map((name) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`)
+  return (
+    `stop ZooKeeper (${commands.join(' && ') || 'with the tools of its platform'}), ` +
+    'move version-2 aside on each of its volumes so that the disk is empty, then run this again'
+  )
+}
+
 /** A platform that restarts every stopped node would start it empty. */
 const classifyForeignEnsemble = (
   now: Survey,
@@ -292,10 +301,7 @@ const classifyForeignEnsemble = (
   const statefulSets = unique(compact(revived.map(getWorkloadName)))
   return {
     blocked: `${because}: ${joinNames(quorum.members)} must not run while kdr replaces the data with a copy`,
-    hint:
-      'stop ZooKeeper ' +
-      `(${statefulSets.map((set) => `kubectl scale statefulset ${shellQuote(set)} --replicas=0`).join(' && ') || 'with the tools of its platform'}), ` +
-      'move version-2 aside on each of its volumes so that the disk is empty, then run this again',
+    hint: adviseEmptyingEnsemble(statefulSets),
   }
 }
 
@@ -305,16 +311,11 @@ const deferToBrokerRecovery = (now: Survey, broken: readonly QuorumNode[]): Step
   const ids = broken.flatMap(({ name }) =>
     nodes.flatMap((node) => (node.name === name && node.id.known ? [node.id.value] : [])),
   )
-  const one = broken.length === 1
-  return {
-    blocked: `there is a quorum without ${joinNames(broken)}, which ${one ? 'is' : 'are'} both broker and controller`,
-    hint:
-      one && ids[0] !== undefined
-        ? `kdr recover single-broker --broker ${ids[0]}`
-        : one
-          ? 'kdr diagnose'
-          : 'kdr recover multi-broker',
-  }
+  const isSingle = broken.length === 1
+  const verb = isSingle ? 'is' : 'are'
+  const blocked = `there is a quorum without ${joinNames(broken)}, which ${verb} both broker and controller`
+  if (!isSingle) return { blocked, hint: 'kdr recover multi-broker' }
+  return { blocked, hint: ids[0] === undefined ? 'kdr diagnose' : `kdr recover single-broker --broker ${ids[0]}` }
 }
 
 /**
@@ -335,10 +336,10 @@ export const classifyQuorumFailure = (now: Survey, copy = false): StepResolution
   if (foreign !== null) return classifyForeignEnsemble(now, quorum, foreign)
   const mismatch = findClusterMismatch(now, null)
   if (mismatch !== null) return { blocked: `${mismatch}: kdr changes nothing`, hint: getClusterMismatchAdvice(now) }
-  if (quorum.held === null)
-    return {
-      unknown: `kdr cannot tell whether there is a quorum: ${view === null || view.quorum.known ? '' : view.quorum.why}`,
-    }
+  if (quorum.held === null) {
+    const why = view === null || view.quorum.known ? '' : view.quorum.why
+    return { unknown: `kdr cannot tell whether there is a quorum: ${why}` }
+  }
   const unreadable = quorum.members.filter(({ serves, state }) => serves === null && state !== 'running')
   if (unreadable.length > 0)
     return { unknown: `kdr cannot tell whether ${joinNames(unreadable)} runs`, hint: 'try again in a few seconds' }

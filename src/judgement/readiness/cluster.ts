@@ -137,10 +137,10 @@ interface TopicSettingRule {
 
 const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSettingRule) =>
   withPartitionTable((facts, table) => {
-    const asked = listNonProbeTopics(table).flatMap((topic) =>
+    const examined = listNonProbeTopics(table).flatMap((topic) =>
       compact([isWrong(topic, table)]).map((bad) => ({ name: topic.name, bad })),
     )
-    const names = listNames(asked.filter(({ bad }) => isKnownTrue(bad)))
+    const names = listNames(examined.filter(({ bad }) => isKnownTrue(bad)))
     const rest =
       names.length > MAX_ITEMS_PER_COMMAND ? `, and of ${names.length - MAX_ITEMS_PER_COMMAND} more topics` : ''
     const commands = names
@@ -148,9 +148,9 @@ const buildTopicSettingCheck = ({ isWrong, evidence, good, key, value }: TopicSe
       .map((topic) => formatAlterTopic(facts, topic, `${key}=${value}`))
     if (names.length > 0)
       return failReadiness(`${joinTruncated(names)}: ${evidence}`, `set ${key}=${value} of each topic${rest}`, commands)
-    const unreadable = asked.find(({ bad }) => !bad.known)
+    const unreadable = examined.find(({ bad }) => !bad.known)
     if (unreadable?.bad.known === false) return unknownReadiness(`${key} of ${unreadable.name}: ${unreadable.bad.why}`)
-    return passReadiness(toEvidence(asked.length, 'topic'), `${plural(asked.length, 'topic')}${good}`)
+    return passReadiness(toEvidence(examined.length, 'topic'), `${plural(examined.length, 'topic')}${good}`)
   })
 
 /** Only topics with three replicas or more can both survive the loss of a broker and confirm each record by two. */
@@ -168,7 +168,8 @@ const checkCompaction = (facts: ReadinessFacts, table: PartitionTable): Readines
     .map(({ name }) => name)
   if (losing.length === 0) return null
   const commands = losing.map((topic) => formatAlterTopic(facts, topic, 'cleanup.policy=compact'))
-  const evidence = `${joinTruncated(losing)} not compacted: Kafka deletes schemas or connector settings after the retention time`
+  const risk = 'Kafka deletes schemas or connector settings after the retention time'
+  const evidence = `${joinTruncated(losing)} not compacted: ${risk}`
   return failReadiness(evidence, 'set cleanup.policy=compact', commands, 'critical')
 }
 
@@ -291,7 +292,7 @@ export const READINESS_BROKER_CONFIGS: readonly string[] = [...REPLICATION_DEFAU
 
 const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
   const { settings, survey } = facts
-  const asked = [...settings].flatMap(([id, values]) => (values.known ? [{ id, values: values.value }] : []))
+  const examined = [...settings].flatMap(([id, values]) => (values.known ? [{ id, values: values.value }] : []))
   const [unreadable] = [...settings].flatMap(([id, values]) => (values.known ? [] : [{ id, why: values.why }]))
   const required = getRequiredReplicas(facts)
   // Only new topics use these. Existing topics have a check of their own.
@@ -301,22 +302,26 @@ const checkTopicDefaults = (facts: ReadinessFacts): ReadinessAnswer => {
       !(key.startsWith('offsets.') && existing.has('__consumer_offsets')) &&
       !(key.startsWith('transaction.') && existing.has('__transaction_state')),
   )
-  const low = relevant.filter((key) => asked.some(({ values }) => Number(values.get(key) ?? required) < required))
-  if (low.length > 0)
+  const low = relevant.filter((key) => examined.some(({ values }) => Number(values.get(key) ?? required) < required))
+  if (low.length > 0) {
+    const findLowValue = (key: string) =>
+      examined.map(({ values }) => values.get(key)).find((value) => Number(value) < required)
+    const current = joinTruncated(low.map((key) => `${key}=${findLowValue(key)}`))
+    const wanted = low.map((key) => `${key}=${required}`).join(', ')
     return failReadiness(
-      `${joinTruncated(low.map((key) => `${key}=${asked.map(({ values }) => values.get(key)).find((value) => Number(value) < required)}`))}: ` +
-        'new topics begin with too few replicas',
-      `set ${low.map((key) => `${key}=${required}`).join(', ')} of every broker, and restart them one by one`,
+      `${current}: new topics begin with too few replicas`,
+      `set ${wanted} of every broker, and restart them one by one`,
     )
+  }
   if (unreadable !== undefined) return unknownReadiness(`the settings of broker ${unreadable.id}: ${unreadable.why}`)
-  const hidden = relevant.filter((key) => asked.some(({ values }) => (values.get(key) ?? null) === null))
+  const hidden = relevant.filter((key) => examined.some(({ values }) => (values.get(key) ?? null) === null))
   if (hidden.length > 0)
     return unknownReadiness(
       `the brokers do not report ${joinTruncated(hidden)}`,
       'look at their settings by hand',
       'low',
     )
-  return passReadiness(toEvidence(asked.length, 'broker'), `new topics get ${required} replicas or more`)
+  return passReadiness(toEvidence(examined.length, 'broker'), `new topics get ${required} replicas or more`)
 }
 
 /** Why kdr could not ask some brokers. An expired certificate is one such reason. */
@@ -333,25 +338,27 @@ const checkCertificates = ({
   survey: { takenAt: now },
   limits,
 }: ReadinessFacts): ReadinessAnswer => {
-  const seen = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
+  const certificates = loginUntil === null ? [] : [{ name: "kdr's client certificate", until: loginUntil }]
   if (servers?.known === true)
     for (const [id, facts] of servers.value)
       if (facts.known && facts.value.certificateUntil !== null)
-        seen.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
+        certificates.push({ name: `the certificate of broker ${id}`, until: facts.value.certificateUntil })
   const unreadable = listServerErrors(servers)
   const expired = unreadable.find((why) => why.includes('certificate has expired'))
   if (expired !== undefined) return failReadiness(expired, 'renew it, and restart the broker', [], 'critical')
-  if (seen.length === 0) return null
-  const soon = seen.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
+  if (certificates.length === 0) return null
+  const soon = certificates.filter(({ until }) => until - now < limits.certificate).sort((a, b) => a.until - b.until)
   const [first] = soon
   if (first === undefined && unreadable.length > 0)
     return unknownReadiness(`the certificate of ${joinTruncated(unreadable, 1)}`)
-  const date = formatInstant(Math.min(...seen.map(({ until }) => until))).slice(0, 10)
-  if (first === undefined) return passReadiness(toEvidence(seen.length, 'certificate'), `valid until ${date} or later`)
-  const gone = first.until <= now
+  const date = formatInstant(Math.min(...certificates.map(({ until }) => until))).slice(0, 10)
+  if (first === undefined)
+    return passReadiness(toEvidence(certificates.length, 'certificate'), `valid until ${date} or later`)
+  const hasExpired = first.until <= now
   const others = soon.length > 1 ? `, and ${soon.length - 1} more` : ''
-  const evidence = `${first.name}${others} ${gone ? 'expired' : 'expires'} on ${date}: then nothing connects, kdr neither`
-  return failReadiness(evidence, 'renew it, and restart the broker', [], gone ? 'critical' : 'high')
+  const verb = hasExpired ? 'expired' : 'expires'
+  const evidence = `${first.name}${others} ${verb} on ${date}: then nothing connects, kdr neither`
+  return failReadiness(evidence, 'renew it, and restart the broker', [], hasExpired ? 'critical' : 'high')
 }
 
 /**
@@ -374,10 +381,10 @@ const SUPPORT_PERIOD_MS = days(365)
 const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): ReadinessAnswer => {
   if (servers === null) return null
   if (!servers.known) return unknownReadiness(servers.why, SEE_DOCTOR_HINT, 'low')
-  const seen = [...servers.value]
+  const releases = [...servers.value]
     .flatMap(([id, facts]) => (facts.known ? [{ id, release: facts.value.release }] : []))
     .sort((a, b) => a.id - b.id)
-  const old = seen.flatMap(({ id, release }) => {
+  const old = releases.flatMap(({ id, release }) => {
     const since = RELEASE_MONTHS[release ?? ''] ?? ''
     return release !== null && now - parseInstant(since) > SUPPORT_PERIOD_MS ? [{ id, release, since }] : []
   })
@@ -385,7 +392,7 @@ const checkVersions = ({ servers, survey: { takenAt: now } }: ReadinessFacts): R
   const unreadable = listServerErrors(servers)
   if (oldest === undefined && unreadable.length > 0)
     return unknownReadiness(`the version of ${joinTruncated(unreadable, 1)}`, SEE_DOCTOR_HINT, 'low')
-  if (oldest === undefined) return passReadiness(toEvidence(seen.length, 'broker'), 'released within the last year')
+  if (oldest === undefined) return passReadiness(toEvidence(releases.length, 'broker'), 'released within the last year')
   return failReadiness(
     `broker ${joinIds(old)} ${old.length === 1 ? 'runs' : 'run'} Kafka ${oldest.release}, released in ${oldest.since}`,
     'upgrade the brokers one by one: the Apache project repairs a release for about a year; ' +

@@ -77,9 +77,8 @@ const checkMachines = (facts: ReadinessFacts): ReadinessAnswer => {
       : failReadiness(`${joinNames(first)} run on the same machine: its loss takes every replica`, fix, [], 'medium')
   }
   if (first !== undefined) {
-    const evidence =
-      `${joinNames(first)} run on the same machine, ${first[0]?.node.known ? first[0].node.value : ''}: ` +
-      'it takes them down together'
+    const machine = first[0]?.node.known ? first[0].node.value : ''
+    const evidence = `${joinNames(first)} run on the same machine, ${machine}: it takes them down together`
     return failWithRemedy(facts, 'apart', listNames(first), evidence, 'move one of them to another machine')
   }
   const withoutAffinity = listPrecautions(facts).flatMap(({ apart, member }) =>
@@ -197,8 +196,8 @@ const buildNodeSettingCheck =
     if (!precautions.known) return unknownReadiness(precautions.why)
     const brokers = listNames(filterNodesByRole(survey.members, 'broker'))
     const nodes = precautions.value.filter(({ member }) => brokersOnly !== true || brokers.includes(member))
-    const asked = nodes.flatMap((node) => compact([read(node)]).map((setting) => ({ node, setting })))
-    const bad = asked.flatMap(({ node, setting }) => {
+    const examined = nodes.flatMap((node) => compact([read(node)]).map((setting) => ({ node, setting })))
+    const bad = examined.flatMap(({ node, setting }) => {
       const found = setting.known ? findProblem(setting.value, node) : null
       return found === null ? [] : [{ ...found, name: node.member }]
     })
@@ -217,20 +216,21 @@ const buildNodeSettingCheck =
         first.severity,
       )
     }
-    const unreadable = asked.find(({ setting }) => !setting.known)
+    const unreadable = examined.find(({ setting }) => !setting.known)
     if (unreadable?.setting.known === false)
       return unknownReadiness(`${unreadable.node.member}: ${unreadable.setting.why}`, 'look at it by hand', 'low')
-    return passReadiness(toEvidence(asked.length, 'node'), good)
+    return passReadiness(toEvidence(examined.length, 'node'), good)
   }
 
 const checkGracePeriod = buildNodeSettingCheck({
   subject: 'grace',
   brokersOnly: true,
   read: ({ grace }) => grace,
-  findProblem: (length) => {
-    if (length === null || length >= GRACEFUL_STOP_MS) return null
-    const risk = `A controlled shutdown may take ${formatDuration(GRACEFUL_STOP_MS)}; a killed broker checks its whole log`
-    return { evidence: `killed ${formatDuration(length)} after the order to stop. ${risk}` }
+  findProblem: (gracePeriod) => {
+    if (gracePeriod === null || gracePeriod >= GRACEFUL_STOP_MS) return null
+    const needed = formatDuration(GRACEFUL_STOP_MS)
+    const risk = `A controlled shutdown may take ${needed}; a killed broker checks its whole log`
+    return { evidence: `killed ${formatDuration(gracePeriod)} after the order to stop. ${risk}` }
   },
   good: `brokers have ${formatDuration(GRACEFUL_STOP_MS)} or more to stop`,
 })
@@ -239,12 +239,11 @@ const checkLivenessProbes = buildNodeSettingCheck({
   subject: 'start',
   brokersOnly: true,
   read: ({ start }) => start,
-  findProblem: (length) => {
-    if (length === null || length >= LOG_RECOVERY_MS) return null
+  findProblem: (timeout) => {
+    if (timeout === null || timeout >= LOG_RECOVERY_MS) return null
+    const problem = `a liveness probe kills a broker that does not serve ${formatDuration(timeout)} after its start`
     const risk = 'While it recovers its log after a crash, it is killed again and again'
-    return {
-      evidence: `a liveness probe kills a broker that does not serve ${formatDuration(length)} after its start. ${risk}`,
-    }
+    return { evidence: `${problem}. ${risk}` }
   },
   good: 'no liveness probe kills a broker that recovers its log',
 })
@@ -255,12 +254,9 @@ const checkDisruptionBudgets = buildNodeSettingCheck({
   findProblem: (budget) => {
     if (budget === null) return { evidence: 'no PodDisruptionBudget: kubectl drain may stop all of them at once' }
     if (budget.atOnce > 1) return { evidence: `${budget.by} lets maintenance stop ${budget.atOnce} of them at once` }
-    return budget.atOnce === 0
-      ? {
-          evidence: `${budget.by} allows no eviction: kubectl drain never ends, and people force it`,
-          severity: 'medium',
-        }
-      : null
+    if (budget.atOnce !== 0) return null
+    const evidence = `${budget.by} allows no eviction: kubectl drain never ends, and people force it`
+    return { evidence, severity: 'medium' }
   },
   good: 'maintenance stops one node at a time',
 })
@@ -268,14 +264,11 @@ const checkDisruptionBudgets = buildNodeSettingCheck({
 const checkMemoryLimits = buildNodeSettingCheck({
   subject: 'memory',
   read: ({ memory, heap }) => (memory.known ? heap : memory),
-  findProblem: (heap, { memory: limit }) =>
-    heap === null || !limit.known || limit.value === null || heap <= MAX_HEAP_SHARE * limit.value
-      ? null
-      : {
-          evidence:
-            `a heap of ${formatBytes(heap)} in a limit of ${formatBytes(limit.value)}: ` +
-            'under load, the kernel kills the node',
-        },
+  findProblem: (heap, { memory: limit }) => {
+    if (heap === null || !limit.known || limit.value === null || heap <= MAX_HEAP_SHARE * limit.value) return null
+    const sizes = `a heap of ${formatBytes(heap)} in a limit of ${formatBytes(limit.value)}`
+    return { evidence: `${sizes}: under load, the kernel kills the node` }
+  },
   good: 'each heap leaves room in its memory limit',
 })
 

@@ -19,7 +19,7 @@ const allDisksLostRule: DiagnosisRule = {
   evaluate: ({ survey, status }) => {
     if (!survey.members.known) return ruleUnknown(`the brokers' volumes: ${survey.members.why}`)
     const nodes = filterNodesByRole(survey.members, 'broker')
-    const serving = [...status].filter(([, seen]) => seen.status === 'up').map(([id]) => id)
+    const serving = [...status].filter(([, broker]) => broker.status === 'up').map(([id]) => id)
     if (serving.length > 0)
       return ruleExcluded(
         'complete-loss',

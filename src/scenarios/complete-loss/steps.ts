@@ -77,7 +77,7 @@ export const buildCompleteLossSteps = ({
     const built = recordNewBrokers()
     const from = { options, open, chosen, plan: checkRestoreTarget(options, open, (now) => now.contents) }
     const groups = translateGroupOffsets(from)
-    const troubles: ApplicationProblems = new Map()
+    const problems: ApplicationProblems = new Map()
     const hasRegistry = () => hasApplicationRole(applications, 'schema-registry')
     const proof = {
       through: () => built.value().brokers,
@@ -142,7 +142,7 @@ export const buildCompleteLossSteps = ({
         probeSchemaRegistry(() => (hasRegistry() ? null : 'there is no Schema Registry')),
         startApplications('connect', applications, health),
         startApplications('application', applications, health),
-        sendTestEvent(rebuild?.event ?? null, troubles),
+        sendTestEvent(rebuild?.event ?? null, problems),
       ),
       phase(
         'verify',
@@ -150,8 +150,8 @@ export const buildCompleteLossSteps = ({
         sendCanaryRecords(proof),
         verifyRecovery(proof),
         checkStability({ ...proof, interval: stability }),
-        checkApplicationHealth(() => listExpectedApplications(applications.value()), health, troubles),
-        requireApplicationsBack(applications, troubles),
+        checkApplicationHealth(() => listExpectedApplications(applications.value()), health, problems),
+        requireApplicationsBack(applications, problems),
       ),
     ]
   }

@@ -43,7 +43,7 @@ const diskNearlyFullRule: DiagnosisRule = {
   ],
   evaluate: ({ survey, ids, status }) => {
     // While a broker is down, its own rule names the cause.
-    if ([...status.values()].some((seen) => seen.status !== 'up')) return RULE_NOT_APPLICABLE
+    if ([...status.values()].some((broker) => broker.status !== 'up')) return RULE_NOT_APPLICABLE
     const full = ids.filter((id) => describeFullDisk(survey, id) !== null)
     if (full.length === 0) return RULE_NOT_APPLICABLE
     const text = joinTruncatedBy(

@@ -21,7 +21,9 @@ const describeBrokersDown = (down: readonly number[], { ids, nodeless }: Diagnos
   const total = ids.length - nodeless.length
   const lost = total - down.length > total / 2 ? 'a majority still serves' : 'the majority is lost'
   const text = `${down.length} of ${total} brokers ${down.length === 1 ? 'is' : 'are'} not up (${joinTruncated(down)})`
-  return `${text}${down.length > 1 ? `: ${lost}` : ''}${nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''}`
+  const majority = down.length > 1 ? `: ${lost}` : ''
+  const withoutNode = nodeless.length > 0 ? `; ${describeNodelessBrokers(nodeless)}` : ''
+  return `${text}${majority}${withoutNode}`
 }
 
 /** More than one broker is down. Perhaps only a minority is left, and G1 would refuse to handle them one at a time. */

@@ -49,11 +49,11 @@ interface ApplicationToVerify {
 export const selectApplications =
   ({ applications }: Pick<VerifyOptions, 'applications'>) =>
   (now: Survey): readonly ApplicationToVerify[] => {
-    const seen = valueOr(now.applications, [])
-    if (applications.length === 0) return seen.filter(({ role }) => role === 'application')
+    const discovered = valueOr(now.applications, [])
+    if (applications.length === 0) return discovered.filter(({ role }) => role === 'application')
     return applications.map(({ name }) => ({
       name,
-      role: seen.find((each) => each.name === name)?.role ?? 'application',
+      role: discovered.find((each) => each.name === name)?.role ?? 'application',
     }))
   }
 
@@ -104,7 +104,7 @@ const describeMissingHealthUrls = (names: readonly string[], { applications }: V
 const checkApplicationHealth = (
   now: Survey,
   options: VerifyOptions,
-  troubles: ApplicationProblems,
+  problems: ApplicationProblems,
   why: string | undefined,
 ): VerifyChecks => {
   const names = selectApplications(options)(now).map(({ name }) => name)
@@ -113,7 +113,7 @@ const checkApplicationHealth = (
     const found = now.applications.known ? 'kdr found none' : `kdr cannot find them: ${now.applications.why}`
     return skipVerifyCheck('Applications', `none is configured, and ${found}`)
   }
-  const wrong = names.flatMap((name) => (troubles.has(name) ? [`${name}: ${troubles.get(name)}`] : []))
+  const wrong = names.flatMap((name) => (problems.has(name) ? [`${name}: ${problems.get(name)}`] : []))
   if (wrong.length > 0) return toVerifyChecks({ ...row, ...failCheck(wrong.join('; ')) })
   if (why !== undefined) return toVerifyChecks({ ...row, ...unknownCheck(why) })
   const text = `${plural(names.length, 'application')}${describeMissingHealthUrls(names, options)}`
@@ -134,13 +134,13 @@ const checkServices = (now: Survey): VerifyChecks => {
 
 const checkTestEvent = (
   { event: configured }: VerifyOptions,
-  troubles: ApplicationProblems,
+  problems: ApplicationProblems,
   why: string | undefined,
 ): VerifyChecks => {
   if (configured === null) return skipVerifyCheck('Test event', 'not configured: set event')
-  const trouble = troubles.get(TEST_EVENT_KEY)
+  const problem = problems.get(TEST_EVENT_KEY)
   const row = { id: 'event', title: 'A test event arrives in its topic', source: configured.topic }
-  if (trouble !== undefined) return toVerifyChecks({ ...row, ...failCheck(trouble) })
+  if (problem !== undefined) return toVerifyChecks({ ...row, ...failCheck(problem) })
   return toVerifyChecks({
     ...row,
     ...(why === undefined ? passCheck(toEvidence(1, 'test event'), `${configured.topic} has it`) : unknownCheck(why)),
@@ -170,8 +170,8 @@ const downgradeIfTopicsHidden = async (
 export const verifyApplications = (
   options: VerifyOptions,
   kafka: KafkaMetadataReader,
-  troubles: ApplicationProblems,
-  unable: ProbeFailures,
+  problems: ApplicationProblems,
+  probeFailures: ProbeFailures,
 ): Decision<VerifyPartReport> =>
   buildVerifyStep('application', options, {
     title: 'Check applications and consumer lag',
@@ -185,8 +185,8 @@ export const verifyApplications = (
       const samples = await sampleLag(world, options)
       const found = mergeVerifyChecks(
         checkServices(now),
-        checkApplicationHealth(now, options, troubles, unable.get('ask-applications')),
-        checkTestEvent(options, troubles, unable.get('send-event')),
+        checkApplicationHealth(now, options, problems, probeFailures.get('ask-applications')),
+        checkTestEvent(options, problems, probeFailures.get('send-event')),
         toVerifyChecks(...(await downgradeIfTopicsHidden(kafka, world, checkConsumerLag(samples)))),
       )
       return { now, ...found, groups: 'why' in samples ? [] : computeGroupLags(samples) }

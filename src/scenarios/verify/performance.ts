@@ -80,7 +80,7 @@ export const verifyPerformance = (
   options: VerifyOptions,
   metrics: MetricsReader | null,
   measured: LoadTestHolder,
-  unable: ProbeFailures,
+  probeFailures: ProbeFailures,
 ): Decision<VerifyPartReport> =>
   buildVerifyStep('performance', options, {
     title: 'Compare the speed with what it was',
@@ -91,7 +91,7 @@ export const verifyPerformance = (
       const missing =
         options.load === null
           ? undefined
-          : unknown<LoadTestResult>(unable.get('send-load') ?? 'no load was sent', 'load test')
+          : unknown<LoadTestResult>(probeFailures.get('send-load') ?? 'no load was sent', 'load test')
       const load = measured.load ?? missing
       const trends =
         metrics === null

@@ -30,37 +30,37 @@ export const buildVerifyRunbook = (
   rebuildQuery: ({ applications }) => ({ applications: applications.map(({ name }) => name), deployment: [] }),
   steps: (options) => {
     const { parts, thresholds, applications, event, load } = options
-    const unable: ProbeFailures = new Map()
-    const troubles: ApplicationProblems = new Map()
+    const probeFailures: ProbeFailures = new Map()
+    const problems: ApplicationProblems = new Map()
     const measured: LoadTestHolder = {}
     const health = new Map(applications.map((each) => [each.name, each.health]))
     const keep = (found: LoadTestHolder['load']) => {
       measured.load = found
     }
     const judged = {
-      system: verifySystem(options, kafka, unable),
-      application: verifyApplications(options, kafka, troubles, unable),
-      performance: verifyPerformance(options, metrics, measured, unable),
+      system: verifySystem(options, kafka, probeFailures),
+      application: verifyApplications(options, kafka, problems, probeFailures),
+      performance: verifyPerformance(options, metrics, measured, probeFailures),
     }
     const phases = {
       system: phase(
         'system',
         'System',
-        reportInsteadOfFailing(sendCanaryRecords({ through: () => [], thresholds, concurrent: true }), unable),
-        reportInsteadOfFailing(probeSchemaRegistry(), unable),
+        reportInsteadOfFailing(sendCanaryRecords({ through: () => [], thresholds, concurrent: true }), probeFailures),
+        reportInsteadOfFailing(probeSchemaRegistry(), probeFailures),
         judged.system.step,
       ),
       application: phase(
         'application',
         'Applications',
-        reportInsteadOfFailing(checkApplicationHealth(selectApplications(options), health, troubles), unable),
-        reportInsteadOfFailing(sendTestEvent(event, troubles), unable),
+        reportInsteadOfFailing(checkApplicationHealth(selectApplications(options), health, problems), probeFailures),
+        reportInsteadOfFailing(sendTestEvent(event, problems), probeFailures),
         judged.application.step,
       ),
       performance: phase(
         'performance',
         'Performance',
-        ...(load === null ? [] : [reportInsteadOfFailing(runLoadTest(load, keep), unable)]),
+        ...(load === null ? [] : [reportInsteadOfFailing(runLoadTest(load, keep), probeFailures)]),
         judged.performance.step,
       ),
     }

@@ -104,7 +104,7 @@ const requireEveryVoter = (now: Survey, check: HealthCheck): HealthCheck => {
 const checkRegistryService = (
   now: Survey,
   expected: readonly SchemaKey[],
-  unable: ProbeFailures,
+  probeFailures: ProbeFailures,
   platform: boolean,
 ): VerifyChecks => {
   const view = getRegistryView(now)
@@ -115,7 +115,7 @@ const checkRegistryService = (
     )
   const current = view?.stored.known === true ? applySoftDeletes(expected, view.stored.value.keys) : expected
   const checks = checkRegistryHealth(now, current).map((check) =>
-    check.id === 'registry-proof' ? withUnknownReason(check, unable.get('probe-registry')) : check,
+    check.id === 'registry-proof' ? withUnknownReason(check, probeFailures.get('probe-registry')) : check,
   )
   if (view?.standalone !== true) return { checks, notChecked: [] }
   return {
@@ -125,8 +125,8 @@ const checkRegistryService = (
 }
 
 /** Every worker lists all connectors of its group. null: none could tell. */
-const listConnectorNames = ({ connect: seen }: Survey): readonly string[] | null => {
-  const reported = (seen.known ? (seen.value ?? []) : []).flatMap(({ connectors }) =>
+const listConnectorNames = ({ connect }: Survey): readonly string[] | null => {
+  const reported = (connect.known ? (connect.value ?? []) : []).flatMap(({ connectors }) =>
     connectors.known ? [connectors.value] : [],
   )
   return reported.length === 0 ? null : unique(reported.flat().map(({ name }) => name)).sort()
@@ -159,7 +159,7 @@ const checkSystem = (
   now: Survey,
   { thresholds, platform, baseline }: VerifyOptions,
   expected: readonly SchemaKey[],
-  unable: ProbeFailures,
+  probeFailures: ProbeFailures,
 ): VerifyChecks => {
   const nodes = platform
     ? toVerifyChecks(...checkNodeHealth(now, thresholds.uptime))
@@ -168,12 +168,12 @@ const checkSystem = (
     check.id.startsWith('canary')
       ? withLeftoverNote(
           now,
-          downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, unable.get('canary')))),
+          downgradeIfUnauthorized(requireEveryBroker(now, withUnknownReason(check, probeFailures.get('canary')))),
         )
       : requireEveryVoter(now, check),
   )
   const services = [
-    checkRegistryService(now, expected, unable, platform),
+    checkRegistryService(now, expected, probeFailures, platform),
     checkConnectService(now, platform, baseline?.connectors ?? []),
   ]
   return mergeVerifyChecks(nodes, toVerifyChecks(...kafka), ...services)
@@ -200,7 +200,7 @@ const loadExpectedSchemas = async (
 export const verifySystem = (
   options: VerifyOptions,
   kafka: KafkaMetadataReader,
-  unable: ProbeFailures,
+  probeFailures: ProbeFailures,
 ): Decision<VerifyPartReport> =>
   buildVerifyStep('system', options, {
     title: 'Check nodes, quorum, partitions, disks and services',
@@ -220,7 +220,7 @@ export const verifySystem = (
           schemas: stored?.known === true ? stored.value.keys : null,
           connectors: listConnectorNames(now),
         }
-        return { now, ...checkSystem(now, options, expected, unable), inventory }
+        return { now, ...checkSystem(now, options, expected, probeFailures), inventory }
       }
       return poll(world.clock, judgeOnce, {
         until: ({ checks }) => !checks.some(isFailedOrUnknown),

@@ -55,7 +55,7 @@ const clusterIdChangedRule: DiagnosisRule = {
     if (survey.coordination.known && isKnownFalse(survey.coordination.value.quorum))
       return ruleExcluded(verdict, 'no quorum serves another cluster.id', survey.coordination.by)
     const current = getCurrentClusterId(survey)
-    const anyUp = [...status.values()].some((seen) => seen.status === 'up')
+    const anyUp = [...status.values()].some((broker) => broker.status === 'up')
     // No broker runs, and no pod mounts their disks. A recovery looks at the disks first and then compares them.
     if (!anyUp && areAllDisksUninspected(filterNodesByRole(survey.members, 'broker')))
       return ruleExcluded(verdict, 'no broker is up, and kdr has not looked at their disks yet', survey.members.by)
@@ -137,9 +137,15 @@ const brokerDetachedRule: DiagnosisRule = {
 }
 
 const areAllDown = (status: DiagnosisFacts['status']): boolean =>
-  status.size > 0 && [...status.values()].every((seen) => seen.status === 'down' || seen.status === 'hung')
+  status.size > 0 && [...status.values()].every((broker) => broker.status === 'down' || broker.status === 'hung')
 
 const isRunning = (node: ClusterNode): boolean | null => (node.state.known ? node.state.value === 'running' : null)
+
+/** `intact`: the nodes that still have their data. */
+const describeQuorumData = (allBlank: boolean, intact: readonly string[]): string => {
+  if (allBlank) return ', and all its data is gone'
+  return intact.length > 0 ? `; the data of ${joinTruncated(intact)} is intact` : ''
+}
 
 /**
  * The metadata quorum (ZooKeeper or KRaft) is lost. The brokers' answers do not count: without a quorum they come from
@@ -165,11 +171,7 @@ const quorumLostRule: DiagnosisRule = {
           (node) =>
             node.volumes.length > 0 && node.volumes.every(({ state }) => state.known && state.value !== 'intact'),
         )
-      const data = blank
-        ? ', and all its data is gone'
-        : intact.length > 0
-          ? `; the data of ${joinTruncated(intact)} is intact`
-          : ''
+      const data = describeQuorumData(blank, intact)
       return { ...ruleMatches('zookeeper', `the ${what} is lost${data}`, view.quorum.by), final: blank }
     }
     // When every broker is down, none can report the KRaft quorum. The running controller processes then count.
@@ -243,15 +245,15 @@ const diagnoseControllers = (survey: Survey, view: KraftView): RuleResult => {
   )
   const voters = view.voters.value
     .filter(({ id }) => !combined.has(id))
-    .map((voter) => ({ id: voter.id, lives: isVoterActive(view, voter) }))
-  const silent = voters.filter(({ lives }) => lives === false)
+    .map((voter) => ({ id: voter.id, active: isVoterActive(view, voter) }))
+  const silent = voters.filter(({ active }) => active === false)
   if (silent.length > 0)
     return ruleMatches(
       'at-risk',
       `there is a controller quorum, but voter ${joinIds(silent)} does not fetch from the leader`,
       view.voters.by,
     )
-  const undecided = voters.filter(({ lives }) => lives === null)
+  const undecided = voters.filter(({ active }) => active === null)
   if (undecided.length > 0)
     return ruleUnknown(`whether voter ${joinIds(undecided)} takes part: the leader was elected a moment ago`)
   return ruleExcluded('at-risk', `all ${view.voters.value.length} voters take part`, view.voters.by)

@@ -109,13 +109,13 @@ const isEmpty = (value: unknown): boolean => value === null || value === undefin
 const normalizeObject = (value: object, path: readonly string[], cache: Map<object, unknown>): unknown => {
   if (Array.isArray(value))
     return value.filter((item) => !isEmpty(item)).map((item) => normalizeValue(item, [...path, ''], cache))
-  const names = path.length === 1 && path[0] === 'clusters'
+  const keysAreClusterNames = path.length === 1 && path[0] === 'clusters'
   const entries = Object.entries(value).map(([key, item]): [string, unknown] => [
     key,
-    !names && key === 'tls' && isEmpty(item) ? {} : item,
+    !keysAreClusterNames && key === 'tls' && isEmpty(item) ? {} : item,
   ])
   const kept = entries.filter(
-    ([key, item]) => (names || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)),
+    ([key, item]) => (keysAreClusterNames || !key.startsWith('x-')) && (path.length === 0 || !isEmpty(item)),
   )
   return Object.fromEntries(kept.map(([key, item]) => [key, normalizeValue(item, [...path, key], cache)]))
 }
@@ -190,17 +190,17 @@ const parseYamlDocument = (text: string): ParsedYaml | readonly ConfigProblem[] 
 /** More do not help: the file is probably of another kind, or has one mistake near its top. */
 const MAX_PROBLEMS = 20
 
+const formatConfigProblem = (origin: string, { path, line, message }: ConfigProblem): string => {
+  const location = line === null ? origin : `${origin}:${line}`
+  return path === '' ? `${location} ${message}` : `${location} ${path} ${message}`
+}
+
 /** The file is not valid. Lists all problems at once, up to the limit. */
 export class ConfigError extends KdrError {
   readonly problems: readonly ConfigProblem[]
 
   constructor(origin: string, problems: readonly ConfigProblem[], more = Math.max(0, problems.length - MAX_PROBLEMS)) {
-    const shown = problems
-      .slice(0, MAX_PROBLEMS)
-      .map(
-        ({ path, line, message }) =>
-          `${origin}${line === null ? '' : `:${line}`} ${path === '' ? '' : `${path} `}${message}`,
-      )
+    const shown = problems.slice(0, MAX_PROBLEMS).map((problem) => formatConfigProblem(origin, problem))
     const lines = compact([...shown, more > 0 && `and ${more} more`])
     super(lines.join('\n     '), {
       lines,
@@ -247,7 +247,8 @@ const describeIssue = (issue: v.BaseIssue<unknown>, path: readonly string[]): st
     return `is not a known key${formatDidYouMean(key, listKnownKeys(path.slice(0, -1)))}`
   const isMissing = issue.received === 'undefined'
   if (isObject) return isMissing ? 'is missing' : 'expected keys and values'
-  return `${isMissing ? 'is missing: ' : ''}${issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message}`
+  const expected = issue.message.startsWith('Invalid') ? `expected ${issue.expected}` : issue.message
+  return isMissing ? `is missing: ${expected}` : expected
 }
 
 const toProblem = (issue: v.BaseIssue<unknown>, { lineOf }: ParsedYaml): ConfigProblem => {
@@ -272,7 +273,8 @@ export const parseConfig = (
   }
   const settings = result.output
   if (settings.default !== undefined && !Object.hasOwn(settings.clusters ?? {}, settings.default)) {
-    const message = `is not a cluster in this file${formatDidYouMean(settings.default, Object.keys(settings.clusters ?? {}))}`
+    const suggestion = formatDidYouMean(settings.default, Object.keys(settings.clusters ?? {}))
+    const message = `is not a cluster in this file${suggestion}`
     throw new ConfigError(origin, [{ path: 'default', line: read.lineOf(['default']), message }])
   }
   return settings

@@ -133,11 +133,8 @@ const createScramPasswordLookup =
     const found = scramUsers[index] ?? sasl
     if (found === undefined) return unknown(`scramUsers has no password for ${name}`, by)
     try {
-      return known(
-        resolver(scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`).user(found)
-          .password,
-        by,
-      )
+      const sectionPath = scramUsers[index] === undefined ? `${path}.kafka.sasl` : `${path}.scramUsers.${index}`
+      return known(resolver(sectionPath).user(found).password, by)
     } catch (error) {
       return unknown(errorMessage(error), by)
     }
@@ -210,11 +207,12 @@ const resolveChannel = (
 ): EscalationChannel => {
   const { slack, pagerduty, opsgenie, webhook, email, command = [], url } = section
   const secret = (key: string, reference: SecretReference) => () => references.secret(key, reference).trim()
-  const at = url?.replace(/\/+$/, '')
+  const baseUrl = url?.replace(/\/+$/, '')
   if (slack !== undefined) return { kind: 'slack', url: secret('slack', slack) }
   if (pagerduty !== undefined)
-    return { kind: 'pagerduty', url: at ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }
-  if (opsgenie !== undefined) return { kind: 'opsgenie', url: at ?? OPSGENIE_URL, key: secret('opsgenie', opsgenie) }
+    return { kind: 'pagerduty', url: baseUrl ?? PAGERDUTY_URL, key: secret('pagerduty', pagerduty) }
+  if (opsgenie !== undefined)
+    return { kind: 'opsgenie', url: baseUrl ?? OPSGENIE_URL, key: secret('opsgenie', opsgenie) }
   if (webhook !== undefined)
     return { kind: 'webhook', url: typeof webhook === 'string' ? () => webhook : secret('webhook', webhook) }
   if (email !== undefined) return { kind: 'email', to: email }

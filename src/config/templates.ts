@@ -229,7 +229,8 @@ const renderPlatformLines = ({ platform }: DiscoveredPlatform): readonly string[
         '  # kubeconfig: /home/me/.kube/config',
       ])
 
-const KAFKA_SECTION_COMMENT = `    # Needed if the brokers want TLS or a login. Without bootstrap, kdr asks the platform for the addresses.
+const KAFKA_SECTION_COMMENT = `\
+    # Needed if the brokers want TLS or a login. Without bootstrap, kdr asks the platform for the addresses.
     # kafka:
     #   bootstrap: [kafka-1:9093, kafka-2:9093]
     #   tls: { ca: ca.pem }

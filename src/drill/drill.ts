@@ -110,7 +110,7 @@ export const runDrill = async <Options>(request: DrillRequest<Options>): Promise
   }
 }
 
-/** Without this line, every later reader of the journal would count a failed drill by what its run has said. */
+/** Without this entry, later readers of the journal would judge a failed drill by the outcome of its run. */
 const recordScore = <Options>(
   { store, ports, redact }: RunDeps<Options>,
   { run, ledger, problems }: DrillReport,
@@ -184,19 +184,19 @@ const pollDiagnosis = (
   })
 }
 
+const notHealthyError = ({ verdict, because }: Diagnosis, { ports }: DiagnosisDeps): KdrError => {
+  const labHint = ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'
+  return new KdrError(`the cluster is not healthy, so the drill does not break it: ${verdict}, ${because}`, {
+    code: 'not-healthy',
+    exit: 'refused',
+    hint: `kdr diagnose says how to repair it${labHint}`,
+  })
+}
+
 const waitUntilHealthy = async (deps: DiagnosisDeps): Promise<Survey> => {
   const { survey, diagnosis } = await pollDiagnosis(deps, ({ verdict }) => verdict === 'healthy')
   if (diagnosis.verdict === 'healthy') return survey
-  throw new KdrError(
-    `the cluster is not healthy, so the drill does not break it: ${diagnosis.verdict}, ${diagnosis.because}`,
-    {
-      code: 'not-healthy',
-      exit: 'refused',
-      hint:
-        'kdr diagnose says how to repair ' +
-        `it${deps.ports.platform.kind === 'kubernetes' ? '' : '; for a lab: kdr lab down, then start the drill again'}`,
-    },
-  )
+  throw notHealthyError(diagnosis, deps)
 }
 
 /**
@@ -207,14 +207,14 @@ const waitForVerdict = async <Options>({ deps, expects }: DrillRequest<Options>)
   const { clock } = deps.ports
   const expected = expects?.verdict ?? deps.scenario.verdict
   let first: Diagnosis | undefined
-  let seenAt: Instant | null = null
+  let settlingSince: Instant | null = null
   const { diagnosis: got } = await pollDiagnosis(deps, (now) => {
     if (expected !== 'healthy' && (now.verdict === 'healthy' || now.verdict === 'unknown')) return false
     first ??= now
     if (expected !== 'healthy' && now.verdict === expected) return true
     // After a fault that must not change the verdict, the cluster must stay healthy for a while.
-    seenAt = expected === 'healthy' && now.verdict !== 'healthy' ? null : (seenAt ?? clock.now())
-    return seenAt !== null && clock.now() - seenAt > VERDICT_SETTLE_MS
+    settlingSince = expected === 'healthy' && now.verdict !== 'healthy' ? null : (settlingSince ?? clock.now())
+    return settlingSince !== null && clock.now() - settlingSince > VERDICT_SETTLE_MS
   })
   return { first: first ?? got, got }
 }

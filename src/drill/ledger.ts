@@ -73,9 +73,8 @@ const readLedger = async ({ clock, kafka }: LedgerPorts, topic: string, partitio
     if (open.length === 0 || signal.aborted) return
     const toUnknownOffsets = (error: unknown) =>
       open.map((at) => ({ ...at, offset: unknown(errorMessage(error), 'ListOffsets') }))
-    for (const { partition, offset } of await kafka
-      .offsets({ ask: 'high-watermark' }, open, signal)
-      .catch(toUnknownOffsets)) {
+    const ends = await kafka.offsets({ ask: 'high-watermark' }, open, signal).catch(toUnknownOffsets)
+    for (const { partition, offset } of ends) {
       const position = positions[partition]
       if (position === undefined) continue
       const why = offset.known ? await readPartition(partition, position, offset.value).catch(errorMessage) : offset.why
@@ -196,13 +195,13 @@ export const openLedger = async (
       stopped = true
       await Promise.all(writers)
     },
-    settle: async (inTime) => {
+    settle: async (deadline) => {
       if (unanswered.size === 0) return
-      const { copies } = await readLedger(ports, topic, count, inTime)
+      const { copies } = await readLedger(ports, topic, count, deadline)
       for (const id of unanswered) if (copies.has(id)) acknowledged.add(id)
     },
-    score: async (inTime) => scoreLedger(topic, await readLedger(ports, topic, count, inTime), acknowledged, saved),
-    remove: (inTime) => probe.deleteTopic(topic, inTime),
+    score: async (deadline) => scoreLedger(topic, await readLedger(ports, topic, count, deadline), acknowledged, saved),
+    remove: (deadline) => probe.deleteTopic(topic, deadline),
   }
 }
 

@@ -174,7 +174,7 @@ export const prepareDrillSchemas =
     const schemas = { path: saveFile('schemas.json', text), sha256: await deps.ports.files.digest(text) }
     return {
       deps: { ...deps, options: { ...deps.options, schemas } },
-      clear: (inTime) => deps.write.probe.deleteTopic(DRILL_TOPIC, inTime),
+      clear: (deadline) => deps.write.probe.deleteTopic(DRILL_TOPIC, deadline),
     }
   }
 
@@ -259,8 +259,7 @@ export const createDrillBackups =
     // The recovery reads only the first store, so this checks that the others are readable.
     for (const copy of copies) await openVerifiedChain(copy, await backUp('incremental', copy), null, () => {}, signal)
     await clock.sleep(BACKUP_PAUSE_MS, signal)
-    // During a recovery, no application writes to a topic before it is completely restored. So the ledger stops as
-    // well.
+    // During a recovery, no application writes to a topic before it is completely restored. So the ledger stops too.
     await ledger.stop()
     await ledger.settle(clock.deadline(DRILL_SURVEY_TIMEOUT_MS, signal))
     const before = await takeSavedSurvey(deps.ports, { cluster, timeout: DRILL_SURVEY_TIMEOUT_MS }, signal)

@@ -89,10 +89,10 @@ const listLossProblems = (
   const unaccepted = accepted.has(ALL_PARTITIONS) ? [] : names.filter((name) => !accepted.has(name))
   const exceeded = names.filter((name) => (lostIn[name] ?? 0) > (accepted.get(name) ?? Number.POSITIVE_INFINITY))
   const unreadable = Object.entries(unread).map(([name, why]) => `${name} (${why})`)
+  const unacceptedNote =
+    accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`
   return compact([
-    unaccepted.length > 0 &&
-      `${lost} of ${acknowledged} acknowledged records were ` +
-        `lost${accepted.size === 0 ? '' : `, also in partitions without an accepted loss: ${unaccepted.join(', ')}`}`,
+    unaccepted.length > 0 && `${lost} of ${acknowledged} acknowledged records were lost${unacceptedNote}`,
     lostSaved !== 0 && `${lostSaved} lost records are in a backup`,
     ...exceeded.map(
       (name) => `${lostIn[name]} records of ${name} were lost, but only ${accepted.get(name)} were accepted`,

@@ -57,9 +57,10 @@ export const runGuards = (
 }
 
 /** One sentence that also names everything the guard protects. */
-export const describeRefusal = (refusal: GuardRefusal): string =>
-  `${getGuardName(refusal.guard)} refuses: ` +
-  `${refusal.because}${refusal.protects.length > 0 ? ` [${refusal.protects.join(', ')}]` : ''}`
+export const describeRefusal = ({ guard, because, protects }: GuardRefusal): string => {
+  const protectedNames = protects.length > 0 ? ` [${protects.join(', ')}]` : ''
+  return `${getGuardName(guard)} refuses: ${because}${protectedNames}`
+}
 
 /** Usually names the missing permission, address or setting behind a value that could not be read. */
 export const DOCTOR_HINT = 'kdr doctor shows what kdr cannot reach'

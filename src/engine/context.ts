@@ -27,7 +27,7 @@ type ClusterSample = Omit<Extract<JournalEntry, { readonly type: 'cluster.sample
  * The shortest time between two lines, and its share of the run so far: a run of a whole day has at most about 450
  * lines.
  */
-const SAMPLE_INTERVAL = { least: seconds(1), share: 0.02 } as const
+const SAMPLE_INTERVAL = { minMs: seconds(1), share: 0.02 } as const
 
 const countUnhealthyPartitions = (partitions: Known<PartitionTable>): Omit<ClusterSample, 'consumerLag'> => {
   // Brokers that have just started, or that hide their topics, answer with an empty table.
@@ -43,10 +43,10 @@ const countUnhealthyPartitions = (partitions: Known<PartitionTable>): Omit<Clust
 }
 
 /** Records between the committed offsets and the log end offsets, if the run has read both; null: it has not. */
-const sumConsumerLag = (rights: Known<AccessAndGroups>, contents: Known<ClusterContents>): number | null => {
-  if (!rights.known || !rights.value.groups.known || !contents.known) return null
+const sumConsumerLag = (access: Known<AccessAndGroups>, contents: Known<ClusterContents>): number | null => {
+  if (!access.known || !access.value.groups.known || !contents.known) return null
   let lag: bigint | null = null
-  for (const { offsets } of rights.value.groups.value.values()) {
+  for (const { offsets } of access.value.groups.value.values()) {
     for (const [{ topic, partition }, { offset }] of offsets) {
       const extent = contents.value.topics.get(topic)?.partitions[partition]
       if (extent === undefined) continue
@@ -88,7 +88,7 @@ export const createSampler = (clock: Clock, startedAt: Millis, record: (entry: J
       if (at < next) return
       const before = recorded
       flush()
-      if (recorded !== before) next = at + Math.max(SAMPLE_INTERVAL.least, (at - startedAt) * SAMPLE_INTERVAL.share)
+      if (recorded !== before) next = at + Math.max(SAMPLE_INTERVAL.minMs, (at - startedAt) * SAMPLE_INTERVAL.share)
     },
     /** Journals numbers that came too soon after the last line. Call it once, at the end of the run. */
     flush,
@@ -128,14 +128,14 @@ export interface SurveyMemory {
 /** A read world over `observe`. Every survey includes the results of probes. */
 export const createReadWorld = (
   deps: RehearsalDeps<never>,
-  notes: SurveyMemory,
+  memory: SurveyMemory,
   savers: Pick<ReadWorld, 'saveEvidence' | 'saveFile'>,
 ): ReadWorld => ({
   ...pick(deps.ports, ['clock', 'platform', 'kafka', 'backup', 'coordination', 'files']),
   diagnose: deps.diagnose,
   survey: async (aspects?: readonly SurveyAspect[]) => {
     const toRead = aspects ?? [...STANDARD_ASPECTS, ...(deps.scenario.aspects ?? [])]
-    const base = aspects === undefined ? null : notes.last
+    const base = aspects === undefined ? null : memory.last
     const { rebuildQuery, topics } = deps.scenario
     const survey = await deps.observe(
       toRead,
@@ -144,8 +144,8 @@ export const createReadWorld = (
       rebuildQuery?.(deps.options),
       topics?.(deps.options),
     )
-    notes.last = { ...survey, ...notes.finding }
-    return notes.last
+    memory.last = { ...survey, ...memory.finding }
+    return memory.last
   },
   reportProgress: () => {},
   ...savers,

@@ -165,9 +165,7 @@ type DurableEntry<Word> =
   | (PageEventFields & { readonly type: 'page.begun'; readonly text: string })
   /** `why` a message was not delivered; null: the service has accepted it. */
   | (PageEventFields & { readonly type: 'page.ended'; readonly delivered: boolean; readonly why: string | null })
-  /**
-   * When a survey of the run shows other numbers than the line before. null: not seen, or the run has not looked at it.
-   */
+  /** When a survey of the run shows other numbers than the line before. null: unknown, or not read by the run. */
   | {
       readonly type: 'cluster.sampled'
       /** How many partitions the next two numbers are about. An older kdr does not write it. */

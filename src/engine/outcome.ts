@@ -188,10 +188,8 @@ const explainUnknownLoss = (context: RunContext): string | null => {
 const describeLossWindow = (context: RunContext): string => {
   const window = getLossWindow(context)
   if (window?.lost.known !== true || window.lost.value === 0) return ''
-  return (
-    `; the records of ${formatDuration(window.lost.value)} are ` +
-    `lost${context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'}`
-  )
+  const acceptance = context.lossAccepted.size === 0 ? '; no one accepted this loss' : ', as accepted'
+  return `; the records of ${formatDuration(window.lost.value)} are lost${acceptance}`
 }
 
 /** Every step has run or had nothing to do. */

@@ -155,14 +155,12 @@ class RunPager {
     const { interrupt } = this.#context.deps
     // The Ctrl-C that stopped the run must not also stop the message about it.
     this.#sender.endWithin(CLOSE_TIMEOUT_MS, interrupt.signal.aborted ? undefined : interrupt.signal)
-    const done = this.#schedule(CLOSE_NOTICE_MS, () =>
-      this.#note(
-        `the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ` +
-          `${plural(this.#pending.size, 'message')}`,
-      ),
-    )
+    const notice = this.#schedule(CLOSE_NOTICE_MS, () => {
+      const messages = plural(this.#pending.size, 'message')
+      this.#note(`the run has ended; kdr waits up to ${formatDuration(CLOSE_TIMEOUT_MS)} to deliver ${messages}`)
+    })
     await Promise.allSettled(this.#pending.keys())
-    done.abort()
+    notice.abort()
     this.#sender.stop()
   }
 

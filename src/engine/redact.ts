@@ -88,7 +88,12 @@ const redactKnownValues = (text: string, encodings: readonly string[]): string =
  * A quoted value, plain or inside a JSON string, or a bare word that ends before any character that could close a quote
  * around it.
  */
-const VALUE_SOURCE = String.raw`\\"(?:[^"\\]|\\\\.)*\\"|"(?:[^"\\]|\\.)*"|'[^'\n]*'|(?![[{‹])(?:\\(?!["nrt\\])|[^\s"'\\,;&)}\]])+`
+const VALUE_SOURCE = [
+  String.raw`\\"(?:[^"\\]|\\\\.)*\\"`,
+  String.raw`"(?:[^"\\]|\\.)*"`,
+  String.raw`'[^'\n]*'`,
+  String.raw`(?![[{‹])(?:\\(?!["nrt\\])|[^\s"'\\,;&)}\]])+`,
+].join('|')
 /** Words in a name that mark its value as secret. */
 const SECRET_WORD_PATTERN =
   /passw(?:or)?d|passphrase|secret|token|api[-_]?key|private[-_]?key|access[-_]?key|credentials?/gi

@@ -49,13 +49,16 @@ const REHEARSED = {
 export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<RehearsalResult> => {
   const deps = given as unknown as RehearsalDeps<never>
   const target = await deps.ports.platform.identity(deps.interrupt.signal)
-  const notes: SurveyMemory = { finding: {}, last: null }
+  const memory: SurveyMemory = { finding: {}, last: null }
   const savedFiles: string[] = []
-  const keep = (name: string): string => {
+  const recordFileName = (name: string): string => {
     savedFiles.push(name)
     return name
   }
-  const live = createReadWorld(deps, notes, { saveEvidence: keep, saveFile: async (name) => keep(name) })
+  const live = createReadWorld(deps, memory, {
+    saveEvidence: recordFileName,
+    saveFile: async (name) => recordFileName(name),
+  })
   const show: RehearsalState['show'] = (entry) =>
     deps.events({
       at: formatInstant(deps.ports.clock.now()),
@@ -72,7 +75,7 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
     show,
     // One survey for the whole walk, so that the preview shows a single moment, even if a hung broker makes each survey
     // slow.
-    world: { ...live, survey: async (aspects) => rehearsal.projected ?? notes.last ?? live.survey(aspects) },
+    world: { ...live, survey: async (aspects) => rehearsal.projected ?? memory.last ?? live.survey(aspects) },
   }
   show(
     buildRunStarted(deps, target, {
@@ -95,7 +98,7 @@ export const rehearse = async <Options>(given: RehearsalDeps<Options>): Promise<
     why,
     hint,
     ...NOT_MEASURED,
-    survey: notes.last,
+    survey: memory.last,
     finding: {},
     gates,
     lacksData,

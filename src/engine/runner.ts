@@ -50,16 +50,14 @@ const watchRto = (context: RunContext): (() => void) => {
       rpoSeconds: lostWindow?.known === true ? lostWindow.value / 1000 : null,
       rpoTargetSeconds: rpoWindow === undefined ? null : rpoWindow / 1000,
     }
-    if (
-      !journal.tryRecord({
-        type: 'rto.used',
-        percent,
-        elapsedSeconds: elapsed / 1000,
-        rtoTargetSeconds: rto / 1000,
-        ...loss,
-      })
-    )
-      stopped.abort()
+    const isRecorded = journal.tryRecord({
+      type: 'rto.used',
+      percent,
+      elapsedSeconds: elapsed / 1000,
+      rtoTargetSeconds: rto / 1000,
+      ...loss,
+    })
+    if (!isRecorded) stopped.abort()
   }
   const next = (): void => {
     while (!stopped.signal.aborted && !context.clockStopped) {
@@ -301,8 +299,7 @@ const runPreflight = async (deps: RunDeps<never>, journal: Journal): Promise<voi
     interrupt.signal.throwIfAborted()
     journal.note(`kdr cannot list its questions beforehand: ${errorMessage(error)}`)
   }
-  // Without a terminal, kdr first rehearses the whole list, so that a missing flag or a refusal shows before any
-  // change.
+  // Without a terminal, kdr first rehearses the whole list, so that a missing flag or a refusal shows before a change.
   if (approver.missingFlags === undefined) return
   const plan = await rehearseWithRetry(deps, journal)
   if (plan.outcome === 'refused' || plan.outcome === 'unknown')

@@ -115,6 +115,9 @@ export const retakeUnusableDecisions = async (
 
 const isForEachKey = (key: string): boolean => key.includes('[')
 
+const describeRemovedStep = (key: string, action: string): string =>
+  `another version of kdr began "${action}" and did not record its end; this version has no such step (${key})`
+
 /**
  * Handles open intents of steps that this version of kdr no longer has. It cannot check them on the live system, so it
  * reports each one once, and continues at the next resume. Throws `RunHalt`, exit unknown.
@@ -127,8 +130,7 @@ export const skipRemovedSteps = (context: RunContext): void => {
   for (const [key, { status, effect, preview }] of context.past.steps) {
     if (status !== 'intent' || isForEachKey(key) || context.order.includes(key)) continue
     context.open.delete(key)
-    const what = preview?.sentence ?? key
-    const why = `another version of kdr began "${what}" and did not record its end; this version has no such step (${key})`
+    const why = describeRemovedStep(key, preview?.sentence ?? key)
     // Probes only create kdr's own objects.
     if (!isHarmlessEffect(effect)) {
       const hint =

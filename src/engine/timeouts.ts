@@ -47,9 +47,9 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
   const hasAdvanced = createProgressDetector()
   let lastProgressAt = start
   let measured = false
-  const paused = { by: 0, since: start }
+  const paused = { depth: 0, since: start }
   const timeout = startExtendableTimeout(clock, deadline, parent, {
-    extend: () => (paused.by > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()),
+    extend: () => (paused.depth > 0 ? deadline : lastProgressAt + deadline - clock.monotonic()),
     // Names the whole deadline, because the last timer ran only for the rest of it.
     buildError: () =>
       new DOMException(
@@ -66,12 +66,12 @@ export const startStallTimeout = (clock: Clock, deadline: Millis, parent?: Abort
       return lastProgressAt + deadline - start
     },
     exclude: (work) => {
-      if (paused.by === 0) paused.since = clock.monotonic()
-      paused.by += 1
+      if (paused.depth === 0) paused.since = clock.monotonic()
+      paused.depth += 1
       return work.finally(() => {
-        paused.by -= 1
+        paused.depth -= 1
         const now = clock.monotonic()
-        if (paused.by > 0 || now === paused.since) return
+        if (paused.depth > 0 || now === paused.since) return
         lastProgressAt = Math.min(now, lastProgressAt + now - paused.since)
         timeout.restart(Math.max(0, lastProgressAt + deadline - now))
       })

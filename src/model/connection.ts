@@ -12,7 +12,8 @@ export const urlToHostPort = (url: string): string => {
   // URLs do not allow a name that ends in a number, but a container may have one.
   if (!URL.canParse(url)) return url.replace(/^\w+:\/\//, '').toLowerCase()
   const { hostname, port, protocol } = new URL(url)
-  return `${hostname}:${port === '' ? (protocol === 'https:' ? 443 : 80) : port}`
+  const defaultPort = protocol === 'https:' ? 443 : 80
+  return `${hostname}:${port === '' ? defaultPort : port}`
 }
 
 export const isSameAddress = (one: string, other: string): boolean =>

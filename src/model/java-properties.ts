@@ -1,9 +1,14 @@
 // Reads a Java properties file by the rules of java.util.Properties, and in the encodings in which people save one.
 
+/** By the byte-order mark. */
+const detectEncoding = ([first, second]: Uint8Array): 'utf-8' | 'utf-16le' | 'utf-16be' => {
+  if (first === 0xff && second === 0xfe) return 'utf-16le'
+  return first === 0xfe && second === 0xff ? 'utf-16be' : 'utf-8'
+}
+
 /** Java itself reads ISO-8859-1; Kafka's tools get UTF-8 as often. Text with a wrong byte for UTF-8 is ISO-8859-1. */
 export const decodeJavaProperties = (bytes: Uint8Array): string => {
-  const encoding =
-    bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : bytes[0] === 0xfe && bytes[1] === 0xff ? 'utf-16be' : 'utf-8'
+  const encoding = detectEncoding(bytes)
   try {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes)
   } catch {

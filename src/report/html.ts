@@ -36,14 +36,17 @@ const html = (texts: TemplateStringsArray, ...parts: readonly HtmlTemplateValue[
 
 const EMPTY_MARKUP: HtmlMarkup = { markup: '' }
 
-// The look of the page: one column, the reader's colour scheme, and black on white on paper.
+// The style of the page: one column, the reader's colour scheme, and black on white on paper.
 
 const STYLESHEET = `
-:root{color-scheme:light dark;--paper:#fff;--ink:#1c2024;--quiet:#5a6169;--line:#d5d9de;--soft:#f3f5f7;--data:#1f5fbf;--dataSoft:#8fb4e8;--bad:#b3261e;--good:#17703a;--warn:#8a5300}
-@media (prefers-color-scheme:dark){:root{--paper:#14171a;--ink:#e7eaed;--quiet:#a3abb3;--line:#3a4047;--soft:#1e2226;--data:#7fb0ff;--dataSoft:#3f6cae;--bad:#ff8a80;--good:#6fd08c;--warn:#f0b45a}}
+:root{color-scheme:light dark;--paper:#fff;--ink:#1c2024;--quiet:#5a6169;--line:#d5d9de;--soft:#f3f5f7;\
+--data:#1f5fbf;--dataSoft:#8fb4e8;--bad:#b3261e;--good:#17703a;--warn:#8a5300}
+@media (prefers-color-scheme:dark){:root{--paper:#14171a;--ink:#e7eaed;--quiet:#a3abb3;--line:#3a4047;--soft:#1e2226;\
+--data:#7fb0ff;--dataSoft:#3f6cae;--bad:#ff8a80;--good:#6fd08c;--warn:#f0b45a}}
 *{box-sizing:border-box}
 html{-webkit-text-size-adjust:100%}
-body{margin:0 auto;padding:2rem 1rem 4rem;max-width:54rem;background:var(--paper);color:var(--ink);font:1rem/1.5 system-ui,-apple-system,"Segoe UI",Roboto,"DejaVu Sans",sans-serif;overflow-wrap:break-word}
+body{margin:0 auto;padding:2rem 1rem 4rem;max-width:54rem;background:var(--paper);color:var(--ink);\
+font:1rem/1.5 system-ui,-apple-system,"Segoe UI",Roboto,"DejaVu Sans",sans-serif;overflow-wrap:break-word}
 h1{margin:0 0 .25rem;font-size:1.7rem;line-height:1.2}
 h2{margin:3rem 0 .75rem;padding-top:.75rem;border-top:2px solid var(--ink);font-size:1.3rem;line-height:1.25}
 h3{margin:1.75rem 0 .5rem;font-size:1.05rem}
@@ -52,7 +55,8 @@ ul{padding-left:1.2rem}
 li{margin:.25rem 0}
 .quiet,figcaption{color:var(--quiet);font-size:.9rem}
 figcaption{margin-top:.3rem}
-.outcome{margin:1rem 0;padding:.6rem .9rem;border-left:5px solid var(--quiet);background:var(--soft);font-size:1.15rem;font-weight:600}
+.outcome{margin:1rem 0;padding:.6rem .9rem;border-left:5px solid var(--quiet);background:var(--soft);\
+font-size:1.15rem;font-weight:600}
 .outcome.good{border-color:var(--good)}.outcome.bad{border-color:var(--bad)}.outcome.warn{border-color:var(--warn)}
 .notice{padding:.5rem .9rem;border:1px solid var(--warn)}
 table{width:100%;border-collapse:collapse;font-size:.95rem}
@@ -72,15 +76,18 @@ tbody th{width:12rem;font-weight:600}
 svg{display:block;width:100%;overflow:visible;shape-rendering:crispEdges}
 svg text{fill:var(--quiet);font:12px system-ui,"DejaVu Sans",sans-serif}
 svg line{stroke:var(--line)}
-.track{fill:var(--soft);stroke:var(--line)}.used,.phase rect{fill:var(--data)}.over{fill:var(--bad)}.mark{stroke:var(--quiet);stroke-dasharray:3 3}
+.track{fill:var(--soft);stroke:var(--line)}.used,.phase rect{fill:var(--data)}.over{fill:var(--bad)}\
+.mark{stroke:var(--quiet);stroke-dasharray:3 3}
 .phase rect{stroke:var(--data);stroke-width:2}
 .phases{margin:0;padding:0;list-style:none}
 .phases li{display:grid;grid-template-columns:1fr auto;gap:.1rem 1rem;margin:0 0 .6rem}
 .phases svg{grid-column:1/-1}
 .phases b{font-weight:600;font-variant-numeric:tabular-nums}
-.underReplicated,.consumerLag{fill:var(--dataSoft);background:var(--dataSoft)}.leaderless{fill:var(--bad);background:var(--bad)}
+.underReplicated,.consumerLag{fill:var(--dataSoft);background:var(--dataSoft)}\
+.leaderless{fill:var(--bad);background:var(--bad)}
 .unseen{fill:var(--soft);background:var(--soft);stroke:var(--line);stroke-dasharray:2 4}
-.key{display:inline-block;margin-right:1rem}.key i{display:inline-block;width:.8em;height:.8em;margin-right:.4em;border:1px solid var(--quiet)}
+.key{display:inline-block;margin-right:1rem}\
+.key i{display:inline-block;width:.8em;height:.8em;margin-right:.4em;border:1px solid var(--quiet)}
 summary{cursor:pointer;color:var(--data)}
 @media (max-width:38rem){
 body{padding-top:1.25rem}
@@ -95,7 +102,8 @@ tbody th{width:8.5rem}
 .decisions td:nth-child(1),.decisions td:nth-child(n+3){color:var(--quiet);font-size:.9rem}
 }
 @media print{
-:root{color-scheme:light;--paper:#fff;--ink:#000;--quiet:#444;--line:#bbb;--soft:#f3f3f3;--data:#1f5fbf;--dataSoft:#8fb4e8;--bad:#b3261e;--good:#17703a;--warn:#8a5300}
+:root{color-scheme:light;--paper:#fff;--ink:#000;--quiet:#444;--line:#bbb;--soft:#f3f3f3;\
+--data:#1f5fbf;--dataSoft:#8fb4e8;--bad:#b3261e;--good:#17703a;--warn:#8a5300}
 *{print-color-adjust:exact;-webkit-print-color-adjust:exact}
 @page{margin:16mm 14mm}
 html{font-size:10pt}
@@ -149,12 +157,22 @@ const computeSpan = (
   width: `${((Math.max(0, Math.min(to, length) - from) / length) * 100).toFixed(3)}%`,
 })
 
-/** Labels below a picture: the first and the last stay inside it. */
-const renderAxis = ({ ticks, at, length }: ChartScale): HtmlMarkup =>
-  html`<svg class="axis" height="20" aria-hidden="true">${ticks.map((tick) => {
-    const anchor = tick === 0 ? 'start' : tick / length > 0.9 ? 'end' : 'middle'
-    return html`<line x1="${at(tick)}" x2="${at(tick)}" y1="0" y2="4"/><text x="${at(tick)}" y="17" text-anchor="${anchor}">${formatElapsed(tick)}</text>`
-  })}</svg>`
+/** The first and the last label stay inside the picture. */
+const getLabelAnchor = (tick: number, length: number): string => {
+  if (tick === 0) return 'start'
+  return tick / length > 0.9 ? 'end' : 'middle'
+}
+
+/** Labels below a picture. */
+const renderAxis = ({ ticks, at, length }: ChartScale): HtmlMarkup => {
+  const renderTick = (tick: number): HtmlMarkup => {
+    const x = at(tick)
+    const anchor = getLabelAnchor(tick, length)
+    const label = html`<text x="${x}" y="17" text-anchor="${anchor}">${formatElapsed(tick)}</text>`
+    return html`<line x1="${x}" x2="${x}" y1="0" y2="4"/>${label}`
+  }
+  return html`<svg class="axis" height="20" aria-hidden="true">${ticks.map(renderTick)}</svg>`
+}
 
 const renderRtoChart = ({ budget, kind }: IncidentReport): HtmlMarkup => {
   if (budget === null || !hasObjectives(kind)) return EMPTY_MARKUP
@@ -167,11 +185,15 @@ const renderRtoChart = ({ budget, kind }: IncidentReport): HtmlMarkup => {
   const caption =
     `${formatSeconds(used)} of the time target of ${formatSeconds(target)}: ` +
     `${Math.round((used / target) * 100)} % used`
+  const marks = [0.5, 0.8].map((share) => {
+    const x = scale.at(target * share)
+    return html`<line class="mark" x1="${x}" x2="${x}" y1="0" y2="26"/>`
+  })
   return html`<figure><svg class="budget" height="26" role="img" aria-label="${caption}">
 <rect class="track" x="0" width="${scale.at(target)}" height="26" rx="3"/>
 <rect class="used" width="${inside.width}" height="26" rx="3"/>
 ${used > target ? html`<rect class="over" x="${over.x}" width="${over.width}" height="26"/>` : EMPTY_MARKUP}
-${[0.5, 0.8].map((share) => html`<line class="mark" x1="${scale.at(target * share)}" x2="${scale.at(target * share)}" y1="0" y2="26"/>`)}
+${marks}
 </svg>${renderAxis(scale)}<figcaption>${caption}. The lines mark 50 and 80 %.</figcaption></figure>`
 }
 
@@ -184,14 +206,17 @@ const renderPhasesChart = (report: IncidentReport): HtmlMarkup => {
       return html`<rect x="${x}" width="${width}" height="12"/>`
     })
     const took = formatSeconds(sumSpanSeconds(spans))
-    return html`<li><span>${title}</span> <b>${took}</b><svg class="phase" height="12" aria-hidden="true"><line x1="0" x2="100%" y1="6" y2="6"/>${bars}</svg></li>`
+    const baseline = html`<line x1="0" x2="100%" y1="6" y2="6"/>`
+    const chart = html`<svg class="phase" height="12" aria-hidden="true">${baseline}${bars}</svg>`
+    return html`<li><span>${title}</span> <b>${took}</b>${chart}</li>`
   }
-  return html`<figure><ol class="phases">${report.phases.map(row)}</ol>${renderAxis(scale)}<figcaption>Time since the start of the run.</figcaption></figure>`
+  const caption = html`<figcaption>Time since the start of the run.</figcaption>`
+  return html`<figure><ol class="phases">${report.phases.map(row)}</ol>${renderAxis(scale)}${caption}</figure>`
 }
 
 const CHART_HEIGHT_PX = 120
 
-/** Each number holds until the next one. Where nothing was seen, the picture says so with a pattern of its own. */
+/** Each number holds until the next one. A period without data has a pattern of its own. */
 const renderSampleBars = (
   samples: readonly ReportSample[],
   measure: SampleMeasure,
@@ -206,7 +231,8 @@ const renderSampleBars = (
     // partitions without a leader.
     if (value === 0 && measure === 'leaderless') return EMPTY_MARKUP
     const height = peak === 0 ? 0 : (value / peak) * (CHART_HEIGHT_PX - 20)
-    return html`<rect class="${measure}" x="${x}" width="${width}" y="${(CHART_HEIGHT_PX - height - 2).toFixed(1)}" height="${(height + 2).toFixed(1)}"/>`
+    const y = (CHART_HEIGHT_PX - height - 2).toFixed(1)
+    return html`<rect class="${measure}" x="${x}" width="${width}" y="${y}" height="${(height + 2).toFixed(1)}"/>`
   })
 
 interface SampleChart {
@@ -226,10 +252,11 @@ const renderSampleChart = (
     ...measures,
     ...(samples.some((sample) => sample[main] === null) ? ([['unseen', 'not seen']] as const) : []),
   ]
+  const legend = keys.map(([name, text]) => html`<span class="key"><i class="${name}"></i>${text}</span> `)
   return html`<figure><svg height="${CHART_HEIGHT_PX}" role="img" aria-label="${title}: at most ${peak}">
 ${measures.flatMap(([measure]) => renderSampleBars(samples, measure, scale, peak))}
 <line x1="0" x2="100%" y1="18" y2="18"/><text x="2" y="13">${peak}</text></svg>${renderAxis(scale)}
-<figcaption>${keys.map(([name, text]) => html`<span class="key"><i class="${name}"></i>${text}</span> `)}</figcaption></figure>`
+<figcaption>${legend}</figcaption></figure>`
 }
 
 /**
@@ -250,7 +277,9 @@ const renderPartitionsChart = (report: IncidentReport): HtmlMarkup => {
     measures: [['consumerLag', 'Records that consumer groups have not read']],
   }
   const hasOutage = peak('underReplicated') + peak('leaderless') > 0 || samples.some(isEmptySample)
-  return html`${hasOutage ? renderSampleChart(samples, scale, partitions) : EMPTY_MARKUP}${peak('consumerLag') > 0 ? renderSampleChart(samples, scale, lag) : EMPTY_MARKUP}`
+  const partitionsChart = hasOutage ? renderSampleChart(samples, scale, partitions) : EMPTY_MARKUP
+  const lagChart = peak('consumerLag') > 0 ? renderSampleChart(samples, scale, lag) : EMPTY_MARKUP
+  return html`${partitionsChart}${lagChart}`
 }
 
 const CONTENT_SECURITY_POLICY =
@@ -260,31 +289,35 @@ const CONTENT_SECURITY_POLICY =
 const renderEditableField = (label: string): HtmlMarkup =>
   html`<span contenteditable="plaintext-only" role="textbox" aria-label="${label}"></span>`
 
-/** The style knows tables by their use. */
+/** The CSS class of a table, by its title. */
 const TABLE_CLASSES: Readonly<Record<string, string>> = {
   'What happened': 'moments',
   Decisions: 'decisions',
   'Partitions and consumers over the run': 'numbers',
 }
 
+const renderTableHead = (names: readonly string[]): HtmlMarkup =>
+  html`<thead><tr>${names.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>`
+
 const renderTable = ({ title, head, rows }: ReportTable): HtmlMarkup => {
-  const cells = (row: readonly string[]): HtmlMarkup =>
+  const renderRow = (row: readonly string[]): HtmlMarkup =>
     head === null
       ? html`<tr><th scope="row">${row[0] ?? ''}</th><td>${row[1] || renderEditableField(row[0] ?? '')}</td></tr>`
       : html`<tr>${row.map((cell) => html`<td>${cell}</td>`)}</tr>`
-  const top =
-    head === null
-      ? EMPTY_MARKUP
-      : html`<thead><tr>${head.map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>`
-  return html`<table class="${TABLE_CLASSES[title] ?? 'plain'}"><caption>${title}</caption>${top}<tbody>${rows.map(cells)}</tbody></table>`
+  const header = head === null ? EMPTY_MARKUP : renderTableHead(head)
+  const body = html`<tbody>${rows.map(renderRow)}</tbody>`
+  return html`<table class="${TABLE_CLASSES[title] ?? 'plain'}"><caption>${title}</caption>${header}${body}</table>`
 }
 
-const renderActions = ({
-  title,
-  items,
-}: Extract<ReportBlock, { readonly kind: 'actions' }>): HtmlMarkup => html`<h3>${title}</h3>
-<table class="actions"><caption>${title}</caption><thead><tr><th scope="col">Action</th><th scope="col">Owner</th><th scope="col">Due</th></tr></thead>
-<tbody>${[...items, ''].map((item) => html`<tr><td>${item || renderEditableField('Action')}</td><td>${renderEditableField('Owner')}</td><td>${renderEditableField('Due')}</td></tr>`)}</tbody></table>`
+const renderActionRow = (item: string): HtmlMarkup => {
+  const cells = [item || renderEditableField('Action'), renderEditableField('Owner'), renderEditableField('Due')]
+  return html`<tr>${cells.map((cell) => html`<td>${cell}</td>`)}</tr>`
+}
+
+const renderActions = ({ title, items }: Extract<ReportBlock, { readonly kind: 'actions' }>): HtmlMarkup =>
+  html`<h3>${title}</h3>
+<table class="actions"><caption>${title}</caption>${renderTableHead(['Action', 'Owner', 'Due'])}
+<tbody>${[...items, ''].map(renderActionRow)}</tbody></table>`
 
 const renderPicture = (
   { picture, table }: Extract<ReportBlock, { readonly kind: 'picture' }>,
@@ -292,7 +325,8 @@ const renderPicture = (
 ): HtmlMarkup => {
   if (picture === 'phases') return renderPhasesChart(report)
   if (picture === 'budget') return html`${renderRtoChart(report)}${renderTable(table)}`
-  return html`${renderPartitionsChart(report)}<details><summary>The numbers as a table</summary>${renderTable(table)}</details>`
+  const numbers = html`<details><summary>The numbers as a table</summary>${renderTable(table)}</details>`
+  return html`${renderPartitionsChart(report)}${numbers}`
 }
 
 const renderBlock = (block: ReportBlock, report: IncidentReport): HtmlMarkup => {
@@ -327,15 +361,18 @@ const getOutcomeClass = ({ outcome, caveats, kind, loss }: IncidentReport): stri
 /** The whole document. */
 export const renderHtmlReport = (report: IncidentReport): string => {
   const [summary, ...blocks] = buildReportBlocks(report)
-  const subtitle = `${report.cluster ?? 'unknown cluster'}${report.startedAt === null ? '' : `, ${formatUtcTimestamp(report.startedAt)}`}`
-  return `<!doctype html>\n${
-    html`<html lang="en"><head><meta charset="utf-8"><meta http-equiv="Content-Security-Policy" content="${CONTENT_SECURITY_POLICY}">
-<meta name="viewport" content="width=device-width,initial-scale=1"><link rel="icon" href="data:,"><title>${formatReportTitle(report)}</title>
+  const title = formatReportTitle(report)
+  const started = report.startedAt === null ? '' : `, ${formatUtcTimestamp(report.startedAt)}`
+  const subtitle = `${report.cluster ?? 'unknown cluster'}${started}`
+  const policy = html`<meta http-equiv="Content-Security-Policy" content="${CONTENT_SECURITY_POLICY}">`
+  const page = html`<html lang="en"><head><meta charset="utf-8">${policy}
+<meta name="viewport" content="width=device-width,initial-scale=1"><link rel="icon" href="data:,">\
+<title>${title}</title>
 <style>${{ markup: STYLESHEET }}</style></head><body><main>
-<h1>${formatReportTitle(report)}</h1><p class="quiet">${subtitle}</p>
+<h1>${title}</h1><p class="quiet">${subtitle}</p>
 <p class="outcome ${getOutcomeClass(report)}">${summary?.kind === 'text' ? summary.text : ''}</p>
 ${blocks.map((block) => renderBlock(block, report))}
 <p class="quiet screen">You can write into the empty fields, then print the page.</p>
-</main></body></html>`.markup
-  }\n`
+</main></body></html>`
+  return `<!doctype html>\n${page.markup}\n`
 }

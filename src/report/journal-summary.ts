@@ -70,7 +70,9 @@ export const formatStepName = (
   const titled = lines.find(
     (line): line is StepResultLine => isStepResult(line) && line.step === step && line.title !== undefined,
   )
-  return `${titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()}${key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')}`
+  const title = titled?.title ?? capitalizeSentence(`${step.replaceAll('-', ' ')} `).trim()
+  const itemSuffix = key.slice(step.length).replace(/^\[(.*)\]$/, ' ($1)')
+  return `${title}${itemSuffix}`
 }
 
 /** What went wrong, with the name of the step. Some reasons begin with it already. */
@@ -88,10 +90,10 @@ export const describePageDelivery = (event: PageRunEvent<'page.ended'>): string 
   const { role, by, cause, delivered, resolves, why } = event
   const recipient = `${role}, ${by}`
   const error = why ?? 'reason unknown'
-  if (!isResolvePage(event))
-    return delivered
-      ? `called ${recipient}${cause === 'unresolved' ? ': the run has ended without a verified recovery' : ''}`
-      : `could not call ${recipient}: ${error}`
+  if (!isResolvePage(event)) {
+    if (!delivered) return `could not call ${recipient}: ${error}`
+    return `called ${recipient}${cause === 'unresolved' ? ': the run has ended without a verified recovery' : ''}`
+  }
   const alerts = `${resolves === undefined ? 'the alert' : plural(resolves.length, 'alert')} of ${recipient}`
   return delivered ? `resolved ${alerts}` : `could not resolve ${alerts}: ${error}`
 }

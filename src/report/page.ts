@@ -27,17 +27,20 @@ export const findPeakSample = (samples: readonly ReportSample[], measure: Sample
 
 export const isEmptySample = ({ underReplicated }: ReportSample): boolean => underReplicated === null
 
-/** The first time in which the run saw no partition. In a total outage that is the outage. */
-const describeBlindPeriod = (samples: readonly ReportSample[]): string | null => {
+/** The first period in which the run could read no partition. In a total outage that is the outage. */
+const describePeriodWithoutData = (samples: readonly ReportSample[]): string | null => {
   const first = samples.findIndex(isEmptySample)
   const from = samples[first]
   if (from === undefined) return null
   const until = samples.slice(first).find((sample) => !isEmptySample(sample))
   const end = until === undefined ? 'its end' : `${formatElapsed(until.seconds)} after the start`
-  return (
-    `The run saw no partition from ${first === 0 ? 'its start' : formatElapsed(from.seconds)} until ${end}: ` +
-    'they may all have been offline.'
-  )
+  const start = first === 0 ? 'its start' : formatElapsed(from.seconds)
+  return `The run saw no partition from ${start} until ${end}: they may all have been offline.`
+}
+
+const describeFinalUnderReplication = (count: number | null): string => {
+  if (count === null) return 'At the end they could not be seen.'
+  return count === 0 ? 'At the end none did.' : `At the end ${count} still did.`
 }
 
 const describeUnderReplication = (samples: readonly ReportSample[], peak: ReportSample): string => {
@@ -45,18 +48,12 @@ const describeUnderReplication = (samples: readonly ReportSample[], peak: Report
     const total = findPeakSample(samples, 'partitions')?.partitions ?? null
     if (total === null)
       return 'The run saw no partition that lacked replicas; its journal does not say how many partitions it saw.'
-    return (
-      `Of the ${plural(total, 'partition')} that the run ` +
-      `saw${samples.some(isEmptySample) ? ' at other times' : ''}, none lacked replicas.`
-    )
+    const when = samples.some(isEmptySample) ? ' at other times' : ''
+    return `Of the ${plural(total, 'partition')} that the run saw${when}, none lacked replicas.`
   }
-  const last = samples.at(-1)?.underReplicated ?? null
-  const ended =
-    last === null ? 'At the end they could not be seen.' : `At the end ${last === 0 ? 'none' : `${last} still`} did.`
-  return (
-    `Up to ${plural(peak.underReplicated ?? 0, 'partition')} lacked replicas, ` +
-    `${formatElapsed(peak.seconds)} after the start. ${ended}`
-  )
+  const partitions = plural(peak.underReplicated ?? 0, 'partition')
+  const atEnd = describeFinalUnderReplication(samples.at(-1)?.underReplicated ?? null)
+  return `Up to ${partitions} lacked replicas, ${formatElapsed(peak.seconds)} after the start. ${atEnd}`
 }
 
 const describePartitionHealth = (samples: readonly ReportSample[]): string => {
@@ -64,7 +61,7 @@ const describePartitionHealth = (samples: readonly ReportSample[]): string => {
   if (peak === null) return 'The run could not see the partitions.'
   const leaderless = findPeakSample(samples, 'leaderless')?.leaderless ?? 0
   return compact([
-    describeBlindPeriod(samples),
+    describePeriodWithoutData(samples),
     describeUnderReplication(samples, peak),
     leaderless !== 0 && `Up to ${plural(leaderless, 'partition')} had no leader.`,
   ]).join(' ')
@@ -143,10 +140,10 @@ const describeRpo = (loss: ReportLoss): string => {
   const { targetRecords, targetSeconds, accepted } = loss
   const target =
     targetSeconds === null ? `at most ${targetRecords ?? 0}` : `at most those of ${formatSeconds(targetSeconds)}`
-  return (
-    `${describeLostAmount(loss)}; target: ` +
-    `${target}${accepted.length === 0 ? '' : `; loss accepted for ${accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')}`}`
-  )
+  const summary = `${describeLostAmount(loss)}; target: ${target}`
+  if (accepted.length === 0) return summary
+  const partitions = accepted.includes('all') ? 'every partition of the backup' : accepted.join(', ')
+  return `${summary}; loss accepted for ${partitions}`
 }
 
 const describeRto = ({ state }: IncidentReport, { usedSeconds, verified }: RtoUsage): string => {

@@ -147,9 +147,8 @@ const listActionItems = (
 
 const listPreventionMeasures = ({ earlier, scenario, kind }: IncidentReportDraft): IncidentReport['prevention'] => {
   const drills = earlier?.drills.runs ?? 0
-  const practice =
-    'Practise this recovery every month: ' +
-    `kdr drill ${scenario} (${drills === 0 ? 'no earlier drill' : `${drills} so far`} on this machine)`
+  const history = drills === 0 ? 'no earlier drill' : `${drills} so far`
+  const practice = `Practise this recovery every month: kdr drill ${scenario} (${history} on this machine)`
   return { infrastructure: [], automation: [], training: kind === 'recovery' ? [practice] : [] }
 }
 
@@ -215,8 +214,9 @@ const formatSummary = (
   if (unreadable !== null && finished === null) return 'Not known how it ended: the journal is damaged.'
   const time = `${formatSeconds(budget.usedSeconds)}${isTimed ? ` of ${formatSeconds(budget.targetSeconds)}` : ''}`
   if (finished === null) return `Not finished after ${time}.`
-  const word = formatRunOutcome(lines, finished)
-  const ended = `${capitalizeSentence(`${OUTCOME_LABELS[word] ?? word} `).trim()}${isTimed && budget.verified ? `, in ${time}` : ''}`
+  const outcome = formatRunOutcome(lines, finished)
+  const label = capitalizeSentence(`${OUTCOME_LABELS[outcome] ?? outcome} `).trim()
+  const ended = isTimed && budget.verified ? `${label}, in ${time}` : label
   if (finished.outcome === 'unverified' && budget.verified)
     return `${ended}: kdr cannot tell whether records were lost.`
   return caveats.length === 0 ? `${ended}.` : `${ended}, but: ${caveats.join('; ')}.`
@@ -250,13 +250,18 @@ const findProofTime = (
   return times.sort((one, other) => distance(one) - distance(other))[0] ?? null
 }
 
+const getReportState = ({ unreadable, finished }: ReportRequest): IncidentReport['state'] => {
+  if (unreadable !== null) return 'unreadable'
+  return finished === null ? 'unfinished' : 'finished'
+}
+
 export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
   // The last line before a break may be the one that was changed, so a damaged journal gives no good news.
   const request =
     given.broken !== null && given.finished !== null && hasRunSucceeded(given.finished)
       ? { ...given, finished: null }
       : given
-  const { lines, run, finished, detected, earlier, next, unreadable } = request
+  const { lines, run, finished, detected, earlier, next } = request
   const started = lines.find(isLineType('run.started'))
   const kind = started === undefined ? null : getRunKind(started)
   const caveats = finished !== null && hasRunSucceeded(finished) ? listRunCaveats(lines, finished) : []
@@ -270,12 +275,7 @@ export const buildIncidentReport = (given: ReportRequest): IncidentReport => {
     cluster: started?.cluster ?? null,
     platform: started?.platform ?? null,
     mode: started?.mode ?? null,
-    state:
-      unreadable !== null
-        ? ('unreadable' as const)
-        : finished === null
-          ? ('unfinished' as const)
-          : ('finished' as const),
+    state: getReportState(request),
     outcome: finished?.outcome ?? null,
     summary: formatSummary(request, budget, hasObjectives(kind), caveats),
     caveats,

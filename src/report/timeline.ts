@@ -258,9 +258,14 @@ export const listSamples = (lines: readonly JournalLine[]): readonly ReportSampl
   const start = lines[0]?.at ?? ''
   const samples = lines
     .filter(isLineType('cluster.sampled'))
-    .map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => {
-      return { at, seconds: secondsBetween(start, at), partitions, underReplicated, leaderless, consumerLag }
-    })
+    .map(({ at, partitions = null, underReplicated, leaderless, consumerLag }) => ({
+      at,
+      seconds: secondsBetween(start, at),
+      partitions,
+      underReplicated,
+      leaderless,
+      consumerLag,
+    }))
   const emptySample = {
     at: start,
     seconds: 0,

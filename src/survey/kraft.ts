@@ -82,8 +82,8 @@ const FETCH_TIMEOUT_MS = seconds(2)
 const LOST_QUORUM_TIMEOUT_MS = seconds(0.5)
 const POLL_INTERVAL_MS = seconds(0.25)
 
-/** Whether the leader has not heard yet from a voter that may run. */
-const hasUnheardVoter = (state: QuorumState, nodes: Known<readonly ClusterNode[]>): boolean => {
+/** Whether a voter that may be running has not fetched from the leader yet. */
+const isVoterFetchPending = (state: QuorumState, nodes: Known<readonly ClusterNode[]>): boolean => {
   const down = filterNodesByRole(nodes, 'controller').filter(isNodeDown)
   return state.voters.some(
     (voter) => isFetching(state, voter) === null && !down.some(({ id }) => isKnownAs(id, voter.id)),
@@ -114,7 +114,7 @@ const waitForVoterFetches = async (
     if (next.value.leaderEpoch !== state.value.leaderEpoch) since = clock.monotonic()
     state = { ...next, value: next.value }
     if (state.value.leaderId < 0) return state
-    if (!hasUnheardVoter(state.value, nodes) || clock.monotonic() - since >= FETCH_TIMEOUT_MS)
+    if (!isVoterFetchPending(state.value, nodes) || clock.monotonic() - since >= FETCH_TIMEOUT_MS)
       return known(markNeverFetched(state.value), state.by)
     return context.timeLeft('first') <= POLL_INTERVAL_MS ? state : null
   }

@@ -113,13 +113,15 @@ const projectEnsemble = (view: ZooKeeperView, running: ReadonlySet<string>): Zoo
   const hasQuorum = running.size > view.servers.length / 2
   const up = view.servers.filter(({ member: node }) => running.has(node))
   const leader = up.find(({ mode }) => isKnownAs(mode, 'leader')) ?? up[0]
-  const modeOf = (node: string) =>
-    !hasQuorum || !running.has(node) ? 'not-serving' : node === leader?.member ? 'leader' : 'follower'
+  const getMode = (node: string) => {
+    if (!hasQuorum || !running.has(node)) return 'not-serving'
+    return node === leader?.member ? 'leader' : 'follower'
+  }
   return {
     ...view,
     servers: view.servers.map((server) => ({
       ...server,
-      mode: asProjected(modeOf(server.member)),
+      mode: asProjected(getMode(server.member)),
       syncedFollowers: asProjected(hasQuorum && server.member === leader?.member ? up.length - 1 : null),
     })),
     quorum: asProjected(hasQuorum),

@@ -13,8 +13,8 @@ import { type Millis, plural, seconds } from '../units.ts'
 import { readInWave, readKnown, type SurveyContext } from './requests.ts'
 
 /**
- * After an election, a broker asks for the new leader when its fetch times out (controller.quorum.fetch.timeout.ms is 2
- * s).
+ * After an election, a broker asks for the new leader when its fetch times out, which takes 2 s
+ * (controller.quorum.fetch.timeout.ms).
  */
 const FOLLOW_TIMEOUT_MS = seconds(3)
 const OFFSET_TIMEOUT_MS = seconds(1)
@@ -24,8 +24,8 @@ const listServedTopics = ({ partitions }: Pick<MetadataView, 'partitions'>): rea
   partitions.topics.map(({ name }) => name).filter((name) => !isProbeTopic(name))
 
 const subtractNames = (names: readonly string[], others: readonly string[]): readonly string[] => {
-  const there = new Set(others)
-  return names.filter((name) => !there.has(name))
+  const excluded = new Set(others)
+  return names.filter((name) => !excluded.has(name))
 }
 
 /** A broker may keep a few deleted topics in its cache. */

@@ -83,7 +83,7 @@ export const readReplicationThrottles = async (
  * The longest time that a coordinator leaves a transaction open. This is the default; where checkpoints commit streams
  * it is hours.
  */
-const MAX_TRANSACTION_TIMEOUT = { key: 'transaction.max.timeout.ms', otherwise: minutes(15) } as const
+const MAX_TRANSACTION_TIMEOUT = { key: 'transaction.max.timeout.ms', defaultMs: minutes(15) } as const
 
 type OpenProducer = TopicPartition & ProducerState & { readonly openSince: bigint }
 
@@ -170,7 +170,7 @@ export const readOpenTransactions = async (
     // producer sets it.
     const now = clock.now()
     const longest = Number(
-      (await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.otherwise,
+      (await readBrokerConfig(kafka, view, MAX_TRANSACTION_TIMEOUT.key, signal)) ?? MAX_TRANSACTION_TIMEOUT.defaultMs,
     )
     return stillOpen.map((each) => ({
       ...classifyTransaction(each, undefined, true),

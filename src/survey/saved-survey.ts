@@ -14,7 +14,7 @@ import {
 } from '../model/saved-survey.ts'
 import { mapConcurrently } from '../ports/async.ts'
 import type { KafkaReader, OffsetQuery, OffsetResult, TopicPartition } from '../ports/kafka.ts'
-import type { GroupOffsets, TopicMetadata } from '../ports/kafka-backup.ts'
+import type { GroupOffsets, TopicListing, TopicMetadata } from '../ports/kafka-backup.ts'
 import type { ReadPorts } from '../ports/world.ts'
 import { type Instant, type Millis, minutes, plural, seconds } from '../units.ts'
 import { createTimeBudget, readKnown, readOrThrow, type SurveyTimeBudget } from './requests.ts'
@@ -54,6 +54,12 @@ const describeGaps = (
     !groups.known && `consumer groups: ${groups.why}`,
   ])
 
+/** null: the topic that shows it may be hidden. */
+const hasUsedTransactions = ({ topics, complete }: TopicListing): boolean | null => {
+  if (topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC)) return true
+  return complete.known ? false : null
+}
+
 /** Reads committed offsets before log end offsets, so that none looks higher than the log end. */
 const collectSavedSurvey = async (
   { clock, kafka, backup }: SavedSurveyPorts,
@@ -62,7 +68,7 @@ const collectSavedSurvey = async (
   signal: AbortSignal,
 ): Promise<SavedSurvey> => {
   const takenAt = clock.now()
-  const readGroups = (inTime: AbortSignal) => backup.groupOffsets(null, inTime)
+  const readGroups = (deadline: AbortSignal) => backup.groupOffsets(null, deadline)
   const [listing, groups] = await Promise.all([
     backup.topics(null, signal).then((all) => {
       budget.setPartitionCount(sumBy(all.topics, ({ partitions }) => partitions.length))
@@ -79,14 +85,14 @@ const collectSavedSurvey = async (
   const topics = [...listing.topics].sort((a, b) => (a.name < b.name ? -1 : 1))
   const names = topics.map(({ name }) => name)
   const rows = topics.flatMap(({ name, partitions }) => partitions.map(({ partition }) => ({ topic: name, partition })))
-  const ask = (query: OffsetQuery) => kafka.offsets(query, rows, signal)
+  const listOffsets = (query: OffsetQuery) => kafka.offsets(query, rows, signal)
   // The high watermark comes first: a lower last stable offset then means an open transaction, and the latest record
   // covers every record before it.
-  const ends = await ask({ ask: 'high-watermark' })
+  const ends = await listOffsets({ ask: 'high-watermark' })
   const [starts, stable, latest, policies] = await Promise.all([
-    ask({ ask: 'log-start' }),
-    ask({ ask: 'last-stable' }),
-    ask({ ask: 'latest-time' }),
+    listOffsets({ ask: 'log-start' }),
+    listOffsets({ ask: 'last-stable' }),
+    listOffsets({ ask: 'latest-time' }),
     kafka.configs('topic', names, [CLEANUP_POLICY_KEY], signal),
   ])
   const toSavedTopic = ({ name, id, partitions }: TopicMetadata): SavedTopic => {
@@ -105,11 +111,7 @@ const collectSavedSurvey = async (
     cluster,
     clusterId: listing.clusterId,
     complete: listing.complete.known,
-    transactions: topics.some(({ name }) => name === TRANSACTION_STATE_TOPIC)
-      ? true
-      : listing.complete.known
-        ? false
-        : null,
+    transactions: hasUsedTransactions(listing),
     topics: topics.map(toSavedTopic),
     columns: {
       logStart: starts.map(toOffsetOrNull),

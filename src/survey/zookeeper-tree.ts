@@ -74,8 +74,23 @@ const MAX_SEARCHED_ZNODES = 2000
 const SEARCH_CONCURRENCY = 32
 
 /** Kafka's own znodes in its chroot (kafka.zk.ZkData): they contain no other cluster. */
-const KAFKA_ZNODE_PATTERN =
-  /^(?:admin|brokers|cluster|config|consumers|controller|controller_epoch|delegation_token|feature|isr_change_notification|kafka-acl.*|latest_producer_id_block|log_dir_event_notification|migration)$/
+const KAFKA_ZNODE_NAMES = [
+  'admin',
+  'brokers',
+  'cluster',
+  'config',
+  'consumers',
+  'controller',
+  'controller_epoch',
+  'delegation_token',
+  'feature',
+  'isr_change_notification',
+  'kafka-acl.*',
+  'latest_producer_id_block',
+  'log_dir_event_notification',
+  'migration',
+]
+const KAFKA_ZNODE_PATTERN = new RegExp(`^(?:${KAFKA_ZNODE_NAMES.join('|')})$`)
 
 /** Every Kafka cluster of the ensemble, level by level. Throws only if aborted. */
 const searchChroots = async (zk: ZNodeReader, signal: AbortSignal): Promise<ChrootSearch> => {
@@ -120,6 +135,11 @@ const formatChroots = (trees: readonly KafkaChroot[]): string =>
 
 const CHROOT_HINT = 'if the cluster uses a chroot, name it in zookeeper.servers of the configuration (zk-1:2181/kafka)'
 
+const explainUncertainChroot = (incompleteReason: string | null, own: boolean): string | null => {
+  if (incompleteReason !== null) return `kdr could not search all of ZooKeeper: ${incompleteReason}`
+  return own ? null : 'this ZooKeeper may be that of another cluster'
+}
+
 /** `ids`: known ids of the cluster; `own`: whether the ensemble certainly belongs to it. */
 const chooseChroot = (
   { trees, incompleteReason }: ChrootSearch,
@@ -132,12 +152,7 @@ const chooseChroot = (
   if (ids.length === 0 && own && incompleteReason === null && only !== undefined && trees.length === 1)
     return { chroot: only.chroot }
   if (own && incompleteReason === null && (ids.length > 0 || trees.length === 0)) return { nowhere: true }
-  const why =
-    incompleteReason !== null
-      ? `kdr could not search all of ZooKeeper: ${incompleteReason}`
-      : own
-        ? null
-        : 'this ZooKeeper may be that of another cluster'
+  const why = explainUncertainChroot(incompleteReason, own)
   return { unsure: compact([CHROOT_HINT, trees.length > 0 && `found: ${formatChroots(trees)}`, why]).join('; ') }
 }
 

@@ -44,7 +44,7 @@ const parseServerMode = (answer: Known<string>, node: ClusterNode | undefined): 
       return known('not-serving', answer.by)
     return unknown('srvr shows no mode', answer.by)
   }
-  // After a refused connection or without an answer, the platform is the second witness.
+  // After a refused connection or without an answer, the state of the node on the platform decides.
   if (node !== undefined && isNodeDown(node)) return known('not-serving', node.state.by)
   return answer
 }
@@ -172,7 +172,7 @@ export const readZooKeeper = async (
   const request: ZooKeeperRequester = (what, read) =>
     readKnown(scope, timeout - (scope.clock.monotonic() - start), `${ZOOKEEPER_SOURCE} ${what}`, read)
   const { ensemble } = zk
-  const [words, votes, tree] = await Promise.all([
+  const [replies, votes, tree] = await Promise.all([
     request('srvr, mntr', async (signal) => {
       const [srvr, mntr] = await Promise.all([
         zk.fourLetterWord('srvr', servers, signal),
@@ -185,7 +185,7 @@ export const readZooKeeper = async (
     ),
     findAndReadClusterZnodes(request, zk, servers, hints),
   ])
-  return { words, votes, chroot: ensemble?.chroot ?? '', ...tree }
+  return { words: replies, votes, chroot: ensemble?.chroot ?? '', ...tree }
 }
 
 export const buildZooKeeperView = (
@@ -235,7 +235,7 @@ const listPeerAddresses = (
 
 /**
  * The configured addresses if they belong to known nodes, or else the addresses that the brokers use. A published port
- * belongs to no node: kdr could not match its answers to a node, and the platform could not be the second witness.
+ * belongs to no node: kdr could not match its answers to a node, and the platform could not confirm that it is down.
  */
 export const resolveZooKeeperAddresses = (
   configured: readonly string[],

@@ -80,10 +80,16 @@ const MAX_ZSTD_WINDOW_BYTES = 2 ** 27
 
 const zstdFrameError = (what: string): Error => new Error(`the zstd frame ${what}`)
 
+/** The size of the content, from a field of 0, 1, 2, 4 or 8 bytes. */
+const readZstdContentSize = (frame: Buffer, at: number, fieldBytes: number): number => {
+  if (fieldBytes === 0) return 0
+  return fieldBytes === 8 ? Number(frame.readBigUInt64LE(at)) : frame.readUIntLE(at, fieldBytes)
+}
+
 /** RFC 8878, 3.1.1.1: flags, window descriptor, id of a dictionary, size of the content. */
 const parseZstdHeader = (
   frame: Buffer,
-): { readonly window: number; readonly end: number; readonly summed: boolean } => {
+): { readonly window: number; readonly end: number; readonly hasChecksum: boolean } => {
   if (frame.length < 6) throw zstdFrameError('is incomplete')
   if (frame.readUInt32LE(0) !== ZSTD_MAGIC) throw zstdFrameError('has no valid header')
   const flags = frame.readUInt8(4)
@@ -92,14 +98,17 @@ const parseZstdHeader = (
   const sizeBytes = [single ? 1 : 0, 2, 4, 8][flags >> 6] ?? 0
   const sizeAt = (single ? 5 : 6) + idBytes
   if (sizeAt + sizeBytes > frame.length) throw zstdFrameError('is incomplete')
-  const size =
-    sizeBytes === 8 ? Number(frame.readBigUInt64LE(sizeAt)) : sizeBytes === 0 ? 0 : frame.readUIntLE(sizeAt, sizeBytes)
+  const size = readZstdContentSize(frame, sizeAt, sizeBytes)
   const exponent = frame.readUInt8(5)
-  return { window: single ? size : 2 ** (10 + (exponent >> 3)), end: sizeAt + sizeBytes, summed: (flags & 4) !== 0 }
+  return {
+    window: single ? size : 2 ** (10 + (exponent >> 3)),
+    end: sizeAt + sizeBytes,
+    hasChecksum: (flags & 4) !== 0,
+  }
 }
 
 /** The end of the frame, from the lengths of its blocks. */
-const findZstdFrameEnd = (frame: Buffer, from: number, summed: boolean): number => {
+const findZstdFrameEnd = (frame: Buffer, from: number, hasChecksum: boolean): number => {
   let at = from
   for (let last = false; !last; ) {
     if (at + 3 > frame.length) throw zstdFrameError('is incomplete')
@@ -108,14 +117,14 @@ const findZstdFrameEnd = (frame: Buffer, from: number, summed: boolean): number 
     // A block that repeats one byte has only that byte.
     at += 3 + (((head >> 1) & 3) === 1 ? 1 : head >> 3)
   }
-  return at + (summed ? 4 : 0)
+  return at + (hasChecksum ? 4 : 0)
 }
 
 /** The content of a single frame. Throws RangeError if it is larger than `limit`, and other errors for damage. */
 export const decompressZstdInJs = (content: Buffer, limit: number): Buffer => {
-  const { window, end, summed } = parseZstdHeader(content)
+  const { window, end, hasChecksum } = parseZstdHeader(content)
   if (window > MAX_ZSTD_WINDOW_BYTES) throw zstdFrameError(`asks for a window of ${window} bytes`)
-  if (findZstdFrameEnd(content, end, summed) !== content.length)
+  if (findZstdFrameEnd(content, end, hasChecksum) !== content.length)
     throw zstdFrameError('does not end at the end of the data')
   const { Decompress } = requireModule('fzstd') as typeof import('fzstd')
   const parts: Uint8Array[] = []

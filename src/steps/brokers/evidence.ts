@@ -158,21 +158,23 @@ const collectLogEnds = ({ logs }: Survey): OutageSnapshot['ends'] =>
     [...valueOr(logs, [])].filter(([, { highWatermark, local }]) => highWatermark !== null || local.length > 0),
   )
 
+const describeNodeOwner = ({ name, pause }: { readonly name: string; readonly pause: string | null }): string =>
+  pause === null
+    ? `${name} manages these nodes`
+    : `${name} manages these nodes; to pause it during the recovery: ${pause}`
+
 /** Settings and programs that would delete data or undo the recovery. */
 const listRecoveryWarnings = ({ members }: Survey): readonly string[] => {
-  const text = valueOr(members, []).flatMap(({ workload, owner }) =>
+  const warnings = valueOr(members, []).flatMap(({ workload, owner }) =>
     compact([
       workload.known &&
         workload.value?.deletesClaims.whenScaled === true &&
         `${workload.value.kind} ${workload.value.name} deletes volume claims when it is scaled down: ` +
           'set persistentVolumeClaimRetentionPolicy.whenScaled to Retain',
-      owner.known &&
-        owner.value !== null &&
-        `${owner.value.name} manages these ` +
-          `nodes${owner.value.pause === null ? '' : `; to pause it during the recovery: ${owner.value.pause}`}`,
+      owner.known && owner.value !== null && describeNodeOwner(owner.value),
     ]),
   )
-  return unique(text)
+  return unique(warnings)
 }
 
 const serializeSnapshot = (now: Survey, ends: OutageSnapshot['ends']): string => {

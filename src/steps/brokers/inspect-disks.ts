@@ -113,16 +113,15 @@ const selectLastReplicaNode = (now: Survey, { broker }: FailedBroker): readonly 
     : []
 }
 
+const describeVolumeState = ({ volumes: [volume] }: ClusterNode, failure: string | undefined): string => {
+  if (volume === undefined) return 'no volume'
+  return volume.state.known ? volume.state.value : `NOT READ (${failure ?? volume.state.why})`
+}
+
 const describeDisk = (node: ClusterNode | undefined, failure: string | undefined): string => {
   if (node === undefined) return 'not listed'
-  const [volume] = node.volumes
-  const state =
-    volume === undefined
-      ? 'no volume'
-      : volume.state.known
-        ? volume.state.value
-        : `NOT READ (${failure ?? volume.state.why})`
-  return `${node.name}: ${state}${node.id.known ? `, broker ${node.id.value}` : ''}`
+  const broker = node.id.known ? `, broker ${node.id.value}` : ''
+  return `${node.name}: ${describeVolumeState(node, failure)}${broker}`
 }
 
 const needsReplicaListing = (now: Survey): boolean => {
@@ -161,9 +160,8 @@ export const inspectBrokerDisks = (single?: FailedBrokerInputs): Step => {
       const { verdict } = world.diagnose(now)
       if (single === undefined && verdict !== 'multi-broker' && verdict !== 'single-broker')
         return { nothing: `kdr starts no broker here while the diagnosis is ${verdict}` }
-      const members = (
-        single === undefined ? listUninspectedBrokers(now) : selectLastReplicaNode(now, single.from.value())
-      ).map(({ name }) => name)
+      const nodes = single === undefined ? listUninspectedBrokers(now) : selectLastReplicaNode(now, single.from.value())
+      const members = nodes.map(({ name }) => name)
       return members.length === 0
         ? { nothing: 'kdr has already seen every disk that it needs' }
         : { target: { members, replicas: needsReplicaListing(now) } }

@@ -53,10 +53,8 @@ const describeBlockedPod = (
   const states = blockers.map(
     ({ name, state, waiting }) => `${name} (${valueOr(waiting, null)?.reason ?? valueOr(state, 'state not known')})`,
   )
-  return (
-    `${node.name} (broker ${broker}) waits until ${joinTruncated(states)} ${states.length === 1 ? 'is' : 'are'} ` +
-    `ready (podManagementPolicy OrderedReady)${needed}`
-  )
+  const condition = `${joinTruncated(states)} ${states.length === 1 ? 'is' : 'are'} ready`
+  return `${node.name} (broker ${broker}) waits until ${condition} (podManagementPolicy OrderedReady)${needed}`
 }
 
 const findBlockedStatefulSets = (now: Survey, brokers: readonly number[]): readonly BlockedStatefulSet[] => {
@@ -94,11 +92,8 @@ export const checkPodOrder = (outage: Decision<BrokerOutage>): Decision<PodOrder
     resolve: async (world) => {
       const { dead, gone } = outage.value()
       const brokers = dead.map(({ broker }) => broker).filter((broker) => !gone.includes(broker))
-      return {
-        target: {
-          blocked: findBlockedStatefulSets(await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 }), brokers),
-        },
-      }
+      const now = await surveyUntil(world, hasLastKnownIsrs, { attempts: 3 })
+      return { target: { blocked: findBlockedStatefulSets(now, brokers) } }
     },
     preview: ({ blocked }) => ({
       sentence:
@@ -202,8 +197,8 @@ const buildPolicyChangeStep = (
     expect: (now, { sets }) =>
       sets.reduce((after, { name }) => projectPodOrdering(after, name, policy === 'OrderedReady'), now),
     done: (now, { sets, members }) => {
-      const seen = members.map((name) => getNodeStatefulSet(findNodeByName(now, name)))
-      const [missing] = sets.filter(({ name }) => !seen.some((set) => set?.name === name))
+      const current = members.map((name) => getNodeStatefulSet(findNodeByName(now, name)))
+      const [missing] = sets.filter(({ name }) => !current.some((set) => set?.name === name))
       if (missing !== undefined)
         return {
           state: 'unknown',
@@ -211,7 +206,7 @@ const buildPolicyChangeStep = (
             `StatefulSet ${missing.name} could not be read; ` +
             `if it no longer exists, create it from ${spec.id}-${missing.name}.json in the folder of the run`,
         }
-      const unchanged = seen.some((set) => set?.ordered === (policy === 'Parallel'))
+      const unchanged = current.some((set) => set?.ordered === (policy === 'Parallel'))
       const isOrdered = unchanged ? policy === 'Parallel' : policy === 'OrderedReady'
       const detail = sets
         .map(({ name }) => `StatefulSet ${name} creates its pods ${isOrdered ? 'in order' : 'in any order'}`)

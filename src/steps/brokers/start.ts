@@ -199,6 +199,16 @@ const DISK_LABELS: Readonly<Record<StartBrokerTarget['disk'], string>> = {
   unknown: 'a disk that kdr could not read',
 }
 
+const describeBrokerStart = ({ broker, member, disk, question }: StartBrokerTarget) => {
+  const start = `start ${member} (broker ${broker}) on ${DISK_LABELS[disk]}`
+  const outcome =
+    disk === 'blank'
+      ? `kdr formats the disk if necessary, and broker ${broker} copies all its replicas again from their leaders`
+      : `broker ${broker} registers again and catches up`
+  if (question === null) return { sentence: start, changes: [outcome] }
+  return { sentence: `${start}: was it repaired?`, changes: [...formatRepairQuestion(question), outcome] }
+}
+
 export const startFailedBroker = ({
   from,
   disks,
@@ -239,17 +249,7 @@ export const startFailedBroker = ({
       return { blocked: `${name} is ${state}: stop it first, then start it` }
     },
     raiseEffect: ({ disk }) => (disk === 'intact' ? 'restart' : 'change'),
-    describe: ({ broker, member, disk, question }) => ({
-      sentence:
-        `start ${member} (broker ${broker}) on ` +
-        `${DISK_LABELS[disk]}${question === null ? '' : ': was it repaired?'}`,
-      changes: [
-        ...(question === null ? [] : formatRepairQuestion(question)),
-        disk === 'blank'
-          ? `kdr formats the disk if necessary, and broker ${broker} copies all its replicas again from their leaders`
-          : `broker ${broker} registers again and catches up`,
-      ],
-    }),
+    describe: describeBrokerStart,
     onStart: ({ broker, question }) => {
       tried = true
       disks.expire([broker])

@@ -59,15 +59,11 @@ export const checkApplicationHealth = (
       checked = true
     },
     expect: (now) => now,
-    done: (_, { names }) =>
-      checked
-        ? {
-            state: 'done',
-            detail:
-              `${names.filter((name) => !problems.has(name)).length} of ` +
-              `${plural(names.length, 'application')} ready and healthy`,
-          }
-        : { state: 'not-started', detail: 'no application was asked' },
+    done: (_, { names }) => {
+      if (!checked) return { state: 'not-started', detail: 'no application was asked' }
+      const healthy = names.filter((name) => !problems.has(name)).length
+      return { state: 'done', detail: `${healthy} of ${plural(names.length, 'application')} ready and healthy` }
+    },
   })
 }
 

@@ -285,6 +285,18 @@ const ADVERTISED_HINT = 'correct its advertised.listeners, restart the broker, t
 const isReachableByClients = ({ reachable, advertised }: SurveyedBroker): boolean =>
   isKnownTrue(reachable) && (advertised === undefined || isKnownTrue(advertised))
 
+const describeCanaryResult = (result: CanaryResult, topic: string, p99Limit: Millis): string => {
+  const { sent, received, p99, lost, problem, left, waited, rounds = 1 } = result
+  const outcome = `${received} of ${sent} canary records came back, p99 ${formatDuration(p99)}`
+  const repeated = rounds > 1 ? ` in each of ${rounds} rounds` : ''
+  return compact([
+    problem === null ? outcome : `${outcome}: ${problem}`,
+    p99 >= p99Limit && `slower than ${formatDuration(p99Limit)}${repeated}`,
+    waited === true && lost === 0 && 'some could be read only after a second wait',
+    left === true && `topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`,
+  ]).join('; ')
+}
+
 interface CanaryStepOptions {
   /** Brokers that must be registered, otherwise the canary proves nothing. */
   readonly through: () => readonly number[]
@@ -313,12 +325,12 @@ export const sendCanaryRecords = ({
       const now = await world.survey()
       if (!now.brokers.known) return { unknown: `the brokers could not be read: ${now.brokers.why}` }
       const required = through()
-      const lost = now.brokers.value.find(
+      const unreachable = now.brokers.value.find(
         ({ id, advertised }) => required.includes(id) && advertised !== undefined && isKnownFalse(advertised),
       )
-      if (lost !== undefined)
+      if (unreachable !== undefined)
         return {
-          blocked: `broker ${lost.id} advertises ${lost.endpoint}, where it does not answer`,
+          blocked: `broker ${unreachable.id} advertises ${unreachable.endpoint}, where it does not answer`,
           hint: ADVERTISED_HINT,
         }
       // If ZooKeeper cannot be read, creating the topic proves more than any list of registrations.
@@ -346,15 +358,8 @@ export const sendCanaryRecords = ({
     done: (now, { topic }) => {
       if (!now.canary.known || now.canary.by !== `canary ${topic}`)
         return { state: 'not-started', detail: 'no canary record was sent' }
-      const { sent, received, p99, lost, problem, left, waited, rounds = 1 } = now.canary.value
-      const p99Limit = thresholds.roundTripP99
-      const detail = compact([
-        `${received} of ${sent} canary records came back, ` +
-          `p99 ${formatDuration(p99)}${problem === null ? '' : `: ${problem}`}`,
-        p99 >= p99Limit && `slower than ${formatDuration(p99Limit)}${rounds > 1 ? ` in each of ${rounds} rounds` : ''}`,
-        waited === true && lost === 0 && 'some could be read only after a second wait',
-        left === true && `topic ${topic} stays, because these brokers do not delete topics (delete.topic.enable)`,
-      ]).join('; ')
+      const { lost, problem } = now.canary.value
+      const detail = describeCanaryResult(now.canary.value, topic, thresholds.roundTripP99)
       // A retry sends the canary again, because a failed result cannot verify anything.
       return lost > 0 || problem !== null
         ? { state: 'not-started', detail, fatalReason: detail }

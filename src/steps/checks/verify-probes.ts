@@ -139,8 +139,9 @@ export const reportInsteadOfFailing = (step: Step, failures: ProbeFailures): Ste
   const tolerant = {
     ...step,
     resolve: async (world: ReadWorld): Promise<StepResolution<unknown>> => {
-      const found = await step.resolve(world)
-      return 'blocked' in found ? skip(found.blocked) : 'unknown' in found ? skip(found.unknown) : found
+      const resolution = await step.resolve(world)
+      if ('blocked' in resolution) return skip(resolution.blocked)
+      return 'unknown' in resolution ? skip(resolution.unknown) : resolution
     },
     done: (...args: Parameters<Step['done']>) => {
       const { detail, fatalReason = detail } = step.done(...args)

@@ -66,6 +66,11 @@ const createHealthChecker = ({
   }
 }
 
+const describeVerification = (brokers: readonly number[]): string =>
+  brokers.length === 0
+    ? 'check that the whole cluster is healthy'
+    : `check that broker ${brokers.join(', ')} and the whole cluster are healthy`
+
 export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
   const { through, extraAspects = [], loss } = criteria
   const checks = createHealthChecker(criteria)
@@ -83,9 +88,7 @@ export const verifyRecovery = (criteria: RecoveryCriteria): Step => {
       return { target: { brokers: through() } }
     },
     preview: ({ brokers }, commands) => ({
-      sentence:
-        `check that ${brokers.length === 0 ? '' : `broker ${brokers.join(', ')} and `}the whole cluster ` +
-        `${brokers.length === 0 ? 'is' : 'are'} healthy`,
+      sentence: describeVerification(brokers),
       commands: [
         formatUnderReplicatedCommand(commands),
         commands.kafka('kafka-topics', ['--describe', '--unavailable-partitions']),

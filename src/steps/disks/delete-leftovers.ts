@@ -104,12 +104,8 @@ const brokerStoppedGuard: Guard<DeleteLeftoversTarget> = {
     if (state === 'stopped' && isOutOfService(now, broker)) return null
     // A broker that crashes at every start will have ended in a moment.
     const refuse = isBrokerUp(now, broker) ? buildRefusal : buildUnknownRefusal
-    return refuse(
-      'RUNNING',
-      `${name} is ${state}, and only Kafka itself deletes files of a running broker`,
-      [name],
-      'kdr diagnose',
-    )
+    const because = `${name} is ${state}, and only Kafka itself deletes files of a running broker`
+    return refuse('RUNNING', because, [name], 'kdr diagnose')
   },
 }
 

@@ -18,7 +18,7 @@ import { shellQuote } from '../../model/escaping.ts'
 import { known, valueOr } from '../../model/known.ts'
 import type { NodeVolume } from '../../model/node.ts'
 import { formatPartition } from '../../model/partitions.ts'
-import { findNodeByName, type Survey } from '../../model/survey.ts'
+import { findNodeByName, type Survey, type SurveyAspect } from '../../model/survey.ts'
 import type { VolumeClaimSize } from '../../ports/platform.ts'
 import { isProjected } from '../../survey/projection.ts'
 import { formatBytes, GIB, minutes } from '../../units.ts'
@@ -71,6 +71,9 @@ const withGrownVolumes = (now: Survey, { member, claims }: GrowVolumeTarget): Su
     }
   })
 
+const describeGrowth = ({ seen: current, to }: GrowVolumeTarget['claims'][number]): string =>
+  `${current.claim} from ${formatBytes(current.bytes)} to ${formatBytes(to)}`
+
 const describeStaleTemplate = (set: string): string =>
   `the template of StatefulSet ${set} keeps the old size: ` +
   'recreate it with the new one later, without its pods (kubectl delete --cascade=orphan)'
@@ -117,7 +120,7 @@ export const growBrokerVolume = ({ from, measured, diskUsed }: MeasuredDiskInput
       }
     },
     preview: ({ claims }) => ({
-      sentence: `grow ${claims.map(({ seen, to }) => `${seen.claim} from ${formatBytes(seen.bytes)} to ${formatBytes(to)}`).join(', ')}`,
+      sentence: `grow ${claims.map(describeGrowth).join(', ')}`,
       changes: [
         'the larger volume costs more, and stays as large',
         ...unique(claims.flatMap(({ seen }) => seen.set ?? [])).map(describeStaleTemplate),
@@ -149,6 +152,16 @@ interface LargestReplicaMoves extends ReplicaMovePlan {
 
 const NO_MOVES = { moves: [], throttled: [], lost: [], expiring: null }
 
+const PLAN_ASPECTS: readonly SurveyAspect[] = [
+  'members',
+  'brokers',
+  'coordination',
+  'partitions',
+  'log-dirs',
+  'reassigning',
+  'throttles',
+]
+
 const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestReplicaMoves> =>
   decide<LargestReplicaMoves>({
     id: 'plan-largest',
@@ -156,15 +169,7 @@ const planLargestMoves = ({ from, diskUsed }: DiskStepInputs): Decision<LargestR
     why: 'A disk that stays nearly full fills up again. Only replicas that other brokers have in sync are moved.',
     budget: { expected: minutes(1), deadline: minutes(5) },
     resolve: async (world) => {
-      const now = await world.survey([
-        'members',
-        'brokers',
-        'coordination',
-        'partitions',
-        'log-dirs',
-        'reassigning',
-        'throttles',
-      ])
+      const now = await world.survey(PLAN_ASPECTS)
       const { broker, member } = from.value()
       if (findOverfullDisks(now, broker, diskUsed).size === 0) return { target: NO_MOVES }
       const usage = await readNodeDiskUsage(world, member)

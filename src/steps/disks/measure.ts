@@ -98,6 +98,11 @@ const hasDeletePolicy = ({ partitions }: Survey, name: string): boolean => {
   return topic?.internal === false && topic.cleanupPolicy.known && topic.cleanupPolicy.value.includes('delete')
 }
 
+const describeRetention = (retention: number | null): string => {
+  if (retention === null) return 'as long as the brokers say'
+  return retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
+}
+
 /** `topics`: the largest first. null: no topic has records that expire. */
 export const suggestShorterRetention = async (
   world: ReadWorld,
@@ -108,8 +113,7 @@ export const suggestShorterRetention = async (
   if (largest === undefined) return null
   const { topic, bytes } = largest
   const retention = await readTopicRetention(world, topic)
-  const kept =
-    retention === null ? 'as long as the brokers say' : retention < 0 ? 'forever' : `for ${formatDuration(retention)}`
+  const kept = describeRetention(retention)
   const shorter = retention === null || retention < 0 ? hours(24) : Math.floor(retention / 2)
   return {
     words: `shorter retention of ${topic} would free most: it has ${formatBytes(bytes)} here and keeps records ${kept}`,
@@ -263,13 +267,10 @@ const adviseOnReservedSpace = ({ reserved, disks }: DiskMeasurement): readonly s
         `tune2fs -m 1 "$(df --output=source ${shellQuote(path)} | tail -n 1)"`,
     )
 
-const adviseOnForeignFiles = ({ others }: DiskMeasurement): readonly string[] =>
-  others.length === 0
-    ? []
-    : [
-        `delete or move what is not Kafka's: ` +
-          `${joinTruncated(others.map(({ path, bytes }) => `${path} (${formatBytes(bytes)})`))}`,
-      ]
+const adviseOnForeignFiles = ({ others }: DiskMeasurement): readonly string[] => {
+  const files = others.map(({ path, bytes }) => `${path} (${formatBytes(bytes)})`)
+  return files.length === 0 ? [] : [`delete or move what is not Kafka's: ${joinTruncated(files)}`]
+}
 
 /** Names the claims that kdr cannot grow, with the reasons; null: it can grow all. */
 export const describeFixedSizeClaims = (claims: readonly VolumeClaimSize[]): string | null => {

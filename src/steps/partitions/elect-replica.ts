@@ -219,21 +219,15 @@ const stillLeaderlessGuard: Guard<ProtectiveElectionsTarget> = {
       const { name, leader, reordered } = election
       const row = findPartitionRow(now, election)
       if (row === undefined) return buildUnknownRefusal('G2', 'the partition could not be read', [name])
-      if (row.leader >= 0)
-        return buildUnknownRefusal(
-          'G2',
-          `broker ${row.leader} still counts as the leader`,
-          [name],
-          'run this again when its registration has expired',
-        )
+      if (row.leader >= 0) {
+        const because = `broker ${row.leader} still counts as the leader`
+        return buildUnknownRefusal('G2', because, [name], 'run this again when its registration has expired')
+      }
       const [first] = listLiveReplicas(now, { ...row, replicas: reordered ?? row.replicas })
-      if (first !== leader)
-        return buildRefusal(
-          'G2',
-          `the controller would not elect broker ${leader}, which has the records`,
-          [name],
-          'run this again',
-        )
+      if (first !== leader) {
+        const because = `the controller would not elect broker ${leader}, which has the records`
+        return buildRefusal('G2', because, [name], 'run this again')
+      }
     }
     return null
   },

@@ -34,6 +34,7 @@ import {
   type Survey,
   type SurveyAspect,
 } from '../../model/survey.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectElectedLeaders } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -75,6 +76,8 @@ const surveyUntilLogsKnown = (world: ReadWorld, inputs: LeaderlessInputs): Promi
 const getVerdictName = (verdict: LeaderlessVerdict): string =>
   verdict.can === 'unclean' ? verdict.election.name : verdict.name
 
+const describeStuckPartition = (reason: string): string => `no broker may be elected for ${reason}`
+
 export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<LeaderlessVerdicts> =>
   decide<LeaderlessVerdicts>({
     id: 'judge-leaderless',
@@ -96,20 +99,16 @@ export const judgeLeaderlessPartitions = (inputs: LeaderlessInputs): Decision<Le
       }
     },
     preview: ({ elections, stuck }) => {
-      const changes = stuck.map((each) => `no broker may be elected for ${each}`)
+      const changes = stuck.map(describeStuckPartition)
       if (elections.length === 0)
         return { sentence: stuck.length === 0 ? 'every partition has a leader' : 'no broker may be elected', changes }
-      return {
-        sentence:
-          `${elections.length} partitions can get a leader only by losing records: ` +
-          `${joinTruncatedBy(elections, ({ name }) => name)}`,
-        changes,
-      }
+      const names = joinTruncatedBy(elections, ({ name }) => name)
+      return { sentence: `${elections.length} partitions can get a leader only by losing records: ${names}`, changes }
     },
-    summary: ({ elections, stuck }) =>
-      [...elections.map(describeUncleanElection), ...stuck.map((each) => `no broker may be elected for ${each}`)].join(
-        '; ',
-      ) || 'every partition has a leader',
+    summary: ({ elections, stuck }) => {
+      const verdicts = [...elections.map(describeUncleanElection), ...stuck.map(describeStuckPartition)]
+      return verdicts.join('; ') || 'every partition has a leader'
+    },
   })
 
 const describeUnelectable = (all: readonly LeaderlessVerdict[]): readonly string[] =>
@@ -223,9 +222,9 @@ const stillLostGuard = (inputs: LeaderlessInputs): Guard<UncleanElection> => ({
     const live = listLiveReplicas(now, row)
     const [first] = target.reordered === null ? live : live.filter((id) => id === target.candidate.broker)
     if (first === target.candidate.broker) return null
+    const elected = live[0] === undefined ? 'no broker' : `broker ${live[0]}`
     return refuse(
-      `the controller would now elect ${live[0] === undefined ? 'no broker' : `broker ${live[0]}`}, ` +
-        `not broker ${target.candidate.broker}`,
+      `the controller would now elect ${elected}, not broker ${target.candidate.broker}`,
       'start the recovery again: kdr then judges the partition again',
     )
   },
@@ -240,6 +239,48 @@ const describeEpochRisk = (name: string, candidate: number, longer: readonly num
     ? text
     : `${text}: broker ${joinTruncated(longer)} has a longer log, which seems to end in an earlier epoch than the ` +
         `log of broker ${candidate}. If that is wrong, its extra records are lost`
+}
+
+const describeCountingBasis = ({ name, candidate: { broker, end } }: UncleanElection): string => {
+  const basis = end === null ? `once broker ${broker} is back` : `from the end of the log of broker ${broker}: ${end}`
+  return (
+    `${name}: counted ${basis}. ` +
+    'This assumes that no replica lost unflushed records and that min.insync.replicas was never lower'
+  )
+}
+
+const describeElectionLoss = (election: UncleanElection): readonly string[] => {
+  const { name, acknowledged, unacknowledged, candidate, record, others, longer } = election
+  return compact([
+    `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
+    acknowledged.atMost === null &&
+      `${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`,
+    others.length > 0 && describeEpochRisk(name, candidate.broker, longer),
+    `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
+    describeCountingBasis(election),
+  ])
+}
+
+/** null: the replica order stays as it is. */
+const describeReordering = ({ reordered, assigned, others }: UncleanElection): string | null => {
+  if (reordered === null) return null
+  const firstLive = assigned.find((id) => others.some(({ broker }) => broker === id))
+  return (
+    `kdr first changes the replica order to [${reordered.join(',')}]: ` +
+    `otherwise the controller would elect broker ${firstLive}, which has fewer records`
+  )
+}
+
+const previewUncleanElection = (election: UncleanElection, commands: PlatformCommands) => {
+  const { name, candidate, others } = election
+  const followers = others.map(
+    ({ broker, end }) => `broker ${broker} (log end offset ${end ?? 'not known'}) follows the new leader`,
+  )
+  return {
+    sentence: `elect broker ${candidate.broker}, which is not in the last known ISR, as leader of ${name}`,
+    changes: compact([describeUncleanElection(election), ...followers, describeReordering(election)]),
+    commands: formatElectionCommands(commands, [election]),
+  }
 }
 
 const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step =>
@@ -257,19 +298,10 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       stillLostGuard(inputs),
       noReassignmentGuard(({ name, reordered }) => (reordered === null ? [] : [name])),
     ],
-    losses: ({ name, acknowledged, unacknowledged, candidate, record, others, longer }) => ({
-      partitions: [name],
-      statement: compact([
-        `${name}: lost records that were acknowledged with acks=all: ${formatRecordRange(acknowledged)}`,
-        acknowledged.atMost === null &&
-          `${name}: records that were only on the lost disks of broker ${joinTruncated(record)} cannot be counted`,
-        others.length > 0 && describeEpochRisk(name, candidate.broker, longer),
-        `${name}: other lost records: ${formatRecordRange(unacknowledged)}, possibly with transaction markers`,
-        `${name}: ${candidate.end === null ? 'counted once broker' : 'counted from the end of the log of broker'} ` +
-          `${candidate.broker}${candidate.end === null ? ' is back' : `: ${candidate.end}`}. ` +
-          'This assumes that no replica lost unflushed records and that min.insync.replicas was never lower',
-      ]),
-      challenge: acknowledged.atMost === null ? 'unknown' : `${acknowledged.atMost}`,
+    losses: (target) => ({
+      partitions: [target.name],
+      statement: describeElectionLoss(target),
+      challenge: target.acknowledged.atMost === null ? 'unknown' : `${target.acknowledged.atMost}`,
     }),
     resolve: async (world) => {
       const now = await world.survey(LEADERLESS_ASPECTS)
@@ -280,21 +312,7 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       if (found.can !== 'unclean') return { blocked: `${found.name}: ${found.because}`, hint: 'kdr diagnose' }
       return { target: found.election }
     },
-    preview: (target, commands) => ({
-      sentence: `elect broker ${target.candidate.broker}, which is not in the last known ISR, as leader of ${target.name}`,
-      changes: compact([
-        describeUncleanElection(target),
-        ...target.others.map(
-          ({ broker, end: last }) => `broker ${broker} (log end offset ${last ?? 'not known'}) follows the new leader`,
-        ),
-        target.reordered !== null &&
-          `kdr first changes the replica order to [${target.reordered.join(',')}]: ` +
-            'otherwise the controller would elect broker ' +
-            `${target.assigned.find((id) => target.others.some(({ broker }) => broker === id))}, ` +
-            'which has fewer records',
-      ]),
-      commands: formatElectionCommands(commands, [target]),
-    }),
+    preview: previewUncleanElection,
     act: (world, target, signal) => electChosenLeaders(world, [target], signal),
     expect: (now, target) => projectElectedLeaders(now, [{ ...target, leader: target.candidate.broker }]),
     done: (now, target) => {
@@ -304,12 +322,8 @@ const electWithLoss = (planned: UncleanElection, inputs: LeaderlessInputs): Step
       if (row === undefined) return { state: 'unknown', detail: `${target.name} could not be read` }
       if (row.leader < 0 || row.leaderEpoch <= target.leaderEpoch)
         return { state: 'not-started', detail: `${target.name} has no leader` }
-      return {
-        state: 'done',
-        detail:
-          `broker ${row.leader} leads ${target.name}; acknowledged records lost: ` +
-          `${formatRecordRange(target.acknowledged)}`,
-      }
+      const lost = formatRecordRange(target.acknowledged)
+      return { state: 'done', detail: `broker ${row.leader} leads ${target.name}; acknowledged records lost: ${lost}` }
     },
   })
 
@@ -350,11 +364,9 @@ const listHanging = (now: Survey): readonly string[] =>
 const describeUnclearTransactions = (now: Survey): string | null => {
   const [first, ...more] = listHangingTransactions(now).filter(({ hangs }) => hangs === 'unclear')
   if (first === undefined) return null
-  return (
-    'kdr cannot tell whether the transaction on ' +
-    `${describeTransaction(first)}${more.length > 0 ? ` and ${more.length} more hang` : ' hangs'}: ` +
-    'no coordinator reports it'
-  )
+  const subject = describeTransaction(first)
+  const predicate = more.length > 0 ? `and ${more.length} more hang` : 'hangs'
+  return `kdr cannot tell whether the transaction on ${subject} ${predicate}: no coordinator reports it`
 }
 
 export const checkHangingTransactions = (): Step => {

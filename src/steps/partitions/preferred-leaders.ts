@@ -46,7 +46,7 @@ const waitForLeaderMetadata = async (
   const read = () => kafka.partialMetadata(topics, signal).catch(() => null)
   const isAwaited = (row: PartitionRow) => needsPreferredElection(row) && names.has(formatPartition(row))
   await poll(clock, read, {
-    until: (seen) => seen?.rows.some(isAwaited) !== true,
+    until: (metadata) => metadata?.rows.some(isAwaited) !== true,
     every: POLL_INTERVAL_MS,
     timeout: METADATA_TIMEOUT_MS,
     signal,
@@ -73,10 +73,9 @@ const waitForLeaderResponses = async (
   const isOver = () => pending.length === 0 || clock.monotonic() - lastAnswerAt > LEADER_STALL_TIMEOUT_MS
   const [first] = await poll(clock, listSilent, { until: isOver, every: POLL_INTERVAL_MS, signal })
   if (first === undefined) return
-  const text =
-    `${plural(pending.length, 'partition')} without a leader that answers, the first is ${formatPartition(first)}: ` +
-    `${first.why}`
-  throw new KdrError(text, { code: 'leader-silent' })
+  const count = plural(pending.length, 'partition')
+  const message = `${count} without a leader that answers, the first is ${formatPartition(first)}: ${first.why}`
+  throw new KdrError(message, { code: 'leader-silent' })
 }
 
 /**
@@ -125,6 +124,12 @@ const describePreferred = (broker: number | null): string =>
 const describeLeading = (broker: number | null): string =>
   `${describePreferred(broker)} ${broker === null ? 'lead' : 'leads'}`
 
+const describePreferredElection = ({ broker, partitions }: PreferredElectionTarget): string => {
+  const scope =
+    partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`
+  return `elect ${describePreferred(broker)} as leader of ${scope}`
+}
+
 interface PreferredElectionOptions {
   /** The broker that gets its partitions back; null: all. */
   readonly getBroker: () => number | null
@@ -151,8 +156,8 @@ export const electPreferredLeaders = ({
     budget: { expected: seconds(5), deadline: minutes(2) },
     guards: [hasQuorumGuard()],
     resolve: async (world) => {
-      const needless = (await skipReason?.(world)) ?? null
-      if (needless !== null) return { nothing: needless }
+      const reason = (await skipReason?.(world)) ?? null
+      if (reason !== null) return { nothing: reason }
       const now = await world.survey()
       const broker = getBroker()
       // In a dry run without a live broker the leaders are not known yet, but the gate may open later.
@@ -172,9 +177,7 @@ export const electPreferredLeaders = ({
       }
     },
     preview: ({ broker, partitions }, commands) => ({
-      sentence:
-        `elect ${describePreferred(broker)} as leader of ` +
-        `${partitions.length === 0 ? 'the partitions that other brokers lead at that time' : `${partitions.length} partitions`}`,
+      sentence: describePreferredElection({ broker, partitions }),
       changes: compact([
         partitions.length > 0 &&
           `leaders of ${joinTruncatedBy(partitions, formatPartition, 8)} move; clients follow within seconds`,

@@ -144,21 +144,20 @@ export const moveReplicas = (plan: Decision<ReplicaMovePlan>): Step => {
       const measure = { done: progress.done, total: target.moves.length, unit: 'partitions moved' }
       if (progress.done === target.moves.length)
         return { state: 'done', detail: `${progress.done} partitions moved`, measure }
-      const left = progress.moving === 0 && progress.untouched.length > 0
-      const detail =
-        `${progress.done} of ${target.moves.length} partitions ` +
-        `moved${left ? `, ${progress.untouched.length} are not moving` : ''}`
-      const never =
-        left && progress.untouched.every((name) => refused.has(name))
+      const isStalled = progress.moving === 0 && progress.untouched.length > 0
+      const moved = `${progress.done} of ${target.moves.length} partitions moved`
+      const detail = isStalled ? `${moved}, ${progress.untouched.length} are not moving` : moved
+      const failure =
+        isStalled && progress.untouched.every((name) => refused.has(name))
           ? { fatalReason: `${detail}; ${describeRefusedMoves(refused)}` }
           : {}
       const names = new Set(target.moves.map(formatPartition))
       return {
-        state: left ? 'not-started' : 'under-way',
+        state: isStalled ? 'not-started' : 'under-way',
         detail,
         measure,
         ...countRecordsToCopy(now, ({ partition }) => names.has(partition)),
-        ...never,
+        ...failure,
       }
     },
   })

@@ -109,9 +109,9 @@ export const readLeaderEpochEnds = async (
     for (let answered = true; answered && left.length > 0; ) {
       // One request has one epoch for each partition.
       const round = new Map(left.map((query) => [formatPartition(query), query]))
-      for (const answer of await callWithin(clock, EPOCH_TIMEOUT_MS, (signal) =>
-        kafka.endOfEpoch([...round.values()], signal),
-      ).catch(() => [])) {
+      const request = (signal: AbortSignal) => kafka.endOfEpoch([...round.values()], signal)
+      const answers = await callWithin(clock, EPOCH_TIMEOUT_MS, request).catch(() => [])
+      for (const answer of answers) {
         const query = round.get(formatPartition(answer))
         if (query !== undefined && answer.endOffset.known)
           found.set(keyOf(query), { epoch: answer.epoch ?? query.epoch, end: Number(answer.endOffset.value) })
@@ -297,7 +297,7 @@ export const createReplicaDisks = (
       return answer === undefined ? [] : [[formatPartition(query), answer.end] as const]
     })
     leaderEnds.set(broker, new Map(answers))
-    // The disk of a leader that does not answer tells the same.
+    // If a leader does not answer, its disk has the same information.
     const silent = queries
       .filter((query) => !ends.has(toEpochKey(formatPartition(query), query.epoch)))
       .flatMap((at) => table.find(at)?.leader ?? [])

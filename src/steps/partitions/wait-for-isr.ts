@@ -81,9 +81,8 @@ const checkReplicasCaughtUp = (now: Survey, wasBrokenBefore: (row: PartitionRow)
   const waiting = waited.length
   const leaderless = rows.filter(({ leader }) => leader < 0).length
   const measure = { done: rows.length - waiting, total: rows.length, unit: 'partitions' }
-  const detail =
-    `${rows.length - waiting} of ${rows.length} partitions have their leader and every live replica in ` +
-    `sync${leaderless > 0 ? `, ${leaderless} without a leader` : ''}`
+  const caughtUp = `${measure.done} of ${rows.length} partitions have their leader and every live replica in sync`
+  const detail = leaderless > 0 ? `${caughtUp}, ${leaderless} without a leader` : caughtUp
   if (waiting === 0) return { state: 'done', detail, measure }
   return checkCopying(now, unique(waited.flat()), { detail, measure }, () => true)
 }

@@ -111,13 +111,9 @@ const checkReregistered = (now: Survey, { since, session, brokers }: Reregistrat
   const [first] = unreadable
   if (first === undefined)
     return { state: 'done', detail: `${text} ${formatDuration(session)} after the quorum was back`, measure }
-  return {
-    state: 'unknown',
-    detail:
-      `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ` +
-      `${getBrokerStatus(now, first).because}`,
-    measure,
-  }
+  const { because } = getBrokerStatus(now, first)
+  const detail = `kdr cannot tell whether broker ${joinTruncated(unreadable)} is back: ${because}`
+  return { state: 'unknown', detail, measure }
 }
 
 export const waitForReregistration = ({ from }: QuorumStepInputs): Step =>
@@ -285,11 +281,10 @@ export const identifyDeadBrokers = (): Decision<BrokerOutage> =>
 const describeMissingBrokers = (now: Survey, { dead }: BrokerOutage, { held }: BrokerStartOrder): readonly string[] =>
   dead
     .filter(({ broker }) => !isBrokerUp(now, broker))
-    .map(
-      ({ broker }) =>
-        `broker ${broker}: ` +
-        `${held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because}`,
-    )
+    .map(({ broker }) => {
+      const because = held.find((each) => each.broker === broker)?.because ?? getBrokerStatus(now, broker).because
+      return `broker ${broker}: ${because}`
+    })
 
 const requireDeadBrokersBack = (outage: Decision<BrokerOutage>, plan: Decision<BrokerStartOrder>): Step =>
   inspect<{ readonly left: readonly string[] }>({

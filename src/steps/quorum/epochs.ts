@@ -144,13 +144,8 @@ export const compareLeaderEpochs = (recorded: Decision<RecordedEpochs>): Decisio
       if (isProjected(now) || !quorum.known || quorum.value.held !== true)
         return { nothing: 'kdr compares the epochs once there is a quorum' }
       const since = findQuorumStartTime(now)
-      return {
-        target: await compareWithZooKeeper(
-          world,
-          recorded.value(),
-          since === null || now.takenAt - since > COMPARISON_WINDOW_MS,
-        ),
-      }
+      const isLate = since === null || now.takenAt - since > COMPARISON_WINDOW_MS
+      return { target: await compareWithZooKeeper(world, recorded.value(), isLate) }
     },
     preview: () => 'compare the leader epochs of the quorum with those of the brokers',
     summary: ({ because }) => because,

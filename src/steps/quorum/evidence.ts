@@ -108,6 +108,11 @@ const copyReadableNodes = async (
 const previewCopy = (nodes: readonly string[]): string =>
   `copy the data of ${nodes.join(', ')} into the folder of the run`
 
+const summarizeCopies = ({ files, left }: SurvivorCopies): string => {
+  const saved = `saved ${files.join(', ') || 'nothing yet'}`
+  return left.length > 0 ? `${saved}; ${left.join(', ')} can be read only while it runs: kdr copies it then` : saved
+}
+
 export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorCopies> => {
   const nodes = () => listSurvivingNodes(from.value())
   return decide<SurvivorCopies>({
@@ -118,8 +123,7 @@ export const copySurvivorData = ({ from }: QuorumStepInputs): Decision<SurvivorC
     resolve: async (world) =>
       nodes().length === 0 ? { nothing: 'no surviving node has to be copied' } : copyReadableNodes(world, nodes()),
     preview: () => previewCopy(nodes()),
-    summary: ({ files, left }) =>
-      `saved ${files.join(', ') || 'nothing yet'}${left.length > 0 ? `; ${left.join(', ')} can be read only while it runs: kdr copies it then` : ''}`,
+    summary: summarizeCopies,
   })
 }
 

@@ -96,14 +96,17 @@ export const identifyFailedQuorum = (hasSnapshot = false): Decision<FailedQuorum
 
 const COMPLETE_LOSS_HINT = `otherwise ${REBUILD_ON_NEW_DISKS_ADVICE}`
 
+const SNAPSHOT_HINT =
+  "If you have a copy of a node's data, run this again with --snapshot <file or folder>. " +
+  'kdr then stops the brokers and compares their log end offsets, because an older copy has stale ISRs'
+
 const ZOOKEEPER_HAND_OVER = {
   blocked:
     'the data of every ZooKeeper node is gone: ' +
     'empty nodes would create metadata without topics and users, with another cluster.id',
   hint:
     'keep the brokers running: they still serve the partitions that they lead. ' +
-    `If you have a copy of a node's data, run this again with --snapshot <file or folder>. kdr then stops the ` +
-    `brokers and compares their log end offsets, because an older copy has stale ISRs; ${COMPLETE_LOSS_HINT}`,
+    `${SNAPSHOT_HINT}; ${COMPLETE_LOSS_HINT}`,
 }
 
 const KRAFT_HAND_OVER = {

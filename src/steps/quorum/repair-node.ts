@@ -86,10 +86,8 @@ const checkNodeStarted = (now: Survey, { from, disks, member }: QuorumNodeInputs
   )
   if (observed?.state !== 'running' || left.length === 0 || !quorum.known || quorum.value.held === true)
     return checkNodeInQuorum(now, member)
-  return {
-    state: 'done',
-    detail: `${member} runs; kdr starts ${joinTruncated(left.map(({ name }) => name))} next, then waits for all of them`,
-  }
+  const next = joinTruncated(left.map(({ name }) => name))
+  return { state: 'done', detail: `${member} runs; kdr starts ${next} next, then waits for all of them` }
 }
 
 /** For a volume claim that an old scale-down left behind. */

@@ -88,6 +88,12 @@ const withNodesChanged = (
     return node === undefined ? after : projectNode(after, name, change(node))
   }, now)
 
+const describeScaleDown = ({ sets, running }: ScaleDownTarget): string => {
+  const scaled = sets.map(({ kind, name, replicas }) => `${kind} ${name} from ${replicas} to 0`).join(' and ')
+  const stopped = joinTruncated(running.map(({ name }) => name))
+  return `scale ${scaled || 'no StatefulSet'}, and stop ${stopped || 'no pod'}`
+}
+
 /**
  * The brokers stop first: a running empty ZooKeeper node does no harm, and shows a resumed run that the snapshot is not
  * in place yet.
@@ -103,16 +109,14 @@ export const scaleDownStatefulSets = (found: Decision<ClusterStopPlan>): Step =>
     guards: [unmanagedStatefulSetGuard(), claimRetentionGuard(), quorumLostGuard()],
     challenge: ({ sets, running }) => (sets.length > 0 ? sets : running).map(({ name }) => name).join(','),
     resolve: (world) => resolveFromQuorumSurvey(world, (now) => resolveScaleDown(now, found.value())),
-    preview: ({ sets, running }) => ({
-      sentence:
-        `scale ${sets.map(({ kind, name, replicas }) => `${kind} ${name} from ${replicas} to 0`).join(' and ') || 'no StatefulSet'}, ` +
-        `and stop ${joinTruncated(running.map(({ name }) => name)) || 'no pod'}`,
+    preview: (target) => ({
+      sentence: describeScaleDown(target),
       changes: [
         'all partitions are down until the brokers start again. ' +
           'Without ZooKeeper the brokers cannot shut down cleanly, so they recover their logs at the next start',
         'volume claims stay. kdr starts the same number of pods again, one by one',
       ],
-      commands: sets.map(({ name }) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`),
+      commands: target.sets.map(({ name }) => `kubectl scale statefulset ${shellQuote(name)} --replicas=0`),
     }),
     act: async (world, { sets, running }, signal) => {
       const { platform } = world.change

@@ -107,7 +107,7 @@ export const readZkSnapshot = (
         return {
           blocked:
             'the snapshot also has the metadata of other clusters, which would go back to an old state too: ' +
-            `${joinTruncated(others)}`,
+            joinTruncated(others),
           hint:
             'stop the brokers of those clusters too, and put the copy on one ZooKeeper node by hand: ' +
             'kdr restores only ensembles of a single cluster',
@@ -216,12 +216,8 @@ export const compareSnapshotWithDisks = (
     resolve: async (world) => {
       if (snapshot === null) return NO_SNAPSHOT_GIVEN
       const { record } = await readClusterRecord(world, snapshot, from.value().clusterId)
-      return compareWithDisks(
-        world,
-        record,
-        from.value().brokers,
-        `${id === 'compare-disks' ? 'log-ends-before' : 'log-ends'}.tsv`,
-      )
+      const file = id === 'compare-disks' ? 'log-ends-before.tsv' : 'log-ends.tsv'
+      return compareWithDisks(world, record, from.value().brokers, file)
     },
     summary: describeComparison,
   })

@@ -126,9 +126,10 @@ const explainManualRebuild = (
 })
 
 /** Names the store that this run uses, because the configuration may have another one. */
-const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string): string =>
-  `kdr backup restore ${shellQuote(name)} all --store ` +
-  `${shellQuote(store)}${cluster === '' ? '' : ` --cluster ${shellQuote(cluster)}`}`
+const formatRestoreCommand = ({ name, store }: RebuildBackupRef, cluster: string): string => {
+  const command = `kdr backup restore ${shellQuote(name)} all --store ${shellQuote(store)}`
+  return cluster === '' ? command : `${command} --cluster ${shellQuote(cluster)}`
+}
 
 type RebuildBackupRef = Pick<RestoreOptions, 'name' | 'store'>
 
@@ -273,6 +274,26 @@ const listLostPartitions = ({ topics, leftOut }: AcceptedLossWindow): readonly s
 const computeWindowLength = ({ from, to }: AcceptedLossWindow): number =>
   Math.max(0, parseInstant(to) - parseInstant(from))
 
+const describeWindowLoss = (window: AcceptedLossWindow, backup: string): readonly string[] => {
+  const { from, to, topics, leftOut, lossy } = window
+  const partitions = plural(countPartitions(topics), 'partition')
+  const length = formatDuration(computeWindowLength(window))
+  return compact([
+    lossy !== null && `${backup} is LOSSY: ${lossy}`,
+    `Records written from ${from} to ${to} are lost in ${partitions}: at most ${length}`,
+    leftOut.length > 0 &&
+      `All records of ${plural(leftOut.length, 'topic')} that the backup leaves out are lost: ${leftOut.join(', ')}`,
+  ])
+}
+
+const describeRestoreWithLoss = (window: AcceptedLossWindow, backup: string): string => {
+  const { leftOut, lossy } = window
+  const source = lossy === null ? backup : `${backup} (LOSSY)`
+  const length = formatDuration(computeWindowLength(window))
+  const topics = leftOut.length === 0 ? '' : `, and ${plural(leftOut.length, 'topic')} that the backup leaves out`
+  return `restore ${source} and lose the records of the ${length} after it${topics}`
+}
+
 interface AcceptLossInputs {
   readonly lost: Decision<CompleteLoss>
   readonly chosen: Decision<ChosenBackup>
@@ -291,15 +312,7 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
     losses: (target) => ({
       partitions: listLostPartitions(target),
       allPartitions: true,
-      statement: compact([
-        target.lossy !== null && `${chosen.value().name} is LOSSY: ${target.lossy}`,
-        `Records written from ${target.from} to ${target.to} are lost in ` +
-          `${plural(countPartitions(target.topics), 'partition')}: ` +
-          `at most ${formatDuration(computeWindowLength(target))}`,
-        target.leftOut.length > 0 &&
-          `All records of ${plural(target.leftOut.length, 'topic')} that the backup leaves out are lost: ` +
-            `${target.leftOut.join(', ')}`,
-      ]),
+      statement: describeWindowLoss(target, chosen.value().name),
       challenge: `${Math.ceil(computeWindowLength(target) / minutes(1))} min`,
     }),
     resolve: async () => {
@@ -317,22 +330,17 @@ export const acceptLossSinceBackup = ({ lost, chosen, coverage, toTime }: Accept
       }
     },
     preview: (target) => ({
-      sentence:
-        `restore ${chosen.value().name}${target.lossy === null ? '' : ' (LOSSY)'} and lose the records of the ` +
-        `${formatDuration(computeWindowLength(target))} after ` +
-        `it${target.leftOut.length === 0 ? '' : `, and ${plural(target.leftOut.length, 'topic')} that the backup leaves out`}`,
+      sentence: describeRestoreWithLoss(target, chosen.value().name),
       commands: ['kdr backup list'],
     }),
     // This step only records the decision in the journal.
     act: async () => undefined,
     expect: (now) => now,
     done: (_, target) => ({ state: 'done', detail: `records written after ${target.from} are lost` }),
-    lossWindow: (_, target) =>
-      target.leftOut.length === 0
-        ? known(computeWindowLength(target), `the date of ${chosen.value().name}`)
-        : unknown(
-            `${chosen.value().name} leaves out ${plural(target.leftOut.length, 'topic')}: ` +
-              `${joinTruncated(target.leftOut)}`,
-            'backup',
-          ),
+    lossWindow: (_, target) => {
+      const { name } = chosen.value()
+      const { leftOut } = target
+      if (leftOut.length === 0) return known(computeWindowLength(target), `the date of ${name}`)
+      return unknown(`${name} leaves out ${plural(leftOut.length, 'topic')}: ${joinTruncated(leftOut)}`, 'backup')
+    },
   })

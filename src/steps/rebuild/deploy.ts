@@ -90,12 +90,10 @@ export const applyDeployment = (files: readonly string[], declared: DeclaredLoss
           hint: deployment.hint ?? 'name its files: --deployment PATH',
         }
       const { source, digest, changes, skipped } = deployment.value
-      if (changes.length === 0)
-        return {
-          nothing:
-            'the cluster already matches ' +
-            `${source}${skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`}`,
-        }
+      if (changes.length === 0) {
+        const unchecked = skipped === undefined ? '' : `; not checked: ${skipped.join('; ')}`
+        return { nothing: `the cluster already matches ${source}${unchecked}` }
+      }
       const diff = [...changes.flatMap((change) => change.diff), ...(skipped ?? []).map((each) => `skip ${each}`)]
       return { target: { source, digest, changes: changes.map(({ what, change }) => `${change} ${what}`), diff } }
     },

@@ -34,6 +34,11 @@ const listMissingLogins = (
     .flatMap(({ user, mechanisms }) => mechanisms.map((each) => ({ user, ...each, name: toScramUserKey(user, each) })))
     .filter(({ name }) => !existing.has(name))
 
+const describeLoginCreation = ({ names, without }: RestoreUsersTarget): string => {
+  const creation = `create ${plural(names.length, 'SCRAM login')}`
+  return without.length === 0 ? creation : `${creation}; NOT CREATED: ${without.join('; ')}`
+}
+
 export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPasswordLookup): Step => {
   /** Users that Kafka refused in this process. They do not delay the others. */
   const refused = new Map<string, string>()
@@ -58,8 +63,8 @@ export const restoreScramUsers = (restore: RestoreContext, getPassword: ScramPas
       const text = [...without.values()]
       return names.length === 0 ? { nothing: `NOT CREATED: ${text.join('; ')}` } : { target: { names, without: text } }
     },
-    preview: ({ names, without }, commands) => ({
-      sentence: `create ${plural(names.length, 'SCRAM login')}${without.length === 0 ? '' : `; NOT CREATED: ${without.join('; ')}`}`,
+    preview: (target, commands) => ({
+      sentence: describeLoginCreation(target),
       changes: ['these users can log in again'],
       commands: [commands.kafka('kafka-configs', ['--describe', '--entity-type', 'users'])],
     }),
@@ -97,8 +102,12 @@ export const listUnrestoredUsers = (saved: BackupMetadata, now: Survey): readonl
 }
 
 /** The new deployment sets the listeners. A throttle belongs to an old reassignment. */
-const SKIPPED_SETTING_PATTERN =
-  /^(?:advertised\.)?listeners$|^listener\.security\.protocol\.map$|throttled\.rate$|^replica\.alter\.log\.dirs\.io\.max/
+const SKIPPED_SETTING_PATTERNS: readonly RegExp[] = [
+  /^(?:advertised\.)?listeners$/,
+  /^listener\.security\.protocol\.map$/,
+  /throttled\.rate$/,
+  /^replica\.alter\.log\.dirs\.io\.max/,
+]
 
 /**
  * A `broker` of null means all brokers, and a `value` of null a secret. `name` is the name that the setting has in a
@@ -114,7 +123,7 @@ const listBackedUpSettings = ({ brokerSettings }: BackupMetadata) =>
         name: toBrokerSettingKey(broker, key, value),
       })),
     )
-    .filter(({ key }) => !SKIPPED_SETTING_PATTERN.test(key))
+    .filter(({ key }) => !SKIPPED_SETTING_PATTERNS.some((pattern) => pattern.test(key)))
 
 const describeSetting = (key: string, broker: number | null): string =>
   `${key} of ${broker === null ? 'all brokers' : `broker ${broker}`}`
@@ -146,9 +155,8 @@ export const restoreBrokerSettings = (restore: RestoreContext): Step => {
       refused.clear()
       const selected = new Set(names)
       // One request for each setting, because Kafka refuses a whole request for a single invalid value.
-      for (const { broker, key, value, name } of listBackedUpSettings(
-        await readChosenMetadata(restore, world, signal),
-      )) {
+      const settings = listBackedUpSettings(await readChosenMetadata(restore, world, signal))
+      for (const { broker, key, value, name } of settings) {
         if (value === null || !selected.has(name)) continue
         const onRefused = unlessAborted(signal, (error) =>
           refused.set(name, `${describeSetting(key, broker)}: ${errorMessage(error)}`),

@@ -229,6 +229,13 @@ export interface SchemaLoss {
   readonly because: string
 }
 
+const describeImportAlternative = (canStopInstances: boolean): string => {
+  const alternative = canStopInstances
+    ? 'use a manifest that also has the records of the topic, which kdr can write again'
+    : 'compare the registry with the manifest by hand'
+  return `the registry refuses mode IMPORT (42205), and kdr never forces it: ${alternative}`
+}
+
 const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolution<SchemaLoss> => {
   const { safe, expected, raw, deletedSince } = value()
   const view = getRegistryView(now)
@@ -246,9 +253,10 @@ const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolu
   if (missing.length === 0)
     return { target: { how: 'none', lost: 0, because: `${view.topic} has all ${expected.length} expected schemas` } }
   const names = describeSchemas(missing)
+  const absent = `${missing.length} schemas are not in ${view.topic}: ${names}`
   if (safe.length === 0)
     return {
-      blocked: `${missing.length} schemas are not in ${view.topic}: ${names}; without a manifest kdr cannot restore them`,
+      blocked: `${absent}; without a manifest kdr cannot restore them`,
       hint:
         'if an instance still has them in its memory, run kdr schemas export <file>, ' +
         'then run this again with --schemas <file>',
@@ -289,9 +297,7 @@ const resolveSchemaLoss = (now: Survey, { value }: RegistryDecision): StepResolu
       blocked:
         `${missing.length} schemas are lost (${names}), but ${keys.length} are still there, ` +
         'and only an empty registry accepts an import',
-      hint:
-        'the registry refuses mode IMPORT (42205), and kdr never forces it: ' +
-        `${stoppable ? 'use a manifest that also has the records of the topic, which kdr can write again' : 'compare the registry with the manifest by hand'}`,
+      hint: describeImportAlternative(stoppable),
     }
   const where =
     alive.length === 0 ? 'from every instance and' : `(an instance still has ${alive.length} of them in its memory)`

@@ -128,12 +128,10 @@ export const leaveImportMode = (incident: RegistryDecision, loss: Pick<Decision<
       const imported = loss.valueOrNull()?.how === 'import'
       const mode = imported ? await resolveFinalMode(world, incident) : (incident.value().mode ?? READWRITE)
       if (typeof mode !== 'string') return mode
-      if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode)))
-        return {
-          nothing: `the mode is ${unique(modes)
-            .map((mode) => mode ?? 'not known')
-            .join(', ')}`,
-        }
+      if (!modes.includes('IMPORT') && (!imported || modes.every((each) => each === mode))) {
+        const current = unique(modes).map((each) => each ?? 'not known')
+        return { nothing: `the mode is ${current.join(', ')}` }
+      }
       const url = findAnsweringUrl(now)
       return url === undefined ? NO_INSTANCE_ANSWERS : { target: { url, mode } }
     },

@@ -59,12 +59,8 @@ export const checkRegistryDependencies = (): Step =>
       if (problem === null) return { target: { topic } }
       const hint = problem.instead ?? formatRepairCommand(world.diagnose(now), topic)
       if (problem.lacksData) return { unknown: problem.because, hint }
-      return {
-        blocked:
-          `${problem.because}: ${problem.instead === undefined ? 'repair Kafka first, and' : ''} do not ` +
-          'restart the registry',
-        hint,
-      }
+      const repairFirst = problem.instead === undefined ? 'repair Kafka first, and' : ''
+      return { blocked: `${problem.because}: ${repairFirst} do not restart the registry`, hint }
     },
     preview: ({ topic }, commands) => ({
       sentence: `${topic}: ${REGISTRY_DEPENDENCIES}`,
@@ -219,13 +215,8 @@ const listStaleMemoryRestarts = (now: Survey, incident: RegistryDecision): reado
       subtractSchemas(lost, instance.held.value).length === lost.length
     )
       return []
-    return [
-      {
-        instance,
-        member,
-        because: `its memory has schemas that ${view.topic} has lost, so it would refuse their import`,
-      },
-    ]
+    const because = `its memory has schemas that ${view.topic} has lost, so it would refuse their import`
+    return [{ instance, member, because }]
   })
 }
 

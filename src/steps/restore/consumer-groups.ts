@@ -49,6 +49,14 @@ interface GroupConflict {
   readonly behind: boolean
 }
 
+const describeActiveGroup = (state: string, planned: GroupOffset, committed: bigint | undefined): string => {
+  const current = committed === undefined ? 'no offset' : `offset ${committed}`
+  return (
+    `it is ${state}: Kafka accepts new offsets only for a group without running consumers; ` +
+    `for ${formatPartition(planned)} it has ${current}, the backup ${planned.offset}`
+  )
+}
+
 /** Why kdr does not change this group; null: it may. */
 const findGroupConflict = (
   existing: GroupContents | undefined,
@@ -66,9 +74,7 @@ const findGroupConflict = (
     !recreated.has(offset.topic) && (committedOffset(offset) ?? -1n) > offset.offset
   const behind = misplaced.some((offset) => !further(offset))
   if (!INACTIVE_GROUP_STATES.has(existing.state)) {
-    const has = committedOffset(first) === undefined ? 'no offset' : `offset ${committedOffset(first)}`
-    const where = `for ${formatPartition(first)} it has ${has}, the backup ${first.offset}`
-    const why = `it is ${existing.state}: Kafka accepts new offsets only for a group without running consumers; ${where}`
+    const why = describeActiveGroup(existing.state, first, committedOffset(first))
     return { why: behind ? `${why}: stop its consumers and run the same restore again` : why, behind }
   }
   const other = misplaced.find(
@@ -178,8 +184,9 @@ export const translateGroupOffsets = (restore: RestoreContext): Decision<GroupRe
       commands: [commands.kafka('kafka-consumer-groups', ['--describe', '--all-groups'])],
     }),
     summary: ({ groups, notRestored }) => {
+      const count = plural(groups.length, 'group')
       const differences = joinTruncatedBy(notRestored, ({ what, why }) => `${what}, ${why}`, 3)
-      return `${plural(groups.length, 'group')}${notRestored.length === 0 ? '' : `; differs from the backup: ${differences}`}`
+      return notRestored.length === 0 ? count : `${count}; differs from the backup: ${differences}`
     },
   })
 
@@ -233,9 +240,9 @@ export const commitGroupOffsets = (groupPlan: Decision<GroupRestorePlan>): Step 
         const all = new Map(rights.groups.value)
         for (const { group, offsets } of groupPlan.value().groups) {
           const before = all.get(group)
-          const laid = new PartitionMap(before?.offsets)
-          for (const offset of offsets) laid.set(offset, { offset: offset.offset, metadata: offset.metadata })
-          all.set(group, { state: before?.state ?? 'Empty', offsets: laid })
+          const committed = new PartitionMap(before?.offsets)
+          for (const offset of offsets) committed.set(offset, { offset: offset.offset, metadata: offset.metadata })
+          all.set(group, { state: before?.state ?? 'Empty', offsets: committed })
         }
         return { ...rights, groups: known(all, 'projected') }
       }),
@@ -285,7 +292,7 @@ export const repairGroupOffsets = (): Step =>
     preview: ({ groups }, commands) => ({
       sentence:
         `reset ${plural(groups.length, 'group')} to the log end offset: ` +
-        `${joinTruncated(groups.map(({ group }) => group))}`,
+        joinTruncated(groups.map(({ group }) => group)),
       changes: ['they continue with the next new record'],
       commands: groups.slice(0, 5).map((each) => formatResetOffsetsCommand(commands, each)),
     }),
@@ -296,11 +303,8 @@ export const repairGroupOffsets = (): Step =>
     done: (now) => {
       const left = findGroupsBeyondLogEnd(now)
       if (left === null) return { state: 'unknown', detail: 'the offsets of consumer groups could not be read' }
-      return left.length === 0
-        ? { state: 'done', detail: 'no group is beyond a log end offset' }
-        : {
-            state: 'not-started',
-            detail: `${joinTruncated(left.map(({ group }) => group))} is still beyond a log end offset`,
-          }
+      if (left.length === 0) return { state: 'done', detail: 'no group is beyond a log end offset' }
+      const names = joinTruncated(left.map(({ group }) => group))
+      return { state: 'not-started', detail: `${names} is still beyond a log end offset` }
     },
   })

@@ -341,11 +341,8 @@ export const checkLoadProgress = (restore: RestoreContext, now: Survey): StepPro
   const total = sumPlannedRecords(partitions)
   const left = sumUnloadedRecords(now, partitions)
   const measure = { done: total - left, total, unit: 'records' }
-  return left === 0
-    ? {
-        state: 'done',
-        detail: `${plural(total, 'record')} in place${gone === 0 ? '' : `, ${gone} loaded earlier have expired since`}`,
-        measure,
-      }
-    : { state: 'not-started', detail: `${total - left} of ${plural(total, 'record')} in place`, measure }
+  if (left !== 0)
+    return { state: 'not-started', detail: `${total - left} of ${plural(total, 'record')} in place`, measure }
+  const expired = gone === 0 ? '' : `, ${gone} loaded earlier have expired since`
+  return { state: 'done', detail: `${plural(total, 'record')} in place${expired}`, measure }
 }

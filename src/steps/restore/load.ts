@@ -45,6 +45,18 @@ import {
 
 const PARALLEL_FILLER_CHECKS = 8
 
+const FOREIGN_RECORD_HINT =
+  'stop the clients that write to it, then restore with --existing recreate, --topic-prefix or --offsets mapped'
+
+const foreignRecordError = (plan: PartitionRestorePlan, offset: bigint): KdrError => {
+  const partition = formatTargetPartition(plan)
+  const message = `${partition} has a record at offset ${offset} that another client wrote: kdr deletes nothing there`
+  return new KdrError(message, {
+    code: 'foreign-write',
+    hint: FOREIGN_RECORD_HINT,
+  })
+}
+
 /** kdr deletes only its own empty records: another client may have written to the topic since kdr created it. */
 const assertOnlyFiller = async (
   world: WriteWorld,
@@ -56,17 +68,7 @@ const assertOnlyFiller = async (
   const last = (end < plan.base ? end : plan.base) - 1n
   for (const offset of new Set([start, last])) {
     const found = await readTargetRecord(world.backup, toTargetPartition(plan), offset, signal)
-    if (found !== null && isFillerRecord(found)) continue
-    throw new KdrError(
-      `${formatTargetPartition(plan)} has a record at offset ${offset} that another client wrote: ` +
-        'kdr deletes nothing there',
-      {
-        code: 'foreign-write',
-        hint:
-          'stop the clients that write to it, then restore with --existing recreate, ' +
-          '--topic-prefix or --offsets mapped',
-      },
-    )
+    if (found === null || !isFillerRecord(found)) throw foreignRecordError(plan, offset)
   }
 }
 
@@ -168,9 +170,9 @@ const describeLoadRate = ({ bytesPerSecond, shards = 1, pods }: RestoreContext['
       `${rate}, by ${plural(pods.workers, 'pod')} in the cluster; ` +
       'records that are there already are not loaded again'
     )
-  return shards === 1
-    ? rate
-    : `${rate}${bytesPerSecond === null ? '' : ' for each kdr'}, in ${shards} shards: this kdr loads the first one`
+  if (shards === 1) return rate
+  const scope = bytesPerSecond === null ? '' : ' for each kdr'
+  return `${rate}${scope}, in ${shards} shards: this kdr loads the first one`
 }
 
 export const loadRecords = (restore: RestoreContext): Step =>

@@ -112,16 +112,11 @@ const describeUnreplicated = (
     const leader = leaders.get(toTargetPartition(plan)) ?? -1
     const end = ends.get(toTargetPartition(plan))?.offset
     if (leader < 0) return `${formatTargetPartition(plan)} has no leader`
+    const subject = `broker ${leader}, which leads ${formatTargetPartition(plan)},`
     if (end === undefined || !end.known)
-      return (
-        `broker ${leader}, which leads ${formatTargetPartition(plan)}, does not report its log end offset: ` +
-        `${end?.why ?? 'no answer'}`
-      )
+      return `${subject} does not report its log end offset: ${end?.why ?? 'no answer'}`
     if (end.value !== findTargetExtent(now, plan)?.end)
-      return (
-        `broker ${leader}, which leads ${formatTargetPartition(plan)}, ` +
-        `has records up to ${end.value} that its followers lack`
-      )
+      return `${subject} has records up to ${end.value} that its followers lack`
   }
   return null
 }
@@ -149,12 +144,8 @@ export const waitForReplicatedEnds = async (
     const ends = await Promise.all(
       byLeader.map(([broker, rows]) => world.kafka.offsets({ ask: 'local-end', broker }, rows, signal)),
     )
-    const why = describeUnreplicated(
-      plans,
-      leaders,
-      new PartitionMap(ends.flat().map((answer) => [answer, answer])),
-      now,
-    )
+    const endsByPartition = new PartitionMap(ends.flat().map((answer) => [answer, answer]))
+    const why = describeUnreplicated(plans, leaders, endsByPartition, now)
     if (why !== null && why !== reported) world.reportProgress({ detail: `waiting: ${why}` })
     reported = why
     if (why !== null && world.interruptSignal.aborted)
@@ -183,6 +174,13 @@ export interface LoadSource {
 /** For a sharded load: the lease check, the common producer, and a progress note about the other shards. */
 type SharedLoadOptions = Pick<RecordLoadOptions, 'mayWrite' | 'producer'> & { readonly others?: () => string | null }
 
+const foreignWriteError = (plan: PartitionRestorePlan, because: string): KdrError =>
+  new KdrError(`${formatTargetPartition(plan)}: ${because}`, {
+    code: 'foreign-write',
+    exit: 'refused',
+    hint: 'stop the clients that write to it, then restore with --existing recreate or another --topic-prefix',
+  })
+
 /** Records that are already in a partition must be the ones that this backup would load. */
 const verifyLoadedRecords = async (
   world: LoadWorld,
@@ -202,24 +200,18 @@ const verifyLoadedRecords = async (
       preserve,
       toTime: options.toTime,
     }
-    const seen = await readRestoreCheckpoint(
+    const loaded = { start: plan.base, end: extent.end }
+    const checkpoint = await readRestoreCheckpoint(
       world.backup,
       toTargetPartition(plan),
-      { start: plan.base, end: extent.end },
+      loaded,
       expected,
       true,
       signal,
     )
-    if (seen.state === 'partial' || seen.state === 'whole') return
-    throw new KdrError(
-      `${formatTargetPartition(plan)}: ` +
-        `${seen.state === 'foreign' ? seen.because : 'its records are not the ones that kdr loaded before'}`,
-      {
-        code: 'foreign-write',
-        exit: 'refused',
-        hint: 'stop the clients that write to it, then restore with --existing recreate or another --topic-prefix',
-      },
-    )
+    if (checkpoint.state === 'partial' || checkpoint.state === 'whole') return
+    if (checkpoint.state === 'foreign') throw foreignWriteError(plan, checkpoint.because)
+    throw foreignWriteError(plan, 'its records are not the ones that kdr loaded before')
   })
 }
 

@@ -24,6 +24,7 @@ import { joinTruncated } from '../../judgement/findings.ts'
 import { type AccessAndGroups, type AclBinding, type ClientQuota, toAclKey, toQuotaKeys } from '../../model/contents.ts'
 import { type Known, mapKnown } from '../../model/known.ts'
 import type { Survey, SurveyAspect } from '../../model/survey.ts'
+import type { PlatformCommands } from '../../ports/platform.ts'
 import type { ReadWorld } from '../../ports/world.ts'
 import { isProjected, projectAccessAndGroups } from '../../survey/projection.ts'
 import { minutes, plural, seconds } from '../../units.ts'
@@ -147,9 +148,8 @@ export const restoreQuotas = (restore: RestoreContext): Step =>
     why: 'Quotas protect the cluster when all clients come back at once.',
     resolve: async (world) => {
       if (!restoresMetadata(restore)) return { nothing: 'only data is restored' }
-      const selected = selectQuotasToRestore(restore, (await readChosenMetadata(restore, world)).quotas).flatMap(
-        toQuotaKeys,
-      )
+      const { quotas } = await readChosenMetadata(restore, world)
+      const selected = selectQuotasToRestore(restore, quotas).flatMap(toQuotaKeys)
       if (selected.length === 0) return { nothing: 'the backup has no quotas to restore' }
       const existing = getAccessPart(await world.survey(['rights']), 'quotas')
       if (!existing.known) return { unknown: `quotas could not be read: ${existing.why}` }
@@ -266,6 +266,27 @@ const validateTopicCreation = async (
   return missing.length === 0 ? new Map() : world.backup.validateTopics(toNewTopics(restore, missing), signal)
 }
 
+const explainMissingPermissions = (
+  missing: readonly RequiredPermission[],
+  principal: string | null,
+  commands: PlatformCommands,
+): StepResolution<never> => {
+  const grants = groupIntoAclGrants(missing)
+  const grantCommands = grants.map((grant) =>
+    commands.kafka('kafka-acls', buildKafkaAclsArgs(grant, principal ?? 'User:<kdr>')),
+  )
+  const subject = principal === null ? 'kdr' : `kdr (${principal})`
+  return {
+    blocked: `${subject} lacks permissions that this restore needs: ${grants.map(describeAclGrant).join('; ')}`,
+    hint: `an administrator can grant them with: ${grantCommands.join(' && ')}`,
+  }
+}
+
+const explainHiddenTopic = (topic: string): StepResolution<never> => ({
+  blocked: `topic ${topic} exists, but kdr could not see it: kdr may not describe it, or it was created just now`,
+  hint: 'grant kdr DESCRIBE on the topic, then run the same command again',
+})
+
 const resolvePermissions = async (
   restore: RestoreContext,
   world: ReadWorld,
@@ -280,7 +301,7 @@ const resolvePermissions = async (
   const quotas = restoresMetadata(restore) ? selectQuotasToRestore(restore, metadata.quotas).flatMap(toQuotaKeys) : []
   const groups = listGroupsToRestore(restore, metadata)
   const topics = restore.plan.value().topics.map(({ target }) => target)
-  const permits = await world.backup.authorizedOperations(topics, groups, signal)
+  const authorized = await world.backup.authorizedOperations(topics, groups, signal)
   const refused = await validateTopicCreation(restore, world, now, signal)
   const onCluster = (operation: string): RequiredPermission => ({ resource: 'CLUSTER', name: '', operation })
   const needs = compact([
@@ -291,33 +312,18 @@ const resolvePermissions = async (
     isAnyMissing(getAccessPart(now, 'acls'), acls) && onCluster('ALTER'),
     isAnyMissing(getAccessPart(now, 'quotas'), quotas) && onCluster('ALTER_CONFIGS'),
   ])
-  const judged = findPermissionGaps(permits, needs)
-  const reported = new Set(judged.missing.map(({ name, operation }) => `${operation} ${name}`))
+  const gaps = findPermissionGaps(authorized, needs)
+  const reported = new Set(gaps.missing.map(({ name, operation }) => `${operation} ${name}`))
   const uncreated = [...refused].filter(
     ([name, text]) => AUTHORIZATION_FAILED_PATTERN.test(text) && !reported.has(`CREATE ${name}`),
   )
   const missing = [
-    ...judged.missing,
+    ...gaps.missing,
     ...uncreated.map(([name]): RequiredPermission => ({ resource: 'TOPIC', name, operation: 'CREATE' })),
   ]
-  if (missing.length > 0) {
-    const grants = groupIntoAclGrants(missing)
-    const commands = grants.map((grant) =>
-      world.platform.commands.kafka('kafka-acls', buildKafkaAclsArgs(grant, permits.principal ?? 'User:<kdr>')),
-    )
-    return {
-      blocked:
-        `kdr${permits.principal === null ? '' : ` (${permits.principal})`} lacks permissions that this restore ` +
-        `needs: ${grants.map(describeAclGrant).join('; ')}`,
-      hint: `an administrator can grant them with: ${commands.join(' && ')}`,
-    }
-  }
+  if (missing.length > 0) return explainMissingPermissions(missing, authorized.principal, world.platform.commands)
   const hidden = [...refused].find(([, text]) => TOPIC_EXISTS_PATTERN.test(text))
-  if (hidden !== undefined)
-    return {
-      blocked: `topic ${hidden[0]} exists, but kdr could not see it: kdr may not describe it, or it was created just now`,
-      hint: 'grant kdr DESCRIBE on the topic, then run the same command again',
-    }
+  if (hidden !== undefined) return explainHiddenTopic(hidden[0])
   const other = [...refused].find(([, text]) => !AUTHORIZATION_FAILED_PATTERN.test(text))
   if (other !== undefined) return { blocked: `the cluster refuses to create topic ${other[0]}: ${other[1]}` }
   for (const { part, name, hint } of UNREADABLE_PARTS) {
@@ -326,7 +332,7 @@ const resolvePermissions = async (
       return { unknown: `${name} could not be read: ${existing.why}`, hint }
   }
   return {
-    target: { needs: topics.length + groups.length, unknown: groupIntoAclGrants(judged.unknown).map(describeAclGrant) },
+    target: { needs: topics.length + groups.length, unknown: groupIntoAclGrants(gaps.unknown).map(describeAclGrant) },
   }
 }
 

@@ -186,9 +186,8 @@ const classifyPartition = async (
   { world, options, signal }: TargetInspection,
   topic: string,
   { start, end }: OffsetExtent,
-  seen: PartitionRestoreFacts,
+  { stored, records, preserve, checkpoint }: PartitionRestoreFacts,
 ) => {
-  const { stored, records, preserve, checkpoint } = seen
   if (checkpoint?.state === 'whole') return 'whole'
   if (checkpoint?.state === 'purged') return 'past'
   if (records === 0) return end > (preserve ?? 0n) ? 'past' : 'whole'
@@ -212,16 +211,16 @@ const findTopicsWrittenSince = async (
   const writtenSince = new Set<string>()
   for (const { name, source } of selected) {
     const existing = inspection.contents.topics.get(name)
-    const seen = partitions.get(source.name) ?? []
+    const facts = partitions.get(source.name) ?? []
     if (
       existing === undefined ||
-      existing.partitions.length !== seen.length ||
+      existing.partitions.length !== facts.length ||
       !existing.overrides.known ||
       hasLoadModeConfigs(existing.overrides.value)
     )
       continue
     const all = await Promise.all(
-      seen.map((one) => {
+      facts.map((one) => {
         const extent = existing.partitions[one.stored.partition]
         return extent?.known === true ? classifyPartition(inspection, name, extent.value, one) : 'other'
       }),
@@ -281,9 +280,9 @@ export const resolveRestorePlan = async (
   // The archives show which topics a survey has to read.
   const chain = await open(world, signal)
   const now = await world.survey()
-  const seenContents = rebuilt?.(now) ?? now.contents
-  if (!seenContents.known) return { unknown: `${TOPICS_UNREADABLE}: ${seenContents.why}`, hint: 'kdr diagnose' }
-  const contents = seenContents.value
+  const surveyed = rebuilt?.(now) ?? now.contents
+  if (!surveyed.known) return { unknown: `${TOPICS_UNREADABLE}: ${surveyed.why}`, hint: 'kdr diagnose' }
+  const contents = surveyed.value
   const last = chain.archives.at(-1)
   if (last === undefined) return { blocked: `${options.name} is empty` }
   const metadata = await last.metadata(signal)

@@ -241,19 +241,15 @@ export const expireOldRecords = (restore: RestoreContext): Step =>
         ? { nothing: 'no record is beyond the retention of its topic' }
         : { target: { topics: suspended } }
     },
-    preview: ({ topics }, commands) => ({
-      sentence: `restore the retention of ${joinTruncated(topics.map(({ topic }) => topic))} and let older records expire`,
-      changes: ['if you decline, these topics keep every restored record'],
-      commands: topics
-        .slice(0, 5)
-        .map(({ topic }) =>
-          formatAlterConfigCommand(
-            commands,
-            { type: 'topic', name: topic },
-            { 'retention.ms': null, 'retention.bytes': null },
-          ),
-        ),
-    }),
+    preview: ({ topics }, commands) => {
+      const names = topics.map(({ topic }) => topic)
+      const unset = { 'retention.ms': null, 'retention.bytes': null }
+      return {
+        sentence: `restore the retention of ${joinTruncated(names)} and let older records expire`,
+        changes: ['if you decline, these topics keep every restored record'],
+        commands: names.slice(0, 5).map((name) => formatAlterConfigCommand(commands, { type: 'topic', name }, unset)),
+      }
+    },
     act: async (world, { topics }, signal) => {
       const now = await world.survey(['contents'])
       const changes = topics.flatMap(({ topic }) =>

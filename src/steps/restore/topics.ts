@@ -60,7 +60,8 @@ export const describeTopicMismatches = (now: Survey, plans: readonly TopicRestor
       (existing.partitions.length === partitions && existing.replicationFactor === replicationFactor)
     )
       return []
-    const actual = `${plural(existing.partitions.length, 'partition')} and replication factor ${existing.replicationFactor}`
+    const actualPartitions = plural(existing.partitions.length, 'partition')
+    const actual = `${actualPartitions} and replication factor ${existing.replicationFactor}`
     return [`${target} has ${actual}, not ${partitions} and ${replicationFactor}`]
   })
 
@@ -170,12 +171,8 @@ export const createRestoredTopics = (restore: RestoreContext): Step =>
     act: async (world, target, signal) => {
       const planned = toNewTopics(restore, getTopicPlans(restore, target))
       let done = 0
-      for (const batch of inChunksBySize(
-        planned,
-        ({ partitions }) => partitions,
-        PARTITIONS_PER_BATCH,
-        TOPICS_PER_BATCH,
-      )) {
+      const batches = inChunksBySize(planned, ({ partitions }) => partitions, PARTITIONS_PER_BATCH, TOPICS_PER_BATCH)
+      for (const batch of batches) {
         const refused = await world.change.restore.createTopics(batch, signal)
         const first = [...refused].find(([, text]) => !text.includes('TOPIC_ALREADY_EXISTS'))
         if (first !== undefined)

@@ -393,8 +393,8 @@ export const reportRestore = (
     summary: ({ records, topics, notRestored }) => {
       const restored = `${plural(topics, 'topic')}, ${plural(records, 'record')}`
       const names = notRestored.slice(0, 5).map(({ what }) => what)
-      return names.length === 0
-        ? restored
-        : `${restored}; not restored: ${names.join(', ')}${notRestored.length > 5 ? ' …' : ''}`
+      if (names.length === 0) return restored
+      const more = notRestored.length > 5 ? ' …' : ''
+      return `${restored}; not restored: ${names.join(', ')}${more}`
     },
   }).step

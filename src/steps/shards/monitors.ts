@@ -101,6 +101,14 @@ export class WorkerShardMonitor {
     return this.#listIdle(at, this.#stallTimeout).sort((a, b) => a.progressedAt - b.progressedAt)[0]?.shard ?? null
   }
 
+  #describeIdleShard({ shard, claimCount, progressedAt }: WorkerShardProgress, at: Millis): string {
+    const idle = at - progressedAt
+    const state = claimCount === 0 ? 'has not started' : `has loaded nothing for ${formatDuration(idle)}`
+    const untilTakeover = this.#stallTimeout - idle
+    const when = untilTakeover > 0 ? `in ${formatDuration(untilTakeover)}` : 'next'
+    return `shard ${shard} of ${this.#shardCount} ${state}, kdr takes it over ${when}`
+  }
+
   /** Names stalled shards, and unreadable ones, for which kdr would otherwise wait in silence. null: none. */
   describeProblems(at: Millis): string | null {
     const unreadable = this.#workers.flatMap(({ shard, unreadable }) =>
@@ -111,18 +119,8 @@ export class WorkerShardMonitor {
               'run kdr diagnose',
           ],
     )
-    const text = this.#listIdle(at, Math.min(STALL_WARNING_MS, this.#stallTimeout)).map(
-      ({ shard, claimCount, progressedAt }) => {
-        const state =
-          claimCount === 0 ? 'has not started' : `has loaded nothing for ${formatDuration(at - progressedAt)}`
-        const rest = this.#stallTimeout - (at - progressedAt)
-        return (
-          `shard ${shard} of ${this.#shardCount} ${state}, ` +
-          `kdr takes it over ${rest > 0 ? `in ${formatDuration(rest)}` : 'next'}`
-        )
-      },
-    )
-    return [...text, ...unreadable].join('; ') || null
+    const idle = this.#listIdle(at, Math.min(STALL_WARNING_MS, this.#stallTimeout))
+    return [...idle.map((worker) => this.#describeIdleShard(worker, at)), ...unreadable].join('; ') || null
   }
 
   /** `waiting for shard 2 (40 %), shard 3 (not started)` */
@@ -231,10 +229,8 @@ export const createCoordinatorCheck = (
     const timeout = clock.deadline(LOCK_READ_TIMEOUT_MS)
     const isAlive = await raceAbort(isCoordinated(), timeout).catch((error: unknown) => {
       if (!(error instanceof KdrError) && !timeout.aborted) throw error
-      report(
-        `kdr cannot see whether another kdr leads run ${run}: ` +
-          `${timeout.aborted ? 'no answer within 10 s' : errorMessage(error)}`,
-      )
+      const why = timeout.aborted ? 'no answer within 10 s' : errorMessage(error)
+      report(`kdr cannot see whether another kdr leads run ${run}: ${why}`)
       return null
     })
     // If the lock cannot be read, the coordinator may be alive.

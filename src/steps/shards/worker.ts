@@ -121,10 +121,8 @@ const waitForNextLoad = async (
       if (why === null) return { load, ...found }
       reportOnce(`run ${found.plan.run} is not the restore that was asked for: ${why}`)
     }
-    reportOnce(
-      `waiting for ${run === null ? `shard 1 of ${of}` : `run ${run}`}, which checks the cluster, asks, ` +
-        'and creates the topics',
-    )
+    const coordinator = run === null ? `shard 1 of ${of}` : `run ${run}`
+    reportOnce(`waiting for ${coordinator}, which checks the cluster, asks, and creates the topics`)
     await checkCoordinator?.()
     return null
   }

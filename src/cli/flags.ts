@@ -108,7 +108,7 @@ export const APPROVAL_FLAGS = {
   '--allow <effects>': {
     help:
       'effects allowed without a question, separated by commas (at a terminal only restart and change): ' +
-      `${EFFECTS.slice(3).join(', ')}`,
+      EFFECTS.slice(3).join(', '),
     parse: parseEffectsFlag,
   },
   '--confirm <cluster>': "the cluster's name; also required for stop, delete and lose-data",

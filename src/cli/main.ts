@@ -48,14 +48,21 @@ const resolveOutputFormat = (
   if (preferred === undefined || preferred === '') return first
   if (!isOutputFormat(preferred))
     throw usageError('KDR_OUTPUT is not text, json, ndjson or csv', 'unset KDR_OUTPUT or set one of the four')
-  return formats.includes(preferred) ? preferred : preferred === 'ndjson' && formats.includes('json') ? 'json' : first
+  if (formats.includes(preferred)) return preferred
+  return preferred === 'ndjson' && formats.includes('json') ? 'json' : first
+}
+
+/** The value of `--output` in the raw arguments, else that of KDR_OUTPUT. */
+const findRequestedFormat = (argv: readonly string[], environment: NodeJS.ProcessEnv): string | undefined => {
+  const at = argv.findIndex((word) => word === '-o' || word === '--output' || word.startsWith('--output='))
+  if (at < 0) return environment['KDR_OUTPUT']
+  return argv[at]?.includes('=') ? argv[at]?.split('=')[1] : argv[at + 1]
 }
 
 /** The format for an error in the arguments themselves, before commander has parsed them. */
 const guessOutputFormat = (argv: readonly string[], environment: NodeJS.ProcessEnv): OutputFormat => {
-  const at = argv.findIndex((word) => word === '-o' || word === '--output' || word.startsWith('--output='))
-  const word = at < 0 ? environment['KDR_OUTPUT'] : argv[at]?.includes('=') ? argv[at]?.split('=')[1] : argv[at + 1]
-  return isOutputFormat(word) ? word : 'text'
+  const requested = findRequestedFormat(argv, environment)
+  return isOutputFormat(requested) ? requested : 'text'
 }
 
 /** Commander's error as a KdrError: its message, its suggestion, exit 2. */
@@ -120,5 +127,7 @@ const reportFailure = (terminal: Terminal, error: unknown, interruption: Interru
   return getSignalExitCode(cause, interruption.acted())
 }
 
-const joinArgument = (argument: unknown): string | undefined =>
-  Array.isArray(argument) ? argument.join(' ') : argument === undefined ? undefined : String(argument)
+const joinArgument = (argument: unknown): string | undefined => {
+  if (argument === undefined) return undefined
+  return Array.isArray(argument) ? argument.join(' ') : String(argument)
+}

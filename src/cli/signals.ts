@@ -57,8 +57,10 @@ const formatForcedExit = (state: RunProgressState): readonly string[] =>
   ])
 
 /** Exit code of a command that a signal ended. */
-export const getSignalExitCode = (cause: SignalName, acted: boolean): number =>
-  acted ? EXIT_CODES.stopped.code : cause === 'SIGINT' ? EXIT_CODES.interrupted.code : EXIT_CODES.terminated.code
+export const getSignalExitCode = (cause: SignalName, acted: boolean): number => {
+  if (acted) return EXIT_CODES.stopped.code
+  return cause === 'SIGINT' ? EXIT_CODES.interrupted.code : EXIT_CODES.terminated.code
+}
 
 export const listenForSignals = (host: NodeJS.Process, printError: (text: string) => void): Interruption => {
   const controller = new AbortController()

@@ -23,8 +23,8 @@ const RUNS: readonly CommandRow[] = [
   ],
   [
     'handover [run]',
-    'one screen for the next shift: what happened, what stands now, what comes next (default: ' +
-      'the latest unfinished run)',
+    'one screen for the next shift: what happened, what stands now, what comes next ' +
+      '(default: the latest unfinished run)',
     () => import('./commands/runs/handover.ts'),
   ],
   [
@@ -80,7 +80,7 @@ const READINESS: readonly CommandRow[] = [
   [
     'install [part]',
     'print schedules for backup, verify, prune and drill, alert rules and a dashboard, or one part: ' +
-      `${INSTALL_PARTS.join(', ')}`,
+      INSTALL_PARTS.join(', '),
     () => import('./commands/readiness/install/install.ts'),
   ],
 ]
@@ -220,8 +220,8 @@ export const buildCommandTree = (version: string, dispatch: CommandDispatcher): 
     })
     .addHelpText(
       'after',
-      '\nIn an incident: run kdr diagnose, then the command that it names.\nMore: ' +
-        'kdr help <command>, kdr help guards, kdr help words, kdr help exit-codes',
+      '\nIn an incident: run kdr diagnose, then the command that it names.\n' +
+        'More: kdr help <command>, kdr help guards, kdr help words, kdr help exit-codes',
     )
   return addSubcommands(program, COMMANDS, dispatch)
 }

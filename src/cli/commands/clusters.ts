@@ -12,7 +12,7 @@ export const spec = defineCommand({ examples: ['kdr clusters', 'kdr clusters --o
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
   const { known, clusters, searches } = await listAllClusters(invocation, await openLabLookup(invocation.env))
-  const fruitless = searches.filter(({ found, problem }) => problem !== null || found.length === 0)
+  const emptyOrFailed = searches.filter(({ found, problem }) => problem !== null || found.length === 0)
   if (terminal.format === 'json') {
     terminal.json({
       schema: 'kdr/clusters/1',
@@ -38,6 +38,6 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
         'A cluster to practise on: kdr lab up',
     )
   else printLines(terminal, formatTable([['CLUSTER', 'WHERE', 'FLAGS'], ...rows]))
-  if (!terminal.quiet) for (const search of fruitless) printWrapped(terminal, formatClusterSearch(search))
+  if (!terminal.quiet) for (const search of emptyOrFailed) printWrapped(terminal, formatClusterSearch(search))
   return 'ok'
 }

@@ -66,14 +66,11 @@ const listFaultWords = (words: readonly string[]): readonly CompletionWord[] => 
   )
 }
 
+type NameLookup = (words: readonly string[]) => Promise<readonly CompletionWord[]> | readonly CompletionWord[]
+
 /** A lookup that fails offers nothing: the line stays as it is. */
 const createNameSource = (invocation: Invocation): CompletionNameSource => {
-  const lookups: Readonly<
-    Record<
-      CompletionLookup,
-      (words: readonly string[]) => Promise<readonly CompletionWord[]> | readonly CompletionWord[]
-    >
-  > = {
+  const lookups: Readonly<Record<CompletionLookup, NameLookup>> = {
     clusters: async (words) => toCompletionWords(await listClusterNames(applyTypedFlags(invocation, words))),
     backups: async (words) =>
       toCompletionWords(
@@ -221,14 +218,10 @@ const listUnusedFlags = (command: Command, program: Command, words: readonly str
 /** A list with commas: only its last part is completed. */
 const completeListItem = ({ words, files }: CompletionOffer, current: string): CompletionOffer => {
   const before = current.slice(0, current.lastIndexOf(',') + 1)
-  const had = before.split(',')
-  return {
-    files,
-    words:
-      before === ''
-        ? words
-        : words.filter(({ word }) => !had.includes(word)).map((each) => ({ ...each, word: `${before}${each.word}` })),
-  }
+  const typedItems = before.split(',')
+  if (before === '') return { files, words }
+  const unused = words.filter(({ word }) => !typedItems.includes(word))
+  return { files, words: unused.map((each) => ({ ...each, word: `${before}${each.word}` })) }
 }
 
 /** `line`: the words after `kdr`, the last of which is incomplete and may be empty. */
@@ -335,10 +328,8 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
   }
   // Scripts that an older kdr printed ask these two.
   if (shell === 'clusters' || shell === 'backups') {
-    for (const name of shell === 'clusters'
-      ? await listClusterNames(invocation)
-      : await listBackupNames(invocation, words))
-      terminal.out(name)
+    const names = shell === 'clusters' ? await listClusterNames(invocation) : await listBackupNames(invocation, words)
+    for (const name of names) terminal.out(name)
     return 'ok'
   }
   const script = SCRIPT_BY_SHELL.get(shell)

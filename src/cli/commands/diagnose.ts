@@ -46,9 +46,10 @@ interface DiagnosisView {
 const formatNextCommand = (next: readonly string[], view: DiagnosisView): string =>
   formatKdrCommand(addClusterArgs(next, view))
 
-const formatClusterLabel = ({ cluster, survey: { target, clusterId } }: DiagnosisView): string =>
-  `${cluster} ` +
-  `(${target.platform}${clusterId.known ? `, cluster id ${clusterId.value}` : `, cluster id unknown: ${clusterId.why}`})`
+const formatClusterLabel = ({ cluster, survey: { target, clusterId } }: DiagnosisView): string => {
+  const id = clusterId.known ? `cluster id ${clusterId.value}` : `cluster id unknown: ${clusterId.why}`
+  return `${cluster} (${target.platform}, ${id})`
+}
 
 const formatVerdict = ({ verdict, brokers }: Pick<Diagnosis, 'verdict' | 'brokers'>): string =>
   `${verdict}${brokers.length === 0 ? '' : `, broker ${brokers.join(', ')}`}`
@@ -82,8 +83,10 @@ const formatIncidents = (view: DiagnosisView, columns: number): readonly string[
   ]
 }
 
-const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) =>
-  verdict === 'healthy' ? style.green : verdict === 'unknown' ? style.yellow : style.red
+const getVerdictColour = (verdict: Diagnosis['verdict'], style: TextStyle) => {
+  if (verdict === 'healthy') return style.green
+  return verdict === 'unknown' ? style.yellow : style.red
+}
 
 const formatHeader = (view: DiagnosisView, style: TextStyle, columns: number): readonly string[] => {
   const { diagnosis } = view

@@ -50,12 +50,12 @@ const listCalls = ({ levels }: Notifier, role: string | undefined): readonly Esc
       'kdr cannot call anybody: no level has notify',
       'add notify: [{ slack: { env: SLACK_URL } }] to a level; kdr contacts shows addresses',
     )
-  const selected =
-    role === undefined
-      ? [first]
-      : role === 'all'
-        ? callable
-        : levels.filter((level) => level.role.toLowerCase() === role.toLowerCase())
+  const selectLevels = () => {
+    if (role === undefined) return [first]
+    if (role === 'all') return callable
+    return levels.filter((level) => level.role.toLowerCase() === role.toLowerCase())
+  }
+  const selected = selectLevels()
   if (selected.length === 0)
     throw usageError(`there is no role ${role}`, `roles: ${levels.map((level) => level.role).join(', ')}`)
   if (selected.every(({ channels }) => channels.length === 0))
@@ -119,14 +119,17 @@ const placeCall = async (
   return { ...result, resolved: unresolved === null, why: unresolved }
 }
 
+const describeDeliveries = (delivered: number, total: number, openAlerts: number): string => {
+  const unresolved = openAlerts === 0 ? '' : `; ${plural(openAlerts, 'test alert')} not resolved`
+  return `${delivered} of ${plural(total, 'message')} delivered${unresolved}`
+}
+
 const finishEscalation = (journal: CommandJournal, results: readonly EscalationCallResult[]): ExitName => {
   const delivered = results.filter((result) => result.delivered).length
-  const open = results.filter(({ resolved }) => resolved === false).length
+  const openAlerts = results.filter(({ resolved }) => resolved === false).length
   const accepted = results.every(({ why }) => why === null) ? toEvidence(delivered, 'message') : null
   const exit = accepted === null ? 'failed' : 'ok'
-  const why =
-    `${delivered} of ${plural(results.length, 'message')} ` +
-    `delivered${open === 0 ? '' : `; ${plural(open, 'test alert')} not resolved`}`
+  const why = describeDeliveries(delivered, results.length, openAlerts)
   const outcome = accepted === null ? 'failed' : claimGoodNews('delivered', accepted)
   journal.finish({ outcome, examined: accepted }, exit, why)
   return exit

@@ -30,8 +30,8 @@ const GLOSSARY: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['guard'],
-    'A check that runs right before a change and refuses it if records or the quorum would be in danger. See: ' +
-      'kdr help guards.',
+    'A check that runs right before a change and refuses it if records or the quorum would be in danger. ' +
+      'See: kdr help guards.',
   ],
   [['high watermark'], 'The offset up to which every replica in sync has the records. Consumers read no further.'],
   [
@@ -99,6 +99,8 @@ const listGlossary = () => GLOSSARY.map(([[word = '', ...also], means]) => ({ wo
 
 const INDENT = '    '
 
+const formatForceHelp = (force: string): string => (force === 'yes' ? 'can be forced' : `can be forced: ${force}`)
+
 const HELP_TOPICS: Readonly<Record<string, HelpTopic>> = {
   'exit-codes': {
     lines: (columns) =>
@@ -116,9 +118,7 @@ const HELP_TOPICS: Readonly<Record<string, HelpTopic>> = {
         '',
         `  ${name}${id === name ? '' : ` (${id})`}`,
         ...wrapText(`refuses ${refuses}`, columns, INDENT, INDENT),
-        ...(force === null
-          ? []
-          : wrapText(force === 'yes' ? 'can be forced' : `can be forced: ${force}`, columns, INDENT, INDENT)),
+        ...(force === null ? [] : wrapText(formatForceHelp(force), columns, INDENT, INDENT)),
       ]),
     ],
     json: () => ({ schema: 'kdr/guards/1', guards: listGuards() }),

@@ -171,6 +171,11 @@ const renderKdrCommands = <O>({ scenario, cluster, byHand }: RunbookPageView<O>)
   return ['## With kdr', ...formatCommandBlock(commands)]
 }
 
+const formatFilledInNote = ({ name, platform, id, example }: NonNullable<RunbookPageView<unknown>['cluster']>) => {
+  const clusterId = id === null ? '' : `, cluster id ${id}`
+  return `Filled in for cluster **${name}** (${platform}${clusterId}), ${example}.`
+}
+
 /** The page as Markdown, without a final line end. Pure. */
 const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
   const { scenario, cluster, notes } = view
@@ -179,14 +184,7 @@ const renderRunbookPage = <O>(view: RunbookPageView<O>): string => {
     rpoWindow === undefined
       ? `${rpoRecords} acknowledged records lost`
       : `at most the records of ${formatDuration(rpoWindow)} lost`
-  const filled =
-    cluster === null
-      ? []
-      : [
-          '',
-          `Filled in for cluster **${cluster.name}** ` +
-            `(${cluster.platform}${cluster.id === null ? '' : `, cluster id ${cluster.id}`}), ${cluster.example}.`,
-        ]
+  const filled = cluster === null ? [] : ['', formatFilledInNote(cluster)]
   const count = { steps: 0 }
   return [
     `# ${scenario.title}`,
@@ -277,8 +275,10 @@ const renderClusterPage = async (
 }
 
 /** The systemd unit of a node of the simulated cluster behind the printed checklist. */
-const getSystemdUnit = (node: string): string =>
-  node.startsWith('zk') ? 'zookeeper' : node.startsWith('registry') ? 'schema-registry' : 'kafka'
+const getSystemdUnit = (node: string): string => {
+  if (node.startsWith('zk')) return 'zookeeper'
+  return node.startsWith('registry') ? 'schema-registry' : 'kafka'
+}
 
 /** The commands of the printed checklist, with blanks, for systemd, Docker and Kubernetes. */
 const OFFLINE_COMMANDS: PlatformCommands = {
@@ -296,11 +296,11 @@ const OFFLINE_COMMANDS: PlatformCommands = {
   // Only a cluster has the list of partitions and the ids of brokers.
   kafka: (tool, args) => {
     const server = tool === 'zookeeper-shell' ? '______:2181' : '--bootstrap-server ______:9092'
-    const words = args
+    const toolArgs = args
       .join(' ')
       .replace('--path-to-json-file /dev/stdin', '--all-topic-partitions')
       .replace(/--broker-id \d+/, '--broker-id ______')
-    return `${tool} ${server} ${words}`.trimEnd()
+    return `${tool} ${server} ${toolArgs}`.trimEnd()
   },
 }
 

@@ -91,21 +91,18 @@ const chooseSecretKey = (path: string, taken: ReadonlyMap<string, string>): stri
 const POD_CONFIG_SECTIONS = ['kafka', 'zookeeper', 'connect', 'schemaRegistry', 'backup'] as const
 const PEM_FILE_KEYS: ReadonlySet<string> = new Set(['ca', 'cert', 'key'])
 
+interface PodConfigSources {
+  readonly platform: ConfigSection
+  readonly backup: ConfigSection
+  readonly base: string
+  readonly home: string | null
+}
+
 /** `base` and `home` resolve the relative paths in `cluster`. */
 export const buildPodConfig = (
   name: string,
   cluster: ConfigSection,
-  {
-    platform,
-    backup,
-    base,
-    home,
-  }: {
-    readonly platform: ConfigSection
-    readonly backup: ConfigSection
-    readonly base: string
-    readonly home: string | null
-  },
+  { platform, backup, base, home }: PodConfigSources,
 ): PodConfig => {
   const files = new Map<string, string>()
   const variables = new Set<string>()
@@ -190,6 +187,9 @@ const RACK_VARIABLE = {
   valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } },
 }
 
+const listWorkerVariables = (needsCluster: boolean) =>
+  needsCluster ? [JOB_UID_VARIABLE, RACK_VARIABLE] : [JOB_UID_VARIABLE]
+
 /** `config`: where config.yaml comes from, as a source of a projected volume. */
 export const buildKdrPodSpec = (
   { args, needsCluster, workers }: KdrPodCommand,
@@ -216,7 +216,7 @@ export const buildKdrPodSpec = (
       env: [
         { name: 'KDR_CONFIG', value: '/etc/kdr/config.yaml' },
         { name: 'XDG_STATE_HOME', value: '/state' },
-        ...(workers === null ? [] : needsCluster ? [JOB_UID_VARIABLE, RACK_VARIABLE] : [JOB_UID_VARIABLE]),
+        ...(workers === null ? [] : listWorkerVariables(needsCluster)),
         ...[...new Set([...own.variables, ...(folder === null ? AWS_CREDENTIAL_VARIABLES : [])])].map((name) => ({
           name,
           valueFrom: { secretKeyRef: { name: secret, key: name, optional: !own.variables.includes(name) } },
@@ -268,16 +268,13 @@ const readClusterSections = (invocation: Invocation, { name, kind, settings }: C
 }
 
 /** null: the cluster does not run on Kubernetes. */
-export const getKubernetesLocation = ({
-  kind,
-  ...platform
-}: PlatformSettings): { readonly namespace: string; readonly selectors?: object } | null =>
-  kind === 'kubernetes' && 'namespace' in platform
-    ? {
-        namespace: platform.namespace,
-        ...(Object.keys(platform.selectors).length > 0 ? { selectors: platform.selectors } : {}),
-      }
-    : null
+export const getKubernetesLocation = (
+  platform: PlatformSettings,
+): { readonly namespace: string; readonly selectors?: object } | null => {
+  if (platform.kind !== 'kubernetes') return null
+  const { namespace, selectors } = platform
+  return Object.keys(selectors).length > 0 ? { namespace, selectors } : { namespace }
+}
 
 /** The cluster's own name may have characters that Kubernetes does not allow. */
 export const toPodClusterName = (name: string): string => (/^[A-Za-z0-9][\w.-]*$/.test(name) ? name : 'kafka')

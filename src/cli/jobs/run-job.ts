@@ -160,8 +160,8 @@ const reportOtherJobs = async (
   const running = await jobs.listRunning(kind, 'other machines have started such a Job', signal, limit())
   for (const other of running.filter((each) => !own.some((left) => left.job === each.job)))
     jobs.note(
-      `Job ${other.job}, which ${other.by ?? 'another kdr'} started, does the same work; to follow it: ` +
-        `${followCommand(other.job)}`,
+      `Job ${other.job}, which ${other.by ?? 'another kdr'} started, does the same work; ` +
+        `to follow it: ${followCommand(other.job)}`,
     )
 }
 

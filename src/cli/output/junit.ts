@@ -43,8 +43,8 @@ export const formatJunitXml = (suite: string, cases: readonly Readonly<JunitCase
     `skipped="${count('skipped')}"`
   const body = cases.map(formatJunitCase).join('\n')
   return (
-    `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="kdr" ${totals}>\n  <testsuite ` +
-    `name="${escapeXml(suite)}" ${totals}>\n${body}\n  </testsuite>\n</testsuites>\n`
+    `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="kdr" ${totals}>\n` +
+    `  <testsuite name="${escapeXml(suite)}" ${totals}>\n${body}\n  </testsuite>\n</testsuites>\n`
   )
 }
 

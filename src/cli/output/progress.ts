@@ -144,9 +144,9 @@ export const openStatusLine = (terminal: Terminal, style: TextStyle, text: () =>
       if (!drawn) line.draw()
       drawn = true
     },
-    note: (words) => {
+    note: (message) => {
       line.erase()
-      print(words)
+      print(message)
       if (drawn) line.draw()
     },
     close: () => line.end(),

@@ -46,9 +46,10 @@ const getOutcomeLabel = (outcome: PlainWord<JournalOutcome>): string =>
 export const formatDurationSeconds = (seconds: number): string => formatDuration(seconds * 1000)
 
 /** `RTO 42.0 s of 10 min 00 s`, and OVER after the target. */
-export const formatRtoClock = (elapsed: Millis, targetSeconds: number): string =>
-  `RTO ${formatDuration(elapsed)} of ` +
-  `${formatDurationSeconds(targetSeconds)}${elapsed > targetSeconds * 1000 ? ', OVER' : ''}`
+export const formatRtoClock = (elapsed: Millis, targetSeconds: number): string => {
+  const over = elapsed > targetSeconds * 1000 ? ', OVER' : ''
+  return `RTO ${formatDuration(elapsed)} of ${formatDurationSeconds(targetSeconds)}${over}`
+}
 
 /** `RTO 2 h 00 min of 4 h 00 min: 50 % used`, and the known loss at that time. */
 export const formatRtoUsage = ({
@@ -58,9 +59,8 @@ export const formatRtoUsage = ({
   rpoSeconds,
   rpoTargetSeconds,
 }: RunEventOfType<'rto.used'>): string => {
-  const clock =
-    `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ` +
-    `${percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'}`
+  const usage = percent < 100 ? `${percent} % used` : 'TARGET MISSED, the run goes on'
+  const clock = `RTO ${formatDurationSeconds(elapsedSeconds)} of ${formatDurationSeconds(rtoTargetSeconds)}: ${usage}`
   return rpoSeconds === null || rpoSeconds === 0
     ? clock
     : `${clock}; ${formatRpoWindow(rpoSeconds, rpoTargetSeconds, false)}`
@@ -93,22 +93,23 @@ export const formatClusterSample = ({
   leaderless,
   consumerLag,
 }: RunEventOfType<'cluster.sampled'>): string | null => {
-  const words = compact([
-    underReplicated !== null &&
-      `${plural(underReplicated, 'partition lacks', 'partitions lack')} ` +
-        `replicas${partitions ? `, of ${partitions} seen` : ''}`,
+  const total = partitions ? `, of ${partitions} seen` : ''
+  const figures = compact([
+    underReplicated !== null && `${plural(underReplicated, 'partition lacks', 'partitions lack')} replicas${total}`,
     leaderless !== null && leaderless !== 0 && `${leaderless} without a leader`,
     consumerLag !== null && `consumer groups are ${plural(consumerLag, 'record')} behind`,
   ])
-  return words.length === 0 ? null : words.join(', ')
+  return figures.length === 0 ? null : figures.join(', ')
 }
 
 const formatMinutesSeconds = (length: Millis): string =>
   `${Math.floor(length / 60_000)}:${String(Math.floor(length / 1000) % 60).padStart(2, '0')}`
 
 /** `RTO 0:42/10:00`, for a line with little space. */
-export const formatShortRtoClock = (elapsed: Millis, targetSeconds: number): string =>
-  `RTO ${formatMinutesSeconds(elapsed)}/${formatMinutesSeconds(targetSeconds * 1000)}${elapsed > targetSeconds * 1000 ? ' OVER' : ''}`
+export const formatShortRtoClock = (elapsed: Millis, targetSeconds: number): string => {
+  const target = targetSeconds * 1000
+  return `RTO ${formatMinutesSeconds(elapsed)}/${formatMinutesSeconds(target)}${elapsed > target ? ' OVER' : ''}`
+}
 
 const formatPastRtos = (past: readonly number[]): string | null =>
   past.length === 0 ? null : `past runs took ${past.slice(0, 5).map(formatDurationSeconds).join(', ')}`
@@ -127,10 +128,8 @@ export const formatRunObjectives = ({
   ...rpo
 }: RunEventOfType<'run.started'>): string => {
   const past = formatPastRtos(pastRunsSeconds)
-  return (
-    `Target: recovered within ${formatDurationSeconds(rtoTargetSeconds)}, ` +
-    `${formatRpoTarget(rpo)}${past === null ? '' : `; ${past}`}`
-  )
+  const target = `Target: recovered within ${formatDurationSeconds(rtoTargetSeconds)}, ${formatRpoTarget(rpo)}`
+  return past === null ? target : `${target}; ${past}`
 }
 
 /** A prune cannot be resumed: kdr decides from the current files of the store what to delete. */
@@ -162,11 +161,8 @@ const formatOutcomeHeadline = (finished: RunEventOfType<'run.finished'>, dryRun:
   const other = hasRunSucceeded(finished) ? SUCCESS_LABELS[kind] : undefined
   if (other !== undefined) return other
   if (dryRun && finished.exitCode === 0) return 'DRY RUN complete: nothing was changed, verification was not evaluated'
-  if (dryRun)
-    return (
-      'DRY RUN: ' +
-      `${finished.outcome === 'unknown' ? 'kdr cannot see what it needs' : 'kdr would refuse this recovery'}`
-    )
+  if (dryRun && finished.outcome === 'unknown') return 'DRY RUN: kdr cannot see what it needs'
+  if (dryRun) return 'DRY RUN: kdr would refuse this recovery'
   if (finished.exitCode === 130 || finished.exitCode === 143) return 'INTERRUPTED before anything changed'
   if (finished.exitCode === 4) return 'APPROVAL MISSING, nothing changed'
   if (finished.outcome === 'unverified' && finished.exitCode === 9)
@@ -194,10 +190,9 @@ const formatRtoResult = (
   const { rtoSeconds } = finished
   if (rtoSeconds === null || !hasVerifiedRecovery(finished)) return []
   const target = started?.rtoTargetSeconds
-  const verdict =
-    target === undefined
-      ? ''
-      : ` of ${formatDurationSeconds(target)}: ${rtoSeconds <= target ? 'target met' : 'TARGET MISSED'}`
+  const formatVerdict = (limit: number): string =>
+    ` of ${formatDurationSeconds(limit)}: ${rtoSeconds <= limit ? 'target met' : 'TARGET MISSED'}`
+  const verdict = target === undefined ? '' : formatVerdict(target)
   const past = formatPastRtos(started?.pastRunsSeconds ?? [])
   return [`RTO ${formatDurationSeconds(rtoSeconds)}${verdict}${past === null ? '' : ` (${past})`}`]
 }

@@ -59,12 +59,9 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
   const started = isRunStartedLine(lines[0]) ? lines[0] : null
   const finished = findRunEnd(lines, started)
   const copyOf = started === null || started.run === run ? null : started.run
-  const state =
-    broken !== null || started === null || copyOf !== null
-      ? 'unreadable'
-      : finished === null
-        ? 'unfinished'
-        : 'finished'
+  const isUnreadable = broken !== null || started === null || copyOf !== null
+  const progress = finished === null ? 'unfinished' : 'finished'
+  const state = isUnreadable ? 'unreadable' : progress
   return {
     run,
     path: folder.path,
@@ -80,10 +77,11 @@ export const readRunSummary = (store: RunStore, run: string): RunSummary => {
 }
 
 /** Why kdr takes nothing from this journal; null if the journal is good. */
-export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): string | null =>
-  state !== 'unreadable'
-    ? null
-    : (broken ?? (copyOf === null ? 'its journal does not begin with a run' : `it holds the journal of run ${copyOf}`))
+export const describeUnreadableRun = ({ state, broken, copyOf }: RunSummary): string | null => {
+  if (state !== 'unreadable') return null
+  if (broken !== null) return broken
+  return copyOf === null ? 'its journal does not begin with a run' : `it holds the journal of run ${copyOf}`
+}
 
 /**
  * The run with this id, or the only one whose id begins or ends with the text: kdr runs list prints the ends. Throws

@@ -43,6 +43,15 @@ const requirePermissionAnswer = (name: string, missing: readonly PlatformPermiss
   })
 }
 
+const missingPermissionsError = (cluster: string, missing: readonly PlatformPermission[]): KdrError => {
+  const lacks = missing.every(({ allowed }) => isKnownFalse(allowed)) ? 'does not have' : 'may not have'
+  return new KdrError(`a recovery of ${cluster} needs permissions that kdr ${lacks}: ${formatPermissions(missing)}`, {
+    code: 'permission-missing',
+    exit: 'refused',
+    hint: 'kdr doctor prints the missing Role; diagnose, show and recover --dry-run work without it',
+  })
+}
+
 /** Throws `permission-missing` (exit refused) with every verb that this recovery needs and kdr lacks. */
 export const requireRecoveryPermissions = async (
   { name, ports }: World,
@@ -52,16 +61,7 @@ export const requireRecoveryPermissions = async (
   const missing = filterNamespaced(listMissingPermissions(await ports.platform.permissions(need, signal)))
   if (missing.length === 0) return
   requirePermissionAnswer(name, missing)
-  const refused = missing.every(({ allowed }) => isKnownFalse(allowed))
-  throw new KdrError(
-    `a recovery of ${name} needs permissions that kdr ${refused ? 'does not have' : 'may not have'}: ` +
-      `${formatPermissions(missing)}`,
-    {
-      code: 'permission-missing',
-      exit: 'refused',
-      hint: 'kdr doctor prints the missing Role; diagnose, show and recover --dry-run work without it',
-    },
-  )
+  throw missingPermissionsError(name, missing)
 }
 
 /**

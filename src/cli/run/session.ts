@@ -196,16 +196,18 @@ export const buildRehearsalDeps = <Options>(
   force: parseForcedGuards(invocation),
 })
 
+interface RunRequest<Options> {
+  readonly scenario: Runbook<Options>
+  readonly options: Options
+  readonly need: PermissionScope
+}
+
 /** Everything a run needs: the write half, the journal, the lock, and the operator or the flags that approve. */
 export const buildRunDeps = async <Options>(
   invocation: ApprovalInvocation,
   world: World,
   session: RunSession,
-  {
-    scenario,
-    options,
-    need,
-  }: { readonly scenario: Runbook<Options>; readonly options: Options; readonly need: PermissionScope },
+  { scenario, options, need }: RunRequest<Options>,
 ): Promise<RunDeps<Options>> => {
   const { terminal, interruption } = invocation
   const { localState, style, renderer } = session

@@ -52,8 +52,8 @@ export const toBackupName = (given: string): string =>
 const noStoreError = (path: string | null): KdrError =>
   usageError(
     'no backup store was named',
-    'name one with --store (a folder or s3://bucket/prefix), or set backup: { store: ' +
-      `… } in ${path ?? 'a configuration (kdr config init)'}`,
+    'name one with --store (a folder or s3://bucket/prefix), ' +
+      `or set backup: { store: … } in ${path ?? 'a configuration (kdr config init)'}`,
     'no-store',
   )
 
@@ -202,14 +202,14 @@ export const createLazyArchiveSource = (
   where: string,
 ): ArchiveSource & { close(): Promise<void> } => {
   let opening: Promise<{ readonly store: BackupStore; readonly source: ArchiveSource }> | null = null
-  const opened = async () => {
+  const openSource = async () => {
     const chosen = chooseStoreAt(invocation, where)
     const store = await openBackupStore(chosen, { create: false })
     return { store, source: await createArchiveSource(chosen, store) }
   }
   return {
     open: async (name, progress, signal) => {
-      opening ??= opened()
+      opening ??= openSource()
       const { source } = await opening.catch((error: unknown) => {
         opening = null
         throw error
@@ -217,8 +217,8 @@ export const createLazyArchiveSource = (
       return source.open(name, progress, signal)
     },
     close: async () => {
-      const there = await opening?.catch(() => null)
-      await there?.store.close()
+      const opened = await opening?.catch(() => null)
+      await opened?.store.close()
     },
   }
 }

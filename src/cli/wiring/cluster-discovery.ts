@@ -324,10 +324,8 @@ export const formatClusterFlags = ({ flags }: Pick<DiscoveredCluster, 'flags'>):
 /** Why the search of one place found nothing. */
 export const formatClusterSearch = ({ place, at, problem }: ClusterSearchResult): string => {
   const where = `${PLATFORM_LABELS[place]}${at === null ? '' : `, ${at}`}`
-  return (
-    `${where}: ` +
-    `${problem ?? (place === 'docker' ? 'no compose project with Kafka' : 'no pod with the labels of Kafka')}`
-  )
+  const nothingFound = place === 'docker' ? 'no compose project with Kafka' : 'no pod with the labels of Kafka'
+  return `${where}: ${problem ?? nothingFound}`
 }
 
 /** Places that exist and that kdr could not search. */
@@ -336,8 +334,8 @@ const filterFailedSearches = (searches: readonly ClusterSearchResult[]): readonl
 
 /** `. It could not search everything: …`, or ''. */
 export const formatFailedSearches = (searches: readonly ClusterSearchResult[]): string => {
-  const words = filterFailedSearches(searches).map(formatClusterSearch)
-  return words.length === 0 ? '' : `. It could not search everything: ${words.join('; ')}`
+  const failures = filterFailedSearches(searches).map(formatClusterSearch)
+  return failures.length === 0 ? '' : `. It could not search everything: ${failures.join('; ')}`
 }
 
 export const ambiguousClusterError = (
@@ -348,7 +346,8 @@ export const ambiguousClusterError = (
     (row) => `  ${row}`,
   )
   const [first] = found
-  const hint = `add the flags of one of them, as in kdr diagnose ${first === undefined ? '' : formatClusterFlags(first)}`
+  const exampleFlags = first === undefined ? '' : formatClusterFlags(first)
+  const hint = `add the flags of one of them, as in kdr diagnose ${exampleFlags}`
   return noClusterError(
     'no cluster was named, and kdr found several',
     [...rows, ...filterFailedSearches(searches).map(formatClusterSearch)],

@@ -164,7 +164,7 @@ export const chooseFromNamedClusters = (clusters: NamedClusters, labs: LabLookup
   if (lab !== null) return { name, kind: 'lab', settings: buildLabSettings(name, lab) }
   const why =
     `there is no cluster ${name}${formatDidYouMean(name, [...configured, ...clusters.labs])}; ` +
-    `${describeNamedClusters(clusters)}`
+    describeNamedClusters(clusters)
   throw usageError(why, formatNoClusterHint(clusters, 'kdr clusters lists all'), 'cluster-not-found')
 }
 

@@ -166,11 +166,14 @@ export const openRunNotifier = async (
  */
 export const validatePlatformFiles = async (platform: PlatformSettings, env: Invocation['env']): Promise<void> => {
   if (platform.kind === 'process') {
-    ;(await import('../../adapters/process/state-file.ts')).readProcessState(platform.state)
+    const { readProcessState } = await import('../../adapters/process/state-file.ts')
+    readProcessState(platform.state)
   } else if (platform.kind === 'kubernetes') {
-    ;(await import('../../adapters/kubernetes/kubeconfig.ts')).loadKubeconfig({ ...platform, env })
+    const { loadKubeconfig } = await import('../../adapters/kubernetes/kubeconfig.ts')
+    loadKubeconfig({ ...platform, env })
   } else if (platform.kind === 'docker') {
-    ;(await import('../../adapters/docker/endpoint.ts')).resolveDockerEndpoint(platform, env)
+    const { resolveDockerEndpoint } = await import('../../adapters/docker/endpoint.ts')
+    resolveDockerEndpoint(platform, env)
     const missing = platform.files.find((file) => !existsSync(file))
     if (missing !== undefined)
       throw usageError(

@@ -315,9 +315,8 @@ const chooseBaseline = async (invocation: BaselineInvocation, query: BaselineQue
 const explainMissingTopics = (chosen: ChosenBaseline): ChosenBaseline => {
   const { complete, missing } = chosen.survey
   if (complete) return chosen
-  const gaps =
-    'it does not have every topic: ' +
-    `${missing.slice(0, MAX_GAPS_SHOWN).join('; ') || 'some may have been hidden from kdr'}`
+  const examples = missing.slice(0, MAX_GAPS_SHOWN).join('; ') || 'some may have been hidden from kdr'
+  const gaps = `it does not have every topic: ${examples}`
   return { ...chosen, because: chosen.because === null ? gaps : `${chosen.because}; ${gaps}` }
 }
 

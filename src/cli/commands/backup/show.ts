@@ -70,16 +70,17 @@ interface BackupDetailsView {
 
 const EXPIRY_LABELS = { all: 'all at once', part: 'its older part', none: '-' } as const
 
+const formatEncryption = ({ encryption }: ArchiveManifest): string => {
+  if (encryption === null) return 'no'
+  const recipients = encryption.recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one))
+  return `${encryption.scheme}, for ${recipients.join(', ')}`
+}
+
 const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly string[] => {
   const { manifest, backupManifest, where, links, status, incomplete, lossy, expires } = view
   const { partitions } = manifest
   const totals = sumByTopic(partitions)
   const records = `${formatThousands(sumBy(partitions, (row) => row.records))} records`
-  const encryption =
-    manifest.encryption === null
-      ? 'no'
-      : `${manifest.encryption.scheme}, for ` +
-        `${manifest.encryption.recipients.map((one) => (one === 'passphrase' ? 'a passphrase' : one)).join(', ')}`
   const facts: (readonly [string, string])[] = [
     ['store', `${where}, ${plural(backupManifest.parts.length, 'part')}, ${formatBytes(backupManifest.bytes)}`],
     [
@@ -96,10 +97,10 @@ const formatBackupDetails = (view: BackupDetailsView, columns: number): readonly
     [
       'records of',
       `${formatRecordTimestamp(findEarliestTimestamp(totals))} to ` +
-        `${formatRecordTimestamp(backupManifest.max_timestamp)}`,
+        formatRecordTimestamp(backupManifest.max_timestamp),
     ],
     ['groups', manifest.consumer_groups_count === 0 ? 'none in this backup' : joinWithLimit(manifest.consumer_groups)],
-    ['encrypted', encryption],
+    ['encrypted', formatEncryption(manifest)],
   ]
   if (manifest.left_out.length > 0)
     facts.push(['left out', joinWithLimit(manifest.left_out.map(({ topic, why }) => `${topic} (${why})`))])
@@ -208,7 +209,7 @@ export const run = async (invocation: Invocation): Promise<ExitName> => {
     const { backupManifest } = archive
     const view: BackupDetailsView = {
       manifest: archive.manifest,
-      backupManifest: backupManifest,
+      backupManifest,
       where: store.location,
       links,
       status: broken.length === 0 ? getBackupStatus(backupManifest) : 'incomplete',

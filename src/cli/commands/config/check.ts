@@ -41,12 +41,9 @@ const requireScramPassword = (config: LoadedConfig, name: string, username: stri
 export const requireKnownCheckIds = (cluster: string, ids: readonly string[], hint: string): void => {
   const invalid = ids.find((id) => !READINESS_CHECK_IDS.includes(id))
   if (invalid === undefined) return
-  throw usageError(
-    `clusters.${cluster}.readiness.accept: ` +
-      `there is no finding ${invalid}${formatDidYouMean(invalid, READINESS_CHECK_IDS)}`,
-    hint,
-    'bad-config',
-  )
+  const suggestion = formatDidYouMean(invalid, READINESS_CHECK_IDS)
+  const message = `clusters.${cluster}.readiness.accept: there is no finding ${invalid}${suggestion}`
+  throw usageError(message, hint, 'bad-config')
 }
 
 /** Settings that are well-formed, but that no command can use. Throws `bad-config`. */
@@ -74,9 +71,10 @@ const listEscalationChecks = (
   if (name !== null && config.settings.clusters?.[name]?.escalation === undefined) return []
   const channels = resolveEscalation(config, name, request)?.levels.flatMap((level) => level.channels) ?? []
   return channels
-    .flatMap((channel) =>
-      'key' in channel ? [channel.key] : channel.kind === 'slack' || channel.kind === 'webhook' ? [channel.url] : [],
-    )
+    .flatMap((channel) => {
+      if ('key' in channel) return [channel.key]
+      return channel.kind === 'slack' || channel.kind === 'webhook' ? [channel.url] : []
+    })
     .map((check) => ({ path: '', check }))
 }
 
@@ -116,31 +114,32 @@ const checkConfiguration = async (invocation: Invocation) => {
       ]),
     ),
   ]
-  const complaints = (await Promise.all(checks.map(runConfigCheck))).flat()
+  const problems = (await Promise.all(checks.map(runConfigCheck))).flat()
   // Platforms are checked only if all clusters resolve: a cluster that does not resolve is reported already.
   const platforms = clusters.map((name) => ({
     path: `clusters.${name}.platform`,
     check: () => validatePlatformFiles(resolveClusterSettings(config, name, request).platform, invocation.env),
   }))
   const calls = [null, ...clusters].flatMap((name) => listEscalationChecks(config, name, request))
-  const warnings = complaints.length > 0 ? [] : (await Promise.all([...platforms, ...calls].map(runConfigCheck))).flat()
-  return { path: config.path, clusters, complaints, warnings }
+  const warnings = problems.length > 0 ? [] : (await Promise.all([...platforms, ...calls].map(runConfigCheck))).flat()
+  return { path: config.path, clusters, problems, warnings }
 }
+
+const formatValidConfig = (path: string, clusters: readonly string[]): string =>
+  clusters.length === 0
+    ? `${path} is valid, but has no cluster yet: remove the # from its example`
+    : `${path} is valid: ${clusters.join(', ')}`
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {
   const { terminal } = invocation
-  const { path, clusters, complaints, warnings } = await checkConfiguration(invocation)
+  const { path, clusters, problems, warnings } = await checkConfiguration(invocation)
   if (path === null)
     throw usageError('there is no configuration', 'kdr config init writes a commented example', 'config-not-found')
-  if (complaints.length > 0) throw new ConfigError(path, complaints)
+  if (problems.length > 0) throw new ConfigError(path, problems)
   const warningTexts = warnings.map((warning) => `${warning.path === '' ? '' : `${warning.path} `}${warning.message}`)
   for (const warning of warningTexts) printWrapped(terminal, `warning: ${warning}`)
   if (terminal.format === 'json')
     terminal.json({ schema: 'kdr/config-check/1', path, valid: true, clusters, warnings: warningTexts })
-  else
-    terminal.out(
-      `${path} is ` +
-        `valid${clusters.length === 0 ? ', but has no cluster yet: remove the # from its example' : `: ${clusters.join(', ')}`}`,
-    )
+  else terminal.out(formatValidConfig(path, clusters))
   return 'ok'
 }

@@ -34,15 +34,11 @@ const listDefaultSettings = (name: string, present: ReadonlySet<string>): readon
   return all.filter(({ path }) => !present.has(path))
 }
 
-const formatListItem = (item: unknown): string => (typeof item === 'string' ? item : JSON.stringify(item))
+const formatPlainValue = (value: unknown): string => (typeof value === 'string' ? value : JSON.stringify(value))
 
 const formatSettingValue = ({ path, value }: EffectiveSetting): string => {
   if (typeof value === 'number' && /interval|P99/.test(path)) return formatDuration(value)
-  return Array.isArray(value)
-    ? value.map(formatListItem).join(', ')
-    : typeof value === 'string'
-      ? value
-      : JSON.stringify(value)
+  return Array.isArray(value) ? value.map(formatPlainValue).join(', ') : formatPlainValue(value)
 }
 
 export const run = async (invocation: Invocation): Promise<ExitName> => {

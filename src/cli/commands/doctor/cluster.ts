@@ -63,12 +63,12 @@ export const checkPlatformVisible = ({ members, target }: Survey): readonly Doct
 const NETWORK_HINT = 'and the network between kdr and it'
 
 /** Empty if the cluster has no Schema Registry. */
-const checkRegistryVisible = ({ registry: seen }: Survey): readonly DoctorFinding[] => {
+const checkRegistryVisible = ({ registry }: Survey): readonly DoctorFinding[] => {
   const check = defineDoctorCheck('schema-registry', 'Schema Registry', 'required')
   const fix = `check schemaRegistry of the cluster: its URLs, login and certificates, ${NETWORK_HINT}`
-  if (!seen.known) return [check.unknown(seen.why, seen.hint ?? fix)]
-  if (seen.value === null) return []
-  const { instances, leader } = seen.value
+  if (!registry.known) return [check.unknown(registry.why, registry.hint ?? fix)]
+  if (registry.value === null) return []
+  const { instances, leader } = registry.value
   for (const { url, reads } of instances)
     if (!reads.known)
       return [check.unknown(`kdr could not check whether ${url} answers: ${reads.why}`, reads.hint ?? fix)]
@@ -82,11 +82,11 @@ const checkRegistryVisible = ({ registry: seen }: Survey): readonly DoctorFindin
   return [check.pass(toEvidence(answering, 'instance'), summary, fix)]
 }
 
-const checkConnectVisible = ({ connect: seen }: Survey): readonly DoctorFinding[] => {
+const checkConnectVisible = ({ connect }: Survey): readonly DoctorFinding[] => {
   const check = defineDoctorCheck('connect', 'Kafka Connect', 'required')
   const fix = `check connect of the cluster, ${NETWORK_HINT}`
-  if (!seen.known) return [check.unknown(seen.why, seen.hint ?? fix)]
-  const workers = seen.value ?? []
+  if (!connect.known) return [check.unknown(connect.why, connect.hint ?? fix)]
+  const workers = connect.value ?? []
   for (const { member, connectors } of workers)
     if (!connectors.known)
       return [check.unknown(`kdr could not see the connectors of ${member}: ${connectors.why}`, connectors.hint ?? fix)]
@@ -102,24 +102,24 @@ export const checkServicesVisible = (survey: Survey): readonly DoctorFinding[] =
 
 /** A recovery repairs brokers that are down. It cannot work with a broker that runs and that kdr does not reach. */
 export const checkBrokersReachable = (survey: Survey): readonly DoctorFinding[] => {
-  const { brokers: seen } = survey
+  const { brokers } = survey
   const check = defineDoctorCheck('brokers', 'Brokers', 'required')
   const fix = 'check kafka.bootstrap, TLS and SASL of the cluster, and the network between kdr and the brokers'
-  if (!seen.known) return [check.unknown(seen.why, fix)]
-  const silent = seen.value
+  if (!brokers.known) return [check.unknown(brokers.why, fix)]
+  const unresponsive = brokers.value
     .filter(({ reachable }) => !isKnownTrue(reachable))
     .map(({ id }) => getBrokerStatus(survey, id))
-  const answering = seen.value.length - silent.length
-  const summary = `${answering} of ${seen.value.length} answer`
-  const unreached = silent.filter(({ status }) => status === 'unknown').map(({ because }) => because)
+  const answering = brokers.value.length - unresponsive.length
+  const summary = `${answering} of ${brokers.value.length} answer`
+  const unreached = unresponsive.filter(({ status }) => status === 'unknown').map(({ because }) => because)
   const why = unreached.length === 0 ? '' : `; ${joinTruncated(unreached, 3)}`
   if (why.includes('certificate has expired'))
     return [check.fail(`${summary}${why}`, 'renew the certificate, then restart that broker')]
   if (answering === 0) return [check.fail(`${summary}${why}`, fix)]
   if (unreached.length > 0) return [check.unknown(`${summary}${why}`, fix)]
   const reached = toEvidence(answering, 'broker')
-  if (silent.length === 0) return [check.pass(reached, summary)]
-  const down = silent.map(({ because }) => because)
+  if (unresponsive.length === 0) return [check.pass(reached, summary)]
+  const down = unresponsive.map(({ because }) => because)
   return [
     check.pass(reached, `kdr reaches every broker that is up: ${summary}`),
     defineDoctorCheck('brokers-up', 'Every broker up', 'optional').fail(joinTruncated(down, 3), 'kdr diagnose'),

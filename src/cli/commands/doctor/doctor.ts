@@ -62,8 +62,8 @@ const printDoctorReport = (
       ...wrapText(`${formatFindingLabel(style, each)} ${each.title}: ${each.detail}`, terminal.columns, '', '        '),
     )
     if (each.fix === null) continue
-    const [words = '', ...manifest] = each.fix.split('\n')
-    terminal.out(...wrapText(`fix: ${words}`, terminal.columns, '        '))
+    const [advice = '', ...manifest] = each.fix.split('\n')
+    terminal.out(...wrapText(`fix: ${advice}`, terminal.columns, '        '))
     // Printed as it is, so that it can be copied.
     printLines(terminal, manifest)
   }

@@ -125,19 +125,17 @@ const checkLabDisk = (root: string): DoctorFinding => {
 
 const checkLabTools = async (env: Invocation['env']): Promise<readonly DoctorFinding[]> => {
   const { java, javaNeeded, maven } = await findLabTools()
-  const isJava = java !== null && java.major >= javaNeeded
+  const hasJava = java !== null && java.major >= javaNeeded
   const kafkaHome = env['KAFKA_HOME'] || null
   const hasKafkaHome = kafkaHome !== null && fs.existsSync(join(kafkaHome, 'libs'))
-  const source = hasKafkaHome
-    ? `KAFKA_HOME ${kafkaHome}`
-    : maven === null
-      ? 'mvn is not on the PATH, and KAFKA_HOME is not an unpacked Kafka'
-      : maven
-  const javaFix = `install Java ${javaNeeded} or newer (apt-get install openjdk-17-jre-headless, brew install openjdk@17)`
+  const mavenSource = maven ?? 'mvn is not on the PATH, and KAFKA_HOME is not an unpacked Kafka'
+  const source = hasKafkaHome ? `KAFKA_HOME ${kafkaHome}` : mavenSource
+  const javaCommands = 'apt-get install openjdk-17-jre-headless, brew install openjdk@17'
+  const javaFix = `install Java ${javaNeeded} or newer (${javaCommands})`
   const kafkaFix = 'install Maven (apt-get install maven, brew install maven), or set KAFKA_HOME'
   return [
     defineDoctorCheck('java', 'Java for a lab', 'optional').passIf(
-      isJava,
+      hasJava,
       'version',
       java === null ? 'none' : `Java ${java.major} (${java.path})`,
       javaFix,

@@ -103,18 +103,19 @@ const listRequiredAcls = (survey: Survey, hasRegistry: boolean): readonly Requir
 
 /** Whether the permission exists everywhere it is needed; null if the brokers gave no answer. */
 const hasAcl = (
-  permits: AuthorizedOperations,
+  authorized: AuthorizedOperations,
   [operation, on]: RequiredAcl,
   { topic, group }: RegistryAclTargets,
 ): boolean | null => {
   const has = (answer: { readonly known: boolean; readonly value?: AclOperations } | undefined) =>
     answer?.known === true ? answer.value?.has(operation) === true : null
-  if (on === 'cluster') return has(permits.cluster)
-  if (on === 'group') return has(permits.groups.get(group))
-  const names = on === 'own' ? [SAMPLE_CANARY_TOPIC] : on === 'schemas' ? [topic] : [...permits.topics.keys()]
-  const answers = names.map((name) => has(permits.topics.get(name)))
-  if (operation === 'CREATE' && has(permits.cluster) === true) return true
-  return answers.includes(false) ? false : answers.includes(null) ? null : true
+  if (on === 'cluster') return has(authorized.cluster)
+  if (on === 'group') return has(authorized.groups.get(group))
+  const topicsByScope = { own: [SAMPLE_CANARY_TOPIC], schemas: [topic], topics: [...authorized.topics.keys()] }
+  const answers = topicsByScope[on].map((name) => has(authorized.topics.get(name)))
+  if (operation === 'CREATE' && has(authorized.cluster) === true) return true
+  if (answers.includes(false)) return false
+  return answers.includes(null) ? null : true
 }
 
 const groupByScope = (acls: readonly RequiredAcl[]) =>
@@ -159,6 +160,11 @@ const formatGrantCommands = (
   })
 }
 
+const formatGrantFix = (commands: readonly string[], secured: boolean): string => {
+  const login = secured ? ', with a client.properties that logs in' : ''
+  return `ask an administrator to run this${login}:\n${commands.join('\n')}`
+}
+
 /**
  * Why the cluster's policy (create.topic.policy.class.name) refuses a canary topic, although the ACLs allow it. null if
  * the topic would be created, or if the brokers gave no answer.
@@ -192,30 +198,27 @@ export const checkRecoveryAcls = async (world: World, survey: Survey, signal: Ab
   const view = valueOr(survey.registry, null)
   const registry = view ?? world.settings.schemaRegistry
   const hasRegistry = view === null ? world.settings.schemaRegistry.urls.length > 0 : view.standalone !== true
-  let permits: AuthorizedOperations
+  let authorized: AuthorizedOperations
   try {
     const names = new Set(compact([SAMPLE_CANARY_TOPIC, hasRegistry && registry.topic, ...listTopicNames(survey)]))
-    permits = await world.ports.backup.authorizedOperations([...names], hasRegistry ? [registry.group] : [], signal)
+    authorized = await world.ports.backup.authorizedOperations([...names], hasRegistry ? [registry.group] : [], signal)
   } catch (error) {
     signal.throwIfAborted()
     if (!(error instanceof KdrError)) throw error
     return check.unknown(`could not ask: ${error.message}`, 'check that a broker answers, then run kdr doctor again')
   }
   const acls = listRequiredAcls(survey, hasRegistry)
-  const missing = acls.filter((acl) => hasAcl(permits, acl, registry) === false)
-  const unanswered = acls.filter((acl) => hasAcl(permits, acl, registry) === null)
+  const missing = acls.filter((acl) => hasAcl(authorized, acl, registry) === false)
+  const unanswered = acls.filter((acl) => hasAcl(authorized, acl, registry) === null)
   if (missing.length > 0) {
     const secured = world.settings.tls !== null || world.settings.sasl !== null
     const commands = formatGrantCommands(
       missing,
       registry,
-      permits.principal ?? 'User:<kdr>',
+      authorized.principal ?? 'User:<kdr>',
       withCommandConfig(world.ports.platform.commands, world.settings),
     )
-    const fix =
-      'ask an administrator to run ' +
-      `this${secured ? ', with a client.properties that logs in' : ''}:\n${commands.join('\n')}`
-    return check.fail(`missing: ${formatAcls(missing, registry)}`, fix)
+    return check.fail(`missing: ${formatAcls(missing, registry)}`, formatGrantFix(commands, secured))
   }
   if (unanswered.length > 0)
     return check.unknown(
@@ -297,8 +300,9 @@ export const checkPlatformPermissions = async (
     ]
   const toFinding = required.some(({ allowed }) => isKnownFalse(allowed)) ? check.fail : check.unknown
   const fix =
-    `ask an administrator to apply this Role and to bind it to kdr's account (kubectl create rolebinding ` +
-    `kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n${renderMissingRoles(missing)}`
+    "ask an administrator to apply this Role and to bind it to kdr's account " +
+    '(kubectl create rolebinding kdr-missing --role=kdr-missing --user=…, or --serviceaccount=…):\n' +
+    renderMissingRoles(missing)
   return [{ ...toFinding(formatMissingPermissions(missing), fix), required: required.length > 0 }]
 }
 

@@ -28,7 +28,8 @@ export const resolveLabName = async (named: string | undefined, env: Invocation[
 
 export const printLabStatus = (terminal: Terminal, lab: LabStatus): void => {
   const incomplete = lab.complete ? '' : ', INCOMPLETE: the lab is still starting, or its start was interrupted'
-  const heading = `${lab.name}: Kafka ${lab.kafka} ${lab.platform === 'docker' ? 'in Docker' : 'as processes'}${incomplete}`
+  const platform = lab.platform === 'docker' ? 'in Docker' : 'as processes'
+  const heading = `${lab.name}: Kafka ${lab.kafka} ${platform}${incomplete}`
   const rows = lab.members.map((node) => [
     node.name,
     node.role,

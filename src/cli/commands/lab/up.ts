@@ -77,8 +77,8 @@ const formatNextSteps = (
   { name, platform, bootstrap }: { name: string; platform: string; bootstrap: string },
 ): readonly string[] => {
   const consumer =
-    `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} --topic ` +
-    `${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
+    `${folder}/bin/kafka-console-consumer --bootstrap-server ${bootstrap.split(',')[0]} ` +
+    `--topic ${LAB_SAMPLE_TOPIC} --from-beginning --max-messages 5`
   const rows = compact([
     platform === 'process' && ['Read', consumer],
     ['Look', `kdr diagnose --cluster ${shellQuote(name)}`],

@@ -100,7 +100,7 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
   )
   const unseen = compact([
     !survey.brokers.known && 'brokers',
-    ...status.flatMap(({ broker, status: is }) => (is === 'unknown' ? [`broker ${broker}`] : [])),
+    ...status.flatMap(({ broker, status: state }) => (state === 'unknown' ? [`broker ${broker}`] : [])),
     partitions === null && 'partitions',
     !groups.known && 'consumer lag',
     !backups.known && 'backups',
@@ -119,9 +119,9 @@ export const buildReadinessMetrics = ({ cluster, facts, judged, groups }: Metric
     {
       name: 'kdr_broker_up',
       help: '1 if the broker runs, is registered and answers, else 0.',
-      samples: status.flatMap(({ broker, status: is }) =>
-        is === 'unknown' ? [] : one(is === 'up' ? 1 : 0, { broker }),
-      ),
+      samples: status
+        .filter(({ status: state }) => state !== 'unknown')
+        .flatMap(({ broker, status: state }) => one(state === 'up' ? 1 : 0, { broker })),
     },
     { name: 'kdr_partitions', help: 'Partitions of the cluster.', samples: one(partitions?.all) },
     {

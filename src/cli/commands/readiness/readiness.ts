@@ -80,10 +80,10 @@ const readBackupFacts = (invocation: Invocation, clusterId: Known<string>): Prom
   readFromStore(invocation, async (store, signal) => {
     if (!clusterId.known) throw new Error(`the id of the cluster, to find its backups: ${clusterId.why}`)
     const { scanBackupStore, listRestorableBackups } = await import('../../../backup/read/catalog.ts')
-    const [listing, traces] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
+    const [listing, checks] = await Promise.all([scanBackupStore(store, signal), listVerifications(store, signal)])
     const last = listRestorableBackups(listing, clusterId.value).at(-1)
     const own = new Set(listing.backups.flatMap(({ name, cluster_id: of }) => (of === clusterId.value ? [name] : [])))
-    const [newest] = traces.filter(({ backup }) => own.has(backup)).sort((a, b) => b.at - a.at)
+    const [newest] = checks.filter(({ backup }) => own.has(backup)).sort((a, b) => b.at - a.at)
     return {
       last: last === undefined ? null : { name: last.name, at: parseInstant(last.date) },
       ofOthers: listing.backups.some(({ cluster_id: of }) => typeof of === 'string' && of !== clusterId.value),
@@ -181,8 +181,10 @@ const MAX_COMMANDS_SHOWN = 3
 const formatSeverity = ({ result, severity }: ReadinessResult): string =>
   (result === 'UNKNOWN' ? 'unknown' : severity).toUpperCase().padEnd(INDENT.length)
 
-const getSeverityColour = (style: TextStyle, { result, severity }: ReadinessResult) =>
-  severity === 'low' ? style.dim : result === 'UNKNOWN' || severity === 'medium' ? style.yellow : style.red
+const getSeverityColour = (style: TextStyle, { result, severity }: ReadinessResult) => {
+  if (severity === 'low') return style.dim
+  return result === 'UNKNOWN' || severity === 'medium' ? style.yellow : style.red
+}
 
 /**
  * One cause, such as brokers that do not answer, makes many checks unknown. kdr prints it once, at the worst of them.

@@ -284,12 +284,12 @@ const severalClustersError = (
   const what =
     clusters.length === 1
       ? `the backups in ${where} come from a cluster with other broker addresses than ` +
-        `${joinTruncated([...new Set(endpoints)])}`
+        joinTruncated([...new Set(endpoints)])
       : `${where} has backups of ${clusters.length} clusters, ` +
         'and kdr cannot tell by the broker addresses which of them is this one'
   const hint =
     'kdr backup show NAME prints the brokers of a backup; then name a backup: ' +
-    `${newest.map(({ name }) => command(name)).join(', or ')}`
+    newest.map(({ name }) => command(name)).join(', or ')
   return usageError(what, hint, 'several-clusters')
 }
 

@@ -122,7 +122,7 @@ const findNewestUsableBackup = async (
   search: BackupSearch,
   all: readonly BackupCandidate[],
 ): Promise<BackupSearchResult> => {
-  const seen: BackupCandidate[] = []
+  const checked: BackupCandidate[] = []
   const bad = new Map<string, BackupDefect>()
   const chains = new Set<string | undefined>()
   let partials = 0
@@ -133,11 +133,12 @@ const findNewestUsableBackup = async (
       knownDefect === null &&
       (partials === MAX_PARTIAL_BACKUPS || (chains.size === MAX_UNUSABLE_CHAINS && !chains.has(chain)))
     )
-      return { taken: null, all: [...seen, ...all.slice(seen.length)], next: candidate }
+      return { taken: null, all: [...checked, ...all.slice(checked.length)], next: candidate }
     const defect = knownDefect ?? (await checkForPartialBackup(search.store, candidate, search.signal))
     const inspected = defect === null ? await inspectCandidate(search, candidate) : { ...candidate, defect }
-    seen.push(inspected)
-    if (inspected.defect === null) return { taken: inspected, all: [...seen, ...all.slice(seen.length)], next: null }
+    checked.push(inspected)
+    if (inspected.defect === null)
+      return { taken: inspected, all: [...checked, ...all.slice(checked.length)], next: null }
     if (knownDefect !== null) continue
     if (inspected.defect.kind === 'partial') partials += 1
     else {
@@ -145,7 +146,7 @@ const findNewestUsableBackup = async (
       chains.add(chain)
     }
   }
-  return { taken: null, all: seen, next: null }
+  return { taken: null, all: checked, next: null }
 }
 
 const EXIT_BY_DEFECT: Readonly<Record<BackupDefect['kind'], ExitName>> = {

@@ -93,13 +93,8 @@ const printCandidates = (
   criteria: BackupCriteria,
 ): void => {
   if (terminal.quiet || terminal.format !== 'text' || all.length === 0) return
-  for (const line of formatCandidateTable(
-    all,
-    taken,
-    (each) => computeBackupLossWindow(each, criteria),
-    terminal.columns,
-  ))
-    terminal.err(line)
+  const table = formatCandidateTable(all, taken, (each) => computeBackupLossWindow(each, criteria), terminal.columns)
+  for (const line of table) terminal.err(line)
 }
 
 type PinnedBackup = Pick<RebuildOptions, 'backup' | 'backupOf'>

@@ -62,8 +62,8 @@ export const spec = defineCommand({
     'kdr recover single-broker --cluster prod --broker 2',
     'kdr recover multi-broker --cluster prod',
     'kdr recover complete-loss --cluster prod --dry-run',
-    'kdr recover single-broker --cluster prod --non-interactive --allow restart,change,stop --confirm ' +
-      'prod --output ndjson',
+    'kdr recover single-broker --cluster prod --non-interactive --allow restart,change,stop ' +
+      '--confirm prod --output ndjson',
   ],
   formats: STREAMING_FORMATS,
 })

@@ -72,21 +72,21 @@ const readClusterState = async (invocation: Invocation, { started }: RunSummary)
   }
 }
 
+const describeLockHolderState = (alive: HandoverLock['alive']): string => {
+  if (alive === 'unknown') return 'kdr cannot see from here whether it works'
+  return alive ? 'it is working' : 'its process is gone'
+}
+
 /** `isShared`: the lock is a Lease in the cluster. A lock file says nothing about runs on other machines. */
 const formatLockState = ({ lock, lockUnknown, now }: Handover, isShared: boolean): string => {
   // The line about the cluster has the same reason.
   if (lockUnknown !== null) return now[0]?.endsWith(lockUnknown) === true ? 'not known' : `not known: ${lockUnknown}`
   if (lock === null) return isShared ? 'free' : 'free on this machine'
-  const works =
-    lock.alive === 'unknown'
-      ? 'kdr cannot see from here whether it works'
-      : lock.alive
-        ? 'it is working'
-        : 'its process is gone'
-  return `${lock.user}@${lock.host}, pid ${lock.pid}, since ${lock.since.slice(11, 16)} UTC; ${works}`
+  const state = describeLockHolderState(lock.alive)
+  return `${lock.user}@${lock.host}, pid ${lock.pid}, since ${lock.since.slice(11, 16)} UTC; ${state}`
 }
 
-/** The rows of each part: with the heading, a terminal of 24 rows has room for all of them and for the prompt. */
+/** The rows of each part: with the heading, all of them and the prompt fit a terminal of 24 rows. */
 const MAX_ROWS_BY_SECTION = { heading: 2, happened: 6, now: 4, underWay: 2, next: 2, doNot: 4, lock: 2 } as const
 
 /** The longest texts are cut first, so that each one keeps at least a line. */
@@ -103,6 +103,13 @@ const fitToRows = (texts: readonly string[], rows: number, width: number): reado
   })
 }
 
+/** `, 4 min of 10 min`; empty if either time is unknown. */
+const formatElapsedTime = ({ elapsedSeconds: elapsed, rtoTargetSeconds: target, state }: Handover): string => {
+  if (elapsed === null || target === null) return ''
+  const missed = elapsed > target && state !== 'finished' ? ': target missed' : ''
+  return `, ${formatDurationSeconds(Math.round(elapsed))} of ${formatDurationSeconds(target)}${missed}`
+}
+
 const formatHandover = (
   handover: Handover,
   isLockShared: boolean,
@@ -113,13 +120,9 @@ const formatHandover = (
     fitToRows(texts, rows, columns - 11).map(
       (line, at) => `${at === 0 ? bold(name.padEnd(11)) : ' '.repeat(11)}${line}`,
     )
-  const { elapsedSeconds: used, rtoTargetSeconds: target, startedAt } = handover
-  const time =
-    used === null || target === null
-      ? ''
-      : `, ${formatDurationSeconds(Math.round(used))} of ` +
-        `${formatDurationSeconds(target)}${used > target && handover.state !== 'finished' ? ': target missed' : ''}`
-  const heading = `${handover.title ?? handover.run} on ${handover.cluster ?? 'an unknown cluster'}: ${handover.result}${time}`
+  const { title, cluster, result, startedAt } = handover
+  const subject = `${title ?? handover.run} on ${cluster ?? 'an unknown cluster'}`
+  const heading = `${subject}: ${result}${formatElapsedTime(handover)}`
   return [
     ...fitToRows([heading], MAX_ROWS_BY_SECTION.heading, columns).map((line) => bold(line)),
     clipText(

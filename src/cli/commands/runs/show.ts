@@ -38,11 +38,20 @@ export const spec = defineCommand({
 
 const formatFinishedLine = (lines: readonly JournalLine[], line: JournalLineOf<'run.finished'>): string => {
   const evidence = line.examined ? ` (${plural(line.examined.count, line.examined.what)})` : ''
-  return (
-    `${hasRunSucceeded(line) ? 'finished' : 'ended'}: ` +
-    `${formatRunOutcome(lines, line)}, exit ${line.exitCode}${evidence}`
-  )
+  const verb = hasRunSucceeded(line) ? 'finished' : 'ended'
+  return `${verb}: ${formatRunOutcome(lines, line)}, exit ${line.exitCode}${evidence}`
 }
+
+const formatResumedLine = ({ actor, mode, reason }: JournalLineOf<'run.resumed'>): string =>
+  `resumed by ${actor.user}@${actor.host} (${mode})${reason === null ? '' : `: ${reason}`}`
+
+const formatRefusalLine = ({ key, guard, forced, because, protects }: JournalLineOf<'guard.refused'>): string => {
+  const protectedItems = protects.length === 0 ? '' : ` (${joinWithLimit(protects)})`
+  return `${key} ${getGuardName(guard)} ${forced ? 'was forced' : 'refused'}: ${because}${protectedItems}`
+}
+
+const formatSettledLine = ({ key, seconds, detail, proves }: JournalLineOf<'step.settled'>): string =>
+  `${key} done in ${formatDurationSeconds(seconds)}: ${detail}${proves === null ? '' : ` [proves ${proves}]`}`
 
 /** Nothing if the journal is damaged: its last good line may be the one that was changed. */
 const formatRunSummary = ({ started, finished, broken, lines }: RunSummary): readonly string[] => {
@@ -61,10 +70,7 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'run.started':
       return `${line.title} started on ${line.cluster} by ${line.actor.user}@${line.actor.host} (${line.mode})`
     case 'run.resumed':
-      return (
-        `resumed by ${line.actor.user}@${line.actor.host} ` +
-        `(${line.mode})${line.reason === null ? '' : `: ${line.reason}`}`
-      )
+      return formatResumedLine(line)
     case 'phase.started':
       return `-- ${line.title}`
     case 'phase.finished':
@@ -76,19 +82,13 @@ const formatJournalLine = (lines: readonly JournalLine[], line: JournalLine): st
     case 'gate.answered':
       return `${line.key} ${line.approved ? 'approved' : 'declined'} by ${line.by}: ${line.answer}`
     case 'guard.refused':
-      return (
-        `${line.key} ${getGuardName(line.guard)} ${line.forced ? 'was forced' : 'refused'}: ` +
-        `${line.because}${line.protects.length === 0 ? '' : ` (${joinWithLimit(line.protects)})`}`
-      )
+      return formatRefusalLine(line)
     case 'step.intent':
       return `${line.key} begins: ${line.preview.sentence}`
     case 'step.acted':
       return `${line.key} has acted, waiting for the effect`
     case 'step.settled':
-      return (
-        `${line.key} done in ${formatDurationSeconds(line.seconds)}: ` +
-        `${line.detail}${line.proves === null ? '' : ` [proves ${line.proves}]`}`
-      )
+      return formatSettledLine(line)
     case 'step.nothing':
       return `${line.key} nothing to do: ${line.why}`
     case 'step.failed':

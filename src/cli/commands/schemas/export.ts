@@ -78,10 +78,8 @@ export const run = async (invocation: InvocationOf<typeof spec>): Promise<ExitNa
         missing,
       })
     else terminal.out(path)
-    terminal.err(
-      `${versions.length} versions of ${subjects} ` +
-        `subjects${manifest.raw === null ? ', without the records of the topic' : ''}`,
-    )
+    const withoutRecords = manifest.raw === null ? ', without the records of the topic' : ''
+    terminal.err(`${versions.length} versions of ${subjects} subjects${withoutRecords}`)
     for (const what of missing) terminal.err(`incomplete: ${what}`)
     return status === 'complete' ? 'ok' : 'backupIncomplete'
   })

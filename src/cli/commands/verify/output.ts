@@ -42,7 +42,8 @@ const listNotChecked = ({
 
 const formatGrade = (grade: VerifyGrade, { green, red, yellow }: TextStyle): string => {
   const word = grade.padEnd(GRADE_COLUMN_WIDTH)
-  return grade === 'PASS' ? green(word) : grade === 'FAIL' ? red(word) : yellow(word)
+  if (grade === 'PASS') return green(word)
+  return grade === 'FAIL' ? red(word) : yellow(word)
 }
 
 /** Shows the commands only for a failed or unknown check, or with -v. */
@@ -75,9 +76,9 @@ const formatVerdictLine = (view: VerificationView): string => {
     const count = checks.filter(({ result }) => result === grade).length
     return count === 0 ? [] : [`${count} ${word}`]
   })
-  const words =
+  const summary =
     checks.length === 0 ? 'there was nothing to check' : `${counts.join(', ')} of ${plural(checks.length, 'check')}`
-  return `${computeOverallGrade(listChecks(view))}: ${words}`
+  return `${computeOverallGrade(listChecks(view))}: ${summary}`
 }
 
 const formatNextStep = (view: VerificationView, { bold }: TextStyle): readonly string[] =>
@@ -85,8 +86,8 @@ const formatNextStep = (view: VerificationView, { bold }: TextStyle): readonly s
 
 export const formatVerificationLogLine = (view: VerificationView): string => {
   const bad = listChecks(view).filter(({ result }) => result === 'FAIL' || result === 'UNKNOWN')
-  const words = bad.map(({ result, title, detail }) => `${result} ${title}: ${detail}`)
-  return `${formatInstant(view.at)} ${formatVerdictLine(view)}${words.length === 0 ? '' : `; ${words.join('; ')}`}`
+  const details = bad.map(({ result, title, detail }) => `; ${result} ${title}: ${detail}`)
+  return `${formatInstant(view.at)} ${formatVerdictLine(view)}${details.join('')}`
 }
 
 export const formatVerification = (

@@ -176,11 +176,10 @@ const discardUnfinishedBackup = async (
         `kdr backup seal ${shellQuote(name)} --store ${shellQuote(chosen.where)}`,
       backup: `${name} was complete already, and stays.`,
     }
-    return sentences[
-      await withStore(chosen, (store) =>
-        discardShardedBackup({ store, clock }, name, options, AbortSignal.timeout(minutes(5))),
-      )
-    ]
+    const result = await withStore(chosen, (store) =>
+      discardShardedBackup({ store, clock }, name, options, AbortSignal.timeout(minutes(5))),
+    )
+    return sentences[result]
   } catch (error) {
     note(`kdr could not delete the unfinished files: ${errorMessage(error)}`)
     return left

@@ -130,6 +130,18 @@ const formatGapCount = ({ gaps, partitions, status }: Omit<CreateBackupResult, '
   return status === 'complete' ? 'none' : `none in ${plural(partitions, 'partition')} that kdr has read`
 }
 
+const formatBackupHeadline = ({ name, status }: Pick<CreateBackupResult, 'name' | 'status'>): string => {
+  const reason = status === 'empty' ? ': the cluster has no topic to back up' : ''
+  return `${name} ${formatBackupStatus(status)}${reason}`
+}
+
+/** ` in 12 s, 50 MB/s`; empty if the duration is unknown. */
+const formatBackupSpeed = (bytes: number, took: Millis | null): string => {
+  if (took === null) return ''
+  const rate = took < 1 ? '' : `, ${formatBytes((bytes * 1000) / took)}/s`
+  return ` in ${formatDuration(took)}${rate}`
+}
+
 /** `took` is null if several kdr processes have read the records. */
 export const formatBackupResult = (
   result: Omit<CreateBackupResult, 'chain'>,
@@ -138,11 +150,9 @@ export const formatBackupResult = (
   columns: number,
 ): readonly string[] => {
   const { topics, partitions, records, groups, bytes, stored, parent, gaps, incomplete, openTransactions } = result
-  const speed =
-    took === null ? '' : ` in ${formatDuration(took)}${took < 1 ? '' : `, ${formatBytes((bytes * 1000) / took)}/s`}`
+  const speed = formatBackupSpeed(bytes, took)
   return [
-    `${result.name} ` +
-      `${formatBackupStatus(result.status)}${result.status === 'empty' ? ': the cluster has no topic to back up' : ''}`,
+    formatBackupHeadline(result),
     ...formatLabelledValues(
       compact([
         ['in', where],

@@ -79,7 +79,8 @@ const parseShardRacks = (given: string | null, { shard, of }: ShardFlag): ShardR
       `--rack names ${plural(named.length, 'rack')} for ${plural(of, 'shard')}`,
       'name the rack of each machine, in the order of the shards: --rack a,b,c',
     )
-  return Array.from({ length: of }, (_, at) => (named.length > 1 ? named[at] : at === shard - 1 ? given : null) ?? null)
+  if (named.length > 1) return named
+  return Array.from({ length: of }, (_, at) => (at === shard - 1 ? given : null))
 }
 
 export const runCreateShard = async (invocation: CreateInvocation, flag: ShardFlag): Promise<ExitName> => {
@@ -121,12 +122,8 @@ const printWorkerResult = (
   took: Millis,
 ): void => {
   if (terminal.format === 'text') {
-    printWrapped(
-      terminal,
-      `Worker ${worker.shard} of ${worker.of} has stored its part of ` +
-        `${name}${done === null ? '' : `: ${formatShardSize(done)}`}`,
-      'out',
-    )
+    const size = done === null ? '' : `: ${formatShardSize(done)}`
+    printWrapped(terminal, `Worker ${worker.shard} of ${worker.of} has stored its part of ${name}${size}`, 'out')
     if (result !== null) printLines(terminal, formatBackupResult(result, where, null, terminal.columns))
     return
   }
@@ -156,9 +153,9 @@ export const runCreateWorker = async (invocation: CreateInvocation): Promise<Exi
           of: worker.of,
         })
     }
-    const worked = await runBackupWorker(options, ports, worker, { report: onEvent, onNamed }, interruption.signal)
+    const outcome = await runBackupWorker(options, ports, worker, { report: onEvent, onNamed }, interruption.signal)
     line.close()
-    printWorkerResult(terminal, worker, worked, store.location, clock.monotonic() - began)
-    return getBackupExit(worked.result)
+    printWorkerResult(terminal, worker, outcome, store.location, clock.monotonic() - began)
+    return getBackupExit(outcome.result)
   })
 }

@@ -57,16 +57,21 @@ const PRUNE_OUTCOMES: Partial<Readonly<Record<ExitName, JournalOutcome>>> = {
   terminated: 'stopped',
 }
 
+const describePruneResult = (plan: PrunePlan, { removed, locked, stopped }: PruneResult): string => {
+  const left = listBackupRemovals(plan).length - removed.length - locked.length
+  const impossible = locked.length === 0 ? '' : `, ${locked.length} not possible`
+  const interruption = stopped ? `, then interrupted; ${left} left` : ''
+  return `${plural(removed.length, 'deletion')} made${impossible}${interruption}`
+}
+
 /** The result of a prune as text and as the exit of the command. */
 export const summarisePrune = (
   plan: PrunePlan,
-  { removed, locked, stopped }: PruneResult,
+  result: PruneResult,
   interrupted: ExitName,
 ): { exit: ExitName; why: string } => {
-  const left = listBackupRemovals(plan).length - removed.length - locked.length
-  const why =
-    `${plural(removed.length, 'deletion')} ` +
-    `made${locked.length === 0 ? '' : `, ${locked.length} not possible`}${stopped ? `, then interrupted; ${left} left` : ''}`
+  const { removed, locked, stopped } = result
+  const why = describePruneResult(plan, result)
   if (stopped) return { exit: removed.length === 0 ? interrupted : 'stopped', why }
   if (locked.length === 0) return { exit: 'ok', why }
   return { exit: removed.length === 0 ? 'refused' : 'failed', why }
@@ -80,26 +85,24 @@ interface PruneProgress {
   open: string | null
 }
 
+const partialPruneError = (error: unknown, { of, gone, open }: PruneProgress, where: string, run: string): KdrError => {
+  const counts = `${gone} of ${plural(of, 'deletion')} made, ${of - gone} left`
+  const partial = open === null ? '' : `; ${open} may be partly deleted`
+  const causeHint = error instanceof KdrError && error.code !== 'journal-failed' ? error.hint : undefined
+  const hintPrefix = causeHint === undefined ? '' : `${causeHint}; `
+  return new KdrError(`kdr could not finish pruning ${where}: ${counts}${partial}: ${errorMessage(error)}`, {
+    code: error instanceof KdrError ? error.code : 'failed',
+    hint: `${hintPrefix}kdr runs show ${run} lists the deleted backups, ${formatPruneAgainHint(where)}`,
+    cause: error,
+  })
+}
+
 /** Adds the deletions made so far to an error. An error before the first deletion stays as it is. */
-const addPruneProgress = (error: unknown, { of, gone, open }: PruneProgress, where: string, run: string): unknown => {
-  const planAgainHint = formatPruneAgainHint(where)
-  if (gone === 0 && open === null) {
-    if (!(error instanceof KdrError && error.code === 'journal-failed')) return error
-    const hint = `free disk space or fix the permissions of the run folder; ${planAgainHint}`
-    return new KdrError(error.message, { code: error.code, exit: error.exit, hint, cause: error })
-  }
-  const part = open === null ? '' : `; ${open} may be partly deleted`
-  return new KdrError(
-    `kdr could not finish pruning ${where}: ${gone} of ${plural(of, 'deletion')} made, ${of - gone} left${part}: ` +
-      `${errorMessage(error)}`,
-    {
-      code: error instanceof KdrError ? error.code : 'failed',
-      hint:
-        `${error instanceof KdrError && error.code !== 'journal-failed' && error.hint !== undefined ? `${error.hint}; ` : ''}kdr ` +
-        `runs show ${run} lists the deleted backups, ${planAgainHint}`,
-      cause: error,
-    },
-  )
+const addPruneProgress = (error: unknown, progress: PruneProgress, where: string, run: string): unknown => {
+  if (progress.gone !== 0 || progress.open !== null) return partialPruneError(error, progress, where, run)
+  if (!(error instanceof KdrError && error.code === 'journal-failed')) return error
+  const hint = `free disk space or fix the permissions of the run folder; ${formatPruneAgainHint(where)}`
+  return new KdrError(error.message, { code: error.code, exit: error.exit, hint, cause: error })
 }
 
 /** Throws `run-store-unwritable`, `journal-failed`: without a journal, kdr deletes nothing. */

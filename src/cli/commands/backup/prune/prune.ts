@@ -48,8 +48,8 @@ export const spec = defineCommand({
     'kdr backup prune --keep-days 30 --keep-full 4 --dry-run',
     'kdr backup prune --keep-days 30 --keep-full 4',
     "kdr backup prune --keep-days 30 --forget-topic 'tmp-*'",
-    'kdr backup prune --store /var/kafka-backups --keep-days 30 --keep-full 4 --non-interactive --allow delete ' +
-      '--confirm /var/kafka-backups',
+    'kdr backup prune --store /var/kafka-backups --keep-days 30 --keep-full 4 ' +
+      '--non-interactive --allow delete --confirm /var/kafka-backups',
   ],
 })
 

@@ -66,11 +66,11 @@ const wasVerifiedRecently = async (
   { store, clock, backup }: RestoreJobContext,
   signal: AbortSignal,
 ): Promise<boolean> => {
-  const traces = (await listVerifications(store, signal)).filter(
-    (trace) => trace.backup === backup && clock.now() - trace.at < VERIFICATION_MAX_AGE_MS,
+  const verifications = (await listVerifications(store, signal)).filter(
+    (each) => each.backup === backup && clock.now() - each.at < VERIFICATION_MAX_AGE_MS,
   )
   // A store that keeps every object also keeps results from before the damage.
-  return traces.length > 0 && traces.every(({ outcome }) => outcome !== 'corrupt')
+  return verifications.length > 0 && verifications.every(({ outcome }) => outcome !== 'corrupt')
 }
 
 /** Throws `archive-corrupt`, and the errors of starting pods. */
@@ -93,14 +93,8 @@ const verifyBackupInPods = async (
     }
     return message['schema'] === 'kdr/backup-verification/1' ? message : null
   }
-  const args = [
-    'backup',
-    'verify',
-    backup,
-    ...(workers > 1 ? ['--workers', String(workers)] : []),
-    '--output',
-    'ndjson',
-  ]
+  const workerArgs = workers > 1 ? ['--workers', String(workers)] : []
+  const args = ['backup', 'verify', backup, ...workerArgs, '--output', 'ndjson']
   await startRestoreJob(jobs, job, { args, workers, needsCluster: false }, signal)
   try {
     const { outcome, problems } = await jobs.follow(job, onMessage, formatRunsResume(run), signal)
@@ -190,11 +184,8 @@ export class RestorePods implements RestoreWorkerPods {
     const { jobs } = this.#context
     await verifyBackupInPods(this.#context, run, report, signal)
     report('waiting for the first pod')
-    for (const { job, by } of await jobs.listRunning(
-      getRestoreJobName('load', ''),
-      'other pods load a restore',
-      signal,
-    ))
+    const running = await jobs.listRunning(getRestoreJobName('load', ''), 'other pods load a restore', signal)
+    for (const { job, by } of running)
       if (job !== getRestoreJobName('load', run))
         jobs.note(
           `Job ${job}, which ${by ?? 'another kdr'} started, loads a restore, too; ` +
@@ -259,18 +250,8 @@ export class RestorePods implements RestoreWorkerPods {
   async #load(run: string, signal: AbortSignal): Promise<void> {
     const { jobs, backup } = this.#context
     const job = getRestoreJobName('load', run)
-    const args = [
-      'backup',
-      'restore',
-      backup,
-      'data',
-      '--workers',
-      String(this.workers),
-      '--run',
-      run,
-      '--output',
-      'ndjson',
-    ]
+    const workerArgs = ['--workers', String(this.workers), '--run', run]
+    const args = ['backup', 'restore', backup, 'data', ...workerArgs, '--output', 'ndjson']
     await startRestoreJob(jobs, job, { args, workers: this.workers, needsCluster: true }, signal)
     const loading = followLoadJob(this.#context, job, run, this.#closed.signal)
     this.#loading = loading
@@ -285,15 +266,18 @@ export class RestorePods implements RestoreWorkerPods {
   }
 }
 
+const unmountedStoreError = (where: string, claim: string | null): KdrError => {
+  const volume = claim === null ? 'with the backups' : `of claim ${claim}`
+  return usageError(
+    `this machine has no folder ${where}, and kdr leads the restore from here`,
+    `use a bucket (--store s3://bucket/prefix), or mount the volume ${volume} at ${where} here, too`,
+  )
+}
+
 /** Throws `usageError` for a folder that only the pods can see. */
 export const parseRestorePodOptions = ({ options }: PodInvocation, { where }: ChosenStore): RestorePodOptions => {
   const { workers = 1, image = null, secret = null, claim = null } = options
-  if (!where.startsWith('s3://') && !existsSync(where))
-    throw usageError(
-      `this machine has no folder ${where}, and kdr leads the restore from here`,
-      'use a bucket (--store s3://bucket/prefix), ' +
-        `or mount the volume ${claim === null ? 'with the backups' : `of claim ${claim}`} at ${where} here, too`,
-    )
+  if (!where.startsWith('s3://') && !existsSync(where)) throw unmountedStoreError(where, claim)
   return { workers, image, secret, claim }
 }
 

@@ -83,8 +83,8 @@ export const spec = defineCommand({
     },
     '--shard-timeout <time>': {
       help:
-        'shard 1: take over a shard that has loaded nothing for this time (default: 10m); others: ' +
-        'wait this long for shard 1 (default: 24h)',
+        'shard 1: take over a shard that has loaded nothing for this time (default: 10m); ' +
+        'others: wait this long for shard 1 (default: 24h)',
       parse: createTimeoutParser(24),
     },
     '--workers <n>': {
@@ -277,14 +277,16 @@ export const applyRestoreStatus = (result: RunResult, report: RestoreReport | nu
 
 type RestoreSession = Awaited<ReturnType<typeof openRestoreSession>>
 
+interface RestoreRequest {
+  readonly chosen: ChosenStore
+  readonly options: RestoreOptions
+  readonly dryRun: boolean
+}
+
 /** Opens the session, lets `work` run the engine, settles the pods and prints the result. */
 const coordinateRestore = async (
   invocation: CoordinatorInvocation,
-  {
-    chosen,
-    options,
-    dryRun,
-  }: { readonly chosen: ChosenStore; readonly options: RestoreOptions; readonly dryRun: boolean },
+  { chosen, options, dryRun }: RestoreRequest,
   work: (opened: RestoreSession) => Promise<RunResult>,
 ): Promise<ExitName> => {
   const report = createRestoreReporter(options, invocation.terminal.columns)

@@ -157,7 +157,7 @@ export const runRestoreShard = async (
           describeRestoreMismatch(requested, coordinated),
         createWorld: (topics) => buildShardLoadWorld(world, topics, interruption.signal, onProgress),
         open: (name, signal) => source.open(name, () => {}, signal),
-        report: (words) => line.note(words),
+        report: (text) => line.note(text),
       },
       interruption.signal,
     )

@@ -160,15 +160,17 @@ const chooseBackupToVerify = async (
   return agreeOnBackupToVerify(store, worker, choose, (await openLocalState(invocation.env)).clock.now(), signal)
 }
 
+interface VerifyContext {
+  readonly store: BackupStore
+  readonly worker: VerifyWorker | null
+  readonly line: TransferLine
+}
+
 /** null: another worker will have the result. */
 const verifyBackup = async (
   invocation: BackupVerifyInvocation,
   chosen: ChosenStore,
-  {
-    store,
-    worker,
-    line,
-  }: { readonly store: BackupStore; readonly worker: VerifyWorker | null; readonly line: TransferLine },
+  { store, worker, line }: VerifyContext,
 ): Promise<BackupVerificationJson | null> => {
   const { signal } = invocation.interruption
   const name = await chooseBackupToVerify(invocation, store, worker)

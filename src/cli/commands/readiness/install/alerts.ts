@@ -116,8 +116,8 @@ const buildStorageAlerts = ({
       alert: `${disk} > ${diskUsed}`,
       for: '5m',
       summary:
-        '{{ if $labels.broker }}The disk of broker {{ $labels.broker }}{{ else }}{{ $labels.persistentvolumeclaim ' +
-        '}}{{ end }} is {{ $value | humanizePercentage }} full',
+        '{{ if $labels.broker }}The disk of broker {{ $labels.broker }}' +
+        '{{ else }}{{ $labels.persistentvolumeclaim }}{{ end }} is {{ $value | humanizePercentage }} full',
       next: 'kdr recover disk-full --dry-run',
       panel: {
         title: 'Disks used',

@@ -82,8 +82,18 @@ const findEnvReferences = (value: unknown): readonly string[] => {
 }
 
 /** Variables that the SDKs read by themselves. They count only if the operator has them set. */
-const AWS_VARIABLE_PATTERN =
-  /^AWS_(?:ACCESS_KEY_ID|SECRET_ACCESS_KEY|SESSION_TOKEN|PROFILE|(?:DEFAULT_)?REGION|ENDPOINT_URL(?:_S3)?|ROLE_ARN|WEB_IDENTITY_TOKEN_FILE)$/
+const AWS_SDK_VARIABLES: ReadonlySet<string> = new Set([
+  'AWS_ACCESS_KEY_ID',
+  'AWS_SECRET_ACCESS_KEY',
+  'AWS_SESSION_TOKEN',
+  'AWS_PROFILE',
+  'AWS_REGION',
+  'AWS_DEFAULT_REGION',
+  'AWS_ENDPOINT_URL',
+  'AWS_ENDPOINT_URL_S3',
+  'AWS_ROLE_ARN',
+  'AWS_WEB_IDENTITY_TOKEN_FILE',
+])
 const VARIABLES_BY_PLATFORM: Readonly<Record<string, readonly string[]>> = {
   kubernetes: ['KUBECONFIG'],
   docker: ['DOCKER_HOST', 'DOCKER_CONTEXT'],
@@ -105,7 +115,7 @@ export const listScheduleVariables = (
   // Only a recovery reads the passwords of SCRAM users and the keys of the escalation.
   const own = clusters.map((name) => ({ ...settings.clusters?.[name], scramUsers: null, escalation: null }))
   const inherited = Object.keys(invocation.env).filter(
-    (name) => (usesAws && AWS_VARIABLE_PATTERN.test(name)) || VARIABLES_BY_PLATFORM[platform]?.includes(name) === true,
+    (name) => (usesAws && AWS_SDK_VARIABLES.has(name)) || VARIABLES_BY_PLATFORM[platform]?.includes(name) === true,
   )
   return [
     ...new Set([
@@ -184,9 +194,8 @@ const formatUnitHeredoc = (file: string, lines: readonly string[]): string[] => 
 /** The first cluster of a machine has the units `kdr-JOB`. Every other one gets `kdr-CLUSTER-JOB`, and keeps them. */
 const formatUnitPrefixScript = ({ cluster, selector }: HostSchedule): readonly string[] => {
   const [own, first] = [`kdr-${toSafeFileName(cluster)}`, `${SYSTEMD_UNIT_FOLDER}/kdr-backup.service`]
-  const isOwn =
-    'grep -qF -- ' +
-    `${shellQuote(`${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "backup"`)} ${first}`
+  const backupArgs = `${requireSingleLine(selector).map(quoteUnitArgument).join(' ')} "backup"`
+  const isOwn = `grep -qF -- ${shellQuote(backupArgs)} ${first}`
   return [
     'unit=kdr',
     `if [ -e ${SYSTEMD_UNIT_FOLDER}/${own}-backup.service ] || { [ -e ${first} ] && ! ${isOwn}; }; ` +

@@ -108,23 +108,27 @@ const isCacheComplete = (folder: string): boolean => {
   }
 }
 
-const renderDependency = (coordinates: string): string => {
+const renderCoordinates = (coordinates: string): string => {
   const [group, artifact, version] = coordinates.split(':')
-  return `<dependency><groupId>${group}</groupId><artifactId>${artifact}</artifactId><version>${version}</version></dependency>`
+  return `<groupId>${group}</groupId><artifactId>${artifact}</artifactId><version>${version}</version>`
 }
+
+const renderDependency = (coordinates: string): string => `<dependency>${renderCoordinates(coordinates)}</dependency>`
 
 const renderPom = (release: KafkaRelease): string => {
   const kafka = ['kafka_2.13', 'kafka-tools', 'connect-runtime', 'connect-file'].map(
     (artifact) => `org.apache.kafka:${artifact}:${release.version}`,
   )
   const dependencies = [...kafka, release.logging]
+  const project = `<groupId>kdr.lab</groupId><artifactId>kafka</artifactId><version>${release.version}</version>`
+  const copySettings = `<outputDirectory>\${project.basedir}</outputDirectory><includeScope>runtime</includeScope>`
   return `<project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
-  <groupId>kdr.lab</groupId><artifactId>kafka</artifactId><version>${release.version}</version><packaging>pom</packaging>
+  ${project}<packaging>pom</packaging>
   <dependencies>${dependencies.map(renderDependency).join('')}</dependencies>
   <build><plugins><plugin>
     <groupId>org.apache.maven.plugins</groupId><artifactId>maven-dependency-plugin</artifactId><version>3.6.1</version>
-    <configuration><outputDirectory>\${project.basedir}</outputDirectory><includeScope>runtime</includeScope></configuration>
+    <configuration>${copySettings}</configuration>
   </plugin></plugins></build>
 </project>
 `

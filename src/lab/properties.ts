@@ -136,12 +136,13 @@ export const buildBrokerProperties = (
   const rack = racks[number - 1]
   const client = `PLAINTEXT://${LAB_LOOPBACK}:${getLabPorts(topology.base).broker(number)}`
   const combined = topology.controllers === 'combined'
+  const zookeepers = LAB_NODE_NUMBERS.map((each) => `${LAB_LOOPBACK}:${getLabPorts(topology.base).zookeeper(each)}`)
   const coordination: LabProperties =
     topology.release.mode === 'zookeeper'
       ? {
           'broker.id': id,
           listeners: client,
-          'zookeeper.connect': `${LAB_NODE_NUMBERS.map((each) => `${LAB_LOOPBACK}:${getLabPorts(topology.base).zookeeper(each)}`).join(',')}${chroot}`,
+          'zookeeper.connect': `${zookeepers.join(',')}${chroot}`,
           'zookeeper.session.timeout.ms': 6000,
         }
       : {

@@ -33,8 +33,10 @@ const VALID_LEVELS_TEXT = 'none, backward, forward, full, backward_transitive, f
 
 const isQueryFlagSet = (query: URLSearchParams, name: string): boolean => query.get(name) === 'true'
 
-const parseDeletedFilter = (query: URLSearchParams): DeletedFilter =>
-  isQueryFlagSet(query, 'deletedOnly') ? 'only' : isQueryFlagSet(query, 'deleted') ? 'with' : 'without'
+const parseDeletedFilter = (query: URLSearchParams): DeletedFilter => {
+  if (isQueryFlagSet(query, 'deletedOnly')) return 'only'
+  return isQueryFlagSet(query, 'deleted') ? 'with' : 'without'
+}
 
 const parseVersion = (param: string | undefined): number | 'latest' => {
   if (param === 'latest' || param === '-1') return 'latest'

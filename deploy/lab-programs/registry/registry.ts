@@ -173,21 +173,21 @@ export class LabRegistry {
     return this.#store.findByContent(content, deleted).find((each) => each.subject === subject) ?? null
   }
 
-  #mayRegister(subject: string, { id }: SubmittedSchema): void {
+  #assertCanRegister(subject: string, { id }: SubmittedSchema): void {
     const mode = this.#store.effectiveMode(subject)
-    this.#mayWrite(subject)
+    this.#assertCanWrite(subject)
     if (id !== null && mode !== 'IMPORT') throw notPermittedError(`Subject ${subject} is not in import mode`)
     if (id === null && mode !== 'READWRITE') throw notPermittedError(`Subject ${subject} is not in read-write mode`)
   }
 
-  #mayWrite(subject: string | null): void {
+  #assertCanWrite(subject: string | null): void {
     if (this.#store.effectiveMode(subject).startsWith('READONLY'))
       throw notPermittedError(`Subject ${subject} is in read-only mode`)
   }
 
   /** Returns the id. Throws 409, 42201, 42205. */
   async register(subject: string, submitted: SubmittedSchema): Promise<number> {
-    this.#mayRegister(subject, submitted)
+    this.#assertCanRegister(subject, submitted)
     const content = this.#content(submitted)
     const same = this.#store.findByContent(content, 'with')
     const shared = same[0]?.id ?? null
@@ -213,7 +213,7 @@ export class LabRegistry {
         throw invalidSchemaError('Version is not one more than previous version')
     }
     const id = submitted.id ?? shared ?? this.#store.maxId + 1
-    this.#mustBeFree(id, content)
+    this.#assertFree(id, content)
     const version = submitted.version ?? next
     await this.#put({ type: 'schema', subject, version, value: { subject, version, id, ...content, deleted: false } })
     // The new version replaces a soft-deleted one with the same schema.
@@ -223,12 +223,12 @@ export class LabRegistry {
     return id
   }
 
-  #mustBeFree(id: number, content: Pick<StoredSchema, 'schema'>): void {
+  #assertFree(id: number, content: Pick<StoredSchema, 'schema'>): void {
     if (this.#store.findById(id).some((each) => each.schema !== content.schema))
       throw notPermittedError(`Overwrite new schema with id ${id} is not permitted.`)
   }
 
-  #mustBeUnreferenced({ subject, version }: StoredSchema): void {
+  #assertUnreferenced({ subject, version }: StoredSchema): void {
     if (this.#store.referrers(subject, version).length > 0)
       throw new RestError(
         42206,
@@ -238,7 +238,7 @@ export class LabRegistry {
 
   /** Returns the deleted versions. Throws 40401, 40404, 40405, 42205, 42206. */
   async deleteSubject(subject: string, permanent: boolean): Promise<readonly number[]> {
-    this.#mayWrite(subject)
+    this.#assertCanWrite(subject)
     const [live, all] = [this.#store.versions(subject, 'without'), this.#store.versions(subject, 'with')]
     if (all.length === 0) throw subjectNotFoundError(subject)
     if (!permanent && live.length === 0)
@@ -246,7 +246,7 @@ export class LabRegistry {
     if (permanent && live.length > 0)
       throw new RestError(40405, `Subject '${subject}' was not deleted first before being permanently deleted`)
     const removed = permanent ? all : live
-    for (const each of removed) this.#mustBeUnreferenced(each)
+    for (const each of removed) this.#assertUnreferenced(each)
     if (permanent) for (const { version } of removed) await this.#put({ type: 'schema', subject, version, value: null })
     else {
       await this.#put({ type: 'delete-subject', subject, version: Math.max(...removed.map(({ version }) => version)) })
@@ -257,7 +257,7 @@ export class LabRegistry {
 
   /** Throws 40401, 40402, 40406, 40407, 42205, 42206. */
   async deleteVersion(subject: string, requested: number | 'latest', permanent: boolean): Promise<number> {
-    this.#mayWrite(subject)
+    this.#assertCanWrite(subject)
     if (this.#store.versions(subject, 'with').length === 0) throw subjectNotFoundError(subject)
     const found = this.#store.version(subject, requested, requested === 'latest' && !permanent ? 'without' : 'with')
     if (found === null) throw versionNotFoundError(requested)
@@ -266,7 +266,7 @@ export class LabRegistry {
       throw new RestError(40406, `${name} was soft deleted.Set permanent=true to delete permanently`)
     if (permanent && !found.deleted)
       throw new RestError(40407, `${name} was not deleted first before being permanently deleted`)
-    this.#mustBeUnreferenced(found)
+    this.#assertUnreferenced(found)
     await this.#put({
       type: 'schema',
       subject,
@@ -284,7 +284,7 @@ export class LabRegistry {
   }
 
   async setLevel(subject: string | null, level: LabCompatibilityLevel | null): Promise<void> {
-    this.#mayWrite(subject)
+    this.#assertCanWrite(subject)
     await this.#put({ type: 'config', subject, level })
   }
 

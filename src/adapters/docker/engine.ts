@@ -113,9 +113,8 @@ const formatUnreachableHint = (error: unknown, { host, by }: DockerEndpoint): st
 
 const toEngineError = (what: string, error: unknown, endpoint: DockerEndpoint): KdrError => {
   if (getEngineStatus(error) === null && hasCode(error, ...FORBIDDEN_CODES, ...UNREACHABLE_CODES)) {
-    const why =
-      `the Docker engine at ${endpoint.host} does not answer ` +
-      `(${endpoint.kind === 'ssh' ? errorMessage(error) : errorCode(error)})`
+    const detail = endpoint.kind === 'ssh' ? errorMessage(error) : errorCode(error)
+    const why = `the Docker engine at ${endpoint.host} does not answer (${detail})`
     return new KdrError(`cannot ${what}: ${why}`, {
       code: 'docker-unreachable',
       hint: formatUnreachableHint(error, endpoint),

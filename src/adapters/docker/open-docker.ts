@@ -36,8 +36,9 @@ import { createDockerDialer } from './dial.ts'
 import { resolveDockerEndpoint } from './endpoint.ts'
 import { openDockerEngine } from './engine.ts'
 import { listProjectEvents, readContainerLog } from './logs.ts'
+import { findLooseDockerVolumes } from './loose-volumes.ts'
 import { findAbsentServices, listDockerNodes, listDockerPrecautions } from './nodes.ts'
-import { deployComposeCluster, findLooseDockerVolumes, readComposeDeployment } from './rebuild.ts'
+import { deployComposeCluster, readComposeDeployment } from './rebuild.ts'
 import { type ComposeSnapshot, createContainerDiskReader } from './volumes.ts'
 
 /**

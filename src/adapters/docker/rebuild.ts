@@ -6,17 +6,14 @@ import { existsSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { compact, unique } from '../../collections.ts'
 import { type KdrError, usageError } from '../../errors.ts'
-import { classifyZooKeeperFiles, METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
+import { METADATA_LOG_DIR, mayBeUnmounted } from '../../model/disks.ts'
 import { shellQuote } from '../../model/escaping.ts'
-import { known, unknown, valueOr } from '../../model/known.ts'
 import type { ClusterNode, NodeVolume } from '../../model/node.ts'
-import type { DeploymentChange, DeploymentPlan, UnusedVolume } from '../../model/rebuild.ts'
+import type { DeploymentChange, DeploymentPlan } from '../../model/rebuild.ts'
 import type { DeployRequest } from '../../ports/platform.ts'
-import type { DirectoryReader } from '../nodes/data-folders.ts'
-import { detectNodeRoles, findConfiguredNodeId, getMetadataLogDir, listNodeDataPaths } from '../nodes/environment.ts'
+import { detectNodeRoles, getMetadataLogDir } from '../nodes/environment.ts'
 import {
   deploymentChangedError,
-  isInsideFolder,
   isTopicPartitionFolder,
   isVolumeProvenEmpty,
   keepsClusterData,
@@ -25,18 +22,12 @@ import {
 } from '../system/platforms.ts'
 import type { DockerRebuild } from './applications.ts'
 import type { ComposeClient, ComposeService } from './compose.ts'
-import { COMPOSE_PROJECT_LABEL, type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
+import { type DockerContainer, hasProcess, isContainerUp } from './containers.ts'
 import { startContainer, waitForComposeServices } from './control.ts'
 import type { DockerEngine } from './engine.ts'
 import { listDockerNodes } from './nodes.ts'
-import { isMarkerVolume, readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
-import {
-  type ComposeSnapshot,
-  listContainerDataPaths,
-  listServiceVolumes,
-  openContainerReader,
-  openVolumeReader,
-} from './volumes.ts'
+import { readRebuildMarkers, removeMarker, writeRebuildingMarker } from './rebuild-markers.ts'
+import { listContainerDataPaths, openContainerReader } from './volumes.ts'
 
 /** A node of the cluster, as its files and the engine describe it. */
 interface DockerRebuildNode {
@@ -335,115 +326,4 @@ export const deployComposeCluster = async (
   }
   await startCluster(context, created.nodes, request, signal)
   await removeMarker(context.engine, context.project, 'rebuilding', signal)
-}
-
-// Finds volumes of a compose project that hold a node's data although no container uses them and no service
-// names them. They remain when containers were removed, or when a service or the project was renamed.
-
-interface LooseVolumeContent {
-  readonly what: string
-  /** The id of the node that wrote the data; null: unknown. */
-  readonly id: number | null
-}
-
-const neverStop = () => false
-
-/** null: no data of Kafka or ZooKeeper. Images keep data in the volume's root, or one folder below. */
-const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeContent | null> => {
-  const top = (await reader.names('/', neverStop)) ?? []
-  for (const folder of ['/', ...top.map((name) => `/${name}/`)]) {
-    // For a file, `names` throws.
-    const names = (await reader.names(folder, neverStop).catch(() => null)) ?? []
-    if (
-      names.includes('meta.properties') &&
-      names.some((name) => isTopicPartitionFolder(name) || name.startsWith('__cluster_metadata'))
-    ) {
-      const id = /^(?:node|broker)\.id=(\d+)\s*$/m.exec((await reader.text(`${folder}meta.properties`)) ?? '')?.[1]
-      return { what: `it holds the data of Kafka node ${id ?? 'unknown'}`, id: id === undefined ? null : Number(id) }
-    }
-    if (
-      names.includes('version-2') &&
-      classifyZooKeeperFiles(await reader.names(`${folder}version-2`, neverStop)) === 'data'
-    )
-      return { what: 'it holds the data of a ZooKeeper server', id: null }
-  }
-  return null
-}
-
-/** The service with this node id, and its present data volume; null: no service has this id. */
-const findServiceByNodeId = (
-  { services }: ComposeSnapshot,
-  id: number | null,
-): { readonly service: ComposeService; readonly volume: string } | null => {
-  for (const service of id === null ? [] : valueOr(services, [])) {
-    const roles = detectNodeRoles(service.env)
-    const { configured, defaults } = listNodeDataPaths(service.env, roles)
-    const mounted = service.volumes.find(({ path }) =>
-      [...configured, ...defaults].some((data) => isInsideFolder(data, path)),
-    )
-    if (findConfiguredNodeId(service.env, roles)?.id === id && mounted !== undefined)
-      return { service, volume: mounted.volume }
-  }
-  return null
-}
-
-/**
- * The command that returns the data to its node: compose where its files are elsewhere, else a copy between volumes.
- */
-const formatReattachCommand = (
-  snapshot: ComposeSnapshot,
-  project: string,
-  volume: string,
-  id: number | null,
-): string => {
-  if (!snapshot.services.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
-  const target = findServiceByNodeId(snapshot, id)
-  const [to, image] = [target?.volume ?? '______', target?.service.image ?? '______']
-  return (
-    `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ` +
-    `${shellQuote(image)} -a /from/. /to/`
-  )
-}
-
-export const findLooseDockerVolumes = async (
-  { engine, project, readSnapshot }: DockerRebuild,
-  signal: AbortSignal,
-): Promise<readonly UnusedVolume[]> => {
-  const listUnused = (abortSignal: AbortSignal) =>
-    engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal })
-  const [snapshot, { Volumes: unused }] = await Promise.all([
-    readSnapshot(signal),
-    engine.call('list the volumes that no container uses', signal, listUnused),
-  ])
-  const inFiles = new Set(listServiceVolumes(snapshot.services))
-  const own = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
-    const owner = labels?.[COMPOSE_PROJECT_LABEL]
-    return (
-      !isMarkerVolume(labels) &&
-      !inFiles.has(name) &&
-      (owner === project || (owner === undefined && name.startsWith(`${project}_`)))
-    )
-  })
-  const results = own.map(async ({ Name: name }): Promise<readonly UnusedVolume[]> => {
-    const by = `docker volume inspect ${name}`
-    const reader = await openVolumeReader(engine, name, '/', signal)
-    if (reader === null) {
-      const why = 'no container uses it, and kdr can read it only through a container'
-      return [
-        { name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) },
-      ]
-    }
-    const data = await identifyVolumeData(reader)
-    return data === null
-      ? []
-      : [
-          {
-            name,
-            what: data.what,
-            state: known('intact', by),
-            giveBack: formatReattachCommand(snapshot, project, name, data.id),
-          },
-        ]
-  })
-  return (await Promise.all(results)).flat()
 }

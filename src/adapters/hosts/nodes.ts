@@ -211,7 +211,8 @@ const readUnitNode = async (
   const env = toImageVariables(properties)
   const named = { name: formatNodeName(unit.host, unit.name), roles: detectNodeRoles(env), env }
   const { configured, defaults } = listNodeDataPaths(env, named.roles)
-  const paths = configured.length > 0 ? configured : named.roles.includes('zookeeper') ? defaults.slice(0, 1) : []
+  const fallbackPaths = named.roles.includes('zookeeper') ? defaults.slice(0, 1) : []
+  const paths = configured.length > 0 ? configured : fallbackPaths
   const folders = await readHostFolders(ssh, unit.host, paths, signal)
   const read = await Promise.all(
     [...folders].map(async ([path, { reader, own }]): Promise<DataFolder & NodeVolume> => {
@@ -260,25 +261,21 @@ const buildUnreachableNode = (host: string, unit: string, roles: readonly NodeRo
   const name = formatNodeName(host, unit)
   const view: ClusterNode = {
     ...SHARED_NODE_FIELDS,
-    ...{
-      name,
-      roles,
-      id: missing,
-      uid: missing,
-      state: missing,
-      startedAt: missing,
-      restarts: missing,
-      lastExit: missing,
-      waiting: missing,
-    },
-    ...{
-      revives: 'never',
-      node: known(host, 'configuration'),
-      nodeTrouble: missing,
-      addresses: [],
-      volumes: [],
-      signals: missing,
-    },
+    name,
+    roles,
+    id: missing,
+    uid: missing,
+    state: missing,
+    startedAt: missing,
+    restarts: missing,
+    lastExit: missing,
+    waiting: missing,
+    revives: 'never',
+    node: known(host, 'configuration'),
+    nodeTrouble: missing,
+    addresses: [],
+    volumes: [],
+    signals: missing,
   }
   return { name, roles, env: new Map(), host, unit: null, uid: null, view }
 }

@@ -29,34 +29,35 @@ export interface HostUnits {
 }
 
 /** Never the whole file: it may have passwords. */
-const SETTING_KEYS_PATTERN =
-  'process\\.roles|node\\.id|broker\\.id|log\\.dirs?|metadata\\.log\\.dir|listeners|advertised\\.listeners|inter\\.broker\\.listener\\.name|controller\\.[a-z.]*|' +
-  'zookeeper\\.connect|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms|min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable|' +
-  'dataDir|dataLogDir|clientPort|secureClientPort|server\\.[0-9]+|host\\.name|inter\\.instance\\.[a-z.]*|kafkastore\\.(topic|bootstrap\\.servers|connection\\.url)|' +
-  'schema\\.registry\\.group\\.id|bootstrap\\.servers|group\\.id|config\\.storage\\.topic|rest\\.port'
+const SETTING_KEYS_PATTERN = [
+  'process\\.roles|node\\.id|broker\\.id|log\\.dirs?|metadata\\.log\\.dir',
+  'listeners|advertised\\.listeners|inter\\.broker\\.listener\\.name|controller\\.[a-z.]*',
+  'zookeeper\\.connect|zookeeper\\.session\\.timeout\\.ms|broker\\.session\\.timeout\\.ms',
+  'min\\.insync\\.replicas|unclean\\.leader\\.election\\.enable',
+  'dataDir|dataLogDir|clientPort|secureClientPort|server\\.[0-9]+',
+  'host\\.name|inter\\.instance\\.[a-z.]*|kafkastore\\.(topic|bootstrap\\.servers|connection\\.url)',
+  'schema\\.registry\\.group\\.id|bootstrap\\.servers|group\\.id|config\\.storage\\.topic|rest\\.port',
+].join('|')
 
 const UNIT_PROPERTIES = [
-  ...[
-    'Id',
-    'LoadState',
-    'ActiveState',
-    'SubState',
-    'Result',
-    'MainPID',
-    'InvocationID',
-    'NRestarts',
-    'Restart',
-    'UnitFileState',
-  ],
-  ...[
-    'ExecMainCode',
-    'ExecMainStatus',
-    'ExecMainStartTimestampMonotonic',
-    'ControlGroup',
-    'WorkingDirectory',
-    'ExecStart',
-  ],
-  ...['TimeoutStopUSec', 'MemoryMax'],
+  'Id',
+  'LoadState',
+  'ActiveState',
+  'SubState',
+  'Result',
+  'MainPID',
+  'InvocationID',
+  'NRestarts',
+  'Restart',
+  'UnitFileState',
+  'ExecMainCode',
+  'ExecMainStatus',
+  'ExecMainStartTimestampMonotonic',
+  'ControlGroup',
+  'WorkingDirectory',
+  'ExecStart',
+  'TimeoutStopUSec',
+  'MemoryMax',
 ]
 
 /**
@@ -140,11 +141,15 @@ export const readHostUnits = async (
 // All platforms judge settings in one form: as the environment variables that the images of Kafka, ZooKeeper and Schema
 // Registry have for the same keys.
 
+const getOverrideText = (arg: string, nextArg: string | undefined): string => {
+  if (arg === '--override') return nextArg ?? ''
+  return arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
+}
+
 /** `--override key=value` on the command line wins over the file (kafka.Kafka). */
 const parseOverrides = (args: readonly string[]): readonly (readonly [string, string])[] =>
   args.flatMap((arg, at) => {
-    const text =
-      arg === '--override' ? (args[at + 1] ?? '') : arg.startsWith('--override=') ? arg.slice('--override='.length) : ''
+    const text = getOverrideText(arg, args[at + 1])
     const equals = text.indexOf('=')
     return equals < 0 ? [] : [[text.slice(0, equals), text.slice(equals + 1)] as const]
   })

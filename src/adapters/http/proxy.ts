@@ -117,9 +117,9 @@ export const postViaProxy = async (
       })
       response.on('end', () => {
         if (statusCode >= 200 && statusCode < 300) return resolve(responseText)
-        const message =
-          `${url.host} answered ` +
-          `${statusCode}${responseText.trim() === '' ? '' : `: ${responseText.trim().slice(0, 300)}`}`
+        const excerpt = responseText.trim().slice(0, 300)
+        const detail = excerpt === '' ? '' : `: ${excerpt}`
+        const message = `${url.host} answered ${statusCode}${detail}`
         if (!isTransientStatus(statusCode)) return reject(new KdrError(message, { code }))
         reject(new TransientError(message, { code, retryAfter: parseRetryAfter(response.headers) }))
       })

@@ -133,11 +133,10 @@ const findPodProblem = (pod: V1Pod, view: JobPodsView): PodStartProblem | null =
   if (mounting !== undefined) return describeMissingSecret(cleanKubeletMessage(mounting), view)
   if (NO_SECRET_PATTERN.test(waitingMessage)) return describeMissingSecret(cleanKubeletMessage(waitingMessage), view)
   if (!CANNOT_START_PATTERN.test(waiting?.reason ?? '') && !hasStartError(pod)) return null
+  const why = cleanKubeletMessage(waitingMessage || (terminated?.message ?? terminated?.reason ?? ''))
   return {
     code: 'start-failed',
-    message:
-      'the container of the workers cannot start: ' +
-      `${cleanKubeletMessage(waitingMessage || (terminated?.message ?? terminated?.reason ?? ''))}`,
+    message: `the container of the workers cannot start: ${why}`,
     hint: `check that ${getImage(pod)} is an image of kdr: deploy/image/Dockerfile builds it`,
   }
 }

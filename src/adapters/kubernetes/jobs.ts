@@ -45,12 +45,12 @@ interface PodLogCursor {
 export const takeNewLogLines = (text: string, cursor: Pick<PodLogCursor, 'stamp' | 'same'>): readonly string[] => {
   const lines = text.split('\n').filter((line) => line !== '')
   let skipped = 0
-  const { stamp: last, same: seen } = cursor
+  const { stamp: last, same: alreadyReturned } = cursor
   return lines.flatMap((line) => {
     const end = line.indexOf(' ')
     const [stamp, content] = [line.slice(0, end), line.slice(end + 1)]
     if (stamp < last) return []
-    if (stamp === last && skipped < seen) {
+    if (stamp === last && skipped < alreadyReturned) {
       skipped += 1
       return []
     }
@@ -102,7 +102,7 @@ interface KubeJobSnapshot {
 
 const getJobEnd = ({ status }: V1Job): JobResult | null => {
   const condition = status?.conditions?.find(
-    ({ type, status: is }) => (type === 'Complete' || type === 'Failed') && is === 'True',
+    (each) => (each.type === 'Complete' || each.type === 'Failed') && each.status === 'True',
   )
   if (condition === undefined) return null
   return condition.type === 'Complete'
@@ -126,7 +126,7 @@ const readJobSnapshot = async (client: KubeClient, name: string, signal: AbortSi
 /** The state that `followKubeJob` keeps from one poll to the next. */
 export class KubeJobFollower {
   readonly #name: string
-  readonly #report: (news: WorkerEvent) => void
+  readonly #report: (event: WorkerEvent) => void
   readonly #tail: PodLogTail
   readonly #kubectl: KubectlFormatter
   /** When each problem was first seen. */
@@ -136,7 +136,7 @@ export class KubeJobFollower {
   /** Since when kdr cannot read the log of a worker. */
   readonly #unreadableSince = new Map<number | null, Millis>()
 
-  constructor(client: KubeClient, kubectl: KubectlFormatter, name: string, report: (news: WorkerEvent) => void) {
+  constructor(client: KubeClient, kubectl: KubectlFormatter, name: string, report: (event: WorkerEvent) => void) {
     this.#name = name
     this.#report = report
     this.#tail = openLogTail(client)
@@ -215,12 +215,18 @@ export class KubeJobFollower {
   }
 }
 
+const jobGoneError = (name: string): KdrError =>
+  new KdrError(`Job ${name} is gone: another kdr that followed it has its result, or someone has deleted it`, {
+    code: 'job-gone',
+    hint: 'if no other kdr has its result, start it again',
+  })
+
 /** As `JobRunner.follow`. */
 const followKubeJob = async (
   client: KubeClient,
   kubectl: KubectlFormatter,
   name: string,
-  report: (news: WorkerEvent) => void,
+  report: (event: WorkerEvent) => void,
   signal: AbortSignal,
 ): Promise<JobResult> => {
   const follower = new KubeJobFollower(client, kubectl, name, report)
@@ -237,14 +243,7 @@ const followKubeJob = async (
       return end
     } catch (error) {
       signal.throwIfAborted()
-      if (hasCode(error, 'not-found'))
-        throw new KdrError(
-          `Job ${name} is gone: another kdr that followed it has its result, or someone has deleted it`,
-          {
-            code: 'job-gone',
-            hint: 'if no other kdr has its result, start it again',
-          },
-        )
+      if (hasCode(error, 'not-found')) throw jobGoneError(name)
       if (!isTransientKubeError(error)) throw error
       const silentMs = performance.now() - lastResponseAt
       if (silentMs <= UNREACHABLE_TIMEOUT_MS) return null

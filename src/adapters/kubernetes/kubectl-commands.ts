@@ -89,12 +89,9 @@ export const buildKubectlCommands = (kubectl: KubectlTarget): PlatformCommands =
         getToolScript(tool, broker?.image ?? ''),
         ...addBootstrapArgs(tool, args, broker?.address ?? 'kafka-service:9092'),
       ]
-      return pipeToolInput(
-        format(
-          `exec ${input === undefined ? '' : '-i '}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`,
-        ),
-        input,
-      )
+      const stdinFlag = input === undefined ? '' : '-i '
+      const command = `exec ${stdinFlag}${pod}${containerFlag(broker)} -- ${argv.map(shellQuote).join(' ')}`
+      return pipeToolInput(format(command), input)
     },
   }
 }

@@ -267,6 +267,12 @@ const checkHolderAlive = (
   return renewalAge < LEASE_DURATION_MS ? true : 'unknown'
 }
 
+const describeHolderState = (alive: boolean | 'unknown', renewalAge: Millis): string => {
+  const notRenewed = `it has not renewed its lease for ${formatDuration(renewalAge)}`
+  if (alive === 'unknown') return `${notRenewed}; kdr cannot see from here whether it still runs`
+  return alive ? 'it is running' : `its process is gone; ${notRenewed}`
+}
+
 const lockTakenError = (
   target: TargetIdentity,
   holder: LockHolder,
@@ -274,14 +280,7 @@ const lockTakenError = (
   requester: KubeLockRequester,
 ): KdrError => {
   const alive = checkHolderAlive(holder, renewalAge, requester)
-  const quiet = `it has not renewed its lease for ${formatDuration(renewalAge)}`
-  const state =
-    alive === 'unknown'
-      ? `${quiet}; kdr cannot see from here whether it still runs`
-      : alive
-        ? 'it is running'
-        : `its process is gone; ${quiet}`
-  return targetLockedError(target, holder, alive, state)
+  return targetLockedError(target, holder, alive, describeHolderState(alive, renewalAge))
 }
 
 const acquireLease = async (

@@ -85,7 +85,8 @@ const resolveObjectPath = async (client: KubeClient, object: KubeManifest, signa
   if (found === null)
     throw new KdrError(`the API server has no kind ${kind} in ${apiVersion}`, { code: 'unknown-kind' })
   const namespace = found.namespaced ? (metadata.namespace ?? client.namespace) : null
-  const collection = `${buildApiPath(apiVersion)}${namespace === null ? '' : `/namespaces/${encodeURIComponent(namespace)}`}/${found.name}`
+  const namespacePath = namespace === null ? '' : `/namespaces/${encodeURIComponent(namespace)}`
+  const collection = `${buildApiPath(apiVersion)}${namespacePath}/${found.name}`
   const resource = [found.name, ...apiVersion.split('/').slice(0, -1)].join('.')
   return {
     collection,

@@ -30,11 +30,7 @@ const MAX_DELETE_ATTEMPTS = 5
 export const podChangedError = (ref: NodeRef, now: string | null): KdrError =>
   new KdrError(
     `${ref.name} has changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${now ?? 'not running'}`,
-    {
-      code: 'member-changed',
-      exit: 'refused',
-      hint: 'Look again: kdr diagnose',
-    },
+    { code: 'member-changed', exit: 'refused', hint: 'Look again: kdr diagnose' },
   )
 
 const computeGraceSeconds = (pod: V1Pod, grace: Millis): number =>
@@ -204,9 +200,7 @@ export const getPodStartProgress = (
   const started =
     getMainContainerStatus(pod)?.state?.running !== undefined ||
     listContainerRuns(pod).some((run) => !old.includes(run))
-  const scheduled = pod.status?.conditions?.find(
-    ({ type, status: held }) => type === 'PodScheduled' && held === 'False',
-  )
+  const scheduled = pod.status?.conditions?.find(({ type, status }) => type === 'PodScheduled' && status === 'False')
   const waiting = getPodWaitReason(pod)
   const text = waiting === null ? scheduled?.message : `${waiting.reason}: ${waiting.message}`
   return {

@@ -43,11 +43,7 @@ export const getWorkloadResource = ({
 const workloadChangedError = ({ kind, name, version }: KubeWorkloadRef, now: string): KdrError =>
   new KdrError(
     `${kind} ${name} has changed since kdr checked it (generation ${version.split('/').at(-1)}, now ${now})`,
-    {
-      code: 'workload-changed',
-      exit: 'refused',
-      hint: 'Look again: kdr diagnose',
-    },
+    { code: 'workload-changed', exit: 'refused', hint: 'Look again: kdr diagnose' },
   )
 
 /**
@@ -121,6 +117,17 @@ export const scaleKubeWorkload = async (
   })
 }
 
+const noStartOrdinalsError = (name: string): KdrError =>
+  new KdrError(
+    'this API server has no start ordinals (Kubernetes 1.27 and later), ' +
+      `so StatefulSet ${name} would create other pods than the one to start`,
+    {
+      code: 'no-start-ordinals',
+      exit: 'refused',
+      hint: 'scale it up by hand, as soon as all brokers that it will create may start',
+    },
+  )
+
 /**
  * Lets a StatefulSet begin at ordinal `first` (spec.ordinals.start, KEP-3335). A dry run comes first: an API server
  * that does not know the field drops it, and would create the lowest ordinals instead. Throws `workload-changed`,
@@ -145,13 +152,7 @@ export const setOrdinalRange = async (
   }
   await writeAtSpecVersion(client, workload, signal, async (resourceVersion) => {
     const { spec } = await patch(resourceVersion, 'All')
-    if ((spec?.ordinals?.start ?? 0) !== first) {
-      const message =
-        'this API server has no start ordinals (Kubernetes 1.27 and later), ' +
-        `so StatefulSet ${name} would create other pods than the one to start`
-      const hint = 'scale it up by hand, as soon as all brokers that it will create may start'
-      throw new KdrError(message, { code: 'no-start-ordinals', exit: 'refused', hint })
-    }
+    if ((spec?.ordinals?.start ?? 0) !== first) throw noStartOrdinalsError(name)
     await patch(resourceVersion)
   })
 }

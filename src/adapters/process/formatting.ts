@@ -93,7 +93,9 @@ const formatInitialVoter = (properties: ReadonlyMap<string, string>, clusterId: 
     /^(.*):(\d+)$/.exec(named.find((each) => each.startsWith(`${name}://`))?.slice(name.length + 3) ?? '')?.slice(1) ??
     []
   const id = properties.get('node.id') ?? ''
-  return `${id}@${WILDCARD_LISTENER_HOSTS.has(host) ? 'localhost' : host}:${port}:${deriveKafkaUuid(`${clusterId} ${id}`)}`
+  const voterHost = WILDCARD_LISTENER_HOSTS.has(host) ? 'localhost' : host
+  const directoryId = deriveKafkaUuid(`${clusterId} ${id}`)
+  return `${id}@${voterHost}:${port}:${directoryId}`
 }
 
 const formatInitialVoters = async (state: ProcessState, clusterId: string): Promise<string> => {

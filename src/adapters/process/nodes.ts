@@ -112,6 +112,14 @@ const getWaitingReason = async (
   )
 }
 
+const getProcessNodeState = (running: NodeProcess | null): 'stopped' | 'paused' | 'pending' | 'running' => {
+  if (running === null) return 'stopped'
+  if (running.paused) return 'paused'
+  // A supervising shell alone means that the node is about to run, perhaps while its disk is formatted:
+  // kdr must not start it again.
+  return running.shell ? 'pending' : 'running'
+}
+
 const readProcessNode = async (
   node: ProcessNode,
   running: NodeProcess | null,
@@ -120,9 +128,7 @@ const readProcessNode = async (
   const properties = await readNodeProperties(node)
   const zookeeperConnect = node.roles.includes('broker') ? properties.get('zookeeper.connect') : undefined
   const volumes = await readProcessVolumes(node, folders)
-  // A supervising shell alone means that the node is about to run, perhaps while its disk is formatted:
-  // kdr must not start it again.
-  const state = running === null ? 'stopped' : running.paused ? 'paused' : running.shell ? 'pending' : 'running'
+  const state = getProcessNodeState(running)
   return {
     name: node.name,
     roles: node.roles,

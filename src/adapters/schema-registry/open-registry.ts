@@ -27,9 +27,8 @@ const toRegistryError = (
 ): KdrError => {
   const body = typeof value === 'object' && value !== null ? (value as { error_code?: unknown; message?: unknown }) : {}
   const code = typeof body.error_code === 'number' ? body.error_code : status
-  const message =
-    `${baseUrl} answers ${method} ${path} with ` +
-    `${code}${typeof body.message === 'string' ? `: ${body.message}` : ''}`
+  const detail = typeof body.message === 'string' ? `: ${body.message}` : ''
+  const message = `${baseUrl} answers ${method} ${path} with ${code}${detail}`
   const hint = 'check schemaRegistry.auth of the cluster in the configuration'
   if (status === 401 || status === 403) return new KdrError(message, { code: 'registry-unauthorized', hint })
   return new KdrError(message, { code: `registry-${code}` })

@@ -93,9 +93,14 @@ const startApplication = (cluster: SimCluster, app: SimApplication, replicas: nu
   })
 }
 
-const toApplication = (cluster: SimCluster, app: SimApplication): KafkaApplication => {
+const countReadyReplicas = (cluster: SimCluster, app: SimApplication): number => {
   const nodes = listApplicationNodes(cluster, app)
-  const ready = nodes.length > 0 ? nodes.filter(isNodeUp).length : app.ready ? app.replicas : 0
+  if (nodes.length > 0) return nodes.filter(isNodeUp).length
+  return app.ready ? app.replicas : 0
+}
+
+const toApplication = (cluster: SimCluster, app: SimApplication): KafkaApplication => {
+  const ready = countReadyReplicas(cluster, app)
   return {
     name: app.name,
     role: app.role,

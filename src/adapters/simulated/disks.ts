@@ -198,11 +198,17 @@ const findPartitionFolder = (cluster: SimCluster, { role, disk, id }: SimNode): 
   return {}
 }
 
+/** Why kdr cannot see the disk of a node; null if it can. */
+const explainHiddenDisk = (cluster: SimCluster, life: ProcessLife, node: SimNode): string | null => {
+  if (isDiskUninspected(cluster, life, node)) return SIM_NO_POD_REASON
+  return node.unmounted ? UNMOUNTED_REASON : null
+}
+
 /** A schema registry has no volumes: it keeps its data in its topic. */
 export const listSimVolumes = (cluster: SimCluster, life: ProcessLife, node: SimNode): readonly NodeVolume[] => {
   if (node.role === 'schema-registry') return []
   const path = getSimDataDir(node)
-  const hidden = isDiskUninspected(cluster, life, node) ? SIM_NO_POD_REASON : node.unmounted ? UNMOUNTED_REASON : null
+  const hidden = explainHiddenDisk(cluster, life, node)
   const toKnown = <T>(value: T, by = SIM_PLATFORM_SOURCE) =>
     hidden === null ? known(value, by) : unknown<T>(hidden, SIM_PLATFORM_SOURCE)
   const first: NodeVolume = {

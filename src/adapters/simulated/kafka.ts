@@ -132,12 +132,9 @@ const describeQuorum = (cluster: SimCluster): QuorumState | null => {
     : INITIAL_METADATA_RECORDS + countIdleRecords(cluster.time.now())
   const voters = nodes.map((node) => {
     const behind = cluster.ensemble.lastFetchAgo(node)
-    return {
-      id: node.id,
-      logEndOffset: behind === null ? -1n : behind === 0 ? end : end - 60n,
-      lastFetchAgo: behind,
-      lastCaughtUpAgo: behind,
-    }
+    const fetchedOffset = behind === 0 ? end : end - 60n
+    const logEndOffset = behind === null ? -1n : fetchedOffset
+    return { id: node.id, logEndOffset, lastFetchAgo: behind, lastCaughtUpAgo: behind }
   })
   // Brokers find a new leader a moment after its election. One that has lost its log refuses their fetches.
   const fetching =

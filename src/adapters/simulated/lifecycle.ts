@@ -344,7 +344,8 @@ const findUnchangedStatefulSet = (
 ): SimStatefulSet => {
   const set = statefulSets.find((each) => each.name === name)
   if (set !== undefined && version === String(set.version)) return set
-  const message = `StatefulSet ${name} has changed since kdr checked it (generation ${version}, now ${set?.version ?? 'gone'})`
+  const current = set?.version ?? 'gone'
+  const message = `StatefulSet ${name} has changed since kdr checked it (generation ${version}, now ${current})`
   throw new KdrError(message, { code: 'workload-changed', exit: 'refused', hint: 'look again' })
 }
 
@@ -362,9 +363,8 @@ export const createSimWorkloadWriter = ({ cluster, call, record }: SimPortContex
   recreate: (of, { podManagementPolicy, replicas }, keep, signal) =>
     call('workloads.recreate', signal, () => {
       const set = findUnchangedStatefulSet(cluster, of)
-      keep(
-        `${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: set.ordered ? 'OrderedReady' : 'Parallel' })}\n`,
-      )
+      const oldPolicy = set.ordered ? 'OrderedReady' : 'Parallel'
+      keep(`${JSON.stringify({ kind: 'StatefulSet', name: set.name, podManagementPolicy: oldPolicy })}\n`)
       record('recreate', set.name)
       updateStatefulSet(cluster, set, { ordered: podManagementPolicy === 'OrderedReady', replicas })
     }),

@@ -132,7 +132,8 @@ const getUnchangedNode = (cluster: SimCluster, ref: NodeRef): SimNode => {
   const node = getSimNode(cluster, ref.name)
   const uid = getProcessUid(node)
   if (uid === ref.uid) return node
-  const message = `${ref.name} changed since kdr checked it: it was ${ref.uid ?? 'not running'} and is ${uid ?? 'not running'}`
+  const before = ref.uid ?? 'not running'
+  const message = `${ref.name} changed since kdr checked it: it was ${before} and is ${uid ?? 'not running'}`
   throw new KdrError(message, { code: 'member-changed', exit: 'refused', hint: 'look again' })
 }
 

@@ -168,8 +168,9 @@ const describeRegistryGroup = (cluster: SimCluster): GroupDescription => {
     master: leader === null ? null : `${leader.name}-1`,
     master_identity: leader === null ? null : identity(leader),
   }
+  const activeState = cluster.registries.rebalancing ? 'PreparingRebalance' : 'Stable'
   return {
-    state: joined.length === 0 ? 'Empty' : cluster.registries.rebalancing ? 'PreparingRebalance' : 'Stable',
+    state: joined.length === 0 ? 'Empty' : activeState,
     protocolType: 'sr',
     members: joined.map((node) => ({
       id: `${node.name}-1`,

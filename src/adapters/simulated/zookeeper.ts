@@ -149,7 +149,8 @@ const ZOOKEEPER_VERSION = '3.6.4--d65253dcf68e9097c6e95a126463fd5fdeb4521c, buil
 
 const getServerMode = ({ ensemble }: SimCluster, node: SimNode): string => {
   if (node.observer) return 'observer'
-  return ensemble.nodes.length === 1 ? 'standalone' : ensemble.leader === node.id ? 'leader' : 'follower'
+  if (ensemble.nodes.length === 1) return 'standalone'
+  return ensemble.leader === node.id ? 'leader' : 'follower'
 }
 
 const formatSrvr = (cluster: SimCluster, node: SimNode): string =>

@@ -49,15 +49,14 @@ const holderSchema = v.object({
 const checkHolderAlive = (holder: LockHolder): boolean | 'unknown' =>
   holder.host === getLocalActor().host ? readProcessStart(holder.pid) === holder.processStart : 'unknown'
 
+const describeHolderProcess = (alive: boolean | 'unknown'): string => {
+  if (alive === 'unknown') return 'kdr cannot see from here whether it still runs'
+  return alive ? 'it is running' : 'its process is gone'
+}
+
 const fileLockedError = (target: TargetIdentity, holder: LockHolder): KdrError => {
   const alive = checkHolderAlive(holder)
-  const state =
-    alive === 'unknown'
-      ? 'kdr cannot see from here whether it still runs'
-      : alive
-        ? 'it is running'
-        : 'its process is gone'
-  return targetLockedError(target, holder, alive, state)
+  return targetLockedError(target, holder, alive, describeHolderProcess(alive))
 }
 
 const toLockPath = (folder: string, { platform, identity }: TargetIdentity): string =>

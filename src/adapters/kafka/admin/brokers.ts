@@ -10,9 +10,7 @@ import { Metadata } from '../messages/metadata.ts'
 import { DescribeLogDirs } from '../messages/topics.ts'
 import { formatKafkaError, getKafkaErrorName } from '../protocol/error-codes.ts'
 
-/**
- * An error that Kafka itself answered: for example, a listener without SASL answers a login with ILLEGAL_SASL_STATE.
- */
+/** An error that Kafka itself answered: a listener without SASL answers a login with ILLEGAL_SASL_STATE. */
 const isProtocolError = (error: unknown): boolean =>
   error instanceof KdrError && error.cause instanceof Error && error.cause.name === 'KafkaJSProtocolError'
 

@@ -166,14 +166,9 @@ export const readTopicOverrides = async (
   const found = new Map<string, Known<ConfigValues>>()
   for (const names of inChunks(topics, OVERRIDES_PER_REQUEST)) {
     try {
-      for (const answer of await cluster.request(
-        endpoint,
-        'configs',
-        DescribeConfigOverrides,
-        { type: 'topic', names, keys: null },
-        signal,
-      ))
-        found.set(answer.name, knownUnlessRefused(answer, answer.own, by))
+      const request = { type: 'topic' as const, names, keys: null }
+      const answers = await cluster.request(endpoint, 'configs', DescribeConfigOverrides, request, signal)
+      for (const answer of answers) found.set(answer.name, knownUnlessRefused(answer, answer.own, by))
     } catch (error) {
       signal.throwIfAborted()
       for (const name of names) found.set(name, unknown(errorMessage(error), by))

@@ -77,11 +77,11 @@ const fetchBrokerOffsets = async (
     for (const answer of await cluster.request(endpoint, 'read', OffsetFetch, some, signal))
       answers.set(answer.group, answer)
   }
-  const failed = [...answers.values()]
-  const fatal = failed.find(({ error }) => error !== 0 && !COORDINATOR_RETRY_CODES.includes(error))
+  const results = [...answers.values()]
+  const fatal = results.find(({ error }) => error !== 0 && !COORDINATOR_RETRY_CODES.includes(error))
   if (fatal !== undefined)
     throw groupsIncompleteError(`cannot read the offsets of group ${fatal.group}: ${getKafkaErrorName(fatal.error)}`)
-  if (failed.some(({ error }) => error !== 0)) return RETRY
+  if (results.some(({ error }) => error !== 0)) return RETRY
   const missing = requested.find((group) => !answers.has(group))
   if (missing !== undefined)
     throw groupsIncompleteError(`cannot read the offsets of group ${missing}: the answer lacks the group`)

@@ -149,9 +149,7 @@ export const parseMetadataRecord = (value: Buffer): MetadataRecord | null => {
   if (version > layout.newest)
     throw new KdrError(
       `the controllers' log has record ${key} in version ${version}, but kdr knows only up to version ${layout.newest}`,
-      {
-        code: 'metadata-record-unknown',
-      },
+      { code: 'metadata-record-unknown' },
     )
   return layout.read(reader, version)
 }
@@ -254,14 +252,18 @@ export class MetadataImage {
     })
   }
 
+  #getConfigsOfType(type: number): Map<string, Map<string, string>> | null {
+    if (type === RESOURCE_TYPE_TOPIC) return this.#topicConfigs
+    return type === RESOURCE_TYPE_BROKER ? this.#brokerConfigs : null
+  }
+
   #configure({ type, resource, key, value }: Extract<MetadataRecord, { kind: 'config' }>): void {
-    const all =
-      type === RESOURCE_TYPE_TOPIC ? this.#topicConfigs : type === RESOURCE_TYPE_BROKER ? this.#brokerConfigs : null
-    if (all === null || !RETAINED_CONFIG_KEYS.includes(key)) return
-    const settings = all.get(resource) ?? new Map<string, string>()
+    const configs = this.#getConfigsOfType(type)
+    if (configs === null || !RETAINED_CONFIG_KEYS.includes(key)) return
+    const settings = configs.get(resource) ?? new Map<string, string>()
     if (value === null) settings.delete(key)
     else settings.set(key, value)
-    all.set(resource, settings)
+    configs.set(resource, settings)
   }
 }
 

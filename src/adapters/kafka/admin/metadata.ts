@@ -215,13 +215,8 @@ export const readTopicPolicies = async (
     const pages = [...inChunks(topics, TOPICS_PER_REQUEST)].values()
     const drainPages = async (lane: RequestLane) => {
       for (const names of pages) {
-        const answers = await cluster.request(
-          by,
-          lane,
-          DescribeConfigs,
-          { type: 'topic', names, keys: POLICY_KEYS },
-          signal,
-        )
+        const request = { type: 'topic' as const, names, keys: POLICY_KEYS }
+        const answers = await cluster.request(by, lane, DescribeConfigs, request, signal)
         for (const answer of answers) policies.set(answer.name, parsePolicies(answer, source, capped))
       }
     }

@@ -161,8 +161,8 @@ export const validateNewTopics = async (
   const refused = new Map<string, string>()
   const controller = openControllerChannel(cluster)
   for (const request of splitForController(topics, countNewPartitions)) {
-    const question = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: true }
-    const { answer } = await requestFromController(controller, CreateTopics, question, signal)
+    const validation = { topics: request, timeout: CONTROLLER_TIMEOUT_MS, validateOnly: true }
+    const { answer } = await requestFromController(controller, CreateTopics, validation, signal)
     for (const { name, error, message } of answer)
       if (!NON_REFUSAL_CODES.includes(error) && !RETRY_CODES.includes(error))
         refused.set(name, formatKafkaError(error, message))
@@ -189,8 +189,8 @@ export const deleteKafkaTopics = async (
     if (failed !== undefined)
       throw kafkaResponseError(`cannot delete topic ${failed.name}`, failed.error, failed.message)
     const areGone = async () =>
-      (await cluster.metadataFromAll(names, signal)).every(({ answer: seen }) =>
-        seen.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION),
+      (await cluster.metadataFromAll(names, signal)).every(({ answer: metadata }) =>
+        metadata.topics.every((topic) => topic.error === UNKNOWN_TOPIC_OR_PARTITION),
       )
     await waitUntilSettled(
       names.length === 1 ? `topic ${names[0]} still exists` : `${names.length} deleted topics still exist`,

@@ -112,6 +112,12 @@ export interface KafkajsConnectOptions {
   readonly unreadable: (why: unknown) => void
 }
 
+/** Always a new object, because kafkajs stores its authenticator in it. */
+const toKafkajsSasl = (sasl: SaslCredentials | null): object | null => {
+  if (sasl === null) return null
+  return 'token' in sasl ? { mechanism: 'oauthbearer', oauthBearerProvider: sasl.token } : { ...sasl }
+}
+
 /** One connection, logged in once `broker.connect()` resolves. The caller sets deadlines. */
 export const createKafkajsConnection = (
   options: KafkajsConnectOptions,
@@ -124,13 +130,7 @@ export const createKafkajsConnection = (
     logger: SILENT_LOGGER,
     socketFactory: options.socketFactory,
     ssl: options.tls ? {} : null,
-    // A copy, because kafkajs stores its authenticator in this object.
-    sasl:
-      options.sasl === null
-        ? null
-        : 'token' in options.sasl
-          ? { mechanism: 'oauthbearer', oauthBearerProvider: options.sasl.token }
-          : { ...options.sasl },
+    sasl: toKafkajsSasl(options.sasl),
     requestTimeout: options.timeout,
     connectionTimeout: options.timeout,
     enforceRequestTimeout: false, // it would poll at intervals, and a link has its own deadlines

@@ -207,12 +207,12 @@ export class BrokerLink {
     }
   }
 
-  #send<Q, A>(message: WireMessage<Q, A>, question: Q): Promise<Buffer> {
+  #send<Q, A>(message: WireMessage<Q, A>, body: Q): Promise<Buffer> {
     const { Encoder } = loadKafkajs()
     const encode = async () => {
       const writer = new WireWriter()
       if (message.flexible) writer.tags() // of the request header
-      message.encode(writer, question)
+      message.encode(writer, body)
       const encoder = new Encoder()
       encoder.writeBufferInternal(writer.finish())
       return encoder

@@ -73,13 +73,11 @@ const getFailureHint = (error: unknown): string | undefined => {
 /** The hint of a refused login comes first. */
 export const noBrokerAnsweredError = (failures: readonly EndpointFailure[]): KdrError => {
   const hint = failures.map(({ error }) => getFailureHint(error)).find((text) => text !== undefined)
-  return new KdrError(
-    `no broker answered: ${failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)}`,
-    {
-      code: 'no-broker-answered',
-      hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
-    },
-  )
+  const why = failures.length === 0 ? 'kdr knows no address of a broker' : formatFailures(failures)
+  return new KdrError(`no broker answered: ${why}`, {
+    code: 'no-broker-answered',
+    hint: hint ?? 'Check that the brokers run and can be reached: kdr doctor',
+  })
 }
 
 // Makes the stream of `platform.dial` usable for kafkajs, which expects a net.Socket at once and a callback after

@@ -145,8 +145,7 @@ export class RawProducer {
       return rows.map((row) => this.#toResult(row, found.get(formatPartition(row))))
     } catch (error) {
       this.#leaders.forgetEndpoint(endpoint)
-      // The socket may still read this memory, which now belongs to the caller again. So nothing more may be sent from
-      // it.
+      // The socket may still read this memory, which belongs to the caller again: it must send nothing more.
       link.destroy(
         error instanceof KdrError
           ? error

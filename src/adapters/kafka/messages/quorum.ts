@@ -128,8 +128,7 @@ export const ApiVersionsMetadataOffset: WireMessage<null, bigint | null> = {
   },
 }
 
-// Dynamic controller quorums (KIP-853, Kafka 3.9 and later): a vote belongs to a controller's disk, by its directory
-// id.
+// Dynamic quorums (KIP-853, Kafka 3.9 and later): a vote belongs to a controller's disk, by its directory id.
 
 const VOTER_KEY = { id: i32, directoryId: uuid }
 const LISTENERS = structs({ name: str, host: str, port: u16 })

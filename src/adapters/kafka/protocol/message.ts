@@ -5,23 +5,23 @@ import { errorMessage, KdrError } from '../../../errors.ts'
 import { i16, strOrNull } from './layout.ts'
 import { WireReader, WireWriter } from './wire.ts'
 
-export interface WireMessage<Question, Answer> {
+export interface WireMessage<TRequest, TResponse> {
   readonly name: string
   readonly key: number
   readonly version: number
   /** Flexible versions (KIP-482) have tagged fields, also in the header. */
   readonly flexible: boolean
-  readonly encode: (writer: WireWriter, request: Question) => void
-  readonly decode: (reader: WireReader) => Answer
+  readonly encode: (writer: WireWriter, request: TRequest) => void
+  readonly decode: (reader: WireReader) => TResponse
   /** The message for a broker that does not offer this version yet. */
-  readonly older?: WireMessage<Question, Answer>
+  readonly older?: WireMessage<TRequest, TResponse>
   /**
    * For a version that takes one item at a time, or not every request: splits or refuses a request, and joins the
    * responses.
    */
   readonly splitting?: {
-    split(request: Question): readonly Question[]
-    join(request: Question, answers: readonly Answer[]): Answer
+    split(request: TRequest): readonly TRequest[]
+    join(request: TRequest, responses: readonly TResponse[]): TResponse
   }
 }
 

@@ -60,7 +60,7 @@ export const readVolumeClaim = async (
 
 /** The volume is larger already. Its file system grows when a pod mounts it. */
 const isResizePending = ({ status }: V1PersistentVolumeClaim): boolean =>
-  status?.conditions?.some(({ type, status: holds }) => type === 'FileSystemResizePending' && holds === 'True') === true
+  status?.conditions?.some((each) => each.type === 'FileSystemResizePending' && each.status === 'True') === true
 
 export const getClaimSize = (
   claim: V1PersistentVolumeClaim,
@@ -146,7 +146,7 @@ const DEFAULT_GROW_TIMEOUTS: ClaimGrowTimeouts = { mounted: 30_000, failing: 60_
 /** Why the driver or the kubelet has given up, from the claim's status; null: it has not. */
 const getResizeFailure = ({ status }: V1PersistentVolumeClaim): string | null => {
   const failed = status?.conditions?.find(
-    ({ type, status: holds }) => /^(?:Controller|Node)ResizeError$/.test(type) && holds === 'True',
+    (each) => /^(?:Controller|Node)ResizeError$/.test(each.type) && each.status === 'True',
   )
   if (failed !== undefined) return failed.message ?? failed.type
   const storage = status?.allocatedResourceStatuses?.['storage']
@@ -230,11 +230,7 @@ export const growVolumeClaim = async (
   if (wanted !== checked.wanted && wanted < targetBytes)
     throw new KdrError(
       `volume claim ${name} has changed since kdr checked it: it asks for ${wanted} bytes, not ${checked.wanted}`,
-      {
-        code: 'claim-changed',
-        exit: 'refused',
-        hint: 'run the same command again',
-      },
+      { code: 'claim-changed', exit: 'refused', hint: 'run the same command again' },
     )
   if (wanted < targetBytes) await requestClaimSize(client, claim, targetBytes, signal)
   await waitForGrowth(client, name, targetBytes, timeouts, signal)

@@ -124,6 +124,17 @@ const buildDiskPod = ({ name, pod, container, statefulSet }: RosterEntry, reques
   }
 }
 
+const podNotRemovedError = (name: string, cause: unknown): KdrError =>
+  new KdrError(
+    `pod ${name}, which kdr created to mount a disk, ` +
+      `still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`,
+    {
+      code: 'not-removed',
+      hint: `kubectl delete pod ${shellQuote(name)}; add --force only if its Kubernetes node is gone for good`,
+      cause,
+    },
+  )
+
 /** Resolves when the pod is gone, so that the next pod finds the disk free. Throws `not-removed`. */
 const deletePodAndWait = async (client: KubeClient, name: string): Promise<void> => {
   const signal = AbortSignal.timeout(DELETE_TIMEOUT_MS)
@@ -133,15 +144,7 @@ const deletePodAndWait = async (client: KubeClient, name: string): Promise<void>
   } catch (error) {
     if (hasCode(error, 'not-found')) return
     if (!signal.aborted) throw error
-    throw new KdrError(
-      `pod ${name}, which kdr created to mount a disk, ` +
-        `still exists ${formatDuration(DELETE_TIMEOUT_MS)} after kdr deleted it`,
-      {
-        code: 'not-removed',
-        hint: `kubectl delete pod ${shellQuote(name)}; add --force only if its Kubernetes node is gone for good`,
-        cause: error,
-      },
-    )
+    throw podNotRemovedError(name, error)
   }
 }
 
@@ -183,9 +186,7 @@ const waitForRunning = async (client: KubeClient, name: string, signal: AbortSig
   const { waits } = getPodStartProgress(last.pod, null)
   throw new KdrError(
     `pod ${name}, which kdr created to mount a disk, does not run after ${formatDuration(last.waited)}: ${waits}`,
-    {
-      code: 'disk-unreachable',
-    },
+    { code: 'disk-unreachable' },
   )
 }
 

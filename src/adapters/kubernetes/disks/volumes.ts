@@ -58,14 +58,10 @@ export const listDataMounts = ({ name, pod, container, statefulSet }: RosterEntr
     ({ name: volume, mountPath: path, readOnly }: V1VolumeMount): PodDataMount[] => {
       if (readOnly === true) return []
       const found = volumes.find((candidate) => candidate.name === volume)
-      if (pod === null && templates.includes(volume))
-        return [
-          {
-            name: volume,
-            path,
-            claim: buildClaimName(volume, statefulSet?.metadata?.name ?? '', parsePodOrdinal(name)),
-          },
-        ]
+      if (pod === null && templates.includes(volume)) {
+        const claim = buildClaimName(volume, statefulSet?.metadata?.name ?? '', parsePodOrdinal(name))
+        return [{ name: volume, path, claim }]
+      }
       return found !== undefined && mayHoldData(found, name)
         ? [{ name: volume, path, claim: getVolumeClaimName(found, name) }]
         : []
@@ -110,6 +106,11 @@ const listReleasedVolumes = (
     )
     .sort((a, b) => getReleaseTime(b) - getReleaseTime(a))
 
+const getAbsentClaimPhase = ({ claims }: KubeSnapshot, released: V1PersistentVolume | undefined): string => {
+  if (!claims.known) return 'Unknown'
+  return released === undefined ? 'Missing' : 'Released'
+}
+
 /** For a claim that is gone, this still names the volume that it left behind. */
 const getClaimBacking = (name: string, namespace: string, snapshot: KubeSnapshot): VolumeBacking => {
   const { claims, volumes } = snapshot
@@ -117,10 +118,9 @@ const getClaimBacking = (name: string, namespace: string, snapshot: KubeSnapshot
   const bound = findByName(volumes, claim?.spec?.volumeName)
   const [released] = claim === undefined ? listReleasedVolumes(name, namespace, snapshot) : []
   const volume = bound ?? released
-  const absent = !claims.known ? 'Unknown' : released === undefined ? 'Missing' : 'Released'
   return {
     claim: name,
-    phase: claim === undefined ? absent : getClaimPhase(claim),
+    phase: claim === undefined ? getAbsentClaimPhase(snapshot, released) : getClaimPhase(claim),
     volume: claim?.spec?.volumeName ?? volume?.metadata?.name ?? null,
     reclaim: volume?.spec?.persistentVolumeReclaimPolicy ?? null,
     node: findVolumeKubeNode(volume, snapshot),
@@ -223,12 +223,8 @@ const getKafkaDiskStates = (
       return [{ path, own: isDedicatedDisk(claim, roles, snapshot), ...listing }]
     })
     .sort((a, b) => order.indexOf(a.path) - order.indexOf(b.path))
-  const metadataDir =
-    metadata !== undefined
-      ? findContainingMount(metadata, mounts)
-      : logDirs === undefined
-        ? findMetadataLogDir(dirs)
-        : null
+  const detectedDir = logDirs === undefined ? findMetadataLogDir(dirs) : null
+  const metadataDir = metadata === undefined ? detectedDir : findContainingMount(metadata, mounts)
   const states = classifyKafkaDirs({ roles, metadataDir }, dirs, disks.by)
   return new Map(dirs.flatMap(({ path }, at) => (states[at] === undefined ? [] : [[path, states[at]] as const])))
 }

@@ -30,14 +30,18 @@ const findAnnotation = (chain: readonly OwnerChainLink[], key: string): string |
 const findController = (chain: readonly OwnerChainLink[], group: string): OwnerChainLink['controller'] =>
   chain.map(({ controller }) => controller).find((controller) => controller?.apiVersion.startsWith(`${group}/`)) ?? null
 
+const STRIMZI_RESOURCE_BY_KIND: Readonly<Record<string, string>> = {
+  KafkaConnect: 'kafkaconnect',
+  KafkaMirrorMaker2: 'kafkamirrormaker2',
+  KafkaBridge: 'kafkabridge',
+}
+
 /** Strimzi's Cluster Operator restarts annotated pods itself, brokers in sync first (KafkaRoller). */
 const detectStrimzi: ManagerDetector = (chain, namespace) => {
   const cluster = findLabel(chain, 'strimzi.io/cluster')
   if (cluster === undefined && findController(chain, 'core.strimzi.io') === null) return null
-  const kind =
-    { KafkaConnect: 'kafkaconnect', KafkaMirrorMaker2: 'kafkamirrormaker2', KafkaBridge: 'kafkabridge' }[
-      findLabel(chain, 'strimzi.io/kind') ?? ''
-    ] ?? 'kafka'
+  const kind = STRIMZI_RESOURCE_BY_KIND[findLabel(chain, 'strimzi.io/kind') ?? ''] ?? 'kafka'
+  const topicSelector = cluster === undefined ? '--all' : `-l strimzi.io/cluster=${cluster}`
   return {
     name: 'Strimzi',
     minds: 'restart',
@@ -46,9 +50,7 @@ const detectStrimzi: ManagerDetector = (chain, namespace) => {
       cluster === undefined
         ? null
         : `kubectl -n ${namespace} annotate ${kind} ${cluster} strimzi.io/pause-reconciliation="true"`,
-    freeTopics:
-      `kubectl -n ${namespace} annotate kafkatopics ` +
-      `${cluster === undefined ? '--all' : `-l strimzi.io/cluster=${cluster}`} strimzi.io/managed="false"`,
+    freeTopics: `kubectl -n ${namespace} annotate kafkatopics ${topicSelector} strimzi.io/managed="false"`,
   }
 }
 
@@ -237,9 +239,9 @@ export const findEntryManager = (
   const found = detectManager(chain, namespace)
   const by = 'labels, annotations and owner references'
   if (found !== null || statefulSet !== null || deployment !== null) return known(found, by)
-  const owners = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }[
-    getControllerRef(pod?.metadata)?.kind ?? ''
-  ]
+  const listsByOwnerKind = { StatefulSet: snapshot.statefulSets, ReplicaSet: snapshot.deployments }
+  const ownerKind = getControllerRef(pod?.metadata)?.kind ?? ''
+  const owners = ownerKind === 'StatefulSet' || ownerKind === 'ReplicaSet' ? listsByOwnerKind[ownerKind] : undefined
   return owners?.known === false ? unknown(owners.why, owners.by) : known(null, by)
 }
 

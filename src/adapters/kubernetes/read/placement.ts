@@ -34,9 +34,9 @@ const describeCordon = (node: V1Node): string => {
 export const describeNotReady = (node: V1Node): string | null => {
   const ready = node.status?.conditions?.find(({ type }) => type === 'Ready')
   if (ready?.status === 'True') return null
-  const word = ready?.status === 'Unknown' || ready === undefined ? 'unreachable' : 'NotReady'
+  const state = ready?.status === 'Unknown' || ready === undefined ? 'unreachable' : 'NotReady'
   const message = ready?.message === undefined ? '' : `: ${ready.message}`
-  return `${word}${formatSince(ready?.lastTransitionTime)}${message}`
+  return `${state}${formatSince(ready?.lastTransitionTime)}${message}`
 }
 
 const describeKubeNodeProblem = (node: V1Node): string | null => {
@@ -127,10 +127,8 @@ const describeClaim = (
   const events = getEventsByUid(objectEvents, found?.metadata)
   const event = findLastWarning(events) ?? events.at(-1)
   const text = event === undefined ? '' : `: ${event.reason}: ${event.message}`
-  return (
-    `PersistentVolumeClaim ${claim} is ${phase} (storage class ` +
-    `${found?.spec?.storageClassName ?? 'default'})${text}`
-  )
+  const storageClass = found?.spec?.storageClassName ?? 'default'
+  return `PersistentVolumeClaim ${claim} is ${phase} (storage class ${storageClass})${text}`
 }
 
 const explainUnboundClaims = (
@@ -138,13 +136,10 @@ const explainUnboundClaims = (
   snapshot: KubeSnapshot,
   objectEvents: EventsByObject,
 ): PodWaitReason | null => {
-  const bad = backings.filter(({ phase }) => phase !== 'Bound' && phase !== 'Unknown')
-  return bad.length === 0
-    ? null
-    : {
-        reason: 'PersistentVolumeClaim',
-        message: bad.map((backing) => describeClaim(backing, snapshot, objectEvents)).join('; '),
-      }
+  const unbound = backings.filter(({ phase }) => phase !== 'Bound' && phase !== 'Unknown')
+  if (unbound.length === 0) return null
+  const message = unbound.map((backing) => describeClaim(backing, snapshot, objectEvents)).join('; ')
+  return { reason: 'PersistentVolumeClaim', message }
 }
 
 const explainUnschedulable = (

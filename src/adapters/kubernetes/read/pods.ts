@@ -172,10 +172,8 @@ const findStuckInitContainer = (pod: V1Pod): PodWaitReason | null => {
 const formatLastRun = (ended: V1ContainerStateTerminated | undefined): string => {
   if (ended === undefined) return ''
   const message = ended.message === undefined ? '' : `: ${ended.message.trim()}`
-  return (
-    '; its last run ended with exit ' +
-    `${ended.exitCode}${ended.reason === undefined ? '' : ` (${ended.reason})`}${message}`
-  )
+  const reason = ended.reason === undefined ? '' : ` (${ended.reason})`
+  return `; its last run ended with exit ${ended.exitCode}${reason}${message}`
 }
 
 export const getUnschedulableReason = (pod: V1Pod): string | null => {
@@ -284,9 +282,8 @@ const tryReadPod = async (client: KubeClient, name: string, signal: AbortSignal)
     signal.throwIfAborted()
     if (!isTransientKubeError(error)) throw error
     if (error instanceof KdrError) return { error }
-    const text =
-      `cannot get pods ${name}: no answer within ${formatDuration(KUBE_REQUEST_TIMEOUT_MS)}: ` +
-      `${errorMessage(error)}`
+    const timeout = formatDuration(KUBE_REQUEST_TIMEOUT_MS)
+    const text = `cannot get pods ${name}: no answer within ${timeout}: ${errorMessage(error)}`
     return { error: new KdrError(text, { code: 'kubernetes-unreachable', cause: error }) }
   }
 }

@@ -78,6 +78,7 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
   const claims = valueOr(subject.claims, []).filter(({ metadata }) => mounted.has(metadata?.name ?? ''))
   const volumes = claims.flatMap(({ spec }) => spec?.volumeName ?? [])
   const retain = shellQuote(JSON.stringify({ spec: { persistentVolumeReclaimPolicy: 'Retain' } }))
+  const onePodAtATime = shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))
   return {
     grace: remedy(`set terminationGracePeriodSeconds: 120`, template({ terminationGracePeriodSeconds: 120 }), true),
     start: remedy(
@@ -97,10 +98,7 @@ const buildRemedies = (subject: KubeRemedySubject, { kubectl }: KubeRemedyContex
             `create poddisruptionbudget ${shellQuote(name ?? '')} --max-unavailable=1 ` +
               `--selector=${shellQuote(formatLabelSelector(selectorLabels))}`,
           )
-        : kubectl(
-            `patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ` +
-              `${shellQuote(JSON.stringify({ spec: { maxUnavailable: 1, minAvailable: null } }))}`,
-          ),
+        : kubectl(`patch poddisruptionbudget ${shellQuote(subject.budget)} --type=merge -p ${onePodAtATime}`),
     ),
     reclaim: {
       words: 'set the reclaim policy of these volumes to Retain, and that of their StorageClass for new ones',

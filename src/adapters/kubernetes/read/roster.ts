@@ -313,12 +313,14 @@ const describeNotCreated = (
   }
 }
 
-const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, claimed: boolean): PodWaitReason => ({
-  reason: 'ScaledDown',
-  message:
-    `${formatReplicas(statefulSet)}, too few for ${statefulSet.metadata?.name}-${ordinal}; ` +
-    `its volume claims ${claimed ? 'still exist' : 'are gone'}`,
-})
+const describeScaledDown = (statefulSet: V1StatefulSet, ordinal: number, claimed: boolean): PodWaitReason => {
+  const pod = `${statefulSet.metadata?.name}-${ordinal}`
+  const claimsState = claimed ? 'still exist' : 'are gone'
+  return {
+    reason: 'ScaledDown',
+    message: `${formatReplicas(statefulSet)}, too few for ${pod}; its volume claims ${claimsState}`,
+  }
+}
 
 const toAbsentEntry = (
   statefulSet: V1StatefulSet,

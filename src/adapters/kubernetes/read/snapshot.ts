@@ -82,10 +82,9 @@ export const getEventTime = (event: CoreV1Event): number =>
 const formatEvent = ({ involvedObject, type, reason, message, count, series }: CoreV1Event): string => {
   const times = series?.count ?? count ?? 1
   const object = `${involvedObject.kind ?? 'object'} ${involvedObject.name ?? ''}`
-  return (
-    `${type === 'Warning' ? 'Warning: ' : ''}${object}: ${reason ?? ''}: ` +
-    `${(message ?? '').trim()}${times > 1 ? ` (${times} times)` : ''}`
-  )
+  const prefix = type === 'Warning' ? 'Warning: ' : ''
+  const repeats = times > 1 ? ` (${times} times)` : ''
+  return `${prefix}${object}: ${reason ?? ''}: ${(message ?? '').trim()}${repeats}`
 }
 
 /** The node that an event is about: by its pod, or by a volume claim that is named after it. */

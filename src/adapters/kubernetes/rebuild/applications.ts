@@ -168,7 +168,8 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
   }
   const isClusterAddress = async (host: string, port: number): Promise<boolean> => {
     for (const target of listDnsTargets(host, namespace)) {
-      const name = target.kind === 'address' ? null : target.kind === 'pod' ? target.subdomain : target.service
+      if (target.kind === 'address') continue
+      const name = target.kind === 'pod' ? target.subdomain : target.service
       if (name === null || target.namespace !== namespace) continue
       const key = `${name}:${port}`
       const known = services.get(key) ?? isBrokerService(name, port)
@@ -179,14 +180,10 @@ const createAddressFinder = (client: KubeClient, { labels, selectors }: BrokerPo
   }
   const findAddress = async (texts: readonly string[]): Promise<string | null> => {
     const found = new Set(texts.flatMap((text) => Array.from(text.matchAll(ADDRESS_PATTERN), ([address]) => address)))
-    for (const address of found)
-      if (
-        await isClusterAddress(
-          address.slice(0, address.lastIndexOf(':')),
-          Number(address.slice(address.lastIndexOf(':') + 1)),
-        )
-      )
-        return address
+    for (const address of found) {
+      const colon = address.lastIndexOf(':')
+      if (await isClusterAddress(address.slice(0, colon), Number(address.slice(colon + 1)))) return address
+    }
     return null
   }
   return async (spec: V1PodSpec): Promise<string | null> => {

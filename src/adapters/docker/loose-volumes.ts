@@ -1,0 +1,122 @@
+// Finds volumes of a compose project that hold a node's data although no container uses them and no service
+// names them. They remain when containers were removed, or when a service or the project was renamed.
+import { classifyZooKeeperFiles } from '../../model/disks.ts'
+import { shellQuote } from '../../model/escaping.ts'
+import { known, unknown, valueOr } from '../../model/known.ts'
+import type { UnusedVolume } from '../../model/rebuild.ts'
+import type { DirectoryReader } from '../nodes/data-folders.ts'
+import { detectNodeRoles, findConfiguredNodeId, listNodeDataPaths } from '../nodes/environment.ts'
+import { isInsideFolder, isTopicPartitionFolder } from '../system/platforms.ts'
+import type { DockerRebuild } from './applications.ts'
+import type { ComposeService } from './compose.ts'
+import { COMPOSE_PROJECT_LABEL } from './containers.ts'
+import { isMarkerVolume } from './rebuild-markers.ts'
+import { type ComposeSnapshot, listServiceVolumes, openVolumeReader } from './volumes.ts'
+
+interface LooseVolumeContent {
+  readonly what: string
+  /** The id of the node that wrote the data; null: unknown. */
+  readonly id: number | null
+}
+
+const neverStop = () => false
+
+/** null: no data of Kafka or ZooKeeper. Images keep data in the volume's root, or one folder below. */
+const identifyVolumeData = async (reader: DirectoryReader): Promise<LooseVolumeContent | null> => {
+  const top = (await reader.names('/', neverStop)) ?? []
+  for (const folder of ['/', ...top.map((name) => `/${name}/`)]) {
+    // For a file, `names` throws.
+    const names = (await reader.names(folder, neverStop).catch(() => null)) ?? []
+    if (
+      names.includes('meta.properties') &&
+      names.some((name) => isTopicPartitionFolder(name) || name.startsWith('__cluster_metadata'))
+    ) {
+      const id = /^(?:node|broker)\.id=(\d+)\s*$/m.exec((await reader.text(`${folder}meta.properties`)) ?? '')?.[1]
+      return { what: `it holds the data of Kafka node ${id ?? 'unknown'}`, id: id === undefined ? null : Number(id) }
+    }
+    if (
+      names.includes('version-2') &&
+      classifyZooKeeperFiles(await reader.names(`${folder}version-2`, neverStop)) === 'data'
+    )
+      return { what: 'it holds the data of a ZooKeeper server', id: null }
+  }
+  return null
+}
+
+/** The service with this node id, and its present data volume; null: no service has this id. */
+const findServiceByNodeId = (
+  { services }: ComposeSnapshot,
+  id: number | null,
+): { readonly service: ComposeService; readonly volume: string } | null => {
+  for (const service of id === null ? [] : valueOr(services, [])) {
+    const roles = detectNodeRoles(service.env)
+    const { configured, defaults } = listNodeDataPaths(service.env, roles)
+    const mounted = service.volumes.find(({ path }) =>
+      [...configured, ...defaults].some((data) => isInsideFolder(data, path)),
+    )
+    if (findConfiguredNodeId(service.env, roles)?.id === id && mounted !== undefined)
+      return { service, volume: mounted.volume }
+  }
+  return null
+}
+
+/**
+ * The command that returns the data to its node: compose where its files are elsewhere, else a copy between volumes.
+ */
+const formatReattachCommand = (
+  snapshot: ComposeSnapshot,
+  project: string,
+  volume: string,
+  id: number | null,
+): string => {
+  if (!snapshot.services.known) return `docker compose -p ${shellQuote(project)} up --no-start, where its files are`
+  const target = findServiceByNodeId(snapshot, id)
+  const [to, image] = [target?.volume ?? '______', target?.service.image ?? '______']
+  return (
+    `docker run --rm --user 0 --entrypoint cp -v ${shellQuote(volume)}:/from:ro -v ${shellQuote(to)}:/to ` +
+    `${shellQuote(image)} -a /from/. /to/`
+  )
+}
+
+export const findLooseDockerVolumes = async (
+  { engine, project, readSnapshot }: DockerRebuild,
+  signal: AbortSignal,
+): Promise<readonly UnusedVolume[]> => {
+  const listUnused = (abortSignal: AbortSignal) =>
+    engine.docker.listVolumes({ filters: { dangling: ['true'] }, abortSignal })
+  const [snapshot, { Volumes: unused }] = await Promise.all([
+    readSnapshot(signal),
+    engine.call('list the volumes that no container uses', signal, listUnused),
+  ])
+  const inFiles = new Set(listServiceVolumes(snapshot.services))
+  const own = (unused ?? []).filter(({ Name: name, Labels: labels }) => {
+    const owner = labels?.[COMPOSE_PROJECT_LABEL]
+    return (
+      !isMarkerVolume(labels) &&
+      !inFiles.has(name) &&
+      (owner === project || (owner === undefined && name.startsWith(`${project}_`)))
+    )
+  })
+  const results = own.map(async ({ Name: name }): Promise<readonly UnusedVolume[]> => {
+    const by = `docker volume inspect ${name}`
+    const reader = await openVolumeReader(engine, name, '/', signal)
+    if (reader === null) {
+      const why = 'no container uses it, and kdr can read it only through a container'
+      return [
+        { name, what: why, state: unknown(why, by), giveBack: formatReattachCommand(snapshot, project, name, null) },
+      ]
+    }
+    const data = await identifyVolumeData(reader)
+    return data === null
+      ? []
+      : [
+          {
+            name,
+            what: data.what,
+            state: known('intact', by),
+            giveBack: formatReattachCommand(snapshot, project, name, data.id),
+          },
+        ]
+  })
+  return (await Promise.all(results)).flat()
+}

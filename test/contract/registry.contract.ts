@@ -44,8 +44,10 @@ const LIVE_VERSIONS = ALL_VERSIONS.filter(({ deleted }) => !deleted)
 const omitDeletedFlag = ({ deleted: _, ...rest }: SchemaVersion) => rest
 
 const CANARY_SUBJECT = '__kdr_canary_contract'
-const compareVersions = (a: { subject: string; version: number }, b: { subject: string; version: number }) =>
-  a.subject === b.subject ? a.version - b.version : a.subject < b.subject ? -1 : 1
+const compareVersions = (a: { subject: string; version: number }, b: { subject: string; version: number }) => {
+  if (a.subject === b.subject) return a.version - b.version
+  return a.subject < b.subject ? -1 : 1
+}
 
 export const describeRegistryContract = (name: string, setUp: () => Promise<ClusterSubject>): void => {
   describe(`${name}: schema registry`, () => {

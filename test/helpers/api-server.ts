@@ -67,7 +67,8 @@ export const startFakeApiServer = async (
     const created = { ...JSON.parse(body || '{}') }
     if (method === 'POST' && !dry)
       set = { ...created, metadata: { ...created.metadata, uid: 'u2', generation: 1, resourceVersion: '99' } }
-    return method === 'POST' ? [201, created] : set === null ? [404, status(404)] : [200, set]
+    if (method === 'POST') return [201, created]
+    return set === null ? [404, status(404)] : [200, set]
   }
   const server = createServer((request, response) => {
     const url = new URL(request.url ?? '/', 'http://api')

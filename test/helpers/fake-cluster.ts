@@ -196,12 +196,8 @@ export class FakeCluster {
     offsets: async ({ ask }: OffsetQuery, rows: readonly TopicPartition[]) =>
       rows.map((row) => {
         const partition = this.getPartition(row)
-        const value =
-          ask === 'log-start'
-            ? partition?.logStart
-            : ask === 'last-stable'
-              ? partition?.lastStable
-              : partition?.highWatermark
+        const end = ask === 'last-stable' ? partition?.lastStable : partition?.highWatermark
+        const value = ask === 'log-start' ? partition?.logStart : end
         const offset: Known<bigint> =
           value === undefined ? { known: false, why: 'no leader', by: 'fake' } : known(value, 'fake')
         return { topic: row.topic, partition: row.partition, offset, leaderEpoch: partition?.epoch ?? null }

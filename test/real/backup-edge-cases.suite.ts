@@ -352,12 +352,9 @@ export const describeBackupEdgeCases = (kafka: LabVersion, { thorough = false } 
           silent.listening ? listening() : silent.listen(0, '127.0.0.1', listening),
         )
         const address = silent.address()
-        const endpoint =
-          given === 'silent' && typeof address === 'object'
-            ? `127.0.0.1:${address?.port}`
-            : given === 'closed'
-              ? await findClosedAddress()
-              : given
+        let endpoint: string = given
+        if (given === 'silent' && typeof address === 'object') endpoint = `127.0.0.1:${address?.port}`
+        if (given === 'closed') endpoint = await findClosedAddress()
         const config = path.join(lab.sandbox.home, 'unreachable.yaml')
         const state = path.join(lab.sandbox.home, 'kdr', 'labs', name, 'lab.json')
         writeFileSync(

@@ -1,7 +1,8 @@
-// The walls of the house: who may import whom, who may load what. Types count, too.
+// The layers of the source: which may import which, and which may load a package. Types count, too.
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { describe, expect, it } from 'vitest'
+import { groupBy } from '../../src/collections.ts'
 
 const SRC = path.join(import.meta.dirname, '..', '..', 'src')
 
@@ -74,7 +75,7 @@ const mayImport = (layer: string): readonly string[] => [
   ...(ALSO[layer] ?? []),
 ]
 
-describe('the house', () => {
+describe('the source', () => {
   it('has a place for every file', () => {
     const places = [...LAYERS, ...Object.keys(BESIDE)]
     expect(files.filter((file) => !places.includes(layerOf(file)))).toEqual([])
@@ -91,6 +92,20 @@ describe('the house', () => {
       LOADS.some(([name, layers]) => name.test(what) && !layers.includes(layerOf(file))),
     )
     expect(wrong.map(({ file, what }) => `${file} loads ${what}`)).toEqual([])
+  })
+
+  it('has folders that fit on a screen', () => {
+    const crowded = [...groupBy(files, path.dirname)].filter(([, inFolder]) => inFolder.length > 25)
+    expect(crowded.map(([folder]) => folder)).toEqual([])
+  })
+
+  it('gives each name of a type one meaning', () => {
+    const types = files.flatMap((file) => {
+      const found = readFileSync(path.join(SRC, file), 'utf8').matchAll(/^(?:export )?(?:interface|type|class) (\w+)/gm)
+      return [...found].map(([, name]) => ({ name, file }))
+    })
+    expect(types.length).toBeGreaterThan(files.length)
+    expect([...groupBy(types, ({ name }) => name).values()].filter((same) => same.length > 1)).toEqual([])
   })
 
   it('runs other programs in one module only, and loads execa only when it is needed', () => {

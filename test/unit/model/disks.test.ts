@@ -29,10 +29,11 @@ describe("a Kafka node's directories", () => {
     dirs: ReturnType<typeof dir>[],
     metadataDir: string | null = null,
   ) =>
-    classifyKafkaDirs({ roles, metadataDir }, dirs, 'test').map(({ state, metadata }) => [
-      state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown',
-      ...(metadata === undefined ? [] : [metadata]),
-    ])
+    classifyKafkaDirs({ roles, metadataDir }, dirs, 'test').map(({ state, metadata }) => {
+      const rest = metadata === undefined ? [] : [metadata]
+      if (state.known) return [state.value, ...rest]
+      return [mayBeUnmounted(state) ? 'not mounted?' : 'unknown', ...rest]
+    })
 
   it.each<[string, Names, boolean, string]>([
     ['missing', null, false, 'not mounted?'],

@@ -25,8 +25,10 @@ const rowsOf = fc.uniqueArray(some, { maxLength: 40, selector: (one) => `${one.n
     }),
   ),
 )
-const order = (a: PartitionRow, b: PartitionRow) =>
-  a.topic === b.topic ? a.partition - b.partition : a.topic < b.topic ? -1 : 1
+const order = (a: PartitionRow, b: PartitionRow) => {
+  if (a.topic === b.topic) return a.partition - b.partition
+  return a.topic < b.topic ? -1 : 1
+}
 const topicsOf = (rows: readonly PartitionRow[]) =>
   [...new Set(rows.map((one) => one.topic))].map((name) => makeTopic(name))
 

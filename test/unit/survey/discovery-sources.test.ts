@@ -1,6 +1,6 @@
 // How single readings become brokers, quorums and a partition table: agreement, disagreement, silence.
 import { describe, expect, it } from 'vitest'
-import { type Known, known, unknown } from '../../../src/model/known.ts'
+import { type Known, known, unknown, valueOr } from '../../../src/model/known.ts'
 import type { ClusterNode } from '../../../src/model/node.ts'
 import type { BrokerPing, MetadataView, QuorumState } from '../../../src/ports/kafka.ts'
 import { type BrokerSources, buildSurveyedBrokers } from '../../../src/survey/brokers.ts'
@@ -98,7 +98,7 @@ describe('brokers', () => {
       {
         members: members((one) => ({
           ...one,
-          addresses: [`127.0.0.1:${one.name === 'kafka2' ? 19_003 : one.name === 'kafka3' ? 19_002 : 19_001}`],
+          addresses: [`127.0.0.1:${{ kafka2: 19_003, kafka3: 19_002 }[one.name] ?? 19_001}`],
         })),
       },
     ],
@@ -209,7 +209,7 @@ describe('brokers', () => {
     ['not asked there', [], undefined],
   ] as const)('are found by clients where they advertise: %s', (_, pings, found) => {
     const { advertised } = second({ pings, members: only2({ addresses: ['127.0.0.1:19102'] }) })
-    expect(advertised?.known === true ? advertised.value : advertised === undefined ? undefined : null).toBe(found)
+    expect(advertised === undefined ? undefined : valueOr(advertised, null)).toBe(found)
   })
 
   it('know nothing of their cluster where that is all they answer, at every address', () => {

@@ -10,9 +10,8 @@ import { parseNodeEnvironment } from '../../../../src/adapters/nodes/environment
 /** An engine on loopback that cannot inspect volumes and finds no path. */
 const server = createServer((request, response) => {
   const isInfo = request.url?.endsWith('/info') === true
-  response.writeHead(isInfo ? 200 : request.url?.includes('/volumes/') ? 500 : 404, {
-    'content-type': 'application/json',
-  })
+  const errorStatus = request.url?.includes('/volumes/') ? 500 : 404
+  response.writeHead(isInfo ? 200 : errorStatus, { 'content-type': 'application/json' })
   response.end(
     JSON.stringify(
       isInfo ? { ID: 'engine', Name: 'here', OSType: 'linux' } : { message: 'the volume driver does not answer' },

@@ -141,9 +141,10 @@ it('partitions keep their segments, also after a change', () => {
   for (const at of [2, 0, 1]) rows.set(at, all[at] as PartitionBackup)
   expect(rows.list()).toEqual(all)
   const gap = { from: '0', to: '9', why: 'lost' }
-  rows.change((one) =>
-    one.partition === 0 ? { ...one, gaps: [gap] } : one.partition === 2 ? { ...one, segments: [] } : one,
-  )
+  rows.change((one) => {
+    if (one.partition === 0) return { ...one, gaps: [gap] }
+    return one.partition === 2 ? { ...one, segments: [] } : one
+  })
   expect(rows.list()).toEqual([{ ...all[0], gaps: [gap] }, all[1], { ...all[2], segments: [] }])
 })
 

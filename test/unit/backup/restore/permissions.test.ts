@@ -55,7 +55,8 @@ describe('permissions for a restore', () => {
     const { missing, unknown: open } = findPermissionGaps(permits({ cluster, topics: new Map([['a', topic]]) }), [
       need('CREATE', { orOnCluster: true }),
     ])
-    expect(missing.length > 0 ? 'missing' : open.length > 0 ? 'unknown' : 'held').toBe(verdict)
+    const unlessMissing = open.length > 0 ? 'unknown' : 'held'
+    expect(missing.length > 0 ? 'missing' : unlessMissing).toBe(verdict)
   })
 
   it('are granted by one command for all topics with the same missing permissions', () => {

@@ -15,9 +15,10 @@ describe('200,000 partitions', () => {
     seed = (seed * 48_271) % 2_147_483_647
     return seed / 2_147_483_647
   }
+  const drawSmallSize = () => (random() < 0.2 ? 0 : 1e3 * random() ** -0.9)
   const skewed = (huge: number) =>
     Array.from({ length: 200_000 }, (_, at) => ({
-      bytes: at < huge ? 2e10 * (1 + random()) : random() < 0.2 ? 0 : 1e3 * random() ** -0.9,
+      bytes: at < huge ? 2e10 * (1 + random()) : drawSmallSize(),
       zone: Math.floor(random() * 3),
     }))
 

@@ -190,7 +190,7 @@ describe('stopping a member', () => {
       servers: NAMES.map((each, at) => ({
         member: each,
         id: asKnown(at),
-        mode: asKnown(each === name ? 'not-serving' : each === 'zk3' ? 'leader' : 'follower'),
+        mode: asKnown(({ zk3: 'leader', [name]: 'not-serving' } as const)[each as 'zk3'] ?? 'follower'),
         syncedFollowers: asKnown(each === 'zk3' ? 1 : null),
       })),
     })
@@ -300,12 +300,8 @@ describe('judging the quorum', () => {
     const told = (epochs: readonly bigint[], leader: 'leader' | null = 'leader') =>
       changeZooKeeper(makeHealthySurvey(), {
         servers: NAMES.map((member, at) => {
-          const mode =
-            at < 2
-              ? asKnown('follower' as const)
-              : leader === null
-                ? unknown('no answer', TEST_SOURCE)
-                : asKnown(leader)
+          const lastMode = leader === null ? unknown('no answer', TEST_SOURCE) : asKnown(leader)
+          const mode = at < 2 ? asKnown('follower' as const) : lastMode
           return {
             member,
             id: asKnown(at),

@@ -118,7 +118,8 @@ describe('the namespace of a drill', () => {
       if (method === 'POST') return { status: 201, body: {} }
       if (url === '/api/v1/namespaces/default') return namespace({ labels: { 'kdr.dev/disposable': 'true' } })
       if (!url.includes('/namespaces/')) return { status: 200, body: { kind: 'APIResourceList', resources } }
-      return { status: 200, body: { items: url.includes('statefulsets') ? [set] : url.includes('/pods') ? [pod] : [] } }
+      if (url.includes('statefulsets')) return { status: 200, body: { items: [set] } }
+      return { status: 200, body: { items: url.includes('/pods') ? [pod] : [] } }
     }
     await expect(up()).rejects.toMatchObject({
       code: 'image-missing',

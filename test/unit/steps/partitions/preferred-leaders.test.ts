@@ -90,9 +90,8 @@ it('elects the next part only when every partition of the last one answers', asy
 })
 
 it('does not wait for a topic that was deleted, or for a leader without enough replicas', async () => {
-  await elect((partition) =>
-    partition === 3 ? 'UNKNOWN_TOPIC_OR_PARTITION' : partition === 4 ? 'OFFSET_NOT_AVAILABLE' : null,
-  )
+  const errors: Readonly<Record<number, string>> = { 3: 'UNKNOWN_TOPIC_OR_PARTITION', 4: 'OFFSET_NOT_AVAILABLE' }
+  await elect((partition) => errors[partition] ?? null)
   expect(log.filter((line) => line.startsWith('ask'))).toEqual(['ask 250', 'ask 250', 'ask 100'])
 })
 

@@ -192,10 +192,10 @@ describe('a connection', () => {
       }),
     )
     await ask(link, Buffer.from('one'))
-    link.throttle(150)
+    link.throttle(1200)
     const began = performance.now()
-    await Promise.all(['two', 'three', 'four'].map((word) => ask(link, Buffer.from(word), 100)))
-    expect(performance.now() - began).toBeGreaterThan(140)
+    await Promise.all(['two', 'three', 'four'].map((word) => ask(link, Buffer.from(word), 1000)))
+    expect(performance.now() - began).toBeGreaterThan(1190)
     expect(seen).toEqual(['one', 'two', 'three', 'four'])
     link.destroy(closed)
   })

@@ -62,10 +62,10 @@ const judged = (
       volumes: persistent === null ? unknown('not permitted', 'volumes') : known(persistent, 'volumes'),
     }),
     'kafka',
-  ).map(({ state, metadata }) => [
-    state.known ? state.value : mayBeUnmounted(state) ? 'not mounted?' : 'unknown',
-    metadata,
-  ])
+  ).map(({ state, metadata }) => {
+    if (state.known) return [state.value, metadata]
+    return [mayBeUnmounted(state) ? 'not mounted?' : 'unknown', metadata]
+  })
 }
 
 describe('the volume claims of a controller with a mounted configuration file', () => {

@@ -1,0 +1,29 @@
+// The pages for contributors name only what exists, and the map has every command.
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import path from 'node:path'
+import { expect, it } from 'vitest'
+
+const ROOT = path.join(import.meta.dirname, '..', '..')
+const read = (file: string): string => readFileSync(path.join(ROOT, file), 'utf8')
+const PAGES = ['docs/architecture.md', 'CONTRIBUTING.md']
+
+it.each(PAGES)('%s names only files and folders that exist', (page) => {
+  const paths = [...read(page).matchAll(/`((?:src|test|deploy|bin)\/[a-z0-9/.-]+)`/g)].map(([, name = '']) => name)
+  expect(paths.length).toBeGreaterThan(3)
+  expect(paths.filter((name) => !existsSync(path.join(ROOT, name)))).toEqual([])
+})
+
+it.each(PAGES)('%s names only functions and types that exist', (page) => {
+  const files = readdirSync(path.join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })
+  const source = files.flatMap((file) => (file.endsWith('.ts') ? [read(path.join('src', file))] : []))
+  const words = new Set(source.join('\n').match(/\w+/g))
+  const names = [...read(page).matchAll(/`([A-Za-z]+[a-z][A-Z]\w+)`/g)].map(([, name = '']) => name)
+  expect(names.filter((name) => !words.has(name) && name !== 'devDependencies')).toEqual([])
+})
+
+it('the map has the module of every command', () => {
+  const modules = [...read('src/cli/tree.ts').matchAll(/import\('\.\/commands\/([^']+)'\)/g)].map(([, file]) => file)
+  const mapped = [...read('docs/architecture.md').matchAll(/^\| `kdr [^`]+` +\| `([^`]+)`/gm)].map(([, file]) => file)
+  expect(modules.length).toBeGreaterThan(30)
+  expect(mapped.toSorted()).toEqual(modules.toSorted())
+})
